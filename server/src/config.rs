@@ -13,6 +13,7 @@ mod manual;
 mod settings;
 
 mod ensemble;
+mod orders;
 mod process;
 
 mod complete;
@@ -35,4 +36,5 @@ pub use error::Error;
 pub use known::Known;
 pub use manual::manual;
 pub use membership::{Address, HostPort, Member};
+pub use orders::Orders;
 pub use process::{Demand, EmptyDatabase, FourLetterWords, PagesPort, ProcessConfig, QuorumListen};

@@ -133,6 +133,7 @@ fn describe(status: &ServerStatus) -> Value {
         "phase": format!("{:?}", status.phase).to_lowercase(),
         "leader_id": status.leader.map(|leader| leader.0),
         "ensemble_id": status.ensemble.map(|id| id.to_string()),
+        "incarnation": status.incarnation.map(|it| it.to_string()),
         "clients": serving,
         "current_epoch": status.epochs.current.0,
         "accepted_epoch": status.epochs.accepted.0,

@@ -14,6 +14,7 @@ use prometheus::proto::{
 };
 use zab::{Membership, ServerId};
 
+use crate::config::identity::Hold;
 use crate::four_letter;
 use crate::process_stats::ProcessStats;
 use crate::status::{Role, ServerStatus, Serving, Timing, Traffic, build};
@@ -69,6 +70,7 @@ fn own(status: &ServerStatus) -> Vec<MetricFamily> {
             vec![(vec![("id", id.to_string())], 1.0)],
         )
     }));
+    families.extend(status.hold.map(held));
     families.extend(refusals(&status.traffic));
     families.push(counter(
         "zab_sessions_refused_total",
@@ -356,6 +358,18 @@ fn summary(name: &str, help: &str, timing: &Timing) -> MetricFamily {
     let mut metric = Metric::default();
     metric.set_summary(summary);
     family(name, help, MetricType::SUMMARY, vec![metric])
+}
+
+fn held(hold: Hold) -> MetricFamily {
+    let labels = match hold {
+        Hold::Fenced => vec![("reason", "fenced".to_owned())],
+        Hold::Misplaced(owner) => {
+            vec![("owner", owner.to_string()), ("reason", "misplaced".to_owned())]
+        }
+    };
+    let help =
+        "Why this server leaves its data alone and takes no part, if so; the value is always 1.";
+    labelled("zab_hold_info", help, vec![(labels, 1.0)])
 }
 
 #[cfg(test)]

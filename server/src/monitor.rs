@@ -10,11 +10,13 @@ use std::time::Instant;
 
 use membership::Members;
 use replica::Replica;
+use store::volume::{self, Incarnation};
 use zab::{Epochs, Phase, ServerId, Standing, Zxid};
 
 use self::recovery::Recovery;
 use crate::clients::shard_loop::ShardCounters;
 use crate::config::Config;
+use crate::config::identity::Hold;
 use crate::core_loop::CoreHandle;
 use crate::housekeeping::Housekeeping;
 use crate::liveness::Wait;
@@ -42,6 +44,7 @@ struct Parts {
     housekeeping: Housekeeping,
     shards: Vec<Arc<ShardCounters>>,
     identity: Identity,
+    incarnation: Option<Incarnation>,
 }
 
 impl Monitor {
@@ -67,9 +70,10 @@ impl Monitor {
         housekeeping: Housekeeping,
         shards: Vec<Arc<ShardCounters>>,
         identity: Identity,
+        incarnation: Option<Incarnation>,
     ) {
         let log = log.counters();
-        *self.parts.borrow_mut() = Some(Parts { log, housekeeping, shards, identity });
+        *self.parts.borrow_mut() = Some(Parts { log, housekeeping, shards, identity, incarnation });
     }
 
     /// What the core loop beats.
@@ -94,6 +98,18 @@ impl Monitor {
         status.unwrap_or_else(|| self.recovering())
     }
 
+    /// A server that does not read its data.
+    #[must_use]
+    pub fn held(&self, hold: Hold) -> ServerStatus {
+        ServerStatus {
+            hold: Some(hold),
+            serving: Serving::No(hold.to_string()),
+            ensemble: volume::ensemble(&self.config.process.data_dir),
+            recovery_progress: 0.0,
+            ..self.recovering()
+        }
+    }
+
     /// A server that reads its data: it lives, but is nobody yet.
     fn recovering(&self) -> ServerStatus {
         let standalone = self.config.ensemble.is_standalone();
@@ -103,6 +119,8 @@ impl Monitor {
             phase: Phase::Election,
             leader: None,
             ensemble: None,
+            incarnation: None,
+            hold: None,
             serving: Serving::No("it is reading its data".to_owned()),
             epochs: Epochs::default(),
             last_logged: Zxid::ZERO,
@@ -144,6 +162,8 @@ impl Monitor {
             phase: zab.phase,
             leader: if standalone { None } else { zab.leader },
             ensemble: parts.identity.id(),
+            incarnation: parts.incarnation,
+            hold: None,
             serving,
             epochs: zab.epochs,
             last_logged: zab.last_logged,

@@ -14,6 +14,7 @@ use anyhow::Context as _;
 use replica::shard::{Limits, Load};
 use replica::{Mode, ShardId};
 use shell::{CoreDriver, Housekeeper, LogWorker, ShardDriver, report_every_ms};
+use store::volume::{self, Incarnation};
 use store::{OsDisk, Store};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tree::SharedTree;
@@ -22,7 +23,7 @@ use zab::{Configuration, Configurations, Ensemble, Membership, ServerId, Standin
 use crate::clients::listener::{Acceptor, Door, Entrance, Slots};
 use crate::clients::shard_loop::{ShardCounters, ShardLoop};
 use crate::clients::shard_thread::ShardThread;
-use crate::config::identity::{self, Initialize};
+use crate::config::identity::{self, Hold, Initialize};
 use crate::config::{Config, Demand, Known, ProcessConfig};
 use crate::core_loop::{Carriers, CoreHandle, ShardPort, wall_ms};
 use crate::core_sink::CoreSink;
@@ -37,7 +38,7 @@ use crate::peers::{self, Peers};
 use crate::process_stats::{self, ProcessStats};
 use crate::reconfigured::{self, Entry};
 use crate::shutdown::Shutdown;
-use crate::status::Heartbeat;
+use crate::status::{Heartbeat, ServerStatus};
 
 /// Five seconds of the fastest writing are replayed in about one at the next start.
 const SNAPSHOT_GAP_MS_MIN: u64 = 5_000;
@@ -53,7 +54,30 @@ const QUIET_TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// When it cannot start: the configuration, the data directory or a port is not usable.
-pub async fn run(mut config: Config, environment: BTreeMap<String, String>) -> anyhow::Result<()> {
+pub async fn run(config: Config, environment: BTreeMap<String, String>) -> anyhow::Result<()> {
+    match identity::obey(&config, &environment)? {
+        Some((id, hold)) => hold_still(Rc::new(config), id, hold).await,
+        None => take_part(config, environment).await,
+    }
+}
+
+/// Shows its pages and does nothing else, so that its pod and its volume stay as they are.
+async fn hold_still(config: Rc<Config>, id: ServerId, hold: Hold) -> anyhow::Result<()> {
+    let mut shutdown = Shutdown::listen().context("listen for signals")?;
+    let core = CoreHandle::new();
+    let monitor = Monitor::new(config.clone(), id, core.clone());
+    tokio::task::spawn_local(beat(monitor.heartbeat(), core));
+    serve_pages(&config, move || monitor.held(hold)).await?;
+    tracing::warn!(server = %id, "this server takes no part and leaves its data alone: {hold}");
+    let signal = shutdown.requested().await;
+    tracing::info!(signal, "stopped");
+    Ok(())
+}
+
+async fn take_part(
+    mut config: Config,
+    environment: BTreeMap<String, String>,
+) -> anyhow::Result<()> {
     process_stats::raise_open_files_max();
     // Before anything is written: `myid` would make a wrong directory look like the right one.
     store::placement::check(&config.process.data_dir, &config.process.data_log_dir)?;
@@ -67,7 +91,8 @@ pub async fn run(mut config: Config, environment: BTreeMap<String, String>) -> a
     // reads them.
     let monitor = Monitor::new(config.clone(), id, core.clone());
     tokio::task::spawn_local(beat(monitor.heartbeat(), core.clone()));
-    serve_pages(&config, monitor.clone()).await?;
+    let shown = monitor.clone();
+    serve_pages(&config, move || shown.status()).await?;
     let recovering = recover(&config, initialize);
     let recovered = unless_stopped(&mut shutdown, "the data are read", recovering).await;
     let Some(recovered) = recovered else { return Ok(()) };
@@ -82,7 +107,7 @@ pub async fn run(mut config: Config, environment: BTreeMap<String, String>) -> a
     let worker = LogWorker::new(store, config.process.link_queue_bytes_max);
     let log = LogThread::start(worker, reports, housekeeping.clone());
     let shards = start_shards(&config, &core, &tree);
-    monitor.recovered(&log, housekeeping, shards.counters, identity.clone());
+    monitor.recovered(&log, housekeeping, shards.counters, identity.clone(), incarnation(&config));
     let peers = match &known {
         None => None,
         Some(known) => {
@@ -119,16 +144,20 @@ pub async fn run(mut config: Config, environment: BTreeMap<String, String>) -> a
     let entry = Entry::open(acceptor, listener, client, config.process.client_backlog);
     let file = config.process.file.clone();
     tokio::task::spawn_local(reconfigured::follow(configured, id, file, entry));
+    stop_when_asked(shutdown, &core, &door, &slots).await;
+    Ok(())
+}
 
+/// Leaves at the first signal, and waits for nothing more at the second.
+async fn stop_when_asked(mut shutdown: Shutdown, core: &CoreHandle, door: &Door, slots: &Slots) {
     let signal = shutdown.requested().await;
     tracing::info!(signal, "stopping");
     tokio::select! {
-        () = leave(&core, &door, &slots) => {}
+        () = leave(core, door, slots) => {}
         signal = shutdown.requested() => tracing::warn!(signal, "stopping at once"),
     }
     core.finish();
     tracing::info!("stopped");
-    Ok(())
 }
 
 /// Waits for something, or until the server is asked to stop.
@@ -253,15 +282,21 @@ fn open_store(
         history_bytes: process.history_bytes_max,
         empty: if initialize.is_trusted() { store::Empty::IsNew } else { store::Empty::IsSuspect },
         wall_ms: wall_ms(),
-        hash_seed: hash_seed(),
+        hash_seed: draw(),
     };
     let opened = Store::open(Arc::new(disk), options)?;
     initialize.done().context("remove the file that allowed to start from nothing")?;
     Ok(opened)
 }
 
-/// A seed that clients cannot guess: the standard library draws one for its own tables.
-fn hash_seed() -> u64 {
+/// Of the data that were read. A server can do without.
+fn incarnation(config: &Config) -> Option<Incarnation> {
+    let found = volume::incarnation(&config.process.data_dir, Incarnation(draw()));
+    found.inspect_err(|error| tracing::warn!(%error, "the pages show no incarnation")).ok()
+}
+
+/// A number that nobody can guess: the standard library draws one for its own tables.
+fn draw() -> u64 {
     use std::hash::{BuildHasher, RandomState};
     RandomState::new().hash_one(std::process::id())
 }
@@ -364,7 +399,10 @@ async fn forward(mut batches: UnboundedReceiver<Vec<replica::Input>>, core: Core
 /// Probers that may wait to be accepted; there are few.
 const PAGES_BACKLOG: u32 = 128;
 
-async fn serve_pages(config: &Config, monitor: Rc<Monitor>) -> anyhow::Result<()> {
+async fn serve_pages(
+    config: &Config,
+    status: impl Fn() -> ServerStatus + 'static,
+) -> anyhow::Result<()> {
     let Some(port) = &config.process.pages else { return Ok(()) };
     let listener = match Listener::bind(slice::from_ref(&port.address), PAGES_BACKLOG).await {
         Ok(listener) => listener,
@@ -380,7 +418,7 @@ async fn serve_pages(config: &Config, monitor: Rc<Monitor>) -> anyhow::Result<()
     };
     let timeout = Duration::from_millis(config.process.liveness_timeout_ms);
     tokio::task::spawn_local(async move {
-        if let Err(error) = http::serve(listener, timeout, move || monitor.status()).await {
+        if let Err(error) = http::serve(listener, timeout, status).await {
             tracing::error!(%error, "the pages are no longer served");
         }
     });

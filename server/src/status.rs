@@ -12,8 +12,10 @@ use std::time::{Duration, Instant};
 use membership::Members;
 use serde::Serialize;
 use store::EnsembleId;
+use store::volume::Incarnation;
 use zab::{Epochs, LearnerStatus, Membership, Phase, ServerId, Standing, Zxid};
 
+use crate::config::identity::Hold;
 use crate::liveness::Wait;
 
 /// All that the pages show.
@@ -29,6 +31,10 @@ pub struct ServerStatus {
     pub leader: Option<ServerId>,
     /// The ensemble it belongs to, once that is known.
     pub ensemble: Option<EnsembleId>,
+    /// Which life of this member its data are, once they are read.
+    pub incarnation: Option<Incarnation>,
+    /// Why it leaves its data alone, if it does.
+    pub hold: Option<Hold>,
     /// Whether it serves clients.
     pub serving: Serving,
     /// The epoch files.
@@ -420,6 +426,8 @@ pub(crate) mod tests {
             election_ms: 212,
             uptime: Duration::from_millis(61_500),
             recovery_progress: 1.0,
+            incarnation: Some(Incarnation(0x1c)),
+            hold: None,
             longest_wait: Wait {
                 what: "the core has not gone round".to_owned(),
                 lasts: Duration::from_millis(3),

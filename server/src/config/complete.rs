@@ -11,6 +11,7 @@ use zab::ServerId;
 use super::ensemble::EnsembleConfig;
 use super::error::{Error, Place};
 use super::keys;
+use super::orders::Orders;
 use super::process::ProcessConfig;
 use super::settings::Settings;
 
@@ -21,6 +22,8 @@ pub struct Config {
     pub ensemble: EnsembleConfig,
     /// This process only.
     pub process: ProcessConfig,
+    /// What its operator says, if it has one.
+    pub orders: Option<Orders>,
     /// What was odd but can be lived with: one sentence each, to be logged.
     pub warnings: Vec<String>,
 }
@@ -40,7 +43,7 @@ impl Config {
         let member =
             settings.members().next().map(|(key, _, setting)| (key.to_owned(), setting.clone()));
         settings.overlay(environment)?;
-        let (mut version, mut odd_name) = (None, None);
+        let (mut version, mut odd_name, mut orders) = (None, None, None);
         if let Some(setting) = settings.get(&keys::DYNAMIC_CONFIG_FILE).cloned() {
             let key = keys::DYNAMIC_CONFIG_FILE.name;
             if let Some((member, setting)) = member {
@@ -59,13 +62,14 @@ impl Config {
                 odd_name = Some(format!("{odd}; its end counts as the version of the members"));
             }
             settings.add_members(&path, &content)?;
+            orders = Orders::find(&path, &content)?;
             // The environment still wins over what the second file says.
             settings.overlay(environment)?;
         }
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let mut config = Self::interpret(settings, version, cores)?;
         config.warnings.extend(odd_name);
-        Ok(config)
+        Ok(Self { orders, ..config })
     }
 
     /// Gives the settings their meaning. A `version` known from elsewhere wins over the key.
@@ -95,7 +99,7 @@ impl Config {
         }
         warnings.extend(ensemble.warnings());
         warnings.dedup();
-        Ok(Self { ensemble, process, warnings })
+        Ok(Self { ensemble, process, orders: None, warnings })
     }
 
     /// Takes from the own `server.N` line what belongs to this process, once the id is known.

@@ -3,7 +3,8 @@
 //! The id stands in `<dataDir>/myid`. In a container it comes from the environment instead:
 //! `ZAB_MYID=<id>`, or `ZAB_SERVER_NAME=<host name>`, which stands for the `server.N` line of that
 //! host. It is then written to `myid` on the first start and must be the same ever after: a volume
-//! that belongs to another server is refused.
+//! that belongs to another server is refused. Where an operator looks on, the server says so and
+//! waits instead, until it is told to begin anew.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,6 +17,56 @@ use zab::ServerId;
 use super::complete::Config;
 use super::error::{Error, Place};
 use super::process::{EmptyDatabase, ProcessConfig};
+
+/// Why a server runs without touching its data, and takes no part in its ensemble.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hold {
+    /// Its operator says so.
+    Fenced,
+    /// The data are those of this other server.
+    Misplaced(ServerId),
+}
+
+impl std::fmt::Display for Hold {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Fenced => write!(f, "it is fenced"),
+            Self::Misplaced(owner) => write!(f, "its data directory is that of server {owner}"),
+        }
+    }
+}
+
+/// Does what the operator says, if there is one. Says who this server is and why, if it is to go no
+/// further.
+///
+/// # Errors
+/// A malformed id, or files that cannot be set aside.
+pub fn obey(
+    config: &Config,
+    environment: &BTreeMap<String, String>,
+) -> anyhow::Result<Option<(ServerId, Hold)>> {
+    let Some(orders) = config.orders else { return Ok(None) };
+    let Some((id, _)) = given_id(config, environment)? else { return Ok(None) };
+    if orders.fenced == Some(id) {
+        return Ok(Some((id, Hold::Fenced)));
+    }
+    let ProcessConfig { data_dir, data_log_dir, .. } = &config.process;
+    let file = data_dir.join("myid");
+    let Some(owner) = read_id(&file)?.filter(|owner| *owner != id) else { return Ok(None) };
+    // Who may vote with nothing would do so in the place of one that has acknowledged writes.
+    if orders.anew != Some(id) || initialize(&config.process, environment).is_trusted() {
+        return Ok(Some((id, Hold::Misplaced(owner))));
+    }
+    for directory in [data_log_dir, data_dir] {
+        if let Some(aside) = store::volume::set_aside(directory, &format!("of-server-{owner}"))? {
+            let folder = aside.display();
+            tracing::warn!(%owner, %folder, "another server's files are set aside");
+        }
+    }
+    // Last: until then a crash leaves a directory that is still known to be another one's.
+    write_id(&file, id)?;
+    Ok(None)
+}
 
 /// The id of this server; writes `myid` when the environment named it first.
 ///
@@ -47,9 +98,7 @@ pub fn server_id(
             Err(Error::new(place, problem))
         }
         (None, Some((id, _))) => {
-            write_id(&file, id).map_err(|error| {
-                Error::new(Place::File(file.clone()), format!("cannot be written: {error}"))
-            })?;
+            write_id(&file, id)?;
             Ok(id)
         }
         (None, None) => {
@@ -127,15 +176,20 @@ fn read_id(file: &Path) -> Result<Option<ServerId>, Error> {
 }
 
 /// Writes `myid` so that a crash leaves either nothing or all of it.
-fn write_id(file: &Path, id: ServerId) -> io::Result<()> {
+fn write_id(file: &Path, id: ServerId) -> Result<(), Error> {
     let directory = file.parent().expect("myid stands in a directory");
-    fs::create_dir_all(directory)?;
-    let temporary = directory.join("myid.tmp");
-    let mut out = fs::File::create(&temporary)?;
-    write!(out, "{id}")?;
-    out.sync_all()?;
-    fs::rename(&temporary, file)?;
-    fs::File::open(directory)?.sync_all()
+    let write = || {
+        fs::create_dir_all(directory)?;
+        let temporary = directory.join("myid.tmp");
+        let mut out = fs::File::create(&temporary)?;
+        write!(out, "{id}")?;
+        out.sync_all()?;
+        fs::rename(&temporary, file)?;
+        fs::File::open(directory)?.sync_all()
+    };
+    write().map_err(|error| {
+        Error::new(Place::File(file.to_owned()), format!("cannot be written: {error}"))
+    })
 }
 
 /// Whether this server may vote although it finds nothing on disk.

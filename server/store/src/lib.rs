@@ -65,6 +65,8 @@ mod txn_log;
 
 pub mod placement;
 
+pub mod volume;
+
 mod os_disk;
 
 mod recovery;

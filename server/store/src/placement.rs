@@ -26,6 +26,9 @@ pub(crate) const LOCK_NAME: &str = "zab.lock";
 /// history.
 pub(crate) const UNTRUSTED: &str = "untrusted";
 
+/// Says which life of the member this is.
+pub(crate) const INCARNATION: &str = "zab-incarnation";
+
 /// Names in `version-2` that are not called after a transaction.
 const NAMES: &[&str] = &[
     ensemble_file::NAME,
@@ -37,6 +40,7 @@ const NAMES: &[&str] = &[
     start_stamp::NAME,
     txn_log::PREPARED,
     UNTRUSTED,
+    INCARNATION,
     LOCK_NAME,
 ];
 
@@ -53,7 +57,7 @@ pub(crate) fn is_temporary(name: &str) -> bool {
 }
 
 /// The end of the name of a file that is being written.
-const TEMPORARY: &str = ".tmp";
+pub(crate) const TEMPORARY: &str = ".tmp";
 
 fn is_unfinished(name: &str, is_whole: impl Fn(&str) -> bool) -> bool {
     let snapshot = name.strip_prefix("new-").or_else(|| name.strip_prefix("received-"));

@@ -1,0 +1,92 @@
+//! The directories of a server as a whole: which life of a member they hold, and how they are
+//! cleared for another one.
+
+use std::fs;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+use crate::ensemble_file::{self, EnsembleId};
+use crate::error::{Error, Result};
+use crate::placement::{INCARNATION, TEMPORARY, VERSION_DIR};
+
+/// One life of a member's data: a directory that was emptied gets another. It tells people that a
+/// volume was lost. No vote depends on it, and a copy of a directory has the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Incarnation(pub u64);
+
+impl std::fmt::Display for Incarnation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+/// The incarnation of the open store in `data_dir`, which becomes `fresh` if it has none.
+///
+/// # Errors
+/// `Io` when that cannot be written down.
+pub fn incarnation(data_dir: &Path, fresh: Incarnation) -> Result<Incarnation> {
+    let directory = data_dir.join(VERSION_DIR);
+    let path = directory.join(INCARNATION);
+    if let Some(known) = first_line(&path).and_then(|it| u64::from_str_radix(&it, 16).ok()) {
+        return Ok(Incarnation(known));
+    }
+    let write = || {
+        let temporary = directory.join(format!("{INCARNATION}{TEMPORARY}"));
+        let mut file = fs::File::create(&temporary)?;
+        writeln!(file, "{fresh}")?;
+        file.sync_all()?;
+        rename(&temporary, &path)
+    };
+    write().map(|()| fresh).map_err(|source| Error::Io { op: "write", path, source })
+}
+
+/// The ensemble that `data_dir` says it is of, without opening the store.
+#[must_use]
+pub fn ensemble(data_dir: &Path) -> Option<EnsembleId> {
+    first_line(&data_dir.join(VERSION_DIR).join(ensemble_file::NAME))?.parse().ok()
+}
+
+/// Gives the files in a `dataDir` or `dataLogDir` a folder that no server reads, and says which, if
+/// there were any. Nothing is deleted, not what was set aside before either.
+///
+/// # Errors
+/// `Io` when the folder cannot be renamed.
+pub fn set_aside(directory: &Path, label: &str) -> Result<Option<PathBuf>> {
+    let path = directory.join(VERSION_DIR);
+    let mut names = (1_u64..).map(|nth| directory.join(format!("{VERSION_DIR}.{label}.{nth}")));
+    let aside = names.find(|name| !name.exists()).expect("no folder has all names");
+    match rename(&path, &aside) {
+        Ok(()) => Ok(Some(aside)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(source) => Err(Error::Io { op: "rename", path, source }),
+    }
+}
+
+fn first_line(path: &Path) -> Option<String> {
+    fs::read_to_string(path).ok()?.lines().next().map(str::to_owned)
+}
+
+fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)?;
+    fs::File::open(to.parent().expect("it was joined to one"))?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_incarnation_lasts_as_long_as_the_files_and_is_set_aside_with_them() {
+        let home = tempfile::tempdir().unwrap();
+        let home = home.path();
+        assert_eq!(set_aside(home, "old").unwrap(), None);
+        for life in 1..=2 {
+            fs::create_dir(home.join(VERSION_DIR)).unwrap();
+            assert_eq!(incarnation(home, Incarnation(life)).unwrap(), Incarnation(life));
+            assert_eq!(incarnation(home, Incarnation(9)).unwrap(), Incarnation(life));
+            let aside = set_aside(home, "old").unwrap().unwrap();
+            assert!(aside.ends_with(format!("version-2.old.{life}")));
+            assert!(aside.join(INCARNATION).exists());
+        }
+    }
+}
