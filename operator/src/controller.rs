@@ -34,10 +34,12 @@ use crate::metrics::Metrics;
 use crate::pools::report_missing_ensemble;
 use crate::reconcile::{Context, Passes, forget, reconcile, report_unreadable};
 use crate::telling::Teller;
+use crate::turns::Turns;
 
-/// Resources worked on at once: all, because each pass mostly waits for answers, and one that waits
-/// in vain must not delay another.
+/// The library is to hold no pass back: it would do so for as long as others hang. See [`Turns`].
 const CONCURRENCY: u16 = 0;
+/// Objects in one answer when a watch begins. All of them are in memory at once, of eight watches.
+const PAGE_OBJECTS: u32 = 50;
 /// After this a pass is given up. Each of its requests ends in seconds.
 const PASS_MAX: Duration = Duration::from_secs(60);
 /// Changes that come together are looked at together.
@@ -158,6 +160,7 @@ async fn control(
         metrics,
         guard,
         passes,
+        turns: Turns::default(),
         kept: Kept::default(),
         memories: Mutex::new(HashMap::new()),
         contentions: Mutex::new(HashMap::new()),
@@ -184,8 +187,8 @@ async fn watch(
     stopped: impl Future<Output = ()> + Send + Sync + 'static,
 ) {
     let (forgetful, kept) = (ctx.clone(), ctx.kept.clone());
-    let ours = watcher::Config::default().labels(names::ENSEMBLE_LABEL);
-    let all = watcher::Config::default();
+    let all = watcher::Config::default().page_size(PAGE_OBJECTS);
+    let ours = all.clone().labels(names::ENSEMBLE_LABEL);
     Controller::new(scope.api::<Guarded>(), all.clone())
         .with_config(Config::default().concurrency(CONCURRENCY).debounce(DEBOUNCE))
         .watches(scope.api::<StatefulSet>(), ours.clone(), changed(&kept))
@@ -196,7 +199,7 @@ async fn watch(
         .watches(scope.api::<PersistentVolumeClaim>(), ours, changed(&kept))
         .watches(scope.api::<DeserializeGuard<ZabObserverPool>>(), all, asked(&kept))
         .graceful_shutdown_on(stopped)
-        .run(pass, on_error, ctx)
+        .run(pass_in_turn, on_error, ctx)
         .for_each(|result| async {
             // Its objects are deleted after it, and each of those leads back to it.
             if let Err(controller::Error::ObjectNotFound(gone)) = result {
@@ -255,6 +258,10 @@ fn asked(
 fn key_of(cluster: &Guarded) -> Key {
     let meta = cluster.meta();
     (meta.namespace.clone().unwrap_or_default(), meta.name.clone().unwrap_or_default())
+}
+
+async fn pass_in_turn(cluster: Arc<Guarded>, ctx: Arc<Context>) -> Result<Action, Error> {
+    ctx.turns.take(|| pass(cluster, ctx.clone())).await
 }
 
 async fn pass(cluster: Arc<Guarded>, ctx: Arc<Context>) -> Result<Action, Error> {

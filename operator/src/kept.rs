@@ -41,11 +41,16 @@ impl Kept {
 
     /// Keeps what was read, if nothing has changed since the look began. What no watch tells of is
     /// not kept.
-    pub fn keep(&self, key: &Key, mark: Mark, version: String, inventory: &Inventory) {
+    pub fn keep(&self, key: &Key, mark: Mark, version: String, mut inventory: Inventory) {
+        // Who set which field is most of an object, and needed only to mend it, after another look.
+        let all = [&mut inventory.seen.objects, &mut inventory.pools.seen.objects];
+        for (_, object) in all.into_iter().flatten().flatten() {
+            Arc::make_mut(object)["metadata"]["managedFields"].take();
+        }
         let mut entries = self.0.lock().expect("no holder panics");
         let entry = entries.entry(key.clone()).or_default();
         if entry.changes == mark.0 && inventory.is_watched(&key.1) {
-            entry.read = Some((version, inventory.clone()));
+            entry.read = Some((version, inventory));
         }
     }
 

@@ -14,6 +14,7 @@ pub mod members;
 pub mod metrics;
 pub mod password;
 pub mod telling;
+pub mod turns;
 
 pub mod error;
 pub mod scrape;

@@ -35,6 +35,7 @@ use crate::lease::Guard;
 use crate::metrics::Metrics;
 use crate::pools;
 use crate::telling::Teller;
+use crate::turns::Turns;
 
 /// When to look again at pools of observers that something was done for.
 const POOLS_AGAIN: Duration = Duration::from_secs(5);
@@ -88,6 +89,8 @@ pub struct Context {
     pub kept: Kept,
     /// Passes under way, and since when.
     pub passes: Passes,
+    /// Whose pass may begin.
+    pub turns: Turns,
     /// When this process started.
     pub start: Instant,
     /// By namespace and name: passes that failed in a row.
@@ -214,7 +217,7 @@ pub async fn reconcile(ctx: &Context, seen: &ZabCluster) -> Result<Action, Error
     }
     if is_at_rest {
         let version = cluster.resource_version().unwrap_or_default();
-        ctx.kept.keep(&key, mark, version, &inventory);
+        ctx.kept.keep(&key, mark, version, inventory);
     }
     // Only now: what the status does not say yet is to be noticed again.
     ctx.memories.lock().expect("no holder panics").insert(key, plan.memory);

@@ -18,6 +18,7 @@ use zab_operator::lease::{Election, Guard};
 use zab_operator::metrics::Metrics;
 use zab_operator::reconcile::{Context, Passes, reconcile, report_unreadable};
 use zab_operator::telling::Teller;
+use zab_operator::turns::Turns;
 
 use stand_in::{NAMESPACE, StandIn};
 
@@ -42,6 +43,7 @@ fn operator(client: &Client, guard: &Guard) -> Context {
         contentions: Mutex::new(HashMap::new()),
         kept: Kept::default(),
         passes: Passes::default(),
+        turns: Turns::default(),
         start: Instant::now(),
         failures: Mutex::new(HashMap::new()),
     }
