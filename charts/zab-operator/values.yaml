@@ -32,6 +32,10 @@ crds:
   # other means.
   install: true
 
+# With the definition, a ValidatingAdmissionPolicy that refuses nothing: kubectl warns of a zone whose loss
+# takes the majority.
+admissionWarnings: true
+
 # The only namespaces to watch; all if there are none. With namespaces the operator has no rights outside
 # of them.
 watchNamespaces: []

@@ -14,12 +14,12 @@ use planner::crd::ZabCluster;
 use planner::crd::status::Role;
 use planner::desired::{Desired, Settings};
 use planner::ensemble::{Configuration, Ensemble, Observer};
-use planner::inventory::Table;
+use planner::inventory::{Orders, Table};
 use planner::names::{DYNAMIC_CFG_KEY, ZOO_CFG_KEY};
 use planner::objects::{config_map, pods};
 use planner::plan::step::{Leader, Observing, Reconfiguration, Succession};
 use planner::quorum::ServerId;
-use planner::server_page::ServerReport;
+use planner::server_page::{Hold, ServerReport};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
@@ -517,4 +517,42 @@ fn an_observer_comes_and_goes_while_a_single_voter_leads() {
     block_on(members::change_observers(leader, PASSWORD, &leaves)).unwrap();
     let one = servers.reports(&[1], |all| all[0].configuration > both[0].configuration);
     assert_eq!((&one[0].voters, one[0].epoch), (&ids(&[1]), both[0].epoch));
+}
+
+#[test]
+fn a_server_holds_still_on_the_volume_of_another_or_fenced_and_begins_anew_when_told_to() {
+    let rendered = rendered(3);
+    let mut servers = Servers::new(&rendered, &[]);
+    [1, 2].into_iter().for_each(|id| servers.start(id));
+    let first = servers.reports(&[1, 2], |reports| reports.iter().all(|it| it.serving)).remove(0);
+    let volume = servers.home(3).directory.join("data");
+    std::fs::create_dir(volume.join("version-2")).unwrap();
+    for file in ["myid", "version-2/zab-incarnation", "version-2/currentEpoch"] {
+        std::fs::copy(servers.home(1).directory.join("data").join(file), volume.join(file))
+            .unwrap();
+    }
+    let start = |servers: &mut Servers, fenced: Option<u8>, anew: Option<u8>| {
+        let orders = Orders { fenced: fenced.map(ServerId), anew: anew.map(ServerId) };
+        let table = Table { orders, ..Table::new(&rendered.ensemble) };
+        let map = config_map::members(&rendered.desired, &table);
+        servers.tell(map.value["data"][DYNAMIC_CFG_KEY].as_str().unwrap());
+        servers.start(3);
+        servers.reports(&[3], |reports| reports[0].serving || reports[0].hold.is_some()).remove(0)
+    };
+    let misplaced = Hold::Misplaced(ServerId(1));
+    for (is_founding, fenced, anew, hold) in [
+        (true, None, Some(3), misplaced),
+        (false, None, None, misplaced),
+        (false, Some(2), Some(2), misplaced),
+        (false, Some(3), Some(3), Hold::Fenced),
+    ] {
+        servers.is_founding = is_founding;
+        assert_eq!(start(&mut servers, fenced, anew).hold, Some(hold));
+        servers.kill(3);
+        assert_eq!(std::fs::read_dir(volume.join("version-2")).unwrap().count(), 2);
+    }
+    let anew = start(&mut servers, None, Some(3));
+    assert!(anew.serving && anew.incarnation.is_some() && anew.incarnation != first.incarnation);
+    assert!(volume.join("version-2.of-server-1.1/currentEpoch").exists());
+    assert_eq!(std::fs::read_to_string(volume.join("myid")).unwrap(), "3");
 }

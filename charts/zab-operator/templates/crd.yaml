@@ -22,6 +22,10 @@ spec:
       jsonPath: .spec.replicas
       name: Voters
       type: integer
+    - description: Voters in the configuration that the servers have committed
+      jsonPath: .status.replicas
+      name: Voting
+      type: integer
     - description: Voters that serve clients in step with the leader
       jsonPath: .status.readyReplicas
       name: Ready
@@ -141,6 +145,32 @@ spec:
                     minLength: 1
                     pattern: ^[A-Za-z0-9_][A-Za-z0-9._-]*$
                     type: string
+                type: object
+              maintenance:
+                default:
+                  paused: false
+                  stopped: false
+                description: Pause the operator, stop the ensemble, or fence a server.
+                properties:
+                  fenced:
+                    description: |-
+                      Pod of a server that is to take no part and to leave its data alone, as soon as the others
+                      can do without it. Pod and volume stay, to be looked at. Meanwhile no other server is
+                      restarted, and the members stay as they are.
+                    maxLength: 63
+                    type: string
+                  paused:
+                    default: false
+                    description: |-
+                      While true the operator reports and carries nothing out, not the other two fields here
+                      either.
+                    type: boolean
+                  stopped:
+                    default: false
+                    description: |-
+                      While true no server runs, nor any observer. Volumes stay, and the ensemble goes on with
+                      them afterwards.
+                    type: boolean
                 type: object
               pods:
                 default:
@@ -536,7 +566,7 @@ spec:
             type: object
             x-kubernetes-validations:
             - fieldPath: .replicas
-              message: "replicas counts voters and must be 1, 3, 5, 7, 9 or 11: an even count survives no more failures than one voter less"
+              message: "replicas counts voters and must be 1, 3, 5, 7, 9 or 11: an even count survives no more failures than one voter less (a majority of 4 is 3, and of 3 is 2: both survive one; of 6 it is 4, and of 5 it is 3: both survive two)"
               rule: self.replicas in [1, 3, 5, 7, 9, 11]
             - fieldPath: .zones
               message: "all zones are draining: at least one must be Active, and hold the voters"
@@ -571,6 +601,11 @@ spec:
             - fieldPath: .preferredLeaderZones
               message: preferredLeaderZones has a name that is none of zones[].name
               rule: self.preferredLeaderZones.all(name, self.zones.exists(z, z.name == name))
+            - fieldPath: .maintenance.fenced
+              message: "the only voter cannot be fenced: nobody would be served; set maintenance.stopped for that"
+              rule: >-
+                self.replicas > 1 || !has(self.maintenance.fenced) || self.maintenance.fenced
+                == ''
           status:
             description: >-
               What the operator last saw and what it is doing. Written only when something
@@ -665,6 +700,9 @@ spec:
                       description: Server id, never reused.
                       format: int32
                       type: integer
+                    incarnation:
+                      description: "The life of its data, as it last reported it: another one after its volume was lost."
+                      type: string
                     pod:
                       description: Name of its pod.
                       type: string
@@ -682,6 +720,8 @@ spec:
                       - Observer
                       - Looking
                       - Standalone
+                      - Fenced
+                      - Misplaced
                       - Unknown
                       type: string
                     synced:

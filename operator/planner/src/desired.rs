@@ -9,8 +9,8 @@ use thiserror::Error;
 
 use crate::crd::ZabCluster;
 use crate::crd::spec::{
-    DataVolume, Disruption, Image, Recovery, Rollout, Services, Storage, ZabClusterSpec, Zone,
-    ZoneFailurePolicy, ZoneState,
+    DataVolume, Disruption, Image, Mode, Recovery, Rollout, Services, Storage, ZabClusterSpec,
+    Zone, ZoneFailurePolicy, ZoneState,
 };
 use crate::crd::status::ImageDefaults;
 use crate::ensemble::{Ensemble, Placement, ZoneVoters};
@@ -98,6 +98,10 @@ pub struct Desired {
     pub rollout: Rollout,
     /// Whether to go on without a majority.
     pub recovery: Recovery,
+    /// Whether all this is to be carried out now.
+    pub mode: Mode,
+    /// Pod of the server that is to take no part.
+    pub fenced: Option<String>,
 }
 
 impl Desired {
@@ -153,6 +157,8 @@ impl Desired {
             disruption: spec.disruption.clone(),
             rollout: spec.rollout.clone(),
             recovery: spec.recovery.clone(),
+            mode: spec.maintenance.mode(),
+            fenced: Some(spec.maintenance.fenced.clone()).filter(|pod| !pod.is_empty()),
         }
     }
 

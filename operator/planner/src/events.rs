@@ -3,8 +3,9 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use crate::crd::ZabClusterStatus;
-use crate::crd::status::{HaltCause, RolloutPhase};
+use crate::crd::status::{HaltCause, Member, RolloutPhase};
 use crate::outcome::{Failure, Outcome};
+use crate::plan::recovery::GOES_ON_ALONE;
 use crate::plan::step::{Step, Succession};
 use crate::words::{ConditionType, EventReason, Reason, Truth};
 
@@ -85,6 +86,8 @@ pub fn notices(
             "The ensemble has formed.".to_owned(),
         ));
     }
+    notices.extend(members(before, after));
+    notices.extend(recovery(before, after, outcome));
     notices.extend(leadership(before, after));
     notices.extend(rollout(before, after));
     notices.extend(conditions(before, after));
@@ -107,6 +110,62 @@ pub fn other_operator(own: &str, other: &str) -> Notice {
 
 fn normal(reason: EventReason, action: &'static str, note: String) -> Notice {
     Notice { worry: Worry::Normal, reason, action, note, pod: None }
+}
+
+fn warning(reason: EventReason, action: &'static str, note: String) -> Notice {
+    Notice { worry: Worry::Warning, ..normal(reason, action, note) }
+}
+
+/// Who has come, gone, or lost its data.
+fn members(before: &ZabClusterStatus, after: &ZabClusterStatus) -> Vec<Notice> {
+    // Founders are told of together, and a status that was wiped says nothing.
+    if !before.bootstrapped || before.members.is_empty() {
+        return Vec::new();
+    }
+    let only_in = |one: &[Member], other: &[Member]| {
+        let only = one.iter().filter(|it| other.iter().all(|other| other.id != it.id));
+        let named: Vec<String> = only.map(|it| format!("{} ({})", it.id, it.pod)).collect();
+        (!named.is_empty()).then(|| named.join(", "))
+    };
+    let joining = only_in(&after.members, &before.members).map(|servers| {
+        let note = format!("Servers that start without a vote, and learn everything: {servers}.");
+        normal(EventReason::MembersJoining, "Join", note)
+    });
+    let removed = only_in(&before.members, &after.members).map(|servers| {
+        let note = format!("Servers that the voters do without, and that are stopped: {servers}.");
+        normal(EventReason::MembersRemoved, "Remove", note)
+    });
+    let replaced = after.members.iter().filter_map(|Member { id, pod, incarnation, .. }| {
+        let old = before.members.iter().find(|old| old.id == *id)?.incarnation.as_ref()?;
+        let new = incarnation.as_ref().filter(|new| *new != old)?;
+        let note = format!(
+            "Server {id} ({pod}) has lost its data (incarnation {new}, before {old}). An \
+             empty server has no vote until it has learned everything from a leader."
+        );
+        let notice = warning(EventReason::VolumeReplaced, "Observe", note);
+        Some(Notice { pod: Some(pod.clone()), ..notice })
+    });
+    joining.into_iter().chain(removed).chain(replaced).collect()
+}
+
+/// That a majority is lost, and from whom the ensemble goes on.
+fn recovery(
+    before: &ZabClusterStatus,
+    after: &ZabClusterStatus,
+    outcome: &Outcome,
+) -> Option<Notice> {
+    let mut restarts = outcome.done.iter().filter_map(Step::restart);
+    if let Some(survivor) = restarts.find(|restart| restart.why == GOES_ON_ALONE) {
+        let note = format!(
+            "The ensemble goes on from {} alone. Writes that only others had are given up.",
+            survivor.pod
+        );
+        return Some(warning(EventReason::RecoveryStarted, "Recover", note));
+    }
+    let is_required = |it: &Condition| is(it, ConditionType::RecoveryRequired, Truth::True);
+    let required = after.conditions.iter().find(|it| is_required(it))?;
+    let is_news = !before.conditions.iter().any(is_required);
+    is_news.then(|| warning(EventReason::RecoveryRequired, "Observe", required.message.clone()))
 }
 
 fn leadership(before: &ZabClusterStatus, after: &ZabClusterStatus) -> Option<Notice> {
@@ -146,7 +205,9 @@ fn rollout(before: &ZabClusterStatus, after: &ZabClusterStatus) -> Option<Notice
         RolloutPhase::Paused => Some(normal(
             EventReason::RolloutPaused,
             "Roll",
-            format!("Revision {target} waits for spec.rollout.paused to become false."),
+            format!(
+                "Revision {target} waits while spec.rollout.paused or spec.maintenance holds it back."
+            ),
         )),
         RolloutPhase::Halted => {
             let reason = match new.halted_cause {
@@ -156,14 +217,14 @@ fn rollout(before: &ZabClusterStatus, after: &ZabClusterStatus) -> Option<Notice
                 }
             };
             let why = new.halted_reason.clone().unwrap_or_default();
-            Some(Notice { worry: Worry::Warning, ..normal(reason, "Roll", why) })
+            Some(warning(reason, "Roll", why))
         }
     }
 }
 
 fn conditions(before: &ZabClusterStatus, after: &ZabClusterStatus) -> Vec<Notice> {
     // A server that is away because the operator restarts it is no reason to worry, nor is a change
-    // of the members.
+    // of the members, or a stop.
     let planned = before.rollout.as_ref().is_some_and(|rollout| rollout.restarting.is_some());
     EventReason::TOLD
         .iter()
@@ -176,7 +237,8 @@ fn conditions(before: &ZabClusterStatus, after: &ZabClusterStatus) -> Vec<Notice
                 None => Some(truth) == *warn && *type_ != ConditionType::QuorumHealthy,
             };
             let expected = (planned && new.reason == Reason::MembersDown.as_str())
-                || new.reason == Reason::MembersChange.as_str();
+                || new.reason == Reason::MembersChange.as_str()
+                || Reason::STOP.iter().any(|stop| new.reason == stop.as_str());
             changed.then(|| Notice {
                 worry: match Some(truth) == *warn && !expected {
                     true => Worry::Warning,

@@ -306,6 +306,20 @@ pub struct Table {
     /// The latest time that leadership was given to a zone that the spec prefers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_moved: Option<LeaderMoved>,
+    /// What single servers are told when they start.
+    #[serde(flatten)]
+    pub orders: Orders,
+}
+
+/// What single servers are told when they start: see `plan::orders`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Orders {
+    /// This one leaves its data alone and takes no part.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fenced: Option<ServerId>,
+    /// This one sets aside what another server has left on its volume, and begins empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub anew: Option<ServerId>,
 }
 
 impl Table {
@@ -323,6 +337,7 @@ impl Table {
             halted: None,
             recovered: None,
             leader_moved: None,
+            orders: Orders::default(),
         }
     }
 

@@ -19,12 +19,13 @@ use std::collections::BTreeSet;
 
 use crate::crd::ZabObserverPool;
 use crate::crd::pool::PoolZone;
+use crate::crd::spec::Mode;
 use crate::desired::Desired;
 use crate::ensemble::Observer;
 use crate::inventory::{Inventory, Kind, ObjectKey};
 use crate::objects;
 use crate::plan::Report;
-use crate::plan::step::{Draft, Step};
+use crate::plan::step::{Draft, Step, Wait};
 use crate::pool::DesiredPool;
 use crate::revision::{Revision, template_content, template_revision};
 use crate::server::Server;
@@ -63,6 +64,7 @@ pub fn plan(voters: &Report, inventory: &Inventory) -> Plan {
     let mut draft = Draft::default();
     let name = &voters.desired.name;
     match (unread(theirs), good(voters, inventory).filter(|_| voters.formed)) {
+        _ if voters.desired.mode == Mode::Paused => {}
         (Some(why), _) => {
             let sentence = format!("The objects could not be read: {why}.");
             pools.iter_mut().for_each(|it| it.wait(Reason::ObjectsUnknown, &sentence));
@@ -84,6 +86,12 @@ pub fn plan(voters: &Report, inventory: &Inventory) -> Plan {
             }
             members::plan(voters, inventory, &mut pools, &mut draft);
             remove_old_revisions(used, theirs, &mut draft);
+        }
+    }
+    if let Some(Wait { reason, sentence }) = voters.wait(&Reason::STANDSTILL) {
+        for found in &mut pools {
+            found.waits.clear();
+            found.wait(*reason, format!("In ZabCluster {name}, {sentence}"));
         }
     }
     Plan { steps: draft.steps, pools }

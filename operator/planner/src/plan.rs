@@ -35,16 +35,19 @@ pub mod volumes;
 pub mod scaling;
 
 pub mod notes;
+pub mod orders;
 pub mod provision;
 pub mod restarting;
 
 pub mod leading;
+pub mod maintenance;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::Timestamp;
 
+use crate::crd::spec::Mode;
 use crate::desired::{Desired, Problem};
 use crate::ensemble::Ensemble;
 use crate::inventory::Inventory;
@@ -142,11 +145,20 @@ pub struct Report {
     pub waits: Vec<Wait>,
 }
 
+impl Report {
+    /// The first thing that is waited for for one of these reasons.
+    pub fn wait(&self, reasons: &[Reason]) -> Option<&Wait> {
+        self.waits.iter().find(|wait| reasons.contains(&wait.reason))
+    }
+}
+
 /// Decides.
 pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Clock) -> Plan {
     let mut draft = Draft::default();
     let desired = &pods::checked(desired);
-    let Some(founded) = founding::plan(desired, inventory, &mut draft) else {
+    let is_or_may_be = desired.mode != Mode::Paused || matches!(inventory.record, Ok(Some(_)));
+    let Some(founded) = founding::plan(desired, inventory, &mut draft).filter(|_| is_or_may_be)
+    else {
         let (_, memory) = memory.take_in(desired, &[], None, clock.uptime);
         return not_founded(desired, inventory, draft, memory);
     };
@@ -192,13 +204,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
         now: clock.now,
     };
     let rolling = rolling::assess(&scene);
-    provision::adopt(desired, inventory, &mut draft);
-    let provisioned = provision::plan(&scene, &rolling, &mut draft);
-    change_servers(&scene, &rolling, provisioned, &mut draft);
-    provision::clean_up(&scene, &rolling, &mut draft);
-    let volumes = volumes::plan(desired, ensemble, inventory, &mut draft);
-    volumes::left(desired, inventory, &rolling, &mut draft);
-    leading::plan(&scene, &rolling, &mut draft);
+    let volumes = next_steps(&scene, &rolling, &mut draft);
 
     Plan {
         wake: wake(&draft, &view, &servers),
@@ -220,6 +226,31 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
     }
 }
 
+/// Plans what is done to an ensemble that is on record; says how large its volumes are.
+fn next_steps(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) -> volumes::Resize {
+    let Scene { desired, ensemble, inventory, .. } = *scene;
+    provision::adopt(desired, inventory, draft);
+    match desired.mode {
+        Mode::Paused => {
+            maintenance::pause(scene, rolling, draft);
+            volumes::plan(desired, ensemble, inventory, &mut Draft::default())
+        }
+        Mode::Stopped => {
+            maintenance::stop(scene, rolling, draft);
+            volumes::plan(desired, ensemble, inventory, draft)
+        }
+        Mode::Running => {
+            let provisioned = provision::plan(scene, rolling, draft);
+            change_servers(scene, rolling, provisioned, draft);
+            provision::clean_up(scene, rolling, draft);
+            let volumes = volumes::plan(desired, ensemble, inventory, draft);
+            volumes::left(desired, inventory, rolling, draft);
+            leading::plan(scene, rolling, draft);
+            volumes
+        }
+    }
+}
+
 /// Plans other members, or a restart, once all that servers need is as it should be; never both at
 /// the same time.
 fn change_servers(
@@ -230,14 +261,20 @@ fn change_servers(
 ) {
     let before = draft.steps.len();
     let recovery = recovery::plan(scene, &rolling.templates, draft);
-    let entries = match provisioned {
-        // Of a spec that cannot be carried out it is not known whom it asks for.
-        Provisioned::Yes if scene.desired.problem.is_none() => scaling::plan(scene, rolling, draft),
-        Provisioned::Yes | Provisioned::No => scaling::Entries::default(),
+    let orders = orders::plan(scene, rolling, draft);
+    let is_prepared = provisioned == Provisioned::Yes && orders == scene.orders();
+    let is_free = |draft: &Draft| is_prepared && draft.steps.len() == before;
+    if is_free(draft) {
+        draft.steps.extend(orders::restart(scene, rolling));
+    }
+    // Of a spec that cannot be carried out it is not known whom it asks for.
+    let entries = match is_free(draft) && scene.desired.problem.is_none() {
+        true => scaling::plan(scene, rolling, draft),
+        false => scaling::Entries::default(),
     };
-    let changes = !entries.is_empty() || draft.steps.len() > before;
-    notes::plan(scene, rolling, &entries, recovery, draft);
-    if provisioned == Provisioned::Yes && !changes {
+    let may_restart = is_free(draft) && entries.is_empty();
+    notes::plan(scene, rolling, notes::Decided { entries, recovery, orders }, draft);
+    if may_restart {
         restarting::plan(scene, rolling, draft);
     }
 }
@@ -257,7 +294,10 @@ fn wake(draft: &Draft, view: &QuorumView, servers: &[Server]) -> Duration {
 
 /// The plan without a record of the ensemble, and without permission to make one; or with nothing
 /// that lives, and a spec that cannot be carried out.
-fn not_founded(desired: &Desired, inventory: &Inventory, draft: Draft, memory: Memory) -> Plan {
+fn not_founded(desired: &Desired, inventory: &Inventory, mut draft: Draft, memory: Memory) -> Plan {
+    if desired.mode == Mode::Paused {
+        maintenance::hold_back(&mut draft);
+    }
     Plan {
         steps: draft.steps,
         report: Report {

@@ -4,10 +4,11 @@
 use crate::crd::status::Position;
 use crate::ensemble::{Member, ZoneName};
 use crate::inventory::{Inventory, Kind, ObjectKey, Pod, Process, Ready, Volume};
+use crate::live;
 use crate::names;
 use crate::quorum::majority;
 use crate::revision::template_revision;
-use crate::server_page::ServerReport;
+use crate::server_page::{Hold, ServerReport};
 
 /// Kubelets can be wordy; the reason is at the beginning.
 const DETAIL_CHARS_MAX: usize = 160;
@@ -44,6 +45,8 @@ pub struct Server {
     pub report: Option<ServerReport>,
     /// The ensemble whose data it runs on, if that is another one. It takes no part in this one.
     pub other_ensemble: Option<String>,
+    /// Why it runs and leaves its data alone, if it does. There is no report of it then.
+    pub hold: Option<Hold>,
     /// What all this adds up to.
     pub state: ServerState,
 }
@@ -73,16 +76,20 @@ impl Server {
         let other_ensemble = said
             .and_then(|it| it.ensemble_id.clone())
             .filter(|id| own.is_some_and(|own| own != id));
-        let report = said.filter(|_| other_ensemble.is_none()).cloned();
-        let set = member.pod.rsplit_once('-').map_or("", |(set, _)| set);
+        let hold = said.and_then(|said| said.hold);
+        let report = said.filter(|_| other_ensemble.is_none() && hold.is_none()).cloned();
+        let (set, ordinal) = member.pod.rsplit_once('-').unwrap_or_default();
         let refused = inventory.seen.refusals.get(set).filter(|_| pod.is_none()).cloned();
         let key = ObjectKey { kind: Kind::StatefulSet, name: set.to_owned() };
         let live = inventory.seen.objects.iter().find_map(|objects| objects.get(&key));
+        // A set that is too small for it, a stopped one for instance, tries no revision on it.
+        let live =
+            live.filter(|set| ordinal.parse().is_ok_and(|it: usize| it < live::replicas(set)));
         let awaits = live.and_then(|live| template_revision(live)).filter(|_| pod.is_none());
         let awaits = awaits.map(str::to_owned);
         let member = member.clone();
         let state = ServerState::Unknown;
-        Self { member, has_vote: true, pod, refused, awaits, report, other_ensemble, state }
+        Self { member, has_vote: true, pod, refused, awaits, report, other_ensemble, hold, state }
     }
 
     /// Takes the revision of its pod for the one that it is `equal` to, by its zone and its name.
@@ -186,10 +193,12 @@ impl Server {
                 claims.join(" and ")
             );
         }
-        match inventory.seen.reports.get(&self.member.pod) {
-            Some(Err(why)) => format!("it does not answer: {why}"),
-            Some(Ok(said)) => format!("it says that it is server {}", said.id),
-            None => "it does not answer".to_owned(),
+        match (self.hold, inventory.seen.reports.get(&self.member.pod)) {
+            (Some(Hold::Fenced), _) => "it is fenced".to_owned(),
+            (Some(Hold::Misplaced(owner)), _) => format!("its volume is that of server {owner}"),
+            (None, Some(Err(why))) => format!("it does not answer: {why}"),
+            (None, Some(Ok(said))) => format!("it says that it is server {}", said.id),
+            (None, None) => "it does not answer".to_owned(),
         }
     }
 
@@ -197,6 +206,16 @@ impl Server {
     pub fn is_empty(&self) -> bool {
         let said = self.report.as_ref().filter(|said| said.recovery().is_none());
         said.is_some_and(|said| said.epoch == 0 && said.committed == Position::default())
+    }
+
+    /// Whether it says that it is fenced.
+    pub fn is_fenced(&self) -> bool {
+        self.hold == Some(Hold::Fenced)
+    }
+
+    /// Whether it says that its volume is that of another server of this ensemble.
+    pub fn is_misplaced(&self) -> bool {
+        matches!(self.hold, Some(Hold::Misplaced(_))) && self.other_ensemble.is_none()
     }
 
     /// Whether it is up.
@@ -266,12 +285,13 @@ impl Server {
         self.living_pod().is_some_and(|pod| pod.process != Process::Running)
     }
 
-    /// Whether it is known not to run: it has no pod, or the kubelet says that it stopped.
+    /// Whether it is known to take no part: it has no pod, the kubelet says that it stopped, or it
+    /// says so itself.
     pub fn is_away(&self) -> bool {
         match (&self.state, &self.pod) {
             (ServerState::Unknown, _) => false,
             (_, None) => true,
-            (_, Some(pod)) => pod.process != Process::Running,
+            (_, Some(pod)) => pod.process != Process::Running || self.hold.is_some(),
         }
     }
 

@@ -37,6 +37,30 @@ pub struct ServerReport {
     pub version: Option<String>,
     /// The ensemble it belongs to, as the servers call it among themselves, once it knows.
     pub ensemble_id: Option<String>,
+    /// The life of its data: another one whenever it has begun empty.
+    pub incarnation: Option<String>,
+    /// Why it leaves its data alone, if it does. Then it knows nothing of them.
+    pub hold: Option<Hold>,
+}
+
+/// Why a server runs and takes no part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hold {
+    /// The table of members said so when it started.
+    Fenced,
+    /// Its volume is that of this other server.
+    Misplaced(ServerId),
+}
+
+impl Hold {
+    fn read(sample: &Sample<'_>) -> Result<Self, String> {
+        let owner = sample.label("owner").and_then(server_id);
+        match (sample.label("reason").as_deref(), owner) {
+            (Some("fenced"), _) => Ok(Self::Fenced),
+            (Some("misplaced"), Some(owner)) => Ok(Self::Misplaced(owner)),
+            _ => Err(format!("it takes no part: {}", sample.labels)),
+        }
+    }
 }
 
 impl ServerReport {
@@ -49,7 +73,8 @@ impl ServerReport {
     /// Reads from its status page what it says of its ensemble and of its log.
     pub fn with_status(mut self, page: &str) -> Self {
         let status: Value = serde_json::from_str(page).unwrap_or_default();
-        self.ensemble_id = status["ensemble_id"].as_str().map(str::to_owned);
+        self.ensemble_id = status["ensemble_id"].as_str().map(str::to_owned).or(self.ensemble_id);
+        self.incarnation = status["incarnation"].as_str().map(str::to_owned);
         let zxid = status["last_logged"].as_str().and_then(|zxid| zxid.strip_prefix("0x"));
         if let Some(zxid) = zxid.and_then(|zxid| i64::from_str_radix(zxid, 16).ok()) {
             self.logged = Position { epoch: zxid >> 32, counter: zxid & 0xffff_ffff };
@@ -64,10 +89,9 @@ impl ServerReport {
     /// without its quorum series is the page of a server that is not in a quorum.
     pub fn parse(page: &str) -> Result<Self, String> {
         let samples: Vec<Sample<'_>> = page.lines().filter_map(Sample::parse).collect();
+        let series = |name: &str| samples.iter().find(|sample| sample.name == name);
         let number = |name: &str| {
-            samples
-                .iter()
-                .find(|sample| sample.name == name)
+            series(name)
                 .map(|sample| sample.value)
                 .ok_or_else(|| format!("the series {name} is missing"))
         };
@@ -113,11 +137,10 @@ impl ServerReport {
                 .map(|(id, _)| id)
                 .collect(),
             recovery_progress: number("zab_recovery_progress_ratio").unwrap_or(1.0),
-            version: samples
-                .iter()
-                .find(|sample| sample.name == "zab_build_info")
-                .and_then(|sample| sample.label("version")),
-            ensemble_id: None,
+            version: series("zab_build_info").and_then(|sample| sample.label("version")),
+            ensemble_id: series("zab_ensemble_info").and_then(|sample| sample.label("id")),
+            incarnation: None,
+            hold: series("zab_hold_info").map(Hold::read).transpose()?,
         })
     }
 

@@ -13,6 +13,7 @@ use crate::names;
 use crate::outcome::{Failure, Outcome};
 use crate::plan::{Plan, Report};
 use crate::server::Server;
+use crate::server_page::Hold;
 use crate::words::{ConditionType, Reason};
 pub(crate) use conditions::finding::Finding;
 
@@ -63,7 +64,7 @@ pub fn status(
         status.ensemble_id = Some(ensemble.id.clone());
         status.version = versions(found).or(status.version);
         status.membership = membership(found);
-        status.members = members(found);
+        status.members = members(found, &recorded.members);
         status.rollout = rollout::status(found, inventory, outcome, now);
     }
     let findings = conditions::findings(inventory, plan, outcome, &status);
@@ -104,13 +105,22 @@ fn membership(found: &Report) -> Option<Membership> {
     })
 }
 
-fn members(found: &Report) -> Vec<Member> {
+fn members(found: &Report, recorded: &[Member]) -> Vec<Member> {
     let synced = found.view.led().map(|led| led.synced.clone()).unwrap_or_default();
+    let incarnation = |server: &Server| {
+        let said = server.report.as_ref().and_then(|said| said.incarnation.clone());
+        said.or_else(|| recorded.iter().find(|it| it.pod == server.member.pod)?.incarnation.clone())
+    };
     let row = |server: &Server| Member {
         id: i32::from(server.member.id.0),
         pod: server.member.pod.clone(),
         zone: server.member.zone.clone(),
-        role: server.report.as_ref().map_or(Role::Unknown, |said| said.role),
+        role: match server.hold {
+            Some(Hold::Fenced) => Role::Fenced,
+            Some(Hold::Misplaced(_)) => Role::Misplaced,
+            None => server.report.as_ref().map_or(Role::Unknown, |said| said.role),
+        },
+        incarnation: incarnation(server),
         pod_uid: server.pod.as_ref().map(|pod| pod.uid.clone()),
         synced: synced.contains(&server.member.id),
         revision: server.pod.as_ref().and_then(|pod| pod.revision.clone()),

@@ -52,6 +52,8 @@ words! {
         UpdateAvailable,
         /// Is a person needed?
         Stalled,
+        /// Is a majority lost that does not come back by itself?
+        RecoveryRequired,
     }
 }
 
@@ -96,6 +98,10 @@ words! {
         DataLost,
         /// Leaders do not last.
         ElectionStorm,
+        /// A server takes no part, as the spec asks.
+        Fenced,
+        /// A server is to take no part, and still may.
+        Fencing,
         /// Others vote than the operator knows of.
         ForeignVoters,
         /// The ensemble is being founded.
@@ -114,6 +120,8 @@ words! {
         MembersChange,
         /// Servers are not up.
         MembersDown,
+        /// A server has the volume of another one, and may not begin anew.
+        MisplacedVolume,
         /// An object of somebody else has a name that is needed.
         NameTaken,
         /// No majority follows a leader.
@@ -134,6 +142,8 @@ words! {
         OtherDefault,
         /// Volumes hold the data of another ensemble, or of this one with other members.
         OtherEnsembleVolumes,
+        /// The spec forbids the operator to do anything.
+        Paused,
         /// The pods could not be listed.
         PodsUnknown,
         /// A majority follows one leader.
@@ -170,6 +180,10 @@ words! {
         Starting,
         /// A write was refused.
         StepFailed,
+        /// No server runs, as the spec asks.
+        Stopped,
+        /// No server is to run, and some still may.
+        Stopping,
         /// The spec asks for volumes that the ensemble was not founded with.
         StorageElsewhere,
         /// Kubernetes has not taken note of a template yet.
@@ -190,6 +204,11 @@ words! {
 }
 
 impl Reason {
+    /// Why servers are missed by nobody.
+    pub const STOP: [Self; 2] = [Self::Stopping, Self::Stopped];
+    /// Why nothing else of the spec is carried out.
+    pub const STANDSTILL: [Self; 3] = [Self::Paused, Self::Stopping, Self::Stopped];
+
     /// Whether only a person can move on what waits for this reason.
     pub fn needs_a_person(self) -> bool {
         matches!(
@@ -198,6 +217,7 @@ impl Reason {
                 | Self::DataLost
                 | Self::ForeignVoters
                 | Self::InvalidSpec
+                | Self::MisplacedVolume
                 | Self::NameTaken
                 | Self::OtherEnsembleVolumes
                 | Self::RecordDamaged
@@ -226,10 +246,18 @@ pub enum EventReason {
     LeaderMoved,
     /// Others vote than before.
     MembersChanged,
+    /// Servers that are to vote start without a vote.
+    MembersJoining,
+    /// Servers that have no vote any more are stopped.
+    MembersRemoved,
     /// All servers run the revision.
     RolloutComplete,
     /// Another operator looks after the resource.
     OtherOperator,
+    /// A majority is lost for good.
+    RecoveryRequired,
+    /// The ensemble goes on from one survivor.
+    RecoveryStarted,
     /// A rollout was given up.
     RolloutHalted,
     /// A rollout waits for the spec to allow it.
@@ -242,6 +270,8 @@ pub enum EventReason {
     StepFailed,
     /// The resource cannot be read.
     Unreadable,
+    /// A server has begun anew, with nothing.
+    VolumeReplaced,
 }
 
 impl EventReason {
@@ -263,7 +293,11 @@ impl EventReason {
             Self::LeaderElected,
             Self::LeaderMoved,
             Self::MembersChanged,
+            Self::MembersJoining,
+            Self::MembersRemoved,
             Self::OtherOperator,
+            Self::RecoveryRequired,
+            Self::RecoveryStarted,
             Self::RolloutComplete,
             Self::RolloutHalted,
             Self::RolloutPaused,
@@ -271,6 +305,7 @@ impl EventReason {
             Self::ServerRestart,
             Self::StepFailed,
             Self::Unreadable,
+            Self::VolumeReplaced,
         ];
         for (type_, _) in Self::TOLD {
             all.extend(Truth::ALL.iter().map(|truth| Self::Condition(type_, *truth)));

@@ -66,6 +66,12 @@ fn odd_voter_counts_up_to_eleven_are_accepted_and_others_refused() {
 }
 
 #[test]
+fn the_only_voter_cannot_be_fenced() {
+    accepted(json!({ "replicas": 3, "maintenance": { "fenced": "x-0" } }));
+    refused(json!({ "replicas": 1, "maintenance": { "fenced": "x-0" } }), "the only voter");
+}
+
+#[test]
 fn required_zone_safety_is_exactly_that_the_loss_of_any_zone_leaves_a_majority() {
     for voters in [1, 3, 5, 7, 9, 11_i32] {
         for count in 1..=usize::try_from(voters).unwrap() {

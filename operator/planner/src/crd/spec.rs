@@ -5,6 +5,7 @@
 mod config;
 mod disruption;
 mod image;
+mod maintenance;
 mod pods;
 mod recovery;
 mod rollout;
@@ -23,6 +24,7 @@ use config::OWNED_CONFIG_RULE;
 pub use config::{ConfigValue, OWNED_CONFIG_KEYS};
 pub use disruption::{Budget, Disruption, UnhealthyPodEvictionPolicy};
 pub use image::{Image, PullPolicy};
+pub use maintenance::{Maintenance, Mode};
 pub use pods::{Pods, Resources};
 pub use recovery::Recovery;
 pub use rollout::Rollout;
@@ -56,6 +58,12 @@ pub use zones::{Zone, ZoneFailurePolicy, ZoneState};
         type_ = "integer",
         json_path = ".spec.replicas",
         description = "Voters asked for"
+    ),
+    printcolumn(
+        name = "Voting",
+        type_ = "integer",
+        json_path = ".status.replicas",
+        description = "Voters in the configuration that the servers have committed"
     ),
     printcolumn(
         name = "Ready",
@@ -118,7 +126,7 @@ pub use zones::{Zone, ZoneFailurePolicy, ZoneState};
 #[x_kube(
     crates(kube_core = "::kube_core"),
     validation = Rule::new("self.replicas in [1, 3, 5, 7, 9, 11]")
-        .message("replicas counts voters and must be 1, 3, 5, 7, 9 or 11: an even count survives no more failures than one voter less")
+        .message("replicas counts voters and must be 1, 3, 5, 7, 9 or 11: an even count survives no more failures than one voter less (a majority of 4 is 3, and of 3 is 2: both survive one; of 6 it is 4, and of 5 it is 3: both survive two)")
         .field_path(".replicas"),
     validation = Rule::new("self.zones.size() == 0 || self.zones.exists(z, z.state == 'Active')")
         .message("all zones are draining: at least one must be Active, and hold the voters")
@@ -147,6 +155,9 @@ pub use zones::{Zone, ZoneFailurePolicy, ZoneState};
     validation = Rule::new("self.preferredLeaderZones.all(name, self.zones.exists(z, z.name == name))")
         .message("preferredLeaderZones has a name that is none of zones[].name")
         .field_path(".preferredLeaderZones"),
+    validation = Rule::new("self.replicas > 1 || !has(self.maintenance.fenced) || self.maintenance.fenced == ''")
+        .message("the only voter cannot be fenced: nobody would be served; set maintenance.stopped for that")
+        .field_path(".maintenance.fenced"),
 )]
 pub struct ZabClusterSpec {
     /// Number of voters: 1, 3, 5, 7, 9 or 11. A change restarts no server: new ones are brought in
@@ -216,6 +227,10 @@ pub struct ZabClusterSpec {
     /// How to go on when a majority of the servers is lost for good.
     #[serde(default)]
     pub recovery: Recovery,
+
+    /// Pause the operator, stop the ensemble, or fence a server.
+    #[serde(default)]
+    pub maintenance: Maintenance,
 
     /// The Services.
     #[serde(default)]

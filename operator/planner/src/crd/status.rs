@@ -111,6 +111,9 @@ pub struct Member {
     pub pod_uid: Option<String>,
     /// Whether the leader counts it as synchronized.
     pub synced: bool,
+    /// The life of its data, as it last reported it: another one after its volume was lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub incarnation: Option<String>,
     /// Revision of the pod template it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,
@@ -129,6 +132,10 @@ pub enum Role {
     Looking,
     /// It is alone.
     Standalone,
+    /// It takes no part, as spec.maintenance.fenced asks.
+    Fenced,
+    /// It takes no part, because its volume is that of another server.
+    Misplaced,
     /// It did not answer.
     Unknown,
 }

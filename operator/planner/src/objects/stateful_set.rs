@@ -14,7 +14,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use serde_json::Value;
 
 use super::Object;
-use crate::crd::spec::{Claim, Storage, WhenScaled};
+use crate::crd::spec::{Claim, Mode, Storage, WhenScaled};
 use crate::desired::Desired;
 use crate::ensemble::{ZoneName, ZoneVoters};
 use crate::inventory::Kind;
@@ -88,7 +88,11 @@ fn set(
     revision: &Revision,
     storage: &Storage,
 ) -> Object {
-    let Shape { name, selector, replicas, update, min_ready_seconds, when_gone } = shape;
+    let Shape { name, selector, replicas, update, min_ready_seconds, when_gone } =
+        match desired.mode {
+            Mode::Stopped => Shape { replicas: 0, when_gone: "Retain", ..shape },
+            Mode::Running | Mode::Paused => shape,
+        };
     let set = StatefulSet {
         metadata: ObjectMeta { name: Some(name), ..ObjectMeta::default() },
         spec: Some(StatefulSetSpec {

@@ -1,5 +1,6 @@
 //! The objects of a pool, and the volumes of its observers.
 
+use crate::crd::spec::Mode;
 use crate::desired::Desired;
 use crate::ensemble::{Ensemble, Observer, ZoneName};
 use crate::inventory::{Inventory, Kind, ObjectKey};
@@ -96,8 +97,10 @@ fn sets(
     // First the others must serve.
     let is_up = |pod: &str| found.servers.iter().any(|it| it.member.pod == pod && it.is_up());
     let are_others_up = pool.places.iter().all(|place| is_up(&place.pod));
+    let is_stopped = desired.mode == Mode::Stopped;
+    let stopping = if is_stopped && !are_others_up { left.clone() } else { Vec::new() };
     left.retain(|_| are_others_up);
-    if are_others_up {
+    if are_others_up || is_stopped {
         draft.steps.extend(forgotten_sets(found, theirs));
     }
     for zone in left {
@@ -113,7 +116,7 @@ fn sets(
         Some(before.is_same_in(zone, revision))
     });
     let mut sets = Vec::new();
-    for zone in &pool.zones {
+    for zone in pool.zones.iter().chain(stopping) {
         let live = live(zone).map(|(_, live)| live.as_ref());
         // A server that is not in the table would not start. If the table was lost, those that run
         // go on.

@@ -167,8 +167,8 @@ fn election_storm(rollout: &RolloutStatus, now: Timestamp) -> Option<Halt> {
 
 /// What to say of a server that was restarted onto `target` and is not back in time.
 fn not_back(scene: &Scene<'_>, server: &Server, target: &str) -> Option<Halt> {
-    // One that is about to join may never have run anything.
-    if !server.has_vote {
+    // One that is about to join may never have run anything, and one that holds still does not try.
+    if !server.has_vote || server.hold.is_some() {
         return None;
     }
     let allowed = scene.desired.rollout.member_timeout_seconds;

@@ -15,25 +15,31 @@ use super::step::{Draft, Step};
 use super::wording::listed;
 use crate::desired::Desired;
 use crate::ensemble::{Configuration, Member};
-use crate::inventory::{Halted, Inventory, Recovered, StoredTable, Table};
+use crate::inventory::{Halted, Inventory, Orders, Recovered, StoredTable, Table};
 use crate::objects::config_map;
 use crate::quorum::ServerId;
 use crate::quorum_view::Led;
 use crate::server::Server;
 
+/// What a pass has decided that servers are to read in the table.
+#[derive(Default)]
+pub struct Decided {
+    /// Who comes and who left.
+    pub entries: Entries,
+    /// The answer to a recovery that was asked for.
+    pub recovery: Option<Recovery>,
+    /// All orders that are to hold.
+    pub orders: Orders,
+}
+
 /// Plans to note what is new.
-pub fn plan(
-    scene: &Scene<'_>,
-    rolling: &Rolling,
-    entries: &Entries,
-    recovery: Option<Recovery>,
-    draft: &mut Draft,
-) {
+pub fn plan(scene: &Scene<'_>, rolling: &Rolling, decided: Decided, draft: &mut Draft) {
     let (inventory, led) = (scene.inventory, scene.view.led());
     let Some(stored) = inventory.members() else { return };
     let mut table = stored.table.clone();
-    let mut purposes = note_members(&mut table, entries);
-    match recovery {
+    let mut purposes = note_members(&mut table, &decided.entries);
+    purposes.extend(note_orders(&mut table, decided.orders));
+    match decided.recovery {
         Some(Recovery::From(survivor, recovered)) => {
             purposes.push(format!("go on from server {survivor} alone"));
             table.configuration = Some(recovery::alone(scene, survivor));
@@ -119,6 +125,17 @@ fn note_members(table: &mut Table, entries: &Entries) -> Vec<String> {
         table.former.extend(left);
     }
     purposes
+}
+
+/// Notes what single servers are told.
+fn note_orders(table: &mut Table, orders: Orders) -> impl Iterator<Item = String> + use<> {
+    let old = std::mem::replace(&mut table.orders, orders);
+    let changes =
+        [(old.fenced, orders.fenced, "is fenced"), (old.anew, orders.anew, "begins anew")];
+    changes.into_iter().filter(|(old, new, _)| old != new).map(|(_, new, what)| match new {
+        Some(id) => format!("note that server {id} {what}"),
+        None => format!("note that nobody {what}"),
+    })
 }
 
 /// Withdraws a recovery that was overtaken: others serve by an earlier configuration. The survivor

@@ -12,7 +12,26 @@ pub enum Phase {
     /// Servers are being restarted.
     Rolling,
     /// The spec forbids restarts.
-    Paused,
+    Paused(Pause),
     /// It was given up, for this reason.
     Halted(Halt),
+}
+
+/// What forbids restarts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pause {
+    /// The rollout alone is paused.
+    Rollout,
+    /// The operator is paused, the ensemble stopped, or a server fenced.
+    Maintenance,
+}
+
+impl Pause {
+    /// The part of the spec that says so.
+    pub fn field(self) -> &'static str {
+        match self {
+            Self::Rollout => "spec.rollout.paused",
+            Self::Maintenance => "spec.maintenance",
+        }
+    }
 }

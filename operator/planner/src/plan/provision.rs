@@ -9,6 +9,7 @@ use super::patience::{self, STUCK_SECONDS};
 use super::rolling::Rolling;
 use super::scene::Scene;
 use super::step::{Draft, Step};
+use crate::crd::spec::Mode;
 use crate::desired::Desired;
 use crate::ensemble::{ZoneName, ZoneVoters};
 use crate::inventory::{Inventory, Kind, ObjectKey, Pod};
@@ -58,15 +59,8 @@ pub fn plan(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) -> Provisio
     }
     wanted.extend(budget);
     wanted.extend(ensemble.zones().iter().filter_map(|zone| {
-        let revision = rolling.templates.get(&zone.name)?;
-        let live = objects.get(&objects::set_key(&desired.name, &zone.name)).map(AsRef::as_ref);
-        let is_taken = live.is_some_and(|live| !objects::is_ours(live, desired));
-        if is_taken && scene.membership.is_left(ensemble, &zone.name) {
-            return None;
-        }
-        let storage = stateful_set::claimed(&desired.storage, live);
-        let zone = ZoneVoters { name: zone.name.clone(), voters: pods_of(scene, zone, live) };
-        Some(stateful_set::stateful_set(desired, &zone, revision, &storage))
+        let live = objects.get(&objects::set_key(&desired.name, &zone.name));
+        set(scene, rolling, zone, live.map(AsRef::as_ref))
     }));
     draft.wait_for(Reason::InvalidSpec, nowhere(scene, rolling, objects));
     let taken = wanted.iter().filter_map(|object| taken(&object.key, objects, desired));
@@ -98,6 +92,30 @@ pub fn plan(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) -> Provisio
         true => Provisioned::No,
         false => Provisioned::Yes,
     }
+}
+
+/// What the StatefulSet of a zone is to be, unless it is left as it is.
+fn set(
+    scene: &Scene<'_>,
+    rolling: &Rolling,
+    zone: &ZoneVoters,
+    live: Option<&Value>,
+) -> Option<Object> {
+    let desired = scene.desired;
+    // One whose template is to stay still stops, and starts again.
+    let as_it_is = || {
+        let live =
+            live.filter(|live| desired.mode == Mode::Stopped || live::replicas(live) == 0)?;
+        scene.revision(template_revision(live)?)
+    };
+    let revision = rolling.templates.get(&zone.name).cloned().or_else(as_it_is)?;
+    let is_taken = live.is_some_and(|live| !objects::is_ours(live, desired));
+    if is_taken && scene.membership.is_left(scene.ensemble, &zone.name) {
+        return None;
+    }
+    let storage = stateful_set::claimed(&desired.storage, live);
+    let zone = ZoneVoters { name: zone.name.clone(), voters: pods_of(scene, zone, live) };
+    Some(stateful_set::stateful_set(desired, &zone, &revision, &storage))
 }
 
 /// How many pods the disruption budget is for.
@@ -224,13 +242,17 @@ pub fn clean_up(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) {
 /// Deletes the StatefulSets of zones that all their servers have left, and pods that somebody left
 /// behind who deleted such a set. Volumes do not go with them.
 fn remove_left_sets(scene: &Scene<'_>, draft: &mut Draft) {
-    let (Some(stored), Ok(objects), Some(led)) =
-        (scene.inventory.members(), &scene.inventory.seen.objects, scene.view.led())
+    let (Some(stored), Ok(objects)) = (scene.inventory.members(), &scene.inventory.seen.objects)
     else {
         return;
     };
+    let needed = match scene.view.led() {
+        Some(led) => &led.voters,
+        None if scene.desired.mode == Mode::Stopped => &BTreeSet::new(),
+        None => return,
+    };
     let former = &stored.table.former;
-    let voting = former.iter().filter(|member| led.voters.contains(&member.id));
+    let voting = former.iter().filter(|member| needed.contains(&member.id));
     let used: BTreeSet<&ZoneName> =
         scene.ensemble.members.iter().chain(voting).map(|member| &member.zone).collect();
     let left: BTreeSet<&ZoneName> = former.iter().map(|member| &member.zone).collect();
@@ -243,7 +265,7 @@ fn remove_left_sets(scene: &Scene<'_>, draft: &mut Draft) {
     let pods = scene.inventory.seen.pods.as_ref().ok();
     let gone = former.iter().filter(|member| {
         let key = objects::set_key(&scene.desired.name, &member.zone);
-        !led.voters.contains(&member.id) && !objects.contains_key(&key)
+        !needed.contains(&member.id) && !objects.contains_key(&key)
     });
     draft.steps.extend(gone.filter_map(|member| {
         let pod = pods?.get(&member.pod).filter(|pod| !pod.terminating)?;

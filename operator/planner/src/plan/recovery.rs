@@ -33,6 +33,9 @@ const EMPTY_SECONDS: i64 = 60;
 /// they would keep their own when they come back. Servers believe in 65,536 at most.
 const EPOCHS_MISSED: i64 = 10_000;
 
+/// Why the survivor is restarted.
+pub const GOES_ON_ALONE: &str = "it goes on alone, as spec.recovery asks";
+
 /// How far a server has come: the epoch of its history, and the last transaction in its log. Who
 /// has most would win an election.
 type Reach = (i64, Position);
@@ -141,6 +144,21 @@ fn reach(server: &Server) -> Option<Reach> {
 
 fn reach_of(said: &ServerReport) -> Option<Reach> {
     (said.epoch > 0 && said.recovery().is_none()).then_some((said.epoch, said.logged))
+}
+
+/// Who has data and waits for a leader, with how far it has come, the furthest first.
+pub fn survivors<'a>(servers: impl Iterator<Item = &'a Server>) -> String {
+    // Who serves gets further all the time, and the status would never be at rest.
+    let waiting = servers.filter(|server| server.report.as_ref().is_some_and(|it| !it.serving));
+    let mut found: Vec<_> = waiting.filter_map(|it| Some((reach(it)?, &it.member.pod))).collect();
+    found.sort_by_key(|(reach, _)| std::cmp::Reverse(*reach));
+    let line = |((epoch, last), pod): &(Reach, &String)| {
+        format!("{pod} (epoch {epoch}, zxid {:#x})", last.epoch << 32 | last.counter)
+    };
+    match found.iter().map(line).collect::<Vec<_>>().join(", ") {
+        none if none.is_empty() => "No survivor is seen that waits for a leader.".to_owned(),
+        some => format!("Survivors: {some}."),
+    }
 }
 
 /// The observer that has come furthest. All that it has was acknowledged.
@@ -255,8 +273,7 @@ fn restart_survivor(scene: &Scene<'_>, templates: &Templates, table: &Table) -> 
     if !marks.is_empty() {
         return marks;
     }
-    let restart =
-        || Step::replace_idle(&server.member, pod, "it goes on alone, as spec.recovery asks");
+    let restart = || Step::replace_idle(&server.member, pod, GOES_ON_ALONE);
     let is_due = templates::is_in_place(scene, templates, &server.member.zone);
     is_due.then(restart).into_iter().collect()
 }

@@ -6,10 +6,10 @@ use super::patience::{self, STUCK_SECONDS};
 use super::phase::Phase;
 use super::rolling::Rolling;
 use super::scene::Scene;
-use super::step::{Draft, Restart, Step};
+use super::step::{Draft, Step};
 use super::templates;
 use super::wording::{counted, listed};
-use crate::inventory::{Kind, Ready};
+use crate::inventory::Kind;
 use crate::live;
 use crate::objects;
 use crate::quorum::{ServerId, majority};
@@ -45,12 +45,13 @@ pub fn plan(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) {
         }
         return;
     }
-    if rolling.phase == Phase::Paused {
+    if let Phase::Paused(pause) = rolling.phase {
         tell_of_those_away(scene, draft);
         return draft.wait(
             Reason::RolloutPaused,
             format!(
-                "spec.rollout.paused is true, so these are not restarted: {}.",
+                "Because of {} these are not restarted: {}.",
+                pause.field(),
                 listed(&rolling.stale)
             ),
         );
@@ -201,12 +202,7 @@ fn restart(scene: &Scene<'_>, rolling: &Rolling, server: &Server, note: &str) ->
     let old = pod.revision.as_ref().and_then(|name| scene.revision(name));
     let what =
         old.map_or_else(|| "its revision is not known".to_owned(), |old| new.difference(&old));
-    let why = format!("{what}{note}");
-    Some(match pod.ready {
-        Ready::Since(_) => Step::Evict(Restart::of(&server.member, pod, &why)),
-        // The disruption budget does not count it, and would only protect it from being mended.
-        Ready::NotSince(_) => Step::replace_idle(&server.member, pod, &why),
-    })
+    Some(Step::take_away(&server.member, pod, &format!("{what}{note}")))
 }
 
 /// Whether it serves nobody, neither clients nor the leader.
@@ -263,7 +259,8 @@ fn tell_of_those_away(scene: &Scene<'_>, draft: &mut Draft) {
 
 /// Tells of a server that is not up, if it is not.
 fn tell_if_away(scene: &Scene<'_>, server: &Server, draft: &mut Draft) -> bool {
-    if server.other_ensemble.is_none() {
+    // Of these more has been told.
+    if server.other_ensemble.is_none() && server.hold.is_none() {
         draft.wait_for(why_down(scene, server), sentence(scene, server));
     }
     !server.is_up()

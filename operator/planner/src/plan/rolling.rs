@@ -6,11 +6,12 @@
 use std::collections::BTreeSet;
 
 use super::halting::halt;
-use super::phase::Phase;
+use super::phase::{Pause, Phase};
 use super::recovery;
 use super::scene::Scene;
 use super::templates::{self, Templates};
 use super::turn;
+use crate::crd::spec::Mode;
 use crate::crd::status::{HaltCause, RolloutStatus};
 use crate::quorum::ServerId;
 use crate::quorum_view::QuorumView;
@@ -76,19 +77,22 @@ pub fn assess(scene: &Scene<'_>) -> Rolling {
     let last_good = if all_well { Some(target.clone()) } else { scene.last_good.name.clone() };
     let unproven = last_good.as_ref().is_some_and(|good| *good != target);
     let first = last_good.is_none() || (!all_well && scene.inventory.recorded.rollout.is_none());
+    let is_running = scene.desired.mode == Mode::Running;
     let phase = match halt(scene, &target, unproven) {
         Some(halt) => Phase::Halted(halt),
         None if stale.is_empty() && !unproven && first => Phase::Founding,
         None if stale.is_empty() && !unproven => Phase::Complete,
-        None if scene.desired.rollout.paused => Phase::Paused,
+        None if scene.desired.rollout.paused => Phase::Paused(Pause::Rollout),
+        None if !is_running || scene.fenced().is_some() => Phase::Paused(Pause::Maintenance),
         None => Phase::Rolling,
     };
-    let recovers = recovery::is_under_way(scene);
-    let next = match recovers {
+    // All servers of a stopped ensemble come back at once, and under a pause nobody steps in.
+    let tries_nothing = !is_running || recovery::is_under_way(scene);
+    let next = match tries_nothing {
         true => BTreeSet::new(),
         false => turn::next(scene, &phase, &target, last_good.as_deref()),
     };
-    let halted = recovers || matches!(phase, Phase::Halted(_));
+    let halted = tries_nothing || matches!(phase, Phase::Halted(_));
     let templates = match unproven {
         true => templates::unproven(scene, &next, halted),
         false => templates::proven(scene),

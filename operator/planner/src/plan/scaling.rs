@@ -71,6 +71,10 @@ pub fn plan(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) -> Entries 
         wait(sentence.to_owned());
         return none;
     }
+    if let Some(server) = scene.fenced() {
+        wait(format!("It waits while server {} is fenced.", server.member.id));
+        return none;
+    }
     let QuorumView::Healthy(led) = scene.view else {
         wait("It waits until samples agree that a quorum serves.".to_owned());
         return none;

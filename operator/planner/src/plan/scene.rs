@@ -11,7 +11,7 @@ use super::step::Leader;
 use crate::crd::status::{Position, RolloutStatus};
 use crate::desired::Desired;
 use crate::ensemble::Ensemble;
-use crate::inventory::Inventory;
+use crate::inventory::{Inventory, Orders};
 use crate::memory::Age;
 use crate::quorum::ServerId;
 use crate::quorum_view::{Led, QuorumView};
@@ -88,6 +88,17 @@ impl<'a> Scene<'a> {
     pub fn recovered_epoch(&self) -> i64 {
         let recovered = self.inventory.members().and_then(|it| it.table.recovered.as_ref());
         recovered.map_or(0, |recovered| recovered.epoch)
+    }
+
+    /// What the table of members tells single servers.
+    pub fn orders(&self) -> Orders {
+        self.inventory.members().map(|stored| stored.table.orders).unwrap_or_default()
+    }
+
+    /// The server that is fenced, or will be when it starts next.
+    pub fn fenced(&self) -> Option<&'a Server> {
+        let told = self.orders().fenced;
+        self.servers.iter().find(|server| server.is_fenced() || told == Some(server.member.id))
     }
 
     /// The server `id`.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::ensemble::Member;
-use crate::inventory::{Kind, ObjectKey, Pod, Version, Volume};
+use crate::inventory::{Kind, ObjectKey, Pod, Ready, Version, Volume};
 use crate::names;
 use crate::objects::Object;
 use crate::quorum::ServerId;
@@ -170,6 +170,15 @@ impl Step {
     pub fn replace_idle(member: &Member, pod: &Pod, why: &str) -> Self {
         let restart = Restart::of(member, pod, why);
         Self::ReplaceIdle { restart, resource_version: pod.resource_version.clone() }
+    }
+
+    /// Has the pod of a server made anew, whether that serves or not.
+    pub fn take_away(member: &Member, pod: &Pod, why: &str) -> Self {
+        match pod.ready {
+            Ready::Since(_) => Self::Evict(Restart::of(member, pod, why)),
+            // The disruption budget does not count it, and would only protect it from being mended.
+            Ready::NotSince(_) => Self::replace_idle(member, pod, why),
+        }
     }
 
     /// The pod that it makes anew, if it does.

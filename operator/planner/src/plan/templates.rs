@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::patience;
 use super::scene::Scene;
+use crate::crd::spec::Mode;
 use crate::ensemble::{ZoneName, ZoneVoters};
 use crate::live;
 use crate::objects;
@@ -25,7 +26,7 @@ pub type Templates = BTreeMap<ZoneName, Revision>;
 /// The templates when the target has proved itself, or there never was another.
 ///
 /// Whether there was, is not known while a majority may have formed an ensemble that nobody has
-/// seen yet. Then what there is stays as it is.
+/// seen yet, or will before it has stopped. Then what there is stays as it is.
 pub fn proven(scene: &Scene<'_>) -> Templates {
     let may_have_formed = |server: &&Server| {
         server.may_have_formed() && !patience::has_long_been_useless(scene, server)
@@ -33,7 +34,7 @@ pub fn proven(scene: &Scene<'_>) -> Templates {
     let formed = scene.servers.iter().filter(may_have_formed).count();
     let is_known = scene.last_good.name.is_some()
         || scene.has_never_served()
-        || formed < majority(scene.servers.len());
+        || (scene.desired.mode == Mode::Running && formed < majority(scene.servers.len()));
     let zones = scene.ensemble.zones().into_iter();
     let zones = zones.filter(|zone| is_known || live_template(scene, &zone.name).is_none());
     // A pod without a place could be bound to any.
@@ -117,7 +118,8 @@ fn is_between(scene: &Scene<'_>, server: &Server) -> bool {
         && !patience::gets_no_pod(scene, server)
 }
 
-fn live_template<'a>(scene: &Scene<'a>, zone: &ZoneName) -> Option<&'a str> {
+/// The revision that the StatefulSet of a zone makes pods of now.
+pub fn live_template<'a>(scene: &Scene<'a>, zone: &ZoneName) -> Option<&'a str> {
     let key = objects::set_key(&scene.desired.name, zone);
     let revision = template_revision(scene.inventory.seen.objects.as_ref().ok()?.get(&key)?)?;
     Some(scene.last_good.equal(scene.target, zone, revision, scene.inventory))

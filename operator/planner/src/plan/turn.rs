@@ -91,10 +91,10 @@ fn next_with_quorum(
     last_good: Option<&str>,
 ) -> Option<ServerId> {
     let zones = scene.ensemble.zones();
-    // One on a volume of another ensemble would be no better on another revision.
+    // One on a volume that is not its own would be no better on another revision.
     let stale = scene.servers.iter().filter(|server| {
         let is_stale = server.runs_other_than(target);
-        is_stale && server.other_ensemble.is_none()
+        is_stale && server.other_ensemble.is_none() && server.hold.is_none()
             || patience::gets_no_other_than(scene, server, target)
     });
     let is_any_away = scene.servers.iter().any(|server| server.has_vote && !server.is_up());

@@ -31,6 +31,7 @@ pub(super) fn findings(
     let storage = spec::storage(inventory, found, outcome);
     let carried_out = [&membership, &storage];
     let ready = ready(found, &quorum, &stalled, [&progressing, &degraded], carried_out, status);
+    let recovery = quorum::recovery_required(found, &quorum);
     vec![
         ready,
         quorum::available(found, &quorum),
@@ -42,6 +43,7 @@ pub(super) fn findings(
         storage,
         spec::update_available(&found.desired),
         stalled,
+        recovery,
     ]
 }
 
@@ -57,6 +59,9 @@ fn ready(
     let finding =
         |status, reason, sentence| Finding::new(ConditionType::Ready, status, reason, sentence);
     let because = |other: &Finding| finding(Truth::False, other.reason, other.sentence.clone());
+    if let Some(wait) = found.wait(&Reason::STANDSTILL) {
+        return Finding::because(ConditionType::Ready, Truth::False, wait);
+    }
     if matches!(found.rolling.phase, Phase::Halted(_)) {
         return because(degraded);
     }
@@ -65,6 +70,9 @@ fn ready(
     }
     if stalled.status == Truth::True {
         return because(stalled);
+    }
+    if let Some(wait) = found.wait(&[Reason::Fencing, Reason::Fenced]) {
+        return Finding::because(ConditionType::Ready, Truth::False, wait);
     }
     if !found.formed && degraded.status == Truth::True {
         return because(degraded);
@@ -75,7 +83,7 @@ fn ready(
     if degraded.status != Truth::False {
         return because(degraded);
     }
-    if progressing.status != Truth::False || found.rolling.phase == Phase::Paused {
+    if progressing.status != Truth::False || matches!(found.rolling.phase, Phase::Paused(_)) {
         return because(progressing);
     }
     if let Some(not_yet) = [membership, storage].into_iter().find(|f| f.status == Truth::False) {

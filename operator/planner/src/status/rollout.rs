@@ -26,7 +26,7 @@ pub(super) fn status(
         Phase::Founding => return recorded.cloned(),
         Phase::Complete => RolloutPhase::Complete,
         Phase::Rolling => RolloutPhase::Rolling,
-        Phase::Paused => RolloutPhase::Paused,
+        Phase::Paused(_) => RolloutPhase::Paused,
         Phase::Halted(_) => RolloutPhase::Halted,
     };
     let same = rolling.recorded.as_ref();

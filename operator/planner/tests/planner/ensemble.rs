@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use planner::crd::status::{Position, Role};
 use planner::quorum::{ServerId, majority};
-use planner::server_page::ServerReport;
+use planner::server_page::{Hold, ServerReport};
 
 /// Seconds until a server that joined a leader is synchronized.
 const SYNC_SECONDS: i64 = 2;
@@ -64,6 +64,12 @@ pub(crate) struct Servers {
     pub(crate) ids: BTreeMap<String, ServerId>,
     /// Running servers by pod name.
     pub(crate) running: BTreeMap<String, Server>,
+    /// Servers that run and take no part, by pod name.
+    pub(crate) held: BTreeMap<String, (ServerId, Hold)>,
+    /// Whose the volumes are of pods that have not their own.
+    pub(crate) owners: BTreeMap<String, ServerId>,
+    /// How many volumes each pod has lost.
+    losses: BTreeMap<String, u32>,
     /// Writes held by each pod's volume; absent is an empty database.
     pub(crate) data: BTreeMap<String, u64>,
     /// Volume claims with files of a server. None starts on a part of its files.
@@ -99,6 +105,27 @@ impl Servers {
         self.written.remove(claim);
         self.data.remove(pod);
         self.known.remove(pod);
+        self.owners.remove(pod);
+        *self.losses.entry(pod.to_owned()).or_default() += 1;
+    }
+
+    /// Two pods get each other's volumes.
+    pub(crate) fn exchange_volumes(&mut self, pods: [&str; 2]) {
+        let mut volumes = pods.map(|pod| {
+            let owner = self.owners.remove(pod).unwrap_or(self.ids[pod]);
+            (owner, self.data.remove(pod), self.known.remove(pod))
+        });
+        volumes.reverse();
+        for (pod, (owner, data, known)) in pods.into_iter().zip(volumes) {
+            self.owners.extend((owner != self.ids[pod]).then(|| (pod.to_owned(), owner)));
+            self.data.extend(data.map(|data| (pod.to_owned(), data)));
+            self.known.extend(known.map(|known| (pod.to_owned(), known)));
+        }
+    }
+
+    /// Whether `pod` has a process, one that takes part or not.
+    pub(crate) fn has_process(&self, pod: &str) -> bool {
+        self.running.contains_key(pod) || self.held.contains_key(pod)
     }
 
     /// All volumes are gone: a person has given up what they held.
@@ -289,6 +316,7 @@ impl Servers {
     /// Ends a process. A leader that is asked to hands over first; one that is killed does not.
     pub(crate) fn stop(&mut self, pod: &str) {
         self.running.remove(pod);
+        self.held.remove(pod);
     }
 
     /// Ends leadership without a reason.
@@ -311,7 +339,7 @@ impl Servers {
 
     /// What the server of `pod` says of itself.
     pub(crate) fn report(&self, pod: &str, now: i64) -> Option<ServerReport> {
-        let server = self.running.get(pod)?;
+        let Some(server) = self.running.get(pod) else { return self.held.get(pod).map(held) };
         let leads = self.leader.as_deref() == Some(pod);
         let apart = self.apart.get(pod).copied();
         let leader = self.leader.as_ref().filter(|_| apart.is_none() && !server.is_deaf);
@@ -340,6 +368,29 @@ impl Servers {
             recovery_progress: if self.recovering.contains(pod) { 0.5 } else { 1.0 },
             version: Some("1.0".to_owned()),
             ensemble_id: Some(apart.unwrap_or("e1").to_owned()),
+            incarnation: Some(format!("i{}", self.losses.get(pod).unwrap_or(&0))),
+            hold: None,
         })
+    }
+}
+
+/// What a server says that has not read its data.
+fn held((id, hold): &(ServerId, Hold)) -> ServerReport {
+    ServerReport {
+        id: *id,
+        role: Role::Looking,
+        leader: None,
+        epoch: 0,
+        committed: Position::default(),
+        logged: Position::default(),
+        serving: false,
+        configuration: 0,
+        voters: BTreeSet::new(),
+        synced: BTreeSet::new(),
+        recovery_progress: 0.0,
+        version: Some("1.0".to_owned()),
+        ensemble_id: Some("e1".to_owned()),
+        incarnation: None,
+        hold: Some(*hold),
     }
 }

@@ -10,6 +10,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 mod ensemble;
 mod world;
 
+mod happenings;
+
 mod disasters;
 mod properties;
 mod scripts;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use planner::crd::spec::{Claim, ConfigValue};
+use planner::crd::spec::{Claim, ConfigValue, Maintenance, Mode};
 use planner::inventory::{Inventory, Kind, ObjectKey};
 use planner::memory::Memory;
 use planner::names;
@@ -16,7 +16,8 @@ use planner::words::Reason;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use crate::world::{Hidden, World, WorldPod, key};
+use crate::happenings::{Happening, beginning, happening, mishap};
+use crate::world::{World, WorldPod, key};
 
 /// Seconds in which everything must come right once nothing new happens: the longest is a server
 /// that does not come back, then a halted rollout that a new spec resumes, then a whole rollout.
@@ -28,172 +29,10 @@ const QUIET_LOOKS: u32 = 5;
 /// Between two looks while nothing changes.
 const PAUSE_SECONDS_MAX: i64 = 30;
 
-/// Zones that are asked for.
-const ZONES: [&[&str]; 4] = [&[], &["a", "b", "c"], &["a", "d", "c"], &["b", "e", "a", "d"]];
-
-/// Zones that observers are asked for in: some of them are none of the ensemble's.
-const POOL_ZONES: [&[&str]; 3] = [&[], &["a", "far"], &["b"]];
-
-/// Something that happens.
-#[derive(Clone, Debug)]
-enum Happening {
-    Pass(i64),
-    /// The operator looks, and dies after so many steps.
-    Reconcile(usize),
-    /// The operator remembers what it saw now …
-    Look,
-    /// … and acts upon it later.
-    ActOnOldLook,
-    RestartOperator,
-    Nonce(u8),
-    Image(u8),
-    Tick(u16),
-    Voters(i32),
-    /// Other zones are asked for, if the voters are enough for them.
-    Zones(&'static [&'static str]),
-    /// The leader is to be in the zone of this name, if there is one.
-    LeaderZone(&'static str),
-    /// So many observers are asked for, over zones or not.
-    Pool(i32, &'static [&'static str]),
-    DeletePool,
-    Paused(bool),
-    Grow(u16),
-    /// The log is to have volumes of its own, or none.
-    Log(bool),
-    /// Volumes are to be of this class. Those whose names begin with "no-" have none.
-    Class(&'static str),
-    Crash(usize, i64),
-    Depose,
-    Delete(usize),
-    LoseVolume(usize),
-    /// An object of ours is deleted by hand.
-    Forget(usize),
-    /// The record of the ensemble is deleted by hand.
-    ForgetRecord,
-    /// A part of the status is lost.
-    Wipe(&'static str),
-    Blind(bool),
-    /// A read fails, or works again.
-    Hide(Hidden, bool),
-}
-
-fn hide() -> impl Strategy<Value = Happening> {
-    let reads = [Hidden::Record, Hidden::Objects, Hidden::Revisions, Hidden::Pods, Hidden::Volumes];
-    let fails = prop_oneof![1 => Just(true), 2 => Just(false)];
-    (prop::sample::select(reads.to_vec()), fails)
-        .prop_map(|(read, fails)| Happening::Hide(read, fails))
-}
-
-fn pool() -> impl Strategy<Value = Happening> {
-    (0..4, prop::sample::select(POOL_ZONES.to_vec()))
-        .prop_map(|(replicas, zones)| Happening::Pool(replicas, zones))
-}
-
-fn happening() -> impl Strategy<Value = Happening> {
-    use Happening::{
-        ActOnOldLook, Blind, Crash, Delete, DeletePool, Depose, Grow, Image, LeaderZone, Look,
-        LoseVolume, Nonce, Pass, Paused, Reconcile, RestartOperator, Tick, Voters, Zones,
-    };
-    prop_oneof![
-        12 => (1..15_i64).prop_map(Pass),
-        16 => Just(Reconcile(usize::MAX)),
-        4 => (0..4_usize).prop_map(Reconcile),
-        2 => Just(Look),
-        2 => Just(ActOnOldLook),
-        1 => Just(RestartOperator),
-        2 => (0..3_u8).prop_map(Nonce),
-        2 => (0..4_u8).prop_map(Image),
-        1 => (1..4_u16).prop_map(|tick| Tick(tick * 1000)),
-        1 => prop_oneof![Just(1), Just(3), Just(5), Just(7)].prop_map(Voters),
-        1 => prop::sample::select(ZONES.to_vec()).prop_map(Zones),
-        1 => prop_oneof![Just("a"), Just("b"), Just("")].prop_map(LeaderZone),
-        1 => pool(),
-        1 => Just(DeletePool),
-        1 => any::<bool>().prop_map(Paused),
-        1 => (10..30_u16).prop_map(Grow),
-        2 => (0..5_usize, 5..150_i64).prop_map(|(nth, seconds)| Crash(nth, seconds)),
-        1 => Just(Depose),
-        2 => (0..5_usize).prop_map(Delete),
-        1 => (0..5_usize).prop_map(LoseVolume),
-        1 => any::<bool>().prop_map(Blind),
-        3 => hide(),
-        4 => loss(),
-    ]
-}
-
-/// Something that is derived is lost.
-fn loss() -> impl Strategy<Value = Happening> {
-    let parts = [
-        "",
-        "/bootstrapped",
-        "/ensembleId",
-        "/imageDefaults",
-        "/members",
-        "/membership",
-        "/conditions",
-        "/rollout",
-        "/rollout/lastGood",
-        "/rollout/haltedRevision",
-        "/rollout/haltedReason",
-        "/rollout/restarting",
-        "/rollout/recentElections",
-        "/rollout/committed",
-        "/rollout/haltedCause",
-        "/rollout/haltedServer",
-        "/rollout/asked",
-        "/plan",
-    ];
-    prop_oneof![
-        (0..12_usize).prop_map(Happening::Forget),
-        prop::sample::select(parts.to_vec()).prop_map(Happening::Wipe),
-    ]
-}
-
-/// What happens by itself, in the middle of a rollout.
-fn mishap() -> impl Strategy<Value = Happening> {
-    use Happening::{Blind, Crash, Delete, Depose, Pass, Reconcile, RestartOperator};
-    prop_oneof![
-        8 => (1..15_i64).prop_map(Pass),
-        12 => Just(Reconcile(usize::MAX)),
-        2 => (0..3_usize).prop_map(Reconcile),
-        3 => (0..5_usize, 5..150_i64).prop_map(|(nth, seconds)| Crash(nth, seconds)),
-        2 => (0..5_usize).prop_map(Delete),
-        1 => Just(Depose),
-        1 => Just(RestartOperator),
-        1 => any::<bool>().prop_map(Blind),
-        3 => hide(),
-        3 => loss(),
-    ]
-}
-
-/// What happens while an ensemble is founded.
-fn beginning() -> impl Strategy<Value = Happening> {
-    use Happening::{
-        Blind, Class, Crash, Delete, ForgetRecord, Image, Log, Pass, Reconcile, RestartOperator,
-        Voters,
-    };
-    prop_oneof![
-        12 => (1..6_i64).prop_map(Pass),
-        12 => Just(Reconcile(usize::MAX)),
-        6 => (0..6_usize).prop_map(Reconcile),
-        4 => any::<bool>().prop_map(Log),
-        3 => prop::sample::select(vec!["fast", "slow", "no-such-class"]).prop_map(Class),
-        2 => (0..4_u8).prop_map(Image),
-        1 => prop_oneof![Just(1), Just(3), Just(5)].prop_map(Voters),
-        1 => Just(RestartOperator),
-        1 => any::<bool>().prop_map(Blind),
-        2 => (0..5_usize, 5..60_i64).prop_map(|(nth, seconds)| Crash(nth, seconds)),
-        1 => (0..5_usize).prop_map(Delete),
-        2 => Just(ForgetRecord),
-    ]
-}
-
 /// A world in which things happen.
 struct Story {
     world: World,
     old_look: Option<(Inventory, Memory)>,
-    /// Volumes are lost one at a time: more at once than a minority is beyond any protocol.
-    volume_lost: Option<usize>,
     has_lost_table: bool,
 }
 
@@ -205,7 +44,7 @@ impl Story {
         let storage = if voters == 5 { json!({ "log": { "size": "2Gi" } }) } else { json!({}) };
         let spec = json!({ "replicas": voters, "zones": zones, "storage": storage });
         let world = World::new(spec);
-        Self { world, old_look: None, volume_lost: None, has_lost_table: false }
+        Self { world, old_look: None, has_lost_table: false }
     }
 
     fn happens(&mut self, happening: &Happening) {
@@ -224,28 +63,12 @@ impl Story {
                     world.reconcile_with(&inventory, &memory, usize::MAX);
                 }
             }
-            Happening::RestartOperator => world.memory = Memory::default(),
-            // Each zone needs a voter, and one of three may be lost only if there are three.
-            Happening::Voters(voters)
-                if usize::try_from(*voters).unwrap() < world.cluster.spec.zones.len() => {}
-            Happening::Voters(voters) => world.edit(|spec| spec.replicas = *voters),
-            Happening::Zones(names) => {
-                let voters = usize::try_from(world.cluster.spec.replicas).unwrap();
-                if voters >= names.len() {
-                    world.ask_for_zones(names);
-                }
+            Happening::ActOnMixedLook(seconds, early) => {
+                let (inventory, memory) = (world.slow_look(*seconds, early), world.memory.clone());
+                world.reconcile_with(&inventory, &memory, usize::MAX);
             }
-            Happening::LeaderZone(name) => world.edit(|spec| {
-                let named = spec.zones.iter().filter(|zone| zone.name == *name);
-                spec.preferred_leader_zones = named.map(|zone| zone.name.clone()).collect();
-            }),
-            Happening::Pool(replicas, zones) => world.ask_for_pool("reads", *replicas, zones),
-            Happening::DeletePool => world.delete_pool("reads"),
-            Happening::Paused(paused) => world.edit(|spec| spec.rollout.paused = *paused),
-            Happening::Grow(size) => world.edit(|spec| {
-                let now: u16 = spec.storage.data.claim.size.trim_end_matches("Gi").parse().unwrap();
-                spec.storage.data.claim.size = format!("{}Gi", now.max(*size));
-            }),
+            Happening::ExchangeVolumes(nth) => self.exchange_volumes(*nth),
+            Happening::RestartOperator => world.memory = Memory::default(),
             Happening::Crash(nth, seconds) => {
                 if let Some(pod) = self.nth_pod(*nth) {
                     self.world.crash_for(&pod, *seconds);
@@ -310,14 +133,26 @@ impl Story {
     /// lost in the second in which another server is restarted: both pods are then made from the
     /// one template.
     fn lose_volume(&mut self, nth: usize) {
-        let world = &self.world;
-        let all = world.servers.synced(world.now).len() == world.servers.voters()
-            && world.pods.values().all(|pod| pod.gone_at.is_none());
-        let formed = world.status().bootstrapped && world.servers.voters() > 1;
-        if let Some(pod) = self.nth_pod(nth).filter(|_| all && formed) {
-            self.volume_lost = Some(nth);
+        if let Some(pod) = self.nth_pod(nth).filter(|_| self.bears_loss_of(1)) {
             self.world.lose_volume(&pod);
         }
+    }
+
+    /// The same for two at once.
+    fn exchange_volumes(&mut self, nth: usize) {
+        let voter = |nth| self.nth_pod(nth).filter(|pod| self.world.servers.is_voter(pod));
+        if let (Some(one), Some(other), true) = (voter(nth), voter(nth + 1), self.bears_loss_of(2))
+        {
+            self.world.exchange_volumes([&one, &other]);
+        }
+    }
+
+    fn bears_loss_of(&self, volumes: usize) -> bool {
+        let world = &self.world;
+        world.servers.synced(world.now).len() == world.servers.voters()
+            && world.pods.values().all(|pod| pod.gone_at.is_none())
+            && world.status().bootstrapped
+            && world.servers.voters() > 2 * volumes
     }
 
     fn nothing_went_wrong(&self) {
@@ -385,6 +220,7 @@ impl Story {
         self.world.edit(|spec| {
             spec.image.tag = Some("final".to_owned());
             spec.rollout.paused = false;
+            spec.maintenance = Maintenance::default();
         });
         let end = self.world.now + CALM_SECONDS;
         let (mut quiet, mut pause) = (0, 5);
@@ -435,6 +271,27 @@ impl Story {
 /// The user asks for other servers or volumes.
 fn ask(world: &mut World, edit: &Happening) {
     match edit {
+        // Each zone needs a voter, and one of three may be lost only if there are three.
+        Happening::Voters(voters)
+            if usize::try_from(*voters).unwrap() < world.cluster.spec.zones.len() => {}
+        Happening::Voters(voters) => world.edit(|spec| spec.replicas = *voters),
+        Happening::Zones(names) => {
+            let voters = usize::try_from(world.cluster.spec.replicas).unwrap();
+            if voters >= names.len() {
+                world.ask_for_zones(names);
+            }
+        }
+        Happening::LeaderZone(name) => world.edit(|spec| {
+            let named = spec.zones.iter().filter(|zone| zone.name == *name);
+            spec.preferred_leader_zones = named.map(|zone| zone.name.clone()).collect();
+        }),
+        Happening::Pool(replicas, zones) => world.ask_for_pool("reads", *replicas, zones),
+        Happening::DeletePool => world.delete_pool("reads"),
+        Happening::Paused(paused) => world.edit(|spec| spec.rollout.paused = *paused),
+        Happening::Grow(size) => world.edit(|spec| {
+            let now: u16 = spec.storage.data.claim.size.trim_end_matches("Gi").parse().unwrap();
+            spec.storage.data.claim.size = format!("{}Gi", now.max(*size));
+        }),
         Happening::Nonce(nonce) => {
             world.edit(|spec| spec.rollout.restart_nonce = nonce.to_string());
         }
@@ -453,6 +310,14 @@ fn ask(world: &mut World, edit: &Happening) {
         Happening::Class(class) => world.edit(|spec| {
             spec.storage.data.claim.storage_class_name = Some((*class).to_owned());
         }),
+        Happening::Maintain(mode) => world.edit(|spec| {
+            spec.maintenance.paused = *mode == Mode::Paused;
+            spec.maintenance.stopped = *mode == Mode::Stopped;
+        }),
+        Happening::Fence(nth) => {
+            let pod = world.pods.keys().nth(*nth).cloned().unwrap_or_default();
+            world.edit(|spec| spec.maintenance.fenced = pod);
+        }
         other => unreachable!("{other:?} is no edit"),
     }
 }
@@ -555,6 +420,7 @@ proptest! {
         }
         story.world.blind = false;
         story.world.hidden.clear();
+        story.world.edit(|spec| spec.maintenance = Maintenance::default());
         let end = story.world.now + CALM_SECONDS;
         while !story.has_quorum() && story.world.now < end {
             story.look_for(5);

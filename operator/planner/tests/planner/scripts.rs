@@ -6,7 +6,7 @@
 //! - `reconcile [limit=N]`: one pass, of whose steps only N are carried out.
 //! - `set [image=TAG] [nonce=TEXT] [paused=true] [voters=N] [size=SIZE] [whenScaled=POLICY]
 //!   [leader="a,b"] [class=NAME] [tick=MS] [topology=ZONE:VALUE] [zones="c,b,a"] [drain=ZONE]
-//!   [template=JSON] [claim=ANNOTATION] [recovery=JSON]`: edit the spec.
+//!   [template=JSON] [claim=ANNOTATION] [recovery=JSON] [maintenance=JSON]`: edit the spec.
 //!   Classes whose names begin with "no-" have no volumes, those that begin with "rigid" have some
 //!   that do not grow; images that begin with "bad" cannot be
 //!   pulled, and servers of those that begin with "deaf" run and never get in step.
@@ -19,6 +19,7 @@
 //!   `wait=false` they stay for a second, and while pods have them.
 //! - `mark-volume POD [id=ID]`: somebody adopts it, as the operator advises.
 //! - `swap-volume POD`: it gets a volume with data of another ensemble.
+//! - `exchange-volumes POD POD`: they come back on each other's volumes.
 //! - `hold-back POD`: its server runs, and never gets in step. `recover POD`: because it still
 //!   reads its data. `let-join POD` ends all of these.
 //! - `cut-off POD`: its node is gone, and the pod is deleted without ever being gone.
@@ -195,6 +196,7 @@ fn edit(world: &mut World, key: &str, value: &str) -> Result<(), Box<dyn Error>>
         "recovery" => world.edit(|spec| {
             spec.recovery = serde_json::from_str(value).unwrap();
         }),
+        "maintenance" => world.edit(|spec| spec.maintenance = serde_json::from_str(value).unwrap()),
         "tick" => world.edit(|spec| {
             spec.config.insert("tickTime".to_owned(), ConfigValue(text));
         }),
@@ -223,7 +225,8 @@ fn trouble(
         "delete" => world.terminate(pos(args)?),
         "wipe-status" => world.wipe_status(args.next_pos().unwrap_or_default()),
         "render-otherwise" => world.render_otherwise(),
-        "lose-volume" | "restore-volume" | "delete-volumes" | "mark-volume" => {
+        "exchange-volumes" | "lose-volume" | "restore-volume" | "delete-volumes"
+        | "mark-volume" => {
             trouble_of_volumes(world, name, args)?;
         }
         "forget" => {
@@ -308,6 +311,7 @@ fn trouble_of_volumes(
 ) -> Result<(), Box<dyn Error>> {
     match name {
         "lose-volume" => world.lose_volume(pos(args)?),
+        "exchange-volumes" => world.exchange_volumes([pos(args)?, pos(args)?]),
         "restore-volume" => world.restore_volume(pos(args)?, 10),
         "delete-volumes" if args.take_key("wait").is_some() => {
             world.volumes.values_mut().for_each(|volume| volume.terminating = true);

@@ -272,6 +272,7 @@ impl World {
         let (volumes, now) = (self.volumes.clone(), self.now);
         let mut servers = self.servers.clone();
         servers.running.clear();
+        servers.held.clear();
         servers.leader = None;
         if volumes.values().all(|volume| volume.left.is_some()) {
             // So a person has given up what the members had.

@@ -1,6 +1,7 @@
 //! The answer to the question of a condition, and words that several answers need.
 
 use crate::plan::Report;
+use crate::plan::step::Wait;
 use crate::server::ServerState;
 use crate::words::{ConditionType, Reason, Truth};
 
@@ -26,6 +27,11 @@ impl Finding {
         sentence: impl Into<String>,
     ) -> Self {
         Self { type_, status, reason, sentence: sentence.into() }
+    }
+
+    /// The answer that is so because of what is waited for.
+    pub(crate) fn because(type_: ConditionType, status: Truth, wait: &Wait) -> Self {
+        Self::new(type_, status, wait.reason, &wait.sentence)
     }
 }
 

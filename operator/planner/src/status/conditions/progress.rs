@@ -11,17 +11,21 @@ use crate::server::Server;
 use crate::words::{ConditionType, Reason, Truth};
 
 pub(super) fn progressing(plan: &Plan, outcome: &Outcome, status: &ZabClusterStatus) -> Finding {
+    let (type_, found) = (ConditionType::Progressing, &plan.report);
+    if let Some(wait) = found.wait(&Reason::STANDSTILL) {
+        return Finding::because(type_, (wait.reason == Reason::Stopping).into(), wait);
+    }
+    not_known(type_, found).unwrap_or_else(|| under_way(found, outcome, status))
+}
+
+fn under_way(found: &Report, outcome: &Outcome, status: &ZabClusterStatus) -> Finding {
     let finding = |status, reason, sentence| {
         Finding::new(ConditionType::Progressing, status, reason, sentence)
     };
-    let found = &plan.report;
-    if let Some(not_known) = not_known(ConditionType::Progressing, found) {
-        return not_known;
-    }
     let rolling = &found.rolling;
     let is_settled = matches!(rolling.phase, Phase::Founding | Phase::Complete) && found.formed;
     if let (true, Membership::Changing(change)) = (is_settled, &found.membership) {
-        let wait = found.waits.iter().find(|wait| wait.reason == Reason::MembersChange);
+        let wait = found.wait(&[Reason::MembersChange]);
         let sentence = wait.map_or_else(|| change.sentence(), |wait| wait.sentence.clone());
         return finding(Truth::True, Reason::MembersChange, sentence);
     }
@@ -39,16 +43,17 @@ pub(super) fn progressing(plan: &Plan, outcome: &Outcome, status: &ZabClusterSta
                 counted(usize::try_from(elections).unwrap_or(0), "election"),
             ),
         ),
-        Phase::Paused if rolling.stale.is_empty() => finding(
+        Phase::Paused(pause) if rolling.stale.is_empty() => finding(
             Truth::False,
             Reason::RolloutPaused,
-            "spec.rollout.paused is true. No server is due to be restarted.".to_owned(),
+            format!("{} holds restarts back. No server is due for one.", pause.field()),
         ),
-        Phase::Paused => finding(
+        Phase::Paused(pause) => finding(
             Truth::False,
             Reason::RolloutPaused,
             format!(
-                "spec.rollout.paused holds back the restart of {}.",
+                "{} holds back the restart of {}.",
+                pause.field(),
                 counted(rolling.stale.len(), "server")
             ),
         ),
@@ -96,6 +101,9 @@ pub(super) fn degraded(found: &Report, outcome: &Outcome) -> Finding {
             format!("Could not {}: {}", failure.step, failure.message),
         );
     }
+    if let Some(wait) = found.wait(&Reason::STOP) {
+        return Finding::because(ConditionType::Degraded, Truth::False, wait);
+    }
     if found.ensemble.is_none() {
         let wait = found.waits.first();
         return finding(
@@ -119,7 +127,7 @@ pub(super) fn degraded(found: &Report, outcome: &Outcome) -> Finding {
     if let Some(sentence) = down(found.servers.iter()) {
         return finding(Truth::True, Reason::MembersDown, sentence);
     }
-    if let Some(wait) = found.waits.iter().find(|wait| wait.reason == Reason::NameTaken) {
+    if let Some(wait) = found.wait(&[Reason::NameTaken]) {
         return finding(Truth::True, wait.reason, wait.sentence.clone());
     }
     let voters = found.servers.iter().filter(|server| server.has_vote).count();

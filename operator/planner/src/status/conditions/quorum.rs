@@ -1,8 +1,8 @@
-//! Does a quorum serve, and are clients served?
+//! Does a quorum serve, are clients served, and does it come back by itself?
 
 use super::finding::{Finding, not_known};
-use crate::plan::Report;
 use crate::plan::wording::counted;
+use crate::plan::{Report, recovery};
 use crate::quorum::majority;
 use crate::quorum_view::QuorumView;
 use crate::words::{ConditionType, Reason, Truth};
@@ -13,6 +13,9 @@ pub(super) fn healthy(found: &Report) -> Finding {
     };
     if let Some(not_known) = not_known(ConditionType::QuorumHealthy, found) {
         return not_known;
+    }
+    if let Some(wait) = found.wait(&Reason::STOP).filter(|_| found.view.led().is_none()) {
+        return Finding::because(ConditionType::QuorumHealthy, Truth::False, wait);
     }
     let voters = found.servers.iter().filter(|server| server.has_vote).count();
     match &found.view {
@@ -67,4 +70,27 @@ pub(super) fn available(found: &Report, quorum: &Finding) -> Finding {
         ),
         status => finding(status, quorum.reason, quorum.sentence.clone()),
     }
+}
+
+/// Only empty volumes prove that a majority is lost. Whether nodes come back, a person knows.
+pub(super) fn recovery_required(found: &Report, quorum: &Finding) -> Finding {
+    let finding = |status, reason, sentence: &str| {
+        Finding::new(ConditionType::RecoveryRequired, status, reason, sentence)
+    };
+    if quorum.status == Truth::True {
+        return finding(Truth::False, quorum.reason, "A quorum serves.");
+    }
+    if !found.formed {
+        return finding(Truth::False, Reason::NotFounded, "The ensemble has not formed yet.");
+    }
+    if found.wait(&Reason::STOP).is_some() || found.ensemble.is_none() {
+        return finding(Truth::Unknown, quorum.reason, &quorum.sentence);
+    }
+    let survivors = recovery::survivors(found.servers.iter().chain(&found.observers));
+    if let Some(lost) = found.wait(&[Reason::DataLost]) {
+        return finding(Truth::True, lost.reason, &format!("{survivors} {}", lost.sentence));
+    }
+    let advice = "A quorum comes back with a majority of the voters; if too many are lost for good, \
+                  see spec.recovery.";
+    finding(Truth::Unknown, quorum.reason, &format!("{survivors} {advice}"))
 }

@@ -29,6 +29,7 @@ impl World {
             if !outcome.allows(step) {
                 continue;
             }
+            self.check_pause(step);
             match self.execute(step) {
                 Ok(()) => outcome.done.push(step.clone()),
                 Err(message) => {
@@ -159,10 +160,14 @@ impl World {
         self.reach(&change.leader)?;
         let (observers, next): (Vec<&String>, Vec<&String>) =
             change.members.iter().partition(|line| line.contains(":observer;"));
-        let ids = |lines: Vec<&String>| lines.into_iter().map(|line| id(line)).collect();
+        let ids =
+            |lines: Vec<&String>| lines.into_iter().map(|line| id(line)).collect::<BTreeSet<_>>();
         let all: BTreeSet<ServerId> = change.members.iter().map(|line| id(line)).collect();
         if all.len() < change.members.len() {
             self.violation = Some(format!("two servers get one id: {:?}", change.members));
+        }
+        if ids(next.clone()) != self.servers.voting.1 {
+            self.check_zones(&next);
         }
         self.servers.reconfigure(self.now, change.version, ids(next))?;
         self.servers.observers = ids(observers);

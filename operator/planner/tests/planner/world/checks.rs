@@ -1,8 +1,9 @@
 //! What no step of the operator may do, checked at the moment it is done.
 
+use planner::crd::spec::{Mode, ZoneFailurePolicy};
 use planner::inventory::{Kind, ObjectKey};
 use planner::objects::{controller, is_ours};
-use planner::plan::step::Restart;
+use planner::plan::step::{Restart, Step};
 use planner::quorum::majority;
 use serde_json::{Value, json};
 
@@ -12,6 +13,30 @@ use super::{World, is_bad, key};
 const MOVES_APART_SECONDS: i64 = 600;
 
 impl World {
+    /// A paused operator keeps its notes and takes back unproven revisions, and that is all.
+    pub(super) fn check_pause(&mut self, step: &Step) {
+        let is_harmless = match step {
+            Step::Replace { object, .. } => object.key.name == "x-members",
+            Step::Apply(object) => object.key.kind == Kind::StatefulSet && object.names_live(),
+            _ => false,
+        };
+        if self.cluster.spec.maintenance.paused && !is_harmless {
+            self.violation = Some(format!("the operator is paused: {step}"));
+        }
+    }
+
+    /// Those that vote after a change bear the loss of any zone, if the spec asks for that.
+    pub(super) fn check_zones(&mut self, voters: &[&String]) {
+        let spec = &self.cluster.spec;
+        let is_asked = spec.zone_failure_policy == ZoneFailurePolicy::Required;
+        for zone in spec.zones.iter().filter(|_| is_asked) {
+            let left = voters.iter().filter(|line| !line.contains(&format!("=x-{}-", zone.name)));
+            if left.count() < majority(voters.len()) {
+                self.violation = Some(format!("zone {} has most of {voters:?}", zone.name));
+            }
+        }
+    }
+
     /// Property 1 of the planner: no step of ours takes a majority away.
     pub(super) fn check_quorum(&mut self, restart: &Restart) {
         let synced = self.servers.synced(self.now);
@@ -67,8 +92,13 @@ impl World {
         }
     }
 
-    /// No server goes that votes, because a StatefulSet gets smaller.
+    /// No server goes that votes, because a StatefulSet gets smaller, unless all are to stop.
     pub(super) fn check_replicas(&mut self, set: &str, replicas: i64) {
+        let before = self.objects.get(&key(Kind::StatefulSet, set));
+        let is_as_before = before.is_some_and(|live| live["spec"]["replicas"] == replicas);
+        if is_as_before || self.cluster.spec.maintenance.mode() == Mode::Stopped {
+            return;
+        }
         let goes = |pod: &&String| {
             let ordinal =
                 pod.strip_prefix(&format!("{set}-")).and_then(|it| it.parse::<i64>().ok());

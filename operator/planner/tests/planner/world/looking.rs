@@ -51,6 +51,27 @@ impl World {
         inventory
     }
 
+    /// What it reads in a look that takes so long, of whose reads these come first.
+    pub(crate) fn slow_look(&mut self, seconds: i64, early: &[Hidden]) -> Inventory {
+        let old = self.inventory();
+        self.pass(seconds);
+        let mut mixed = self.inventory();
+        for (seen, old) in [(&mut mixed.seen, &old.seen), (&mut mixed.pools.seen, &old.pools.seen)]
+        {
+            for read in early {
+                match read {
+                    // Only the operator writes it, which is looking.
+                    Hidden::Record => {}
+                    Hidden::Objects => seen.objects.clone_from(&old.objects),
+                    Hidden::Revisions => seen.revisions.clone_from(&old.revisions),
+                    Hidden::Volumes => seen.volumes.clone_from(&old.volumes),
+                    Hidden::Pods => seen.pods.clone_from(&old.pods),
+                }
+            }
+        }
+        mixed
+    }
+
     /// The record of the ensemble, if there is one.
     pub(super) fn record(&self) -> Option<Result<Record, Unread>> {
         let map = self.objects.get(&key(Kind::ConfigMap, &names::bootstrap_config_map("x")))?;
@@ -122,7 +143,7 @@ impl World {
                 let (reason, message) = ("ImagePullBackOff".to_owned(), String::new());
                 (name, Process::Stopped { reason, message })
             }),
-            process: if self.servers.running.contains_key(name) {
+            process: if self.servers.has_process(name) {
                 Process::Running
             } else {
                 let reason = match self.has_volumes(pod) {

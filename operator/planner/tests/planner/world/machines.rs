@@ -8,6 +8,7 @@ use planner::inventory::{Kind, Permission, Volume};
 use planner::names::{self, DYNAMIC_CFG_KEY};
 use planner::quorum::ServerId;
 use planner::revision::template_revision;
+use planner::server_page::Hold;
 use serde_json::{Value, json};
 
 use super::{World, WorldPod, can_be_pulled, is_deaf, key};
@@ -264,6 +265,15 @@ impl World {
         }
     }
 
+    /// Two pods go, and come back on each other's volumes.
+    pub(crate) fn exchange_volumes(&mut self, pods: [&str; 2]) {
+        for pod in pods {
+            self.servers.stop(pod);
+            self.pods.remove(pod);
+        }
+        self.servers.exchange_volumes(pods);
+    }
+
     /// Whether all volumes of a pod are there.
     pub(super) fn has_volumes(&self, pod: &WorldPod) -> bool {
         let mut its = pod.claims.iter().map(|claim| self.volumes.get(claim));
@@ -287,7 +297,7 @@ impl World {
         let starts = |(name, pod): &(&String, &WorldPod)| {
             let map = names::revision_config_map("x", &pod.revision);
             pod.gone_at.is_none()
-                && !self.servers.running.contains_key(*name)
+                && !self.servers.has_process(name)
                 && now >= pod.created + START_SECONDS
                 && now >= pod.crashed_until
                 && self.can_pull(&pod.image)
@@ -308,6 +318,15 @@ impl World {
         let Some(map) = self.objects.get(&key(Kind::ConfigMap, "x-members")) else { return };
         let told = told(map["data"][DYNAMIC_CFG_KEY].as_str().unwrap());
         let Some(id) = told.members.get(name).copied() else { return };
+        let is_told = |order: &str| told.orders.contains(&format!("{order}={id}"));
+        if !is_told("fenced") && is_told("anew") && self.servers.owners.contains_key(name) {
+            self.servers.lose_volume(&names::volume_claim(name), name);
+        }
+        let misplaced = self.servers.owners.get(name).copied().map(Hold::Misplaced);
+        if let Some(hold) = is_told("fenced").then_some(Hold::Fenced).or(misplaced) {
+            self.servers.held.insert(name.to_owned(), (id, hold));
+            return;
+        }
         let empty = !self.servers.data.contains_key(name);
         if empty && record.permission == Permission::Open {
             self.servers.data.insert(name.to_owned(), 0);
@@ -348,14 +367,20 @@ impl World {
 }
 
 /// What the file of the members tells a server that starts.
+#[derive(Default)]
 struct Told {
     members: BTreeMap<String, ServerId>,
     voting: Voting,
+    orders: Vec<String>,
 }
 
 fn told(text: &str) -> Told {
-    let mut told = Told { members: BTreeMap::new(), voting: Voting::default() };
+    let mut told = Told::default();
     for line in text.lines() {
+        if let Some(orders) = line.strip_prefix("# operator:") {
+            told.orders = orders.split_whitespace().map(str::to_owned).collect();
+            continue;
+        }
         let (key, value) = line.split_once('=').unwrap();
         let Some(id) = key.strip_prefix("server.") else {
             told.voting.0 = i64::from_str_radix(value, 16).unwrap();

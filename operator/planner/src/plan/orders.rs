@@ -1,0 +1,140 @@
+//! Servers that run and take no part: one that a person has fenced, and those that found another
+//! member's volume.
+//!
+//! Both are dealt with in two steps. The table of members gets an order that names one server; then
+//! its pod is made anew, for a server reads the table when it starts. An order is given only while
+//! a majority is in step without that server, and withdrawn if that ends before it is obeyed.
+
+use super::membership::Membership;
+use super::patience::named;
+use super::rolling::Rolling;
+use super::scene::Scene;
+use super::step::{Draft, Step};
+use super::templates;
+use crate::inventory::Orders;
+use crate::quorum::{ServerId, majority};
+use crate::quorum_view::QuorumView;
+use crate::server::Server;
+use crate::words::Reason;
+
+/// The orders that the table is to have.
+pub fn plan(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) -> Orders {
+    if scene.inventory.seen.pods.is_err() {
+        return scene.orders();
+    }
+    Orders { fenced: fenced(scene, draft), anew: anew(scene, rolling, draft) }
+}
+
+/// The orders that stay while nobody sees to it that they are safe: only a fence that stands.
+pub fn standing(scene: &Scene<'_>) -> Orders {
+    let fenced = scene.fenced().filter(|server| !takes_part(server));
+    Orders { fenced: fenced.map(|server| server.member.id), anew: None }
+}
+
+/// The restart of a server that started under other orders than the table has.
+pub fn restart(scene: &Scene<'_>, rolling: &Rolling) -> Option<Step> {
+    let orders = scene.orders();
+    let is_healthy = matches!(scene.view, QuorumView::Healthy(_));
+    scene.servers.iter().find_map(|server| {
+        let id = Some(server.member.id);
+        let why = if server.is_fenced() && orders.fenced != id {
+            "it is fenced no more"
+        } else if is_healthy && orders.fenced == id && !server.is_fenced() && answers(server) {
+            "it comes back fenced, as spec.maintenance.fenced asks"
+        } else if is_healthy && orders.anew == id && server.is_misplaced() {
+            "it sets aside what another server has left on its volume, and learns everything anew"
+        } else {
+            return None;
+        };
+        let is_due = templates::is_in_place(scene, &rolling.templates, &server.member.zone);
+        Some(Step::take_away(&server.member, server.living_pod().filter(|_| is_due)?, why))
+    })
+}
+
+/// Whether it says anything. One that does not reads the table when its kubelet starts it again.
+fn answers(server: &Server) -> bool {
+    server.report.is_some() || server.hold.is_some() || server.other_ensemble.is_some()
+}
+
+fn takes_part(server: &Server) -> bool {
+    server.report.is_some() && server.living_pod().is_some()
+}
+
+/// Who is to be fenced now.
+fn fenced(scene: &Scene<'_>, draft: &mut Draft) -> Option<ServerId> {
+    let pod = scene.desired.fenced.as_ref();
+    for freed in scene.servers.iter().filter(|it| it.is_fenced() && Some(&it.member.pod) != pod) {
+        draft.wait(Reason::MemberDown, format!("{} is about to take part again.", named(freed)));
+    }
+    let pod = pod?;
+    let Some(server) = scene.servers.iter().find(|server| server.member.pod == *pod) else {
+        let pods: Vec<&str> = scene.servers.iter().map(|it| it.member.pod.as_str()).collect();
+        let pods = pods.join(", ");
+        let sentence = format!(
+            "spec.maintenance.fenced is {pod}, but must be one of {pods}: nobody is fenced."
+        );
+        draft.wait(Reason::InvalidSpec, sentence);
+        return None;
+    };
+    let (id, named) = (server.member.id, named(server));
+    if server.is_fenced() {
+        let sentence = format!(
+            "{named} is fenced: it takes no part and leaves its volume alone, until \
+             spec.maintenance.fenced is taken away."
+        );
+        draft.wait(Reason::Fenced, sentence);
+        return Some(id);
+    }
+    let is_on_its_way = scene.orders().fenced == Some(id) && !takes_part(server);
+    if let Some(why) = why_needed(scene, server).filter(|_| !is_on_its_way) {
+        draft.wait(Reason::Fencing, format!("{named} is not fenced yet: {why}."));
+        return None;
+    }
+    draft.wait(Reason::Fencing, format!("{named} is about to be fenced."));
+    Some(id)
+}
+
+/// Why the others cannot do without `server` now.
+fn why_needed(scene: &Scene<'_>, server: &Server) -> Option<String> {
+    let id = server.member.id;
+    let Some(led) = scene.view.led().filter(|_| scene.formed) else {
+        return Some("no quorum is seen, and it may be needed for one".to_owned());
+    };
+    if matches!(scene.membership, Membership::Foreign(_)) {
+        return Some("others vote than this operator knows of".to_owned());
+    }
+    let (left, needed) =
+        (led.synced.iter().filter(|it| **it != id).count(), majority(led.voters.len()));
+    if left < needed {
+        return Some(format!("without it {left} would be in step, but a majority is {needed}"));
+    }
+    let mut others = scene.servers.iter().filter(|it| it.has_vote && it.member.id != id);
+    let away = others.find(|other| !other.is_up()).filter(|_| led.synced.contains(&id))?;
+    Some(format!("server {} is not up, and no two go at once", away.member.id))
+}
+
+/// Who is to begin anew now: the next one when the last one is in step.
+fn anew(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) -> Option<ServerId> {
+    let misplaced = || scene.servers.iter().filter(|server| server.is_misplaced());
+    let (reason, what) = match scene.view.led() {
+        None => (
+            Reason::MisplacedVolume,
+            "No quorum serves that it could learn from, so its volume stays as it is: give each \
+             server its own back.",
+        ),
+        Some(_) if rolling.is_alarmed() => (
+            Reason::MisplacedVolume,
+            "Acknowledged writes may be lost, and that volume may have them, so it stays as it is.",
+        ),
+        Some(_) => (Reason::MemberDown, "It learns everything anew, one server at a time."),
+    };
+    for trouble in misplaced().filter_map(Server::trouble) {
+        draft.wait(reason, format!("Server {trouble}. {what}"));
+    }
+    if reason.needs_a_person() || !scene.formed {
+        return None;
+    }
+    let told = scene.orders().anew.and_then(|id| scene.server(id));
+    let learning = told.filter(|it| !it.is_up() && !it.is_fenced() && it.other_ensemble.is_none());
+    learning.or_else(|| misplaced().next()).map(|server| server.member.id)
+}
