@@ -44,6 +44,10 @@ FROM ?= 0
 sim: ## simulate ensembles from RUNS seeds on from FROM; with SEED=n replay one, with its trace
 	@cargo run -q -p zab-sim -- $(if $(SEED),$(SEED),--runs $(RUNS) --from $(FROM) --keep-going)
 
+.PHONY: seeds
+seeds: ## the same with an optimized simulator, for many: make seeds RUNS=100000 takes 90 minutes of one processor
+	cargo run --profile seeds -p zab-sim -- --runs $(RUNS) --from $(FROM) --keep-going
+
 .PHONY: links
 links: ## ensembles of ours and Apache ZooKeeper's under every fault of their links (two hours)
 	cargo build --release -p zab-server
@@ -67,6 +71,16 @@ e2e-faults: ## the operator between a real API server and every fault of the way
 	@$(lab) up
 	@$(lab) images
 	@e2e/check faults
+
+.PHONY: e2e
+e2e: ## all stories on the lab's Kubernetes, the short ones and those of e2e-faults (an hour)
+	@e2e/check lab stories faults
+
+FLEET ?= 1,100,1000
+
+.PHONY: fleet
+fleet: ## the operator's memory and CPU with 1, 100 and 1000 ensembles, or as many as FLEET says (15 minutes)
+	@FLEET=$(FLEET) e2e/check lab fleet
 
 .PHONY: demo
 demo: ## the main job: a Kubernetes, the operator, three voters, a rolling restart under load (half an hour at first, then 2 minutes)

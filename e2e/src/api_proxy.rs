@@ -295,16 +295,26 @@ impl Inner {
         Ok(())
     }
 
-    async fn send(&self, mut request: hyper::Request<Full<Bytes>>) -> Result<Response<Incoming>> {
-        let address = self.upstream.address;
-        let host = HeaderValue::try_from(address.to_string())?;
-        request.headers_mut().insert(header::HOST, host);
-        let stream = TcpStream::connect(address).await.context("connect to kubectl proxy")?;
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        tokio::spawn(connection);
-        Ok(sender.send_request(request).await?)
+    async fn send(&self, request: hyper::Request<Full<Bytes>>) -> Result<Response<Incoming>> {
+        send(self.upstream.address, request).await
     }
+}
+
+/// Sends a request to the `kubectl proxy` at `address`.
+///
+/// # Errors
+/// When there is no answer.
+pub async fn send(
+    address: SocketAddr,
+    mut request: hyper::Request<Full<Bytes>>,
+) -> Result<Response<Incoming>> {
+    let host = HeaderValue::try_from(address.to_string())?;
+    request.headers_mut().insert(header::HOST, host);
+    let stream = TcpStream::connect(address).await.context("connect to kubectl proxy")?;
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    tokio::spawn(connection);
+    Ok(sender.send_request(request).await?)
 }
 
 /// Whether it reads something that the operator works with, once.

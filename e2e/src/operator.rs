@@ -115,7 +115,10 @@ fn kill(process: &AtomicU32) {
 
 /// The program of the operator that tests start: the one that `ZAB_OPERATOR` names, or else
 /// `target/debug/zab-operator` of this repository.
-fn binary() -> Result<PathBuf> {
+///
+/// # Errors
+/// When it is not built.
+pub fn binary() -> Result<PathBuf> {
     let path = match std::env::var_os("ZAB_OPERATOR") {
         Some(path) => PathBuf::from(path),
         None => crate::repository().join("target/debug/zab-operator"),

@@ -253,6 +253,8 @@ pub fn stop_writing(kubectl: &Kubectl) -> anyhow::Result<Outcome> {
     let log = kubectl.run(&["logs", "writer"])?;
     let last = log.lines().rev().find(|line| line.starts_with('{'));
     let Some(line) = last else { bail!("the writer ended as {phase} without an outcome: {log}") };
+    // Another one may follow it.
+    kubectl.run(&["delete", "pod", "writer"])?;
     Ok(serde_json::from_str(line)?)
 }
 

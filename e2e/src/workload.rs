@@ -246,8 +246,8 @@ async fn connect(plan: &Plan) -> anyhow::Result<(Client, client::Events)> {
     Ok(Client::connect(config).await?)
 }
 
-/// Longer than any hand-over takes; a minute without a server means that something is wrong.
-const CONNECT_TIMEOUT_MS: u64 = 60_000;
+/// Longer than any story keeps all servers away, that of a lost majority included.
+const CONNECT_TIMEOUT_MS: u64 = 300_000;
 
 fn session_path(plan: &Plan, session: u32) -> String {
     format!("{}/{session}", plan.root)

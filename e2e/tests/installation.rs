@@ -264,6 +264,7 @@ fn release_takes_the_definition_over_and_selects_pods_that_exist() {
         let own = format!("watchNamespaces={{{namespace}}},server.version=dev");
         let notes = install("alone", namespace, &own)?;
         take_the_definition_over(&notes, "alone", namespace)?;
+        main_zone_is_warned_of(namespace)?;
         let example = fs::read_to_string(repository().join("e2e/examples/three-voters.yaml"))?;
         kubectl.apply(&example)?;
         wait_for(MINUTE, "pods of servers", || {
@@ -272,6 +273,30 @@ fn release_takes_the_definition_over_and_selects_pods_that_exist() {
         selected_pods_have_the_ports("alone", namespace)
     })
     .unwrap();
+}
+
+/// Whoever accepts a zone that holds a majority hears which one it is, and nobody else anything.
+fn main_zone_is_warned_of(namespace: &str) -> anyhow::Result<()> {
+    let said = |zones: &str| {
+        let cluster = format!(
+            "apiVersion: zab.dev/v1\nkind: ZabCluster\nmetadata: {{name: x}}\n\
+             spec: {{zoneFailurePolicy: BestEffort, zones: [{zones}]}}"
+        );
+        let apply = format!("kubectl apply --namespace={namespace} --dry-run=server -f - 2>&1");
+        e2e::commands::run_with_input(MINUTE, "sh", &["-c", &apply], &cluster)
+    };
+    for zones in ["{name: b}, {name: a}", "{name: a, voters: 1}, {name: b, voters: 2}"] {
+        wait_for(MINUTE, "the warning", || {
+            let said = said(zones)?;
+            ensure!(said.contains("zone b holds a majority"), "{said}");
+            Ok(Some(()))
+        })?;
+    }
+    for zones in ["", "{name: a}, {name: b}, {name: c}"] {
+        let said = said(zones)?;
+        ensure!(!said.contains("Warning"), "{said}");
+    }
+    Ok(())
 }
 
 /// Two releases in one cluster, one of which watches all of it: one looks after the ensemble, and

@@ -1,7 +1,6 @@
 //! How much memory servers use, watched from outside; one that uses far too much is ended before
 //! the machine suffers.
 
-use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
@@ -9,6 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use rustix::process::{Pid, Signal, kill_process};
+
+use crate::process::peak_mib;
 
 /// What a server may use while it is attacked, in MiB: room for the znodes that the acts create
 /// (100 MB at most), their history, and what clients may have under way.
@@ -59,14 +60,6 @@ impl Memory {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.join().expect("watching memory does not panic")
     }
-}
-
-/// The most resident memory a process ever had; `None` when it has ended.
-fn peak_mib(process_id: u32) -> Option<u64> {
-    let status = fs::read_to_string(format!("/proc/{process_id}/status")).ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
-    let kib: u64 = line.split_whitespace().next()?.parse().ok()?;
-    Some(kib / 1024)
 }
 
 #[cfg(test)]

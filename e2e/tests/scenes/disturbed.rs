@@ -5,16 +5,16 @@
 //! Run them with `make e2e-faults`: some of them take a zone from all who use the lab.
 
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use e2e::api_proxy::Fault;
 use e2e::scene::{PATIENCE, Scene};
-use e2e::story::{self, lab_fault, pods};
+use e2e::story::{lab_fault, pods};
 use e2e::wait::wait_for;
 use serde_json::json;
 
-use crate::ensemble::{NAME, epoch, spec, tell};
+use crate::ensemble::{NAME, spec, tell, under_load};
 
 /// Without a fault and with all done, nothing is read or written for this long.
 const SILENCE: Duration = Duration::from_secs(10);
@@ -26,21 +26,17 @@ fn disturb(namespace: &str, voters: u8, story: impl FnOnce(&Scene<'_>) -> Result
         let kubectl = scene.kubectl;
         scene.apply(NAME, &spec(voters, json!({})))?;
         scene.wait_until_done(NAME)?;
-        story::start_writing_to(kubectl, NAME, &format!("/{namespace}"))?;
-        let (start, before) = (Instant::now(), epoch(kubectl)?);
-        // Whatever happens, the zones are whole for the next story.
-        let told = story(scene);
-        lab_fault(&["heal"])?;
-        scene.set(Fault::None);
-        let wanted = told?;
-        scene.wait_until_done(NAME)?;
-        wait_for(PATIENCE, &format!("{wanted} servers and no more"), || {
-            Ok((pods(kubectl)?.len() == wanted).then_some(()))
+        under_load(kubectl, &format!("/{namespace}"), || {
+            // Whatever happens, the zones are whole for the next story.
+            let told = story(scene);
+            lab_fault(&["heal"])?;
+            scene.set(Fault::None);
+            let wanted = told?;
+            scene.wait_until_done(NAME)?;
+            wait_for(PATIENCE, &format!("{wanted} servers and no more"), || {
+                Ok((pods(kubectl)?.len() == wanted).then_some(()))
+            })
         })?;
-        let (took, elections) = (start.elapsed().as_secs_f64(), epoch(kubectl)? - before);
-        let outcome = story::stop_writing(kubectl)?;
-        eprintln!("{took:.1} s, {elections} elections: {outcome:#?}");
-        ensure!(outcome.lost == 0 && outcome.acknowledged > 100, "{outcome:?}");
         scene.close(SILENCE)
     });
 }

@@ -1,14 +1,18 @@
 //! What the stories have in common: a resource, an operator that is not disturbed, and a znode that
 //! tells whether data is kept.
 
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
 use anyhow::{Context as _, Result, ensure};
 use client::{Acl, CreateMode, Watch};
 use e2e::clients::Clients;
 use e2e::commands::Kubectl;
 use e2e::operator::Clock;
 use e2e::scene::{PATIENCE, Scene};
-use e2e::story::{in_namespace, pods};
+use e2e::story::{self, in_namespace, pods};
 use e2e::wait::wait_for;
+use e2e::workload::Outcome;
 use serde_json::{Value, json};
 
 /// The resource that all of them are about.
@@ -34,7 +38,7 @@ pub(crate) fn spec(replicas: u8, fields: Value) -> Value {
 }
 
 /// The epoch of the leader: it counts the elections.
-pub(crate) fn epoch(kubectl: &Kubectl) -> Result<i64> {
+fn epoch(kubectl: &Kubectl) -> Result<i64> {
     let zab = kubectl.get(&["zab", NAME])?;
     zab["status"]["membership"]["epoch"].as_i64().context("somebody leads")
 }
@@ -70,4 +74,58 @@ pub(crate) fn waits_for_a_person(kubectl: &Kubectl, reason: &str) -> Result<Stri
         ensure!(stalled["status"] == "True" && stalled["reason"] == reason, "{stalled}");
         Ok(stalled["message"].as_str().map(str::to_owned))
     })
+}
+
+/// Does something while a client writes below `root`. Nothing that was acknowledged is lost.
+pub(crate) fn under_load(
+    kubectl: &Kubectl,
+    root: &str,
+    act: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    story::start_writing_to(kubectl, NAME, root)?;
+    let before = epoch(kubectl)?;
+    act()?;
+    // A gap shows when a write ends it.
+    std::thread::sleep(Duration::from_secs(2));
+    let epochs = epoch(kubectl)? - before;
+    let Outcome { acknowledged, lost, longest_gap_ms, duration_ms, .. } =
+        story::stop_writing(kubectl)?;
+    eprintln!(
+        "{root}: {} s, {epochs} epochs, longest gap {longest_gap_ms} ms, {lost} of {acknowledged} lost",
+        duration_ms / 1000
+    );
+    ensure!(lost == 0, "acknowledged writes are lost");
+    ensure!(acknowledged > 100, "the client has hardly written");
+    Ok(())
+}
+
+/// Waits until the column STATUS says this of the spec as it is now.
+pub(crate) fn wait_for_status(kubectl: &Kubectl, reason: &str) -> Result<()> {
+    wait_for(PATIENCE, &format!("the status to be {reason}"), || {
+        let zab = kubectl.get(&["zab", NAME])?;
+        let ready = &zab["status"]["conditions"][0];
+        let is_answer = ready["observedGeneration"] == zab["metadata"]["generation"];
+        ensure!(is_answer && ready["reason"] == reason, "{ready}");
+        Ok(Some(()))
+    })
+}
+
+/// Waits until so many events have this reason.
+pub(crate) fn wait_for_events(kubectl: &Kubectl, reason: &str, count: usize) -> Result<()> {
+    wait_for(PATIENCE, &format!("{count} times {reason}"), || {
+        let events = kubectl.get(&["events", &format!("--field-selector=reason={reason}")])?;
+        Ok((events["items"].as_array().map_or(0, Vec::len) >= count).then_some(()))
+    })
+}
+
+/// Where the lab keeps the volume of `pod` on this host.
+pub(crate) fn volume(kubectl: &Kubectl, pod: &str) -> Result<PathBuf> {
+    let field = |kind: &str, name: &str, path: &str| {
+        kubectl.run(&["get", kind, name, &format!("--output=jsonpath={{{path}}}")])
+    };
+    let name = field("pvc", &format!("data-{pod}"), ".spec.volumeName")?;
+    let on_node = field("pv", &name, ".spec.hostPath.path")?;
+    let machines = Path::new(&std::env::var("KUBECONFIG")?).with_file_name("machines");
+    let node = machines.join(field("pod", pod, ".spec.nodeName")?);
+    Ok(node.join(Path::new(&on_node).strip_prefix("/run/lab")?))
 }

@@ -11,6 +11,7 @@ mod disturbed;
 mod faults;
 mod founding;
 mod leading;
+mod maintenance;
 mod observers;
 mod recovery;
 mod scaling;

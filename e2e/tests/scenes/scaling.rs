@@ -1,21 +1,15 @@
 //! Ensembles that grow, shrink and move between zones while a client writes.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use e2e::commands::Kubectl;
-use e2e::operator::Clock;
-use e2e::scene::Scene;
-use e2e::story::{self, in_namespace, pods};
+use e2e::scene::PATIENCE;
+use e2e::story::pods;
 use e2e::wait::wait_for;
-use e2e::workload::Outcome;
 use serde_json::{Value, json};
 
-use crate::ensemble::{NAME, epoch};
-
-/// How long a pod may take to go.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::ensemble::{NAME, tell, under_load};
 
 fn uids(kubectl: &Kubectl) -> Result<BTreeMap<String, String>> {
     Ok(pods(kubectl)?.into_iter().map(|pod| (pod.name, pod.uid)).collect())
@@ -25,44 +19,54 @@ fn uids(kubectl: &Kubectl) -> Result<BTreeMap<String, String>> {
 /// Nothing that was acknowledged is lost, and whoever is a member before and after goes on as it
 /// was.
 fn change(namespace: &str, founded: &Value, changes: &[(usize, Vec<String>)]) {
-    let outcome = in_namespace(namespace, |kubectl| {
-        let scene = Scene::new(kubectl, &["operator"], Clock::Right)?;
+    tell(namespace, |scene| {
+        let kubectl = scene.kubectl;
         scene.apply(NAME, founded)?;
         scene.wait_until_done(NAME)?;
-        story::start_writing_to(kubectl, NAME, &format!("/{namespace}"))?;
-        for (voters, command) in changes {
-            let (before, epoch_before, start) = (uids(kubectl)?, epoch(kubectl)?, Instant::now());
-            kubectl.run(&command.iter().map(String::as_str).collect::<Vec<_>>())?;
-            scene.wait_until_done(NAME)?;
-            let (took, elections) = (start.elapsed().as_secs_f64(), epoch(kubectl)? - epoch_before);
-            eprintln!("{took:.1} s, {elections} elections: {}", command.join(" "));
-            // The pods of those that left take a moment to end.
-            let after = wait_for(PATIENCE, "as many pods as voters", || {
-                let found = uids(kubectl)?;
-                ensure!(found.len() == *voters, "{found:?}");
-                Ok(Some(found))
-            })?;
+        for (step, (voters, command)) in changes.iter().enumerate() {
+            let before = uids(kubectl)?;
+            under_load(
+                kubectl,
+                &format!("/{namespace}-{step}-from-{}-to-{voters}", before.len()),
+                || {
+                    kubectl.run(&command.iter().map(String::as_str).collect::<Vec<_>>())?;
+                    let wait =
+                        ["wait", "zab", NAME, "--for=condition=MembershipInSync", "--timeout=9m"];
+                    kubectl.run_for(PATIENCE, &wait)?;
+                    let zab = kubectl.get(&["zab", NAME])?;
+                    ensure!(zab["status"]["replicas"] == *voters, "{zab}");
+                    scene.wait_until_done(NAME)?;
+                    // The pods of those that left take a moment to end.
+                    wait_for(PATIENCE, "as many pods as voters", || {
+                        Ok((uids(kubectl)?.len() == *voters).then_some(()))
+                    })
+                },
+            )?;
+            let after = uids(kubectl)?;
             let is_same =
                 |(pod, uid): (&String, &String)| after.get(pod).is_none_or(|it| it == uid);
             ensure!(before.iter().all(is_same), "restarted: {before:?} {after:?}");
-            let zab = kubectl.get(&["zab", NAME])?;
-            ensure!(zab["status"]["replicas"] == *voters, "{zab}");
         }
-        story::stop_writing(kubectl)
+        Ok(())
     });
-    let outcome: Outcome = outcome.unwrap();
-    eprintln!("{outcome:#?}");
-    assert_eq!(outcome.lost, 0);
-    assert!(outcome.acknowledged > 100, "the client wrote all the time");
+}
+
+fn scale(voters: usize) -> (usize, Vec<String>) {
+    let command = ["scale", &format!("zab/{NAME}"), &format!("--replicas={voters}")];
+    (voters, command.map(str::to_owned).to_vec())
 }
 
 #[test]
 fn an_ensemble_grows_from_one_to_five_and_back_and_restarts_nobody() {
-    let scale = |voters: usize| {
-        let command = ["scale", &format!("zab/{NAME}"), &format!("--replicas={voters}")];
-        (voters, command.map(str::to_owned).to_vec())
-    };
     change("scaling", &json!({ "replicas": 1 }), &[3, 5, 3, 1].map(scale));
+}
+
+#[test]
+#[ignore = "`make e2e`: minutes"]
+fn an_ensemble_in_three_zones_grows_to_seven_and_back() {
+    let zones =
+        ["a", "b", "c"].map(|it| json!({ "name": it, "topologyValue": format!("zone-{it}") }));
+    change("seven", &json!({ "zones": zones }), &[5, 7, 5, 3].map(scale));
 }
 
 /// Zones are given to an ensemble that had none, one is added, another drained and taken out.

@@ -1,0 +1,107 @@
+//! A real API server with its etcd, and nothing else of Kubernetes.
+
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use e2e::api_proxy::send;
+use e2e::commands::run;
+use e2e::process::{Process, command};
+use e2e::scene::PATIENCE;
+use e2e::scratch::free_port;
+use e2e::wait::wait_for;
+use http_body_util::{BodyExt as _, Full};
+use serde_json::{Value, json};
+
+/// What each look of the operator reads, and each change writes. The API server by itself asks for
+/// none of them.
+const KINDS: [&str; 6] =
+    ["zabclusters", "statefulsets", "configmaps", "pods", "persistentvolumeclaims", "events"];
+
+pub(crate) struct ApiServer {
+    pub(crate) kubeconfig: PathBuf,
+    /// Of a `kubectl proxy`.
+    address: SocketAddr,
+    _processes: [Process; 3],
+}
+
+impl ApiServer {
+    /// Starts it with its files in `folder`, and gives it the definitions.
+    pub(crate) fn start(folder: &Path) -> Result<Self> {
+        let [etcd, peers, secure, plain] = [(); 4].map(|()| free_port());
+        let start = |line: String| {
+            let words: Vec<&str> = line.split_whitespace().collect();
+            let mut command = command(words[0]);
+            command.args(&words[1..]).current_dir(folder);
+            Process::start(command, &folder.join(format!("{}.log", words[0])))
+        };
+        fs::write(folder.join("key"), run(PATIENCE, "openssl", &["genrsa", "2048"])?)?;
+        fs::write(folder.join("tokens"), "secret,fleet,fleet\n")?;
+        let cluster = json!({ "server": format!("https://127.0.0.1:{secure}"), "insecure-skip-tls-verify": true });
+        let config = json!({
+            "apiVersion": "v1", "kind": "Config", "current-context": "fleet",
+            "clusters": [{ "name": "fleet", "cluster": cluster }],
+            "contexts": [{ "name": "fleet", "context": { "cluster": "fleet", "user": "fleet" } }],
+            "users": [{ "name": "fleet", "user": { "token": "secret" } }],
+        });
+        let kubeconfig = folder.join("kubeconfig");
+        fs::write(&kubeconfig, config.to_string())?;
+        let processes = [
+            start(format!(
+                "etcd --unsafe-no-fsync --log-level=error --listen-peer-urls=http://127.0.0.1:{peers} \
+                 --listen-client-urls=http://127.0.0.1:{etcd} \
+                 --advertise-client-urls=http://127.0.0.1:{etcd}"
+            ))?,
+            start(format!(
+                "kube-apiserver --etcd-servers=http://127.0.0.1:{etcd} --secure-port={secure} \
+                 --bind-address=127.0.0.1 --advertise-address=127.0.0.1 --cert-dir=. \
+                 --endpoint-reconciler-type=none --service-cluster-ip-range=10.96.0.0/16 \
+                 --token-auth-file=tokens --disable-admission-plugins=ServiceAccount \
+                 --service-account-issuer=https://fleet --service-account-key-file=key \
+                 --service-account-signing-key-file=key"
+            ))?,
+            start(format!("kubectl --kubeconfig=kubeconfig proxy --port={plain}"))?,
+        ];
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, plain));
+        let started = Self { kubeconfig, address, _processes: processes };
+        let definitions = format!("--filename={}", e2e::repository().join("crds").display());
+        wait_for(Duration::from_secs(120), "the API server to take the definitions", || {
+            started.kubectl(&["apply", "--server-side", &definitions])?;
+            started.kubectl(&["get", "zab"]).map(Some)
+        })?;
+        Ok(started)
+    }
+
+    pub(crate) fn kubectl(&self, arguments: &[&str]) -> Result<String> {
+        let kubeconfig = format!("--kubeconfig={}", self.kubeconfig.display());
+        run(PATIENCE, "kubectl", &[&[kubeconfig.as_str()], arguments].concat())
+    }
+
+    /// How often it has been asked for the objects of ensembles, to read or to write.
+    pub(crate) fn requests(&self) -> Result<u64> {
+        let page = self.kubectl(&["get", "--raw=/metrics"])?;
+        let counts = page.lines().filter(|line| {
+            line.starts_with("apiserver_request_total{")
+                && !line.contains("verb=\"WATCH\"")
+                && KINDS.iter().any(|kind| line.contains(&format!(",resource=\"{kind}\"")))
+        });
+        Ok(counts.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum::<f64>()
+            as u64)
+    }
+
+    /// One request. A patch is merged.
+    pub(crate) async fn ask(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
+        let kind =
+            if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
+        let request =
+            hyper::Request::builder().method(method).uri(path).header("content-type", kind);
+        let body = if body.is_null() { Full::default() } else { Full::from(body.to_string()) };
+        let answer = send(self.address, request.body(body)?).await?;
+        let status = answer.status();
+        let body = answer.into_body().collect().await?.to_bytes();
+        ensure!(status.is_success(), "{method} {path}: {}", String::from_utf8_lossy(&body));
+        Ok(serde_json::from_slice(&body)?)
+    }
+}

@@ -1,0 +1,115 @@
+//! What one operator needs for many ensembles: its program on a real API server, with pods that are
+//! faked. `FLEET` says how many there are, step by step; `make fleet` goes up to a thousand.
+//!
+//! The figures are printed. What must hold is that all become ready, that nothing is asked at rest,
+//! and that an operator which starts in front of all of them changes none.
+
+#![allow(clippy::unwrap_used, reason = "a test stops where it fails")]
+
+mod api_server;
+
+mod pods;
+
+use std::fs;
+use std::path::Path;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use e2e::background::Background;
+use e2e::process::{Process, command};
+use e2e::scene::PATIENCE;
+use e2e::scratch::Scratch;
+use e2e::wait::wait_for;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use rustix::process::Signal;
+
+use api_server::ApiServer;
+
+/// Each ensemble at rest is looked at once in this time.
+const ROUND: Duration = Duration::from_secs(30);
+/// Longer than an operator pauses that has anything left to do.
+const SILENCE: Duration = Duration::from_secs(7);
+/// Ensembles that are being made at once.
+const AT_ONCE: usize = 32;
+
+#[test]
+fn one_operator_looks_after_many_ensembles() {
+    let scratch = Scratch::new("fleet").unwrap();
+    let background = Background::new().unwrap();
+    pods::serve_pages(&background).unwrap();
+    let api = ApiServer::start(scratch.path()).unwrap();
+    let mut operator = start_operator(&api, scratch.path()).unwrap();
+    println!(
+        "| ensembles | memory at most | CPU at rest | requests at rest | a start takes | and CPU |"
+    );
+    println!("|---|---|---|---|---|---|");
+    let mut made = 0;
+    for size in std::env::var("FLEET").as_deref().unwrap_or("20").split(',') {
+        let size: usize = size.parse().expect("FLEET=1,100,1000");
+        let making =
+            stream::iter(made..size).map(|nth| pods::make_ensemble(&api, format!("e{nth}")));
+        background
+            .runtime()
+            .block_on(making.buffer_unordered(AT_ONCE).try_collect::<()>())
+            .unwrap();
+        made = size;
+        measure(&api, &mut operator, scratch.path(), size).unwrap();
+    }
+}
+
+fn measure(api: &ApiServer, operator: &mut Process, folder: &Path, size: usize) -> Result<()> {
+    wait_for(PATIENCE, "all to be ready", || {
+        wait_for_silence(api)?;
+        let table = api.kubectl(&["get", "zab", "--no-headers"])?;
+        ensure!(table.lines().filter(|line| line.contains(" Ready ")).count() == size, "{table}");
+        Ok(Some(()))
+    })?;
+    let versions = || api.kubectl(&["get", "zab", "--output=jsonpath={..resourceVersion}"]);
+    let (before, founding_mib) = (versions()?, peak_mib(operator)?);
+    operator.signal(Signal::TERM)?;
+    operator.wait_for_end(PATIENCE)?;
+
+    let start = Instant::now();
+    *operator = start_operator(api, folder)?;
+    let start_seconds = (wait_for_silence(api)? - start).as_secs();
+    let (requests, start_cpu) = (api.requests()?, cpu(operator)?);
+    sleep(ROUND);
+    let millicores = (cpu(operator)? - start_cpu).div_duration_f64(ROUND) * 1000.0;
+    let requests = api.requests()? - requests;
+    let mib = founding_mib.max(peak_mib(operator)?);
+    println!(
+        "| {size} | {mib} MiB | {millicores:.1}m | {requests} | {start_seconds} s | {start_cpu:.1?} |"
+    );
+    ensure!(requests == 0, "the API server is asked at rest");
+    ensure!(versions()? == before, "the new operator has changed a status");
+    operator.ensure_runs()
+}
+
+fn start_operator(api: &ApiServer, folder: &Path) -> Result<Process> {
+    let mut command = command(e2e::operator::binary()?);
+    command.env("KUBECONFIG", &api.kubeconfig).args(["run", "--metrics-address=127.0.0.1:0"]);
+    Process::start(command, &folder.join("operator.log"))
+}
+
+/// Says when it began.
+fn wait_for_silence(api: &ApiServer) -> Result<Instant> {
+    let mut last = (0, Instant::now());
+    wait_for(PATIENCE, "the operator to fall silent", || {
+        let requests = api.requests()?;
+        if requests != last.0 {
+            last = (requests, Instant::now());
+        }
+        Ok((last.1.elapsed() > SILENCE).then_some(last.1))
+    })
+}
+
+/// Of its first thread, which does all the work.
+fn cpu(process: &Process) -> Result<Duration> {
+    let times = fs::read_to_string(format!("/proc/{}/schedstat", process.id()))?;
+    Ok(Duration::from_nanos(times.split(' ').next().unwrap_or_default().parse()?))
+}
+
+fn peak_mib(process: &Process) -> Result<u64> {
+    e2e::process::peak_mib(process.id()).context("the operator has ended")
+}

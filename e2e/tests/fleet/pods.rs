@@ -1,0 +1,92 @@
+//! Pods that are objects and nothing more. Behind their addresses are the pages that three real
+//! servers once showed.
+
+use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use axum::Router;
+use axum::routing::get;
+use e2e::background::Background;
+use e2e::ensemble::Ensemble;
+use e2e::scene::PATIENCE;
+use e2e::server::Kind;
+use serde_json::{Value, json};
+
+use crate::api_server::ApiServer;
+
+const SERVERS: [u8; 3] = [1, 2, 3];
+
+/// That of the server with this id, in every ensemble.
+fn address(id: u8) -> Ipv4Addr {
+    Ipv4Addr::new(127, 0, 1, id)
+}
+
+/// Lets three servers form an ensemble, and shows their pages from then on.
+pub(crate) fn serve_pages(background: &Background) -> Result<()> {
+    let mut ensemble = Ensemble::new("fleet-pages", &[Kind::Zab; 3])?;
+    SERVERS.into_iter().try_for_each(|id| ensemble.start(id))?;
+    ensemble.wait_until_whole(&SERVERS, PATIENCE)?;
+    for id in SERVERS {
+        let mut pages = Router::new();
+        for path in ["/metrics", "/status"] {
+            pages = pages.route(path, get(ensemble.running(id)?.page(path)?.1));
+        }
+        let listener = tokio::net::TcpListener::bind((address(id), 7000));
+        let listener = background.runtime().block_on(listener)?;
+        background.runtime().spawn(axum::serve(listener, pages).into_future());
+    }
+    Ok(())
+}
+
+/// Asks for an ensemble of three, and does for it what controllers and kubelets would.
+pub(crate) async fn make_ensemble(api: &ApiServer, name: String) -> Result<()> {
+    let cluster = json!({
+        "apiVersion": "zab.dev/v1", "kind": "ZabCluster", "metadata": { "name": name }, "spec": {},
+    });
+    api.ask("POST", "/apis/zab.dev/v1/namespaces/default/zabclusters", &cluster).await?;
+    let path = format!("/apis/apps/v1/namespaces/default/statefulsets/{name}");
+    let start = Instant::now();
+    let set = loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        match api.ask("GET", &path, &Value::Null).await {
+            Err(_) if start.elapsed() < PATIENCE => {}
+            set => break set?,
+        }
+    };
+    let pods = SERVERS.map(|id| make_pod(api, &set["spec"], format!("{name}-{}", id - 1), id));
+    futures::future::try_join_all(pods).await?;
+    let status = json!({ "status": { "observedGeneration": 1, "replicas": 3 } });
+    api.ask("PATCH", &format!("{path}/status"), &status).await.map(drop)
+}
+
+async fn make_pod(api: &ApiServer, set: &Value, name: String, id: u8) -> Result<()> {
+    let claim_name = format!("data-{name}");
+    let mut claim = set["volumeClaimTemplates"][0].clone();
+    claim["spec"]["volumeName"] = json!(claim_name);
+    let status = json!({ "phase": "Bound", "capacity": claim["spec"]["resources"]["requests"] });
+    make(api, "persistentvolumeclaims", &claim_name, claim, status).await?;
+
+    let mut pod = set["template"].clone();
+    let volume = json!({ "name": "data", "persistentVolumeClaim": { "claimName": claim_name } });
+    pod["spec"]["volumes"].as_array_mut().unwrap().push(volume);
+    let status = json!({
+        "phase": "Running", "podIP": address(id),
+        "conditions": [{ "type": "Ready", "status": "True" }],
+        "containerStatuses": [{ "name": "server", "ready": true, "state": { "running": {} } }],
+    });
+    make(api, "pods", &name, pod, status).await
+}
+
+async fn make(
+    api: &ApiServer,
+    kind: &str,
+    name: &str,
+    mut object: Value,
+    status: Value,
+) -> Result<()> {
+    let path = format!("/api/v1/namespaces/default/{kind}");
+    object["metadata"]["name"] = json!(name);
+    api.ask("POST", &path, &object).await?;
+    api.ask("PATCH", &format!("{path}/{name}/status"), &json!({ "status": status })).await.map(drop)
+}
