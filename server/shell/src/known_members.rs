@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use membership::AsText;
 use store::Recovered;
-use zab::{Configuration, Configurations, Notation as _};
+use zab::{Configuration, Configurations, Notation as _, Zxid};
 
 /// All that counts: `file` is what the configuration file says.
 #[must_use]
@@ -21,10 +21,14 @@ pub fn known_members(file: Configuration, recovered: &Recovered) -> Configuratio
     // the configuration file says may have nobody in common with one of those.
     let before = recovered.members_before.as_ref().and_then(read);
     let mut saved_in_force = [in_force, before].into_iter().flatten().max_by_key(|it| it.version);
+    // Under one version there is one configuration, and only what was written down has a checksum:
+    // a file that lost a line would have a minority decide.
+    let of_file = known.in_force.version;
+    let counts = |it: &mut Configuration| it.version >= of_file && it.version > Zxid::ZERO;
     // Without its data it has no vote. Of the ensemble that it wrote down nobody may be left to
     // ask, and whoever gave it an empty disk may have named others since: so it asks them all.
     if recovered.trusted
-        && let Some(newer) = saved_in_force.take_if(|it| it.version > known.in_force.version)
+        && let Some(newer) = saved_in_force.take_if(counts)
     {
         known.in_force = newer;
     }

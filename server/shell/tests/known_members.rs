@@ -14,6 +14,10 @@ use zab::{Configurations, Epoch, Epochs, Notation as _, ServerId, Zxid};
 
 /// A server whose files name server 3, and which once wrote down an ensemble of itself alone.
 fn started(empty: Empty) -> Configurations {
+    started_with("server.3=s3:2888:3888:participant", empty)
+}
+
+fn started_with(file: &'static str, empty: Empty) -> Configurations {
     let directory = tempfile::tempdir().unwrap();
     let open = || {
         let disk = OsDisk::open(directory.path(), directory.path()).unwrap();
@@ -23,7 +27,7 @@ fn started(empty: Empty) -> Configurations {
     let in_force = Bytes::from("server.1=s1:2888:3888:participant\nversion=100000001");
     store.save_members(&SavedMembers { in_force, next: None }).unwrap();
     drop(store);
-    let file = AsText.in_text(&Bytes::from("server.3=s3:2888:3888:participant")).unwrap();
+    let file = AsText.in_text(&Bytes::from(file)).unwrap();
     known_members(file, &open().1)
 }
 
@@ -73,4 +77,10 @@ fn a_server_without_its_data_asks_those_in_its_file_too() {
     let known = started(Empty::IsSuspect);
     assert!(known.in_force.ensemble.is_voter(ServerId(3)));
     assert!(known.next.unwrap().ensemble.is_voter(ServerId(1)));
+}
+
+#[test]
+fn a_file_that_names_others_under_the_same_version_does_not_count() {
+    let known = started_with("server.3=s3:2888:3888\nversion=100000001", Empty::IsNew);
+    assert!(known.in_force.ensemble.is_voter(ServerId(1)));
 }
