@@ -72,6 +72,7 @@ const BY_SUPER: &[Probe] = &[
     all("no port for clients is needed", "{1},{2},{3},server.7=10.0.0.7:1:2:observer", None),
     all("only observers", "server.7=10.0.0.7:1:2:observer;3", UNREADABLE),
     all("a voter in no group", "{1},{2},{3},group.1=1:2", BAD),
+    all("a voter twice in a group", "{1},{2},{3},group.1=1:1:2:3", BAD),
     all("a voter in two groups", "{1},{2},{3},group.1=1:2:3,group.2=3", BAD),
     all(
         "an observer in a group",

@@ -148,9 +148,15 @@ fn parts(list: &str) -> impl Iterator<Item = &str> {
 fn shared_address(servers: &BTreeMap<ServerId, Member>) -> Option<String> {
     let mut taken: BTreeMap<(String, u16), ServerId> = BTreeMap::new();
     for (id, member) in servers {
-        let client = member.client.clone();
-        let all = member.quorum_addresses().into_iter().chain(member.election_addresses());
-        for address in all.chain(client).filter(|address| !is_of_each_host(address)) {
+        let of_servers = [member.quorum_addresses(), member.election_addresses()].concat();
+        if let Some(client) = &member.client
+            && of_servers.iter().any(|it| overlap(it, client))
+        {
+            return Some(format!("server.{id} has {client} for clients and for servers"));
+        }
+        // Servers that reach each other by loopback are on one host.
+        let of_servers = of_servers.into_iter().filter(|it| !it.is_everywhere());
+        for address in of_servers.chain(member.client.clone().filter(|it| !is_of_each_host(it))) {
             let place = (address.host.to_ascii_lowercase(), address.port);
             match taken.insert(place, *id) {
                 Some(other) if other != *id => {
@@ -161,6 +167,12 @@ fn shared_address(servers: &BTreeMap<ServerId, Member>) -> Option<String> {
         }
     }
     None
+}
+
+/// Whether one server cannot listen on both.
+fn overlap(one: &HostPort, other: &HostPort) -> bool {
+    let is_everywhere = one.is_everywhere() || other.is_everywhere();
+    one.port == other.port && (is_everywhere || one.host.eq_ignore_ascii_case(&other.host))
 }
 
 /// Whether an address means another place on each host.
@@ -204,6 +216,13 @@ mod tests {
         }
         let all = format!("{first},server.4=a:4:5;6,server.5=b:1:2;3");
         assert!(asked(Text::NULL, Text::from(&all)).is_ok());
+    }
+
+    #[test]
+    fn no_port_is_taken_twice_on_one_host() {
+        for lines in ["server.4=b:1:2;2", "server.4=127.0.0.1:1:2;3,server.5=127.0.0.1:1:4;5"] {
+            assert_eq!(joined(lines).map_err(|it| it.code), Err(ErrorCode::BadArguments));
+        }
     }
 
     /// Whoever gets it would take it for another one, or for none.

@@ -2,7 +2,7 @@
 //!
 //! A quorum has more than half of the weight in more than half of the groups that have any.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 
 use zab::{Group, ServerId};
@@ -38,6 +38,10 @@ impl Groups {
             let grouped = |id: &&ServerId| self.groups.values().flatten().any(|it| it == *id);
             if let Some(id) = ids.iter().find(grouped) {
                 return Err(Refusal::bad(format!("server.{id} is in two groups")));
+            }
+            // Java cannot read such a configuration.
+            if ids.iter().collect::<BTreeSet<_>>().len() < ids.len() {
+                return Err(Refusal::bad(format!("group.{number} names a server twice")));
             }
             self.groups.insert(number, ids);
         } else {
