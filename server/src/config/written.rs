@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs;
 use std::io::{self, Write as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use membership::{Members, properties};
@@ -35,6 +36,9 @@ pub fn write(
 ) -> io::Result<()> {
     // Java changes the place that is meant, whatever links lead there.
     let file = fs::canonicalize(file)?;
+    // It may hold the digest of `super`.
+    let mode = fs::metadata(&file)?.permissions().mode();
+    let replace = |file: &Path, content: &[u8]| replace(file, content, mode);
     let next_file = beside(&file, ".dynamic.next");
     if let Some(next) = next {
         replace(&next_file, format!("{}\nversion={:x}", next.file(), next.version().0).as_bytes())?;
@@ -104,9 +108,11 @@ fn edited(file: &[u8], dynamic: &Path, has_client: bool) -> io::Result<Vec<u8>> 
 }
 
 /// Writes a file so that a crash leaves the old one or the new.
-fn replace(file: &Path, content: &[u8]) -> io::Result<()> {
+fn replace(file: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     let temporary = beside(file, ".tmp");
     let mut out = fs::File::create(&temporary)?;
+    // Its owner may write: a crash may leave it here.
+    out.set_permissions(fs::Permissions::from_mode(mode | 0o200))?;
     out.write_all(content)?;
     out.sync_all()?;
     fs::rename(&temporary, file)?;
@@ -131,6 +137,7 @@ mod tests {
         let before = "# ours\ntickTime=2000\nserver.1=a:1:2\nserver.2=b:\\\n  1:2\nclientPort=3\n\
                       peerType=observer\ndataDir=/d";
         fs::write(&file, before).unwrap();
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
 
         write(&file, ServerId(1), &members("0"), Some(&members("100000005"))).unwrap();
         let next = fs::read_to_string(home.join("zoo.cfg.dynamic.next")).unwrap();
@@ -145,6 +152,9 @@ mod tests {
             format!("# ours\ntickTime=2000\ndataDir=/d\ndynamicConfigFile={}\n", dynamic.display());
         assert_eq!(fs::read_to_string(&file).unwrap(), expected);
         assert_eq!(fs::read_to_string(home.join("zoo.cfg.bak")).unwrap(), before);
+        for name in ["zoo.cfg", "zoo.cfg.bak"] {
+            assert_eq!(fs::metadata(home.join(name)).unwrap().permissions().mode() & 0o777, 0o600);
+        }
 
         // A server that has left keeps the file by which it can start.
         write(&file, ServerId(3), &members("200000001"), None).unwrap();
