@@ -180,14 +180,14 @@ fn by_joining() -> Result<Outcome> {
             members.push(*id);
             let line = all.line(*id, "participant");
             let change = Change { joining: Some(&line), ..Change::NONE };
-            change_members(&clients, &admin, &mut all, change, &members)?;
+            change_members(&clients, &admin, &all, change, &members)?;
             eprintln!("{name}: server {id} has joined");
         }
         for id in old {
             members.retain(|member| member != id);
             let leaving = id.to_string();
             let change = Change { leaving: Some(&leaving), ..Change::NONE };
-            change_members(&clients, &admin, &mut all, change, &members)?;
+            change_members(&clients, &admin, &all, change, &members)?;
             all.terminate(*id)?;
             eprintln!("{name}: server {id} has left");
         }
@@ -202,29 +202,15 @@ fn by_joining() -> Result<Outcome> {
 fn change_members(
     clients: &Clients,
     admin: &Client,
-    all: &mut Changing,
+    all: &Changing,
     change: Change<'_>,
     members: &[u8],
 ) -> Result<()> {
     let lines: Vec<_> = members.iter().map(|id| all.line(*id, "participant")).collect();
-    let asked_for = |all: &Changing| {
-        wait_briefly_for(PATIENCE, "the members to change", || {
-            let asked = clients.wait(change.ask(admin));
-            all.wait_for_leader(members)?;
-            let known = all.wait_for_members(clients, members, &lines);
-            known.map(Some).with_context(|| format!("{asked:?}"))
-        })
-    };
-    let Err(why) = asked_for(all) else { return Ok(()) };
-    // A leader of Java's may send a change to all others and never take it in itself. Whoever looks
-    // after the ensemble starts it again, and nothing may be lost by that either.
-    eprintln!("a Java server is started again, because {why}");
-    let of_java: Vec<u8> = members.iter().copied().filter(|id| all.kind(*id) == Java).collect();
-    for id in of_java {
-        all.kill(id)?;
-        all.start_again(id)?;
-        all.wait_for_leader(members)?;
-    }
-    asked_for(all)?;
-    Ok(())
+    // It may never have been sent, and to ask twice does no harm.
+    wait_briefly_for(PATIENCE, "the members to change", || {
+        clients.wait(change.ask(admin)).inspect_err(|error| eprintln!("{error:#}")).map(Some)
+    })?;
+    all.wait_for_leader(members)?;
+    all.wait_for_members(clients, members, &lines).map(drop)
 }
