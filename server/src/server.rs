@@ -82,6 +82,7 @@ async fn take_part(
     // Before anything is written: `myid` would make a wrong directory look like the right one.
     store::placement::check(&config.process.data_dir, &config.process.data_log_dir)?;
     let id = identity::server_id(&config, &environment)?;
+    identity::check_log(&config, id)?;
     config.adopt(id)?;
     let config = Rc::new(config);
     let initialize = identity::initialize(&config.process, &environment);
@@ -99,6 +100,9 @@ async fn take_part(
     let (store, recovered) = recovered?;
 
     let known = Known::find(&config, id, &recovered);
+    if known.is_some() && config.process.data_log_dir != config.process.data_dir {
+        volume::own_log(&config.process.data_log_dir, id)?;
+    }
     let tree = SharedTree::new(recovered.tree);
     let (reports, reported) = unbounded_channel();
     let identity = Identity::find(store.maintenance());

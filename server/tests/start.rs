@@ -387,3 +387,21 @@ fn a_volume_of_another_ensemble_is_kept_out() {
     servers[0] = Server::start(home.path(), "1", Some(1), &lines(1));
     servers[0].wait_until_serving("127.0.0.1:2181");
 }
+
+/// It would fit the snapshots, and may lack what this server has acknowledged.
+#[test]
+fn the_log_of_another_member_is_refused() {
+    if !is_within_a_network_of_its_own("the_log_of_another_member_is_refused", "") {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let with_log_of = |id: u64| {
+        format!("{}dataLogDir={}/log-{id}\n", three("127.0.0.1", ""), home.path().display())
+    };
+    for server in start_three(home.path(), with_log_of) {
+        server.wait_for_line(&["started"]);
+    }
+    let mut second = Server::start(home.path(), "2", Some(2), &with_log_of(1));
+    assert!(!second.wait_for_end().success());
+    second.wait_for_line(&["expected the log of server 2, found that of server 1"]);
+}

@@ -31,7 +31,7 @@ impl std::fmt::Display for Hold {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Fenced => write!(f, "it is fenced"),
-            Self::Misplaced(owner) => write!(f, "its data directory is that of server {owner}"),
+            Self::Misplaced(owner) => write!(f, "it has found files of server {owner}"),
         }
     }
 }
@@ -52,18 +52,19 @@ pub fn obey(
     }
     let ProcessConfig { data_dir, data_log_dir, .. } = &config.process;
     let file = data_dir.join("myid");
-    let Some(owner) = read_id(&file)?.filter(|owner| *owner != id) else { return Ok(None) };
+    let mut owners = read_id(&file)?.into_iter().chain(store::volume::log_owner(data_log_dir));
+    let Some(owner) = owners.find(|owner| *owner != id) else { return Ok(None) };
     // Who may vote with nothing would do so in the place of one that has acknowledged writes.
     if orders.anew != Some(id) || initialize(&config.process, environment).is_trusted() {
         return Ok(Some((id, Hold::Misplaced(owner))));
     }
-    for directory in [data_log_dir, data_dir] {
+    for directory in [data_dir, data_log_dir] {
         if let Some(aside) = store::volume::set_aside(directory, &format!("of-server-{owner}"))? {
             let folder = aside.display();
             tracing::warn!(%owner, %folder, "another server's files are set aside");
         }
     }
-    // Last: until then a crash leaves a directory that is still known to be another one's.
+    // In this order a crash leaves nothing, or something that is still known to be another one's.
     write_id(&file, id)?;
     Ok(None)
 }
@@ -106,6 +107,24 @@ pub fn server_id(
                            ZAB_SERVER_NAME in the environment";
             Err(Error::new(Place::File(file), problem))
         }
+    }
+}
+
+/// Sees to it that the log is that of server `id`, as far as it says whose it is.
+///
+/// # Errors
+/// When it is another one's.
+pub fn check_log(config: &Config, id: ServerId) -> Result<(), Error> {
+    let directory = &config.process.data_log_dir;
+    match store::volume::log_owner(directory) {
+        Some(owner) if owner != id && !config.ensemble.is_standalone() => {
+            let problem = format!(
+                "expected the log of server {id}, found that of server {owner}. Name its own in \
+                 dataLogDir; or, if both directories were copied together, remove version-2/zab-owner"
+            );
+            Err(Error::new(Place::File(directory.clone()), problem))
+        }
+        Some(_) | None => Ok(()),
     }
 }
 

@@ -29,6 +29,9 @@ pub(crate) const UNTRUSTED: &str = "untrusted";
 /// Says which life of the member this is.
 pub(crate) const INCARNATION: &str = "zab-incarnation";
 
+/// In a log's directory of its own: the id of the server that wrote it.
+pub(crate) const OWNER: &str = "zab-owner";
+
 /// Names in `version-2` that are not called after a transaction.
 const NAMES: &[&str] = &[
     ensemble_file::NAME,
@@ -41,6 +44,7 @@ const NAMES: &[&str] = &[
     txn_log::PREPARED,
     UNTRUSTED,
     INCARNATION,
+    OWNER,
     LOCK_NAME,
 ];
 

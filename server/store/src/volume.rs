@@ -5,9 +5,11 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use zab::ServerId;
+
 use crate::ensemble_file::{self, EnsembleId};
 use crate::error::{Error, Result};
-use crate::placement::{INCARNATION, TEMPORARY, VERSION_DIR};
+use crate::placement::{INCARNATION, OWNER, TEMPORARY, VERSION_DIR};
 
 /// One life of a member's data: a directory that was emptied gets another. It tells people that a
 /// volume was lost. No vote depends on it, and a copy of a directory has the same.
@@ -25,19 +27,29 @@ impl std::fmt::Display for Incarnation {
 /// # Errors
 /// `Io` when that cannot be written down.
 pub fn incarnation(data_dir: &Path, fresh: Incarnation) -> Result<Incarnation> {
-    let directory = data_dir.join(VERSION_DIR);
-    let path = directory.join(INCARNATION);
+    let path = data_dir.join(VERSION_DIR).join(INCARNATION);
     if let Some(known) = first_line(&path).and_then(|it| u64::from_str_radix(&it, 16).ok()) {
         return Ok(Incarnation(known));
     }
-    let write = || {
-        let temporary = directory.join(format!("{INCARNATION}{TEMPORARY}"));
-        let mut file = fs::File::create(&temporary)?;
-        writeln!(file, "{fresh}")?;
-        file.sync_all()?;
-        rename(&temporary, &path)
-    };
-    write().map(|()| fresh).map_err(|source| Error::Io { op: "write", path, source })
+    write_line(path, &fresh).map(|()| fresh)
+}
+
+/// The server that wrote the log in `log_dir`, if that is written down.
+#[must_use]
+pub fn log_owner(log_dir: &Path) -> Option<ServerId> {
+    first_line(&log_dir.join(VERSION_DIR).join(OWNER))?.parse().ok().map(ServerId)
+}
+
+/// Writes that down, of an open store. Another member's log fits the own snapshots, and may lack
+/// what this one has acknowledged.
+///
+/// # Errors
+/// `Io` when it cannot be written.
+pub fn own_log(log_dir: &Path, id: ServerId) -> Result<()> {
+    match log_owner(log_dir) {
+        Some(_) => Ok(()),
+        None => write_line(log_dir.join(VERSION_DIR).join(OWNER), &id.0),
+    }
 }
 
 /// The ensemble that `data_dir` says it is of, without opening the store.
@@ -64,6 +76,18 @@ pub fn set_aside(directory: &Path, label: &str) -> Result<Option<PathBuf>> {
 
 fn first_line(path: &Path) -> Option<String> {
     fs::read_to_string(path).ok()?.lines().next().map(str::to_owned)
+}
+
+fn write_line(path: PathBuf, line: &dyn std::fmt::Display) -> Result<()> {
+    let write = || {
+        let mut temporary = path.clone().into_os_string();
+        temporary.push(TEMPORARY);
+        let mut file = fs::File::create(&temporary)?;
+        writeln!(file, "{line}")?;
+        file.sync_all()?;
+        rename(Path::new(&temporary), &path)
+    };
+    write().map_err(|source| Error::Io { op: "write", path, source })
 }
 
 fn rename(from: &Path, to: &Path) -> io::Result<()> {
