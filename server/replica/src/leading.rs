@@ -123,6 +123,12 @@ impl Leading {
         *in_flight <= OF_STRANGER_MAX
     }
 
+    /// Whether any request waits.
+    #[must_use]
+    pub fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
     /// Whether a request that comes now need not wait for its turn.
     #[must_use]
     pub fn is_free(&self) -> bool {
@@ -142,6 +148,22 @@ impl Leading {
     /// Takes out the next request whose turn has come.
     pub fn take_next(&mut self) -> Option<Waiting> {
         if self.has_room() { self.waiting.pop() } else { None }
+    }
+
+    /// Lets a request wait for a roll call, with all of its session behind it.
+    pub fn hold(&mut self, next: Waiting) {
+        self.waiting.hold(next);
+    }
+
+    /// Whether a request waits for a roll call.
+    #[must_use]
+    pub fn is_any_held(&self) -> bool {
+        self.waiting.is_any_held()
+    }
+
+    /// Takes out the next of these.
+    pub fn release(&mut self) -> Option<Waiting> {
+        self.waiting.release()
     }
 
     fn has_room(&self) -> bool {

@@ -140,13 +140,8 @@ impl Replica {
     /// Takes one input and says what must be done about it.
     pub fn handle(&mut self, now: Now, input: Input, outputs: &mut Vec<Output>) {
         self.take(now, input, outputs);
-        // What was delivered has made room. While leadership is given away, requests wait for the
-        // case that nobody takes it.
-        while let Role::Leading(leading) = &mut self.role
-            && self.zab.next_zxid().is_some()
-            && let Some(next) = leading.take_next()
-        {
-            self.lead(now, next, outputs);
+        if matches!(&self.role, Role::Leading(leading) if leading.has_waiting()) {
+            self.lead_in_turn(now, outputs);
         }
     }
 

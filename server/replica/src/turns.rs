@@ -4,7 +4,7 @@
 //! whoever asks for little waits for little, however much others have asked for before. A long
 //! request takes as many turns as it has pieces.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::reads::Reads;
 use crate::request::{Origin, Request, SessionId};
@@ -41,8 +41,10 @@ struct Line {
 #[derive(Debug, Default)]
 pub struct Turns {
     lines: BTreeMap<SessionId, Line>,
-    /// Every session with a line, the next first.
+    /// Every session with a line that is not held, the next first.
     order: VecDeque<SessionId>,
+    /// Sessions whose first request waits for something else than its turn.
+    held: BTreeSet<SessionId>,
     len: usize,
 }
 
@@ -69,10 +71,29 @@ impl Turns {
         self.len += 1;
     }
 
+    /// Takes back a request that was next. Its session has no turn until that is released.
+    pub fn hold(&mut self, next: Waiting) {
+        self.put_back(next);
+        self.held.extend(self.order.pop_front());
+    }
+
+    /// Whether any is held.
+    #[must_use]
+    pub fn is_any_held(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    /// Takes out a request that was held.
+    pub fn release(&mut self) -> Option<Waiting> {
+        self.order.push_front(self.held.pop_first()?);
+        self.pop()
+    }
+
     /// Takes out all that a session has waiting.
     pub fn take(&mut self, session: SessionId) -> VecDeque<Waiting> {
         let Some(line) = self.lines.remove(&session) else { return VecDeque::new() };
         self.order.retain(|other| *other != session);
+        self.held.remove(&session);
         self.len -= line.requests.len();
         line.requests
     }

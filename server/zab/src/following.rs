@@ -102,6 +102,8 @@ pub(crate) struct Following {
     offered: Option<Configuration>,
     /// Who is to lead in place of this leader.
     successor: Option<ServerId>,
+    /// The leader has hung up behind the commit of a change, which is still to be delivered.
+    is_left: bool,
     /// TRUNC asked for what our log cannot do: only a snapshot helps, one that holds all we were to
     /// keep.
     needs_snapshot: Option<Zxid>,
@@ -128,6 +130,7 @@ impl Following {
             greeted_as: server.membership(),
             offered: None,
             successor: None,
+            is_left: false,
             needs_snapshot: None,
         }
     }
@@ -196,7 +199,7 @@ impl Following {
 
     /// Closes the link, if there is one.
     fn leave(&self, why: &str, outputs: &mut Vec<Output>) {
-        if !matches!(self.stage, Stage::Pausing { .. }) {
+        if !self.is_left && !matches!(self.stage, Stage::Pausing { .. }) {
             close(self.link, why, outputs);
         }
     }
@@ -223,7 +226,12 @@ impl Following {
         send(link, info, outputs);
     }
 
-    pub(crate) fn on_link_down(&mut self, now: Millis, link: LinkId) -> Option<Transition> {
+    pub(crate) fn on_link_down(
+        &mut self,
+        server: &Server,
+        now: Millis,
+        link: LinkId,
+    ) -> Option<Transition> {
         if link != self.link {
             return None;
         }
@@ -234,6 +242,10 @@ impl Following {
                 None
             }
             Stage::Pausing { .. } => None,
+            _ if self.owes_change(server) => {
+                self.is_left = true;
+                None
+            }
             _ => Some(Transition::Look),
         }
     }

@@ -2,6 +2,7 @@
 //! propose and commit.
 
 mod catching_up;
+mod in_step;
 mod leaving;
 mod packets;
 
@@ -12,7 +13,7 @@ use bytes::Bytes;
 use crate::config::Joiners;
 use crate::configuration::{Configuration, Configurations};
 use crate::discovery::{Discovery, StateSummary};
-use crate::ensemble::{Ensemble, ServerId};
+use crate::ensemble::ServerId;
 use crate::io::{LearnerStatus, LinkId, Output, Phase, Standing};
 use crate::learners::Learners;
 use crate::message::{Message, Notification, ServerState};
@@ -141,17 +142,6 @@ impl Leading {
 
     pub(crate) fn wake_at(&self) -> Millis {
         self.leaving.map_or(self.beat_at, |leaving| leaving.until.min(self.beat_at))
-    }
-
-    /// Whether the servers that are in step with us, and we, are a quorum of `ensemble`.
-    pub(crate) fn could_decide(&self, server: &Server, now: Millis, ensemble: &Ensemble) -> bool {
-        ensemble.is_quorum(&self.in_step(server, now))
-    }
-
-    /// The voters that are in step with us and were heard in the last tick, and we.
-    fn in_step(&self, server: &Server, now: Millis) -> Vec<ServerId> {
-        let tick_ago = Millis(now.0.saturating_sub(server.config.tick_ms));
-        self.learners.acking(server, Some(tick_ago))
     }
 
     /// Ends all that this role has open.
@@ -287,6 +277,7 @@ impl Leading {
     ) -> Option<Transition> {
         if let Some(progress) = self.learners.at_link(link) {
             progress.heard = now;
+            progress.is_called = false;
             let id = progress.id;
             self.learners.drop_claimant(
                 id,
@@ -550,6 +541,7 @@ fn half_tick_ms(server: &Server) -> u64 {
 mod tests {
     use super::*;
     use crate::config::{Config, EPOCH_LENGTH_MAX};
+    use crate::ensemble::Ensemble;
     use crate::ensemble::Membership;
     use crate::io::{AppendId, Recovered};
 

@@ -186,7 +186,8 @@ impl Learners {
     /// after it.
     pub(crate) fn acking(&self, server: &Server, heard_after: Option<Millis>) -> Vec<ServerId> {
         let acking = self.by_id.values().filter(|p| p.is_synced_follower());
-        let acking = acking.filter(|p| heard_after.is_none_or(|after| p.heard > after));
+        let acking =
+            acking.filter(|p| heard_after.is_none_or(|after| p.heard > after && !p.is_called));
         acking.map(|p| p.id).chain([server.id()]).collect()
     }
 
@@ -243,6 +244,19 @@ impl Learners {
         for progress in self.by_id.values().filter(|p| p.is_forwarding()) {
             send(progress.link, Message::Ping { zxid, sessions: Bytes::new() }, outputs);
         }
+    }
+
+    /// Asks the followers whether they live. They count as heard again when they have answered.
+    pub(crate) fn call_roll(&mut self, zxid: Zxid, outputs: &mut Vec<Output>) {
+        for progress in self.by_id.values_mut().filter(|p| p.is_synced_follower()) {
+            progress.is_called = true;
+            send(progress.link, Message::Ping { zxid, sessions: Bytes::new() }, outputs);
+        }
+    }
+
+    /// Whether one owes that answer who was heard after this time.
+    pub(crate) fn is_any_awaited(&self, heard_after: Millis) -> bool {
+        self.by_id.values().any(|p| p.is_called && p.heard > heard_after)
     }
 
     /// The synced voter with the longest log, the highest id among equals: the one all would vote

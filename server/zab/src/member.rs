@@ -193,6 +193,20 @@ impl Member {
         }
     }
 
+    /// Asks all followers whether they live, if this member leads. Until one has answered it counts
+    /// neither for [`Self::could_decide`] nor for [`Self::could_succeed`].
+    pub fn call_roll(&mut self, outputs: &mut Vec<Output>) {
+        if let Role::Leading(leading) = &mut self.role {
+            leading.call_roll(&self.server, outputs);
+        }
+    }
+
+    /// Whether such an answer may still come. That lasts a tick at most.
+    #[must_use]
+    pub fn awaits_roll(&self, now: Millis) -> bool {
+        matches!(&self.role, Role::Leading(leading) if leading.awaits_roll(&self.server, now))
+    }
+
     /// Whether `id` could lead in our place: it is in step with us, and lives. `false` unless this
     /// member leads.
     #[must_use]
@@ -364,7 +378,7 @@ impl Member {
                 looking.on_link_down(link);
                 None
             }
-            Role::Following(following) => following.on_link_down(now, link),
+            Role::Following(following) => following.on_link_down(&self.server, now, link),
             Role::Leading(leading) => leading.on_link_down(&mut self.server, now, link, outputs),
         }
     }

@@ -45,6 +45,8 @@ pub(crate) struct Progress {
     pub(crate) since: Millis,
     /// When it was last heard.
     pub(crate) heard: Millis,
+    /// It was asked whether it lives, and has said nothing since.
+    pub(crate) is_called: bool,
     /// It was sent a whole tree, which it writes to its disk before it says anything.
     pub(crate) was_sent_tree: bool,
 }
@@ -79,6 +81,7 @@ impl Progress {
             acked: Zxid::ZERO,
             since: now,
             heard: now,
+            is_called: false,
             was_sent_tree: false,
         }
     }

@@ -55,11 +55,11 @@ pub(super) fn decide(
     }
     let current = Members::read(&known.in_force.text)?;
     let next = membership::changed(&request, &current, zxid, rules)?;
+    let leader = membership::wanted_leader(&request, &next)?.filter(|id| *id != config.zab.id);
     if !zab.could_decide(now, &next.configuration().ensemble) {
         let why = "no quorum of the new members is in step with the leader";
         return Err(refusal(ErrorCode::NewConfigNoQuorum, why));
     }
-    let leader = membership::wanted_leader(&request, &next)?.filter(|id| *id != config.zab.id);
     if let Some(id) = leader.filter(|id| !zab.could_succeed(now, *id)) {
         let why = format!("server {id} is not in step with the leader, so it cannot lead");
         return Err(refusal(ErrorCode::NewConfigNoQuorum, &why));

@@ -144,11 +144,43 @@ impl Replica {
                 let next = Waiting { origin, reads, request };
                 // A `sync` waits for nobody. What its session has asked before is answered first
                 // all the same, and a learner takes answers in the order in which it asked.
-                if next.request.op == OpCode::Sync || leading.is_free() {
+                let op = next.request.op;
+                if op == OpCode::Sync || (leading.is_free() && op != OpCode::Reconfig) {
                     self.lead(now, next, outputs);
                 } else {
                     leading.wait(next);
                 }
+            }
+        }
+    }
+
+    /// Does what waits, as far as deliveries have made room. While leadership is given away,
+    /// requests wait for the case that nobody takes it.
+    pub(super) fn lead_in_turn(&mut self, now: Now, outputs: &mut Vec<Output>) {
+        while let Role::Leading(leading) = &mut self.role
+            && self.zab.next_zxid().is_some()
+        {
+            let is_calling = leading.is_any_held();
+            if is_calling
+                && !self.zab.awaits_roll(now.monotonic)
+                && let Some(next) = leading.release()
+            {
+                self.lead(now, next, outputs);
+                continue;
+            }
+            let Some(next) = leading.take_next() else { return };
+            // A change of members is judged by who lives now, unless it is refused anyway.
+            let may_change = next.request.op == OpCode::Reconfig
+                && self.config.reconfig.is_some()
+                && self.zab.configurations().next.is_none();
+            if !may_change {
+                self.lead(now, next, outputs);
+                continue;
+            }
+            leading.hold(next);
+            if !is_calling {
+                self.zab.call_roll(&mut self.from_zab);
+                self.carry_out(now, outputs);
             }
         }
     }

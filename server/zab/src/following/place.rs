@@ -17,6 +17,9 @@ impl Following {
         server: &Server,
         outputs: &mut Vec<Output>,
     ) -> Option<Transition> {
+        if self.owes_change(server) {
+            return None;
+        }
         if let Some(leader) = self.successor {
             self.leave("another server leads from here on", outputs);
             let vote = Vote { epoch: self.epoch, zxid: server.log.last(), leader };
@@ -27,7 +30,16 @@ impl Following {
             self.leave("we have another part from here on, and come back with it", outputs);
             return Some(Transition::Look);
         }
-        None
+        self.is_left.then_some(Transition::Look)
+    }
+
+    /// Whether a change is committed that waits for our own disk. Whoever asked for it may be a
+    /// client of ours, and gets its answer before all are sent away.
+    pub(super) fn owes_change(&self, server: &Server) -> bool {
+        let change = server.configurations.in_force.version;
+        matches!(self.stage, Stage::Broadcast { .. })
+            && server.log.delivered() < change
+            && change <= server.log.committed()
     }
 
     /// The server that we wait for has come to want a better one, which may have its vote by a
