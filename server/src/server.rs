@@ -321,6 +321,7 @@ fn replica_config(config: &Config, id: ServerId, known: Option<Known>) -> replic
         reconfig: ensemble.reconfig,
         session_timeout_ms_min: ensemble.min_session_timeout_ms,
         session_timeout_ms_max: ensemble.max_session_timeout_ms,
+        superuser: config.process.superuser.clone(),
         sessions_max: SESSIONS_MAX,
         request_bytes_max: peers::packet_bytes_max(&config.process) / 2,
         proposed_bytes_max: shell::proposed_bytes_max(
@@ -356,8 +357,8 @@ struct Shards {
 fn start_shards(config: &Config, core: &CoreHandle, tree: &SharedTree) -> Shards {
     let limits = limits(&config.process);
     let report_every = Duration::from_millis(report_every_ms(config.ensemble.tick_ms));
-    let super_digest = &config.process.super_digest;
-    let driver = |id| ShardDriver::new(id, limits, super_digest.clone(), tree.clone());
+    let superuser = &config.process.superuser;
+    let driver = |id| ShardDriver::new(id, limits, superuser.clone(), tree.clone());
     let first = ShardLoop::new(driver(ShardId(0)), core.clone());
     tokio::task::spawn_local(first.clone().keep_reporting(report_every));
     let mut shards = Shards {

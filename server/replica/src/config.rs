@@ -1,6 +1,7 @@
 //! What a server's core is told about itself.
 
 use membership::Rules;
+use tree::acl::Superuser;
 
 /// Settings of one replica; Zab's own are in `zab`.
 #[derive(Clone, Debug)]
@@ -11,6 +12,8 @@ pub struct Config {
     pub mode: Mode,
     /// By which rules clients may change who belongs to the ensemble; none: not at all.
     pub reconfig: Option<Rules>,
+    /// Who passes every ACL, as the shards are told too.
+    pub superuser: Option<Superuser>,
     /// The shortest session timeout granted, in milliseconds.
     pub session_timeout_ms_min: i32,
     /// The longest session timeout granted, in milliseconds.

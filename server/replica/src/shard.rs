@@ -31,6 +31,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use jute::request::RequestHeader;
 use jute::{Decode, OpCode, OpKind, Reader};
 use tree::DataTree;
+use tree::acl::Superuser;
 use zab::Zxid;
 
 use self::books::Books;
@@ -56,9 +57,9 @@ pub struct Shard {
 impl Shard {
     /// A shard without connections, of a server that does not serve yet.
     #[must_use]
-    pub fn new(id: ShardId, limits: Limits, super_digest: Option<String>) -> Self {
+    pub fn new(id: ShardId, limits: Limits, superuser: Option<Superuser>) -> Self {
         Self {
-            books: Books::new(id, limits, super_digest),
+            books: Books::new(id, limits, superuser),
             connections: BTreeMap::new(),
             sessions: BTreeMap::new(),
         }
@@ -67,6 +68,9 @@ impl Shard {
     /// A client connected.
     pub fn open(&mut self, connection: ConnectionId, address: IpAddr) {
         let it = self.connections.entry(connection).or_insert(Connection::new(connection, address));
+        if self.books.superuser == Some(Superuser::Everybody) {
+            it.add_identities(vec![Superuser::id()]);
+        }
         self.books.close_if_leaving(it);
     }
 

@@ -14,6 +14,7 @@ use bytes::BytesMut;
 use replica::shard::{ConnectionCounters, Counters, Fault, Limits, Micros, Received, Standing};
 use replica::{ConnectionId, Input, Shard, ShardId, ShardOutput};
 use tree::SharedTree;
+use tree::acl::Superuser;
 
 /// How often a shard reports the sessions it heard of, for a tick of so many milliseconds: often
 /// enough that they are never late by more than a quarter of it.
@@ -43,11 +44,11 @@ impl ShardDriver {
     pub fn new(
         id: ShardId,
         limits: Limits,
-        super_digest: Option<String>,
+        superuser: Option<Superuser>,
         tree: SharedTree,
     ) -> Self {
         Self {
-            shard: Shard::new(id, limits, super_digest),
+            shard: Shard::new(id, limits, superuser),
             tree,
             connections: 0,
             lagging: BTreeSet::new(),

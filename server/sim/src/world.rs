@@ -354,6 +354,7 @@ fn new_host(
             reconfig: changes.then_some(Rules { voters_min: 1, addresses_max: 1 }),
             session_timeout_ms_min: 1_000,
             session_timeout_ms_max: 20_000,
+            superuser: None,
             sessions_max: 1_000_000,
             request_bytes_max: 1 << 25,
             proposed_bytes_max: shards.proposed_bytes_max,

@@ -72,6 +72,7 @@ impl Server {
             reconfig: None,
             session_timeout_ms_min: 1_000,
             session_timeout_ms_max: 10_000,
+            superuser: None,
             sessions_max: 1_000_000,
             request_bytes_max: 1 << 25,
             proposed_bytes_max: 1 << 20,

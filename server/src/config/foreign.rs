@@ -69,7 +69,6 @@ const REFUSED: &[Foreign] = &[
     foreign("secureClientPort", &[], NO_TLS),
     foreign("secureClientPortAddress", &[], NO_TLS),
     foreign("sessionRequireClientSASLAuth", &["false"], NO_SASL),
-    foreign("skipACL", &["no", "false"], "ACLs are always checked; remove the line"),
     foreign("sslQuorum", &["false"], NO_TLS),
 ];
 

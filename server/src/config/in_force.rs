@@ -2,6 +2,8 @@
 
 use membership::HostPort;
 
+use tree::acl::Superuser;
+
 use super::complete::Config;
 use super::keys::Key;
 use super::process::{EmptyDatabase, FourLetterWords, QuorumListen};
@@ -50,7 +52,13 @@ pub(crate) fn in_force(config: &Config, key: &Key) -> Option<String> {
         },
         "metricsProvider.httpPort" => pages.map_or(0, |it| it.port).to_string(),
         "metricsProvider.httpHost" => pages?.host.clone(),
-        "DigestAuthenticationProvider.superDigest" => process.super_digest.clone()?,
+        "DigestAuthenticationProvider.superDigest" => {
+            process.superuser.as_ref()?.digest()?.to_owned()
+        }
+        "skipACL" => match process.superuser {
+            Some(Superuser::Everybody) => "yes".to_owned(),
+            Some(Superuser::Digest(_)) | None => "no".to_owned(),
+        },
         "zab.ioShards" => process.io_shards.to_string(),
         "zab.outstandingBytes" => process.outstanding_bytes_max.to_string(),
         "zab.watchBytes" => process.watch_bytes_max.to_string(),

@@ -365,6 +365,9 @@ keys! {
         Takes::Secret("user:base64(sha1(user:password))"), Default::Nothing,
         "who passes every ACL")
         .property("zookeeper.DigestAuthenticationProvider.superDigest");
+    SKIP_ACL = Key::new("skipACL", Takes::Text("yes or no"), Default::Text("no"),
+        "every client is `super`, and may change the members too")
+        .property("zookeeper.skipACL");
     IO_SHARDS = Key::number("zab.ioShards", (1, 1024, "threads"), Default::Said("cores − 1"),
         "threads that serve clients; 1 = the core's own");
     OUTSTANDING_BYTES = Key::number("zab.outstandingBytes", BYTES, Default::Number(32 << 20),

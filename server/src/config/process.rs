@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use membership::{EVERYWHERE, HostPort};
+use tree::acl::Superuser;
 use zab::Membership;
 
 use super::error::Error;
@@ -58,9 +59,8 @@ pub struct ProcessConfig {
     pub four_letter_words: FourLetterWords,
     /// `metricsProvider.httpHost` and `.httpPort`; `None` when the port is 0.
     pub pages: Option<PagesPort>,
-    /// `DigestAuthenticationProvider.superDigest`: `user:base64(sha1(user:password))` of the
-    /// superuser.
-    pub super_digest: Option<String>,
+    /// `DigestAuthenticationProvider.superDigest`, or `skipACL`.
+    pub superuser: Option<Superuser>,
     /// `db.autocreate`: whether a server may vote that finds its data directory empty.
     pub empty_database: EmptyDatabase,
     /// `zab.ioShards`: threads that serve clients. 1 = the core's own thread.
@@ -171,7 +171,7 @@ impl ProcessConfig {
             snap_retain_count: size(&keys::SNAP_RETAIN_COUNT)?,
             four_letter_words: four_letter_words(settings, warnings),
             pages: pages(settings, warnings)?,
-            super_digest: super_digest(settings)?,
+            superuser: superuser(settings, warnings)?,
             empty_database: match settings.flag(&keys::DB_AUTOCREATE)? {
                 true => EmptyDatabase::Trusted,
                 false => EmptyDatabase::TrustedWhenInitialized,
@@ -256,6 +256,23 @@ fn four_letter_words(settings: &Settings, warnings: &mut Vec<String>) -> FourLet
         warnings.push(format!("{place}: {key}: {word:?} is not a command"));
     }
     FourLetterWords::Only(words)
+}
+
+fn superuser(settings: &Settings, warnings: &mut Vec<String>) -> Result<Option<Superuser>, Error> {
+    let digest = super_digest(settings)?;
+    match settings.get(&keys::SKIP_ACL) {
+        Some(setting) if setting.value == "yes" => {
+            warnings.push("skipACL=yes: every client may do everything".to_owned());
+            Ok(Some(Superuser::Everybody))
+        }
+        // To Java `true` means no, which nobody who writes it expects.
+        Some(setting)
+            if !["no", "false"].contains(&setting.value.to_ascii_lowercase().as_str()) =>
+        {
+            Err(setting.unexpected(&keys::SKIP_ACL))
+        }
+        Some(_) | None => Ok(digest.map(Superuser::Digest)),
+    }
 }
 
 fn super_digest(settings: &Settings) -> Result<Option<String>, Error> {

@@ -317,6 +317,32 @@ pub fn user_name(id: &OwnedId) -> &str {
     }
 }
 
+/// Who passes every ACL.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Superuser {
+    /// Whoever proves this digest.
+    Digest(String),
+    /// Everybody: `skipACL=yes`.
+    Everybody,
+}
+
+impl Superuser {
+    /// The identity that passes them.
+    #[must_use]
+    pub fn id() -> OwnedId {
+        OwnedId { scheme: "super".into(), id: String::new() }
+    }
+
+    /// The digest that gives it, if one is needed.
+    #[must_use]
+    pub fn digest(&self) -> Option<&str> {
+        match self {
+            Self::Digest(digest) => Some(digest),
+            Self::Everybody => None,
+        }
+    }
+}
+
 /// The ids that an auth request of scheme `digest` adds to its connection: its digest, and `super`
 /// before it when that digest equals `super_digest`.
 #[must_use]
@@ -324,7 +350,7 @@ pub fn authenticate_digest(auth: &[u8], super_digest: Option<&str>) -> Vec<Owned
     let digest = digest_id(&String::from_utf8_lossy(auth));
     let mut ids = Vec::new();
     if super_digest == Some(digest.as_str()) {
-        ids.push(OwnedId { scheme: "super".into(), id: String::new() });
+        ids.push(Superuser::id());
     }
     ids.push(OwnedId { scheme: "digest".into(), id: digest });
     ids

@@ -3,6 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use jute::quorum::{SessionTouch, decode_touches};
 use jute::{DecodeError, Encode, OpCode};
+use tree::acl::Superuser;
 use zab::{LinkId, Message};
 
 use super::{Replica, Role, established};
@@ -110,6 +111,12 @@ impl Replica {
             if request.op != OpCode::CreateSession {
                 request.body = Bytes::new();
             }
+        }
+        // A Java learner leaves that to its leader.
+        if self.config.superuser == Some(Superuser::Everybody)
+            && !request.auth.contains(&Superuser::id())
+        {
+            request.auth = request.auth.iter().cloned().chain([Superuser::id()]).collect();
         }
         self.submit(now, Origin::Learner(link), None, request, outputs);
     }

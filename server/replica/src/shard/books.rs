@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use tree::acl::Superuser;
 use tree::{Audience, DataTree, WatchTable};
 use zab::Zxid;
 
@@ -19,7 +20,7 @@ pub(super) struct Books {
     pub(super) id: ShardId,
     pub(super) limits: Limits,
     /// `user:hash` of the identity that may do everything.
-    pub(super) super_digest: Option<String>,
+    pub(super) superuser: Option<Superuser>,
     pub(super) watches: WatchTable,
     /// Who of them may be told of the events of this batch.
     pub(super) audience: Audience,
@@ -52,11 +53,11 @@ pub(super) struct Books {
 }
 
 impl Books {
-    pub(super) fn new(id: ShardId, limits: Limits, super_digest: Option<String>) -> Self {
+    pub(super) fn new(id: ShardId, limits: Limits, superuser: Option<Superuser>) -> Self {
         Self {
             id,
             limits,
-            super_digest,
+            superuser,
             watches: WatchTable::new(),
             audience: Audience::default(),
             batch: 0,

@@ -7,6 +7,7 @@ use jute::request::{AuthPacket, ConnectRequest, SaslToken};
 use jute::response::{ConnectResponse, ReplyHeader};
 use jute::{Decode, Encode, ErrorCode, Reader, Trailing};
 use tree::DataTree;
+use tree::acl::Superuser;
 
 use super::Shard;
 use super::books::Books;
@@ -85,7 +86,8 @@ impl Books {
         let packet = AuthPacket::decode(&mut Reader::new(&frame[REQUEST_HEADER_BYTES..]))?;
         let err = match (packet.scheme.as_str(), packet.auth) {
             (Some("digest"), Some(proof)) => {
-                let ids = tree::acl::authenticate_digest(proof, self.super_digest.as_deref());
+                let super_digest = self.superuser.as_ref().and_then(Superuser::digest);
+                let ids = tree::acl::authenticate_digest(proof, super_digest);
                 if it.add_identities(ids) {
                     0
                 } else {

@@ -26,6 +26,7 @@ pub(crate) fn config(members: &[(ServerId, Membership)], mode: Mode) -> Config {
         reconfig: None,
         session_timeout_ms_min: 1000,
         session_timeout_ms_max: 10_000,
+        superuser: None,
         sessions_max: 1_000_000,
         request_bytes_max: 1 << 25,
         proposed_bytes_max: 1 << 20,

@@ -96,6 +96,7 @@ impl Ensemble {
                 reconfig: may_change.then_some(Rules { voters_min: 1, addresses_max: 1 }),
                 session_timeout_ms_min: 2000,
                 session_timeout_ms_max: 20_000,
+                superuser: None,
                 sessions_max: shape.sessions,
                 request_bytes_max: 1 << 25,
                 proposed_bytes_max: shape.proposed_bytes,

@@ -15,6 +15,7 @@ use store::{Empty, Options, Store};
 use testkit::CrashDisk;
 use testkit::disk::Fate;
 use tree::SharedTree;
+use tree::acl::Superuser;
 use zab::{LinkId, Millis};
 
 use crate::wire;
@@ -109,8 +110,8 @@ impl Server {
         };
         let shard = |id: usize| {
             let id = ShardId(u16::try_from(id).unwrap());
-            let super_digest = Some(wire::SUPER.0.to_owned());
-            (ShardDriver::new(id, LIMITS, super_digest, tree.clone()), Unheard::new())
+            let superuser = Some(Superuser::Digest(wire::SUPER.0.to_owned()));
+            (ShardDriver::new(id, LIMITS, superuser, tree.clone()), Unheard::new())
         };
         self.process = Some(Process {
             core: CoreDriver::start(config, recovered, now),

@@ -12,6 +12,7 @@ use shell::{
 use store::{Empty, Options, Recovered, Store};
 use testkit::disk::{Fate, Stop};
 use tree::SharedTree;
+use tree::acl::Superuser;
 use zab::{Configuration, Configurations, Joiners, Millis, Standing};
 
 use super::{Event, HASH_SEED, Phase, SLOW_DISK_FACTOR, World, in_files, sabotage};
@@ -159,9 +160,9 @@ impl World {
             Some(Planted::QueueLimitIgnored) => limits.pending = Limits::default().pending,
             _ => {}
         }
-        let super_digest = Some(SUPER_DIGEST.to_owned());
+        let superuser = Some(Superuser::Digest(SUPER_DIGEST.to_owned()));
         HostShard {
-            driver: ShardDriver::new(id, limits, super_digest, tree.clone()),
+            driver: ShardDriver::new(id, limits, superuser, tree.clone()),
             clients: std::collections::BTreeMap::new(),
             from_core_at: self.now,
             to_core_at: self.now,
