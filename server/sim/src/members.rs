@@ -10,6 +10,9 @@ use zab::Membership;
 /// Where a member usually accepts learners.
 pub(crate) const QUORUM_PORT: u16 = 2888;
 
+/// Names, among those that join, who is to lead.
+pub(crate) const LEADER: &str = "leader=";
+
 /// One member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Part {
@@ -58,7 +61,10 @@ impl Members {
     /// What a request makes of these.
     pub(crate) fn changed(&self, request: &ReconfigRequest<'_>) -> Result<Self, ErrorCode> {
         let parts = |list: &str| -> Option<BTreeMap<u64, Part>> {
-            list.split(',').filter(|line| !line.is_empty()).map(read_line).collect()
+            list.split(',')
+                .filter(|line| !line.is_empty() && !line.starts_with(LEADER))
+                .map(read_line)
+                .collect()
         };
         let changed = match request.new_members.as_str() {
             Some(all) => parts(all).ok_or(ErrorCode::BadArguments)?,

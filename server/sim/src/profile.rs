@@ -116,6 +116,8 @@ pub struct Profile {
     pub history_bytes_max: usize,
     /// Transactions between two snapshots.
     pub snapshot_txns: u32,
+    /// Transactions after which the zxids of an epoch are used up.
+    pub epoch_length_max: u32,
     /// Bytes of a log file.
     pub segment_bytes: u64,
     /// Time from one host to another, from the least to the most, in microseconds.
@@ -143,6 +145,9 @@ pub struct Profile {
     /// A minority stays in trouble before all of them end.
     pub endures: bool,
 }
+
+/// Most runs commit several times as many transactions.
+const SHORT_EPOCH: u32 = 200;
 
 impl Profile {
     /// The world of a seed.
@@ -187,6 +192,7 @@ impl Profile {
             outage_us: random.pick(&[(5 * MS, 500 * MS), (100 * MS, 3 * SECOND)]),
             faults,
             endures: random.one_in(2),
+            epoch_length_max: if random.one_in(8) { SHORT_EPOCH } else { zab::EPOCH_LENGTH_MAX },
         }
     }
 

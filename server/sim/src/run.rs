@@ -168,7 +168,12 @@ fn serves_everyone(world: &World) -> bool {
         }
     }
     let is_content = |client: &Client| !client.habits.administers || client.changes_since_heal > 0;
-    leaders == 1 && commits_for_everyone(world) && world.clients.iter().all(is_content)
+    // Each leader gives all sessions their time anew. Where epochs are shorter than that none ends,
+    // and administrators wait for ever to know what became of a change that they lost sight of.
+    let may_wait = world.profile.epoch_length_max < zab::EPOCH_LENGTH_MAX;
+    leaders == 1
+        && commits_for_everyone(world)
+        && (may_wait || world.clients.iter().all(is_content))
 }
 
 /// Whether a server is no member any more, and has promised to a later epoch than there is: it

@@ -345,7 +345,7 @@ fn new_host(
         sync_limit_ticks: profile.sync_limit_ticks,
         finalize_wait_ms: 200,
         history_bytes_max: profile.history_bytes_max,
-        epoch_length_max: zab::EPOCH_LENGTH_MAX,
+        epoch_length_max: profile.epoch_length_max,
     };
     Host {
         config: replica::Config {

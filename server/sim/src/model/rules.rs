@@ -18,7 +18,7 @@ use super::draft::Draft;
 use super::past::{Asked, CONFIG, parent};
 use super::step::{Step, Verdict};
 use super::znode::{AclEntries, Identity, Owner, Permit, network, permits};
-use crate::members::Members;
+use crate::members::{LEADER, Members};
 
 /// The operations of a request.
 #[derive(Debug)]
@@ -216,6 +216,11 @@ fn reconfig(
     }
     let text = String::from_utf8_lossy(znode.data.as_deref().unwrap_or_default());
     let members = Members::read(&text).ok_or(ErrorCode::SystemError)?.changed(request)?;
+    if let Some((_, leader)) = request.joining.or_empty().split_once(LEADER)
+        && members.voters().all(|host| (host + 1).to_string() != leader)
+    {
+        return Err(ErrorCode::BadArguments);
+    }
     may(&znode.acl, permission::WRITE, who)?;
     let data = Some(Arc::from(members.text(draft.moment.zxid).as_bytes()));
     Ok(Step::SetData { path: CONFIG.to_owned(), data, version: -1 })

@@ -13,7 +13,7 @@ use zab::Membership;
 
 use super::{Phase, World};
 use crate::client::{Ask, Client};
-use crate::members::{self, Members, Part, QUORUM_PORT};
+use crate::members::{self, LEADER, Members, Part, QUORUM_PORT};
 
 /// Changes that are under way at once, at most: what may come of them is worked out.
 const CHANGES_MAX: usize = 3;
@@ -81,7 +81,8 @@ impl World {
         self.clients[client].draw_set(client)
     }
 
-    /// Somebody joins, leaves, or changes its part; or all members are named anew.
+    /// Somebody joins, leaves, or changes its part; or all members are named anew; and
+    /// sometimes who is to lead.
     fn draw_members(&mut self, client: usize) -> Bytes {
         let hosts = self.hosts.len() as u64;
         let Client { random, members_version, .. } = &mut self.clients[client];
@@ -91,8 +92,13 @@ impl World {
         let leaving = if leaves { (1 + random.below(hosts)).to_string() } else { String::new() };
         let chosen: Vec<_> = parts.iter().filter(|_| !random.one_in(4)).cloned().collect();
         let all = Some(chosen.join(",")).filter(|all| !all.is_empty() && random.one_in(4));
+        // Often one that is no voter then, which is refused.
+        let joining = match random.one_in(6) && !joining.is_empty() {
+            true => format!("{joining},{LEADER}{}", 1 + random.below(hosts)),
+            false => joining.to_owned(),
+        };
         let request = ReconfigRequest {
-            joining: joining.into(),
+            joining: joining.as_str().into(),
             leaving: leaving.as_str().into(),
             new_members: all.as_deref().map_or(Text::NULL, Text::from),
             current_config_id: members_version.filter(|_| random.one_in(2)).unwrap_or(-1),
