@@ -14,7 +14,7 @@ use planner::crd::ZabCluster;
 use planner::crd::status::Role;
 use planner::desired::{Desired, Settings};
 use planner::ensemble::{Configuration, Ensemble, Observer};
-use planner::inventory::{Orders, Table};
+use planner::inventory::{Fence, Orders, Table};
 use planner::names::{DYNAMIC_CFG_KEY, ZOO_CFG_KEY};
 use planner::objects::{config_map, pods};
 use planner::plan::step::{Leader, Observing, Reconfiguration, Succession};
@@ -532,7 +532,8 @@ fn a_server_holds_still_on_the_volume_of_another_or_fenced_and_begins_anew_when_
             .unwrap();
     }
     let start = |servers: &mut Servers, fenced: Option<u8>, anew: Option<u8>| {
-        let orders = Orders { fenced: fenced.map(ServerId), anew: anew.map(ServerId) };
+        let orders =
+            Orders { fence: fenced.map(ServerId).map(Fence::standing), anew: anew.map(ServerId) };
         let table = Table { orders, ..Table::new(&rendered.ensemble) };
         let map = config_map::members(&rendered.desired, &table);
         servers.tell(map.value["data"][DYNAMIC_CFG_KEY].as_str().unwrap());

@@ -312,14 +312,39 @@ pub struct Table {
 }
 
 /// What single servers are told when they start: see `plan::orders`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Orders {
     /// This one leaves its data alone and takes no part.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub fenced: Option<ServerId>,
+    pub fence: Option<Fence>,
     /// This one sets aside what another server has left on its volume, and begins empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub anew: Option<ServerId>,
+}
+
+/// The order to take no part.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Fence {
+    /// Who has it.
+    pub server: ServerId,
+    /// UID of the pod that it had when it got the order, until it is seen to obey.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unaware_pod: Option<String>,
+}
+
+impl Fence {
+    /// One that is obeyed: a person may rely on it.
+    pub fn standing(server: ServerId) -> Self {
+        Self { server, unaware_pod: None }
+    }
+}
+
+impl Orders {
+    /// Who is told to take no part.
+    pub fn fenced(&self) -> Option<ServerId> {
+        self.fence.as_ref().map(|fence| fence.server)
+    }
 }
 
 impl Table {

@@ -69,6 +69,15 @@ pub fn plan(voters: &Report, inventory: &Inventory) -> Plan {
             let sentence = format!("The objects could not be read: {why}.");
             pools.iter_mut().for_each(|it| it.wait(Reason::ObjectsUnknown, &sentence));
         }
+        _ if voters.desired.mode == Mode::Stopped => {
+            for found in &mut pools {
+                provision::stop(voters, theirs, found);
+                draft.steps.extend_from_slice(&found.steps);
+            }
+            for observer in observers {
+                provision::end_abandoned(observer, theirs, &mut draft);
+            }
+        }
         (None, None) => {
             let sentence = format!("It waits until all voters of ZabCluster {name} are up.");
             pools.iter_mut().for_each(|it| it.wait(Reason::Founding, &sentence));
@@ -90,7 +99,6 @@ pub fn plan(voters: &Report, inventory: &Inventory) -> Plan {
     }
     if let Some(Wait { reason, sentence }) = voters.wait(&Reason::STANDSTILL) {
         for found in &mut pools {
-            found.waits.clear();
             found.wait(*reason, format!("In ZabCluster {name}, {sentence}"));
         }
     }

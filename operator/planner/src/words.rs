@@ -98,6 +98,8 @@ words! {
         DataLost,
         /// Leaders do not last.
         ElectionStorm,
+        /// A fence keeps the quorum away, or is not obeyed.
+        FenceInTheWay,
         /// A server takes no part, as the spec asks.
         Fenced,
         /// A server is to take no part, and still may.
@@ -215,6 +217,7 @@ impl Reason {
             self,
             Self::CannotStart
                 | Self::DataLost
+                | Self::FenceInTheWay
                 | Self::ForeignVoters
                 | Self::InvalidSpec
                 | Self::MisplacedVolume

@@ -106,7 +106,7 @@ fn known_to_servers(desired: &Desired, table: &Table) -> String {
         let _ = writeln!(text, "version={:x}", known.version - 1);
     }
     // Without orders too: a server that finds the line waits for them, where another would end.
-    let orders = [("fenced", table.orders.fenced), ("anew", table.orders.anew)];
+    let orders = [("fenced", table.orders.fenced()), ("anew", table.orders.anew)];
     let orders = orders.iter().filter_map(|(order, id)| Some(format!(" {order}={}", (*id)?)));
     let _ = writeln!(text, "# operator:{}", orders.collect::<String>());
     text

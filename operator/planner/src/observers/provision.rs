@@ -1,10 +1,10 @@
 //! The objects of a pool, and the volumes of its observers.
 
-use crate::crd::spec::Mode;
 use crate::desired::Desired;
 use crate::ensemble::{Ensemble, Observer, ZoneName};
 use crate::inventory::{Inventory, Kind, ObjectKey};
 use crate::live;
+use crate::names;
 use crate::objects::{self, Object, config_map, disruption_budget, pods, service, stateful_set};
 use crate::plan::provision::mend;
 use crate::plan::step::{Draft, Step};
@@ -77,6 +77,23 @@ pub fn plan(
     Some(revision.name().to_owned())
 }
 
+/// Has its StatefulSets make no pods, whatever else is amiss. All else stays as it is.
+pub fn stop(voters: &Report, theirs: &Inventory, found: &mut Found) {
+    let all = theirs.seen.objects.iter().flatten().map(|(_, live)| live);
+    let running = all.filter(|it| objects::is_of_pool(it, &found.pool) && live::replicas(it) > 0);
+    let stop = running.filter_map(|live| {
+        let zone = live["spec"]["selector"]["matchLabels"][names::ZONE_LABEL].as_str()?;
+        let zone = (!zone.is_empty()).then(|| zone.to_owned());
+        let revision = Revision::read(template_content(live)?).ok()?;
+        let storage = stateful_set::claimed(&found.pool.storage, Some(live));
+        let set =
+            stateful_set::observers(&voters.desired, &found.pool, &zone, 0, &revision, &storage);
+        Some(Step::Apply(set.onto(live)))
+    });
+    found.steps.extend(stop);
+    tell_who_needs_a_person(voters, found);
+}
+
 /// Its StatefulSets. Those of zones that it has no more are deleted, and their pods with them.
 fn sets(
     desired: &Desired,
@@ -97,10 +114,8 @@ fn sets(
     // First the others must serve.
     let is_up = |pod: &str| found.servers.iter().any(|it| it.member.pod == pod && it.is_up());
     let are_others_up = pool.places.iter().all(|place| is_up(&place.pod));
-    let is_stopped = desired.mode == Mode::Stopped;
-    let stopping = if is_stopped && !are_others_up { left.clone() } else { Vec::new() };
     left.retain(|_| are_others_up);
-    if are_others_up || is_stopped {
+    if are_others_up {
         draft.steps.extend(forgotten_sets(found, theirs));
     }
     for zone in left {
@@ -116,7 +131,7 @@ fn sets(
         Some(before.is_same_in(zone, revision))
     });
     let mut sets = Vec::new();
-    for zone in pool.zones.iter().chain(stopping) {
+    for zone in &pool.zones {
         let live = live(zone).map(|(_, live)| live.as_ref());
         // A server that is not in the table would not start. If the table was lost, those that run
         // go on.
@@ -201,13 +216,24 @@ fn look_after_volumes(voters: &Report, theirs: &Inventory, found: &mut Found, dr
     }
 }
 
-/// Tells of observers that are not up, or not as they are to be.
-fn tell(voters: &Report, revision: &Revision, found: &mut Found) {
+/// Tells of observers on dead nodes, and on volumes that may be all that is left of a voter.
+fn tell_who_needs_a_person(voters: &Report, found: &mut Found) {
     let desired = &voters.desired;
     let is_late = |it: &&Server| patience::is_late(desired, it, &voters.ages, &found.recorded.plan);
     let late: Vec<String> =
         found.servers.iter().filter(is_late).map(|it| patience::late(desired, it)).collect();
     late.into_iter().for_each(|sentence| found.wait(Reason::CannotStart, sentence));
+    let misplaced = found.servers.iter().find(|it| it.is_misplaced()).and_then(Server::trouble);
+    if let Some(trouble) = misplaced {
+        let advice =
+            "Give it its own back; or, while a quorum serves, delete its claim and its pod.";
+        found.wait(Reason::MisplacedVolume, format!("Server {trouble}. {advice}"));
+    }
+}
+
+/// Tells of observers that are not up, or not as they are to be.
+fn tell(voters: &Report, revision: &Revision, found: &mut Found) {
+    tell_who_needs_a_person(voters, found);
     let staying = || found.servers.iter().filter(|server| found.has_place(&server.member.pod));
     let down: Vec<String> = staying().filter_map(Server::trouble).collect();
     let (all, new) = (staying().count(), staying().filter(|it| it.runs(revision.name())).count());

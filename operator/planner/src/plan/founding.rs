@@ -123,6 +123,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory, draft: &mut Draft) -> Opti
             table.configuration = remembered::configuration(inventory);
             let alone = table.configuration.as_ref().filter(|it| it.is_recovery());
             table.recovered = recovered(desired, alone);
+            table.orders.fence = remembered::fence(inventory);
             draft.step(Step::Create(config_map::members(desired, &table)));
         }
     }

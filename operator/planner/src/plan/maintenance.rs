@@ -2,12 +2,14 @@
 //!
 //! Nobody is restarted, comes or goes. But neither may begin in the middle of something that is
 //! safe only for the seconds in which the operator looks on: so StatefulSets go back to the last
-//! good revision, and the table of members stays true.
+//! good revision, and the record and the table of members stay true.
 
 use super::notes::{self, Decided};
 use super::orders;
 use super::patience;
 use super::provision;
+use super::recovery;
+use super::restarting;
 use super::rolling::Rolling;
 use super::scene::Scene;
 use super::step::{Draft, Step, Wait};
@@ -17,6 +19,7 @@ use crate::ensemble::ZoneVoters;
 use crate::inventory::{Kind, Orders};
 use crate::live;
 use crate::objects::{self, stateful_set};
+use crate::quorum_view::QuorumView;
 use crate::words::Reason;
 
 /// Drops all that was planned, and says why.
@@ -29,10 +32,22 @@ pub fn hold_back(draft: &mut Draft) {
 
 /// Plans a pass of a paused operator.
 pub fn pause(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) {
+    // No server starts without the table, and until the record is closed an empty one votes.
+    let is_note = |step: &mut Step| matches!(step, Step::Create(_) | Step::Replace { .. });
+    let notes = draft.steps.extract_if(.., is_note).collect();
     hold_back(draft);
+    draft.steps = notes;
+    if scene.formed && matches!(scene.view, QuorumView::NoQuorum { .. }) {
+        recovery::tell_if_lost(scene, draft);
+    }
+    let mut unheeded = Draft::default();
+    orders::plan(scene, rolling, &mut unheeded);
+    draft.waits.extend(unheeded.waits.into_iter().filter(|wait| wait.reason.needs_a_person()));
+    restarting::tell_of_those_away(scene, draft);
     let zones = scene.ensemble.zones().into_iter();
     draft.steps.extend(zones.filter_map(|zone| back_to_good(scene, rolling, zone)));
-    let decided = Decided { orders: orders::standing(scene), ..Decided::default() };
+    let recovery = scene.view.led().and_then(|_| recovery::decline(scene));
+    let decided = Decided { orders: orders::standing(scene), recovery, ..Decided::default() };
     notes::plan(scene, rolling, decided, draft);
 }
 
@@ -55,10 +70,10 @@ fn back_to_good(scene: &Scene<'_>, rolling: &Rolling, zone: ZoneVoters) -> Optio
 pub fn stop(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) {
     provision::plan(scene, rolling, draft);
     // Who was fenced starts fenced, unless that is no longer asked for.
-    let is_asked =
-        |id: &_| scene.server(*id).map(|it| &it.member.pod) == scene.desired.fenced.as_ref();
-    let orders = Orders { fenced: orders::standing(scene).fenced.filter(is_asked), anew: None };
-    notes::plan(scene, rolling, Decided { orders, ..Decided::default() }, draft);
+    let is_asked = scene.fenced().map(|it| &it.member.pod) == scene.desired.fenced.as_ref();
+    let orders = if is_asked { orders::standing(scene) } else { Orders::default() };
+    let decided = Decided { orders, recovery: recovery::decline(scene), ..Decided::default() };
+    notes::plan(scene, rolling, decided, draft);
     provision::clean_up(scene, rolling, draft);
     draft.waits.retain(|wait| wait.reason != Reason::Founding);
     draft.waits.insert(0, how_far_stopped(scene));

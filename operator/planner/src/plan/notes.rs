@@ -15,7 +15,7 @@ use super::step::{Draft, Step};
 use super::wording::listed;
 use crate::desired::Desired;
 use crate::ensemble::{Configuration, Member};
-use crate::inventory::{Halted, Inventory, Orders, Recovered, StoredTable, Table};
+use crate::inventory::{Fence, Halted, Inventory, Orders, Recovered, StoredTable, Table};
 use crate::objects::config_map;
 use crate::quorum::ServerId;
 use crate::quorum_view::Led;
@@ -128,14 +128,18 @@ fn note_members(table: &mut Table, entries: &Entries) -> Vec<String> {
 }
 
 /// Notes what single servers are told.
-fn note_orders(table: &mut Table, orders: Orders) -> impl Iterator<Item = String> + use<> {
-    let old = std::mem::replace(&mut table.orders, orders);
-    let changes =
-        [(old.fenced, orders.fenced, "is fenced"), (old.anew, orders.anew, "begins anew")];
-    changes.into_iter().filter(|(old, new, _)| old != new).map(|(_, new, what)| match new {
-        Some(id) => format!("note that server {id} {what}"),
-        None => format!("note that nobody {what}"),
-    })
+fn note_orders(table: &mut Table, orders: Orders) -> Vec<String> {
+    let fence = (table.orders.fence != orders.fence).then(|| match &orders.fence {
+        Some(Fence { server, unaware_pod: None }) => format!("note that server {server} is fenced"),
+        Some(Fence { server, .. }) => format!("note that server {server} is to be fenced"),
+        None => "note that nobody is fenced".to_owned(),
+    });
+    let anew = (table.orders.anew != orders.anew).then(|| match orders.anew {
+        Some(server) => format!("note that server {server} begins anew"),
+        None => "note that nobody begins anew".to_owned(),
+    });
+    table.orders = orders;
+    fence.into_iter().chain(anew).collect()
 }
 
 /// Withdraws a recovery that was overtaken: others serve by an earlier configuration. The survivor

@@ -6,12 +6,12 @@
 //! a majority is in step without that server, and withdrawn if that ends before it is obeyed.
 
 use super::membership::Membership;
-use super::patience::named;
+use super::patience::{self, LONG_SECONDS, named};
 use super::rolling::Rolling;
 use super::scene::Scene;
 use super::step::{Draft, Step};
 use super::templates;
-use crate::inventory::Orders;
+use crate::inventory::{Fence, Orders};
 use crate::quorum::{ServerId, majority};
 use crate::quorum_view::QuorumView;
 use crate::server::Server;
@@ -22,13 +22,15 @@ pub fn plan(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) -> Orders {
     if scene.inventory.seen.pods.is_err() {
         return scene.orders();
     }
-    Orders { fenced: fenced(scene, draft), anew: anew(scene, rolling, draft) }
+    Orders { fence: fence(scene, draft), anew: anew(scene, rolling, draft) }
 }
 
 /// The orders that stay while nobody sees to it that they are safe: only a fence that stands.
 pub fn standing(scene: &Scene<'_>) -> Orders {
-    let fenced = scene.fenced().filter(|server| !takes_part(server));
-    Orders { fenced: fenced.map(|server| server.member.id), anew: None }
+    let stands = |fence: &Fence| {
+        fence.unaware_pod.is_none() && scene.server(fence.server).is_some_and(|it| !takes_part(it))
+    };
+    Orders { fence: scene.orders().fence.filter(stands), anew: None }
 }
 
 /// The restart of a server that started under other orders than the table has.
@@ -36,10 +38,11 @@ pub fn restart(scene: &Scene<'_>, rolling: &Rolling) -> Option<Step> {
     let orders = scene.orders();
     let is_healthy = matches!(scene.view, QuorumView::Healthy(_));
     scene.servers.iter().find_map(|server| {
-        let id = Some(server.member.id);
-        let why = if server.is_fenced() && orders.fenced != id {
+        let (id, pod) = (Some(server.member.id), server.living_pod()?);
+        let is_unaware = orders.fence.iter().any(|it| it.unaware_pod.as_ref() == Some(&pod.uid));
+        let why = if server.is_fenced() && orders.fenced() != id {
             "it is fenced no more"
-        } else if is_healthy && orders.fenced == id && !server.is_fenced() && answers(server) {
+        } else if is_healthy && is_unaware && answers(server) {
             "it comes back fenced, as spec.maintenance.fenced asks"
         } else if is_healthy && orders.anew == id && server.is_misplaced() {
             "it sets aside what another server has left on its volume, and learns everything anew"
@@ -47,7 +50,7 @@ pub fn restart(scene: &Scene<'_>, rolling: &Rolling) -> Option<Step> {
             return None;
         };
         let is_due = templates::is_in_place(scene, &rolling.templates, &server.member.zone);
-        Some(Step::take_away(&server.member, server.living_pod().filter(|_| is_due)?, why))
+        is_due.then(|| Step::take_away(&server.member, pod, why))
     })
 }
 
@@ -61,7 +64,7 @@ fn takes_part(server: &Server) -> bool {
 }
 
 /// Who is to be fenced now.
-fn fenced(scene: &Scene<'_>, draft: &mut Draft) -> Option<ServerId> {
+fn fence(scene: &Scene<'_>, draft: &mut Draft) -> Option<Fence> {
     let pod = scene.desired.fenced.as_ref();
     for freed in scene.servers.iter().filter(|it| it.is_fenced() && Some(&it.member.pod) != pod) {
         draft.wait(Reason::MemberDown, format!("{} is about to take part again.", named(freed)));
@@ -76,22 +79,44 @@ fn fenced(scene: &Scene<'_>, draft: &mut Draft) -> Option<ServerId> {
         draft.wait(Reason::InvalidSpec, sentence);
         return None;
     };
-    let (id, named) = (server.member.id, named(server));
-    if server.is_fenced() {
-        let sentence = format!(
-            "{named} is fenced: it takes no part and leaves its volume alone, until \
-             spec.maintenance.fenced is taken away."
-        );
-        draft.wait(Reason::Fenced, sentence);
-        return Some(id);
+    let (fence, reason, what) = fence_for(scene, server);
+    draft.wait(reason, format!("{} {what}.", named(server)));
+    fence
+}
+
+/// The order for a server that the spec wants fenced, and what to say of it.
+fn fence_for(scene: &Scene<'_>, server: &Server) -> (Option<Fence>, Reason, String) {
+    let id = server.member.id;
+    let stands = standing(scene).fenced() == Some(id);
+    if let Some(why) = why_needed(scene, server).filter(|_| !stands) {
+        return (None, Reason::Fencing, format!("is not fenced yet: {why}"));
     }
-    let is_on_its_way = scene.orders().fenced == Some(id) && !takes_part(server);
-    if let Some(why) = why_needed(scene, server).filter(|_| !is_on_its_way) {
-        draft.wait(Reason::Fencing, format!("{named} is not fenced yet: {why}."));
-        return None;
+    if stands || server.is_fenced() {
+        let (reason, what) = match scene.view {
+            QuorumView::NoQuorum { .. } => (
+                Reason::FenceInTheWay,
+                "is fenced, and the others are no quorum without it: take spec.maintenance.fenced \
+                 away, unless they are about to come back",
+            ),
+            _ => (
+                Reason::Fenced,
+                "is fenced: it takes no part and leaves its volume alone, until \
+                 spec.maintenance.fenced is taken away",
+            ),
+        };
+        return (Some(Fence::standing(id)), reason, what.to_owned());
     }
-    draft.wait(Reason::Fencing, format!("{named} is about to be fenced."));
-    Some(id)
+    let pod = server.pod.as_ref().map(|pod| pod.uid.clone()).unwrap_or_default();
+    let noted = scene.orders().fence.filter(|it| it.server == id).and_then(|it| it.unaware_pod);
+    let (reason, what) = match &noted {
+        Some(unaware) if *unaware != pod && takes_part(server) => (
+            Reason::FenceInTheWay,
+            "takes part though it was restarted to be fenced: its image may not know fences. Take \
+             spec.maintenance.fenced away, and give it again to try once more",
+        ),
+        Some(_) | None => (Reason::Fencing, "is about to be fenced"),
+    };
+    (Some(Fence { server: id, unaware_pod: noted.or(Some(pod)) }), reason, what.to_owned())
 }
 
 /// Why the others cannot do without `server` now.
@@ -135,6 +160,15 @@ fn anew(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) -> Option<Serve
         return None;
     }
     let told = scene.orders().anew.and_then(|id| scene.server(id));
-    let learning = told.filter(|it| !it.is_up() && !it.is_fenced() && it.other_ensemble.is_none());
+    let learning = told.filter(|server| may_be_learning(scene, server));
     learning.or_else(|| misplaced().next()).map(|server| server.member.id)
+}
+
+/// Whether it is on its way to being up. One that needs a person holds up no other.
+fn may_be_learning(scene: &Scene<'_>, server: &Server) -> bool {
+    let is_kept_from_it = server.is_fenced()
+        || server.other_ensemble.is_some()
+        || server.is_stuck()
+        || patience::is_late_to_go(scene, server);
+    !server.is_up() && !is_kept_from_it && patience::stage_seconds(scene, server) < LONG_SECONDS
 }

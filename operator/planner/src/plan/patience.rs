@@ -24,6 +24,9 @@ const USELESS_SECONDS: i64 = 60;
 /// Seconds after which what keeps a server from starting is not taken for a passing trouble.
 pub const STUCK_SECONDS: i64 = 60;
 
+/// Seconds after which nobody takes a server for one that is about to start.
+pub const LONG_SECONDS: i64 = 900;
+
 /// Seconds after the grace period within which a kubelet that lives has removed a pod.
 const SHUTDOWN_SLACK_SECONDS: i64 = 60;
 

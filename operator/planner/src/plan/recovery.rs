@@ -44,7 +44,7 @@ type Reach = (i64, Position);
 pub enum Recovery {
     /// The ensemble goes on from this server alone.
     From(ServerId, Recovered),
-    /// A quorum serves, so nothing is done.
+    /// A quorum serves, or the ensemble is stopped, so nothing is done.
     Needless {
         /// As the spec has it.
         nonce: String,
@@ -115,6 +115,13 @@ fn is_asked(scene: &Scene<'_>, table: &Table) -> bool {
     !nonce.is_empty() && table.recovered.as_ref().is_none_or(|done| done.nonce != *nonce)
 }
 
+/// The answer to a nonce that is given while nothing is carried out: it must not wait for the day
+/// on which servers start one after the other, and the first looks like the only one.
+pub fn decline(scene: &Scene<'_>) -> Option<Recovery> {
+    let nonce = scene.desired.recovery.nonce.clone();
+    is_asked(scene, &scene.inventory.members()?.table).then_some(Recovery::Needless { nonce })
+}
+
 /// Whether the one server that has all is about to be restarted, to go on alone. Nobody tries an
 /// unproven revision then, that one least of all.
 pub fn is_under_way(scene: &Scene<'_>) -> bool {
@@ -170,6 +177,12 @@ fn observer<'a>(scene: &Scene<'a>) -> Option<(&'a String, Reach)> {
 
 /// The server to go on from, or why none may be taken.
 fn survivor<'a>(scene: &Scene<'a>) -> Result<(&'a Server, Reach), String> {
+    if let Some(fenced) = scene.fenced() {
+        let pod = &fenced.member.pod;
+        return Err(format!(
+            "{pod} is fenced, and may have all. Take spec.maintenance.fenced away"
+        ));
+    }
     let asked = &scene.desired.recovery;
     let survivors = || scene.servers.iter().filter_map(|server| Some((server, reach(server)?)));
     let (best, most) = survivors()
@@ -290,7 +303,7 @@ fn unaware_survivor<'a>(scene: &Scene<'a>, table: &Table) -> Option<(&'a Server,
 
 /// Says so if so many voters are empty that the rest is no majority. None of them may vote, and
 /// nothing brings a quorum back by itself.
-fn tell_if_lost(scene: &Scene<'_>, draft: &mut Draft) {
+pub fn tell_if_lost(scene: &Scene<'_>, draft: &mut Draft) {
     let told = &scene.inventory.recorded.conditions;
     let told = told.iter().any(|told| told.reason == Reason::DataLost.as_str());
     let has_lasted = |server: &Server| {

@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::found_volumes;
+use crate::crd::status::Role;
 use crate::desired::Desired;
 use crate::ensemble::{Configuration, Ensemble, Member, places};
-use crate::inventory::Inventory;
+use crate::inventory::{Fence, Inventory};
 use crate::live;
 use crate::names;
 use crate::quorum::ServerId;
@@ -121,4 +122,10 @@ pub fn ids(inventory: &Inventory) -> BTreeMap<String, ServerId> {
         }
     }
     taken
+}
+
+/// The fence that stood when the status was written.
+pub fn fence(inventory: &Inventory) -> Option<Fence> {
+    let fenced = inventory.recorded.members.iter().find(|member| member.role == Role::Fenced)?;
+    Some(Fence::standing(ServerId(u8::try_from(fenced.id).ok()?)))
 }

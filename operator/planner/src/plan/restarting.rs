@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::patience::{self, STUCK_SECONDS};
+use super::patience::{self, LONG_SECONDS, STUCK_SECONDS};
 use super::phase::Phase;
 use super::rolling::Rolling;
 use super::scene::Scene;
@@ -17,9 +17,6 @@ use crate::quorum_view::{Led, QuorumView};
 use crate::revision::template_revision;
 use crate::server::{Server, ServerState};
 use crate::words::Reason;
-
-/// Seconds after which nobody takes a server for one that is about to start.
-const LONG_SECONDS: i64 = 900;
 
 /// Plans at most one restart of a server that may be running, or says why none.
 pub fn plan(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) {
@@ -251,7 +248,7 @@ fn why_down(scene: &Scene<'_>, server: &Server) -> Reason {
 }
 
 /// Tells of all that are not up. Of one that is to join, the change of the members tells.
-fn tell_of_those_away(scene: &Scene<'_>, draft: &mut Draft) {
+pub fn tell_of_those_away(scene: &Scene<'_>, draft: &mut Draft) {
     for server in scene.servers.iter().filter(|it| it.has_vote || it.is_stuck()) {
         tell_if_away(scene, server, draft);
     }

@@ -92,12 +92,12 @@ impl<'a> Scene<'a> {
 
     /// What the table of members tells single servers.
     pub fn orders(&self) -> Orders {
-        self.inventory.members().map(|stored| stored.table.orders).unwrap_or_default()
+        self.inventory.members().map(|stored| stored.table.orders.clone()).unwrap_or_default()
     }
 
     /// The server that is fenced, or will be when it starts next.
     pub fn fenced(&self) -> Option<&'a Server> {
-        let told = self.orders().fenced;
+        let told = self.orders().fenced();
         self.servers.iter().find(|server| server.is_fenced() || told == Some(server.member.id))
     }
 

@@ -79,7 +79,7 @@ pub(crate) struct Servers {
     pub(crate) epoch: i64,
     /// The highest write that a client was told is safe.
     pub(crate) acknowledged: u64,
-    /// Who voted once and was taken out: a volume of theirs is nobody's data any more.
+    /// Who was taken out: a volume of theirs is nobody's data any more.
     pub(crate) departed: BTreeSet<ServerId>,
     /// What a person gave up by asking for a recovery.
     pub(crate) given_up: GivenUp,

@@ -6,7 +6,8 @@
 //! - `reconcile [limit=N]`: one pass, of whose steps only N are carried out.
 //! - `set [image=TAG] [nonce=TEXT] [paused=true] [voters=N] [size=SIZE] [whenScaled=POLICY]
 //!   [leader="a,b"] [class=NAME] [tick=MS] [topology=ZONE:VALUE] [zones="c,b,a"] [drain=ZONE]
-//!   [template=JSON] [claim=ANNOTATION] [recovery=JSON] [maintenance=JSON]`: edit the spec.
+//!   [template=JSON] [claim=ANNOTATION] [recovery=JSON] [maintenance=JSON] [layout=JSON]`:
+//!   edit the spec.
 //!   Classes whose names begin with "no-" have no volumes, those that begin with "rigid" have some
 //!   that do not grow; images that begin with "bad" cannot be
 //!   pulled, and servers of those that begin with "deaf" run and never get in step.
@@ -197,6 +198,7 @@ fn edit(world: &mut World, key: &str, value: &str) -> Result<(), Box<dyn Error>>
             spec.recovery = serde_json::from_str(value).unwrap();
         }),
         "maintenance" => world.edit(|spec| spec.maintenance = serde_json::from_str(value).unwrap()),
+        "layout" => world.edit(|spec| spec.zones = serde_json::from_str(value).unwrap()),
         "tick" => world.edit(|spec| {
             spec.config.insert("tickTime".to_owned(), ConfigValue(text));
         }),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use planner::crd::spec::WhenScaled;
-use planner::inventory::{Kind, ObjectKey, Version};
+use planner::inventory::{Kind, ObjectKey, Table, Version};
 use planner::names;
 use planner::objects::{Object, controller, is_ours};
 use planner::outcome::{Failure, FailureKind, Outcome};
@@ -60,6 +60,7 @@ impl World {
                 if live["metadata"]["resourceVersion"] != *version {
                     return Err("the object has been modified".to_owned());
                 }
+                self.note_who_left(object);
                 self.store(&object.key, &object.value)
             }
             Step::Delete { key, version } if key.kind == Kind::PersistentVolumeClaim => {
@@ -109,6 +110,14 @@ impl World {
                 Ok(())
             }
         }
+    }
+
+    /// A newcomer that is struck from the table has left like one that had a vote.
+    fn note_who_left(&mut self, map: &Object) {
+        let Some(table) = map.value["data"][names::MEMBERS_KEY].as_str() else { return };
+        let Table { former, .. } = serde_json::from_str(table).unwrap();
+        let left = former.iter().map(|it| it.id).filter(|id| !self.servers.voting.1.contains(id));
+        self.servers.departed.extend(left);
     }
 
     /// What the leader is asked for, and not the API server.

@@ -16,7 +16,8 @@ impl World {
     /// A paused operator keeps its notes and takes back unproven revisions, and that is all.
     pub(super) fn check_pause(&mut self, step: &Step) {
         let is_harmless = match step {
-            Step::Replace { object, .. } => object.key.name == "x-members",
+            Step::Replace { .. } => true,
+            Step::Create(object) => object.key.name == "x-members",
             Step::Apply(object) => object.key.kind == Kind::StatefulSet && object.names_live(),
             _ => false,
         };
