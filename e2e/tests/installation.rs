@@ -275,6 +275,30 @@ fn release_takes_the_definition_over_and_selects_pods_that_exist() {
     .unwrap();
 }
 
+/// With one Lease for both, the second would stand by for ever, whatever it is to watch.
+#[test]
+fn two_releases_in_one_namespace_have_a_lease_each() {
+    story::apply_definition().unwrap();
+    in_namespace("install-two", |kubectl| {
+        let releases = ["one", "other"];
+        for release in releases {
+            install(
+                release,
+                kubectl.namespace(),
+                "watchNamespaces={install-two},crds.install=false",
+            )?;
+        }
+        releases.into_iter().try_for_each(|release| {
+            wait_for(MINUTE, "its Lease to be held by it", || {
+                let lease = kubectl.get(&["lease", &format!("{release}-zab-operator")])?;
+                let holder = lease["spec"]["holderIdentity"].as_str().unwrap_or_default();
+                Ok(holder.starts_with(release).then_some(()))
+            })
+        })
+    })
+    .unwrap();
+}
+
 /// Whoever accepts a zone that holds a majority hears which one it is, and nobody else anything.
 fn main_zone_is_warned_of(namespace: &str) -> anyhow::Result<()> {
     let said = |zones: &str| {

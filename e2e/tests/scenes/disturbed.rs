@@ -4,27 +4,25 @@
 //!
 //! Run them with `make e2e-faults`: some of them take a zone from all who use the lab.
 
-use std::thread::sleep;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use e2e::api_proxy::Fault;
 use e2e::scene::{PATIENCE, Scene};
 use e2e::story::{lab_fault, pods};
 use e2e::wait::wait_for;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::ensemble::{NAME, spec, tell, under_load};
+use crate::ensemble::{NAME, in_zones, spec, tell, under_load};
 
 /// Without a fault and with all done, nothing is read or written for this long.
 const SILENCE: Duration = Duration::from_secs(10);
 
-/// Founds an ensemble of `voters` and tells a story about it, which says how many there shall be in
-/// the end.
-fn disturb(namespace: &str, voters: u8, story: impl FnOnce(&Scene<'_>) -> Result<usize>) {
+/// Founds an ensemble and tells a story about it, which says how many voters there are in the end.
+fn disturb(namespace: &str, founded: &Value, story: impl FnOnce(&Scene<'_>) -> Result<usize>) {
     tell(namespace, |scene| {
         let kubectl = scene.kubectl;
-        scene.apply(NAME, &spec(voters, json!({})))?;
+        scene.apply(NAME, founded)?;
         scene.wait_until_done(NAME)?;
         under_load(kubectl, &format!("/{namespace}"), || {
             // Whatever happens, the zones are whole for the next story.
@@ -53,20 +51,33 @@ fn wait_for_joiner(scene: &Scene<'_>, voters: usize) -> Result<()> {
     })
 }
 
-/// A zone that has a server, and not the writing client.
-fn another_zone(scene: &Scene<'_>) -> Result<String> {
+/// One of the lab's zones that does not have the writing client.
+fn another_zone(scene: &Scene<'_>) -> Result<&'static str> {
     let writer = scene.kubectl.get(&["pod", "writer"])?["spec"]["nodeName"].clone();
-    let nodes = pods(scene.kubectl)?.into_iter().filter_map(|pod| pod.node);
-    nodes.into_iter().find(|node| json!(node) != writer).context("all servers are on one node")
+    Ok(if writer == "zone-a" { "b" } else { "a" })
+}
+
+/// Waits until the status says this while a zone is away.
+fn wait_until_said(scene: &Scene<'_>, voting: u8, ready: u8, words: &str) -> Result<()> {
+    wait_for(PATIENCE, words, || {
+        let status = &scene.kubectl.get(&["zab", NAME])?["status"];
+        let is_so = status["replicas"] == voting && status["readyReplicas"] == ready;
+        ensure!(is_so && status["plan"].to_string().contains(words), "{status}");
+        Ok(Some(()))
+    })
 }
 
 #[test]
 #[ignore = "`make e2e-faults`: it cuts a zone off, for all who use the lab"]
 fn an_ensemble_grows_that_has_lost_a_zone() {
-    disturb("disturbed-before", 3, |scene| {
-        lab_fault(&["cut", &another_zone(scene)?])?;
-        scale(scene, 5)?;
-        sleep(Duration::from_secs(60));
+    disturb("disturbed-before", &in_zones(3), |scene| {
+        let lost = another_zone(scene)?;
+        lab_fault(&["cut", &format!("zone-{lost}")])?;
+        // The last zone gets no second voter, so all who come have a place.
+        let mut five = in_zones(5);
+        five["zones"].as_array_mut().unwrap().sort_by_key(|zone| zone["name"] == lost);
+        scene.apply(NAME, &five)?;
+        wait_until_said(scene, 5, 4, &format!("{NAME}-{lost}-0"))?;
         Ok(5)
     });
 }
@@ -74,11 +85,12 @@ fn an_ensemble_grows_that_has_lost_a_zone() {
 #[test]
 #[ignore = "`make e2e-faults`: it cuts a zone off, for all who use the lab"]
 fn a_zone_is_lost_while_an_ensemble_grows_and_comes_back() {
-    disturb("disturbed-amid", 3, |scene| {
+    disturb("disturbed-amid", &in_zones(3), |scene| {
+        let lost = another_zone(scene)?;
         scale(scene, 5)?;
         wait_for_joiner(scene, 3)?;
-        lab_fault(&["cut", &another_zone(scene)?])?;
-        sleep(Duration::from_secs(60));
+        lab_fault(&["cut", &format!("zone-{lost}")])?;
+        wait_until_said(scene, 3, 2, &format!("{NAME}-{lost}-1"))?;
         Ok(5)
     });
 }
@@ -87,7 +99,7 @@ fn a_zone_is_lost_while_an_ensemble_grows_and_comes_back() {
 #[test]
 #[ignore = "`make e2e-faults`: minutes"]
 fn an_ensemble_shrinks_whose_leader_is_to_go() {
-    disturb("disturbed-leader", 5, |scene| {
+    disturb("disturbed-leader", &spec(5, json!({})), |scene| {
         let stays = [0, 1, 2].map(|ordinal| format!("{NAME}-{ordinal}"));
         wait_for(PATIENCE, "one of those that are to go to lead", || {
             let zab = scene.kubectl.get(&["zab", NAME])?;
@@ -107,7 +119,7 @@ fn an_ensemble_shrinks_whose_leader_is_to_go() {
 #[test]
 #[ignore = "`make e2e-faults`: minutes"]
 fn edits_are_taken_back_half_way_and_follow_each_other_fast() {
-    disturb("disturbed-edits", 3, |scene| {
+    disturb("disturbed-edits", &spec(3, json!({})), |scene| {
         scale(scene, 5)?;
         wait_for_joiner(scene, 3)?;
         scale(scene, 3)?;
@@ -121,7 +133,7 @@ fn edits_are_taken_back_half_way_and_follow_each_other_fast() {
 #[test]
 #[ignore = "`make e2e-faults`: minutes"]
 fn an_operator_that_dies_after_each_write_grows_and_shrinks_an_ensemble() {
-    disturb("disturbed-operator", 1, |scene| {
+    disturb("disturbed-operator", &spec(1, json!({})), |scene| {
         scene.set(Fault::Crash(1));
         for voters in [3, 5, 3] {
             scale(scene, voters)?;

@@ -37,6 +37,12 @@ pub(crate) fn spec(replicas: u8, fields: Value) -> Value {
     spec
 }
 
+/// A spec with the three zones of the lab.
+pub(crate) fn in_zones(replicas: u8) -> Value {
+    let zone = |name| json!({ "name": name, "topologyValue": format!("zone-{name}") });
+    spec(replicas, json!({ "zones": [zone("a"), zone("b"), zone("c")] }))
+}
+
 /// The epoch of the leader: it counts the elections.
 fn epoch(kubectl: &Kubectl) -> Result<i64> {
     let zab = kubectl.get(&["zab", NAME])?;

@@ -9,7 +9,7 @@ use e2e::story::pods;
 use e2e::wait::wait_for;
 use serde_json::{Value, json};
 
-use crate::ensemble::{NAME, tell, under_load};
+use crate::ensemble::{NAME, in_zones, tell, under_load};
 
 fn uids(kubectl: &Kubectl) -> Result<BTreeMap<String, String>> {
     Ok(pods(kubectl)?.into_iter().map(|pod| (pod.name, pod.uid)).collect())
@@ -64,9 +64,7 @@ fn an_ensemble_grows_from_one_to_five_and_back_and_restarts_nobody() {
 #[test]
 #[ignore = "`make e2e`: minutes"]
 fn an_ensemble_in_three_zones_grows_to_seven_and_back() {
-    let zones =
-        ["a", "b", "c"].map(|it| json!({ "name": it, "topologyValue": format!("zone-{it}") }));
-    change("seven", &json!({ "zones": zones }), &[5, 7, 5, 3].map(scale));
+    change("seven", &in_zones(3), &[5, 7, 5, 3].map(scale));
 }
 
 /// Zones are given to an ensemble that had none, one is added, another drained and taken out.
