@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use client::{Client, Watch};
@@ -25,7 +25,7 @@ const COMMON_LINES: &str = "tickTime=500\ninitLimit=20\nsyncLimit=10\npreAllocSi
                             super:lK75jTNcA+U9vtVEw5vB51mj/w4=\n";
 
 /// Where the configuration is read.
-const CONFIG: &str = "/zookeeper/config";
+pub const CONFIG: &str = "/zookeeper/config";
 
 #[derive(Debug)]
 struct Place {
@@ -34,6 +34,8 @@ struct Place {
     quorum_port: u16,
     election_port: u16,
     client_port: u16,
+    /// Lines of its configuration beside the common ones, or instead of them.
+    settings: BTreeMap<String, String>,
     running: Option<Server>,
 }
 
@@ -72,6 +74,7 @@ impl Changing {
                 quorum_port: ports[0],
                 election_port: ports[1],
                 client_port: ports[2],
+                settings: BTreeMap::new(),
                 running: None,
             };
             places.insert(id, place);
@@ -127,12 +130,40 @@ impl Changing {
         self.place(id).kind
     }
 
+    /// Where the configuration files of a server are.
+    #[must_use]
+    pub fn directory(&self, id: u8) -> &Path {
+        &self.place(id).directory
+    }
+
+    /// The number of a port of a server.
+    #[must_use]
+    pub fn port(&self, id: u8, port: Port) -> u16 {
+        match port {
+            Port::Quorum => self.place(id).quorum_port,
+            Port::Election => self.place(id).election_port,
+            Port::Client => self.place(id).client_port,
+        }
+    }
+
+    /// Gives these servers a setting for their first start.
+    pub fn set(&mut self, ids: &[u8], key: &str, value: &str) {
+        for (_, place) in self.places.iter_mut().filter(|(id, _)| ids.contains(id)) {
+            place.settings.insert(key.to_owned(), value.to_owned());
+        }
+    }
+
     /// Starts a server for the first time, with these members in its file.
     ///
     /// # Errors
     /// When there is no program or no folder.
     pub fn start(&mut self, id: u8, members: &[u8]) -> Result<()> {
-        let mut zoo_cfg = COMMON_LINES.to_owned();
+        let common = COMMON_LINES.lines().filter_map(|line| line.split_once('='));
+        let own = self.place(id).settings.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+        let mut zoo_cfg = String::new();
+        for (key, value) in common.chain(own).collect::<BTreeMap<_, _>>() {
+            writeln!(zoo_cfg, "{key}={value}")?;
+        }
         for member in members {
             writeln!(zoo_cfg, "{}", self.line(*member, "participant"))?;
         }
@@ -267,7 +298,8 @@ impl Changing {
                 Ok(Some(seen.to_owned()))
             })?;
             version = Some(seen);
-            clients.wait(client.close())?;
+            // A server that takes another part sends its clients away.
+            let _ = clients.wait(client.close());
         }
         version.context("nobody was asked")
     }
@@ -286,22 +318,27 @@ pub struct Change<'a> {
     pub from: i64,
 }
 
-impl Change<'_> {
+impl<'a> Change<'a> {
     /// Nothing.
     pub const NONE: Self = Self { joining: None, leaving: None, members: None, from: -1 };
+
+    /// The record that asks for it.
+    #[must_use]
+    pub fn request(self) -> ReconfigRequest<'a> {
+        ReconfigRequest {
+            joining: self.joining.map_or(Text::NULL, Text::from),
+            leaving: self.leaving.map_or(Text::NULL, Text::from),
+            new_members: self.members.map_or(Text::NULL, Text::from),
+            current_config_id: self.from,
+        }
+    }
 
     /// Asks for it.
     ///
     /// # Errors
     /// The server's answer.
     pub async fn ask(self, client: &Client) -> client::Result<String> {
-        let request = ReconfigRequest {
-            joining: self.joining.map_or(Text::NULL, Text::from),
-            leaving: self.leaving.map_or(Text::NULL, Text::from),
-            new_members: self.members.map_or(Text::NULL, Text::from),
-            current_config_id: self.from,
-        };
-        let (text, _stat) = client.reconfig(&request).await?;
+        let (text, _stat) = client.reconfig(&self.request()).await?;
         Ok(String::from_utf8_lossy(&text.unwrap_or_default()).into_owned())
     }
 }

@@ -20,10 +20,14 @@ const TRIES_MAX: usize = 6;
 
 const CLASS: &str = "org.apache.curator.framework.imps.TestReconfiguration";
 
+/// The class has 23, of which Curator has disabled `testApiPermutations` and `testNewMembers`.
+const TESTS: usize = 21;
+
 #[test]
 fn curators_tests_of_reconfiguration_pass() {
     let suite = Suite::new().expect("what runs them");
     let mut told = suite.run(&[format!("--select-class={CLASS}")]).expect("results");
+    let mut passed = successful(&told);
     for _ in 1..TRIES_MAX {
         let failed = failed(&told);
         if failed.is_empty() {
@@ -32,8 +36,16 @@ fn curators_tests_of_reconfiguration_pass() {
         eprintln!("once more: {failed:?}");
         let select = |name: &String| format!("--select-method={CLASS}#{name}");
         told = suite.run(&failed.iter().map(select).collect::<Vec<_>>()).expect("results");
+        passed += successful(&told);
     }
     assert!(told.contains(" 0 tests failed "), "{told}");
+    assert_eq!(passed, TESTS, "tests that passed in all tries; the last one: {told}");
+}
+
+/// How many tests a report counts as passed.
+fn successful(report: &str) -> usize {
+    let before = report.rsplit_once(" tests successful").map(|(before, _)| before);
+    before.and_then(|it| it.rsplit(' ').next()?.parse().ok()).unwrap_or(0)
 }
 
 /// The methods that a report names as failed.

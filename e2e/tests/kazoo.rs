@@ -15,6 +15,9 @@ use e2e::server::{Server, binary};
 /// The release from PyPI.
 const VERSION: &str = "2.11.0";
 
+/// How many tests its `TestReconfig` has in that release.
+const RECONFIGURATION_TESTS: usize = 3;
+
 /// All of the story.
 const DEADLINE: Duration = Duration::from_secs(120);
 
@@ -57,7 +60,10 @@ fn kazoo_is_content_with_three_servers_of_ours_and_survives_a_kill() {
 
 #[test]
 fn kazoos_tests_of_reconfiguration_pass() {
-    suite("TestReconfig").unwrap();
+    let told = suite("TestReconfig").unwrap();
+    // pytest is content with tests that skip themselves, too.
+    let passed = format!("{RECONFIGURATION_TESTS} passed");
+    assert!(told.lines().any(|line| line.starts_with(&passed)), "expected {passed}: {told}");
 }
 
 #[test]
@@ -66,14 +72,14 @@ fn kazoos_own_tests_pass() {
     suite(OTHERS).unwrap();
 }
 
-/// Those of its own tests that `chosen` names, in pytest's words.
-fn suite(chosen: &str) -> Result<()> {
+/// Those of its own tests that `chosen` names, in pytest's words; returns the report.
+fn suite(chosen: &str) -> Result<String> {
     let python = python()?;
     let scratch = Scratch::new("kazoo-suite")?;
     let text = |path: &Path| path.to_str().map(str::to_owned).context("a path in UTF-8");
     let (script, server) = (text(&repository().join("e2e/kazoo/suite.py"))?, text(&binary()?)?);
     let arguments = [&script, &server, &text(scratch.path())?, "-q", "-k", chosen];
-    run(SUITE_DEADLINE, &python, &arguments).map(drop)
+    run(SUITE_DEADLINE, &python, &arguments)
 }
 
 fn tell(python: &str, hosts: &str, kill: &[&str]) -> Result<()> {

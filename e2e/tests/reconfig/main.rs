@@ -2,5 +2,13 @@
 //! of both.
 
 mod answers;
+mod files;
+mod garbage;
 mod growing;
+mod leaving;
 mod moving;
+mod quorums;
+mod rights;
+mod splits;
+mod stage;
+mod versions;

@@ -157,13 +157,10 @@ impl Story {
             self.parts.iter().map(|(id, part)| self.servers.line(*id, part)).collect();
         let ids: Vec<_> = self.parts.iter().map(|(id, _)| *id).collect();
         let change = Change { joining: Some(&line), ..Change::NONE };
-        wait_briefly_for(PATIENCE, what, || {
-            // Whoever asks may be sent away before the answer.
-            let asked = self.clients.wait(change.ask(&self.admin));
-            self.servers.wait_for_leader(&ids)?;
-            let known = self.servers.wait_for_members(&self.clients, &ids, &lines);
-            known.map(Some).map_err(|error| error.context(format!("{asked:?}")))
-        })?;
+        // Whoever asks may be sent away before the answer, and asking twice does no harm.
+        wait_briefly_for(PATIENCE, what, || self.clients.wait(change.ask(&self.admin)).map(Some))?;
+        self.servers.wait_for_leader(&ids)?;
+        self.servers.wait_for_members(&self.clients, &ids, &lines)?;
         eprintln!("{}: {what}", self.name);
         self.write()
     }
