@@ -173,14 +173,24 @@ impl Maintenance {
     }
 
     /// Deletes what recovery no longer needs: all but the newest `keep` snapshots (at least 3), and
-    /// the log files before the oldest of those. The log behind `wanted_after` stays too.
+    /// the log files before the oldest of those. The log behind `wanted_after` stays too, while
+    /// the log has less than half of its room: a slow learner must not fill the volume.
     ///
     /// # Errors
     /// When something cannot be read or deleted.
     pub fn remove_old(&self, keep: usize, wanted_after: Option<Zxid>) -> Result<Removed> {
         let _gate = self.gate.enter();
+        let wanted_after = wanted_after.filter(|_| may_log_double(&self.files).unwrap_or(false));
         remove_old(&self.files, keep.max(SNAPSHOTS_MIN), wanted_after)
     }
+}
+
+fn may_log_double(files: &Files) -> Result<bool> {
+    let mut bytes = 0;
+    for first in logs(files)? {
+        bytes += files.open(Dir::Log, &segment::name(first))?.size()?;
+    }
+    Ok(files.free_bytes(Dir::Log)?.is_none_or(|free| free >= bytes))
 }
 
 /// Room that the log is to have beside the next snapshot.

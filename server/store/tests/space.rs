@@ -210,3 +210,20 @@ fn a_snapshot_of_a_leader_takes_the_room_of_old_ones() {
     drop(store);
     assert_eq!(open(&disk.after_crash(Fate::Lost)).unwrap().1.last, zxid);
 }
+
+#[test]
+fn history_is_kept_for_a_learner_while_there_is_room() {
+    let disk = CrashDisk::default();
+    let options = Options { segment_bytes: 4096, ..Options::default() };
+    let (mut store, found) = Store::open(Arc::new(disk.clone()), options).unwrap();
+    store.save_epochs(Epochs { accepted: Epoch(1), current: Epoch(1) }).unwrap();
+    let mut tree = found.tree;
+    for counter in 1..=12 {
+        append(&mut store, &mut tree, counter).unwrap();
+        snapshot(&mut store, &tree);
+    }
+    let remove = || store.maintenance().remove_old(3, Some(Zxid::ZERO)).unwrap().logs;
+    assert_eq!(remove(), 0);
+    disk.leave_room(Some(4096));
+    assert!(remove() > 0);
+}
