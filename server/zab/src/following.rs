@@ -179,8 +179,9 @@ impl Following {
         now: Millis,
         outputs: &mut Vec<Output>,
     ) -> Option<Transition> {
-        if server.log.is_behind() {
-            // It may have said something: nobody listens meanwhile.
+        if server.log.is_behind() && !matches!(self.stage, Stage::Broadcast { .. }) {
+            // It may have said something: nobody listens meanwhile. But who serves clients must not
+            // go on without a word: their sessions may have ended.
             self.heard = now;
         }
         if now >= self.deadline(server) {

@@ -88,3 +88,14 @@ fn a_learner_whose_disk_is_slower_than_its_leader_lets_that_wait() {
     let transition = following.on_tick(&mut server, silent, &mut Vec::new());
     assert_eq!(transition, Some(Transition::Look));
 }
+
+#[test]
+fn a_learner_that_serves_leaves_a_leader_that_it_does_not_listen_to() {
+    let (mut server, mut following) = learner();
+    for counter in 1..=257 {
+        take(&mut server, &mut following, Millis(0), counter);
+    }
+    following.stage = Stage::Broadcast { acked: server.log.durable() };
+    let silent = Millis(server.config.sync_limit_ms());
+    assert_eq!(following.on_tick(&mut server, silent, &mut Vec::new()), Some(Transition::Look));
+}
