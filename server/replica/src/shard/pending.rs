@@ -73,7 +73,7 @@ pub(super) struct Queue {
     /// Each with its bytes.
     requests: VecDeque<(usize, Pending)>,
     bytes: usize,
-    /// The newest is a read that must be answered before there is another request.
+    /// The newest must be answered before there is another request.
     is_held_back: bool,
 }
 
@@ -89,6 +89,11 @@ impl Queue {
     /// Whether nothing may come before the newest is answered.
     pub(super) fn is_held_back(&self) -> bool {
         self.is_held_back
+    }
+
+    /// Nothing may come before all are answered.
+    pub(super) fn hold_back(&mut self) {
+        self.is_held_back = true;
     }
 
     pub(super) fn push(&mut self, bytes: usize, request: Pending) {
