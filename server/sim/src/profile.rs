@@ -196,6 +196,11 @@ impl Profile {
         }
     }
 
+    /// Whether leaders use up their zxids.
+    pub(crate) fn has_short_epochs(&self) -> bool {
+        self.epoch_length_max == SHORT_EPOCH
+    }
+
     /// Bytes of the longest value: its way over a link takes no more than a quarter of a tick, or
     /// servers would not hear of each other for too long.
     pub(crate) fn value_bytes_max(&self) -> u64 {

@@ -111,7 +111,9 @@ fn live(world: &mut World) -> Time {
         world.check.fail("Convergence", what);
     }
     let timeout_us = world.profile.session_timeout_ms.unsigned_abs() as u64 * MS;
-    let expiry_us = timeout_us + 4 * world.profile.tick_ms * MS + 5 * SECOND;
+    // Ends of sessions may use up the zxids, and the next leader gives the rest their time anew.
+    let leaders = if world.profile.has_short_epochs() { 2 } else { 1 };
+    let expiry_us = leaders * (timeout_us + 4 * world.profile.tick_ms * MS + 5 * SECOND);
     let is_open = |world: &World| dead_session(world).is_some() || !has_settled(world);
     if !run_while(world, expiry_us, is_open)
         && let Some(session) = dead_session(world)
@@ -170,7 +172,7 @@ fn serves_everyone(world: &World) -> bool {
     let is_content = |client: &Client| !client.habits.administers || client.changes_since_heal > 0;
     // Each leader gives all sessions their time anew. Where epochs are shorter than that none ends,
     // and administrators wait for ever to know what became of a change that they lost sight of.
-    let may_wait = world.profile.epoch_length_max < zab::EPOCH_LENGTH_MAX;
+    let may_wait = world.profile.has_short_epochs();
     leaders == 1
         && commits_for_everyone(world)
         && (may_wait || world.clients.iter().all(is_content))

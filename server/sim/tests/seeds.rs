@@ -14,7 +14,7 @@ const SEEDS: u64 = 1000;
 
 /// Seeds that have failed, each with what they found. Since servers have several shards that lag,
 /// most of them are other worlds than those in which that was found.
-const FOUND: [(u64, &str); 48] = [
+const FOUND: [(u64, &str); 49] = [
     (
         5_000_000,
         "what came late over an older connection was done behind newer writes of its session",
@@ -93,6 +93,7 @@ const FOUND: [(u64, &str); 48] = [
     (600_009_907, "a request from before an election was done behind later ones of its session"),
     (600_013_440, "a request from before an election was done behind later ones of its session"),
     (1_000_001_040, "a request from before an election was done behind later ones of its session"),
+    (710_039_341, "an epoch ended while sessions were to expire (the check was wrong)"),
 ];
 
 fn number(name: &str, default: u64) -> u64 {
