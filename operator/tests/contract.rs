@@ -375,6 +375,8 @@ fn a_server_on_the_volume_of_another_ensemble_says_so_and_takes_no_part() {
         (ours.home(3).directory.join("data"), theirs.home(3).directory.join("data"));
     std::fs::remove_dir_all(&volume).unwrap();
     copy_all(&strange, &volume);
+    // Else it would look for its own ensemble, and never meet ours.
+    std::fs::remove_file(volume.join("version-2/zab-members")).unwrap();
     ours.start(3);
 
     let led = |reports: &[ServerReport]| reports.iter().all(|it| it.serving);

@@ -1,6 +1,8 @@
 //! Ensembles whose members change while clients write: of our servers, of Apache ZooKeeper's, and
 //! of both.
 
+mod stage;
+
 mod answers;
 mod files;
 mod garbage;
@@ -10,5 +12,4 @@ mod moving;
 mod quorums;
 mod rights;
 mod splits;
-mod stage;
 mod versions;

@@ -251,6 +251,7 @@ fn another_value(key: &Key) -> String {
         (Takes::Flag(_), Default::Flag(default)) => (!default).to_string(),
         _ => match key.name {
             "dataDir" | "dataLogDir" => "/elsewhere".to_owned(),
+            "skipACL" => "yes".to_owned(),
             "peerType" => "observer".to_owned(),
             "4lw.commands.whitelist" => "conf,srvr".to_owned(),
             "DigestAuthenticationProvider.superDigest" => "super:digest".to_owned(),
