@@ -45,6 +45,11 @@ fn a_java_leader_that_commits_nothing_any_more_is_left() {
     tell("stuck", [Zab, Zab, Java], a_stuck_leader_is_left);
 }
 
+#[test]
+fn a_java_follower_is_answered_in_the_order_in_which_it_asked() {
+    tell("order", [Java, Zab, Zab], nothing_passes_what_waits);
+}
+
 fn tails_are_cut(joins: Joins) {
     let name = |whose| format!("tail-of-{whose}-{joins:?}");
     tell(&name("java"), [Zab, Zab, Java], |told| a_tail_is_cut(told, joins));
@@ -123,6 +128,23 @@ fn a_tail_is_cut(told: &mut Told, joins: Joins) -> Result<()> {
     told.ensemble.ensure_same_tree(&told.clients, &[1, 2, 3])?;
     // What is on disk is as good as what is in memory.
     told.restart_and_compare_running(3)
+}
+
+/// Long multis wait for their turn at our leader, and a `sync` or another session's write would
+/// pass them.
+fn nothing_passes_what_waits(told: &mut Told) -> Result<()> {
+    told.member_3_leads()?;
+    let (clients, java) = (&told.clients, told.ensemble.address(1));
+    let ((busy, _), (other, _)) = (clients.connect(&java)?, clients.connect(&java)?);
+    let check = |_| MultiOp::Check(CheckVersionRequest { path: "/".into(), version: -1 });
+    let multi = || busy.multi((0..10_000).map(check).collect());
+    let meanwhile = async {
+        multi().await?;
+        other.set_data("/", b"", -1).await
+    };
+    let multis = futures::future::try_join_all((0..8).map(|_| multi()));
+    clients.wait(futures::future::try_join3(meanwhile, multis, busy.sync("/")))?;
+    told.write_through(&[1])
 }
 
 /// A Java leader that is sent a write which ends too early proposes its refusal under the last

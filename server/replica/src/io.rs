@@ -13,7 +13,7 @@ use zab::{
 };
 
 use crate::reads::{Answers, Reads};
-use crate::request::{Client, Connect, Request, SessionId, ShardId};
+use crate::request::{Client, Connect, Order, Request, SessionId, ShardId};
 
 /// The two clocks of a moment. Decisions use `monotonic`; `wall_ms` only becomes data (ctime,
 /// mtime), and may be set forward and back.
@@ -38,7 +38,7 @@ pub enum PeerMessage {
         tree: Box<DataTree>,
     },
     /// REQUEST, learner to leader.
-    Request(Request),
+    Request(Request, Order),
     /// REVALIDATE, learner to leader: is this session alive, and may I own it?
     Revalidate {
         /// The session.

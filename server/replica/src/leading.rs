@@ -135,6 +135,12 @@ impl Leading {
         self.waiting.is_empty() && self.has_room()
     }
 
+    /// Whether this is a learner with something waiting that nothing of it may pass.
+    #[must_use]
+    pub fn has_forwarded_waiting(&self, origin: Origin) -> bool {
+        matches!(origin, Origin::Learner(link, _) if self.waiting.has_of(link))
+    }
+
     /// Lets a request wait for its turn.
     pub fn wait(&mut self, next: Waiting) {
         self.waiting.push(next);
@@ -230,7 +236,7 @@ impl Leading {
         let first = self.proposed.front_mut().filter(|first| first.zxid == zxid)?;
         match first.origin {
             Origin::Client(client) => first.reads.take().map(|reads| (client, reads)),
-            Origin::Learner(_) | Origin::Server => None,
+            Origin::Learner(..) | Origin::Server => None,
         }
     }
 
@@ -241,7 +247,7 @@ impl Leading {
         let delivered = self.proposed.pop_front_if(|first| first.zxid == zxid)?;
         self.proposed_weight.bytes -= delivered.weight.bytes;
         self.proposed_weight.operations -= delivered.weight.operations;
-        if let Origin::Learner(link) = delivered.origin {
+        if let Origin::Learner(link, _) = delivered.origin {
             self.answered(link);
         }
         Some(delivered)
@@ -356,7 +362,10 @@ mod tests {
         assert!(leading.admit_of_stranger(other));
         let weight = Weight { bytes: 1, operations: 1 };
         for zxid in 1..=2 {
-            leading.propose(Proposed { origin: Origin::Learner(link), ..proposed(zxid, weight) });
+            leading.propose(Proposed {
+                origin: Origin::Learner(link, crate::request::Order::OfSession),
+                ..proposed(zxid, weight)
+            });
             leading.delivered(Zxid(zxid));
         }
         assert!(leading.admit_of_stranger(link));

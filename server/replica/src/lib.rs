@@ -39,5 +39,5 @@ pub use io::{
 };
 pub use reads::{Answers, Reads};
 pub use replica::{Recovered, Replica};
-pub use request::{AuthIds, Client, Connect, ConnectionId, Request, SessionId, ShardId};
+pub use request::{AuthIds, Client, Connect, ConnectionId, Order, Request, SessionId, ShardId};
 pub use shard::Shard;

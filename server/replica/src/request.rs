@@ -43,13 +43,23 @@ pub struct Client {
     pub connection: ConnectionId,
 }
 
+/// Which requests of a learner must be done in the order in which it forwards them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// Those of one session. So it is with a learner of ours.
+    OfSession,
+    /// All, and each `sync` among them. A Java learner pairs commits with one queue of all that it
+    /// has forwarded, and after one that is out of order it answers no write again.
+    OfLink,
+}
+
 /// Where a request came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// A client connected to this server.
     Client(Client),
     /// A learner that forwarded it over this link.
-    Learner(LinkId),
+    Learner(LinkId, Order),
     /// This server itself: a session is over.
     Server,
 }

@@ -3,11 +3,15 @@
 //! Sessions take turns. Those of one session keep their order; between sessions there is none, so
 //! whoever asks for little waits for little, however much others have asked for before. A long
 //! request takes as many turns as it has pieces.
+//!
+//! All that a Java learner forwards stands in one line: see [`Order`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use zab::LinkId;
+
 use crate::reads::Reads;
-use crate::request::{Origin, Request, SessionId};
+use crate::request::{Order, Origin, Request, SessionId};
 
 /// Bytes of a piece: a turn is enough for nearly every request.
 const PIECE_BYTES: usize = 4 * 1024;
@@ -23,13 +27,29 @@ pub struct Waiting {
     pub request: Request,
 }
 
+/// Whose requests keep their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Asker {
+    Learner(LinkId),
+    Session(SessionId),
+}
+
 impl Waiting {
+    fn asker(&self) -> Asker {
+        match self.origin {
+            Origin::Learner(link, Order::OfLink) => Asker::Learner(link),
+            Origin::Learner(_, Order::OfSession) | Origin::Client(_) | Origin::Server => {
+                Asker::Session(self.request.session)
+            }
+        }
+    }
+
     fn pieces(&self) -> usize {
         1 + self.request.body.len() / PIECE_BYTES
     }
 }
 
-/// What one session has waiting: at least one request.
+/// What one asker has waiting: at least one request.
 #[derive(Debug, Default)]
 struct Line {
     requests: VecDeque<Waiting>,
@@ -40,21 +60,21 @@ struct Line {
 /// See the module.
 #[derive(Debug, Default)]
 pub struct Turns {
-    lines: BTreeMap<SessionId, Line>,
-    /// Every session with a line that is not held, the next first.
-    order: VecDeque<SessionId>,
-    /// Sessions whose first request waits for something else than its turn.
-    held: BTreeSet<SessionId>,
+    lines: BTreeMap<Asker, Line>,
+    /// Every asker with a line that is not held, the next first.
+    order: VecDeque<Asker>,
+    /// Askers whose first request waits for something else than its turn.
+    held: BTreeSet<Asker>,
     len: usize,
 }
 
 impl Turns {
-    /// Adds a request behind those of its session.
+    /// Adds a request behind those of its asker.
     pub fn push(&mut self, next: Waiting) {
-        let session = next.request.session;
-        let line = self.lines.entry(session).or_default();
+        let asker = next.asker();
+        let line = self.lines.entry(asker).or_default();
         if line.requests.is_empty() {
-            self.order.push_back(session);
+            self.order.push_back(asker);
         }
         line.requests.push_back(next);
         self.len += 1;
@@ -62,16 +82,16 @@ impl Turns {
 
     /// Takes back a request that was taken out just now: it is the next.
     pub fn put_back(&mut self, next: Waiting) {
-        let session = next.request.session;
-        let line = self.lines.entry(session).or_default();
+        let asker = next.asker();
+        let line = self.lines.entry(asker).or_default();
         line.turns = next.pieces();
         line.requests.push_front(next);
-        self.order.retain(|other| *other != session);
-        self.order.push_front(session);
+        self.order.retain(|other| *other != asker);
+        self.order.push_front(asker);
         self.len += 1;
     }
 
-    /// Takes back a request that was next. Its session has no turn until that is released.
+    /// Takes back a request that was next. Its asker has no turn until that is released.
     pub fn hold(&mut self, next: Waiting) {
         self.put_back(next);
         self.held.extend(self.order.pop_front());
@@ -89,20 +109,40 @@ impl Turns {
         self.pop()
     }
 
-    /// Takes out all that a session has waiting.
+    /// Whether a learner has something waiting.
+    #[must_use]
+    pub fn has_of(&self, link: LinkId) -> bool {
+        self.lines.contains_key(&Asker::Learner(link))
+    }
+
+    /// Takes out all that a session has waiting, and what its learners have forwarded before that.
     pub fn take(&mut self, session: SessionId) -> VecDeque<Waiting> {
-        let Some(line) = self.lines.remove(&session) else { return VecDeque::new() };
-        self.order.retain(|other| *other != session);
-        self.held.remove(&session);
-        self.len -= line.requests.len();
-        line.requests
+        let learners = self.lines.keys().take_while(|it| matches!(it, Asker::Learner(_)));
+        let askers: Vec<_> = learners.copied().chain([Asker::Session(session)]).collect();
+        let mut taken = VecDeque::new();
+        for asker in askers {
+            let Some(line) = self.lines.get_mut(&asker) else { continue };
+            let last = line.requests.iter().rposition(|it| it.request.session == session);
+            let Some(last) = last else { continue };
+            taken.extend(line.requests.drain(..=last));
+            line.turns = 0;
+            let was_held = self.held.remove(&asker);
+            if line.requests.is_empty() {
+                self.lines.remove(&asker);
+                self.order.retain(|other| *other != asker);
+            } else if was_held {
+                self.order.push_back(asker);
+            }
+        }
+        self.len -= taken.len();
+        taken
     }
 
     /// Takes out the next request.
     pub fn pop(&mut self) -> Option<Waiting> {
         loop {
-            let session = self.order.pop_front()?;
-            let line = self.lines.get_mut(&session)?;
+            let asker = self.order.pop_front()?;
+            let line = self.lines.get_mut(&asker)?;
             line.turns += 1;
             let turns = line.turns;
             let next = line.requests.pop_front_if(|first| first.pieces() <= turns);
@@ -111,9 +151,9 @@ impl Turns {
                 self.len -= 1;
             }
             if line.requests.is_empty() {
-                self.lines.remove(&session);
+                self.lines.remove(&asker);
             } else {
-                self.order.push_back(session);
+                self.order.push_back(asker);
             }
             if next.is_some() {
                 return next;
@@ -169,6 +209,17 @@ mod tests {
         assert_eq!(turns.len(), 98);
         let rest: Vec<_> = std::iter::from_fn(|| next(&mut turns)).collect();
         assert_eq!((rest.len(), rest[97], turns.is_empty()), (98, (50, 2), true));
+    }
+
+    #[test]
+    fn what_a_java_learner_forwards_keeps_its_order_whichever_the_sessions() {
+        let (mut turns, origin) = (Turns::default(), Origin::Learner(LinkId(1), Order::OfLink));
+        for (session, bytes) in [(1, 10_000), (2, 1), (3, 1), (4, 1)] {
+            turns.push(Waiting { origin, ..waiting(session, 1, bytes) });
+        }
+        assert_eq!(next(&mut turns), Some((1, 1)));
+        assert_eq!(turns.take(SessionId(3)).len(), 2);
+        assert_eq!([next(&mut turns), next(&mut turns)], [Some((4, 1)), None]);
     }
 
     #[test]

@@ -12,7 +12,8 @@ use jute::codec::Encode;
 use jute::request::SetDataRequest;
 use jute::{OpCode, OwnedId};
 use replica::{
-    Input, LogTask, Mode, Now, Output, PeerMessage, PeerTask, Replica, Report, Request, SessionId,
+    Input, LogTask, Mode, Now, Order, Output, PeerMessage, PeerTask, Replica, Report, Request,
+    SessionId,
 };
 use zab::{Epoch, LinkId, Membership, Message, Millis, ServerId, Standing, Zxid};
 
@@ -105,13 +106,14 @@ impl Leader {
 }
 
 fn create_session() -> PeerMessage {
-    PeerMessage::Request(Request {
+    let request = Request {
         session: SessionId(0xbad),
         xid: 0,
         op: OpCode::CreateSession,
         body: Bytes::copy_from_slice(&5000_i32.to_be_bytes()),
         auth: Arc::from([]),
-    })
+    };
+    PeerMessage::Request(request, Order::OfLink)
 }
 
 fn set_data_as_super() -> PeerMessage {
@@ -119,13 +121,14 @@ fn set_data_as_super() -> PeerMessage {
     SetDataRequest { path: "/zookeeper/config".into(), data: Some(b"mine"), version: -1 }
         .encode(&mut body);
     let id = OwnedId { scheme: "super".to_owned(), id: String::new() };
-    PeerMessage::Request(Request {
+    let request = Request {
         session: SessionId(0xbad),
         xid: 1,
         op: OpCode::SetData,
         body: body.freeze(),
         auth: Arc::from([id]),
-    })
+    };
+    PeerMessage::Request(request, Order::OfLink)
 }
 
 fn revalidate() -> PeerMessage {
@@ -220,9 +223,9 @@ fn a_forwarded_request_that_cannot_be_read_is_answered_and_the_leader_goes_on() 
     leader.greets();
     leader.is_synchronized();
     leader.hear(create_session());
-    let PeerMessage::Request(whole) = set_data_as_super() else { unreachable!() };
+    let PeerMessage::Request(whole, order) = set_data_as_super() else { unreachable!() };
     let request = Request { body: whole.body.slice(..5), ..whole };
-    leader.hear(PeerMessage::Request(request));
+    leader.hear(PeerMessage::Request(request, order));
     leader.hear(set_data_as_super());
     assert!(!leader.hung_up(), "{:?}", leader.said);
     let errors = leader.said.iter().filter_map(|output| match output {

@@ -13,7 +13,7 @@ use jute::quorum::{
     SessionTouch,
 };
 use jute::{Decode, Encode, OpCode, Reader, Trailing, election, frame};
-use replica::{PeerMessage, Request, SessionId};
+use replica::{Order, PeerMessage, Request, SessionId};
 use store::EnsembleId;
 use zab::{Epoch, Membership, Message, Notification, ServerId, ServerState, Vote, Zxid};
 
@@ -82,7 +82,7 @@ pub fn encode(message: &PeerMessage, to: FarEnd, out: &mut BytesMut) {
     match message {
         PeerMessage::Zab(message) => encode_zab(message, to, out),
         PeerMessage::Snapshot { .. } => panic!("a tree is sent with its SNAP packet, not as one"),
-        PeerMessage::Request(request) => encode_request(request, out),
+        PeerMessage::Request(request, order) => encode_request(request, *order, out),
         PeerMessage::Revalidate { session, timeout_ms } => {
             let touch = SessionTouch { session_id: session.0, timeout_ms: *timeout_ms };
             with(PacketType::Revalidate, &touch, out);
@@ -154,11 +154,18 @@ fn encode_zab(message: &Message, to: FarEnd, out: &mut BytesMut) {
     packet.encode(out);
 }
 
+/// The zxid of a REQUEST that says [`Order::OfSession`]. Java writes -1 there, and never reads it.
+const IN_ORDER_OF_SESSION: Zxid = Zxid::ZERO;
+
 /// Written field by field, because the body may be long and need not be copied twice.
-fn encode_request(request: &Request, out: &mut BytesMut) {
+fn encode_request(request: &Request, order: Order, out: &mut BytesMut) {
     const HEAD_LEN: usize = 8 + 4 + 4;
     PacketType::Request.encode(out);
-    (-1i64).encode(out);
+    let zxid = match order {
+        Order::OfSession => IN_ORDER_OF_SESSION.0,
+        Order::OfLink => -1,
+    };
+    zxid.encode(out);
     encode_length(HEAD_LEN + request.body.len(), out);
     let forwarded = ForwardedRequest {
         session_id: request.session.0,
@@ -271,7 +278,8 @@ pub fn decode(packet: &Bytes, from: FarEnd) -> Result<Received, Error> {
         }
         PacketType::Request => {
             let request = decode_request(bytes, authinfo, packet).map_err(malformed)?;
-            return Ok(Received::Message(PeerMessage::Request(request)));
+            let order = if zxid == IN_ORDER_OF_SESSION { Order::OfSession } else { Order::OfLink };
+            return Ok(Received::Message(PeerMessage::Request(request, order)));
         }
         PacketType::Revalidate => {
             let message = decode_revalidate(bytes, from).map_err(malformed)?;

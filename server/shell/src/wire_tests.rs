@@ -135,7 +135,13 @@ fn broadcast() -> Vec<Golden> {
             "00000005 0000000200000005 00000000 ffffffff",
         ),
         (
-            PeerMessage::Request(request()),
+            PeerMessage::Request(request(), Order::OfSession),
+            Leader,
+            "00000001 0000000000000000 00000014 01000000000000ab 00000007 00000005 626f6479 \
+             00000001 00000002 6970 00000003 3a3a31",
+        ),
+        (
+            PeerMessage::Request(request(), Order::OfLink),
             Leader,
             "00000001 ffffffffffffffff 00000014 01000000000000ab 00000007 00000005 626f6479 \
              00000001 00000002 6970 00000003 3a3a31",

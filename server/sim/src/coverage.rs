@@ -171,7 +171,7 @@ fn kind(input: &Input) -> Option<&'static str> {
     };
     Some(match message {
         PeerMessage::Snapshot { .. } => "Snap",
-        PeerMessage::Request(_) => "Request",
+        PeerMessage::Request(..) => "Request",
         PeerMessage::Revalidate { .. } => "Revalidate",
         PeerMessage::Revalidated { .. } => "Revalidated",
         PeerMessage::Sync => "Sync",

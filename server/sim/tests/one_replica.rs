@@ -12,8 +12,8 @@ use jute::data::{Acl, CreateMode};
 use jute::request::{CreateRequest, GivenAcl, SetDataRequest};
 use jute::{ErrorCode, OpCode};
 use replica::{
-    Client, Config, Connect, ConnectionId, Input, LogTask, Mode, Now, Outcome, Output, PeerMessage,
-    PeerTask, Recovered, Replica, Report, Request, SessionId, ShardId, ShardOutput,
+    Client, Config, Connect, ConnectionId, Input, LogTask, Mode, Now, Order, Outcome, Output,
+    PeerMessage, PeerTask, Recovered, Replica, Report, Request, SessionId, ShardId, ShardOutput,
 };
 use tree::snapshot::{Fed, Progress, TreeReader, TreeWriter};
 use tree::{DataTree, SharedTree, TxnResult};
@@ -362,7 +362,10 @@ fn a_late_answer_does_not_take_the_session_from_its_new_server() {
     let message = PeerMessage::Revalidate { session, timeout_ms: 1_000 };
     leader.give(Input::Message { link, message });
     leader.release();
-    leader.give(Input::Message { link, message: PeerMessage::Request(set(session, 2, "/a")) });
+    leader.give(Input::Message {
+        link,
+        message: PeerMessage::Request(set(session, 2, "/a"), Order::OfLink),
+    });
     let tree = leader.tree.read();
     assert_eq!(tree.get("/a").unwrap().data(), Some(&b"new"[..]), "refused as moved");
 }
@@ -376,7 +379,10 @@ fn a_session_that_is_committed_without_the_leaders_disk_may_move() {
     let session = SessionId(0x0200_0000_0000_0001);
     let body = Bytes::copy_from_slice(&1_000_i32.to_be_bytes());
     let request = Request { session, xid: 0, op: OpCode::CreateSession, body, auth: Arc::from([]) };
-    leader.give(Input::Message { link: first, message: PeerMessage::Request(request) });
+    leader.give(Input::Message {
+        link: first,
+        message: PeerMessage::Request(request, Order::OfLink),
+    });
     let zxid = Zxid::new(Epoch(2), 1);
     for link in [first, second] {
         leader.hear(link, Message::Ack { zxid });
@@ -386,7 +392,7 @@ fn a_session_that_is_committed_without_the_leaders_disk_may_move() {
     assert_eq!(leader.revalidated(second), [(session, true)]);
     // It stays with the second server when the leader's disk has caught up.
     leader.release();
-    let message = PeerMessage::Request(create(session, 1, "/a"));
+    let message = PeerMessage::Request(create(session, 1, "/a"), Order::OfLink);
     leader.give(Input::Message { link: second, message });
     leader.hear(second, Message::Ack { zxid: Zxid::new(Epoch(2), 2) });
     assert!(leader.tree.read().get("/a").is_some(), "refused as moved");
@@ -477,7 +483,7 @@ fn a_learner_forwards_nothing_that_its_leader_cannot_read() {
         server.give(Input::Request { client: here, request, reads: None });
     }
     let forwards = |said: &Output| {
-        matches!(said, Output::Peer(PeerTask::Send { message: PeerMessage::Request(_), .. }))
+        matches!(said, Output::Peer(PeerTask::Send { message: PeerMessage::Request(..), .. }))
     };
     assert!(!server.said.iter().any(forwards));
     let refused = |(_, outcome): &(i32, &Outcome)| {

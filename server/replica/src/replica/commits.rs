@@ -258,6 +258,9 @@ impl Replica {
                     !matches!(result, TxnResult::CreateSession),
                     "created and yet not there"
                 );
+                if let Role::Learning(learning) = &mut self.role {
+                    learning.forget_session(session);
+                }
                 ShardOutput::Refused { client }
             }
         }));

@@ -8,7 +8,7 @@ use zab::{LinkId, Message};
 
 use super::{Replica, Role, established};
 use crate::io::{Now, Outcome, Output, PeerMessage, PeerTask, ShardOutput};
-use crate::request::{Origin, Request, SessionId};
+use crate::request::{Order, Origin, Request, SessionId};
 use crate::session_tracker::Owner;
 
 /// Messages of peers.
@@ -41,7 +41,9 @@ impl Replica {
                 self.tell_zab(now, zab::Input::Message { link, message }, outputs);
                 self.received = None;
             }
-            PeerMessage::Request(request) => self.forwarded(now, link, request, outputs),
+            PeerMessage::Request(request, order) => {
+                self.forwarded(now, link, order, request, outputs)
+            }
             PeerMessage::Revalidate { session, timeout_ms } => {
                 self.lead_what_waits(now, session, outputs);
                 let (committed, is_known) = (self.zab.committed(), self.zab.is_of_member(link));
@@ -96,6 +98,7 @@ impl Replica {
         &mut self,
         now: Now,
         link: LinkId,
+        order: Order,
         mut request: Request,
         outputs: &mut Vec<Output>,
     ) {
@@ -118,7 +121,7 @@ impl Replica {
         {
             request.auth = request.auth.iter().cloned().chain([Superuser::id()]).collect();
         }
-        self.submit(now, Origin::Learner(link), None, request, outputs);
+        self.submit(now, Origin::Learner(link, order), None, request, outputs);
     }
 
     /// Why this may not come on this link. Zab sees to its own packets; what is above them is for a
@@ -126,7 +129,7 @@ impl Replica {
     fn refusal(&self, link: LinkId, message: &PeerMessage) -> Option<String> {
         let (name, is_in_place) = match message {
             PeerMessage::Zab(_) | PeerMessage::Snapshot { .. } => return None,
-            PeerMessage::Request(_) => ("REQUEST", self.zab.has_served_learner(link)),
+            PeerMessage::Request(..) => ("REQUEST", self.zab.has_served_learner(link)),
             PeerMessage::Revalidate { .. } => ("REVALIDATE", self.zab.has_served_learner(link)),
             PeerMessage::Revalidated { .. } => ("REVALIDATE", self.is_our_leader(link)),
             PeerMessage::Sync => ("SYNC", self.is_our_leader(link)),

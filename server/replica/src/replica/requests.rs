@@ -12,7 +12,7 @@ use crate::io::{Now, Outcome, Output, PeerMessage, PeerTask, Report, ShardOutput
 use crate::leading::{Leading, Proposed, Weight};
 use crate::learning::Forwarded;
 use crate::reads::Reads;
-use crate::request::{Client, Connect, Origin, Request, SessionId};
+use crate::request::{Client, Connect, Order, Origin, Request, SessionId};
 use crate::session_tracker::{Owner, SessionTracker};
 use crate::turns::Waiting;
 
@@ -45,12 +45,16 @@ impl Replica {
             return;
         }
         let timeout_ms = self.config.session_timeout_ms(connect.timeout_ms);
+        if let Role::Leading(leading) = &mut self.role {
+            // So what waits is refused, which takes a few bytes. A handshake here waits for no
+            // commit: who comes back again and again would pass the limit of what is proposed.
+            leading.tracker.set_owner(session, Owner::Client(client));
+        }
         self.lead_what_waits(now, session, outputs);
         match &mut self.role {
             Role::Looking => {}
             Role::Leading(leading) => {
                 if leading.tracker.resume(now.monotonic, session, timeout_ms) {
-                    leading.tracker.set_owner(session, Owner::Client(client));
                     outputs.push(Output::Shard(established(client, session, timeout_ms)));
                 } else if let Some(leading) = self.end_unknown(now, session, outputs) {
                     leading.refuse(client);
@@ -73,13 +77,16 @@ impl Replica {
         session: SessionId,
         outputs: &mut Vec<Output>,
     ) {
-        // While leadership is given away nothing is proposed.
-        if let Role::Leading(leading) = &mut self.role
-            && self.zab.next_zxid().is_some()
+        let Role::Leading(leading) = &mut self.role else { return };
+        let mut waiting = leading.take_waiting_of(session);
+        // While leadership is given away nothing is proposed, and that may begin with one of these.
+        while self.zab.next_zxid().is_some()
+            && let Some(next) = waiting.pop_front()
         {
-            for next in leading.take_waiting_of(session) {
-                self.lead(now, next, outputs);
-            }
+            self.lead(now, next, outputs);
+        }
+        if let Role::Leading(leading) = &mut self.role {
+            waiting.into_iter().rev().for_each(|next| leading.put_back(next));
         }
     }
 
@@ -137,15 +144,16 @@ impl Replica {
                         return self.answer_refused(session, outputs);
                     }
                 }
-                let message = PeerMessage::Request(request);
+                let message = PeerMessage::Request(request, Order::OfSession);
                 outputs.push(PeerTask::Send { link: learning.link, message }.into());
             }
             Role::Leading(leading) => {
                 let next = Waiting { origin, reads, request };
-                // A `sync` waits for nobody. What its session has asked before is answered first
-                // all the same, and a learner takes answers in the order in which it asked.
+                // A `sync` waits for nobody, unless its learner asks for that. What its session has
+                // asked before is answered first all the same.
                 let op = next.request.op;
-                if op == OpCode::Sync || (leading.is_free() && op != OpCode::Reconfig) {
+                let may_pass = op == OpCode::Sync && !leading.has_forwarded_waiting(origin);
+                if may_pass || (leading.is_free() && op != OpCode::Reconfig) {
                     self.lead(now, next, outputs);
                 } else {
                     leading.wait(next);
@@ -220,7 +228,7 @@ impl Replica {
                     self.synced(client, request.xid, outputs);
                 }
             }
-            (Role::Leading(leading), Origin::Learner(link)) if request.op == OpCode::Sync => {
+            (Role::Leading(leading), Origin::Learner(link, _)) if request.op == OpCode::Sync => {
                 let due = leading.owe(link, self.zab.committed(), PeerMessage::Sync);
                 outputs.extend(due.map(|message| PeerTask::Send { link, message }.into()));
             }
@@ -257,7 +265,7 @@ impl Replica {
         // Clients of a server that is about to join are sent elsewhere: nobody knows it yet, so
         // what it says of their sessions and identities counts for nothing.
         let is_known = match origin {
-            Origin::Learner(link) => self.zab.is_of_member(link),
+            Origin::Learner(link, _) => self.zab.is_of_member(link),
             Origin::Client(_) | Origin::Server => true,
         };
         let may_ask = if request.body.len() > self.config.request_bytes_max {
@@ -364,7 +372,7 @@ fn check_owner(
 fn owner(origin: Origin) -> Option<Owner> {
     match origin {
         Origin::Client(client) => Some(Owner::Client(client)),
-        Origin::Learner(link) => Some(Owner::Learner(link)),
+        Origin::Learner(link, _) => Some(Owner::Learner(link)),
         Origin::Server => None,
     }
 }

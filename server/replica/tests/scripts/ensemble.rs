@@ -563,7 +563,7 @@ fn standing_text(standing: Standing) -> String {
 fn message_text(message: &PeerMessage) -> Option<String> {
     Some(match message {
         PeerMessage::Zab(_) | PeerMessage::Snapshot { .. } => return None,
-        PeerMessage::Request(request) => {
+        PeerMessage::Request(request, _) => {
             let session = wire::session(request.session.0);
             format!("REQUEST {:?} of session {session}", request.op)
         }

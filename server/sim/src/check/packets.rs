@@ -152,7 +152,7 @@ impl Check {
                     it.heard = after(it.heard, &Message::snap(*to));
                     (*link, true, None)
                 }
-                PeerMessage::Request(_) | PeerMessage::Revalidate { .. } => (*link, false, None),
+                PeerMessage::Request(..) | PeerMessage::Revalidate { .. } => (*link, false, None),
                 _ => (*link, true, None),
             },
             _ => return,

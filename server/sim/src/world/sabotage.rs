@@ -240,17 +240,17 @@ impl World {
                 let forged = self.forge_acks_of_change(host);
                 return ([input].into_iter().chain(forged).collect(), None);
             }
-            Input::Message { message: PeerMessage::Request(_), .. }
+            Input::Message { message: PeerMessage::Request(..), .. }
                 if planted == Planted::RequestsSwapped =>
             {
                 return (memory.swap(input), None);
             }
-            Input::Message { link, message: PeerMessage::Request(request) } => {
+            Input::Message { link, message: PeerMessage::Request(request, order) } => {
                 if planted == Planted::RequestTwice
                     && request.op != OpCode::Sync
                     && memory.is_due(20)
                 {
-                    let message = PeerMessage::Request(request.clone());
+                    let message = PeerMessage::Request(request.clone(), *order);
                     let again = Input::Message { link: *link, message };
                     return (vec![input, again], None);
                 }
