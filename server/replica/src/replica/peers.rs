@@ -110,9 +110,11 @@ impl Replica {
                 let refused = zab::Input::Refuse { link, why: why.to_owned() };
                 return self.tell_zab(now, refused, outputs);
             }
-            // All but new sessions are refused, whatever they ask.
-            if request.op != OpCode::CreateSession {
-                request.body = Bytes::new();
+            match request.op {
+                OpCode::CreateSession => {}
+                OpCode::Sync => request.body = Bytes::new(),
+                // Refused whatever it asks, also if the server has joined when its turn comes.
+                _ => (request.op, request.body) = (OpCode::Error, Bytes::new()),
             }
         }
         // A Java learner leaves that to its leader.

@@ -265,7 +265,7 @@ impl Replica {
         // Clients of a server that is about to join are sent elsewhere: nobody knows it yet, so
         // what it says of their sessions and identities counts for nothing.
         let is_known = match origin {
-            Origin::Learner(link, _) => self.zab.is_of_member(link),
+            Origin::Learner(link, _) => request.op != OpCode::Error && self.zab.is_of_member(link),
             Origin::Client(_) | Origin::Server => true,
         };
         let may_ask = if request.body.len() > self.config.request_bytes_max {
