@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::Parser;
-use sim::{Coverage, Options, Show};
+use sim::{Coverage, Options, PLANTED, Planted, Show};
 
 /// A third of the time goes into memory, with that of the system.
 #[global_allocator]
@@ -25,19 +25,29 @@ struct Arguments {
     /// Go on after a failure.
     #[arg(long)]
     keep_going: bool,
+    /// Put this fault in, to find the seeds that show it.
+    #[arg(long, value_parser = planted)]
+    planted: Option<Planted>,
+}
+
+fn planted(name: &str) -> Result<Planted, String> {
+    let mut all = PLANTED.iter().map(|it| it.planted);
+    all.find(|it| format!("{it:?}") == name)
+        .ok_or_else(|| "expected a name of planted.rs".to_owned())
 }
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
+    let options = Options { planted: arguments.planted, ..Options::default() };
     match arguments.seed {
-        Some(seed) => run_one(seed),
-        None => run_many(&arguments),
+        Some(seed) => run_one(seed, options),
+        None => run_many(&arguments, options),
     }
 }
 
-fn run_one(seed: u64) -> ExitCode {
+fn run_one(seed: u64, options: Options) -> ExitCode {
     let start = Instant::now();
-    match sim::run(seed, Options { show: Show::Lines, ..Options::default() }) {
+    match sim::run(seed, Options { show: Show::Lines, ..options }) {
         Ok(summary) => {
             println!("seed {seed} is fine: {summary:?}");
             println!("{:.1} s", start.elapsed().as_secs_f64());
@@ -50,7 +60,7 @@ fn run_one(seed: u64) -> ExitCode {
     }
 }
 
-fn run_many(arguments: &Arguments) -> ExitCode {
+fn run_many(arguments: &Arguments, options: Options) -> ExitCode {
     // A panic in the production code is a finding like any other: told in one line. Unless it ends
     // the process.
     if cfg!(panic = "unwind") {
@@ -62,7 +72,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
     let (mut slowest, mut recovery_us_max) = ((0.0, 0), (0, 0));
     for seed in arguments.from..arguments.from + arguments.runs {
         let begun = Instant::now();
-        match sim::run(seed, Options::default()) {
+        match sim::run(seed, options) {
             Ok(summary) => {
                 steps += summary.steps;
                 virtual_us += summary.virtual_us;

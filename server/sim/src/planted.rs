@@ -83,7 +83,7 @@ planted! {
         ["Assertion", "AckConsistent", "AckedIsDurableOnQuorum", "AppliedIsDurable", "HistoryBeforeEpoch",
             "HistoryConsistency", "LogWithoutGaps"], 0..200;
     ForgottenPromise: "A server that restarts forgets to which epoch it has promised: nothing keeps an old leader out.",
-        ["Leadership1", "Leadership2"], 199..699;
+        ["Leadership1", "Leadership2"], 200..1200;
     EpochReportedEarly: "Epochs are reported saved as soon as they are given to the log.",
         ["AckConsistent", "Leadership1", "Leadership2", "EpochsOnDisk", "EpochOnQuorum"], 0..500;
     SnapshotNotPersisted: "A snapshot of the leader is taken over in memory only (ZOOKEEPER-3642).",
@@ -105,11 +105,11 @@ planted! {
         ["QueueLimit"], 0..50, Ability QueueLimits;
 
     DamageCut: "A log is cut where a byte of it has changed, and the server votes on.",
-        LOST, 100..1100, Faults [Fault::BitRot];
+        LOST, 270..1270, Faults [Fault::BitRot];
     UnreadableCut: "A log ends where it cannot be read, and the server votes on.",
-        LOST, 500..1500, Faults [Fault::ReadError];
+        LOST, 2340..4340, Faults [Fault::ReadError];
     MarksIgnored: "Where writes went astray a log ends with its records, whatever marks say.",
-        LOST, 350..1350, Faults [Fault::MisdirectedWrite];
+        LOST, 640..1640, Faults [Fault::MisdirectedWrite];
     SlowSyncNotAwaited: "What a slow disk is to write is reported durable before it is.",
         ["AckConsistent", "AckedIsDurableOnQuorum", "AppliedIsDurable"],
         0..100, Faults [Fault::SlowDisk];
@@ -131,7 +131,7 @@ planted! {
     AllMustAcknowledge: "A leader waits for every voter, not for a majority.",
         ["Availability"], 20..70, Ability Endurance;
     ElectedForEver: "A server that was elected and cannot lead forgets that it abstains.",
-        ["Availability"], 450..1000, Ability Endurance;
+        ["Availability"], 490..1490, Ability Endurance;
     FrameLimitIgnored: "A frame is taken however long it is.",
         ["FrameLimit"], 34..534, Ability LargeValues;
 
@@ -164,7 +164,7 @@ planted! {
         ["AckedIsDurableOnQuorum", "ProposalConsistent", "CommitConsistent", "PrimaryIntegrity",
             "LeaderLogCompleteness", "TotalOrder"], 0..50;
     SessionUnknownUntilDurable: "A leader knows only the sessions that its own disk has.",
-        ["FalseExpiry"], 384..1384, Ability MoveSessions;
+        ["FalseExpiry"], 430..1430, Ability MoveSessions;
 
     RequestTwice: "Every twentieth request of a learner comes to its leader twice.",
         ["Integrity"], 0..10;
@@ -187,7 +187,7 @@ planted! {
     LargeValueCut: "A value ends after 4 KiB.",
         ["RequestOutcome"], 0..60, Ability LargeValues;
     AskedBehindClose: "What is asked behind the end of a session happens for another session.",
-        ["Integrity"], 173..273, Ability CloseInPipeline;
+        ["Integrity"], 210..1210, Ability CloseInPipeline;
     AnsweredByOlder: "A request is answered with what came of an older one under the same number.",
         ["LinearizableWrites", "NoReadAhead", "AcknowledgedWrite", "MonotonicSession",
             "FifoReplies"], 0..100, Ability CountAnew;
