@@ -1,8 +1,8 @@
 //! Passes take turns, so that a thousand ensembles do not all ask the API server in the second in
 //! which the operator starts, or a zone is lost: none of them would be answered in time.
 //!
-//! A turn is short, and a pass goes on without it. So those that hang keep no other waiting for
-//! longer than a turn, and still only so many begin in a second while the API server is slow.
+//! A turn is short, and a pass goes on without it, so one that hangs keeps no other waiting. When
+//! dozens take long it is the API server that is slow, and more of them would make it slower.
 
 use std::time::Duration;
 
@@ -11,23 +11,29 @@ use tokio::time::timeout;
 
 /// Passes that have a turn at once. Each has half a dozen requests on their way.
 const TURNS: usize = 8;
+/// Passes that are under way at once, with a turn or past it.
+const UNDER_WAY_MAX: usize = 32;
 /// A pass whose servers and API server are well takes a tenth of this.
 const TURN_MAX: Duration = Duration::from_secs(1);
 
 /// See the module. First come, first served.
 #[derive(Debug)]
-pub struct Turns(Semaphore);
+pub struct Turns {
+    turns: Semaphore,
+    places: Semaphore,
+}
 
 impl Default for Turns {
     fn default() -> Self {
-        Self(Semaphore::new(TURNS))
+        Self { turns: Semaphore::new(TURNS), places: Semaphore::new(UNDER_WAY_MAX) }
     }
 }
 
 impl Turns {
     /// Begins `pass` when it is its turn, and brings it to its end.
     pub async fn take<F: Future>(&self, pass: impl FnOnce() -> F) -> F::Output {
-        let turn = self.0.acquire().await.expect("nobody closes it");
+        let _place = self.places.acquire().await.expect("nobody closes it");
+        let turn = self.turns.acquire().await.expect("nobody closes it");
         // A pass is large, and needs no memory while it waits.
         let mut pass = Box::pin(pass());
         if let Ok(ended) = timeout(TURN_MAX, &mut pass).await {
@@ -64,5 +70,10 @@ mod tests {
             _ = hanging => unreachable!("they hang"),
             () = turns.take(|| async {}) => assert_eq!(begun.get(), TURNS + 1),
         }
+        begun.set(0);
+        let turns = Turns::default();
+        let all = join_all((0..1000).map(|_| turns.take(hang)));
+        assert!(timeout(5 * TURN_MAX, all).await.is_err());
+        assert!(begun.get() <= UNDER_WAY_MAX);
     }
 }

@@ -161,6 +161,10 @@ fn anew(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) -> Option<Serve
     }
     let told = scene.orders().anew.and_then(|id| scene.server(id));
     let learning = told.filter(|server| may_be_learning(scene, server));
+    if let Some(server) = learning.filter(|server| !server.is_misplaced()) {
+        let named = named(server);
+        draft.wait(reason, format!("{named} begins anew; no revision is tried until it is up."));
+    }
     learning.or_else(|| misplaced().next()).map(|server| server.member.id)
 }
 
