@@ -62,13 +62,13 @@ extraArgs: []
 # Further variables of the operator, as in a container's `env`. One with the name of ours replaces it.
 extraEnv: []
 
-# CPU and memory of the operator.
+# CPU and memory of the operator. One ensemble takes 16 MiB, a thousand take 225.
 resources:
   requests:
     cpu: 20m
     memory: 32Mi
   limits:
-    memory: 128Mi
+    memory: 512Mi
 
 # Labels a node must have to run the operator.
 nodeSelector: {}
