@@ -4,6 +4,7 @@
 mod stage;
 
 mod answers;
+mod connections;
 mod files;
 mod garbage;
 mod growing;

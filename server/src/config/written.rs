@@ -160,4 +160,17 @@ mod tests {
         write(&file, ServerId(3), &members("200000001"), None).unwrap();
         assert_eq!(fs::read_to_string(&file).unwrap(), expected);
     }
+
+    #[test]
+    fn the_port_for_clients_stays_in_the_file_until_the_members_name_it() {
+        let home = tempfile::tempdir().unwrap();
+        let file = home.path().join("zoo.cfg");
+        fs::write(&file, "server.1=a:1:2\nclientPort=3\n").unwrap();
+        let without = Members::read(b"server.1=a:1:2\nversion=100000000").unwrap();
+        write(&file, ServerId(1), &without, None).unwrap();
+        assert!(fs::read_to_string(&file).unwrap().starts_with("clientPort=3\ndynamicConfigFile="));
+
+        write(&file, ServerId(1), &members("100000005"), None).unwrap();
+        assert!(!fs::read_to_string(&file).unwrap().contains("clientPort"));
+    }
 }
