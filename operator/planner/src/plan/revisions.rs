@@ -6,6 +6,7 @@ use crate::desired::Desired;
 use crate::ensemble::{Ensemble, Placement, ZoneName};
 use crate::inventory::Inventory;
 use crate::objects::pods;
+use crate::quorum::majority;
 use crate::revision::{Revision, template_revision};
 use crate::server::Server;
 
@@ -148,13 +149,19 @@ fn most_used(
             *used += 1;
         }
     }
+    // An edit during the founding reaches all templates at once; they must not outweigh the pods
+    // that have formed the ensemble. One pod alone may be the one that tries a revision.
+    let enough = majority(servers.len()).max(2);
+    let of_majority = uses.iter().find(|(_, (_, pods))| *pods >= enough).map(|(name, _)| *name);
     for name in
         inventory.seen.objects.iter().flatten().filter_map(|(_, live)| template_revision(live))
     {
         uses.entry(name).or_default().1 += 1;
     }
     let is_old = |name: &str| is_old(name, desired, inventory);
-    let most = uses.into_iter().max_by_key(|(name, (up, used))| (*up, *used, is_old(name)));
+    let most = uses
+        .into_iter()
+        .max_by_key(|(name, (up, used))| (*up, of_majority == Some(name), *used, is_old(name)));
     most.map(|(name, (up, _))| (name.to_owned(), up))
 }
 

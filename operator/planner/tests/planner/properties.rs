@@ -461,3 +461,52 @@ proptest! {
         prop_assert_eq!(&story.world.told, &Vec::<String>::new());
     }
 }
+
+/// Tells a history that a property has found.
+fn replay(voters: i32, happenings: &[Happening]) {
+    let mut story = Story::new(voters);
+    for happening in happenings {
+        story.happens(happening);
+    }
+    story.calm();
+    came_right(&mut story).unwrap();
+}
+
+/// Histories that have failed, each as short as it can be.
+mod found {
+    use super::Happening::{
+        ActOnMixedLook, Crash, Delete, Forget, Image, Maintain, Nonce, Pass, Pool, Voters,
+    };
+    use super::{Happening, Mode, replay};
+    use crate::world::Hidden;
+
+    const PLAN: Happening = Happening::Reconcile(usize::MAX);
+
+    #[test]
+    fn bad_image_and_a_crash_while_it_forms() {
+        let look = ActOnMixedLook(3, vec![Hidden::Volumes]);
+        replay(3, &[PLAN, Forget(5), Image(0), look, Pass(1), Crash(1, 5), PLAN]);
+    }
+
+    #[test]
+    fn bad_image_and_a_pause_while_it_forms() {
+        let forming = [PLAN, Pass(2), Crash(2, 14), Image(0), PLAN];
+        let paused = [Maintain(Mode::Paused), Pass(2), Delete(0), PLAN, Pass(2)];
+        replay(3, &[forming, paused].concat());
+    }
+
+    #[test]
+    fn bad_image_and_a_stop_while_it_forms() {
+        let stop = Maintain(Mode::Stopped);
+        replay(3, &[PLAN, Forget(2), Pass(3), Image(0), PLAN, stop, Pass(1), PLAN, Pass(2)]);
+    }
+
+    #[test]
+    #[ignore = "a known fault: an observer's pod stays whose StatefulSet was deleted without it"]
+    fn objects_are_lost_while_a_pool_changes() {
+        let grown = [PLAN, Pass(4), Voters(3), Nonce(0), Pass(1), Pass(1), PLAN, Pass(5), PLAN];
+        let pooled = [PLAN, Pool(2, &["a", "far"]), PLAN, PLAN, Forget(7), Pass(1)];
+        let emptied = [Pool(0, &[]), Pass(1), PLAN, Forget(10)];
+        replay(1, &[&grown[..], &pooled, &emptied].concat());
+    }
+}
