@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use membership::{EXPECTED_ID, parse_id};
@@ -199,12 +199,7 @@ fn write_id(file: &Path, id: ServerId) -> Result<(), Error> {
     let directory = file.parent().expect("myid stands in a directory");
     let write = || {
         fs::create_dir_all(directory)?;
-        let temporary = directory.join("myid.tmp");
-        let mut out = fs::File::create(&temporary)?;
-        write!(out, "{id}")?;
-        out.sync_all()?;
-        fs::rename(&temporary, file)?;
-        fs::File::open(directory)?.sync_all()
+        store::volume::replace(file, id.to_string().as_bytes(), None)
     };
     write().map_err(|error| {
         Error::new(Place::File(file.to_owned()), format!("cannot be written: {error}"))

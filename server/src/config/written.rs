@@ -13,7 +13,7 @@
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs;
-use std::io::{self, Write as _};
+use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
@@ -38,7 +38,7 @@ pub fn write(
     let file = fs::canonicalize(file)?;
     // It may hold the digest of `super`.
     let mode = fs::metadata(&file)?.permissions().mode();
-    let replace = |file: &Path, content: &[u8]| replace(file, content, mode);
+    let replace = |file: &Path, content: &[u8]| store::volume::replace(file, content, Some(mode));
     let next_file = beside(&file, ".dynamic.next");
     if let Some(next) = next {
         replace(&next_file, format!("{}\nversion={:x}", next.file(), next.version().0).as_bytes())?;
@@ -105,18 +105,6 @@ fn edited(file: &[u8], dynamic: &Path, has_client: bool) -> io::Result<Vec<u8>> 
     }
     edited.extend_from_slice(format!("{}={path}\n", keys::DYNAMIC_CONFIG_FILE.name).as_bytes());
     Ok(edited)
-}
-
-/// Writes a file so that a crash leaves the old one or the new.
-fn replace(file: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    let temporary = beside(file, ".tmp");
-    let mut out = fs::File::create(&temporary)?;
-    // Its owner may write: a crash may leave it here.
-    out.set_permissions(fs::Permissions::from_mode(mode | 0o200))?;
-    out.write_all(content)?;
-    out.sync_all()?;
-    fs::rename(&temporary, file)?;
-    fs::File::open(file.parent().unwrap_or(Path::new(".")))?.sync_all()
 }
 
 #[cfg(test)]

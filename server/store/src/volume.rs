@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::io::{self, Write as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use zab::ServerId;
@@ -79,15 +80,26 @@ fn first_line(path: &Path) -> Option<String> {
 }
 
 fn write_line(path: PathBuf, line: &dyn std::fmt::Display) -> Result<()> {
-    let write = || {
-        let mut temporary = path.clone().into_os_string();
-        temporary.push(TEMPORARY);
-        let mut file = fs::File::create(&temporary)?;
-        writeln!(file, "{line}")?;
-        file.sync_all()?;
-        rename(Path::new(&temporary), &path)
-    };
-    write().map_err(|source| Error::Io { op: "write", path, source })
+    let written = replace(&path, format!("{line}\n").as_bytes(), None);
+    written.map_err(|source| Error::Io { op: "write", path, source })
+}
+
+/// Writes a small file so that a crash leaves the old one or the new. It has the permissions
+/// `mode`, if given, before it has any content.
+///
+/// # Errors
+/// Why it cannot be written.
+pub fn replace(path: &Path, content: &[u8], mode: Option<u32>) -> io::Result<()> {
+    let mut temporary = path.as_os_str().to_owned();
+    temporary.push(TEMPORARY);
+    let mut file = fs::File::create(&temporary)?;
+    if let Some(mode) = mode {
+        // Its owner may write: a crash may leave it here.
+        file.set_permissions(fs::Permissions::from_mode(mode | 0o200))?;
+    }
+    file.write_all(content)?;
+    file.sync_all()?;
+    rename(Path::new(&temporary), path)
 }
 
 fn rename(from: &Path, to: &Path) -> io::Result<()> {

@@ -19,7 +19,7 @@ use crate::request::{Client, ConnectionId, ShardId};
 pub(super) struct Books {
     pub(super) id: ShardId,
     pub(super) limits: Limits,
-    /// `user:hash` of the identity that may do everything.
+    /// Who may do everything.
     pub(super) superuser: Option<Superuser>,
     pub(super) watches: WatchTable,
     /// Who of them may be told of the events of this batch.
