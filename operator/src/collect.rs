@@ -255,6 +255,7 @@ pub fn api(client: &Client, namespace: &str, kind: Kind) -> Api<DynamicObject> {
         Kind::PodDisruptionBudget => resource::<PodDisruptionBudget>(),
         Kind::StatefulSet => resource::<StatefulSet>(),
         Kind::PersistentVolumeClaim => resource::<PersistentVolumeClaim>(),
+        Kind::Pod => resource::<core::Pod>(),
         Kind::Secret => resource::<core::Secret>(),
     };
     Api::namespaced_with(client.clone(), namespace, &resource)

@@ -216,6 +216,8 @@ pub enum Kind {
     PersistentVolumeClaim,
     /// A Secret.
     Secret,
+    /// A Pod. The operator makes none, but may have to delete one.
+    Pod,
 }
 
 impl fmt::Display for Kind {
@@ -227,6 +229,7 @@ impl fmt::Display for Kind {
             Self::StatefulSet => "StatefulSet",
             Self::PersistentVolumeClaim => "PersistentVolumeClaim",
             Self::Secret => "Secret",
+            Self::Pod => "Pod",
         })
     }
 }
@@ -293,8 +296,8 @@ pub struct Table {
     /// The last revision that all servers ran in good health.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_good: Option<String>,
-    /// Whether it belongs to a resource that was made anew over the volumes of an earlier one, and
-    /// nobody has seen its servers serve since.
+    /// Whether nobody has seen a server of this resource serve yet: it is being founded, or was
+    /// made anew over the volumes of an earlier one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub never_served: bool,
     /// Why restarts were given up.
@@ -472,6 +475,8 @@ pub struct Pod {
     pub created: Option<Timestamp>,
     /// Whether it is being deleted.
     pub terminating: bool,
+    /// Whether nobody owns it: its StatefulSet was deleted without it.
+    pub is_orphan: bool,
     /// Its address.
     pub ip: Option<String>,
     /// Whether its server passes the readiness probe, and since when it does or does not.

@@ -21,7 +21,6 @@ use crate::crd::ZabObserverPool;
 use crate::crd::pool::PoolZone;
 use crate::crd::spec::Mode;
 use crate::desired::Desired;
-use crate::ensemble::Observer;
 use crate::inventory::{Inventory, Kind, ObjectKey};
 use crate::objects;
 use crate::plan::Report;
@@ -46,7 +45,8 @@ pub fn plan(voters: &Report, inventory: &Inventory) -> Plan {
     let Ok(asked) = &inventory.pools.asked else { return Plan::default() };
     let table = inventory.members().map(|stored| &stored.table);
     let observers = table.map_or(&[][..], |table| &table.observers);
-    if asked.is_empty() && observers.is_empty() {
+    let has_pods = inventory.pools.seen.pods.as_ref().is_ok_and(|pods| !pods.is_empty());
+    if asked.is_empty() && observers.is_empty() && !has_pods {
         return Plan::default();
     }
     let theirs = &inventory.of_observers();
@@ -74,9 +74,7 @@ pub fn plan(voters: &Report, inventory: &Inventory) -> Plan {
                 provision::stop(voters, theirs, found);
                 draft.steps.extend_from_slice(&found.steps);
             }
-            for observer in observers {
-                provision::end_abandoned(observer, theirs, &mut draft);
-            }
+            provision::end_abandoned(&[], theirs, &mut draft);
         }
         (None, None) => {
             let sentence = format!("It waits until all voters of ZabCluster {name} are up.");
@@ -89,10 +87,7 @@ pub fn plan(voters: &Report, inventory: &Inventory) -> Plan {
                 used.extend(provision::plan(voters, &good, theirs, found, &mut draft));
                 found.steps.extend_from_slice(&draft.steps[before..]);
             }
-            let is_gone = |it: &&Observer| pools.iter().all(|found| found.pool.name != it.pool);
-            for observer in observers.iter().filter(is_gone) {
-                provision::end_abandoned(observer, theirs, &mut draft);
-            }
+            provision::end_abandoned(&pools, theirs, &mut draft);
             members::plan(voters, inventory, &mut pools, &mut draft);
             remove_old_revisions(used, theirs, &mut draft);
         }

@@ -1,7 +1,7 @@
 //! The objects of a pool, and the volumes of its observers.
 
 use crate::desired::Desired;
-use crate::ensemble::{Ensemble, Observer, ZoneName};
+use crate::ensemble::{Ensemble, ZoneName};
 use crate::inventory::{Inventory, Kind, ObjectKey};
 use crate::live;
 use crate::names;
@@ -168,12 +168,16 @@ fn forgotten_sets(found: &Found, theirs: &Inventory) -> Vec<Step> {
     sets.map(|(key, live)| Step::delete(key.clone(), &objects::version(live))).collect()
 }
 
-/// Ends an observer whose pool is gone if its pod outlived its StatefulSet: whoever deletes a set
-/// may leave its pods behind.
-pub fn end_abandoned(observer: &Observer, theirs: &Inventory, draft: &mut Draft) {
-    let key = objects::observer_set_key(&observer.pool, &observer.member.zone);
-    if theirs.seen.objects.iter().all(|objects| !objects.contains_key(&key)) {
-        draft.steps.extend(end(&Server::join(&observer.member, theirs), "its pool is gone"));
+/// Ends observers that none of `pools` looks after, if their pods outlived their StatefulSets:
+/// whoever deletes a set may leave its pods behind. The table may have lost them, too.
+pub fn end_abandoned(pools: &[Found], theirs: &Inventory, draft: &mut Draft) {
+    for (name, pod) in theirs.seen.pods.iter().flatten() {
+        let knows = |found: &Found| {
+            found.has_place(name) || found.servers.iter().any(|it| it.member.pod == *name)
+        };
+        if pod.is_orphan && !pod.terminating && !pools.iter().any(knows) {
+            draft.step(Step::delete_pod(name, pod));
+        }
     }
 }
 

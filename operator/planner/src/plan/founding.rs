@@ -115,10 +115,10 @@ pub fn plan(desired: &Desired, inventory: &Inventory, draft: &mut Draft) -> Opti
             }
             let mut table = Table::new(&founded.ensemble);
             // Where a StatefulSet or the status is left, the same resource has seen it serve.
-            table.never_served = founded.formed
-                && record.is_none()
+            let is_made_anew = record.is_none()
                 && !inventory.recorded.bootstrapped
                 && found_volumes::sets(desired, inventory).next().is_none();
+            table.never_served = is_made_anew || !may_have_been_led(inventory);
             table.former = remembered::former(desired, &founded.ensemble, inventory);
             table.configuration = remembered::configuration(inventory);
             let alone = table.configuration.as_ref().filter(|it| it.is_recovery());
@@ -148,8 +148,12 @@ fn unknown(why: &str, draft: &mut Draft) {
 
 /// Whether the status or a volume says that the ensemble has formed, as far as is known.
 fn may_have_formed(inventory: &Inventory) -> bool {
-    let volumes = inventory.seen.volumes.as_ref();
-    inventory.recorded.bootstrapped || volumes.map_or(true, |it| it.values().any(is_of_member))
+    inventory.recorded.bootstrapped || may_have_been_led(inventory)
+}
+
+/// Whether a leader may have been seen: volumes are marked then.
+fn may_have_been_led(inventory: &Inventory) -> bool {
+    inventory.seen.volumes.as_ref().map_or(true, |it| it.values().any(is_of_member))
 }
 
 /// Whether a volume is marked as that of a server that has not left. Those that were left behind

@@ -6,7 +6,6 @@ use crate::desired::Desired;
 use crate::ensemble::{Ensemble, Placement, ZoneName};
 use crate::inventory::Inventory;
 use crate::objects::pods;
-use crate::quorum::majority;
 use crate::revision::{Revision, template_revision};
 use crate::server::Server;
 
@@ -29,13 +28,16 @@ impl LastGood {
     ) -> Self {
         let recorded = inventory.recorded.rollout.as_ref().and_then(|it| it.last_good.clone());
         let noted = || inventory.members().and_then(|stored| stored.table.last_good.clone());
-        // What is asked for now may be all that is left, and no proof while it serves nowhere.
+        // What is asked for now may be all that is left, and no proof while it serves nowhere. Nor
+        // is anything before one revision has served: until then each edit reaches all templates.
         let never_served = inventory.members().is_some_and(|stored| stored.table.never_served);
-        let proves =
-            |name: &str, up: usize| up > 0 || (!never_served && is_old(name, desired, inventory));
+        let proves = |name: &str, serving: usize| {
+            serving > 0 || (!never_served && is_old(name, desired, inventory))
+        };
         let used = || {
             let used = most_used(desired, inventory, servers);
-            used.filter(|(name, up)| has_formed && proves(name, *up)).map(|(name, _)| name)
+            used.filter(|(name, serving)| has_formed && proves(name, *serving))
+                .map(|(name, _)| name)
         };
         let name = recorded.or_else(noted).or_else(used);
         let revision = name.as_ref().and_then(|name| inventory.revision(name));
@@ -132,37 +134,32 @@ impl LastGood {
     }
 }
 
-/// What most servers are made from that are up; or where none is, what most pods and templates are
-/// made from, running or not. An unproven revision is on one server at a time, and in its template,
-/// until it runs there in good health, so this is one that was good. In doubt it is the one that
-/// nobody asks for now. Says also how many servers are up on it.
+/// What most servers are made from that are up, or at least serve; or where none does, what most
+/// pods and templates are made from, running or not. An unproven revision is on one server at a
+/// time, and in its template, until it runs there in good health, so this is one that was good. In
+/// doubt it is the one that nobody asks for now. Says also how many servers serve on it.
 fn most_used(
     desired: &Desired,
     inventory: &Inventory,
     servers: &[Server],
 ) -> Option<(String, usize)> {
-    let mut uses: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
+    let mut uses: BTreeMap<&str, (usize, usize, usize)> = BTreeMap::new();
     for server in servers {
         if let Some(name) = server.pod.as_ref().and_then(|pod| pod.revision.as_ref()) {
-            let (up, used) = uses.entry(name).or_default();
+            let (up, serving, used) = uses.entry(name).or_default();
             *up += usize::from(server.is_up());
+            *serving += usize::from(server.report.as_ref().is_some_and(|said| said.serving));
             *used += 1;
         }
     }
-    // An edit during the founding reaches all templates at once; they must not outweigh the pods
-    // that have formed the ensemble. One pod alone may be the one that tries a revision.
-    let enough = majority(servers.len()).max(2);
-    let of_majority = uses.iter().find(|(_, (_, pods))| *pods >= enough).map(|(name, _)| *name);
     for name in
         inventory.seen.objects.iter().flatten().filter_map(|(_, live)| template_revision(live))
     {
-        uses.entry(name).or_default().1 += 1;
+        uses.entry(name).or_default().2 += 1;
     }
     let is_old = |name: &str| is_old(name, desired, inventory);
-    let most = uses
-        .into_iter()
-        .max_by_key(|(name, (up, used))| (*up, of_majority == Some(name), *used, is_old(name)));
-    most.map(|(name, (up, _))| (name.to_owned(), up))
+    let most = uses.into_iter().max_by_key(|(name, uses)| (*uses, is_old(name)));
+    most.map(|(name, (_, serving, _))| (name.to_owned(), serving))
 }
 
 /// Whether the revision was made of other settings than the spec has now.

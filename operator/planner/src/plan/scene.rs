@@ -77,7 +77,7 @@ impl<'a> Scene<'a> {
         recorded.filter(|recorded| is_for_same_servers(&recorded.asked, self.asked))
     }
 
-    /// Whether nobody has seen the servers serve since this resource was made over their volumes.
+    /// Whether nobody has seen the servers serve since this resource was made.
     pub fn has_never_served(&self) -> bool {
         self.last_good.name.is_none()
             && self.inventory.members().is_some_and(|stored| stored.table.never_served)

@@ -166,6 +166,13 @@ impl Step {
         Self::Delete { key, version: Version { uid, resource_version, is_orphan: false } }
     }
 
+    /// The deletion of a pod that was read, and is no member's.
+    pub fn delete_pod(name: &str, pod: &Pod) -> Self {
+        let key = ObjectKey { kind: Kind::Pod, name: name.to_owned() };
+        let (uid, resource_version) = (pod.uid.clone(), pod.resource_version.clone());
+        Self::Delete { key, version: Version { uid, resource_version, is_orphan: pod.is_orphan } }
+    }
+
     /// Deletes the pod of a server that nobody needs as it is.
     pub fn replace_idle(member: &Member, pod: &Pod, why: &str) -> Self {
         let restart = Restart::of(member, pod, why);
@@ -223,7 +230,10 @@ impl Step {
                 Kind::StatefulSet | Kind::ConfigMap => true,
                 // Servers find each other through the headless one.
                 Kind::Service => object.value["spec"]["clusterIP"] == "None",
-                Kind::PodDisruptionBudget | Kind::PersistentVolumeClaim | Kind::Secret => false,
+                Kind::PodDisruptionBudget
+                | Kind::PersistentVolumeClaim
+                | Kind::Secret
+                | Kind::Pod => false,
             },
             Self::Patch { key, .. } => key.kind == Kind::StatefulSet,
             Self::Delete { .. }

@@ -33,7 +33,6 @@ pub fn proven(scene: &Scene<'_>) -> Templates {
     };
     let formed = scene.servers.iter().filter(may_have_formed).count();
     let is_known = scene.last_good.name.is_some()
-        || scene.has_never_served()
         || (scene.desired.mode == Mode::Running && formed < majority(scene.servers.len()));
     let zones = scene.ensemble.zones().into_iter();
     let zones = zones.filter(|zone| is_known || live_template(scene, &zone.name).is_none());

@@ -72,7 +72,8 @@ fn next_to_try(
         return Some(server.member.id);
     }
     let voters = || scene.servers.iter().filter(|server| server.has_vote);
-    let running = voters().filter(|server| server.report.is_some()).count();
+    // One that is empty has no vote before it has had a leader.
+    let running = voters().filter(|server| server.report.is_some() && !server.is_empty()).count();
     let mut others = scene.servers.iter().filter(is_stuck).filter(|server| server.is_stuck());
     others.next().filter(|_| running < majority(voters().count())).map(|it| it.member.id)
 }

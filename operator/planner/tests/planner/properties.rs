@@ -502,7 +502,18 @@ mod found {
     }
 
     #[test]
-    #[ignore = "a known fault: an observer's pod stays whose StatefulSet was deleted without it"]
+    fn bad_image_and_a_crash_of_the_first_server_while_it_forms() {
+        let look = ActOnMixedLook(3, vec![Hidden::Volumes]);
+        replay(3, &[PLAN, Forget(5), Image(0), look, Pass(1), Crash(0, 5), PLAN, Pass(1)]);
+    }
+
+    #[test]
+    fn bad_image_is_all_that_a_stop_leaves_of_a_founding() {
+        let stop = Maintain(Mode::Stopped);
+        replay(3, &[PLAN, Forget(2), Pass(3), Image(0), PLAN, stop, Pass(1), PLAN, Pass(4)]);
+    }
+
+    #[test]
     fn objects_are_lost_while_a_pool_changes() {
         let grown = [PLAN, Pass(4), Voters(3), Nonce(0), Pass(1), Pass(1), PLAN, Pass(5), PLAN];
         let pooled = [PLAN, Pool(2, &["a", "far"]), PLAN, PLAN, Forget(7), Pass(1)];

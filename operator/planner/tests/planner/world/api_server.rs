@@ -66,6 +66,12 @@ impl World {
             Step::Delete { key, version } if key.kind == Kind::PersistentVolumeClaim => {
                 self.delete_claim(key, version)
             }
+            Step::Delete { key, version } if key.kind == Kind::Pod => {
+                self.pods.get(&key.name).filter(|it| it.uid == version.uid).ok_or("not found")?;
+                assert!(!self.servers.is_voter(&key.name), "{key} is deleted, and it votes");
+                self.terminate(&key.name);
+                Ok(())
+            }
             Step::Delete { key, version } => {
                 let live = self.objects.get(key).ok_or("not found")?;
                 if live["metadata"]["resourceVersion"] != json!(version.resource_version) {

@@ -125,6 +125,7 @@ impl World {
 
     pub(super) fn pod(&self, name: &str, pod: &WorldPod) -> (String, Pod) {
         let since = self.timestamp(pod.ready_changed);
+        let (set, _) = name.rsplit_once('-').unwrap();
         let found = Pod {
             uid: pod.uid.clone(),
             resource_version: pod.version.to_string(),
@@ -133,6 +134,7 @@ impl World {
             created: Some(self.timestamp(pod.created)),
             crashes: pod.crashes,
             terminating: pod.gone_at.is_some(),
+            is_orphan: !self.objects.contains_key(&key(Kind::StatefulSet, set)),
             ip: Some("10.0.0.1".to_owned()),
             ready: match pod.ready {
                 Some(true) => Ready::Since(since),
