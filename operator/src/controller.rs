@@ -31,12 +31,12 @@ use crate::http::{self, Pages};
 use crate::kept::{Kept, Key};
 use crate::lease::{Election, Guard};
 use crate::metrics::Metrics;
+use crate::pacing::Pacing;
 use crate::pools::report_missing_ensemble;
 use crate::reconcile::{Context, Passes, forget, reconcile, report_unreadable};
 use crate::telling::Teller;
-use crate::turns::Turns;
 
-/// The library is to hold no pass back: it would do so for as long as others hang. See [`Turns`].
+/// The library is to hold no pass back: it would do so for as long as others hang. See [`Pacing`].
 const CONCURRENCY: u16 = 0;
 /// Objects in one answer when a watch begins. All of them are in memory at once, of eight watches.
 const PAGE_OBJECTS: u32 = 50;
@@ -160,7 +160,7 @@ async fn control(
         metrics,
         guard,
         passes,
-        turns: Turns::default(),
+        pacing: Pacing::default(),
         kept: Kept::default(),
         memories: Mutex::new(HashMap::new()),
         contentions: Mutex::new(HashMap::new()),
@@ -261,7 +261,7 @@ fn key_of(cluster: &Guarded) -> Key {
 }
 
 async fn pass_in_turn(cluster: Arc<Guarded>, ctx: Arc<Context>) -> Result<Action, Error> {
-    ctx.turns.take(|| pass(cluster, ctx.clone())).await
+    ctx.pacing.take(|| pass(cluster, ctx.clone())).await
 }
 
 async fn pass(cluster: Arc<Guarded>, ctx: Arc<Context>) -> Result<Action, Error> {

@@ -12,9 +12,9 @@ pub mod definition;
 pub mod kept;
 pub mod members;
 pub mod metrics;
+pub mod pacing;
 pub mod password;
 pub mod telling;
-pub mod turns;
 
 pub mod error;
 pub mod scrape;

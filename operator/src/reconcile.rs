@@ -33,9 +33,9 @@ use crate::execute::{Writer, execute};
 use crate::kept::{Kept, Key};
 use crate::lease::Guard;
 use crate::metrics::Metrics;
+use crate::pacing::Pacing;
 use crate::pools;
 use crate::telling::Teller;
-use crate::turns::Turns;
 
 /// When to look again at pools of observers that something was done for.
 const POOLS_AGAIN: Duration = Duration::from_secs(5);
@@ -90,7 +90,7 @@ pub struct Context {
     /// Passes under way, and since when.
     pub passes: Passes,
     /// Whose pass may begin.
-    pub turns: Turns,
+    pub pacing: Pacing,
     /// When this process started.
     pub start: Instant,
     /// By namespace and name: passes that failed in a row.

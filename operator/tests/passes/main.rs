@@ -16,9 +16,9 @@ use serde_json::{Value, json};
 use zab_operator::kept::Kept;
 use zab_operator::lease::{Election, Guard};
 use zab_operator::metrics::Metrics;
+use zab_operator::pacing::Pacing;
 use zab_operator::reconcile::{Context, Passes, reconcile, report_unreadable};
 use zab_operator::telling::Teller;
-use zab_operator::turns::Turns;
 
 use stand_in::{NAMESPACE, StandIn};
 
@@ -43,7 +43,7 @@ fn operator(client: &Client, guard: &Guard) -> Context {
         contentions: Mutex::new(HashMap::new()),
         kept: Kept::default(),
         passes: Passes::default(),
-        turns: Turns::default(),
+        pacing: Pacing::default(),
         start: Instant::now(),
         failures: Mutex::new(HashMap::new()),
     }

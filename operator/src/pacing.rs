@@ -18,18 +18,18 @@ const TURN_MAX: Duration = Duration::from_secs(1);
 
 /// See the module. First come, first served.
 #[derive(Debug)]
-pub struct Turns {
+pub struct Pacing {
     turns: Semaphore,
     places: Semaphore,
 }
 
-impl Default for Turns {
+impl Default for Pacing {
     fn default() -> Self {
         Self { turns: Semaphore::new(TURNS), places: Semaphore::new(UNDER_WAY_MAX) }
     }
 }
 
-impl Turns {
+impl Pacing {
     /// Begins `pass` when it is its turn, and brings it to its end.
     pub async fn take<F: Future>(&self, pass: impl FnOnce() -> F) -> F::Output {
         let _place = self.places.acquire().await.expect("nobody closes it");
@@ -57,22 +57,22 @@ mod tests {
 
     #[tokio::test]
     async fn only_so_many_begin_at_once_and_those_that_hang_let_others_by() {
-        let (turns, begun) = (Turns::default(), Cell::new(0));
+        let (pacing, begun) = (Pacing::default(), Cell::new(0));
         let hang = || {
             begun.set(begun.get() + 1);
             pending::<()>()
         };
-        let mut hanging = pin!(join_all((0..=TURNS).map(|_| turns.take(hang))));
+        let mut hanging = pin!(join_all((0..=TURNS).map(|_| pacing.take(hang))));
         assert!((&mut hanging).now_or_never().is_none());
         assert_eq!(begun.get(), TURNS);
         tokio::select! {
             biased;
             _ = hanging => unreachable!("they hang"),
-            () = turns.take(|| async {}) => assert_eq!(begun.get(), TURNS + 1),
+            () = pacing.take(|| async {}) => assert_eq!(begun.get(), TURNS + 1),
         }
         begun.set(0);
-        let turns = Turns::default();
-        let all = join_all((0..1000).map(|_| turns.take(hang)));
+        let pacing = Pacing::default();
+        let all = join_all((0..1000).map(|_| pacing.take(hang)));
         assert!(timeout(5 * TURN_MAX, all).await.is_err());
         assert!(begun.get() <= UNDER_WAY_MAX);
     }
