@@ -8,10 +8,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 use crate::crd::ZabClusterStatus;
 use crate::crd::status::{Member, Membership, Role};
-use crate::inventory::Inventory;
+use crate::inventory::{Fence, Inventory};
 use crate::names;
 use crate::outcome::{Failure, Outcome};
-use crate::plan::{Plan, Report};
+use crate::plan::{Plan, Report, remembered};
 use crate::server::Server;
 use crate::server_page::Hold;
 use crate::words::{ConditionType, Reason};
@@ -64,7 +64,7 @@ pub fn status(
         status.ensemble_id = Some(ensemble.id.clone());
         status.version = versions(found).or(status.version);
         status.membership = membership(found);
-        status.members = members(found, &recorded.members);
+        status.members = members(found, inventory);
         status.rollout = rollout::status(found, inventory, outcome, now);
     }
     let findings = conditions::findings(inventory, plan, outcome, &status);
@@ -105,7 +105,13 @@ fn membership(found: &Report) -> Option<Membership> {
     })
 }
 
-fn members(found: &Report, recorded: &[Member]) -> Vec<Member> {
+fn members(found: &Report, inventory: &Inventory) -> Vec<Member> {
+    let recorded = &inventory.recorded.members;
+    // A table that is lost is made anew from this, also while the server has no pod.
+    let fence = match inventory.members() {
+        Some(stored) => stored.table.orders.fence.clone(),
+        None => remembered::fence(inventory),
+    };
     let synced = found.view.led().map(|led| led.synced.clone()).unwrap_or_default();
     let incarnation = |server: &Server| {
         let said = server.report.as_ref().and_then(|said| said.incarnation.clone());
@@ -118,7 +124,11 @@ fn members(found: &Report, recorded: &[Member]) -> Vec<Member> {
         role: match server.hold {
             Some(Hold::Fenced) => Role::Fenced,
             Some(Hold::Misplaced(_)) => Role::Misplaced,
-            None => server.report.as_ref().map_or(Role::Unknown, |said| said.role),
+            None => match &server.report {
+                Some(said) => said.role,
+                None if fence == Some(Fence::standing(server.member.id)) => Role::Fenced,
+                None => Role::Unknown,
+            },
         },
         incarnation: incarnation(server),
         pod_uid: server.pod.as_ref().map(|pod| pod.uid.clone()),

@@ -16,7 +16,7 @@ use super::step::{Draft, Step, Wait};
 use super::templates;
 use super::wording::counted;
 use crate::ensemble::ZoneVoters;
-use crate::inventory::{Kind, Orders};
+use crate::inventory::{Kind, Orders, Seen};
 use crate::live;
 use crate::objects::{self, stateful_set};
 use crate::quorum_view::QuorumView;
@@ -46,7 +46,8 @@ pub fn pause(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) {
     restarting::tell_of_those_away(scene, draft);
     let zones = scene.ensemble.zones().into_iter();
     draft.steps.extend(zones.filter_map(|zone| back_to_good(scene, rolling, zone)));
-    let recovery = scene.view.led().and_then(|_| recovery::decline(scene));
+    let is_needless = scene.view.led().is_some() || makes_no_pods(&scene.inventory.seen);
+    let recovery = recovery::decline(scene).filter(|_| is_needless);
     let decided = Decided { orders: orders::standing(scene), recovery, ..Decided::default() };
     notes::plan(scene, rolling, decided, draft);
 }
@@ -86,17 +87,17 @@ pub fn stop(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) {
 fn how_far_stopped(scene: &Scene<'_>) -> Wait {
     let all = [&scene.inventory.seen, &scene.inventory.pools.seen];
     let pods: Option<usize> = all.iter().map(|seen| Some(seen.pods.as_ref().ok()?.len())).sum();
-    let make_none = all.iter().all(|seen| {
-        let mut sets =
-            seen.objects.iter().flatten().filter(|(key, _)| key.kind == Kind::StatefulSet);
-        seen.objects.is_ok() && sets.all(|(_, set)| live::replicas(set) == 0)
-    });
     let (reason, what) = match pods {
-        Some(0) if make_none => {
+        Some(0) if all.into_iter().all(makes_no_pods) => {
             (Reason::Stopped, "no server runs, and all volumes stay".to_owned())
         }
         Some(0) | None => (Reason::Stopping, "it is not known yet that no server runs".to_owned()),
         Some(pods) => (Reason::Stopping, format!("{} still to end", counted(pods, "pod"))),
     };
     Wait { reason, sentence: format!("spec.maintenance.stopped is true: {what}.") }
+}
+
+fn makes_no_pods(seen: &Seen) -> bool {
+    let mut sets = seen.objects.iter().flatten().filter(|(key, _)| key.kind == Kind::StatefulSet);
+    seen.objects.is_ok() && sets.all(|(_, set)| live::replicas(set) == 0)
 }

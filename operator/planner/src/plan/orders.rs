@@ -6,12 +6,13 @@
 //! a majority is in step without that server, and withdrawn if that ends before it is obeyed.
 
 use super::membership::Membership;
-use super::patience::{self, LONG_SECONDS, named};
+use super::patience::{self, LONG_SECONDS, STUCK_SECONDS, named};
 use super::rolling::Rolling;
 use super::scene::Scene;
 use super::step::{Draft, Step};
 use super::templates;
-use crate::inventory::{Fence, Orders};
+use crate::crd::spec::Mode;
+use crate::inventory::{Fence, Orders, Ready};
 use crate::quorum::{ServerId, majority};
 use crate::quorum_view::QuorumView;
 use crate::server::Server;
@@ -28,9 +29,12 @@ pub fn plan(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) -> Orders {
 /// The orders that stay while nobody sees to it that they are safe: only a fence that stands.
 pub fn standing(scene: &Scene<'_>) -> Orders {
     let stands = |fence: &Fence| {
-        fence.unaware_pod.is_none() && scene.server(fence.server).is_some_and(|it| !takes_part(it))
+        let obeys =
+            |it: &Server| it.is_fenced() || (fence.unaware_pod.is_none() && !takes_part(it));
+        scene.server(fence.server).is_some_and(obeys)
     };
-    Orders { fence: scene.orders().fence.filter(stands), anew: None }
+    let fence = scene.orders().fence.filter(stands);
+    Orders { fence: fence.map(|fence| Fence::standing(fence.server)), anew: None }
 }
 
 /// The restart of a server that started under other orders than the table has.
@@ -67,7 +71,15 @@ fn takes_part(server: &Server) -> bool {
 fn fence(scene: &Scene<'_>, draft: &mut Draft) -> Option<Fence> {
     let pod = scene.desired.fenced.as_ref();
     for freed in scene.servers.iter().filter(|it| it.is_fenced() && Some(&it.member.pod) != pod) {
-        draft.wait(Reason::MemberDown, format!("{} is about to take part again.", named(freed)));
+        let (reason, what) = match scene.desired.mode == Mode::Paused && is_in_the_way(scene) {
+            true => (
+                Reason::FenceInTheWay,
+                "stays fenced, and the others are no quorum without it: take \
+                 spec.maintenance.paused away",
+            ),
+            false => (Reason::MemberDown, "is about to take part again"),
+        };
+        draft.wait(reason, format!("{} {what}.", named(freed)));
     }
     let pod = pod?;
     let Some(server) = scene.servers.iter().find(|server| server.member.pod == *pod) else {
@@ -92,13 +104,13 @@ fn fence_for(scene: &Scene<'_>, server: &Server) -> (Option<Fence>, Reason, Stri
         return (None, Reason::Fencing, format!("is not fenced yet: {why}"));
     }
     if stands || server.is_fenced() {
-        let (reason, what) = match scene.view {
-            QuorumView::NoQuorum { .. } => (
+        let (reason, what) = match is_in_the_way(scene) {
+            true => (
                 Reason::FenceInTheWay,
                 "is fenced, and the others are no quorum without it: take spec.maintenance.fenced \
                  away, unless they are about to come back",
             ),
-            _ => (
+            false => (
                 Reason::Fenced,
                 "is fenced: it takes no part and leaves its volume alone, until \
                  spec.maintenance.fenced is taken away",
@@ -117,6 +129,19 @@ fn fence_for(scene: &Scene<'_>, server: &Server) -> (Option<Fence>, Reason, Stri
         Some(_) | None => (Reason::Fencing, "is about to be fenced"),
     };
     (Some(Fence { server: id, unaware_pod: noted.or(Some(pod)) }), reason, what.to_owned())
+}
+
+/// Whether those that are not fenced have been no quorum for longer than an election or a start
+/// takes.
+fn is_in_the_way(scene: &Scene<'_>) -> bool {
+    let mut told = scene.inventory.recorded.conditions.iter();
+    let was_told = told.any(|it| it.reason == Reason::FenceInTheWay.as_str());
+    let has_lasted = |it: &Server| {
+        let is_ready = it.living_pod().is_some_and(|pod| matches!(pod.ready, Ready::Since(_)));
+        !is_ready && patience::stage_seconds(scene, it) >= STUCK_SECONDS
+    };
+    let mut others = scene.servers.iter().filter(|it| it.has_vote && !it.is_fenced());
+    matches!(scene.view, QuorumView::NoQuorum { .. }) && (was_told || others.any(has_lasted))
 }
 
 /// Why the others cannot do without `server` now.

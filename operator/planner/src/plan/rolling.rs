@@ -92,9 +92,7 @@ pub fn assess(scene: &Scene<'_>) -> Rolling {
         true => BTreeSet::new(),
         false => turn::next(scene, &phase, &target, last_good.as_deref()),
     };
-    // Who is restarted for an order is not the one that tries the revision.
-    let has_order = scene.fenced().is_some() || scene.orders().anew.is_some();
-    let halted = tries_nothing || has_order || matches!(phase, Phase::Halted(_));
+    let halted = tries_nothing || matches!(phase, Phase::Halted(_));
     let templates = match unproven {
         true => templates::unproven(scene, &next, halted),
         false => templates::proven(scene),

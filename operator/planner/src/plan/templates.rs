@@ -65,6 +65,16 @@ fn makes_target(scene: &Scene<'_>, zone: &ZoneVoters, next: &BTreeSet<ServerId>)
     let target = scene.target_name;
     let here: Vec<&Server> =
         scene.servers.iter().filter(|server| server.member.zone == zone.name).collect();
+    // Who is restarted for an order is not the one that tries the revision. But one that begins
+    // anew keeps it if it has it: it may have got it because the good one does not start any more.
+    let anew = scene.orders().anew;
+    if anew.is_some() || scene.fenced().is_some() {
+        let keeps = |server: &Server| match is_between(scene, server) {
+            true => live_template(scene, &zone.name) == Some(target),
+            false => server.runs(target) && server.is_misplaced(),
+        };
+        return here.iter().any(|server| anew == Some(server.member.id) && keeps(server));
+    }
     if here.iter().all(|server| server.runs(target)) {
         return true;
     }

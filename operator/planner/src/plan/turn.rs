@@ -32,7 +32,8 @@ pub fn next(
         }
         (Phase::Rolling, QuorumView::NoQuorum { .. }) => {
             let stuck = stuck(scene, target, last_good);
-            if last_good.is_none_or(|good| good == target) {
+            // What has formed had a revision that worked, though nobody may have seen which.
+            if last_good.map_or(!scene.formed, |good| good == target) {
                 return stuck;
             }
             next_to_try(scene, target, last_good, &stuck).into_iter().collect()
@@ -66,7 +67,8 @@ fn next_to_try(
     let mut tried = scene.servers.iter().filter(|server| is_unproven(server, last_good)).peekable();
     if tried.peek().is_none() {
         let stuck = scene.servers.iter().filter(is_stuck);
-        return stuck.min_by_key(|server| server.has_no_node()).map(|server| server.member.id);
+        let first = stuck.min_by_key(|server| (server.has_no_node(), !server.is_stopped()));
+        return first.map(|server| server.member.id);
     }
     if let Some(server) = tried.find(is_stuck) {
         return Some(server.member.id);
