@@ -17,6 +17,8 @@ use e2e::story::{self, Pod, in_namespace, lab_fault, pods};
 use e2e::wait::wait_for;
 use serde_json::json;
 
+use crate::ensemble::{is_kept, write};
+
 /// The resource that all of them are about.
 const NAME: &str = "three-zones";
 /// Without a fault and with all done, nothing is read or written for this long.
@@ -140,27 +142,76 @@ fn whole_life_between_two_operators_that_both_die_all_the_time() {
     life("faults-two", &["one", "other"], Clock::Right, Fault::Crash(3));
 }
 
+/// Does `act`, in the middle of which the API server is away for a minute: from the next write on
+/// whose name has `write` in it, or from the start.
+fn interrupted(
+    scene: &Scene<'_>,
+    write: Option<&str>,
+    act: fn(&Scene<'_>) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let written = |write: &str| -> usize {
+        let writes = scene.operators[0].proxy.seen().writes;
+        writes.iter().filter(|(name, _)| name.contains(write)).map(|(_, count)| count).sum()
+    };
+    let before = write.map(written);
+    std::thread::scope(|scope| {
+        let done = scope.spawn(|| act(scene));
+        let begun = wait_for(PATIENCE, "the operator to be at work", || {
+            Ok((write.is_none() || write.map(written) > before).then_some(()))
+        });
+        scene.set(Fault::Away);
+        sleep(Duration::from_secs(60));
+        scene.set(Fault::None);
+        begun.and(done.join().expect("the story does not panic"))
+    })
+}
+
 #[test]
 #[ignore = "`make e2e-faults`: minutes"]
-fn api_server_is_away_for_a_minute_of_a_rolling_restart() {
+fn whole_life_with_an_api_server_that_is_away_for_a_minute_of_each_part() {
     in_namespace("faults-away", |kubectl| {
         let scene = Scene::new(kubectl, &["alone"], Clock::Right)?;
-        create(&scene)?;
-        std::thread::scope(|scope| {
-            let rolled = scope.spawn(|| roll(&scene));
-            // In the middle: one server is taken, and its successor is not there yet.
-            let first = wait_for(PATIENCE, "the first server to be taken", || {
-                let seen = scene.operators[0].proxy.seen();
-                Ok(seen.writes.contains_key("POST pods/eviction").then_some(()))
-            });
-            scene.set(Fault::Away);
-            sleep(Duration::from_secs(60));
-            scene.set(Fault::None);
-            first.and(rolled.join().expect("the story does not panic"))
-        })?;
+        interrupted(&scene, Some("statefulsets"), create)?;
+        interrupted(&scene, Some("pods/eviction"), roll)?;
+        interrupted(&scene, None, edit)?;
+        interrupted(&scene, None, recreate)?;
         close(&scene)
     })
     .unwrap();
+}
+
+/// Two of three are an ensemble, which is edited, deleted and made again like any other.
+#[test]
+#[ignore = "`make e2e-faults`: minutes, and a machine that others use"]
+fn a_node_is_dead_from_the_founding_on() {
+    let outcome = in_namespace("faults-dead", |kubectl| {
+        let scene = Scene::new(kubectl, &["alone"], Clock::Right)?;
+        let zone = kubectl.get(&["nodes", "--selector=topology.kubernetes.io/zone=zone-c"])?;
+        let node = zone["items"][0]["metadata"]["name"].as_str().context("a zone has a node")?;
+        lab_fault(&["power-off", node])?;
+        let create_two = || {
+            story::apply_three_zones(kubectl)?;
+            wait_for(PATIENCE, "two servers to serve", || {
+                let status = &kubectl.get(&["zab", NAME])?["status"];
+                Ok((status["readyReplicas"] == 2 && status["bootstrapped"] == true).then_some(()))
+            })?;
+            scene.identity(NAME)
+        };
+        let identity = create_two()?;
+        write(kubectl)?;
+        edit(&scene)?;
+        // Not in the foreground, which would wait for a pod on the dead node.
+        kubectl.run(&["delete", "zab", NAME])?;
+        wait_for(PATIENCE, "the servers to end", || {
+            Ok(pods(kubectl)?.iter().all(|pod| pod.address.is_none()).then_some(()))
+        })?;
+        ensure!(create_two()? == identity, "it was founded again over its volumes");
+        ensure!(is_kept(kubectl)?, "what was written is lost");
+        lab_fault(&["power-on", node])?;
+        close(&scene)
+    });
+    lab_fault(&["heal"]).unwrap();
+    outcome.unwrap();
 }
 
 /// A node that is lost for good takes its volume with it. Nobody else is restarted meanwhile,

@@ -142,6 +142,18 @@ fn what_cannot_work_at_founding_is_corrected_by_an_edit() {
     });
 }
 
+#[test]
+#[ignore = "`make e2e`: minutes"]
+fn last_words_of_a_server_reach_the_status() {
+    tell("founding-words", |scene| {
+        scene.apply(NAME, &spec(1, json!({ "config": { "secureClientPort": 2281 } })))?;
+        let said = waits_for_a_person(scene.kubectl, "CannotStart")?;
+        ensure!(said.contains("secureClientPort") && said.contains("TLS"), "{said}");
+        scene.apply(NAME, &spec(1, json!({})))?;
+        scene.wait_until_done(NAME)
+    });
+}
+
 /// Waits until the servers, in the order of their names, are held up by these.
 fn server_states(kubectl: &Kubectl, why: &str, expected: &[&str]) -> Result<()> {
     wait_for(PATIENCE, &format!("the servers to show that there is {why}"), || {
