@@ -1,153 +1,22 @@
-//! The program, started as people start it: which ports it takes, on which addresses, with whom it
-//! speaks there, and how it stops.
+//! Which ports a server takes, on which addresses, with whom it speaks there, and how it stops.
 
-#![allow(clippy::unwrap_used)]
-
-use std::env;
 use std::fmt::Write as _;
-use std::fs;
-use std::io::{Read as _, Write as _};
+use std::io::Read as _;
 use std::net::TcpStream;
-use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::Command;
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::{Acl, Client, Config, CreateMode, Id, Watch, permission};
 
-/// How long anything may take on a busy machine: far more than it does.
-const PATIENCE: Duration = Duration::from_secs(60);
-
-/// Set in the process that runs a test within a network of its own.
-const INSIDE: &str = "ZAB_TEST_INSIDE";
-
-/// Runs the test `name` within a network of its own, where every port is free and the loopback
-/// interface is the only one. `prepare` are commands that make of it what the test needs. Whether
-/// this is inside.
-fn is_within_a_network_of_its_own(name: &str, prepare: &str) -> bool {
-    if env::var_os(INSIDE).is_some() {
-        return true;
-    }
-    let mut command = Command::new("unshare");
-    if fs::metadata("/proc/self").unwrap().uid() != 0 {
-        command.args(["--user", "--map-root-user"]);
-    }
-    let script =
-        format!("set -e\nip link set lo up\n{prepare}\nexec \"$0\" --exact {name} --nocapture");
-    command.args(["--net", "--mount", "sh", "-c", &script]).arg(env::current_exe().unwrap());
-    let output = command.env(INSIDE, "yes").output().expect("unshare (util-linux) runs");
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    assert!(output.status.success(), "{}{}", text(&output.stdout), text(&output.stderr));
-    false
-}
-
-/// A server as a process; killed when dropped.
-struct Server {
-    process: Child,
-    log: PathBuf,
-}
-
-impl Server {
-    /// Starts one whose files are in `home` under `name`. `id` goes to `myid`.
-    fn start(home: &Path, name: &str, id: Option<u64>, zoo_cfg: &str) -> Self {
-        let directory = home.join(name);
-        fs::create_dir_all(&directory).unwrap();
-        if let Some(id) = id {
-            fs::write(directory.join("myid"), id.to_string()).unwrap();
-        }
-        let file = home.join(format!("{name}.cfg"));
-        let own = format!("dataDir={}\npreAllocSize=1024\n", directory.display());
-        fs::write(&file, own + zoo_cfg).unwrap();
-        let log = home.join(format!("{name}.log"));
-        let mut command = Command::new(env!("CARGO_BIN_EXE_zab-server"));
-        command.arg(file).stdin(Stdio::null()).stdout(Stdio::null()).env_remove(INSIDE);
-        command.stderr(fs::File::create(&log).unwrap());
-        Self { process: command.spawn().unwrap(), log }
-    }
-
-    fn log(&self) -> String {
-        fs::read_to_string(&self.log).unwrap()
-    }
-
-    /// Waits until it logs a line with all of `words`.
-    fn wait_for_line(&self, words: &[&str]) {
-        let start = Instant::now();
-        let is_there = |line: &str| words.iter().all(|word| line.contains(word));
-        while !self.log().lines().any(is_there) {
-            assert!(start.elapsed() < PATIENCE, "no line with {words:?}: {}", self.log());
-            sleep(Duration::from_millis(50));
-        }
-    }
-
-    fn wait_for_end(&mut self) -> ExitStatus {
-        let start = Instant::now();
-        loop {
-            if let Some(status) = self.process.try_wait().unwrap() {
-                return status;
-            }
-            assert!(start.elapsed() < PATIENCE, "it does not end: {}", self.log());
-            sleep(Duration::from_millis(20));
-        }
-    }
-
-    /// Waits until clients are served at `address`.
-    fn wait_until_serving(&mut self, address: &str) {
-        let start = Instant::now();
-        while !say(address, "srvr").is_some_and(|answer| answer.contains("Mode: ")) {
-            let is_running = self.process.try_wait().unwrap().is_none();
-            let in_time = start.elapsed() < PATIENCE;
-            assert!(is_running && in_time, "{address} is not served: {}", self.log());
-            sleep(Duration::from_millis(50));
-        }
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-/// What is answered to `words` at `address`, if anything.
-fn say(address: &str, words: &str) -> Option<String> {
-    let mut stream = TcpStream::connect(address).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).ok()?;
-    stream.write_all(words.as_bytes()).ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).ok()?;
-    Some(answer)
-}
-
-fn page(address: &str, path: &str) -> Option<String> {
-    say(address, &format!("GET {path} HTTP/1.1\r\nHost: zab\r\nConnection: close\r\n\r\n"))
-}
-
-fn within_a_runtime(test: impl Future<Output = ()>) {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(test);
-}
-
-/// The lines of an ensemble of three on one host: ports 2181 to 2183 for clients, 2281 and 2381 on
-/// for each other.
-fn three(host: &str, client_host: &str) -> String {
-    let mut lines = "tickTime=500\ninitLimit=20\nsyncLimit=10\n".to_owned();
-    for id in 1..=3 {
-        let (quorum, election) = (2280 + id, 2380 + id);
-        writeln!(lines, "server.{id}={host}:{quorum}:{election};{client_host}{}", 2180 + id)
-            .unwrap();
-    }
-    lines
-}
-
-fn start_three(home: &Path, lines: impl Fn(u64) -> String) -> Vec<Server> {
-    (1..=3).map(|id| Server::start(home, &format!("{id}"), Some(id), &lines(id))).collect()
-}
+use crate::stage::{
+    PATIENCE, Server, ensemble_id, is_within_a_network_of_its_own, page, say, start_three, three,
+    wait_for_ensemble_id, within_a_runtime,
+};
 
 #[test]
 fn three_servers_on_one_host_need_no_port_for_pages() {
-    let name = "three_servers_on_one_host_need_no_port_for_pages";
-    if !is_within_a_network_of_its_own(name, "") {
+    if !is_within_a_network_of_its_own("") {
         return;
     }
     let home = tempfile::tempdir().unwrap();
@@ -171,8 +40,7 @@ fn three_servers_on_one_host_need_no_port_for_pages() {
 
 #[test]
 fn all_addresses_are_of_both_families_on_every_port() {
-    let name = "all_addresses_are_of_both_families_on_every_port";
-    if !is_within_a_network_of_its_own(name, "") {
+    if !is_within_a_network_of_its_own("") {
         return;
     }
     let home = tempfile::tempdir().unwrap();
@@ -204,10 +72,9 @@ fn all_addresses_are_of_both_families_on_every_port() {
 
 #[test]
 fn every_address_of_a_name_is_listened_on() {
-    let name = "every_address_of_a_name_is_listened_on";
     let hosts = "printf '127.0.0.2 zk\\n::1 zk\\n192.0.2.1 zk\\n' > /tmp/zab-hosts-$$\n\
                  mount --bind /tmp/zab-hosts-$$ /etc/hosts\nrm /tmp/zab-hosts-$$";
-    if !is_within_a_network_of_its_own(name, hosts) {
+    if !is_within_a_network_of_its_own(hosts) {
         return;
     }
     let home = tempfile::tempdir().unwrap();
@@ -234,8 +101,7 @@ fn every_address_of_a_name_is_listened_on() {
 
 #[test]
 fn servers_with_two_addresses_and_any_id_serve() {
-    let name = "servers_with_two_addresses_and_any_id_serve";
-    if !is_within_a_network_of_its_own(name, "") {
+    if !is_within_a_network_of_its_own("") {
         return;
     }
     let home = tempfile::tempdir().unwrap();
@@ -267,8 +133,7 @@ fn servers_with_two_addresses_and_any_id_serve() {
 
 #[test]
 fn a_host_without_ipv4_serves() {
-    let name = "a_host_without_ipv4_serves";
-    if !is_within_a_network_of_its_own(name, "ip -4 address flush dev lo") {
+    if !is_within_a_network_of_its_own("ip -4 address flush dev lo") {
         return;
     }
     assert!(TcpStream::connect("127.0.0.1:1").unwrap_err().to_string().contains("unreachable"));
@@ -292,8 +157,7 @@ fn a_host_without_ipv4_serves() {
 /// Whoever is led to a server that is about to stop is told so at once, as long as somebody comes.
 #[test]
 fn a_server_that_leaves_sends_everybody_on() {
-    let name = "a_server_that_leaves_sends_everybody_on";
-    if !is_within_a_network_of_its_own(name, "") {
+    if !is_within_a_network_of_its_own("") {
         return;
     }
     let home = tempfile::tempdir().unwrap();
@@ -330,28 +194,9 @@ fn a_server_that_leaves_sends_everybody_on() {
     assert!(servers[leader].wait_for_end().success(), "{}", servers[leader].log());
 }
 
-/// The id that a server's page names.
-fn ensemble_id(id: u64) -> Option<String> {
-    let page = page(&format!("127.0.0.1:{}", 7000 + id), "/status")?;
-    let json: serde_json::Value = serde_json::from_str(page.split("\r\n\r\n").nth(1)?).ok()?;
-    json["ensemble_id"].as_str().map(str::to_owned)
-}
-
-fn wait_for_ensemble_id(id: u64) -> String {
-    let start = Instant::now();
-    loop {
-        if let Some(found) = ensemble_id(id) {
-            return found;
-        }
-        assert!(start.elapsed() < PATIENCE, "server {id} does not know its ensemble");
-        sleep(Duration::from_millis(50));
-    }
-}
-
 #[test]
 fn a_volume_of_another_ensemble_is_kept_out() {
-    let name = "a_volume_of_another_ensemble_is_kept_out";
-    if !is_within_a_network_of_its_own(name, "") {
+    if !is_within_a_network_of_its_own("") {
         return;
     }
     let home = tempfile::tempdir().unwrap();
@@ -391,7 +236,7 @@ fn a_volume_of_another_ensemble_is_kept_out() {
 /// It would fit the snapshots, and may lack what this server has acknowledged.
 #[test]
 fn the_log_of_another_member_is_refused() {
-    if !is_within_a_network_of_its_own("the_log_of_another_member_is_refused", "") {
+    if !is_within_a_network_of_its_own("") {
         return;
     }
     let home = tempfile::tempdir().unwrap();

@@ -1,0 +1,7 @@
+//! The program, started as people start it.
+
+#![allow(clippy::unwrap_used)]
+
+mod stage;
+
+mod ports;
