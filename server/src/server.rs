@@ -55,9 +55,10 @@ const QUIET_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// When it cannot start: the configuration, the data directory or a port is not usable.
 pub async fn run(config: Config, environment: BTreeMap<String, String>) -> anyhow::Result<()> {
-    match identity::obey(&config, &environment)? {
+    let mut log_owner = volume::log_owner(&config.process.data_log_dir);
+    match identity::obey(&config, &environment, &mut log_owner)? {
         Some((id, hold)) => hold_still(Rc::new(config), id, hold).await,
-        None => take_part(config, environment).await,
+        None => take_part(config, environment, log_owner).await,
     }
 }
 
@@ -77,12 +78,13 @@ async fn hold_still(config: Rc<Config>, id: ServerId, hold: Hold) -> anyhow::Res
 async fn take_part(
     mut config: Config,
     environment: BTreeMap<String, String>,
+    log_owner: Option<ServerId>,
 ) -> anyhow::Result<()> {
     process_stats::raise_open_files_max();
     // Before anything is written: `myid` would make a wrong directory look like the right one.
     store::placement::check(&config.process.data_dir, &config.process.data_log_dir)?;
     let id = identity::server_id(&config, &environment)?;
-    identity::check_log(&config, id)?;
+    identity::check_log(&config, id, log_owner)?;
     config.adopt(id)?;
     let config = Rc::new(config);
     let initialize = identity::initialize(&config.process, &environment);
@@ -100,7 +102,8 @@ async fn take_part(
     let (store, recovered) = recovered?;
 
     let known = Known::find(&config, id, &recovered);
-    if known.is_some() && config.process.data_log_dir != config.process.data_dir {
+    let is_log_apart = config.process.data_log_dir != config.process.data_dir;
+    if known.is_some() && is_log_apart && log_owner.is_none() {
         volume::own_log(&config.process.data_log_dir, id)?;
     }
     let tree = SharedTree::new(recovered.tree);

@@ -37,13 +37,14 @@ impl std::fmt::Display for Hold {
 }
 
 /// Does what the operator says, if there is one. Says who this server is and why, if it is to go no
-/// further.
+/// further. `log_owner` is whose log was found, and nobody once that is set aside.
 ///
 /// # Errors
 /// A malformed id, or files that cannot be set aside.
 pub fn obey(
     config: &Config,
     environment: &BTreeMap<String, String>,
+    log_owner: &mut Option<ServerId>,
 ) -> anyhow::Result<Option<(ServerId, Hold)>> {
     let Some(orders) = config.orders else { return Ok(None) };
     let Some((id, _)) = given_id(config, environment)? else { return Ok(None) };
@@ -52,7 +53,7 @@ pub fn obey(
     }
     let ProcessConfig { data_dir, data_log_dir, .. } = &config.process;
     let file = data_dir.join("myid");
-    let mut owners = read_id(&file)?.into_iter().chain(store::volume::log_owner(data_log_dir));
+    let mut owners = read_id(&file)?.into_iter().chain(*log_owner);
     let Some(owner) = owners.find(|owner| *owner != id) else { return Ok(None) };
     // Who may vote with nothing would do so in the place of one that has acknowledged writes.
     if orders.anew != Some(id) || initialize(&config.process, environment).is_trusted() {
@@ -64,6 +65,7 @@ pub fn obey(
             tracing::warn!(%owner, %folder, "another server's files are set aside");
         }
     }
+    *log_owner = None;
     // In this order a crash leaves nothing, or something that is still known to be another one's.
     write_id(&file, id)?;
     Ok(None)
@@ -114,9 +116,9 @@ pub fn server_id(
 ///
 /// # Errors
 /// When it is another one's.
-pub fn check_log(config: &Config, id: ServerId) -> Result<(), Error> {
+pub fn check_log(config: &Config, id: ServerId, owner: Option<ServerId>) -> Result<(), Error> {
     let directory = &config.process.data_log_dir;
-    match store::volume::log_owner(directory) {
+    match owner {
         Some(owner) if owner != id && !config.ensemble.is_standalone() => {
             let problem = format!(
                 "expected the log of server {id}, found that of server {owner}. Name its own in \

@@ -47,10 +47,7 @@ pub fn log_owner(log_dir: &Path) -> Option<ServerId> {
 /// # Errors
 /// `Io` when it cannot be written.
 pub fn own_log(log_dir: &Path, id: ServerId) -> Result<()> {
-    match log_owner(log_dir) {
-        Some(_) => Ok(()),
-        None => write_line(log_dir.join(VERSION_DIR).join(OWNER), &id.0),
-    }
+    write_line(log_dir.join(VERSION_DIR).join(OWNER), &id.0)
 }
 
 /// The ensemble that `data_dir` says it is of, without opening the store.
