@@ -96,7 +96,7 @@ async fn take_part(
     tokio::task::spawn_local(beat(monitor.heartbeat(), core.clone()));
     let shown = monitor.clone();
     serve_pages(&config, move || shown.status()).await?;
-    let recovering = recover(&config, initialize);
+    let recovering = recover(&config, id, initialize);
     let recovered = unless_stopped(&mut shutdown, "the data are read", recovering).await;
     let Some(recovered) = recovered else { return Ok(()) };
     let (store, recovered) = recovered?;
@@ -231,15 +231,16 @@ fn acceptor(
 /// Opens the store, on a thread of its own; says what was found.
 async fn recover(
     config: &Config,
+    id: ServerId,
     initialize: Initialize,
 ) -> anyhow::Result<(Store, store::Recovered)> {
-    let process = config.process.clone();
+    let config = config.clone();
     let start = Instant::now();
     let (done, opened) = tokio::sync::oneshot::channel();
     std::thread::Builder::new()
         .name("recovery".to_owned())
         // Nobody waits any more only when the server stops.
-        .spawn(move || drop(done.send(open_store(&process, &initialize))))
+        .spawn(move || drop(done.send(open_store(&config, id, &initialize))))
         .context("start a thread")?;
     let (store, recovered) = opened.await.context("the recovery thread ended")??;
     tracing::info!(
@@ -254,7 +255,12 @@ async fn recover(
     for (path, what) in &recovered.report.snapshots_skipped {
         tracing::warn!(path = %path.display(), what, "a snapshot cannot be read; the log made up for it");
     }
-    if recovered.epochs.is_promise_beyond_belief() {
+    if let Some(note) = &recovered.report.set_aside {
+        tracing::error!(
+            "this server has no vote until a leader has given it everything: the files {note}. \
+             Nothing was deleted; see \"When a log is damaged\" in the README"
+        );
+    } else if recovered.epochs.is_promise_beyond_belief() {
         tracing::warn!(
             accepted = %recovered.epochs.accepted,
             "acceptedEpoch is far ahead of currentEpoch: no leader will believe it; the README says how to repair it"
@@ -269,9 +275,11 @@ async fn recover(
 }
 
 fn open_store(
-    process: &ProcessConfig,
+    config: &Config,
+    id: ServerId,
     initialize: &Initialize,
 ) -> anyhow::Result<(Store, store::Recovered)> {
+    let process = &config.process;
     let strangers = store::placement::strangers(&process.data_dir, &process.data_log_dir);
     if !strangers.is_empty() {
         tracing::warn!(?strangers, "not ours, and left alone");
@@ -291,7 +299,8 @@ fn open_store(
         wall_ms: wall_ms(),
         hash_seed: draw(),
     };
-    let opened = Store::open(Arc::new(disk), options)?;
+    let file = config.ensemble.members.as_ref().map(membership::Members::configuration);
+    let opened = shell::open_store(Arc::new(disk), options, id, file.as_ref(), config.notation())?;
     initialize.done().context("remove the file that allowed to start from nothing")?;
     Ok(opened)
 }

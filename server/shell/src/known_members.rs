@@ -21,13 +21,12 @@ pub fn known_members(file: Configuration, recovered: &Recovered) -> Configuratio
     // the configuration file says may have nobody in common with one of those.
     let before = recovered.members_before.as_ref().and_then(read);
     let mut saved_in_force = [in_force, before].into_iter().flatten().max_by_key(|it| it.version);
-    // Under one version there is one configuration, and only what was written down has a checksum:
-    // a file that lost a line would have a minority decide.
     let of_file = known.in_force.version;
-    let counts = |it: &mut Configuration| it.version >= of_file && it.version > Zxid::ZERO;
+    let counts = |it: &mut Configuration| overrules(it, of_file);
     // Without its data it has no vote. Of the ensemble that it wrote down nobody may be left to
     // ask, and whoever gave it an empty disk may have named others since: so it asks them all.
-    if recovered.trusted
+    // One that has set its history aside by itself was given nothing.
+    if (recovered.trusted || recovered.report.set_aside.is_some())
         && let Some(newer) = saved_in_force.take_if(counts)
     {
         known.in_force = newer;
@@ -39,4 +38,10 @@ pub fn known_members(file: Configuration, recovered: &Recovered) -> Configuratio
     let newest = known_too.max_by_key(|it| it.version);
     known.next = newest.filter(|it| it.version > known.in_force.version);
     known
+}
+
+/// Under one version there is one configuration, and only what was written down has a checksum:
+/// a file that lost a line would have a minority decide.
+pub(crate) fn overrules(saved: &Configuration, of_file: Zxid) -> bool {
+    saved.version >= of_file && saved.version > Zxid::ZERO
 }

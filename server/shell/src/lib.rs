@@ -28,7 +28,9 @@ mod belonging;
 mod election_link;
 mod housekeeping;
 mod known_members;
+
 mod log_worker;
+mod opening;
 
 mod core_driver;
 mod shard_driver;
@@ -43,5 +45,6 @@ pub use known_members::known_members;
 pub use link_queue::{LinkQueue, Outgoing, history_bytes_max, proposed_bytes_max};
 pub use link_reader::{LinkReader, Senseless};
 pub use log_worker::{Done, LogWorker, Step};
+pub use opening::open_store;
 pub use shard_driver::{ShardDriver, report_every_ms};
 pub use stream::{Next, Stream};

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use jute::txn::{LogPayload, SetDataTxn, Txn, TxnHeader};
 use jute::{Encode, OpCode};
 use membership::AsText;
-use shell::known_members;
+use shell::{known_members, open_store};
 use store::{Empty, Options, OsDisk, SavedMembers, Store};
 use zab::{Configurations, Epoch, Epochs, Notation as _, ServerId, Zxid};
 
@@ -83,4 +83,31 @@ fn a_server_without_its_data_asks_those_in_its_file_too() {
 fn a_file_that_names_others_under_the_same_version_does_not_count() {
     let known = started_with("server.3=s3:2888:3888\nversion=100000001", Empty::IsNew);
     assert!(known.in_force.ensemble.is_voter(ServerId(1)));
+}
+
+/// Server 1 with a log that was cut, whose file names voters 1 to `in_file`, and which wrote down 1
+/// to `saved`.
+fn started_damaged(in_file: u64, saved: u64) -> store::Result<Configurations> {
+    let voters =
+        |last| (1..=last).map(|id| format!("server.{id}=s{id}:1:2")).collect::<Vec<_>>().join("\n");
+    let directory = tempfile::tempdir().unwrap();
+    let file = AsText.in_text(&voters(in_file).into()).unwrap();
+    let open = || {
+        let disk = Arc::new(OsDisk::open(directory.path(), directory.path()).unwrap());
+        open_store(disk, Options::default(), ServerId(1), Some(&file), &AsText)
+    };
+    let (mut store, zxid) = (open().unwrap().0, Zxid::new(Epoch(1), 1));
+    store.save_epochs(Epochs { accepted: Epoch(1), current: Epoch(1) }).unwrap();
+    store.append(zxid, &change(zxid, &voters(saved))).unwrap();
+    let in_force = (voters(saved) + "\nversion=100000001").into();
+    store.save_members(&SavedMembers { in_force, next: None }).unwrap();
+    store.close().unwrap();
+    std::fs::write(directory.path().join("version-2/log.100000001"), "").unwrap();
+    Ok(known_members(file.clone(), &open()?.1))
+}
+
+#[test]
+fn a_server_with_a_damaged_log_goes_by_the_members_that_it_wrote_down() {
+    assert_eq!(started_damaged(1, 3).unwrap().in_force.ensemble.voters().len(), 3);
+    assert!(matches!(started_damaged(3, 1), Err(store::Error::Corrupt { .. })));
 }

@@ -81,6 +81,12 @@ impl Config {
         if self.ensemble.reconfig.is_some() { Joiners::Welcome } else { Joiners::Refused }
     }
 
+    /// How changes of the members are read: not at all where nobody may make them.
+    #[must_use]
+    pub fn notation(&self) -> &'static dyn zab::Notation {
+        if self.ensemble.reconfig.is_some() { &AsText } else { &Fixed }
+    }
+
     /// What the protocol is told of server `id`.
     #[must_use]
     pub fn protocol(&self, id: ServerId, configurations: Configurations) -> zab::Config {
@@ -94,7 +100,7 @@ impl Config {
                 .flat_map(|it| it.servers().keys())
                 .copied()
                 .collect(),
-            notation: if self.ensemble.reconfig.is_some() { &AsText } else { &Fixed },
+            notation: self.notation(),
             joiners: self.joiners(),
             tick_ms: self.ensemble.tick_ms,
             init_limit_ticks: self.ensemble.init_limit_ticks,

@@ -12,6 +12,7 @@
 //! dataLogDir/version-2/zab-log           names the newest log file
 //! dataDir/version-2/zab-log-exists       such a file must be there
 //! dataDir/version-2/zab-started          when the server was started last
+//! dataDir/version-2/zab-set-aside        why the history is in damaged-*, until there is another
 //! ```
 //!
 //! One thread owns a [`Store`]; [`Maintenance`] and [`SnapshotWriter`] work beside it on other
@@ -33,7 +34,7 @@
 //! reported durable, and epochs that vouch for no more than that. The one flaw a crash can leave, a
 //! torn tail of the newest log file, is cut at the next start. Everything else is damage and
 //! refused with file and offset: dropping transactions that may have been acknowledged is for a
-//! person to decide.
+//! person to decide, unless others have them all: see [`give_up_history`].
 //!
 //! What is under a checksum: every record of the log, the header of a log file, how far a log file
 //! was durable (twice, in different pages), snapshots whole, and the numbers in the epoch files.
@@ -67,6 +68,8 @@ pub mod placement;
 
 pub mod volume;
 
+mod aside;
+
 mod os_disk;
 
 mod recovery;
@@ -80,6 +83,7 @@ mod maintenance;
 
 mod store;
 
+pub use aside::give_up_history;
 pub use disk::{Dir, Disk, File};
 pub use ensemble_file::EnsembleId;
 pub use error::{Error, Result};

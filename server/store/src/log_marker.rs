@@ -29,7 +29,7 @@ pub(crate) const NOTE: &str = "zab-log-exists";
 /// `is_replaced` says that the log ends before that snapshot.
 ///
 /// # Errors
-/// `Refused` when it has.
+/// `Corrupt` when the newest file is lost, `Refused` when the directory may be the wrong one.
 pub(crate) fn check(files: &Files, base: Zxid, last: Zxid, is_replaced: bool) -> Result<()> {
     if files.exists(Dir::Data, NOTE)? && !files.exists(Dir::Log, MARK)? {
         return Err(not_the_directory(files, last));
@@ -48,13 +48,13 @@ pub(crate) fn check(files: &Files, base: Zxid, last: Zxid, is_replaced: bool) ->
     {
         return Ok(());
     }
-    Err(Error::Refused {
+    Err(Error::Corrupt {
         path: files.path(Dir::Log, &segment::name(newest)),
+        offset: 0,
         what: format!(
             "this log file is gone, or nothing is left in it, but {MARK} says that it was the \
-             newest; the history would end with {last}, and what was logged later is lost. Empty \
-             both directories, and the server learns everything from the others. (Without others, \
-             and if you accept that loss: make {MARK} an empty file)"
+             newest; the history would end with {last}, and what was logged later is lost. (Without \
+             others to learn from, and if you accept that loss: make {MARK} an empty file)"
         ),
     })
 }

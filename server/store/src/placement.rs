@@ -26,6 +26,12 @@ pub(crate) const LOCK_NAME: &str = "zab.lock";
 /// history.
 pub(crate) const UNTRUSTED: &str = "untrusted";
 
+/// Present while the files of a damaged history are renamed.
+pub(crate) const SETTING_ASIDE: &str = "zab-setting-aside";
+
+/// Present from then on until a leader's history is adopted. No setting makes up for that.
+pub(crate) const SET_ASIDE: &str = "zab-set-aside";
+
 /// Says which life of the member this is.
 pub(crate) const INCARNATION: &str = "zab-incarnation";
 
@@ -43,6 +49,8 @@ const NAMES: &[&str] = &[
     start_stamp::NAME,
     txn_log::PREPARED,
     UNTRUSTED,
+    SETTING_ASIDE,
+    SET_ASIDE,
     INCARNATION,
     OWNER,
     LOCK_NAME,

@@ -42,6 +42,8 @@ pub struct Report {
     pub cut: Option<Cut>,
     /// The log did not lead up to the snapshot, which a leader sent in place of it. It was removed.
     pub log_replaced: bool,
+    /// Which files were set aside and why, now or before, if no leader has made up for them yet.
+    pub set_aside: Option<String>,
 }
 
 /// A torn tail: what a crash left of a write that was never reported durable.
@@ -318,7 +320,9 @@ impl Replay<'_> {
                 ));
             }
             if let Err(what) = self.apply(&payload) {
-                return corrupt(format!("transaction {zxid} cannot be read: {what}"));
+                // Its checksum is right: it is no damage, but of a kind that this version lacks.
+                let what = format!("transaction {zxid} cannot be read, at offset {offset}: {what}");
+                return Err(Error::Refused { path: reader.path().to_owned(), what });
             }
             self.history.last = zxid;
             self.history.report.transactions_replayed += 1;

@@ -12,13 +12,13 @@ use crate::files::Files;
 use crate::history::Places;
 use crate::maintenance::{Gate, Maintenance, SnapshotWriter};
 use crate::members_file::{self, SavedMembers};
-use crate::placement::{UNTRUSTED, is_ours, is_temporary};
+use crate::placement::{SET_ASIDE, UNTRUSTED, is_ours, is_temporary};
 use crate::reader::logs;
 use crate::recovery::{self, History, Report};
 use crate::snapshot_file::Source;
 use crate::txn_log::TxnLog;
 use crate::{
-    cut, epoch_file, log_marker, maintenance, register, segment, snapshot_file, start_stamp,
+    aside, cut, epoch_file, log_marker, maintenance, register, segment, snapshot_file, start_stamp,
 };
 
 /// Says that an empty data directory is the right one (`zookeeper-server-initialize` of Apache
@@ -114,6 +114,7 @@ impl Store {
     /// nothing is changed then. `Io` when the disk fails.
     pub fn open(disk: Arc<dyn Disk>, options: Options) -> Result<(Self, Recovered)> {
         let files = Files::new(disk);
+        let set_aside = aside::finish(&files)?;
         let found = recovery::recover(&files, options.history_bytes, options.hash_seed)?;
         let history = match found {
             Some(history) => history,
@@ -157,7 +158,7 @@ impl Store {
             members,
             members_before: history.members_before,
             started_ms,
-            report: history.report,
+            report: Report { set_aside: set_aside.filter(|_| !trusted), ..history.report },
         };
         Ok((store, recovered))
     }
@@ -233,8 +234,7 @@ impl Store {
             epoch_file::save(&store.files, store.epochs, epochs)?;
             store.epochs = epochs;
             if !store.trusted && epochs.current > Epoch(0) {
-                store.files.remove(Dir::Data, UNTRUSTED)?;
-                store.files.sync_dir(Dir::Data)?;
+                trust(&store.files)?;
                 store.trusted = true;
             }
             Ok(())
@@ -450,7 +450,8 @@ impl Store {
 /// log without a snapshot is a loss.
 fn initialize(files: &Files, options: &Options) -> Result<History> {
     let epochs = epoch_file::read(files, Epoch(0))?;
-    if epochs != Epochs::default() {
+    let is_set_aside = epochs.current == Epoch(0) && files.exists(Dir::Data, SET_ASIDE)?;
+    if epochs != Epochs::default() && !is_set_aside {
         return Err(Error::Refused {
             path: files.path(Dir::Data, ""),
             what: format!(
@@ -459,7 +460,7 @@ fn initialize(files: &Files, options: &Options) -> Result<History> {
             ),
         });
     }
-    if options.empty == Empty::IsSuspect {
+    if options.empty == Empty::IsSuspect && !is_set_aside {
         files.create(Dir::Data, UNTRUSTED)?.sync()?;
         files.sync_dir(Dir::Data)?;
     }
@@ -490,16 +491,16 @@ fn make_durable(files: &Files) -> Result<()> {
 }
 
 /// Whether the server may vote. Only an operator's word, or a leader's history, makes an empty
-/// suspect trusted.
+/// suspect trusted; and only the latter one that is known to have had a history.
 fn settle_trust(files: &Files, empty: Empty, last: Zxid, epochs: Epochs) -> Result<bool> {
     let initialize = files.exists(Dir::Home, INITIALIZE)?;
-    let mut trusted = !files.exists(Dir::Data, UNTRUSTED)?;
+    let is_set_aside = files.exists(Dir::Data, SET_ASIDE)?;
+    let mut trusted = !is_set_aside && !files.exists(Dir::Data, UNTRUSTED)?;
     // The power may have failed after a leader's history was adopted and before that was noted.
     let has_adopted = epochs.current > Epoch(0);
-    let may_be_empty = last == Zxid::ZERO && (initialize || empty == Empty::IsNew);
+    let may_be_empty = !is_set_aside && last == Zxid::ZERO && (initialize || empty == Empty::IsNew);
     if !trusted && (has_adopted || may_be_empty) {
-        files.remove(Dir::Data, UNTRUSTED)?;
-        files.sync_dir(Dir::Data)?;
+        trust(files)?;
         trusted = true;
     }
     if initialize {
@@ -507,6 +508,12 @@ fn settle_trust(files: &Files, empty: Empty, last: Zxid, epochs: Epochs) -> Resu
         files.sync_dir(Dir::Home)?;
     }
     Ok(trusted)
+}
+
+fn trust(files: &Files) -> Result<()> {
+    files.remove(Dir::Data, UNTRUSTED)?;
+    files.remove(Dir::Data, SET_ASIDE)?;
+    files.sync_dir(Dir::Data)
 }
 
 /// Removes unfinished files. Whether that survives a crash does not matter.

@@ -4,4 +4,5 @@
 
 mod stage;
 
+mod damage;
 mod ports;

@@ -142,20 +142,40 @@ pub(crate) fn start_three(home: &Path, lines: impl Fn(u64) -> String) -> Vec<Ser
     (1..=3).map(|id| Server::start(home, &format!("{id}"), Some(id), &lines(id))).collect()
 }
 
-/// The id that a server's page names.
-pub(crate) fn ensemble_id(id: u64) -> Option<String> {
+/// The same ensemble as for server `id`, with pages at 7001 to 7003.
+pub(crate) fn three_with_pages(id: u64) -> String {
+    three("127.0.0.1", "") + &format!("metricsProvider.httpPort={}\n", 7000 + id)
+}
+
+#[track_caller]
+pub(crate) fn wait_for<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
+    let start = Instant::now();
+    loop {
+        if let Some(found) = find() {
+            return found;
+        }
+        assert!(start.elapsed() < PATIENCE, "waited in vain for {what}");
+        sleep(Duration::from_millis(50));
+    }
+}
+
+/// What a server's page says.
+pub(crate) fn status(id: u64) -> Option<serde_json::Value> {
     let page = page(&format!("127.0.0.1:{}", 7000 + id), "/status")?;
-    let json: serde_json::Value = serde_json::from_str(page.split("\r\n\r\n").nth(1)?).ok()?;
-    json["ensemble_id"].as_str().map(str::to_owned)
+    serde_json::from_str(page.split("\r\n\r\n").nth(1)?).ok()
+}
+
+pub(crate) fn ensemble_id(id: u64) -> Option<String> {
+    status(id)?["ensemble_id"].as_str().map(str::to_owned)
 }
 
 pub(crate) fn wait_for_ensemble_id(id: u64) -> String {
-    let start = Instant::now();
-    loop {
-        if let Some(found) = ensemble_id(id) {
-            return found;
-        }
-        assert!(start.elapsed() < PATIENCE, "server {id} does not know its ensemble");
-        sleep(Duration::from_millis(50));
-    }
+    wait_for("the id of the ensemble", || ensemble_id(id))
+}
+
+/// A session at server `id`, once that serves.
+pub(crate) async fn client_of(id: u64) -> client::Client {
+    wait_for("a server to serve", || status(id).filter(|it| it["clients"]["serving"] == true));
+    let config = client::Config::new(&format!("127.0.0.1:{}", 2180 + id));
+    client::Client::connect(config).await.unwrap().0
 }

@@ -4,6 +4,7 @@
 
 mod sound;
 
+mod aside;
 mod java_log;
 mod log;
 mod missing;

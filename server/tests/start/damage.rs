@@ -1,0 +1,133 @@
+//! Members whose logs have lost what they acknowledged.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::thread::sleep;
+use std::time::Duration;
+
+use client::{Acl, CreateMode, Watch};
+
+use crate::stage::{
+    Server, client_of, is_within_a_network_of_its_own, start_three, status, three_with_pages,
+    wait_for, wait_for_ensemble_id, within_a_runtime,
+};
+
+const NO_VOTE: &[&str] = &["ERROR", "no vote", "damaged-1.*", "is damaged at offset"];
+
+/// Leaves the directories of three that have `/first` and `/last`; the id of their ensemble.
+fn write_and_die(home: &Path) -> String {
+    let _servers = start_three(home, three_with_pages);
+    for id in 1..=3 {
+        wait_for("an id", || fs::metadata(home.join(format!("{id}/version-2/zab-ensemble"))).ok());
+    }
+    within_a_runtime(async {
+        let client = client_of(1).await;
+        for path in ["/first", "/last"] {
+            client.create(path, b"", &[Acl::OPEN], CreateMode::Persistent).await.unwrap();
+        }
+    });
+    assert!((1..=3).all(|id| has(id, "/last")));
+    wait_for_ensemble_id(1)
+}
+
+fn has(id: u64, path: &str) -> bool {
+    let mut found = None;
+    within_a_runtime(async { found = client_of(id).await.exists(path, Watch::No).await.unwrap() });
+    found.is_some()
+}
+
+/// Zeroes the name of `/last` in a log file, and says in which.
+fn damage(home: &Path, id: u64) -> String {
+    for entry in fs::read_dir(home.join(format!("{id}/version-2"))).unwrap().flatten() {
+        let name = entry.file_name().into_string().unwrap();
+        let mut bytes = fs::read(entry.path()).unwrap();
+        if name.starts_with("log.")
+            && let Some(at) = bytes.windows(5).position(|it| it == b"/last")
+        {
+            bytes[at..at + 5].fill(0);
+            fs::write(entry.path(), bytes).unwrap();
+            return name;
+        }
+    }
+    panic!("server {id} has not logged it");
+}
+
+fn start(home: &Path, id: u64) -> Server {
+    Server::start(home, &id.to_string(), Some(id), &three_with_pages(id))
+}
+
+fn nobody_is_elected(servers: &[Server], ensemble: &str) {
+    servers.iter().for_each(|server| server.wait_for_line(&["started", "clients"]));
+    // Many times what an election takes. On a busy machine this shows less, and never fails.
+    sleep(Duration::from_secs(1));
+    for (id, _) in (1..).zip(servers) {
+        let status = status(id).unwrap();
+        assert_eq!(status["phase"], "election");
+        assert_eq!(status["ensemble_id"], ensemble);
+        assert_ne!(status["accepted_epoch"], 0);
+    }
+}
+
+#[test]
+fn a_member_with_a_damaged_log_joins_like_one_that_lost_its_disk() {
+    if !is_within_a_network_of_its_own("") {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let home = home.path();
+    let ensemble = write_and_die(home);
+    let aside = home.join(format!("1/version-2/damaged-1.{}", damage(home, 1)));
+
+    let alone = "standaloneEnabled=false\nserver.1=127.0.0.1:2281:2381;2181\n";
+    let two = three_with_pages(1).replace("server.3", "#");
+    for lines in ["clientPort=2181\n", alone, &two] {
+        let mut needed = Server::start(home, "1", Some(1), lines);
+        assert_eq!(needed.wait_for_end().code(), Some(3), "{}", needed.log());
+        assert!(!aside.exists());
+    }
+
+    let mut servers = vec![start(home, 1), start(home, 2)];
+    servers[0].wait_for_line(NO_VOTE);
+    nobody_is_elected(&servers, &ensemble);
+    servers.push(start(home, 3));
+    assert!(has(1, "/last"));
+
+    // Now there is no majority without its vote.
+    servers.clear();
+    let _servers = [start(home, 1), start(home, 2)];
+    assert!(has(1, "/last") && aside.exists());
+}
+
+#[test]
+fn an_ensemble_that_is_damaged_everywhere_waits_and_the_readme_leads_back() {
+    if !is_within_a_network_of_its_own("") {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let home = home.path();
+    let ensemble = write_and_die(home);
+    let files = [1, 2, 3].map(|id| damage(home, id));
+    for _ in 0..2 {
+        let servers = start_three(home, |id| three_with_pages(id) + "db.autocreate=true\n");
+        servers.iter().for_each(|server| server.wait_for_line(NO_VOTE));
+        nobody_is_elected(&servers, &ensemble);
+    }
+    let mut standalone = Server::start(home, "1", None, "clientPort=2181\n");
+    assert_eq!(standalone.wait_for_end().code(), Some(3), "{}", standalone.log());
+
+    let between = |text: &str, from, to| {
+        text.split_once(from).unwrap().1.split_once(to).unwrap().0.to_owned()
+    };
+    let way_back = between(include_str!("../../README.md"), "**The way back**", "\n## ");
+    let script: String = way_back.split("```").filter_map(|it| it.strip_prefix("sh")).collect();
+    for (id, file) in (1..).zip(files) {
+        let directory = home.join(format!("{id}/version-2"));
+        let note = fs::read_to_string(directory.join("zab-set-aside")).unwrap();
+        let mut shell = Command::new("sh");
+        shell.env("FILE", file).env("OFFSET", between(&note, "at offset ", ":"));
+        assert!(shell.args(["-ec", &script]).current_dir(directory).status().unwrap().success());
+    }
+    let _servers = start_three(home, three_with_pages);
+    assert!(has(1, "/first") && !has(1, "/last"));
+}
