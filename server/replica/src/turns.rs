@@ -55,6 +55,33 @@ struct Line {
     requests: VecDeque<Waiting>,
     /// Turns that were spent on the first of them.
     turns: usize,
+    /// In a learner's line: how many of them each session has that has any. Every handshake asks.
+    sessions: BTreeMap<SessionId, usize>,
+}
+
+impl Line {
+    /// Counts a request that is about to be added.
+    fn count(&mut self, next: &Waiting) {
+        if let Asker::Learner(_) = next.asker() {
+            *self.sessions.entry(next.request.session).or_default() += 1;
+        }
+    }
+
+    fn has(&self, session: SessionId) -> bool {
+        self.requests.front().is_some_and(|it| it.request.session == session)
+            || self.sessions.contains_key(&session)
+    }
+
+    fn pop(&mut self) -> Option<Waiting> {
+        let first = self.requests.pop_front()?;
+        self.turns = 0;
+        match self.sessions.get_mut(&first.request.session) {
+            Some(1) => drop(self.sessions.remove(&first.request.session)),
+            Some(count) => *count -= 1,
+            None => {}
+        }
+        Some(first)
+    }
 }
 
 /// See the module.
@@ -76,6 +103,7 @@ impl Turns {
         if line.requests.is_empty() {
             self.order.push_back(asker);
         }
+        line.count(&next);
         line.requests.push_back(next);
         self.len += 1;
     }
@@ -85,6 +113,7 @@ impl Turns {
         let asker = next.asker();
         let line = self.lines.entry(asker).or_default();
         line.turns = next.pieces();
+        line.count(&next);
         line.requests.push_front(next);
         self.order.retain(|other| *other != asker);
         self.order.push_front(asker);
@@ -121,11 +150,14 @@ impl Turns {
         let askers: Vec<_> = learners.copied().chain([Asker::Session(session)]).collect();
         let mut taken = VecDeque::new();
         for asker in askers {
-            let Some(line) = self.lines.get_mut(&asker) else { continue };
-            let last = line.requests.iter().rposition(|it| it.request.session == session);
-            let Some(last) = last else { continue };
-            taken.extend(line.requests.drain(..=last));
-            line.turns = 0;
+            let Some(line) = self.lines.get_mut(&asker).filter(|it| it.has(session)) else {
+                continue;
+            };
+            while line.has(session)
+                && let Some(first) = line.pop()
+            {
+                taken.push_back(first);
+            }
             let was_held = self.held.remove(&asker);
             if line.requests.is_empty() {
                 self.lines.remove(&asker);
@@ -144,10 +176,9 @@ impl Turns {
             let asker = self.order.pop_front()?;
             let line = self.lines.get_mut(&asker)?;
             line.turns += 1;
-            let turns = line.turns;
-            let next = line.requests.pop_front_if(|first| first.pieces() <= turns);
+            let is_due = line.requests.front().is_some_and(|first| first.pieces() <= line.turns);
+            let next = if is_due { line.pop() } else { None };
             if next.is_some() {
-                line.turns = 0;
                 self.len -= 1;
             }
             if line.requests.is_empty() {
@@ -220,6 +251,18 @@ mod tests {
         assert_eq!(next(&mut turns), Some((1, 1)));
         assert_eq!(turns.take(SessionId(3)).len(), 2);
         assert_eq!([next(&mut turns), next(&mut turns)], [Some((4, 1)), None]);
+    }
+
+    #[test]
+    fn a_learners_line_is_taken_up_to_the_last_request_that_a_session_still_has_in_it() {
+        let (mut turns, origin) = (Turns::default(), Origin::Learner(LinkId(1), Order::OfLink));
+        for session in [1, 2, 3, 2, 4] {
+            turns.push(Waiting { origin, ..waiting(session, 1, 1) });
+        }
+        turns.pop();
+        let second = turns.pop().unwrap();
+        turns.put_back(second);
+        assert_eq!([1, 9, 2, 3, 4].map(|it| turns.take(SessionId(it)).len()), [0, 0, 3, 0, 1]);
     }
 
     #[test]
