@@ -187,6 +187,12 @@ impl Learning {
         self.speakers.get(&session) == Some(&client)
     }
 
+    /// How many sessions somebody speaks for.
+    #[must_use]
+    pub fn speakers(&self) -> usize {
+        self.speakers.len()
+    }
+
     /// A session is over.
     pub fn forget_session(&mut self, session: SessionId) {
         self.speakers.remove(&session);

@@ -249,6 +249,12 @@ impl Replica {
         self.counters
     }
 
+    /// Of how many sessions a learner remembers the connection. None that is over is among them.
+    #[must_use]
+    pub fn speakers(&self) -> usize {
+        if let Role::Learning(learning) = &self.role { learning.speakers() } else { 0 }
+    }
+
     /// The tree, shared with the shards.
     #[must_use]
     pub fn tree(&self) -> &SharedTree {

@@ -8,6 +8,7 @@
 //! | `standalone` | one server without an ensemble |
 //! | `start ID…`, `crash ID…` | processes come, and go with a power cut |
 //! | `status` | what each server is, and how far its log reaches |
+//! | `speakers ID N` | fails unless a learner remembers the connections of so many sessions |
 //! | `run MS`, `stabilize` | time passes; or all happens that needs no time |
 //! | `hold ID`, `release ID`, `sync ID` | a disk hangs, works again, finishes what it is at |
 //! | `cut ID ID`, `heal`, `reset ID ID` | servers do not hear each other; do again; lose links |
@@ -85,6 +86,7 @@ impl Story {
                 }
             }
             "status" => ensemble.tell_status(),
+            "speakers" => self.speakers(server_id(at(0)?)?, at(1)?.parse()?)?,
             "run" => ensemble.run(at(0)?.parse()?),
             "stabilize" => ensemble.stabilize(),
             "hold" => ensemble.server(server_id(at(0)?)?)?.is_held = true,
@@ -125,6 +127,12 @@ impl Story {
             other => return Err(format!("unknown command {other}").into()),
         }
         Ok(())
+    }
+
+    fn speakers(&mut self, id: ServerId, expected: usize) -> Outcome {
+        let process = self.ensemble.server(id)?.process.as_ref().ok_or("it does not run")?;
+        let found = process.core.replica().speakers();
+        if found == expected { Ok(()) } else { Err(format!("there are {found}").into()) }
     }
 
     fn of_client(&mut self, command: &Command, has: impl Fn(&str) -> bool) -> Outcome {
