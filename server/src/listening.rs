@@ -10,7 +10,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 
 use crate::config::HostPort;
@@ -18,6 +18,10 @@ use crate::config::HostPort;
 /// Pause after a connection that could not be accepted: out of file descriptors, for instance,
 /// trying again at once would only spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Silence after which the system asks whether the other side is there, and how often it does then.
+const KEEPALIVE: Duration = Duration::from_secs(60);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The sockets of one port.
 #[derive(Debug)]
@@ -134,6 +138,9 @@ fn socket(address: SocketAddr, backlog: u32) -> io::Result<TcpListener> {
     }
     // A restarted server must get its port back while old connections still linger.
     socket.set_reuse_address(true)?;
+    // Every connection inherits it: a path that is dead is noticed though nothing is sent on it.
+    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE_INTERVAL);
+    socket.set_tcp_keepalive(&keepalive)?;
     socket.bind(&address.into())?;
     socket.listen(i32::try_from(backlog).unwrap_or(i32::MAX))?;
     TcpListener::from_std(socket.into())

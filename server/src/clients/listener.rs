@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use parking_lot::Mutex;
-use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
@@ -24,9 +23,6 @@ use crate::newcomers::Newcomers;
 
 /// How long a new connection may take to say what it is.
 const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(10);
-/// Silence after which the system asks whether the other side is there, and how often it does then.
-const KEEPALIVE: Duration = Duration::from_secs(60);
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// A four-letter word, or the length of the first frame.
 const WORD_BYTES: usize = 4;
 
@@ -256,7 +252,7 @@ async fn greet<C: CoreSink>(
         return;
     }
     arrival.first = first;
-    if let Err(error) = stream.set_nodelay(true).and_then(|()| keep_alive(&stream)) {
+    if let Err(error) = stream.set_nodelay(true) {
         let address = arrival.address;
         tracing::debug!(%address, %error, "client connection ended");
         return;
@@ -288,12 +284,6 @@ async fn first_bytes(stream: &TcpStream) -> io::Result<Option<BytesMut>> {
         }
     }
     Ok(Some(first))
-}
-
-/// A path that is dead is noticed though nothing is sent on it.
-fn keep_alive(stream: &TcpStream) -> io::Result<()> {
-    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE_INTERVAL);
-    SockRef::from(stream).set_tcp_keepalive(&keepalive)
 }
 
 async fn answer_word(mut stream: TcpStream, answer: &str) -> io::Result<()> {

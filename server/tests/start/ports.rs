@@ -11,7 +11,7 @@ use client::{Acl, Client, Config, CreateMode, Id, Watch, permission};
 
 use crate::stage::{
     PATIENCE, Server, ensemble_id, is_within_a_network_of_its_own, page, say, start_three, three,
-    wait_for_ensemble_id, within_a_runtime,
+    three_with_pages, wait_for_ensemble_id, within_a_runtime,
 };
 
 #[test]
@@ -249,4 +249,21 @@ fn the_log_of_another_member_is_refused() {
     let mut second = Server::start(home.path(), "2", Some(2), &with_log_of(1));
     assert!(!second.wait_for_end().success());
     second.wait_for_line(&["expected the log of server 2, found that of server 1"]);
+}
+
+#[test]
+fn connections_on_every_port_are_kept_alive_before_their_first_byte() {
+    if !is_within_a_network_of_its_own("") {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let server = Server::start(home.path(), "1", Some(1), &three_with_pages(1));
+    server.wait_for_line(&["started", "clients"]);
+    for port in [2181, 2281, 2381, 7001] {
+        let _silent = TcpStream::connect(("127.0.0.1", port)).unwrap();
+        let filter = format!("sport = :{port}");
+        let shown = Command::new("ss").args(["-tno", "state", "established", &filter]).output();
+        let shown = String::from_utf8(shown.unwrap().stdout).unwrap();
+        assert!(shown.contains("timer:(keepalive"), "{port}: {shown}");
+    }
 }
