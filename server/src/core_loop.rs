@@ -28,7 +28,7 @@ pub enum ShardPort {
 impl ShardPort {
     /// Tells a shard something; leaves `outputs` empty. What one on this thread says to it is added
     /// to `inputs`.
-    fn tell(&self, outputs: &mut Vec<ShardOutput>, inputs: &mut Vec<Input>) {
+    pub(crate) fn tell(&self, outputs: &mut Vec<ShardOutput>, inputs: &mut Vec<Input>) {
         match self {
             Self::Here(shard) => shard.on_core(outputs, inputs),
             Self::Elsewhere(queue, counters) => {
@@ -306,34 +306,3 @@ fn beginning(text: &str) -> &str {
 }
 
 const TOLD_CHARACTERS_MAX: usize = 300;
-
-#[cfg(test)]
-mod tests {
-    use replica::ShardId;
-    use replica::shard::Limits;
-    use shell::ShardDriver;
-    use tree::{DataTree, SharedTree};
-
-    use super::*;
-    use crate::clients::shard_thread::ShardThread;
-
-    #[test]
-    fn a_shard_that_is_stuck_is_noticed() {
-        let tree = SharedTree::new(DataTree::new(0));
-        let driver = ShardDriver::new(ShardId(1), Limits::default(), None, tree.clone());
-        let (shard, _inputs) = ShardThread::start(ShardId(1), driver, Duration::from_secs(60));
-        let counters = shard.counters.clone();
-        let port = ShardPort::Elsewhere(shard.outputs, shard.counters);
-
-        // It waits for the tree, for ever as far as it can tell.
-        let held = tree.write();
-        port.tell(&mut Vec::new(), &mut Vec::new());
-        while counters.unheard.lasts() < Duration::from_millis(20) {
-            std::thread::yield_now();
-        }
-        drop(held);
-        while counters.unheard.lasts() > Duration::ZERO {
-            std::thread::yield_now();
-        }
-    }
-}

@@ -132,7 +132,7 @@ impl Monitor {
             election_ms: 0,
             uptime: self.started.elapsed(),
             recovery_progress: self.recovery.ratio(),
-            longest_wait: self.longest_wait(None),
+            longest_wait: self.longest_wait(),
             tree: TreeStatus::default(),
             traffic: Traffic::default(),
             clients: Vec::new(),
@@ -178,7 +178,7 @@ impl Monitor {
             election_ms: zab.election_ms,
             uptime: self.started.elapsed(),
             recovery_progress: 1.0,
-            longest_wait: self.longest_wait(Some(parts)),
+            longest_wait: self.longest_wait(),
             tree: Self::tree(replica, parts),
             traffic,
             clients: parts.shards.iter().flat_map(|it| it.clients.lock().clone()).collect(),
@@ -195,7 +195,9 @@ impl Monitor {
 
     /// What has not happened for longest: a round of the core, a write of the log, a word to a
     /// shard.
-    fn longest_wait(&self, parts: Option<&Parts>) -> Wait {
+    fn longest_wait(&self) -> Wait {
+        let parts = self.parts.borrow();
+        let parts = parts.as_ref();
         let wait = |what: &str, lasts| Wait { what: what.to_owned(), lasts };
         let core = wait("the core has not gone round", self.heartbeat.age());
         let log = parts.map(|it| wait("the disk has not finished a write", it.log.task.lasts()));
@@ -261,3 +263,6 @@ fn why_looking(zab: &zab::Status) -> &'static str {
         Phase::Synchronization | Phase::Broadcast => "it is being synchronized with the leader",
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,172 @@
+//! A thread that is stuck makes `/livez` fail, for as long as it is.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read as _, Write as _};
+use std::net::{SocketAddr, TcpStream};
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::RwLock;
+use replica::shard::Limits;
+use replica::{LogTask, ShardId};
+use shell::{Housekeeper, LogWorker, ShardDriver};
+use store::{Dir, Disk, File, Options, OsDisk, Store};
+use tokio::sync::mpsc::unbounded_channel;
+use tokio::task::{LocalSet, spawn_blocking};
+use tree::SharedTree;
+use zab::{Epoch, Epochs, ServerId};
+
+use super::Monitor;
+use crate::clients::shard_thread::ShardThread;
+use crate::config::Config;
+use crate::core_loop::{CoreHandle, ShardPort};
+use crate::housekeeping::Housekeeping;
+use crate::http;
+use crate::log_thread::LogThread;
+use crate::peers::identity::Identity;
+
+/// A disk that does not finish a sync while somebody holds the lock for writing.
+#[derive(Debug)]
+struct Stuck(OsDisk, Arc<RwLock<()>>);
+
+#[derive(Debug)]
+struct StuckFile(Box<dyn File>, Arc<RwLock<()>>);
+
+impl Stuck {
+    fn file(&self, file: io::Result<Box<dyn File>>) -> io::Result<Box<dyn File>> {
+        Ok(Box::new(StuckFile(file?, self.1.clone())))
+    }
+}
+
+impl Disk for Stuck {
+    fn path(&self, dir: Dir, name: &str) -> PathBuf {
+        self.0.path(dir, name)
+    }
+    fn list(&self, dir: Dir) -> io::Result<Vec<String>> {
+        self.0.list(dir)
+    }
+    fn open(&self, dir: Dir, name: &str) -> io::Result<Box<dyn File>> {
+        self.file(self.0.open(dir, name))
+    }
+    fn create(&self, dir: Dir, name: &str) -> io::Result<Box<dyn File>> {
+        self.file(self.0.create(dir, name))
+    }
+    fn rename(&self, dir: Dir, from: &str, to: &str) -> io::Result<()> {
+        self.0.rename(dir, from, to)
+    }
+    fn remove(&self, dir: Dir, name: &str) -> io::Result<()> {
+        self.0.remove(dir, name)
+    }
+    fn sync_dir(&self, dir: Dir) -> io::Result<()> {
+        self.0.sync_dir(dir)
+    }
+}
+
+impl File for StuckFile {
+    fn size(&self) -> io::Result<u64> {
+        self.0.size()
+    }
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read_at(offset, buffer)
+    }
+    fn write_at(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.0.write_at(offset, bytes)
+    }
+    fn truncate(&mut self, size: u64) -> io::Result<()> {
+        self.0.truncate(size)
+    }
+    fn sync(&mut self) -> io::Result<()> {
+        let _released = self.1.read();
+        self.0.sync()
+    }
+}
+
+/// A log, a shard, and the pages that show them.
+struct Watched {
+    pages: SocketAddr,
+    disk: Arc<RwLock<()>>,
+    log: LogThread,
+    tree: SharedTree,
+    shard: ShardThread,
+}
+
+async fn watch(test: impl FnOnce(Watched) + Send + 'static) {
+    let home = tempfile::tempdir().unwrap();
+    let (home, file) = (home.path(), home.path().join("zoo.cfg"));
+    std::fs::write(&file, format!("dataDir={}\nclientPort=2181", home.display())).unwrap();
+    let config = Rc::new(Config::load(&file, &BTreeMap::new()).unwrap());
+    let disk = Arc::new(RwLock::new(()));
+    let stuck = Arc::new(Stuck(OsDisk::open(home, home).unwrap(), disk.clone()));
+    let options = Options { segment_bytes: 1 << 20, ..Options::default() };
+    let (store, recovered) = Store::open(stuck, options).unwrap();
+    let identity = Identity::find(store.maintenance());
+    let housekeeping = Housekeeping::start(Housekeeper::new(&store, 3));
+    let log = LogThread::start(
+        LogWorker::new(store, 1 << 28),
+        unbounded_channel().0,
+        housekeeping.clone(),
+    );
+    let tree = SharedTree::new(recovered.tree);
+    let driver = ShardDriver::new(ShardId(1), Limits::default(), None, tree.clone());
+    let (shard, _inputs) = ShardThread::start(ShardId(1), driver, Duration::from_secs(60));
+    let monitor = Monitor::new(config, ServerId(0), CoreHandle::new());
+    monitor.recovered(
+        &log,
+        housekeeping,
+        vec![Arc::default(), shard.counters.clone()],
+        identity,
+        None,
+    );
+
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let watched = Watched { pages: listener.local_addr().unwrap(), disk, log, tree, shard };
+    let local = LocalSet::new();
+    local.spawn_local(http::serve(listener.into(), Duration::from_millis(20), move || {
+        monitor.heartbeat().beat();
+        monitor.status()
+    }));
+    local.run_until(spawn_blocking(|| test(watched))).await.unwrap();
+}
+
+fn probe_until(pages: SocketAddr, code: u16, words: &str) {
+    let (start, mut answer) = (Instant::now(), String::new());
+    while !(answer.starts_with(&format!("HTTP/1.1 {code}")) && answer.contains(words)) {
+        assert!(start.elapsed() < Duration::from_secs(60), "it stays at {answer}");
+        std::thread::sleep(Duration::from_millis(10));
+        let mut stream = TcpStream::connect(pages).unwrap();
+        stream.write_all(b"GET /livez HTTP/1.1\r\nConnection: close\r\n\r\n").unwrap();
+        answer.clear();
+        stream.read_to_string(&mut answer).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "current_thread")]
+async fn a_disk_that_is_stuck_fails_the_probe() {
+    watch(|Watched { pages, disk, mut log, .. }| {
+        let held = disk.write();
+        let epochs = Epochs { accepted: Epoch(1), current: Epoch(0) };
+        log.submit(&mut vec![LogTask::SaveEpochs { epochs }]);
+        probe_until(pages, 503, "the disk has not finished a write");
+        drop(held);
+        probe_until(pages, 200, "ok");
+        log.finish();
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "current_thread")]
+async fn a_shard_that_is_stuck_fails_the_probe() {
+    watch(|Watched { pages, tree, shard, mut log, .. }| {
+        let port = ShardPort::Elsewhere(shard.outputs, shard.counters);
+        // It waits for the tree, for ever as far as it can tell.
+        let held = tree.write();
+        port.tell(&mut Vec::new(), &mut Vec::new());
+        probe_until(pages, 503, "shard 1 has not heard the core");
+        drop(held);
+        probe_until(pages, 200, "ok");
+        log.finish();
+    })
+    .await;
+}
