@@ -201,6 +201,13 @@ impl CoreHandle {
         self.with(|core| read(core.driver.replica()))
     }
 
+    /// How many links to other servers were cut because too much waited for them.
+    #[must_use]
+    pub fn links_overflowed(&self) -> u64 {
+        let count = self.with(|core| core.carriers.peers.as_ref().map(Peers::links_overflowed));
+        count.flatten().unwrap_or(0)
+    }
+
     fn with<T>(&self, read: impl FnOnce(&Core) -> T) -> Option<T> {
         match &*self.0.state.borrow() {
             State::Ahead(_) => None,

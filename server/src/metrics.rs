@@ -77,6 +77,11 @@ fn own(status: &ServerStatus) -> Vec<MetricFamily> {
         "Sessions that this server, as leader, did not open because there were too many.",
         status.transactions.sessions_refused,
     ));
+    families.push(counter(
+        "zab_links_overflowed_total",
+        "Links to other servers that were cut because too much waited for them.",
+        status.transactions.links_overflowed,
+    ));
     families.extend(own_gauges(status).map(|(name, help, value)| gauge(name, help, value)));
     families
 }

@@ -185,6 +185,12 @@ impl<S: CoreSink> Peers<S> {
         }
     }
 
+    /// See [`QuorumLinks::overflowed`].
+    #[must_use]
+    pub fn links_overflowed(&self) -> u64 {
+        self.quorum.overflowed()
+    }
+
     /// Carries out a task. Never waits.
     pub fn carry_out(&self, task: PeerTask) {
         match task {

@@ -228,6 +228,8 @@ pub struct Transactions {
     pub snapshots_sent: u64,
     /// Sessions that this server refused as leader.
     pub sessions_refused: u64,
+    /// Links to other servers that were cut because too much waited for them.
+    pub links_overflowed: u64,
 }
 
 /// How often something happened and how long it took: sum, extremes, and a histogram in steps of

@@ -178,8 +178,12 @@ impl Link {
         }
     }
 
+    pub(super) fn has_overflowed(&self) -> bool {
+        self.state.get() == State::Overflowed
+    }
+
     async fn overflowed(&self) {
-        while self.state.get() != State::Overflowed {
+        while !self.has_overflowed() {
             self.changed.notified().await;
         }
     }

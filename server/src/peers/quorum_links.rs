@@ -82,6 +82,7 @@ struct Shared {
     links: RefCell<BTreeMap<LinkId, Rc<Link>>>,
     /// Links accepted so far. Their number is their id, below those of the core's own links.
     accepted: Cell<u64>,
+    overflowed: Cell<u64>,
 }
 
 impl QuorumLinks {
@@ -97,6 +98,7 @@ impl QuorumLinks {
             }),
             links: RefCell::default(),
             accepted: Cell::new(0),
+            overflowed: Cell::new(0),
         });
         let links = Self { shared };
         links.listen_on(listener);
@@ -163,6 +165,12 @@ impl QuorumLinks {
         let links = self.shared.links.borrow();
         let meant = links.values().filter(|link| is_meant(link.member.get()));
         meant.map(|link| link.ensemble.get()).collect()
+    }
+
+    /// How many links were cut because too much waited for them.
+    #[must_use]
+    pub fn overflowed(&self) -> u64 {
+        self.shared.overflowed.get()
     }
 
     /// Sends SNAP, the tree, and its end mark. What is sent later follows behind.
@@ -336,6 +344,7 @@ async fn run(
         }
         Err(error) => error,
     };
+    shared.overflowed.update(|count| count + u64::from(link.has_overflowed()));
     if !link.is_closed() {
         tracing::info!(from = %link.peer(), reason = %end, "a quorum link ended");
     }

@@ -5,4 +5,5 @@
 mod stage;
 
 mod damage;
+mod limits;
 mod ports;

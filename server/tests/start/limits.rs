@@ -1,0 +1,88 @@
+//! Limits that only a whole server has.
+
+use std::path::Path;
+
+use jute::OpCode;
+use jute::request::SetDataRequest;
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::stage::{
+    Server, client_of, is_within_a_network_of_its_own, page, start_three, status, three_with_pages,
+    wait_for, wait_for_ensemble_id, within_a_runtime,
+};
+
+/// Three that are in step, with their ids, the leader first.
+fn ensemble(home: &Path, more: &str) -> Vec<(u64, Server)> {
+    let mut servers: Vec<_> =
+        (1..).zip(start_three(home, |id| three_with_pages(id) + more)).collect();
+    wait_for_ensemble_id(1);
+    let leader = wait_for("a leader", || status(1)?["leader_id"].as_u64());
+    servers.sort_by_key(|(id, _)| *id != leader);
+    servers
+}
+
+/// Nobody is given up for silence.
+const PATIENT: &str =
+    "initLimit=600\nsyncLimit=600\nminSessionTimeout=300000\nmaxSessionTimeout=300000\n";
+
+fn signal(server: &Server, signal: Signal) {
+    kill_process(Pid::from_child(&server.process), signal).unwrap();
+}
+
+fn metric(id: u64, name: &str) -> Option<u64> {
+    let page = page(&format!("127.0.0.1:{}", 7000 + id), "/metrics")?;
+    page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
+}
+
+#[test]
+fn a_link_that_is_cut_for_its_queue_is_counted() {
+    if !is_within_a_network_of_its_own("") {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let servers = ensemble(home.path(), &format!("{PATIENT}zab.linkQueueBytes=2000000\n"));
+    let cut = || metric(servers[0].0, "zab_links_overflowed_total").unwrap();
+    assert_eq!(cut(), 0);
+    signal(&servers[1].1, Signal::STOP);
+    within_a_runtime(async {
+        let client = client_of(servers[0].0).await;
+        // Far more than the buffers of two sockets take.
+        for _ in (0..200).take_while(|_| cut() == 0) {
+            client.set_data("/", &vec![0; 500_000], -1).await.unwrap();
+        }
+    });
+    assert_eq!(cut(), 1);
+}
+
+#[test]
+fn the_limit_of_outstanding_requests_is_one_of_all_shards_together() {
+    if !is_within_a_network_of_its_own("") {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let servers =
+        ensemble(home.path(), &format!("{PATIENT}zab.ioShards=4\nglobalOutstandingLimit=40\n"));
+    let leader = servers[0].0;
+    within_a_runtime(async {
+        // Shards take connections in turns: each gets one.
+        let mut clients = Vec::new();
+        for _ in 0..4 {
+            clients.push(client_of(leader).await);
+        }
+        servers[1..].iter().for_each(|(_, follower)| signal(follower, Signal::STOP));
+        let write = SetDataRequest { path: "/".into(), data: None, version: -1 };
+        let mut answers = Vec::new();
+        for (busy, client) in (1..).zip(&clients) {
+            answers.extend((0..100).map(|_| client.start(OpCode::SetData, &write)));
+            let taken = move || {
+                status(leader)?["outstanding_requests"].as_u64().filter(|it| *it >= 10 * busy)
+            };
+            let taken = tokio::task::spawn_blocking(move || wait_for("requests", taken));
+            assert_eq!(taken.await.unwrap(), 10 * busy);
+        }
+        servers[1..].iter().for_each(|(_, follower)| signal(follower, Signal::CONT));
+        for answer in answers {
+            answer.await.unwrap();
+        }
+    });
+}
