@@ -523,6 +523,7 @@ async fn receive(peer: &Peer, mut reader: ReadHalf<'_>, sink: impl CoreSink) -> 
         let end = speaker.take_in(peer.identity.belonging(), &mut buffer, &mut inputs).err();
         if !inputs.is_empty() {
             peer.heard.set(true);
+            inputs.iter().for_each(tell_of_far_round);
             sink.inputs(&mut inputs);
         }
         if let Some(error) = end {
@@ -530,6 +531,23 @@ async fn receive(peer: &Peer, mut reader: ReadHalf<'_>, sink: impl CoreSink) -> 
             return invalid(error);
         }
         buffer.reserve(4096);
+    }
+}
+
+/// An ensemble that began a round every second would be here after more than a century.
+const ROUND_HONEST_MAX: u64 = 1 << 32;
+
+/// Such a round is not refused: a Java server takes over any, and hears no vote of an earlier one
+/// from then on. One word to it would part it from us.
+fn tell_of_far_round(input: &replica::Input) {
+    if let replica::Input::Notification { from, notification } = input
+        && notification.round > ROUND_HONEST_MAX
+    {
+        tracing::warn!(
+            server = %from,
+            round = notification.round,
+            "a vote in a round that somebody has made up; elections go on from it"
+        );
     }
 }
 

@@ -1,13 +1,14 @@
 //! Which ports a server takes, on which addresses, with whom it speaks there, and how it stops.
 
 use std::fmt::Write as _;
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
 
 use client::{Acl, Client, Config, CreateMode, Id, Watch, permission};
+use zab::{Epoch, Notification, ServerId, ServerState, Vote, Zxid};
 
 use crate::stage::{
     PATIENCE, Server, ensemble_id, is_within_a_network_of_its_own, page, say, start_three, three,
@@ -266,4 +267,27 @@ fn connections_on_every_port_are_kept_alive_before_their_first_byte() {
         let shown = String::from_utf8(shown.unwrap().stdout).unwrap();
         assert!(shown.contains("timer:(keepalive"), "{port}: {shown}");
     }
+}
+
+#[test]
+fn a_round_far_ahead_is_told_of_at_a_bounded_rate_and_a_leader_is_elected() {
+    if !is_within_a_network_of_its_own("") {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let mut first = Server::start(home.path(), "1", Some(1), &three_with_pages(1));
+    first.wait_for_line(&["started", "clients"]);
+    let vote = Vote { epoch: Epoch(0), zxid: Zxid::ZERO, leader: ServerId(1) };
+    let (state, configuration) = (ServerState::Looking, bytes::Bytes::new());
+    let far = Notification { state, vote, round: 1 << 62, configuration, place: None };
+    // The version of the protocol, who it says to be, and where.
+    let greeting =
+        [&(-65_536_i64).to_be_bytes()[..], &3_i64.to_be_bytes(), b"\0\0\0\x0e127.0.0.1:2383"];
+    let mut stranger = TcpStream::connect("127.0.0.1:2381").unwrap();
+    stranger.write_all(&greeting.concat()).unwrap();
+    stranger.write_all(&shell::wire::encode_notification(&far, "").repeat(1000)).unwrap();
+    first.wait_for_line(&["WARN", "made up", "4611686018427387904"]);
+    let _second = Server::start(home.path(), "2", Some(2), &three_with_pages(2));
+    first.wait_until_serving("127.0.0.1:2181");
+    assert!(first.log().matches("made up").count() < 1000);
 }
