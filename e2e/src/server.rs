@@ -294,12 +294,20 @@ impl Server {
         self.wait_for_end()
     }
 
-    /// Pauses the process; only [`kill`](Self::kill) helps afterwards.
+    /// Pauses the process; only [`resume`](Self::resume) or [`kill`](Self::kill) help afterwards.
     ///
     /// # Errors
     /// When it has ended.
     pub fn pause(&self) -> Result<()> {
         self.process.pause()
+    }
+
+    /// Lets a paused process go on.
+    ///
+    /// # Errors
+    /// When it has ended.
+    pub fn resume(&self) -> Result<()> {
+        self.process.signal(Signal::CONT)
     }
 
     /// Kills the process at once, as a crash would, and waits for its end.

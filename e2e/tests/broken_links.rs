@@ -27,8 +27,11 @@ use tokio::task::JoinHandle;
 /// after 0.2, 0.6, 1.4, 3.0 and 6.2 s).
 const LASTING: [Duration; 2] = [Duration::from_millis(2700), Duration::from_millis(5500)];
 
-/// Every member should serve again within 10 s. On a machine that does other things as well it may
-/// take longer; what is broken takes minutes, or for ever.
+/// Every member should serve again within this. Each recovery is printed against it.
+const GOAL: Duration = Duration::from_secs(10);
+
+/// On a machine that does other things as well it may take longer; what is broken takes minutes, or
+/// for ever.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// How long a server may take to start and be in step: a JVM on such a machine was seen to take
@@ -46,6 +49,8 @@ enum Fault {
     Kill(u8),
     /// A member stops as asked to and is started again.
     Stop(u8),
+    /// A member stands still (SIGSTOP) with all its connections open, and goes on.
+    Pause(u8),
 }
 
 /// A java member was out for minutes: the leader of ours announced itself so often that it never
@@ -75,14 +80,18 @@ fn three_of_any_mixture_bear_every_fault() {
     }
 }
 
-/// One of the above, named in `BROKEN_LINKS` as its kinds and its leader: `jzj2`.
+/// One of the above, named in `BROKEN_LINKS` as its kinds and its leader: `jzj2`. With
+/// `FAULT=Pause` it bears that kind alone.
 #[test]
 #[ignore = "one story of the long form"]
 fn one_mixture_bears_every_fault() {
     let name = std::env::var("BROKEN_LINKS").expect("BROKEN_LINKS=jzj2");
     let kinds: Vec<_> = name.chars().filter_map(kind_of).collect();
     let leader = name.chars().find_map(|c| c.to_digit(10)).expect("the leader's id");
-    let faults = all_faults(u8::try_from(kinds.len()).unwrap());
+    let mut faults = all_faults(u8::try_from(kinds.len()).unwrap());
+    let only = std::env::var("FAULT").unwrap_or_default();
+    faults.retain(|fault| format!("{fault:?}").starts_with(&only));
+    assert!(!faults.is_empty(), "there is no fault {only}");
     tell(&name, &kinds, u8::try_from(leader).unwrap(), &LASTING, &faults);
 }
 
@@ -121,7 +130,7 @@ fn all_faults(members: u8) -> Vec<Fault> {
             let others = (1..=members).filter(|other| *other != id);
             faults.extend(others.map(|other| Fault::One(id, other, link)));
         }
-        faults.extend([Fault::Kill(id), Fault::Stop(id)]);
+        faults.extend([Fault::Kill(id), Fault::Stop(id), Fault::Pause(id)]);
     }
     faults
 }
@@ -166,22 +175,24 @@ impl Told {
         self.make_lead(leader, &ids)?;
         let load = self.load(&ids);
         let mut slowest = (Duration::ZERO, None);
+        let mut late = 0;
         for fault in faults {
             for lasting in lasting {
                 self.make_lead(leader, &ids)?;
                 let took = self.bear(*fault, *lasting, &ids).with_context(|| {
                     format!("{fault:?} for {lasting:?} while member {leader} leads")
                 })?;
+                late += u32::from(took > GOAL);
                 if took > slowest.0 {
                     slowest = (took, Some(*fault));
                 }
                 // What a single link does to an ensemble does not depend on how long it lasts.
-                if !matches!(fault, Fault::All(..)) {
+                if !matches!(fault, Fault::All(..) | Fault::Pause(_)) {
                     break;
                 }
             }
         }
-        self.note(&format!("the slowest: {slowest:?}"));
+        self.note(&format!("{late} took longer than {GOAL:?}; the slowest: {slowest:?}"));
         self.nothing_is_lost(load, &ids)
     }
 
@@ -234,15 +245,17 @@ impl Told {
             Fault::All(id, link) => links.set_all_of(id, link),
             Fault::Kill(id) => self.ensemble.kill(id)?,
             Fault::Stop(id) => self.ensemble.terminate(id)?,
+            Fault::Pause(id) => self.ensemble.running(id)?.pause()?,
         }
         std::thread::sleep(lasting);
         match fault {
             Fault::One(..) | Fault::All(..) => self.ensemble.links().heal(),
             Fault::Kill(id) | Fault::Stop(id) => self.ensemble.start(id)?,
+            Fault::Pause(id) => self.ensemble.running(id)?.resume()?,
         }
         let healed = Instant::now();
         let patience = match fault {
-            Fault::One(..) | Fault::All(..) => PATIENCE,
+            Fault::One(..) | Fault::All(..) | Fault::Pause(_) => PATIENCE,
             Fault::Kill(_) | Fault::Stop(_) => STARTING,
         };
         let leader = self.ensemble.wait_until_whole(ids, patience)?;
@@ -250,7 +263,10 @@ impl Told {
             self.write_through(*id)?;
         }
         let took = healed.elapsed();
-        self.note(&format!("{fault:?} for {lasting:.1?}: {took:.1?}, member {leader} leads"));
+        let verdict = if took > GOAL { "BEYOND" } else { "within" };
+        self.note(&format!(
+            "{fault:?} for {lasting:.1?}: {took:.1?}, {verdict} {GOAL:?}, member {leader} leads"
+        ));
         for id in ids {
             self.ensemble.ensure_runs(*id)?;
         }
