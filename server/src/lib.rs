@@ -5,8 +5,9 @@ pub mod log_limit;
 pub mod shutdown;
 pub mod telemetry;
 
-pub mod listening;
 pub mod newcomers;
+
+pub mod listening;
 
 pub mod liveness;
 pub mod process_stats;

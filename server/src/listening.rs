@@ -10,10 +10,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use rustix::io::Errno;
 use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 
 use crate::config::HostPort;
+use crate::newcomers;
 
 /// Pause after a connection that could not be accepted: out of file descriptors, for instance,
 /// trying again at once would only spin.
@@ -72,7 +74,15 @@ impl Listener {
     /// # Errors
     /// As the system says; the next call may succeed.
     pub async fn accept(&mut self) -> io::Result<(TcpStream, SocketAddr)> {
-        poll_fn(|context| self.poll_accept(context)).await
+        if newcomers::is_short() {
+            // Who came last is heard, and who lost its place is closed, before another one comes.
+            tokio::task::yield_now().await;
+        }
+        poll_fn(|context| self.poll_accept(context)).await.inspect_err(|error| {
+            if matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE)) {
+                newcomers::run_short();
+            }
+        })
     }
 
     fn poll_accept(
@@ -148,7 +158,7 @@ fn socket(address: SocketAddr, backlog: u32) -> io::Result<TcpListener> {
 
 /// Whether the host has no such address, or no such family of addresses.
 fn is_absent(error: &io::Error) -> bool {
-    let family = rustix::io::Errno::AFNOSUPPORT.raw_os_error();
+    let family = Errno::AFNOSUPPORT.raw_os_error();
     error.kind() == io::ErrorKind::AddrNotAvailable || error.raw_os_error() == Some(family)
 }
 

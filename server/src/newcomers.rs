@@ -3,16 +3,44 @@
 //! Nobody is turned away. Who comes when all places are taken gets that of the one who has said
 //! nothing for longest: a server or a browser says what it wants at once, so it is those that only
 //! sit there who lose theirs, and no number of them keeps anybody out.
+//!
+//! When the process runs out of file descriptors, they give theirs back: see [`run_short`].
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
+
+/// Places of a port while descriptors are short: the other voters of five may come at once.
+const PLACES_WHILE_SHORT: usize = 4;
+
+/// How long that lasts: enough for an election, and not long for clients that come in crowds.
+const SHORTAGE: Duration = Duration::from_secs(10);
+
+/// All ports, and when descriptors ran out last. They belong to the process, and so do these.
+static PORTS: Mutex<Vec<Weak<Places>>> = Mutex::new(Vec::new());
+static RAN_SHORT: Mutex<Option<Instant>> = Mutex::new(None);
+
+/// There was no descriptor left: all ports have few places for a while. Else a flood would take
+/// each one that becomes free, and none would be there for a link to a leader, or for an epoch.
+pub fn run_short() {
+    *RAN_SHORT.lock() = Some(Instant::now());
+    for port in PORTS.lock().iter().filter_map(Weak::upgrade) {
+        port.taken.lock().keep_newest(PLACES_WHILE_SHORT);
+    }
+}
+
+/// Whether that while lasts.
+#[must_use]
+pub fn is_short() -> bool {
+    RAN_SHORT.lock().is_some_and(|at| at.elapsed() < SHORTAGE)
+}
 
 /// The places of one port. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -32,6 +60,14 @@ struct Taken {
     places: BTreeMap<u64, (IpAddr, oneshot::Sender<Infallible>)>,
 }
 
+impl Taken {
+    fn keep_newest(&mut self, count: usize) {
+        while self.places.len() > count {
+            self.places.pop_first();
+        }
+    }
+}
+
 /// One connection's place; free again when dropped.
 #[derive(Debug)]
 pub struct Newcomer {
@@ -45,7 +81,11 @@ impl Newcomers {
     /// So many places, at least one.
     #[must_use]
     pub fn new(per_address_max: usize, all_max: usize) -> Self {
-        Self(Arc::new(Places { per_address_max, all_max, taken: Mutex::default() }))
+        let places = Arc::new(Places { per_address_max, all_max, taken: Mutex::default() });
+        let mut ports = PORTS.lock();
+        ports.retain(|port| port.strong_count() > 0);
+        ports.push(Arc::downgrade(&places));
+        Self(places)
     }
 
     /// A place for a connection from `address`.
@@ -66,6 +106,9 @@ impl Newcomers {
         let number = taken.next;
         taken.next += 1;
         taken.places.insert(number, (address, keep));
+        if is_short() {
+            taken.keep_newest(PLACES_WHILE_SHORT);
+        }
         drop(taken);
         Newcomer { number, stays: Some(displaced), places: self.0.clone() }
     }

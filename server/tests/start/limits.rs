@@ -1,10 +1,14 @@
 //! Limits that only a whole server has.
 
+use std::collections::VecDeque;
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::time::Duration;
 
 use jute::OpCode;
 use jute::request::SetDataRequest;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 
 use crate::stage::{
     Server, client_of, is_within_a_network_of_its_own, page, start_three, status, three_with_pages,
@@ -83,6 +87,54 @@ fn the_limit_of_outstanding_requests_is_one_of_all_shards_together() {
         servers[1..].iter().for_each(|(_, follower)| signal(follower, Signal::CONT));
         for answer in answers {
             answer.await.unwrap();
+        }
+    });
+}
+
+/// Connects to all ports of a server again and again, and says nothing, until `end` is hung up.
+fn flood(id: u64, end: &Receiver<()>) {
+    let (mut held, pause) = (VecDeque::new(), Duration::from_millis(20));
+    while end.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
+        for port in [2180, 2280, 2380, 7000] {
+            let address = SocketAddr::from(([127, 0, 0, 1], u16::try_from(port + id).unwrap()));
+            held.extend(TcpStream::connect_timeout(&address, pause));
+        }
+        // This process may have only 1024 descriptors.
+        held.drain(..held.len().saturating_sub(400));
+    }
+}
+
+#[test]
+fn servers_whose_descriptors_a_flood_has_taken_elect_a_leader_and_go_on() {
+    if !is_within_a_network_of_its_own("") {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let mut servers = ensemble(home.path(), "zab.ioShards=1\n");
+    let leader = servers.remove(0);
+    let mut floods = Vec::new();
+    for &(id, ref server) in &servers {
+        // Behind its back, so that no reserve helps: as when the system has none left.
+        let few = Rlimit { current: Some(64), maximum: Some(64) };
+        prlimit(Some(Pid::from_child(&server.process)), Resource::Nofile, few).unwrap();
+        let (goes_on, end) = channel();
+        std::thread::spawn(move || flood(id, &end));
+        floods.push(goes_on);
+        server.wait_for_line(&["Too many open files"]);
+    }
+    let roles = |server: &Server| {
+        let log = server.log();
+        log.matches(" leading ").count() + log.matches(" following ").count()
+    };
+    let before = [roles(&servers[0].1), roles(&servers[1].1)];
+    drop(leader);
+    for ((_, server), before) in servers.iter().zip(before) {
+        wait_for("another leader", || (roles(server) > before).then_some(()));
+    }
+    drop(floods);
+    within_a_runtime(async {
+        for (id, _) in &servers {
+            client_of(*id).await.set_data("/", b"on", -1).await.unwrap();
         }
     });
 }
