@@ -10,14 +10,20 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use socket2::{Domain, Protocol, Socket, Type};
+use rustix::io::Errno;
+use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 
 use crate::config::HostPort;
+use crate::newcomers;
 
 /// Pause after a connection that could not be accepted: out of file descriptors, for instance,
 /// trying again at once would only spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Silence after which the system asks whether the other side is there, and how often it does then.
+const KEEPALIVE: Duration = Duration::from_secs(60);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The sockets of one port.
 #[derive(Debug)]
@@ -68,7 +74,15 @@ impl Listener {
     /// # Errors
     /// As the system says; the next call may succeed.
     pub async fn accept(&mut self) -> io::Result<(TcpStream, SocketAddr)> {
-        poll_fn(|context| self.poll_accept(context)).await
+        if newcomers::is_short() {
+            // Who came last is heard, and who lost its place is closed, before another one comes.
+            tokio::task::yield_now().await;
+        }
+        poll_fn(|context| self.poll_accept(context)).await.inspect_err(|error| {
+            if matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE)) {
+                newcomers::run_short();
+            }
+        })
     }
 
     fn poll_accept(
@@ -134,6 +148,9 @@ fn socket(address: SocketAddr, backlog: u32) -> io::Result<TcpListener> {
     }
     // A restarted server must get its port back while old connections still linger.
     socket.set_reuse_address(true)?;
+    // Every connection inherits it: a path that is dead is noticed though nothing is sent on it.
+    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE_INTERVAL);
+    socket.set_tcp_keepalive(&keepalive)?;
     socket.bind(&address.into())?;
     socket.listen(i32::try_from(backlog).unwrap_or(i32::MAX))?;
     TcpListener::from_std(socket.into())
@@ -141,7 +158,7 @@ fn socket(address: SocketAddr, backlog: u32) -> io::Result<TcpListener> {
 
 /// Whether the host has no such address, or no such family of addresses.
 fn is_absent(error: &io::Error) -> bool {
-    let family = rustix::io::Errno::AFNOSUPPORT.raw_os_error();
+    let family = Errno::AFNOSUPPORT.raw_os_error();
     error.kind() == io::ErrorKind::AddrNotAvailable || error.raw_os_error() == Some(family)
 }
 

@@ -55,9 +55,10 @@ const QUIET_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// When it cannot start: the configuration, the data directory or a port is not usable.
 pub async fn run(config: Config, environment: BTreeMap<String, String>) -> anyhow::Result<()> {
-    match identity::obey(&config, &environment)? {
+    let mut log_owner = volume::log_owner(&config.process.data_log_dir);
+    match identity::obey(&config, &environment, &mut log_owner)? {
         Some((id, hold)) => hold_still(Rc::new(config), id, hold).await,
-        None => take_part(config, environment).await,
+        None => take_part(config, environment, log_owner).await,
     }
 }
 
@@ -77,12 +78,13 @@ async fn hold_still(config: Rc<Config>, id: ServerId, hold: Hold) -> anyhow::Res
 async fn take_part(
     mut config: Config,
     environment: BTreeMap<String, String>,
+    log_owner: Option<ServerId>,
 ) -> anyhow::Result<()> {
     process_stats::raise_open_files_max();
     // Before anything is written: `myid` would make a wrong directory look like the right one.
     store::placement::check(&config.process.data_dir, &config.process.data_log_dir)?;
     let id = identity::server_id(&config, &environment)?;
-    identity::check_log(&config, id)?;
+    identity::check_log(&config, id, log_owner)?;
     config.adopt(id)?;
     let config = Rc::new(config);
     let initialize = identity::initialize(&config.process, &environment);
@@ -94,13 +96,14 @@ async fn take_part(
     tokio::task::spawn_local(beat(monitor.heartbeat(), core.clone()));
     let shown = monitor.clone();
     serve_pages(&config, move || shown.status()).await?;
-    let recovering = recover(&config, initialize);
+    let recovering = recover(&config, id, initialize);
     let recovered = unless_stopped(&mut shutdown, "the data are read", recovering).await;
     let Some(recovered) = recovered else { return Ok(()) };
     let (store, recovered) = recovered?;
 
     let known = Known::find(&config, id, &recovered);
-    if known.is_some() && config.process.data_log_dir != config.process.data_dir {
+    let is_log_apart = config.process.data_log_dir != config.process.data_dir;
+    if known.is_some() && is_log_apart && log_owner.is_none() {
         volume::own_log(&config.process.data_log_dir, id)?;
     }
     let tree = SharedTree::new(recovered.tree);
@@ -228,15 +231,16 @@ fn acceptor(
 /// Opens the store, on a thread of its own; says what was found.
 async fn recover(
     config: &Config,
+    id: ServerId,
     initialize: Initialize,
 ) -> anyhow::Result<(Store, store::Recovered)> {
-    let process = config.process.clone();
+    let config = config.clone();
     let start = Instant::now();
     let (done, opened) = tokio::sync::oneshot::channel();
     std::thread::Builder::new()
         .name("recovery".to_owned())
         // Nobody waits any more only when the server stops.
-        .spawn(move || drop(done.send(open_store(&process, &initialize))))
+        .spawn(move || drop(done.send(open_store(&config, id, &initialize))))
         .context("start a thread")?;
     let (store, recovered) = opened.await.context("the recovery thread ended")??;
     tracing::info!(
@@ -251,7 +255,12 @@ async fn recover(
     for (path, what) in &recovered.report.snapshots_skipped {
         tracing::warn!(path = %path.display(), what, "a snapshot cannot be read; the log made up for it");
     }
-    if recovered.epochs.is_promise_beyond_belief() {
+    if let Some(note) = &recovered.report.set_aside {
+        tracing::error!(
+            "this server has no vote until a leader has given it everything: the files {note}. \
+             Nothing was deleted; see \"When a log is damaged\" in the README"
+        );
+    } else if recovered.epochs.is_promise_beyond_belief() {
         tracing::warn!(
             accepted = %recovered.epochs.accepted,
             "acceptedEpoch is far ahead of currentEpoch: no leader will believe it; the README says how to repair it"
@@ -266,9 +275,11 @@ async fn recover(
 }
 
 fn open_store(
-    process: &ProcessConfig,
+    config: &Config,
+    id: ServerId,
     initialize: &Initialize,
 ) -> anyhow::Result<(Store, store::Recovered)> {
+    let process = &config.process;
     let strangers = store::placement::strangers(&process.data_dir, &process.data_log_dir);
     if !strangers.is_empty() {
         tracing::warn!(?strangers, "not ours, and left alone");
@@ -288,7 +299,8 @@ fn open_store(
         wall_ms: wall_ms(),
         hash_seed: draw(),
     };
-    let opened = Store::open(Arc::new(disk), options)?;
+    let file = config.ensemble.members.as_ref().map(membership::Members::configuration);
+    let opened = shell::open_store(Arc::new(disk), options, id, file.as_ref(), config.notation())?;
     initialize.done().context("remove the file that allowed to start from nothing")?;
     Ok(opened)
 }
