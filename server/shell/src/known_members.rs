@@ -16,6 +16,10 @@ pub fn known_members(file: Configuration, recovered: &Recovered) -> Configuratio
     let saved = recovered.members.as_ref();
     let read = |text: &Bytes| AsText.in_text(text);
     let in_force = saved.and_then(|it| read(&it.in_force));
+    let logged = recovered.tree.config().and_then(|text| read(&Bytes::copy_from_slice(text)));
+    // The name of the file says that this one is committed, and the log says what it is.
+    let named = logged.clone().filter(|it| it.version == known.in_force.version);
+    let in_force = named.into_iter().chain(in_force).max_by_key(|it| it.version);
     // The file that was written down may be lost. What the log alone says then is not the newest
     // change only: that before it is in force, whatever becomes of this one, and a majority of what
     // the configuration file says may have nobody in common with one of those.
@@ -33,7 +37,6 @@ pub fn known_members(file: Configuration, recovered: &Recovered) -> Configuratio
         known.in_force = newer;
     }
     // What is in the log may be committed or not: both are asked until that is known.
-    let logged = recovered.tree.config().and_then(|text| read(&Bytes::copy_from_slice(text)));
     let next = saved.and_then(|it| read(it.next.as_ref()?));
     let known_too = [saved_in_force, logged, next].into_iter().flatten();
     let newest = known_too.max_by_key(|it| it.version);

@@ -63,6 +63,10 @@ fn a_log_with_two_changes_says_who_is_in_force_when_that_is_written_nowhere_else
     let known = known_members(file, &open().1);
     assert!(known.in_force.ensemble.is_voter(ServerId(2)));
     assert!(known.next.unwrap().ensemble.is_voter(ServerId(3)));
+
+    // Nor does a file count that names others under the version of the last change.
+    let damaged = AsText.in_text(&Bytes::from("server.1=s1:2888:3888\nversion=100000002")).unwrap();
+    assert!(known_members(damaged, &open().1).in_force.ensemble.is_voter(ServerId(3)));
 }
 
 #[test]
