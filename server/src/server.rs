@@ -99,7 +99,7 @@ async fn take_part(
     let Some(recovered) = recovered else { return Ok(()) };
     let (store, recovered) = recovered?;
 
-    let known = Known::find(&config, id, &recovered);
+    let known = Known::find(&config, id, &recovered)?;
     if known.is_some() && config.process.data_log_dir != config.process.data_dir {
         volume::own_log(&config.process.data_log_dir, id)?;
     }

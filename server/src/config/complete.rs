@@ -22,6 +22,8 @@ pub struct Config {
     pub ensemble: EnsembleConfig,
     /// This process only.
     pub process: ProcessConfig,
+    /// The file that `dynamicConfigFile` names.
+    pub dynamic_file: Option<PathBuf>,
     /// What its operator says, if it has one.
     pub orders: Option<Orders>,
     /// What was odd but can be lived with: one sentence each, to be logged.
@@ -99,7 +101,9 @@ impl Config {
         }
         warnings.extend(ensemble.warnings());
         warnings.dedup();
-        Ok(Self { ensemble, process, orders: None, warnings })
+        let dynamic_file =
+            settings.get(&keys::DYNAMIC_CONFIG_FILE).map(|it| PathBuf::from(&it.value));
+        Ok(Self { ensemble, process, dynamic_file, orders: None, warnings })
     }
 
     /// Takes from the own `server.N` line what belongs to this process, once the id is known.
@@ -140,6 +144,11 @@ impl Config {
             self.process.client = client.clone();
         }
         self.need_client_port()
+    }
+
+    /// The file in which the members stand.
+    pub(super) fn members_file(&self) -> &Path {
+        self.dynamic_file.as_ref().unwrap_or(&self.process.file)
     }
 
     /// That no `server.N` line is that of this server.

@@ -7,6 +7,7 @@ use store::Recovered;
 use zab::{Configuration, Configurations, EPOCH_LENGTH_MAX, Epoch, Fixed, Joiners, ServerId, Zxid};
 
 use super::complete::Config;
+use super::error::{Error, Place};
 
 /// See the module.
 #[derive(Clone, Debug)]
@@ -22,11 +23,19 @@ pub struct Known {
 impl Known {
     /// For member `id`, from its files and from what it found. None on a standalone server.
     ///
+    /// # Errors
+    /// When damaged files would have a member of an ensemble run standalone.
+    ///
     /// # Panics
     /// When the files have no line for `id`: see [`Config::adopt`].
-    #[must_use]
-    pub fn find(config: &Config, id: ServerId, recovered: &Recovered) -> Option<Self> {
-        let files = config.ensemble.members.as_ref()?;
+    pub fn find(
+        config: &Config,
+        id: ServerId,
+        recovered: &Recovered,
+    ) -> Result<Option<Self>, Error> {
+        let Some(files) = &config.ensemble.members else {
+            return check_standalone(config, recovered).map(|()| None);
+        };
         let configurations = match config.ensemble.reconfig {
             Some(_) => known_members(files.configuration(), recovered),
             None => Configurations::new(files.configuration()),
@@ -43,7 +52,7 @@ impl Known {
         let accepted = recovered.epochs.accepted;
         let odd = [known.difference(config), unheard_of(files.version(), accepted)];
         odd.into_iter().flatten().for_each(|it| tracing::warn!("{it}"));
-        Some(known)
+        Ok(Some(known))
     }
 
     /// A sentence for people when the files name others than the ensemble has.
@@ -59,6 +68,31 @@ impl Known {
             )
         })
     }
+}
+
+/// Alone, a member would write under zxids that its ensemble uses for other things, and nobody
+/// could tell when it is back. So it takes a file that says nothing of an ensemble.
+fn check_standalone(config: &Config, recovered: &Recovered) -> Result<(), Error> {
+    let saved = recovered.members.as_ref().map(|it| &it.in_force[..]);
+    let texts = saved.into_iter().chain(recovered.tree.config());
+    let found: Vec<_> = texts.filter_map(|text| Members::read(text).ok()).collect();
+    let alone = config.ensemble.alone;
+    let Some(other) = found.iter().flat_map(Members::voters).find(|id| Some(*id) != alone) else {
+        return Ok(());
+    };
+    if alone.is_none() && config.dynamic_file.is_none() && config.ensemble.reconfig.is_none() {
+        tracing::warn!(
+            "running standalone on the data of an ensemble: they must never go back to it"
+        );
+        return Ok(());
+    }
+    let problem = format!(
+        "server.{other}: missing; the data are of an ensemble in which it votes, and this server \
+         would run standalone. Restore the lines of all members; or, for a copy that never goes \
+         back there, use a zoo.cfg with clientPort and without server.N, dynamicConfigFile and \
+         reconfigEnabled"
+    );
+    Err(Error::new(Place::File(config.members_file().to_owned()), problem))
 }
 
 /// A sentence for people when files have a version of an epoch that this server has not heard of,
@@ -111,6 +145,7 @@ impl Config {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::path::Path;
     use std::sync::Arc;
 
@@ -135,7 +170,32 @@ mod tests {
         );
         let settings = Settings::parse(Path::new("zoo.cfg"), file.as_bytes()).unwrap();
         let config = Config::interpret(settings, None, 2).unwrap();
-        Known::find(&config, ServerId(1), &open().1).unwrap()
+        Known::find(&config, ServerId(1), &open().1).unwrap().unwrap()
+    }
+
+    const TWO: &str = "server.1=a:1:2:participant;0.0.0.0:3\nserver.2=b:1:2:participant;0.0.0.0:3";
+
+    /// Starts server 1 with these lines, on data that name [`TWO`].
+    fn start(home: &Path, lines: &str) -> Result<Option<Known>, Error> {
+        let open = || {
+            let disk = OsDisk::open(home, home).unwrap();
+            Store::open(Arc::new(disk), Options::default()).unwrap()
+        };
+        let in_force = Bytes::from(format!("{TWO}\nversion=100000001"));
+        open().0.save_members(&SavedMembers { in_force, next: None }).unwrap();
+        let file = home.join("zoo.cfg");
+        fs::write(&file, format!("dataDir=/d\ninitLimit=5\nsyncLimit=2\n{lines}\n")).unwrap();
+        Known::find(&Config::load(&file, &[].into()).unwrap(), ServerId(1), &open().1)
+    }
+
+    #[test]
+    fn the_data_of_an_ensemble_run_standalone_only_by_a_file_that_says_nothing_of_one() {
+        let home = tempfile::tempdir().unwrap();
+        for left in ["server.1=a:1:2", "dynamicConfigFile=/dev/null", "reconfigEnabled=true"] {
+            let refused = start(home.path(), &format!("clientPort=3\n{left}")).unwrap_err();
+            assert!(refused.to_string().contains("would run standalone"), "{refused}");
+        }
+        assert!(start(home.path(), "clientPort=3").unwrap().is_none());
     }
 
     /// Otherwise no restart would bring another member (ZOOKEEPER-2819, 3814).
