@@ -18,8 +18,9 @@ mod process;
 
 mod complete;
 
-mod known;
 pub mod written;
+
+mod known;
 
 pub(crate) mod in_force;
 

@@ -8,6 +8,7 @@ use zab::{Configuration, Configurations, EPOCH_LENGTH_MAX, Epoch, Fixed, Joiners
 
 use super::complete::Config;
 use super::error::{Error, Place};
+use super::written;
 
 /// See the module.
 #[derive(Clone, Debug)]
@@ -21,7 +22,8 @@ pub struct Known {
 }
 
 impl Known {
-    /// For member `id`, from its files and from what it found. None on a standalone server.
+    /// For member `id`, from its files and from what it found. None on a standalone server. Files
+    /// that say something else than the data under the same version are written anew.
     ///
     /// # Errors
     /// When damaged files would have a member of an ensemble run standalone.
@@ -52,19 +54,36 @@ impl Known {
         let accepted = recovered.epochs.accepted;
         let odd = [known.difference(config), unheard_of(files.version(), accepted)];
         odd.into_iter().flatten().for_each(|it| tracing::warn!("{it}"));
+        known.mend(config, files);
         Ok(Some(known))
+    }
+
+    /// Apache ZooKeeper, if it takes over, believes the files. It would find out that they are old,
+    /// but not that they are wrong.
+    fn mend(&self, config: &Config, files: &Members) {
+        let read = |it: &Configuration| Members::read(&it.text).ok();
+        let is_other = |it: &Members| it.version() == files.version() && it.file() != files.file();
+        let Some(in_force) = read(&self.configurations.in_force).filter(is_other) else { return };
+        let next = self.configurations.next.as_ref().and_then(read);
+        if let Err(error) = written::write(&config.process.file, self.id, &in_force, next.as_ref())
+        {
+            let file = config.members_file().display();
+            tracing::warn!(%error, "{file} stays wrong: do not start Apache ZooKeeper with it");
+        }
     }
 
     /// A sentence for people when the files name others than the ensemble has.
     fn difference(&self, config: &Config) -> Option<String> {
-        let files = config.ensemble.members.as_ref()?.configuration();
+        let files = config.ensemble.members.as_ref()?;
         let counts = &self.configurations.in_force;
-        (files.ensemble != counts.ensemble || files.places != counts.places).then(|| {
+        (files.file() != Members::read(&counts.text).ok()?.file()).then(|| {
             format!(
                 "{} names other members than the ensemble has since {}, which count; they are \
-                 changed by reconfig",
-                config.process.file.display(),
-                counts.version
+                 changed by reconfig. An edit by hand counts only under a version above {:x}, which \
+                 is the end of the name of dynamicConfigFile",
+                config.members_file().display(),
+                counts.version,
+                counts.version.0
             )
         })
     }
@@ -213,5 +232,15 @@ mod tests {
         assert_eq!(unheard_of(version, Epoch(9)), None);
         // It is new here, and was given the files of the others.
         assert_eq!(unheard_of(version, Epoch(0)), None);
+    }
+
+    #[test]
+    fn a_dynamic_file_that_has_lost_a_line_is_written_anew_at_the_start() {
+        let home = tempfile::tempdir().unwrap();
+        let dynamic = home.path().canonicalize().unwrap().join("zoo.cfg.dynamic.100000001");
+        fs::write(&dynamic, "server.1=a:1:2;3").unwrap();
+        let keys = "reconfigEnabled=true\nstandaloneEnabled=false\ndynamicConfigFile";
+        start(home.path(), &format!("{keys}={}", dynamic.display())).unwrap();
+        assert_eq!(fs::read_to_string(dynamic).unwrap(), TWO);
     }
 }

@@ -47,8 +47,11 @@ pub fn write(
     let dynamic = beside(&file, &format!(".dynamic.{:x}", in_force.version().0));
     let before = fs::read(&file)?;
     let after = edited(&before, &dynamic, own.client.is_some())?;
-    if before != after {
+    let found = fs::read(&dynamic).ok().and_then(|text| Members::read(&text).ok());
+    if found.is_none_or(|found| found.file() != in_force.file()) {
         replace(&dynamic, in_force.file().as_bytes())?;
+    }
+    if before != after {
         if !names_dynamic_file(&before) {
             replace(&beside(&file, ".bak"), &before)?;
         }
