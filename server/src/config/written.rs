@@ -128,7 +128,7 @@ mod tests {
         let before = "# ours\ntickTime=2000\nserver.1=a:1:2\nserver.2=b:\\\n  1:2\nclientPort=3\n\
                       peerType=observer\ndataDir=/d";
         fs::write(&file, before).unwrap();
-        fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o400)).unwrap();
 
         write(&file, ServerId(1), &members("0"), Some(&members("100000005"))).unwrap();
         let next = fs::read_to_string(home.join("zoo.cfg.dynamic.next")).unwrap();
@@ -144,7 +144,7 @@ mod tests {
         assert_eq!(fs::read_to_string(&file).unwrap(), expected);
         assert_eq!(fs::read_to_string(home.join("zoo.cfg.bak")).unwrap(), before);
         for name in ["zoo.cfg", "zoo.cfg.bak"] {
-            assert_eq!(fs::metadata(home.join(name)).unwrap().permissions().mode() & 0o777, 0o600);
+            assert_eq!(fs::metadata(home.join(name)).unwrap().permissions().mode() & 0o777, 0o400);
         }
 
         // A server that has left keeps the file by which it can start.

@@ -92,10 +92,13 @@ fn write_line(path: PathBuf, line: &dyn std::fmt::Display) -> Result<()> {
 pub fn replace(path: &Path, content: &[u8], mode: Option<u32>) -> io::Result<()> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(TEMPORARY);
-    let mut file = fs::File::create(&temporary)?;
+    // A crash may have left one that nobody may write.
+    let mut file = fs::File::create(&temporary).or_else(|error| {
+        fs::remove_file(&temporary).map_err(|_| error)?;
+        fs::File::create(&temporary)
+    })?;
     if let Some(mode) = mode {
-        // Its owner may write: a crash may leave it here.
-        file.set_permissions(fs::Permissions::from_mode(mode | 0o200))?;
+        file.set_permissions(fs::Permissions::from_mode(mode))?;
     }
     file.write_all(content)?;
     file.sync_all()?;
