@@ -46,7 +46,10 @@ pub fn obey(
     environment: &BTreeMap<String, String>,
 ) -> anyhow::Result<Option<(ServerId, Hold)>> {
     let Some(orders) = config.orders else { return Ok(None) };
-    let Some((id, _)) = given_id(config, environment)? else { return Ok(None) };
+    let Some((id, _)) = given_id(config, environment)? else {
+        let stored = read_id(&config.process.data_dir.join("myid"))?;
+        return Ok(stored.filter(|id| orders.fenced == Some(*id)).map(|id| (id, Hold::Fenced)));
+    };
     if orders.fenced == Some(id) {
         return Ok(Some((id, Hold::Fenced)));
     }

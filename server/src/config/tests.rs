@@ -473,3 +473,15 @@ fn pages_are_wanted_when_a_key_says_so() {
         assert_eq!(config.process.pages.unwrap().demand, demand, "{line}");
     }
 }
+
+#[test]
+fn a_server_is_fenced_also_when_only_myid_says_who_it_is() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut config = parse(THREE).unwrap();
+    config.process.data_dir = directory.path().to_owned();
+    config.orders = Some(Orders { fenced: Some(ServerId(1)), anew: None });
+    for (id, held) in [("1", Some((ServerId(1), identity::Hold::Fenced))), ("2", None)] {
+        fs::write(directory.path().join("myid"), id).unwrap();
+        assert_eq!(identity::obey(&config, &environment(&[])).unwrap(), held);
+    }
+}
