@@ -156,7 +156,14 @@ fn shared_address(servers: &BTreeMap<ServerId, Member>) -> Option<String> {
         }
         // Servers that reach each other by loopback are on one host.
         let of_servers = of_servers.into_iter().filter(|it| !it.is_everywhere());
-        for address in of_servers.chain(member.client.clone().filter(|it| !is_of_each_host(it))) {
+        let client = match (member.client.clone(), of_servers.clone().find(is_of_each_host)) {
+            (Some(it), Some(loopback)) if it.is_everywhere() => {
+                Some(HostPort { port: it.port, ..loopback })
+            }
+            (client, Some(_)) => client,
+            (client, None) => client.filter(|it| !is_of_each_host(it)),
+        };
+        for address in of_servers.chain(client) {
             let place = (address.host.to_ascii_lowercase(), address.port);
             match taken.insert(place, *id) {
                 Some(other) if other != *id => {
@@ -223,6 +230,20 @@ mod tests {
         for lines in ["server.4=b:1:2;2", "server.4=127.0.0.1:1:2;3,server.5=127.0.0.1:1:4;5"] {
             assert_eq!(joined(lines).map_err(|it| it.code), Err(ErrorCode::BadArguments));
         }
+    }
+
+    #[test]
+    fn on_loopback_a_port_for_clients_is_no_port_of_another_member() {
+        let with =
+            |client| joined(&format!("server.4=127.0.0.1:1:2;3,server.5=127.0.0.1:4:5;{client}"));
+        for client in ["1", "3", "127.0.0.1:2", "127.0.0.1:3"] {
+            assert_eq!(
+                with(client).map_err(|it| it.code),
+                Err(ErrorCode::BadArguments),
+                "{client}"
+            );
+        }
+        assert!(with("6").is_ok());
     }
 
     /// Whoever gets it would take it for another one, or for none.
