@@ -17,6 +17,8 @@ const WEIGHT_MAX: u64 = u32::MAX as u64;
 pub struct Groups {
     /// The members of each group, by its number.
     groups: BTreeMap<u64, Vec<ServerId>>,
+    /// The members of all of them: a client may send thousands.
+    grouped: BTreeSet<ServerId>,
     weights: BTreeMap<ServerId, u64>,
 }
 
@@ -35,15 +37,17 @@ impl Groups {
         if is_group {
             let ids = value.split(':').map(|id| self::number(id).map(ServerId));
             let ids = ids.collect::<Result<Vec<_>, _>>()?;
-            let grouped = |id: &&ServerId| self.groups.values().flatten().any(|it| it == *id);
-            if let Some(id) = ids.iter().find(grouped) {
+            if let Some(id) = ids.iter().find(|id| self.grouped.contains(id)) {
                 return Err(Refusal::bad(format!("server.{id} is in two groups")));
             }
             // Java cannot read such a configuration.
             if ids.iter().collect::<BTreeSet<_>>().len() < ids.len() {
                 return Err(Refusal::bad(format!("group.{number} names a server twice")));
             }
-            self.groups.insert(number, ids);
+            self.grouped.extend(&ids);
+            for replaced in self.groups.insert(number, ids).unwrap_or_default() {
+                self.grouped.remove(&replaced);
+            }
         } else {
             let weight = self::number(value)?;
             if weight > WEIGHT_MAX {
@@ -69,7 +73,7 @@ impl Groups {
         voters: impl Iterator<Item = ServerId>,
     ) -> Result<(), Refusal> {
         for voter in voters {
-            if !self.groups.values().flatten().any(|id| *id == voter) {
+            if !self.grouped.contains(&voter) {
                 return Err(Refusal::bad(format!("server.{voter} is in no group")));
             }
             self.weights.entry(voter).or_insert(1);
@@ -112,4 +116,23 @@ fn number(text: &str) -> Result<u64, Refusal> {
     // Java's numbers have a sign, and its weights may be negative, which nobody can mean.
     let number = text.parse::<i64>().ok().and_then(|number| u64::try_from(number).ok());
     number.ok_or_else(|| Refusal::no_number(format!("{text:?} is no number from 0 on")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Looking through all groups for each server would take many minutes.
+    #[test]
+    fn a_server_is_found_at_once_among_many_groups() {
+        const COUNT: u64 = 200_000;
+        let mut groups = Groups::default();
+        for id in 0..COUNT {
+            groups.read(&format!("group.{id}"), &id.to_string()).unwrap();
+        }
+        groups.complete((0..COUNT).map(ServerId)).unwrap();
+        // Of a group that is given twice the later line counts.
+        groups.read("group.0", &COUNT.to_string()).unwrap();
+        assert!(groups.complete([ServerId(0)].into_iter()).is_err());
+    }
 }
