@@ -359,9 +359,9 @@ impl Books {
                 };
                 self.wait(it, bytes + it.auth_bytes, waiting);
                 let request = Request { session, xid, op, body, auth };
-                // A learner leaves these reads to the shard: no later write may be applied first.
-                if reads.as_ref().is_some_and(|it| !it.breaks.is_empty()) && !request.is_readable()
-                {
+                // A learner leaves these reads to the shard while a `sync` is on its way, were it a
+                // later one: no later write may be applied first.
+                if reads.is_some() && !request.is_readable() {
                     it.pending.hold_back();
                 }
                 self.for_core.push(Input::Request { client: self.client(it), request, reads });
