@@ -20,6 +20,8 @@ pub struct Reads {
     pub session: SessionId,
     /// The identities they are made under.
     pub auth: AuthIds,
+    /// Those that ACLs are asked for instead, with `skipACL`.
+    pub granted: Option<AuthIds>,
     /// Bytes that an answer may have.
     pub answer_bytes_max: usize,
     /// The frames, in order.
@@ -57,7 +59,8 @@ impl Reads {
     pub(crate) fn answer(&self, tree: &DataTree) -> Vec<Answers> {
         let asker = Asker {
             session: self.session,
-            ids: &self.auth,
+            ids: self.granted.as_ref().unwrap_or(&self.auth),
+            proved: &self.auth,
             answer_bytes_max: self.answer_bytes_max,
             // The shard sees to it.
             may_watch: &|_, _| true,
@@ -102,7 +105,10 @@ fn asks_for_watch(frame: &[u8]) -> bool {
 #[derive(Clone, Copy)]
 pub(crate) struct Asker<'a> {
     pub(crate) session: SessionId,
+    /// What ACLs are asked for.
     pub(crate) ids: &'a [OwnedId],
+    /// What `whoAmI` shows.
+    pub(crate) proved: &'a [OwnedId],
     pub(crate) answer_bytes_max: usize,
     /// Whether there is room for this watch.
     pub(crate) may_watch: &'a dyn Fn(WatchKind, &str) -> bool,
@@ -217,7 +223,7 @@ impl Asker<'_> {
                 let count = tree.get_all_children_number(path_of(&request.path)?, self.ids)?;
                 CountResponse { count }.encode(body.out);
             }
-            OpCode::WhoAmI => who_am_i(self.ids, body.out),
+            OpCode::WhoAmI => who_am_i(self.proved, body.out),
             _ => return Err(ErrorCode::Unimplemented),
         }
         Ok(())

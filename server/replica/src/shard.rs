@@ -69,7 +69,7 @@ impl Shard {
     pub fn open(&mut self, connection: ConnectionId, address: IpAddr) {
         let it = self.connections.entry(connection).or_insert(Connection::new(connection, address));
         if self.books.superuser == Some(Superuser::Everybody) {
-            it.add_identities(vec![Superuser::id()]);
+            it.granted = Some([Superuser::id()].into());
         }
         self.books.close_if_leaving(it);
     }
@@ -384,7 +384,8 @@ impl Books {
             return None;
         }
         let (auth, answer_bytes_max) = (it.auth.clone(), self.limits.answer_bytes_max());
-        Some(Box::new(Reads { session, auth, answer_bytes_max, frames, breaks }))
+        let granted = it.granted.clone();
+        Some(Box::new(Reads { session, auth, granted, answer_bytes_max, frames, breaks }))
     }
 
     fn touch(&mut self, it: &mut Connection) {

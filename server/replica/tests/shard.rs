@@ -92,6 +92,20 @@ fn reply(xid: i32, zxid: i64, outcome: Outcome) -> ShardOutput {
 }
 
 #[test]
+fn skipping_acls_gives_no_identity_that_is_shown_or_forwarded() {
+    let tree = DataTree::new(0);
+    let everybody = Some(tree::acl::Superuser::Everybody);
+    let mut shard = Shard::new(ShardId(0), Limits::default(), everybody);
+    shard.on_core(Micros(0), &tree, ShardOutput::Serving { mark: 0 });
+    connect(&mut shard, &tree, CLIENT, SessionId(5));
+    ask(&mut shard, &tree, 1, OpCode::WhoAmI, &0_i32);
+    set(&mut shard, &tree, 2);
+    for said in [format!("{:?}", output(&mut shard)), format!("{:?}", shard.take_for_core())] {
+        assert!(said.contains("127.0.0.1") && !said.contains("super"), "{said}");
+    }
+}
+
+#[test]
 fn a_write_that_overtakes_a_sync_is_answered_behind_it() {
     let tree = DataTree::new(0);
     let mut shard = connected(&tree);

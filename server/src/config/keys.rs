@@ -366,7 +366,7 @@ keys! {
         "who passes every ACL")
         .property("zookeeper.DigestAuthenticationProvider.superDigest");
     SKIP_ACL = Key::new("skipACL", Takes::Text("yes or no"), Default::Text("no"),
-        "every client is `super`, and may change the members too")
+        "no ACL is asked: for reads here, and for all writes and changes of members while it leads")
         .property("zookeeper.skipACL");
     IO_SHARDS = Key::number("zab.ioShards", (1, 1024, "threads"), Default::Said("cores − 1"),
         "threads that serve clients; 1 = the core's own");

@@ -3,7 +3,6 @@
 use bytes::{Bytes, BytesMut};
 use jute::quorum::{SessionTouch, decode_touches};
 use jute::{DecodeError, Encode, OpCode};
-use tree::acl::Superuser;
 use zab::{LinkId, Message};
 
 use super::{Replica, Role, established};
@@ -116,12 +115,6 @@ impl Replica {
                 // Refused whatever it asks, also if the server has joined when its turn comes.
                 _ => (request.op, request.body) = (OpCode::Error, Bytes::new()),
             }
-        }
-        // A Java learner leaves that to its leader.
-        if self.config.superuser == Some(Superuser::Everybody)
-            && !request.auth.contains(&Superuser::id())
-        {
-            request.auth = request.auth.iter().cloned().chain([Superuser::id()]).collect();
         }
         self.submit(now, Origin::Learner(link, order), None, request, outputs);
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use jute::{Decode, ErrorCode, OpCode, Reader};
+use tree::acl::Superuser;
 use zab::Zxid;
 
 use super::reconfig::{self, Decision};
@@ -113,7 +114,7 @@ impl Replica {
         now: Now,
         origin: Origin,
         reads: Option<Box<Reads>>,
-        request: Request,
+        mut request: Request,
         outputs: &mut Vec<Output>,
     ) {
         match &mut self.role {
@@ -148,6 +149,9 @@ impl Replica {
                 outputs.push(PeerTask::Send { link: learning.link, message }.into());
             }
             Role::Leading(leading) => {
+                if self.config.superuser == Some(Superuser::Everybody) {
+                    request.auth = request.auth.iter().cloned().chain([Superuser::id()]).collect();
+                }
                 let next = Waiting { origin, reads, request };
                 // A `sync` waits for nobody, unless its learner asks for that. What its session has
                 // asked before is answered first all the same.

@@ -68,6 +68,9 @@ pub(super) struct Connection {
     /// Its session, once it has one.
     pub(super) session: Option<SessionId>,
     pub(super) auth: AuthIds,
+    /// What it reads under instead, with `skipACL`. That is never forwarded: a leader judges writes
+    /// by its own setting.
+    pub(super) granted: Option<AuthIds>,
     /// Bytes of `auth`: they travel with each write.
     pub(super) auth_bytes: usize,
     pub(super) pending: Queue,
@@ -97,6 +100,7 @@ impl Connection {
             session: None,
             auth_bytes: size_of(&auth),
             auth: Arc::from(auth),
+            granted: None,
             pending: Queue::default(),
             output: Unwritten::default(),
             events: UnreadEvents::default(),
@@ -107,6 +111,11 @@ impl Connection {
             sent: 0,
             told: 0,
         }
+    }
+
+    /// The identities that ACLs are asked for when it reads.
+    pub(super) fn rights(&self) -> &AuthIds {
+        self.granted.as_ref().unwrap_or(&self.auth)
     }
 
     /// Lets the shell look at its output: its id is added to `woken`, once.

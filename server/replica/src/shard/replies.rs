@@ -132,7 +132,8 @@ impl Books {
         let connection = it.id;
         let asker = Asker {
             session: it.session.unwrap_or_default(),
-            ids: &it.auth,
+            ids: it.granted.as_ref().unwrap_or(&it.auth),
+            proved: &it.auth,
             answer_bytes_max: self.limits.answer_bytes_max(),
             may_watch: &|kind, path| self.may_watch(connection, kind, path),
         };

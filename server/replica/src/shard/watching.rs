@@ -31,7 +31,7 @@ impl Shard {
                 let Some(it) = connections.get_mut(&ConnectionId(id)) else {
                     return;
                 };
-                if it.state == State::Closing || !audience.includes(&event, &it.auth) {
+                if it.state == State::Closing || !audience.includes(&event, it.rights()) {
                     return;
                 }
                 if !it.events.has_room(*batch) {
