@@ -167,9 +167,9 @@ impl Leading {
         self.waiting.is_any_held()
     }
 
-    /// Takes out the next of these.
+    /// Takes out the next of these, if there is room.
     pub fn release(&mut self) -> Option<Waiting> {
-        self.waiting.release()
+        if self.has_room() { self.waiting.release() } else { None }
     }
 
     fn has_room(&self) -> bool {
@@ -330,7 +330,10 @@ mod tests {
         assert!(!leading.is_free());
         leading.wait(waiting());
         assert!(leading.take_next().is_none());
+        leading.hold(waiting());
+        assert!(leading.release().is_none());
         leading.delivered(Zxid(1));
+        assert!(leading.release().is_some());
         assert!(leading.take_next().is_some());
     }
 

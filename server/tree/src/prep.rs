@@ -17,11 +17,12 @@ mod desk;
 mod multi;
 
 use bytes::{Bytes, BytesMut};
+use jute::data::permission;
 use jute::txn::{ErrorTxn, TxnDigest, TxnHeader};
-use jute::{Encode, ErrorCode, OpCode};
+use jute::{Encode, ErrorCode, OpCode, OwnedId};
 
-use crate::digest;
 use crate::tree::DataTree;
+use crate::{acl, digest, path};
 use desk::Desk;
 use outstanding::Outstanding;
 
@@ -91,6 +92,15 @@ impl Prep {
     #[must_use]
     pub fn is_alive(&self, tree: &DataTree, session: i64) -> bool {
         self.outstanding.is_alive(tree, session)
+    }
+
+    /// Whether these identities may change the ensemble, after all that is outstanding.
+    #[must_use]
+    pub fn may_reconfigure(&self, tree: &DataTree, auth: &[OwnedId]) -> bool {
+        self.outstanding.place(tree, path::CONFIG).node.is_some_and(|node| {
+            node.acl.effort(auth) <= acl::EFFORT_MAX
+                && node.acl.check(permission::WRITE, auth).is_ok()
+        })
     }
 
     /// Decides a change of the ensemble, which is in order: whether whoever asks may change

@@ -1,15 +1,58 @@
-//! What a leader decides of a `reconfig` request, before the ACL of `/zookeeper/config` is asked.
-//! The order of the checks is that of Apache ZooKeeper 3.9.5.
+//! What a leader decides of a `reconfig` request. The order of the checks is that of Apache
+//! ZooKeeper 3.9.5: the ACL of `/zookeeper/config` comes last, unless that would cost others.
 
 use jute::request::ReconfigRequest;
-use jute::{Decode, ErrorCode, Reader};
+use jute::{Decode, ErrorCode, OpCode, Reader};
 use membership::{Members, Refusal};
+use tree::{DataTree, Prep};
 use zab::{Member, Millis, ServerId, Zxid};
 
 use crate::config::{Config, Mode};
+use crate::request::Request;
 
 /// The longest list that is looked at: what is wrong with it is logged.
 const LIST_BYTES_MAX: usize = 64 * 1024;
+
+/// The longest request in which mistakes are looked for though it will be refused anyway: it has
+/// room for some thirty members with long names.
+const UNPERMITTED_BYTES_MAX: usize = 4 * 1024;
+
+/// Bytes of lists that take about as long to judge as one operation takes.
+const OPERATION_BYTES: usize = 8;
+
+/// Who asks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Requester {
+    /// A session that has ended.
+    Gone,
+    /// One without the right to it.
+    Unpermitted,
+    /// One that passes the ACL.
+    Permitted,
+}
+
+impl Requester {
+    pub(super) fn of(request: &Request, prep: &Prep, tree: &DataTree) -> Self {
+        if !prep.is_alive(tree, request.session.0) {
+            Self::Gone
+        } else if prep.may_reconfigure(tree, &request.auth) {
+            Self::Permitted
+        } else {
+            Self::Unpermitted
+        }
+    }
+}
+
+/// For how many operations it counts that a request was judged: a refusal is short, whatever it
+/// took.
+pub(super) fn operations(request: &Request, zab: &Member) -> usize {
+    match request.op {
+        OpCode::Reconfig => {
+            (request.body.len() + zab.configurations().in_force.text.len()) / OPERATION_BYTES
+        }
+        _ => 0,
+    }
+}
 
 /// What is to be proposed.
 pub(super) struct Decision {
@@ -19,7 +62,7 @@ pub(super) struct Decision {
     pub(super) leader: Option<ServerId>,
 }
 
-/// What a request comes to. `is_alive`: its session has not ended.
+/// What a request comes to.
 ///
 /// # Errors
 /// Why nothing changes.
@@ -27,7 +70,7 @@ pub(super) fn decide(
     config: &Config,
     zab: &Member,
     now: Millis,
-    is_alive: bool,
+    requester: Requester,
     body: &[u8],
     zxid: Zxid,
 ) -> Result<Decision, Refusal> {
@@ -37,7 +80,7 @@ pub(super) fn decide(
     let Some(rules) = config.reconfig else {
         return Err(refusal(ErrorCode::ReconfigDisabled, "reconfigEnabled is not true"));
     };
-    if !is_alive {
+    if requester == Requester::Gone {
         return Err(refusal(ErrorCode::SessionExpired, "the session of whoever asks is over"));
     }
     let texts = [&request.joining, &request.leaving, &request.new_members];
@@ -53,9 +96,20 @@ pub(super) fn decide(
         let why = format!("the change to version {:x} is not committed yet", next.version.0);
         return Err(refusal(ErrorCode::ReconfigInProgress, &why));
     }
+    let permit = || match requester {
+        Requester::Permitted => Ok(()),
+        _ => Err(refusal(ErrorCode::NoAuth, "whoever asks may not write /zookeeper/config")),
+    };
+    if body.len() > UNPERMITTED_BYTES_MAX {
+        permit()?;
+    }
     let current = Members::read(&known.in_force.text)?;
     let next = membership::changed(&request, &current, zxid, rules)?;
     let leader = membership::wanted_leader(&request, &next)?.filter(|id| *id != config.zab.id);
+    // The roll is being called for somebody else: who is in step is not known just now.
+    if zab.awaits_roll(now) {
+        permit()?;
+    }
     if !zab.could_decide(now, &next.configuration().ensemble) {
         let why = "no quorum of the new members is in step with the leader";
         return Err(refusal(ErrorCode::NewConfigNoQuorum, why));

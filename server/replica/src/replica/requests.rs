@@ -7,7 +7,7 @@ use jute::{Decode, ErrorCode, OpCode, Reader};
 use tree::acl::Superuser;
 use zab::Zxid;
 
-use super::reconfig::{self, Decision};
+use super::reconfig::{self, Decision, Requester};
 use super::{Replica, Role, established};
 use crate::io::{Now, Outcome, Output, PeerMessage, PeerTask, Report, ShardOutput};
 use crate::leading::{Leading, Proposed, Weight};
@@ -181,20 +181,25 @@ impl Replica {
                 continue;
             }
             let Some(next) = leading.take_next() else { return };
-            // A change of members is judged by who lives now, unless it is refused anyway.
-            let may_change = next.request.op == OpCode::Reconfig
-                && self.config.reconfig.is_some()
-                && self.zab.configurations().next.is_none();
-            if !may_change {
+            if !self.needs_roll(&next.request) {
                 self.lead(now, next, outputs);
                 continue;
             }
+            let Role::Leading(leading) = &mut self.role else { return };
             leading.hold(next);
             if !is_calling {
                 self.zab.call_roll(&mut self.from_zab);
                 self.carry_out(now, outputs);
             }
         }
+    }
+
+    /// A change of members is judged by who lives now, unless it is refused anyway.
+    fn needs_roll(&self, request: &Request) -> bool {
+        request.op == OpCode::Reconfig
+            && self.config.reconfig.is_some()
+            && self.zab.configurations().next.is_none()
+            && Requester::of(request, &self.prep, &self.tree.read()) == Requester::Permitted
     }
 
     /// Answers the requests of a client of this learner that were not forwarded and whose turn has
@@ -287,9 +292,9 @@ impl Replica {
         let mut successor = None;
         let payload = match may_ask {
             Ok(()) if request.op == OpCode::Reconfig => {
-                let is_alive = self.prep.is_alive(&tree, request.session.0);
+                let who = Requester::of(request, &self.prep, &tree);
                 let (now, body) = (now.monotonic, &request.body);
-                match reconfig::decide(&self.config, &self.zab, now, is_alive, body, zxid) {
+                match reconfig::decide(&self.config, &self.zab, now, who, body, zxid) {
                     Ok(Decision { text, leader }) => {
                         successor = leader;
                         self.prep.reconfigure(&tree, &prepared, text.as_bytes())
@@ -314,7 +319,8 @@ impl Replica {
         };
         drop(tree);
         self.counters.proposed += 1;
-        let (xid, op, weight) = (request.xid, request.op, Weight::of(&payload));
+        let (xid, op, mut weight) = (request.xid, request.op, Weight::of(&payload));
+        weight.operations += reconfig::operations(request, &self.zab);
         leading.propose(Proposed { zxid, origin, xid, op, reads, weight });
         self.zab.propose(now.monotonic, payload, &mut self.from_zab);
         // Unless the requester had no right to it.

@@ -24,6 +24,7 @@
 //! | `c1 super` | has every right from now on |
 //! | `c1 reconfig joins-4 observes-5 leaves-1` | servers join, with a vote or without, or leave |
 //! | `c1 reconfig leads-2` | server 2 leads from then on |
+//! | `c1 reconfig pads-5000` | the request is longer by so many blanks |
 //! | `c1 set-watches PATH…` | what it watched, as of what it has seen |
 //!
 //! A path is written without its first slash, `root` alone is `/`. `[watch]` sets a watch; with

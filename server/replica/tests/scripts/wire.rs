@@ -80,6 +80,7 @@ fn members(words: &[&str]) -> (String, String) {
         match word.split_once('-') {
             Some(("joins", id)) => joining.push(line(id, "participant")),
             Some(("observes", id)) => joining.push(line(id, "observer")),
+            Some(("pads", bytes)) => joining.push(" ".repeat(bytes.parse().unwrap())),
             Some(("leads", id)) => joining.push(format!("leader={id}")),
             _ => leaving.push(word.trim_start_matches("leaves-")),
         }
