@@ -172,7 +172,9 @@ impl Leading {
         if self.has_room() { self.waiting.release() } else { None }
     }
 
-    fn has_room(&self) -> bool {
+    /// Whether more may be proposed.
+    #[must_use]
+    pub fn has_room(&self) -> bool {
         let Weight { bytes, operations } = self.proposed_weight;
         bytes < self.proposed_bytes_max && operations < OPERATIONS_MAX
     }

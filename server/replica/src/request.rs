@@ -83,6 +83,11 @@ pub struct Request {
 }
 
 impl Request {
+    /// Has a leader refuse it with `SessionMoved`, whatever it asks.
+    pub(crate) fn send_away(&mut self) {
+        (self.op, self.body) = (OpCode::Error, Bytes::new());
+    }
+
     /// Whether the body is one of this operation.
     ///
     /// A learner must know before it forwards the request: a Java leader that cannot read one waits

@@ -113,7 +113,7 @@ impl Replica {
                 OpCode::CreateSession => {}
                 OpCode::Sync => request.body = Bytes::new(),
                 // Refused whatever it asks, also if the server has joined when its turn comes.
-                _ => (request.op, request.body) = (OpCode::Error, Bytes::new()),
+                _ => request.send_away(),
             }
         }
         self.submit(now, Origin::Learner(link, order), None, request, outputs);

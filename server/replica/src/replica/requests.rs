@@ -82,8 +82,19 @@ impl Replica {
         let mut waiting = leading.take_waiting_of(session);
         // While leadership is given away nothing is proposed, and that may begin with one of these.
         while self.zab.next_zxid().is_some()
-            && let Some(next) = waiting.pop_front()
+            && let Some(mut next) = waiting.pop_front()
         {
+            // It can wait neither for a roll call nor for room any more. What a Java learner has
+            // forwarded for other sessions is done without room: they have not moved.
+            let is_full = matches!(&self.role, Role::Leading(leading) if !leading.has_room());
+            let is_given_up = next.request.session == session
+                && !matches!(
+                    next.request.op,
+                    OpCode::Sync | OpCode::CreateSession | OpCode::CloseSession
+                );
+            if is_full && is_given_up || self.needs_roll(&next.request) {
+                next.request.send_away();
+            }
             self.lead(now, next, outputs);
         }
         if let Role::Leading(leading) = &mut self.role {
@@ -274,7 +285,7 @@ impl Replica {
         // Clients of a server that is about to join are sent elsewhere: nobody knows it yet, so
         // what it says of their sessions and identities counts for nothing.
         let is_known = match origin {
-            Origin::Learner(link, _) => request.op != OpCode::Error && self.zab.is_of_member(link),
+            Origin::Learner(link, _) => self.zab.is_of_member(link),
             Origin::Client(_) | Origin::Server => true,
         };
         let may_ask = if request.body.len() > self.config.request_bytes_max {
@@ -283,7 +294,7 @@ impl Replica {
             let has_room = leading.tracker.count() < self.config.sessions_max;
             self.counters.sessions_refused += u64::from(!has_room);
             if has_room { Ok(()) } else { Err(ErrorCode::QuotaExceeded) }
-        } else if is_known {
+        } else if is_known && request.op != OpCode::Error {
             check_owner(&mut leading.tracker, origin, request.session)
         } else {
             Err(ErrorCode::SessionMoved)
