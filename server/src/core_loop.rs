@@ -283,6 +283,11 @@ impl Core {
                     let why = beginning(&why);
                     tracing::warn!(%session, why, "the members stay as they are");
                 }
+                Report::CannotFollowChange { version } => tracing::error!(
+                    "the members were changed by reconfig (version {:x}), and here they are fixed: \
+                     this server does not serve. Set reconfigEnabled=true and start it again",
+                    version.0
+                ),
                 Report::HandedOff => self.handed_off.notify_one(),
             }
         }

@@ -462,6 +462,11 @@ pub enum Report {
         /// All that count.
         configurations: Box<Configurations>,
     },
+    /// The members were changed, and here they are fixed: this server stays away from its leader.
+    CannotFollowChange {
+        /// That of the leader's configuration.
+        version: Zxid,
+    },
     /// The leader did not do a `reconfig`.
     ReconfigRefused {
         /// The session that asked for it.

@@ -6,9 +6,10 @@
 //! becomes a transaction at the leader, comes back committed, is applied, and answers whoever waits
 //! for it *here*.
 
+mod reconfig;
+
 mod commits;
 mod peers;
-mod reconfig;
 mod requests;
 
 use std::collections::VecDeque;

@@ -344,6 +344,13 @@ impl Following {
         }
     }
 
+    pub(crate) fn shun(&self, server: &mut Server, link: LinkId) -> bool {
+        if link == self.link {
+            server.stuck = Some((self.leader, self.epoch));
+        }
+        link == self.link
+    }
+
     fn on_leader_info(
         &mut self,
         server: &mut Server,

@@ -193,6 +193,12 @@ impl Member {
         }
     }
 
+    /// Has this member not hurry back to the leader behind `link` just because others follow it.
+    /// False when there is no such leader.
+    pub fn shun_leader(&mut self, link: LinkId) -> bool {
+        matches!(&self.role, Role::Following(following) if following.shun(&mut self.server, link))
+    }
+
     /// Asks all followers whether they live, if this member leads. Until one has answered it counts
     /// neither for [`Self::could_decide`] nor for [`Self::could_succeed`].
     pub fn call_roll(&mut self, outputs: &mut Vec<Output>) {

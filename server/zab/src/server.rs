@@ -83,7 +83,7 @@ pub(crate) struct Server {
     /// Who else took part in the election that we won last.
     pub(crate) others_heard: Vec<ServerId>,
     abstention: Abstention,
-    /// A leader that commits nothing any more, and does not step down.
+    /// A leader that commits nothing any more and does not step down, or that we cannot follow.
     pub(crate) stuck: Option<(ServerId, Epoch)>,
     /// The last server that others voted for and no configuration names which we know, and where it
     /// accepts learners.

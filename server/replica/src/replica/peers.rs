@@ -5,8 +5,9 @@ use jute::quorum::{SessionTouch, decode_touches};
 use jute::{DecodeError, Encode, OpCode};
 use zab::{LinkId, Message};
 
+use super::reconfig::overlooked;
 use super::{Replica, Role, established};
-use crate::io::{Now, Outcome, Output, PeerMessage, PeerTask, ShardOutput};
+use crate::io::{Now, Outcome, Output, PeerMessage, PeerTask, Report, ShardOutput};
 use crate::request::{Order, Origin, Request, SessionId};
 use crate::session_tracker::Owner;
 
@@ -31,7 +32,7 @@ impl Replica {
                     let why = format!("PING: {error}");
                     return self.tell_zab(now, zab::Input::Refuse { link, why }, outputs);
                 }
-                self.tell_zab(now, zab::Input::Message { link, message }, outputs);
+                self.hear(now, link, message, outputs);
             }
             PeerMessage::Snapshot { to, tree } => {
                 let configuration = tree.config().map(Bytes::copy_from_slice).unwrap_or_default();
@@ -90,6 +91,19 @@ impl Replica {
                 self.answer_learner_syncs(outputs);
             }
         }
+    }
+
+    /// Gives Zab its packet, unless this server would then look well and count on an old list.
+    fn hear(&mut self, now: Now, link: LinkId, message: Message, outputs: &mut Vec<Output>) {
+        if let Message::NewLeader { epoch, config } = &message
+            && let Some(version) = overlooked(&self.config, *epoch, config)
+            && self.zab.shun_leader(link)
+        {
+            outputs.push(Output::Report(Report::CannotFollowChange { version }));
+            let why = "its members were changed, and reconfigEnabled is not true here".to_owned();
+            return self.tell_zab(now, zab::Input::Refuse { link, why }, outputs);
+        }
+        self.tell_zab(now, zab::Input::Message { link, message }, outputs);
     }
 
     /// Takes in what a learner has been asked.

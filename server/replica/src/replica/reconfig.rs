@@ -5,7 +5,7 @@ use jute::request::ReconfigRequest;
 use jute::{Decode, ErrorCode, OpCode, Reader};
 use membership::{Members, Refusal};
 use tree::{DataTree, Prep};
-use zab::{Member, Millis, ServerId, Zxid};
+use zab::{Epoch, Member, Millis, ServerId, Zxid};
 
 use crate::config::{Config, Mode};
 use crate::request::Request;
@@ -52,6 +52,20 @@ pub(super) fn operations(request: &Request, zab: &Member) -> usize {
         }
         _ => 0,
     }
+}
+
+/// The version of a change that a server with fixed members would overlook under the leader of
+/// `epoch`, which has the configuration `text`. An old change that led to the same members is none,
+/// nor is the first version of a list: so the key can be set and unset one server at a time.
+pub(super) fn overlooked(config: &Config, epoch: Epoch, text: &[u8]) -> Option<Zxid> {
+    if config.reconfig.is_some() {
+        return None;
+    }
+    let (ours, theirs) = (&config.zab.configurations.in_force, Members::read(text).ok()?);
+    let version = theirs.version();
+    let is_change = version > ours.version && version.counter() > 0;
+    let matters = version.epoch() == epoch || theirs.configuration().ensemble != ours.ensemble;
+    (is_change && matters).then_some(version)
 }
 
 /// What is to be proposed.

@@ -201,6 +201,7 @@ impl Ensemble {
                     format!("expires session {}", wire::session(session.0))
                 }
                 Report::Abstains { for_ms } => format!("abstains for {for_ms} ms"),
+                Report::CannotFollowChange { version } => format!("cannot follow {version}"),
                 Report::HandedOff => "handed off".to_owned(),
                 Report::Configured { configurations } => {
                     let Configurations { in_force, next } = &*configurations;

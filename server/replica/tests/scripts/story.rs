@@ -6,6 +6,7 @@
 //! | … `history-bytes=N snapshot-txns=N proposed-bytes=N sessions=N` | with these limits |
 //! | … `joiners=N` | there are more servers, and members may change |
 //! | `standalone` | one server without an ensemble |
+//! | `fix ID` | the server will start without `reconfigEnabled` |
 //! | `start ID…`, `crash ID…` | processes come, and go with a power cut |
 //! | `status` | what each server is, and how far its log reaches |
 //! | `run MS`, `stabilize` | time passes; or all happens that needs no time |
@@ -98,6 +99,11 @@ impl Story {
                 ensemble.stabilize();
             }
             "cut" => ensemble.cut(server_id(at(0)?)?, server_id(at(1)?)?),
+            "fix" => {
+                let config = &mut ensemble.server(server_id(at(0)?)?)?.config;
+                (config.reconfig, config.zab.joiners) = (None, zab::Joiners::Refused);
+                config.zab.notation = &zab::Fixed;
+            }
             "heal" => ensemble.heal(),
             "reset" => ensemble.reset(server_id(at(0)?)?, server_id(at(1)?)?),
             "hand-off" => {

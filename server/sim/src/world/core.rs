@@ -123,6 +123,7 @@ impl World {
                 Output::Report(
                     Report::Abstains { .. }
                     | Report::Configured { .. }
+                    | Report::CannotFollowChange { .. }
                     | Report::ReconfigRefused { .. }
                     | Report::HandedOff,
                 ) => {}
