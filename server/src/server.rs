@@ -101,7 +101,7 @@ async fn take_part(
     let Some(recovered) = recovered else { return Ok(()) };
     let (store, recovered) = recovered?;
 
-    let known = Known::find(&config, id, &recovered);
+    let known = Known::find(&config, id, &recovered)?;
     let is_log_apart = config.process.data_log_dir != config.process.data_dir;
     if known.is_some() && is_log_apart && log_owner.is_none() {
         volume::own_log(&config.process.data_log_dir, id)?;

@@ -167,12 +167,14 @@ impl Leading {
         self.waiting.is_any_held()
     }
 
-    /// Takes out the next of these.
+    /// Takes out the next of these, if there is room.
     pub fn release(&mut self) -> Option<Waiting> {
-        self.waiting.release()
+        if self.has_room() { self.waiting.release() } else { None }
     }
 
-    fn has_room(&self) -> bool {
+    /// Whether more may be proposed.
+    #[must_use]
+    pub fn has_room(&self) -> bool {
         let Weight { bytes, operations } = self.proposed_weight;
         bytes < self.proposed_bytes_max && operations < OPERATIONS_MAX
     }
@@ -330,7 +332,10 @@ mod tests {
         assert!(!leading.is_free());
         leading.wait(waiting());
         assert!(leading.take_next().is_none());
+        leading.hold(waiting());
+        assert!(leading.release().is_none());
         leading.delivered(Zxid(1));
+        assert!(leading.release().is_some());
         assert!(leading.take_next().is_some());
     }
 

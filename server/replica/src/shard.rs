@@ -69,7 +69,7 @@ impl Shard {
     pub fn open(&mut self, connection: ConnectionId, address: IpAddr) {
         let it = self.connections.entry(connection).or_insert(Connection::new(connection, address));
         if self.books.superuser == Some(Superuser::Everybody) {
-            it.add_identities(vec![Superuser::id()]);
+            it.granted = Some([Superuser::id()].into());
         }
         self.books.close_if_leaving(it);
     }
@@ -359,9 +359,9 @@ impl Books {
                 };
                 self.wait(it, bytes + it.auth_bytes, waiting);
                 let request = Request { session, xid, op, body, auth };
-                // A learner leaves these reads to the shard: no later write may be applied first.
-                if reads.as_ref().is_some_and(|it| !it.breaks.is_empty()) && !request.is_readable()
-                {
+                // A learner leaves these reads to the shard while a `sync` is on its way, were it a
+                // later one: no later write may be applied first.
+                if reads.is_some() && !request.is_readable() {
                     it.pending.hold_back();
                 }
                 self.for_core.push(Input::Request { client: self.client(it), request, reads });
@@ -384,7 +384,8 @@ impl Books {
             return None;
         }
         let (auth, answer_bytes_max) = (it.auth.clone(), self.limits.answer_bytes_max());
-        Some(Box::new(Reads { session, auth, answer_bytes_max, frames, breaks }))
+        let granted = it.granted.clone();
+        Some(Box::new(Reads { session, auth, granted, answer_bytes_max, frames, breaks }))
     }
 
     fn touch(&mut self, it: &mut Connection) {

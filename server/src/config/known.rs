@@ -7,6 +7,8 @@ use store::Recovered;
 use zab::{Configuration, Configurations, EPOCH_LENGTH_MAX, Epoch, Fixed, Joiners, ServerId, Zxid};
 
 use super::complete::Config;
+use super::error::{Error, Place};
+use super::written;
 
 /// See the module.
 #[derive(Clone, Debug)]
@@ -20,13 +22,22 @@ pub struct Known {
 }
 
 impl Known {
-    /// For member `id`, from its files and from what it found. None on a standalone server.
+    /// For member `id`, from its files and from what it found. None on a standalone server. Files
+    /// that say something else than the data under the same version are written anew.
+    ///
+    /// # Errors
+    /// When damaged files would have a member of an ensemble run standalone.
     ///
     /// # Panics
     /// When the files have no line for `id`: see [`Config::adopt`].
-    #[must_use]
-    pub fn find(config: &Config, id: ServerId, recovered: &Recovered) -> Option<Self> {
-        let files = config.ensemble.members.as_ref()?;
+    pub fn find(
+        config: &Config,
+        id: ServerId,
+        recovered: &Recovered,
+    ) -> Result<Option<Self>, Error> {
+        let Some(files) = &config.ensemble.members else {
+            return check_standalone(config, recovered).map(|()| None);
+        };
         let configurations = match config.ensemble.reconfig {
             Some(_) => known_members(files.configuration(), recovered),
             None => Configurations::new(files.configuration()),
@@ -43,22 +54,64 @@ impl Known {
         let accepted = recovered.epochs.accepted;
         let odd = [known.difference(config), unheard_of(files.version(), accepted)];
         odd.into_iter().flatten().for_each(|it| tracing::warn!("{it}"));
-        Some(known)
+        known.mend(config, files);
+        Ok(Some(known))
+    }
+
+    /// Apache ZooKeeper, if it takes over, believes the files. It would find out that they are old,
+    /// but not that they are wrong.
+    fn mend(&self, config: &Config, files: &Members) {
+        let read = |it: &Configuration| Members::read(&it.text).ok();
+        let is_other = |it: &Members| it.version() == files.version() && it.file() != files.file();
+        let Some(in_force) = read(&self.configurations.in_force).filter(is_other) else { return };
+        let next = self.configurations.next.as_ref().and_then(read);
+        if let Err(error) = written::write(&config.process.file, self.id, &in_force, next.as_ref())
+        {
+            let file = config.members_file().display();
+            tracing::warn!(%error, "{file} stays wrong: do not start Apache ZooKeeper with it");
+        }
     }
 
     /// A sentence for people when the files name others than the ensemble has.
     fn difference(&self, config: &Config) -> Option<String> {
-        let files = config.ensemble.members.as_ref()?.configuration();
+        let files = config.ensemble.members.as_ref()?;
         let counts = &self.configurations.in_force;
-        (files.ensemble != counts.ensemble || files.places != counts.places).then(|| {
+        (files.file() != Members::read(&counts.text).ok()?.file()).then(|| {
             format!(
                 "{} names other members than the ensemble has since {}, which count; they are \
-                 changed by reconfig",
-                config.process.file.display(),
-                counts.version
+                 changed by reconfig. An edit by hand counts only under a version above {:x}, which \
+                 is the end of the name of dynamicConfigFile",
+                config.members_file().display(),
+                counts.version,
+                counts.version.0
             )
         })
     }
+}
+
+/// Alone, a member would write under zxids that its ensemble uses for other things, and nobody
+/// could tell when it is back. So it takes a file that says nothing of an ensemble.
+fn check_standalone(config: &Config, recovered: &Recovered) -> Result<(), Error> {
+    let saved = recovered.members.as_ref().map(|it| &it.in_force[..]);
+    let texts = saved.into_iter().chain(recovered.tree.config());
+    let found: Vec<_> = texts.filter_map(|text| Members::read(text).ok()).collect();
+    let alone = config.ensemble.alone;
+    let Some(other) = found.iter().flat_map(Members::voters).find(|id| Some(*id) != alone) else {
+        return Ok(());
+    };
+    if alone.is_none() && config.dynamic_file.is_none() && config.ensemble.reconfig.is_none() {
+        tracing::warn!(
+            "running standalone on the data of an ensemble: they must never go back to it"
+        );
+        return Ok(());
+    }
+    let problem = format!(
+        "server.{other}: missing; the data are of an ensemble in which it votes, and this server \
+         would run standalone. Restore the lines of all members; or, for a copy that never goes \
+         back there, use a zoo.cfg with clientPort and without server.N, dynamicConfigFile and \
+         reconfigEnabled"
+    );
+    Err(Error::new(Place::File(config.members_file().to_owned()), problem))
 }
 
 /// A sentence for people when files have a version of an epoch that this server has not heard of,
@@ -117,6 +170,7 @@ impl Config {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::path::Path;
     use std::sync::Arc;
 
@@ -141,7 +195,32 @@ mod tests {
         );
         let settings = Settings::parse(Path::new("zoo.cfg"), file.as_bytes()).unwrap();
         let config = Config::interpret(settings, None, 2).unwrap();
-        Known::find(&config, ServerId(1), &open().1).unwrap()
+        Known::find(&config, ServerId(1), &open().1).unwrap().unwrap()
+    }
+
+    const TWO: &str = "server.1=a:1:2:participant;0.0.0.0:3\nserver.2=b:1:2:participant;0.0.0.0:3";
+
+    /// Starts server 1 with these lines, on data that name [`TWO`].
+    fn start(home: &Path, lines: &str) -> Result<Option<Known>, Error> {
+        let open = || {
+            let disk = OsDisk::open(home, home).unwrap();
+            Store::open(Arc::new(disk), Options::default()).unwrap()
+        };
+        let in_force = Bytes::from(format!("{TWO}\nversion=100000001"));
+        open().0.save_members(&SavedMembers { in_force, next: None }).unwrap();
+        let file = home.join("zoo.cfg");
+        fs::write(&file, format!("dataDir=/d\ninitLimit=5\nsyncLimit=2\n{lines}\n")).unwrap();
+        Known::find(&Config::load(&file, &[].into()).unwrap(), ServerId(1), &open().1)
+    }
+
+    #[test]
+    fn the_data_of_an_ensemble_run_standalone_only_by_a_file_that_says_nothing_of_one() {
+        let home = tempfile::tempdir().unwrap();
+        for left in ["server.1=a:1:2", "dynamicConfigFile=/dev/null", "reconfigEnabled=true"] {
+            let refused = start(home.path(), &format!("clientPort=3\n{left}")).unwrap_err();
+            assert!(refused.to_string().contains("would run standalone"), "{refused}");
+        }
+        assert!(start(home.path(), "clientPort=3").unwrap().is_none());
     }
 
     /// Otherwise no restart would bring another member (ZOOKEEPER-2819, 3814).
@@ -159,5 +238,15 @@ mod tests {
         assert_eq!(unheard_of(version, Epoch(9)), None);
         // It is new here, and was given the files of the others.
         assert_eq!(unheard_of(version, Epoch(0)), None);
+    }
+
+    #[test]
+    fn a_dynamic_file_that_has_lost_a_line_is_written_anew_at_the_start() {
+        let home = tempfile::tempdir().unwrap();
+        let dynamic = home.path().canonicalize().unwrap().join("zoo.cfg.dynamic.100000001");
+        fs::write(&dynamic, "server.1=a:1:2;3").unwrap();
+        let keys = "reconfigEnabled=true\nstandaloneEnabled=false\ndynamicConfigFile";
+        start(home.path(), &format!("{keys}={}", dynamic.display())).unwrap();
+        assert_eq!(fs::read_to_string(dynamic).unwrap(), TWO);
     }
 }

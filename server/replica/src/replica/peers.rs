@@ -3,11 +3,11 @@
 use bytes::{Bytes, BytesMut};
 use jute::quorum::{SessionTouch, decode_touches};
 use jute::{DecodeError, Encode, OpCode};
-use tree::acl::Superuser;
 use zab::{LinkId, Message};
 
+use super::reconfig::overlooked;
 use super::{Replica, Role, established};
-use crate::io::{Now, Outcome, Output, PeerMessage, PeerTask, ShardOutput};
+use crate::io::{Now, Outcome, Output, PeerMessage, PeerTask, Report, ShardOutput};
 use crate::request::{Order, Origin, Request, SessionId};
 use crate::session_tracker::Owner;
 
@@ -32,7 +32,7 @@ impl Replica {
                     let why = format!("PING: {error}");
                     return self.tell_zab(now, zab::Input::Refuse { link, why }, outputs);
                 }
-                self.tell_zab(now, zab::Input::Message { link, message }, outputs);
+                self.hear(now, link, message, outputs);
             }
             PeerMessage::Snapshot { to, tree } => {
                 let configuration = tree.config().map(Bytes::copy_from_slice).unwrap_or_default();
@@ -93,6 +93,19 @@ impl Replica {
         }
     }
 
+    /// Gives Zab its packet, unless this server would then look well and count on an old list.
+    fn hear(&mut self, now: Now, link: LinkId, message: Message, outputs: &mut Vec<Output>) {
+        if let Message::NewLeader { epoch, config } = &message
+            && let Some(version) = overlooked(&self.config, *epoch, config)
+            && self.zab.shun_leader(link)
+        {
+            outputs.push(Output::Report(Report::CannotFollowChange { version }));
+            let why = "its members were changed, and reconfigEnabled is not true here".to_owned();
+            return self.tell_zab(now, zab::Input::Refuse { link, why }, outputs);
+        }
+        self.tell_zab(now, zab::Input::Message { link, message }, outputs);
+    }
+
     /// Takes in what a learner has been asked.
     fn forwarded(
         &mut self,
@@ -114,14 +127,8 @@ impl Replica {
                 OpCode::CreateSession => {}
                 OpCode::Sync => request.body = Bytes::new(),
                 // Refused whatever it asks, also if the server has joined when its turn comes.
-                _ => (request.op, request.body) = (OpCode::Error, Bytes::new()),
+                _ => request.send_away(),
             }
-        }
-        // A Java learner leaves that to its leader.
-        if self.config.superuser == Some(Superuser::Everybody)
-            && !request.auth.contains(&Superuser::id())
-        {
-            request.auth = request.auth.iter().cloned().chain([Superuser::id()]).collect();
         }
         self.submit(now, Origin::Learner(link, order), None, request, outputs);
     }

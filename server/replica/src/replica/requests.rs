@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use jute::{Decode, ErrorCode, OpCode, Reader};
+use tree::acl::Superuser;
 use zab::Zxid;
 
-use super::reconfig::{self, Decision};
+use super::reconfig::{self, Decision, Requester};
 use super::{Replica, Role, established};
 use crate::io::{Now, Outcome, Output, PeerMessage, PeerTask, Report, ShardOutput};
 use crate::leading::{Leading, Proposed, Weight};
@@ -81,8 +82,19 @@ impl Replica {
         let mut waiting = leading.take_waiting_of(session);
         // While leadership is given away nothing is proposed, and that may begin with one of these.
         while self.zab.next_zxid().is_some()
-            && let Some(next) = waiting.pop_front()
+            && let Some(mut next) = waiting.pop_front()
         {
+            // It can wait neither for a roll call nor for room any more. What a Java learner has
+            // forwarded for other sessions is done without room: they have not moved.
+            let is_full = matches!(&self.role, Role::Leading(leading) if !leading.has_room());
+            let is_given_up = next.request.session == session
+                && !matches!(
+                    next.request.op,
+                    OpCode::Sync | OpCode::CreateSession | OpCode::CloseSession
+                );
+            if is_full && is_given_up || self.needs_roll(&next.request) {
+                next.request.send_away();
+            }
             self.lead(now, next, outputs);
         }
         if let Role::Leading(leading) = &mut self.role {
@@ -113,7 +125,7 @@ impl Replica {
         now: Now,
         origin: Origin,
         reads: Option<Box<Reads>>,
-        request: Request,
+        mut request: Request,
         outputs: &mut Vec<Output>,
     ) {
         match &mut self.role {
@@ -148,6 +160,9 @@ impl Replica {
                 outputs.push(PeerTask::Send { link: learning.link, message }.into());
             }
             Role::Leading(leading) => {
+                if self.config.superuser == Some(Superuser::Everybody) {
+                    request.auth = request.auth.iter().cloned().chain([Superuser::id()]).collect();
+                }
                 let next = Waiting { origin, reads, request };
                 // A `sync` waits for nobody, unless its learner asks for that. What its session has
                 // asked before is answered first all the same.
@@ -177,20 +192,25 @@ impl Replica {
                 continue;
             }
             let Some(next) = leading.take_next() else { return };
-            // A change of members is judged by who lives now, unless it is refused anyway.
-            let may_change = next.request.op == OpCode::Reconfig
-                && self.config.reconfig.is_some()
-                && self.zab.configurations().next.is_none();
-            if !may_change {
+            if !self.needs_roll(&next.request) {
                 self.lead(now, next, outputs);
                 continue;
             }
+            let Role::Leading(leading) = &mut self.role else { return };
             leading.hold(next);
             if !is_calling {
                 self.zab.call_roll(&mut self.from_zab);
                 self.carry_out(now, outputs);
             }
         }
+    }
+
+    /// A change of members is judged by who lives now, unless it is refused anyway.
+    fn needs_roll(&self, request: &Request) -> bool {
+        request.op == OpCode::Reconfig
+            && self.config.reconfig.is_some()
+            && self.zab.configurations().next.is_none()
+            && Requester::of(request, &self.prep, &self.tree.read()) == Requester::Permitted
     }
 
     /// Answers the requests of a client of this learner that were not forwarded and whose turn has
@@ -265,7 +285,7 @@ impl Replica {
         // Clients of a server that is about to join are sent elsewhere: nobody knows it yet, so
         // what it says of their sessions and identities counts for nothing.
         let is_known = match origin {
-            Origin::Learner(link, _) => request.op != OpCode::Error && self.zab.is_of_member(link),
+            Origin::Learner(link, _) => self.zab.is_of_member(link),
             Origin::Client(_) | Origin::Server => true,
         };
         let may_ask = if request.body.len() > self.config.request_bytes_max {
@@ -274,7 +294,7 @@ impl Replica {
             let has_room = leading.tracker.count() < self.config.sessions_max;
             self.counters.sessions_refused += u64::from(!has_room);
             if has_room { Ok(()) } else { Err(ErrorCode::QuotaExceeded) }
-        } else if is_known {
+        } else if is_known && request.op != OpCode::Error {
             check_owner(&mut leading.tracker, origin, request.session)
         } else {
             Err(ErrorCode::SessionMoved)
@@ -283,9 +303,9 @@ impl Replica {
         let mut successor = None;
         let payload = match may_ask {
             Ok(()) if request.op == OpCode::Reconfig => {
-                let is_alive = self.prep.is_alive(&tree, request.session.0);
+                let who = Requester::of(request, &self.prep, &tree);
                 let (now, body) = (now.monotonic, &request.body);
-                match reconfig::decide(&self.config, &self.zab, now, is_alive, body, zxid) {
+                match reconfig::decide(&self.config, &self.zab, now, who, body, zxid) {
                     Ok(Decision { text, leader }) => {
                         successor = leader;
                         self.prep.reconfigure(&tree, &prepared, text.as_bytes())
@@ -310,7 +330,8 @@ impl Replica {
         };
         drop(tree);
         self.counters.proposed += 1;
-        let (xid, op, weight) = (request.xid, request.op, Weight::of(&payload));
+        let (xid, op, mut weight) = (request.xid, request.op, Weight::of(&payload));
+        weight.operations += reconfig::operations(request, &self.zab);
         leading.propose(Proposed { zxid, origin, xid, op, reads, weight });
         self.zab.propose(now.monotonic, payload, &mut self.from_zab);
         // Unless the requester had no right to it.

@@ -6,6 +6,7 @@
 //! | … `history-bytes=N snapshot-txns=N proposed-bytes=N sessions=N` | with these limits |
 //! | … `joiners=N` | there are more servers, and members may change |
 //! | `standalone` | one server without an ensemble |
+//! | `fix ID` | the server will start without `reconfigEnabled` |
 //! | `start ID…`, `crash ID…` | processes come, and go with a power cut |
 //! | `status` | what each server is, and how far its log reaches |
 //! | `speakers ID N` | fails unless a learner remembers the connections of so many sessions |
@@ -25,6 +26,7 @@
 //! | `c1 super` | has every right from now on |
 //! | `c1 reconfig joins-4 observes-5 leaves-1` | servers join, with a vote or without, or leave |
 //! | `c1 reconfig leads-2` | server 2 leads from then on |
+//! | `c1 reconfig pads-5000` | the request is longer by so many blanks |
 //! | `c1 set-watches PATH…` | what it watched, as of what it has seen |
 //!
 //! A path is written without its first slash, `root` alone is `/`. `[watch]` sets a watch; with
@@ -99,6 +101,11 @@ impl Story {
                 ensemble.stabilize();
             }
             "cut" => ensemble.cut(server_id(at(0)?)?, server_id(at(1)?)?),
+            "fix" => {
+                let config = &mut ensemble.server(server_id(at(0)?)?)?.config;
+                (config.reconfig, config.zab.joiners) = (None, zab::Joiners::Refused);
+                config.zab.notation = &zab::Fixed;
+            }
             "heal" => ensemble.heal(),
             "reset" => ensemble.reset(server_id(at(0)?)?, server_id(at(1)?)?),
             "hand-off" => {
