@@ -9,7 +9,7 @@ use e2e::server::Kind;
 fn the_ensemble_stands_the_short_acts() {
     let mut wrongs = Vec::new();
     for act in ACTS.iter().filter(|act| act.length == Length::Short) {
-        let report = judge(act, Kind::Zab).unwrap();
+        let report = judge(act, Kind::Zab, None).unwrap();
         eprint!("{}", table::row(&report));
         wrongs.extend(report.wrongs.into_iter().map(|wrong| format!("{}: {wrong}", act.name)));
     }

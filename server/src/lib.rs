@@ -12,6 +12,8 @@ pub mod liveness;
 pub mod process_stats;
 pub mod status;
 
+pub mod rounds;
+
 pub mod four_letter;
 
 pub mod metrics;

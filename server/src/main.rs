@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use zab_server::config::{self, Config};
-use zab_server::{server, telemetry};
+use zab_server::{rounds, server, telemetry};
 
 /// A transaction is allocated by the core and freed by the log thread, a znode the other way round
 /// when a snapshot is dropped: the C library's allocator pays for that with locks and fragments.
@@ -62,7 +62,5 @@ fn start(file: &Path, environment: BTreeMap<String, String>) -> anyhow::Result<(
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let local = tokio::task::LocalSet::new();
-    local.block_on(&runtime, server::run(config, environment))
+    rounds::run(server::run(config, environment))?
 }

@@ -29,6 +29,7 @@ pub fn page(status: &ServerStatus, process: &ProcessStats) -> String {
     families.extend(replication(status));
     families.extend(process_families(process));
     families.extend(timings(status));
+    families.extend(rounds(&status.long_rounds));
     let mut text = TextEncoder::new()
         .encode_to_string(&families)
         .expect("every family has a name and a metric");
@@ -239,6 +240,26 @@ fn timings(status: &ServerStatus) -> Vec<MetricFamily> {
         histogram("zab_snapshot_duration_seconds", "Snapshots written.", &storage.snapshot),
         summary("fsynctime", "Milliseconds of the syncs of the log.", &storage.fsync),
         summary("snapshottime", "Milliseconds of the snapshots written.", &storage.snapshot),
+    ]
+}
+
+/// For how long threads did not look at their sockets.
+fn rounds(long_rounds: &[Timing]) -> Vec<MetricFamily> {
+    let Some(core) = long_rounds.first() else { return Vec::new() };
+    let longest = |(shard, rounds): (usize, &Timing)| {
+        (vec![("shard", shard.to_string())], rounds.longest().as_secs_f64())
+    };
+    vec![
+        histogram(
+            "zab_core_held_seconds",
+            "Processor time for which the core did not look at its peers, each time that it was 2 ms or more.",
+            core,
+        ),
+        labelled(
+            "zab_longest_round_seconds",
+            "The most processor time between two looks of a thread at its sockets, 0 below 2 ms; shard 0 is the core.",
+            long_rounds.iter().enumerate().map(longest).collect(),
+        ),
     ]
 }
 

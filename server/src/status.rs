@@ -60,6 +60,8 @@ pub struct ServerStatus {
     pub recovery_progress: f64,
     /// What has not happened for longest of all that must happen all the time.
     pub longest_wait: Wait,
+    /// The long rounds of each shard's thread. The first is that of the core.
+    pub long_rounds: Vec<Timing>,
     /// The data.
     pub tree: TreeStatus,
     /// The clients.
@@ -296,6 +298,12 @@ impl Timing {
         whole_ms(self.min)
     }
 
+    /// The longest; nothing without any.
+    #[must_use]
+    pub fn longest(&self) -> Duration {
+        self.max
+    }
+
     /// Whole milliseconds of the longest; 0 without any.
     #[must_use]
     pub fn max_ms(&self) -> u64 {
@@ -428,6 +436,7 @@ pub(crate) mod tests {
             recovery_progress: 1.0,
             incarnation: Some(Incarnation(0x1c)),
             hold: None,
+            long_rounds: vec![Timing::default()],
             longest_wait: Wait {
                 what: "the core has not gone round".to_owned(),
                 lasts: Duration::from_millis(3),

@@ -25,6 +25,9 @@ struct Arguments {
     /// Play them against servers of one kind only.
     #[arg(long, value_enum)]
     only: Option<Only>,
+    /// Threads that serve clients in each server of ours (`zab.ioShards`).
+    #[arg(long)]
+    shards: Option<u16>,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -53,7 +56,7 @@ fn main() -> Result<()> {
         for kind in kinds {
             eprintln!("{} against {kind:?}", act.name);
             let start = Instant::now();
-            match judge(act, *kind) {
+            match judge(act, *kind, arguments.shards) {
                 Ok(report) => {
                     eprint!("{}", table::row(&report));
                     eprintln!("took {} s", start.elapsed().as_secs());

@@ -37,6 +37,15 @@ const LAST_WORDS: usize = 15;
 /// Members of the ensemble.
 const IDS: [u8; 3] = [1, 2, 3];
 
+/// The most processor time between two looks of a thread at its sockets.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Held {
+    /// Of a core: so long no peer was heard.
+    pub core: Duration,
+    /// Of another shard, if there is one: so long at most it kept its core from the tree.
+    pub shard: Option<Duration>,
+}
+
 /// What happened in an act.
 #[derive(Clone, Debug)]
 pub struct Report {
@@ -48,6 +57,8 @@ pub struct Report {
     pub reads: Latencies,
     /// How long its writes took.
     pub writes: Latencies,
+    /// The longest rounds of any server, if its kind tells.
+    pub held: Option<Held>,
     /// Changes of the leader.
     pub elections: u64,
     /// The most memory that a server used.
@@ -58,17 +69,19 @@ pub struct Report {
     pub wrongs: Vec<String>,
 }
 
-/// Plays `act` against three servers of this kind.
+/// Plays `act` against three servers of this kind. Ours have so many `shards`, or their default.
 ///
 /// # Errors
 /// When the ensemble does not even start.
-pub fn judge(act: &Act, kind: Kind) -> Result<Report> {
+pub fn judge(act: &Act, kind: Kind, shards: Option<u16>) -> Result<Report> {
     let program = match kind {
         Kind::Java => Program::Java(JAVA.map(str::to_owned).into()),
         Kind::Zab => Program::of(kind)?,
     };
+    let shards = shards.map(|count| format!("zab.ioShards={count}\n")).unwrap_or_default();
+    let settings = format!("{SETTINGS}{shards}");
     let mut ensemble =
-        Ensemble::configured(&format!("hostile-{}", act.name), &[kind; 3], SETTINGS)?;
+        Ensemble::configured(&format!("hostile-{}", act.name), &[kind; 3], &settings)?;
     for id in IDS {
         ensemble.start_program(id, &program)?;
     }
@@ -129,11 +142,29 @@ pub fn judge(act: &Act, kind: Kind) -> Result<Report> {
         kind,
         reads: seen.reads,
         writes: seen.writes,
+        held: (kind == Kind::Zab).then(|| held(&ensemble)).flatten(),
         elections,
         most_mib,
         answers,
         wrongs,
     })
+}
+
+/// Nothing when a server does not say, which has ended then.
+fn held(ensemble: &Ensemble) -> Option<Held> {
+    let mut held = Held::default();
+    for id in IDS {
+        let (_, page) = ensemble.running(id).ok()?.page("/metrics").ok()?;
+        for series in page.lines().filter_map(|it| it.strip_prefix("zab_longest_round_seconds")) {
+            let (labels, seconds) = series.split_once(' ')?;
+            let longest = Duration::from_secs_f64(seconds.parse().ok()?);
+            match labels {
+                "{shard=\"0\"}" => held.core = held.core.max(longest),
+                _ => held.shard = held.shard.max(Some(longest)),
+            }
+        }
+    }
+    Some(held)
 }
 
 /// Plays the act with a runtime of its own.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::act::Act;
 use super::acts::ACTS;
 use super::bystander::Latencies;
-use super::judge::Report;
+use super::judge::{Held, Report};
 use super::memory::LIMIT_MIB;
 use crate::machine::Machine;
 use crate::server::Kind;
@@ -29,6 +29,8 @@ pub fn page(machine: &Machine, reports: &[Report]) -> String {
          - The bystander has a session that reads and one that writes at each server, 20 requests \
          per second each. Latencies are its own; a long one counts for the requests that it held up, \
          too.\n\
+         - *Core held* is the most processor time for which the core of any server did not look at \
+         its peers (`zab_longest_round_seconds`); in brackets the same of other shards, if any.\n\
          - An ensemble *stands* an act when its leader stays, no session, connection, watch or \
          acknowledged write of the bystander is lost, no server uses more than {LIMIT_MIB} MiB of \
          memory, and all serve when it is over. Latencies are not judged.\n\
@@ -53,8 +55,8 @@ fn story(act: &Act) -> String {
 /// Its head.
 #[must_use]
 pub fn head() -> &'static str {
-    "| act | servers | reads p50 / p99 / max | writes p50 / p99 / max | elections | most memory | the hostile client heard | verdict |\n\
-     |---|---|---|---|---|---|---|---|\n"
+    "| act | servers | reads p50 / p99 / max | writes p50 / p99 / max | core held | elections | most memory | the hostile client heard | verdict |\n\
+     |---|---|---|---|---|---|---|---|---|\n"
 }
 
 /// One line of it.
@@ -68,15 +70,24 @@ pub fn row(report: &Report) -> String {
     // Writing to a string cannot fail.
     let _ = writeln!(
         row,
-        "| {} | {} | {} | {} MiB | {} | {} |",
+        "| {} | {} | {} | {} | {} MiB | {} | {} |",
         latencies(&report.reads),
         latencies(&report.writes),
+        report.held.map(held).unwrap_or_default(),
         report.elections,
         report.most_mib,
         report.answers,
         if report.wrongs.is_empty() { "stands".to_owned() } else { report.wrongs.join("; ") },
     );
     row
+}
+
+fn held(held: Held) -> String {
+    let round = |it: Duration| if it.is_zero() { "< 2 ms".to_owned() } else { duration(it) };
+    match held.shard {
+        None => round(held.core),
+        Some(shard) => format!("{} ({})", round(held.core), round(shard)),
+    }
 }
 
 fn latencies(latencies: &Latencies) -> String {

@@ -20,6 +20,7 @@ use tokio::sync::Notify;
 
 use crate::core_sink::CoreSink;
 use crate::liveness::Task;
+use crate::rounds;
 use crate::status::{ClientLine, Timing};
 
 /// Numbers of one shard for status pages on another thread.
@@ -57,6 +58,8 @@ pub struct ShardCounters {
     pub silent_closed: AtomicU64,
     /// From the arrival of a request to its answer.
     pub latency: Mutex<Timing>,
+    /// The long rounds of its thread.
+    pub long_rounds: Arc<Mutex<Timing>>,
     /// Each connection.
     pub clients: Mutex<Vec<ClientLine>>,
     /// What the core said last and the shard has not heard.
@@ -92,7 +95,10 @@ impl<C: CoreSink> ShardLoop<C> {
             driver: RefCell::new(driver),
             core,
             sockets: RefCell::new(BTreeMap::new()),
-            counters: Arc::new(ShardCounters::default()),
+            counters: Arc::new(ShardCounters {
+                long_rounds: rounds::long_rounds(),
+                ..ShardCounters::default()
+            }),
             started: Instant::now(),
         }))
     }

@@ -12,6 +12,7 @@ use super::listener::Handover;
 use super::shard_loop::{ShardCounters, ShardLoop};
 use super::stream;
 use crate::core_sink::{CoreQueue, CoreSink};
+use crate::rounds;
 
 /// The core's ends of a shard thread.
 pub struct ShardThread {
@@ -38,15 +39,13 @@ impl ShardThread {
         std::thread::Builder::new()
             .name(format!("shard-{}", id.0))
             .spawn(move || {
-                let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-                let runtime = runtime.expect("a runtime can be made");
-                let local = tokio::task::LocalSet::new();
-                local.block_on(&runtime, async move {
+                let ran = rounds::run(async move {
                     let shard = ShardLoop::new(driver, CoreQueue(wanted));
                     counted.send(shard.counters()).expect("the starter waits");
                     tokio::task::spawn_local(shard.clone().keep_reporting(report_every));
                     tokio::join!(listen(shard.clone(), said), accept(shard, handed));
                 });
+                ran.expect("a runtime can be made");
             })
             .expect("a thread can be started");
         let counters = counters.recv().expect("the thread starts");
