@@ -21,7 +21,7 @@ use tree::SharedTree;
 use zab::{Configuration, Configurations, Ensemble, Membership, ServerId, Standing};
 
 use crate::clients::listener::{Acceptor, Door, Entrance, Slots};
-use crate::clients::shard_loop::{ShardCounters, ShardLoop};
+use crate::clients::shard_loop::{ShardCounters, ShardLoop, TURN};
 use crate::clients::shard_thread::ShardThread;
 use crate::config::identity::{self, Hold, Initialize};
 use crate::config::{Config, Demand, Known, ProcessConfig};
@@ -37,6 +37,7 @@ use crate::peers::identity::Identity;
 use crate::peers::{self, Peers};
 use crate::process_stats::{self, ProcessStats};
 use crate::reconfigured::{self, Entry};
+use crate::rounds;
 use crate::shutdown::Shutdown;
 use crate::status::{Heartbeat, ServerStatus};
 
@@ -397,7 +398,16 @@ fn limits(process: &ProcessConfig) -> Limits {
 /// Brings the core what another shard's clients want.
 async fn forward(mut batches: UnboundedReceiver<Vec<replica::Input>>, core: CoreHandle) {
     while let Some(mut batch) = batches.recv().await {
+        rounds::clients_turn().await;
+        let start = Instant::now();
         core.inputs(&mut batch);
+        // Its place in line is that of all clients of the shard.
+        while start.elapsed() < TURN
+            && let Ok(mut batch) = batches.try_recv()
+        {
+            core.inputs(&mut batch);
+        }
+        rounds::spend(start.elapsed());
     }
 }
 

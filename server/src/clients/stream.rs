@@ -27,6 +27,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::shard_loop::{ShardLoop, TURN};
 use crate::core_sink::CoreSink;
 use crate::newcomers::Newcomer;
+use crate::rounds;
 
 /// How long a connection may take to get a session, as in Java.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,6 +41,9 @@ const READ_BYTES: usize = 16 * 1024;
 /// Room that is worth a read, in bytes. Requests that wait for their commit stay in the buffer they
 /// came in, which is used up before there is another.
 const ROOM_BYTES_MIN: usize = 4 * 1024;
+
+/// What it takes to make a byte and give it to the system, as measured: it saves reading a clock.
+const WRITTEN_BYTE_NS: u64 = 2;
 
 /// What is known of a client that has just come.
 #[derive(Debug)]
@@ -149,6 +153,7 @@ impl<C: CoreSink> ClientStream<C> {
         // Moved only when it rings, or must ring earlier.
         let mut alarm = pin!(sleep_until(opened + HANDSHAKE_TIMEOUT));
         loop {
+            rounds::clients_turn().await;
             let Turn { next, standing, written } = self.turn()?;
             let is_as_new = std::mem::take(&mut has_spoken);
             if written > 0 && !is_as_new {
@@ -216,7 +221,7 @@ impl<C: CoreSink> ClientStream<C> {
 
     fn turn(&mut self) -> Result<Turn, End> {
         let Self { socket, stream, shard, taken, .. } = self;
-        *taken += shard.take_in(stream).map_err(|fault| End::Fault(fault.0))?;
+        let took = shard.take_in(stream).map_err(|fault| End::Fault(fault.0))?;
         let mut written = 0;
         let (next, standing) = shard.give_out(stream, |bytes| match socket.try_write(bytes) {
             Ok(taken) => {
@@ -227,6 +232,8 @@ impl<C: CoreSink> ClientStream<C> {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(0),
             Err(error) => Err(error),
         })?;
+        *taken += took;
+        rounds::spend(took + Duration::from_nanos(written as u64 * WRITTEN_BYTE_NS));
         Ok(Turn { next, standing, written })
     }
 }
