@@ -1,6 +1,6 @@
 //! What is to be written to a client.
 //!
-//! A long value or list is not copied when it is read. What was read is kept as it is, at the price
+//! A long value, path or list is not copied when read. What was read is kept as it is, at the price
 //! of a reference, and becomes bytes piece by piece as the client takes them: however much a client
 //! asks for, nobody waits until it is made, and an answer that nobody takes costs next to nothing.
 //!
@@ -28,7 +28,7 @@ const PIECE_BYTES: usize = 64 * 1024;
 /// Something long, with the bytes that are left of it.
 #[derive(Clone, Debug)]
 enum Long {
-    Data { data: Arc<[u8]>, left: usize },
+    Data { data: Arc<[u8]>, length: usize, left: usize },
     Names { names: NameList, left: usize },
 }
 
@@ -42,11 +42,11 @@ impl Long {
     /// Appends the next piece, until `out` has about so many bytes.
     fn next_piece(&mut self, length: usize, out: &mut BytesMut) {
         match self {
-            Self::Data { data, left } => {
-                let start = data.len() - *left;
-                let end = data.len().min(start + length.saturating_sub(out.len()));
+            Self::Data { data, length: all, left } => {
+                let start = *all - *left;
+                let end = (*all).min(start + length.saturating_sub(out.len()));
                 out.extend_from_slice(&data[start..end]);
-                *left = data.len() - end;
+                *left = *all - end;
             }
             Self::Names { names, left } => {
                 let before = out.len();
@@ -90,11 +90,21 @@ impl Body<'_> {
         match node.shared_data() {
             Some(data) if data.len() >= long_bytes => {
                 encode_length(data.len(), self.out);
-                let long = Long::Data { data: data.clone(), left: data.len() };
+                let long = Long::Data { data: data.clone(), length: data.len(), left: data.len() };
                 self.longs.push((self.out.len(), long));
             }
             _ => node.data().encode(self.out),
         }
+    }
+
+    /// Adds the first bytes of a path as a string. Many may be told of it at once.
+    pub(crate) fn path(&mut self, path: &Arc<str>, length: usize) {
+        encode_length(length, self.out);
+        if length < LONG_AMONG_MANY_BYTES {
+            return self.out.extend_from_slice(&path.as_bytes()[..length]);
+        }
+        let long = Long::Data { data: path.clone().into(), length, left: length };
+        self.longs.push((self.out.len(), long));
     }
 
     /// Adds the names of a znode's children as a list.

@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use bytes::BytesMut;
 use jute::codec::Encode;
+use jute::event::{EventType, KeeperState, WatcherEvent};
 use jute::multi::{MultiOp, MultiRequest};
 use jute::request::{
     AddWatchRequest, AuthPacket, PathRequest, ReadRequest, RequestHeader, SetDataRequest,
@@ -16,7 +17,7 @@ use jute::{ErrorCode, OpCode};
 use replica::shard::{Limits, Load, Micros, Received};
 use replica::{Changes, Client, ConnectionId, Outcome, SessionId, Shard, ShardId, ShardOutput};
 use testkit::frames;
-use tree::{ApplyMode, DataTree, TxnResult};
+use tree::{AclList, ApplyMode, Change, ChangeKind, DataTree, TxnResult};
 use zab::Zxid;
 
 const CLIENT: Client = Client { shard: ShardId(0), connection: ConnectionId(1) };
@@ -466,4 +467,33 @@ fn a_watch_that_cannot_be_set_again_is_told_as_if_something_had_happened() {
     assert_eq!(told.len() as u64 - 1 + counters.watches, 1001, "each is set or told");
     assert!((400..1000).contains(&counters.watches), "{} watches", counters.watches);
     assert!(!shard.is_closing(CLIENT.connection));
+}
+
+#[test]
+fn a_long_path_is_copied_for_a_watcher_when_it_reads_and_counts_as_unread_until_then() {
+    let tree = DataTree::new(0);
+    let mut shard = connected(&tree);
+    let parent = format!("/{}", "x".repeat(60_000));
+    ask(
+        &mut shard,
+        &tree,
+        1,
+        OpCode::AddWatch,
+        &AddWatchRequest { path: (&parent).into(), mode: 0 },
+    );
+    let (kind, path) = (ChangeKind::Created, format!("{parent}/a").into());
+    let change = Change { zxid: 1, kind, path, acl: AclList::OPEN, parent_acl: AclList::OPEN };
+    let fire = |shard: &mut Shard, count| {
+        let changes = Changes::take(&mut vec![change.clone(); count]);
+        shard.begin_batch();
+        shard.on_core(Micros(0), &tree, ShardOutput::Applied { zxid: Zxid(1), changes });
+    };
+    fire(&mut shard, 2);
+    let (event, state) = (EventType::NodeChildrenChanged, KeeperState::SyncConnected);
+    let expected = WatcherEvent { event, state, path: &parent }.to_bytes();
+    assert!(frames::told(output(&mut shard))[2].1.ends_with(&expected));
+    fire(&mut shard, 100);
+    assert!(shard.output(CLIENT.connection).unwrap().split().len() < 100_000);
+    fire(&mut shard, 1);
+    assert!(shard.is_closing(CLIENT.connection));
 }

@@ -22,7 +22,7 @@ use foldhash::quality::FixedState;
 use hashbrown::{HashMap, HashTable};
 use jute::OwnedId;
 use jute::data::permission;
-use jute::event::{EventType, KeeperState, WatcherEvent};
+use jute::event::EventType;
 
 use crate::acl::AclList;
 use crate::change::{Change, ChangeKind};
@@ -68,17 +68,11 @@ pub struct WatchEvent<'a> {
     pub(crate) acl: &'a AclList,
 }
 
-impl<'a> WatchEvent<'a> {
+impl WatchEvent<'_> {
     /// True when a connection with these identities may be told. Ask before sending.
     #[must_use]
     pub fn may_be_told_to(&self, ids: &[OwnedId]) -> bool {
         self.acl.check(permission::READ, ids).is_ok()
-    }
-
-    /// The body of the notification.
-    #[must_use]
-    pub const fn to_wire(&self) -> WatcherEvent<'a> {
-        WatcherEvent { event: self.event, state: KeeperState::SyncConnected, path: self.path }
     }
 }
 

@@ -142,10 +142,12 @@ impl Connection {
         }
     }
 
-    /// The next bytes to write, which the caller takes: among them all events that were unread.
+    /// The next bytes to write, which the caller takes. Events may be among what is left.
     pub(super) fn next_output(&mut self) -> &mut BytesMut {
-        self.events.bytes = 0;
-        self.output.next()
+        let all = self.output.len();
+        let next = self.output.next();
+        self.events.bytes = self.events.bytes.min(all - next.len());
+        next
     }
 
     /// Whether answers wait for room only.

@@ -1,6 +1,6 @@
 //! Watches of a shard's connections: setting, firing, and the requests about them.
 
-use jute::event::{AddWatchMode, KeeperState, WatcherEvent, WatcherType};
+use jute::event::{AddWatchMode, EventType, KeeperState, WatcherType};
 use jute::request::{AddWatchRequest, SetWatches, SetWatches2, WatchesRequest, xid};
 use jute::response::{ErrorResponse, ReplyHeader};
 use jute::{Encode, ErrorCode, OpCode, Reader, Text};
@@ -11,7 +11,7 @@ use super::books::Books;
 use super::connection::{Connection, State, watcher};
 use crate::reads::record;
 use crate::request::ConnectionId;
-use crate::unwritten::Unwritten;
+use crate::unwritten::{Body, Unwritten};
 
 /// The zxid in the header of events that are made up by setWatches, as Java gives it.
 const MADE_UP_ZXID: i64 = -1;
@@ -41,7 +41,10 @@ impl Shard {
                 }
                 it.wake(woken);
                 let before = it.output.len();
-                notify(&mut it.output, event.zxid, &event.to_wire());
+                // The path of the znode, or of its parent, with which it begins.
+                notify(&mut it.output, event.zxid, event.event, |body| {
+                    body.path(&change.path, event.path.len())
+                });
                 it.events.bytes += it.output.len() - before;
                 counters.sent += 1;
                 it.sent += 1;
@@ -156,8 +159,7 @@ impl Books {
                     self.close(it);
                     return Ok(());
                 };
-                let event = WatcherEvent { event, state: KeeperState::SyncConnected, path };
-                notify(&mut it.output, MADE_UP_ZXID, &event);
+                notify(&mut it.output, MADE_UP_ZXID, event, |body| path.encode(body.out));
                 self.count_sent(it, 1);
             }
         }
@@ -226,9 +228,12 @@ enum WatchTableUse {
     Remove,
 }
 
-fn notify(output: &mut Unwritten, zxid: i64, event: &WatcherEvent<'_>) {
+/// Adds a [`WatcherEvent`](jute::event::WatcherEvent) that ends with what `path` writes.
+fn notify(output: &mut Unwritten, zxid: i64, event: EventType, path: impl FnOnce(&mut Body<'_>)) {
     output.frame(|body| {
         ReplyHeader { xid: xid::NOTIFICATION, zxid, err: 0 }.encode(body.out);
-        event.encode(body.out);
+        event.code().encode(body.out);
+        KeeperState::SyncConnected.code().encode(body.out);
+        path(body);
     });
 }
