@@ -10,6 +10,8 @@
 
 mod figures;
 
+mod rearming;
+
 mod pending;
 
 mod connection;
@@ -38,6 +40,7 @@ use self::books::Books;
 use self::connection::{Connection, State, watcher};
 use self::figures::{PIECE, REQUEST_HEADER_BYTES};
 use self::pending::{Answerer, Pending};
+use self::rearming::takes_turns;
 use crate::io::{Input, ShardOutput};
 use crate::reads::Reads;
 use crate::request::{ConnectionId, Request, SessionId, ShardId};
@@ -366,7 +369,7 @@ impl Books {
                 }
                 self.for_core.push(Input::Request { client: self.client(it), request, reads });
             }
-            _ if it.pending.is_empty() => {
+            _ if it.pending.is_empty() && takes_turns(&frame).is_none() => {
                 self.read(tree, it, header, &mut reader, tree.last_zxid());
             }
             _ => {

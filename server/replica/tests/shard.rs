@@ -497,3 +497,35 @@ fn a_long_path_is_copied_for_a_watcher_when_it_reads_and_counts_as_unread_until_
     fire(&mut shard, 1);
     assert!(shard.is_closing(CLIENT.connection));
 }
+
+#[test]
+fn many_watches_are_set_and_forgotten_in_turns_and_miss_nothing_in_between() {
+    let paths: Vec<_> = (0..20_000).map(|number| format!("/{number:05}")).collect();
+    let named = || paths.iter().map(|path| path.as_str().into());
+    for (child, code) in [(Some(Vec::new()), 0), (None, ErrorCode::MarshallingError.code())] {
+        let mut tree = DataTree::new(0);
+        let mut shard = connected(&tree);
+        let (data, exist) = (Some(vec!["/".into()]), Some(named().collect()));
+        ask(
+            &mut shard,
+            &tree,
+            1,
+            OpCode::SetWatches,
+            &SetWatches { relative_zxid: 0, data, exist, child },
+        );
+        let mut turns = 0;
+        while shard.standing(CLIENT.connection).has_more_to_say {
+            assert!(!shard.standing(CLIENT.connection).may_receive);
+            receive(&mut shard, &tree, BytesMut::new());
+            turns += 1;
+            assert!(shard.counters().watches <= 2000 * turns as u64);
+            let changes = change(&mut tree, turns);
+            shard.on_core(Micros(0), &tree, ShardOutput::Applied { zxid: Zxid(turns), changes });
+        }
+        assert_eq!(errors(&mut shard), [(xid::NOTIFICATION, 0), (1, code)]);
+        for left in (0..10).rev() {
+            assert_eq!(shard.unwatch_some(CLIENT.connection), left > 0);
+            assert_eq!(shard.counters().watches, 2000 * left);
+        }
+    }
+}

@@ -64,6 +64,11 @@ impl ShardDriver {
         connection
     }
 
+    /// See [`Shard::unwatch_some`].
+    pub fn unwatch_some(&mut self, connection: ConnectionId) -> bool {
+        self.shard.unwatch_some(connection)
+    }
+
     /// A connection is gone, whoever ended it.
     pub fn closed(&mut self, connection: ConnectionId) {
         self.lagging.remove(&connection);

@@ -164,8 +164,12 @@ impl<C: CoreSink> ShardLoop<C> {
         self.0.driver.borrow().standing(connection)
     }
 
-    /// The connection's socket is gone.
-    pub fn closed(&self, connection: ConnectionId) {
+    /// The connection's socket is gone. Many watches go in turns.
+    pub async fn closed(&self, connection: ConnectionId) {
+        while self.0.driver.borrow_mut().unwatch_some(connection) {
+            rounds::spend(TURN);
+            rounds::clients_turn().await;
+        }
         self.0.sockets.borrow_mut().remove(&connection);
         self.0.driver.borrow_mut().closed(connection);
         self.settle();

@@ -70,7 +70,7 @@ pub async fn serve<C: CoreSink>(stream: TcpStream, arrival: Arrival, shard: Shar
     };
     let end = client.run().await;
     // What the server keeps for the connection goes before the system's part of it does.
-    client.shard.closed(connection);
+    client.shard.closed(connection).await;
     match end {
         Ok(Last::Heard) => {}
         Ok(Last::Said) => client.finish().await,

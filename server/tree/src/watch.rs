@@ -272,17 +272,22 @@ impl WatchTable {
 
     /// Takes back all watches of a watcher, in time proportional to their number.
     pub fn remove_watcher(&mut self, watcher: WatcherId) {
-        let Some(Watcher { paths, bytes }) = self.watchers.remove(&watcher) else {
-            return;
-        };
-        self.bytes -= bytes;
-        for (path, kinds) in paths {
-            for kind in KINDS {
-                if kinds & kind.bit() != 0 {
-                    self.forget_on_path(kind, &path, watcher);
-                }
+        self.remove_some(watcher, usize::MAX);
+    }
+
+    /// Takes back what a watcher has on so many paths, whichever; true when it has more.
+    pub fn remove_some(&mut self, watcher: WatcherId, count: usize) -> bool {
+        let Some(mut it) = self.watchers.remove(&watcher) else { return false };
+        for (path, kinds) in it.paths.extract_if(|_, _| true).take(count) {
+            it.bytes -= WATCH_BYTES + path.len();
+            self.bytes -= WATCH_BYTES + path.len();
+            for kind in KINDS.into_iter().filter(|kind| kinds & kind.bit() != 0) {
+                self.forget_on_path(kind, &path, watcher);
             }
         }
+        let has_more = !it.paths.is_empty();
+        self.watchers.extend(has_more.then_some((watcher, it)));
+        has_more
     }
 
     /// Tells the watchers of a change, in the order in which ZooKeeper does: the znode's data

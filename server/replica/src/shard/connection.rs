@@ -12,6 +12,7 @@ use super::figures::{
     BATCH_EVENT_BYTES_MAX, IDENTITY_BYTES_MAX, Limits, Load, Standing, UNREAD_EVENT_BYTES_MAX,
 };
 use super::pending::{Answerer, Pending, Queue};
+use super::rearming::Rearming;
 use crate::request::{AuthIds, ConnectionId, SessionId};
 use crate::unwritten::Unwritten;
 
@@ -71,6 +72,8 @@ pub(super) struct Connection {
     /// Bytes of `auth`: they travel with each write.
     pub(super) auth_bytes: usize,
     pub(super) pending: Queue,
+    /// How far the first of these is done, if it takes turns.
+    pub(super) rearming: Option<Rearming>,
     pub(super) output: Unwritten,
     pub(super) events: UnreadEvents,
     /// The timeout of its session in milliseconds, once it has one.
@@ -98,6 +101,7 @@ impl Connection {
             auth_bytes: size_of(&auth),
             auth: Arc::from(auth),
             pending: Queue::default(),
+            rearming: None,
             output: Unwritten::default(),
             events: UnreadEvents::default(),
             timeout_ms: None,
@@ -150,7 +154,7 @@ impl Connection {
         next
     }
 
-    /// Whether answers wait for room only.
+    /// Whether answers wait for room, or for their next turn, only.
     pub(super) fn has_more_to_say(&self) -> bool {
         matches!(self.pending.first(), Some(Pending::Read { answerer: Answerer::Shard, .. }))
     }

@@ -8,6 +8,7 @@ use jute::{Decode, OpCode, Reader};
 use zab::Zxid;
 
 use super::figures::{Load, Micros};
+use super::rearming::takes_turns;
 use crate::io::Outcome;
 use crate::reads::Answers;
 
@@ -60,11 +61,13 @@ impl Pending {
 ///
 /// Most answers are kept as references to what was read, or are short. Those of a few kinds may be
 /// long and are made at once: a thousand of them, all to be made before the next write of their
-/// session is applied, would be more than a server has memory for.
+/// session is applied, would be more than a server has memory for. Nor can a write wait at the core
+/// for what takes turns here.
 fn holds_back(frame: &Bytes) -> bool {
     let op = RequestHeader::decode(&mut Reader::new(frame)).ok().map(|header| header.op);
     let long = [OpCode::MultiRead, OpCode::GetEphemerals, OpCode::GetAcl];
     op.and_then(OpCode::from_code).is_some_and(|op| long.contains(&op))
+        || takes_turns(frame).is_some()
 }
 
 /// Those of one connection, in the order of arrival.

@@ -86,7 +86,8 @@ impl Books {
                     if !self.may_read(tree) {
                         return self.stuck.push(it.id);
                     }
-                    if it.output.len() >= self.limits.output_bytes_max {
+                    if it.output.len() >= self.limits.output_bytes_max || self.rearm_piece(tree, it)
+                    {
                         return;
                     }
                 }

@@ -1,7 +1,7 @@
 //! Watches of a shard's connections: setting, firing, and the requests about them.
 
 use jute::event::{AddWatchMode, EventType, KeeperState, WatcherType};
-use jute::request::{AddWatchRequest, SetWatches, SetWatches2, WatchesRequest, xid};
+use jute::request::{AddWatchRequest, WatchesRequest, xid};
 use jute::response::{ErrorResponse, ReplyHeader};
 use jute::{Encode, ErrorCode, OpCode, Reader, Text};
 use tree::{Change, DataTree, Rearmed, WatchKind, WatchList, WatcherId};
@@ -9,6 +9,9 @@ use tree::{Change, DataTree, Rearmed, WatchKind, WatchList, WatcherId};
 use super::Shard;
 use super::books::Books;
 use super::connection::{Connection, State, watcher};
+use super::figures::REQUEST_HEADER_BYTES;
+use super::pending::Pending;
+use super::rearming::{REARMED_BYTES, Rearming, takes_turns};
 use crate::reads::record;
 use crate::request::ConnectionId;
 use crate::unwritten::{Body, Unwritten};
@@ -16,7 +19,16 @@ use crate::unwritten::{Body, Unwritten};
 /// The zxid in the header of events that are made up by setWatches, as Java gives it.
 const MADE_UP_ZXID: i64 = -1;
 
+/// Watched paths that are forgotten in one turn: about a millisecond.
+const UNWATCHED_PATHS: usize = 2000;
+
 impl Shard {
+    /// Takes back some watches of a connection that is sent nothing any more; true while it has
+    /// others. What is left when it is [`closed`](Self::closed) goes at once.
+    pub fn unwatch_some(&mut self, connection: ConnectionId) -> bool {
+        self.books.watches.remove_some(watcher(connection), UNWATCHED_PATHS)
+    }
+
     /// Tells the watchers of these changes. Who has not read the events of earlier batches, or is
     /// told more by one than anybody can keep, is closed.
     pub(super) fn fire(&mut self, changes: &[Change]) {
@@ -82,24 +94,11 @@ impl Books {
         zxid: i64,
     ) {
         let outcome = match op {
-            OpCode::SetWatches => record(reader).and_then(|request: SetWatches<'_>| {
-                let lists = [
-                    (WatchList::Data, request.data),
-                    (WatchList::Exist, request.exist),
-                    (WatchList::Child, request.child),
-                ];
-                self.set_watches(tree, it, request.relative_zxid, &lists, zxid).map(|()| None)
-            }),
-            OpCode::SetWatches2 => record(reader).and_then(|request: SetWatches2<'_>| {
-                let lists = [
-                    (WatchList::Data, request.data),
-                    (WatchList::Exist, request.exist),
-                    (WatchList::Child, request.child),
-                    (WatchList::Persistent, request.persistent),
-                    (WatchList::PersistentRecursive, request.persistent_recursive),
-                ];
-                self.set_watches(tree, it, request.relative_zxid, &lists, zxid).map(|()| None)
-            }),
+            OpCode::SetWatches | OpCode::SetWatches2 => {
+                let body = reader.rest();
+                let rest = it.rearming.take().map_or_else(|| Rearming::new(op, body), Ok);
+                rest.and_then(|rest| self.set_watches(tree, it, rest, body, zxid)).map(|()| None)
+            }
             OpCode::AddWatch => record(reader)
                 .and_then(|request| self.add_watch(it, &request, zxid))
                 .map(|()| Some(ErrorResponse { err: 0 })),
@@ -118,9 +117,28 @@ impl Books {
         });
     }
 
-    /// Re-arms the watches of a client that came back, or tells it what they missed. No client
-    /// looks at an error here, and one that is closed comes back with the same: where there is no
-    /// room for a watch, the client is told as if something had happened.
+    /// Does a piece of a `setWatches` that is first in line, if it is a long one.
+    /// False when it is time for its answer, which finds again what is wrong with it.
+    pub(super) fn rearm_piece(&mut self, tree: &DataTree, it: &mut Connection) -> bool {
+        let Some(Pending::Read { frame, .. }) = it.pending.first() else { return false };
+        let Some(op) = takes_turns(frame) else { return false };
+        let body = frame.slice(REQUEST_HEADER_BYTES..);
+        let Ok(mut rest) = it.rearming.map_or_else(|| Rearming::new(op, &body), Ok) else {
+            return false;
+        };
+        let end = rest.offset + REARMED_BYTES;
+        self.wake(it);
+        while rest.offset < end && it.state != State::Closing {
+            let Ok(Some((list, path))) = rest.next(&body) else { return false };
+            if self.rearm(tree, it, list, &path, rest.since, tree.last_zxid()).is_err() {
+                return false;
+            }
+            it.rearming = Some(rest);
+        }
+        true
+    }
+
+    /// Does all that is left of a `setWatches`.
     ///
     /// # Errors
     /// `MarshallingError` at the first null that Java cannot take; what stands before it is done.
@@ -128,40 +146,55 @@ impl Books {
         &mut self,
         tree: &DataTree,
         it: &mut Connection,
-        since: i64,
-        lists: &[(WatchList, Option<Vec<Text<'_>>>)],
+        mut rest: Rearming,
+        body: &[u8],
         zxid: i64,
     ) -> Result<(), ErrorCode> {
-        for (list, paths) in lists {
-            let is_persistent =
-                matches!(list, WatchList::Persistent | WatchList::PersistentRecursive);
-            for path in paths.as_ref().ok_or(ErrorCode::MarshallingError)? {
-                let Some(path) = path.as_str() else {
-                    // Nothing ever happens at no path.
-                    if is_persistent {
-                        continue;
-                    }
-                    return Err(ErrorCode::MarshallingError);
-                };
-                let event = match list.rearm(tree, since, path) {
-                    Rearmed::Missed(event) => Some(event),
-                    Rearmed::Armed(kind) if self.may_watch(it.id, kind, path) => {
-                        self.watch(kind, path, it, zxid);
-                        continue;
-                    }
-                    Rearmed::Armed(_) => {
-                        self.counters.watches_refused += 1;
-                        list.alarm()
-                    }
-                };
-                let Some(event) = event else {
-                    // Another server may have room.
-                    self.close(it);
-                    return Ok(());
-                };
+        while it.state != State::Closing
+            && let Some((list, path)) = rest.next(body)?
+        {
+            self.rearm(tree, it, list, &path, rest.since, zxid)?;
+        }
+        Ok(())
+    }
+
+    /// Re-arms a watch of a client that came back, or tells it what that has missed. No client
+    /// looks at an error here, and one that is closed comes back with the same: where there is no
+    /// room for a watch, the client is told as if something had happened.
+    fn rearm(
+        &mut self,
+        tree: &DataTree,
+        it: &mut Connection,
+        list: WatchList,
+        path: &Text<'_>,
+        since: i64,
+        zxid: i64,
+    ) -> Result<(), ErrorCode> {
+        let Some(path) = path.as_str() else {
+            return match list {
+                // Nothing ever happens at no path.
+                WatchList::Persistent | WatchList::PersistentRecursive => Ok(()),
+                _ => Err(ErrorCode::MarshallingError),
+            };
+        };
+        let event = match list.rearm(tree, since, path) {
+            Rearmed::Missed(event) => Some(event),
+            Rearmed::Armed(kind) if self.may_watch(it.id, kind, path) => {
+                self.watch(kind, path, it, zxid);
+                return Ok(());
+            }
+            Rearmed::Armed(_) => {
+                self.counters.watches_refused += 1;
+                list.alarm()
+            }
+        };
+        match event {
+            Some(event) => {
                 notify(&mut it.output, MADE_UP_ZXID, event, |body| path.encode(body.out));
                 self.count_sent(it, 1);
             }
+            // Another server may have room.
+            None => self.close(it),
         }
         Ok(())
     }
