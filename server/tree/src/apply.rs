@@ -335,18 +335,19 @@ impl DataTree {
     ) -> Result<TxnResult, ErrorCode> {
         let parent_path = path::parent(path).ok_or(ErrorCode::BadArguments)?;
         let parent = self.get(parent_path).ok_or(ErrorCode::NoNode)?;
-        let parent_acl = self.acl(parent).clone();
-        if let Some(node) = self.get(path)
-            && node.family.is_some()
-        {
+        let (parent_acl, moves_parent) = (self.acl(parent).clone(), parent.stat.pzxid < zxid);
+        let found = self.get(path).map(|node| (self.acl(node).clone(), node.family.is_some()));
+        if let Some((_, true)) = found {
             match mode {
                 ApplyMode::Live => return Err(ErrorCode::NotEmpty),
                 ApplyMode::Replay => self.remove_below(path),
             }
         }
-        self.change_stat(parent_path, |stat| stat.pzxid = stat.pzxid.max(zxid));
-        let node = self.get(path).ok_or(ErrorCode::NoNode)?;
-        let acl = self.acl(node).clone();
+        // Once for all siblings that go in one transaction.
+        if moves_parent {
+            self.change_stat(parent_path, |stat| stat.pzxid = zxid);
+        }
+        let (acl, _) = found.ok_or(ErrorCode::NoNode)?;
         let node = self.remove_node(path).ok_or(ErrorCode::NoNode)?;
         let path = node.path.clone();
         changes.push(Change { zxid, kind: ChangeKind::Deleted, path, acl, parent_acl });
@@ -407,11 +408,14 @@ impl DataTree {
         mode: ApplyMode,
         changes: &mut Vec<Change>,
     ) {
+        let owned = self.take_ephemerals(header.client_id);
+        changes.reserve(owned.len());
         for path in listed {
             let _gone_already = self.delete(header.zxid, path, mode, changes);
         }
-        let rest: Vec<Arc<str>> = self.ephemerals_of(header.client_id).cloned().collect();
-        for path in rest {
+        // A leader of ours lists the first of them.
+        let done = owned.iter().zip(listed).take_while(|(own, it)| ***own == ***it).count();
+        for path in owned.into_iter().skip(done) {
             let _gone_already = self.delete(header.zxid, &path, mode, changes);
         }
         self.sessions.remove(&header.client_id);

@@ -194,7 +194,12 @@ impl DataTree {
         self.ephemerals.get(&session).into_iter().flatten()
     }
 
-    /// The same, from a path on.
+    /// The same, taken out of their list at once by who deletes them all.
+    pub(crate) fn take_ephemerals(&mut self, session: i64) -> BTreeSet<Arc<str>> {
+        self.ephemerals.remove(&session).unwrap_or_default()
+    }
+
+    /// The ephemerals of one session from a path on.
     pub(crate) fn ephemerals_from(
         &self,
         session: i64,

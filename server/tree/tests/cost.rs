@@ -115,3 +115,30 @@ fn one_request_goes_through_so_many_entries_of_lists_and_no_more() {
     assert_eq!([(); 425].map(|()| read()), [Ok(()); 425]);
     assert_eq!(read(), Err(ErrorCode::MarshallingError));
 }
+
+/// The error that a create is decided with, or 0.
+fn create(server: &mut Server, path: &str, mode: CreateMode) -> i32 {
+    let (path, acl) = (path.into(), Some(vec![GivenAcl::OPEN]));
+    let create = CreateRequest { path, data: None, acl, flags: mode.code() };
+    let payload = server.prepare(SESSION, OpCode::Create, &create.to_bytes());
+    match decode_log_payload(&payload).unwrap().txn {
+        Txn::Error { code } => code,
+        _ => 0,
+    }
+}
+
+#[test]
+fn the_end_of_a_session_is_noted_once_and_not_for_each_of_its_znodes() {
+    let mut server = with_ephemerals(1000);
+    server.prepare(SESSION, OpCode::CloseSession, &[]);
+    assert_eq!(server.prep.outstanding_len(), 2, "the session and the parent");
+    // They stay gone even if a learner opens a session under the same id.
+    for _ in 0..2 {
+        server.prepare(SESSION, OpCode::CreateSession, &4000_i32.to_be_bytes());
+        assert_eq!(create(&mut server, "/ephemeral-00000007", CreateMode::Ephemeral), 0);
+        server.prepare(SESSION, OpCode::CloseSession, &[]);
+    }
+    // Applying compares the digests that were foretold.
+    server.apply_all();
+    assert_eq!((server.tree.node_count(), server.prep.outstanding_len()), (4, 0));
+}

@@ -274,7 +274,7 @@ impl<'a> Desk<'a> {
     /// session ended.)
     pub(super) fn close_session(&mut self, out: &mut BytesMut) {
         let PrepRequest { session, zxid, .. } = *self.request;
-        let paths = self.outstanding.ephemerals_of(self.tree, session);
+        let paths = self.outstanding.end_session(self.tree, zxid, session);
         let mut bytes = 0;
         let listed = paths.iter().map(|path| &**path).take_while(|path| {
             bytes += 4 + path.len();
@@ -290,13 +290,7 @@ impl<'a> Desk<'a> {
                 parent.num_children -= i32::try_from(siblings.len()).expect("as many as children");
                 self.put(parent_place);
             }
-            for path in siblings {
-                let mut place = self.place(path);
-                place.node = None;
-                self.put(place);
-            }
         }
-        self.outstanding.put_session(zxid, session, false);
     }
 }
 

@@ -101,6 +101,9 @@ struct Group {
 pub(super) struct Outstanding {
     nodes: HashTable<Decision>,
     sessions: HashMap<i64, SessionDecision, FixedState>,
+    /// Sessions whose end is decided, and by which zxid. What they own in the tree is gone without
+    /// an entry in `nodes`: there may be a hundred thousand.
+    ended: HashMap<i64, i64, FixedState>,
     /// Ephemerals among `nodes`, by owner.
     owned: BTreeSet<(i64, Arc<str>)>,
     /// Every decision, in order of zxid.
@@ -123,7 +126,8 @@ impl Outstanding {
             let shared = Some(decision.path.clone());
             return Place { path, hash, shared, term: decision.term, node: decision.node.clone() };
         }
-        match tree.nodes.get_hashed(hash, path) {
+        let has_ended = |owner| matches!(owner, Owner::Session(it) if self.ended.contains_key(&it));
+        match tree.nodes.get_hashed(hash, path).filter(|node| !has_ended(node.owner())) {
             None => Place { path, hash, shared: None, term: 0, node: None },
             Some(node) => {
                 let pending = PendingNode {
@@ -150,21 +154,33 @@ impl Outstanding {
         }
     }
 
-    /// The paths that will belong to a session, in order.
-    pub(super) fn ephemerals_of(&self, tree: &DataTree, session: i64) -> Vec<Arc<str>> {
-        if self.sessions.get(&session).is_some_and(|decision| !decision.alive) {
-            // All that it had goes with the end that is decided already.
-            return Vec::new();
+    /// Notes that a session is ended by the transaction `zxid`, and its znodes deleted. Their
+    /// paths, in order; their parents are left to the caller.
+    pub(super) fn end_session(
+        &mut self,
+        tree: &DataTree,
+        zxid: i64,
+        session: i64,
+    ) -> Vec<Arc<str>> {
+        let pending = self.owned.range((session, Arc::from(""))..);
+        let pending = pending.take_while(|(owner, _)| *owner == session);
+        let mut paths: Vec<_> = pending.map(|(_, path)| path.clone()).collect();
+        for path in &paths {
+            self.put(tree, zxid, Place { node: None, ..self.place(tree, path) });
         }
-        let first: Arc<str> = Arc::from("");
-        let pending = self.owned.range((session, first)..);
-        let pending = pending.take_while(|(owner, _)| *owner == session).map(|(_, path)| path);
-        let is_undecided = |path: &Arc<str>| {
-            self.nodes.find(tree.nodes.hash(path), |it| it.path == *path).is_none()
-        };
-        let in_tree = tree.ephemerals_of(session).filter(|path| is_undecided(path));
-        let mut paths: Vec<_> = pending.chain(in_tree).cloned().collect();
-        // Both parts are in order, and there may be a million.
+        // Else what it has in the tree goes with the end that is decided already.
+        if self.ended.insert(session, zxid).is_none() {
+            for path in tree.ephemerals_of(session) {
+                let hash = tree.nodes.hash(path);
+                if self.nodes.find(hash, |it| it.path == *path).is_none() {
+                    let node = tree.nodes.get_hashed(hash, path).expect("an ephemeral is a znode");
+                    self.digest = Some(digest::exchange(self.digest(tree), node.term, 0));
+                    paths.push(path.clone());
+                }
+            }
+        }
+        self.put_session(zxid, session, false);
+        // Both parts are in order, which this sort makes use of.
         paths.sort();
         paths
     }
@@ -217,6 +233,9 @@ impl Outstanding {
             match subject {
                 Subject::Node { path, hash } => self.forget(&path, hash, decided),
                 Subject::Session(session) => {
+                    if self.ended.get(&session) == Some(&decided) {
+                        self.ended.remove(&session);
+                    }
                     if self.sessions.get(&session).is_some_and(|it| it.zxid == decided) {
                         self.sessions.remove(&session);
                     }
