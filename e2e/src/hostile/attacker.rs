@@ -39,6 +39,9 @@ const HEADER_BYTES: usize = 16;
 /// Znodes created by one request where many are needed.
 const BATCH: u32 = 1000;
 
+/// Bytes of a name that is nearly as long as our servers let the path of a znode be.
+pub const LONG_NAME: usize = 60_000;
+
 /// Bytes that are read or written at once.
 const BUFFER_BYTES: usize = 64 << 10;
 

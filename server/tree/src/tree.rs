@@ -30,12 +30,19 @@ pub struct DataTree {
     /// Timeout in milliseconds by session id.
     pub(crate) sessions: OrdMap<i64, i32>,
     /// Paths of the ephemerals by the session that owns them; no entry is empty.
-    ephemerals: BTreeMap<i64, BTreeSet<Arc<str>>>,
+    ephemerals: BTreeMap<i64, Ephemerals>,
     descendants: Descendants,
     digest: u64,
     pub(crate) last_zxid: i64,
     data_size: u64,
     mark: u64,
+}
+
+/// What one session owns.
+#[derive(Default)]
+struct Ephemerals {
+    paths: BTreeSet<Arc<str>>,
+    path_bytes: usize,
 }
 
 /// Where a new znode comes from: a create transaction, or a snapshot.
@@ -174,29 +181,29 @@ impl DataTree {
     /// The number of ephemeral znodes.
     #[must_use]
     pub fn ephemeral_count(&self) -> usize {
-        self.ephemerals.values().map(BTreeSet::len).sum()
+        self.ephemerals.values().map(|it| it.paths.len()).sum()
     }
 
     /// The ephemerals of all sessions that own some, in order of session id and path.
     pub fn ephemerals(
         &self,
     ) -> impl Iterator<Item = (i64, impl ExactSizeIterator<Item = &str> + '_)> + '_ {
-        self.ephemerals.iter().map(|(id, paths)| (*id, paths.iter().map(|path| &**path)))
+        self.ephemerals.iter().map(|(id, it)| (*id, it.paths.iter().map(|path| &**path)))
     }
 
-    /// How many one session owns.
-    pub(crate) fn ephemeral_count_of(&self, session: i64) -> usize {
-        self.ephemerals.get(&session).map_or(0, BTreeSet::len)
+    /// How many one session owns, and the bytes of their paths.
+    pub(crate) fn ephemeral_size_of(&self, session: i64) -> (usize, usize) {
+        self.ephemerals.get(&session).map_or((0, 0), |it| (it.paths.len(), it.path_bytes))
     }
 
     /// The ephemerals of one session, in order.
     pub fn ephemerals_of(&self, session: i64) -> impl Iterator<Item = &Arc<str>> + '_ {
-        self.ephemerals.get(&session).into_iter().flatten()
+        self.ephemerals.get(&session).into_iter().flat_map(|it| &it.paths)
     }
 
     /// The same, taken out of their list at once by who deletes them all.
     pub(crate) fn take_ephemerals(&mut self, session: i64) -> BTreeSet<Arc<str>> {
-        self.ephemerals.remove(&session).unwrap_or_default()
+        self.ephemerals.remove(&session).unwrap_or_default().paths
     }
 
     /// The ephemerals of one session from a path on.
@@ -206,7 +213,7 @@ impl DataTree {
         path: &str,
     ) -> impl Iterator<Item = &Arc<str>> {
         let from = (Bound::Included(path), Bound::Unbounded);
-        let paths = self.ephemerals.get(&session).map(|paths| paths.range::<str, _>(from));
+        let paths = self.ephemerals.get(&session).map(|it| it.paths.range::<str, _>(from));
         paths.into_iter().flatten()
     }
 
@@ -252,7 +259,9 @@ impl DataTree {
         self.digest = digest::exchange(self.digest, 0, node.term);
         self.data_size += size_of_content(new.path, new.data);
         if let Owner::Session(session) = node.owner() {
-            self.ephemerals.entry(session).or_default().insert(path.clone());
+            let owned = self.ephemerals.entry(session).or_default();
+            owned.paths.insert(path.clone());
+            owned.path_bytes += path.len();
         }
         if let Some(parent) = path::parent(new.path) {
             self.add_child(parent, path);
@@ -268,9 +277,10 @@ impl DataTree {
         self.data_size -= size_of_content(&node.path, node.data());
         self.acls.drop_use(node.acl);
         if let Owner::Session(session) = node.owner()
-            && let Some(paths) = self.ephemerals.get_mut(&session)
+            && let Some(Ephemerals { paths, path_bytes }) = self.ephemerals.get_mut(&session)
         {
             paths.remove(path);
+            *path_bytes -= path.len();
             if paths.is_empty() {
                 self.ephemerals.remove(&session);
             }

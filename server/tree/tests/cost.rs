@@ -6,7 +6,7 @@ mod support;
 
 use jute::data::{CreateMode, permission};
 use jute::multi::{MultiOp, MultiRequest};
-use jute::request::{CheckVersionRequest, CreateRequest, GivenAcl, GivenId};
+use jute::request::{CheckVersionRequest, CreateRequest, DeleteRequest, GivenAcl, GivenId};
 use jute::txn::{Txn, decode_log_payload};
 use jute::{Encode, ErrorCode, OpCode, OwnedId};
 use support::Server;
@@ -65,18 +65,9 @@ fn a_session_that_ends_again_has_nothing_left() {
 #[test]
 fn a_session_has_so_many_ephemerals_and_no_more() {
     let mut server = with_ephemerals(100_000);
-    let mut code_of = |session, flags: CreateMode| {
-        let (path, acl) = ("/another".into(), Some(vec![GivenAcl::OPEN]));
-        let create = CreateRequest { path, data: None, acl, flags: flags.code() };
-        let payload = server.prepare(session, OpCode::Create, &create.to_bytes());
-        match decode_log_payload(&payload).unwrap().txn {
-            Txn::Error { code } => code,
-            _ => 0,
-        }
-    };
     let refused = ErrorCode::QuotaExceeded.code();
-    assert_eq!(code_of(SESSION, CreateMode::Ephemeral), refused);
-    assert_eq!(code_of(SESSION, CreateMode::Persistent), 0);
+    assert_eq!(create(&mut server, "/another", CreateMode::Ephemeral), refused);
+    assert_eq!(create(&mut server, "/another", CreateMode::Persistent), 0);
 }
 
 /// A list of thousands is gone through for each znode that a request names, and a request of a
@@ -141,4 +132,23 @@ fn the_end_of_a_session_is_noted_once_and_not_for_each_of_its_znodes() {
     // Applying compares the digests that were foretold.
     server.apply_all();
     assert_eq!((server.tree.node_count(), server.prep.outstanding_len()), (4, 0));
+}
+
+#[test]
+fn a_path_has_so_many_bytes_and_so_have_all_ephemerals_of_a_session() {
+    let mut server = with_ephemerals(0);
+    let path = |number: usize| format!("/{number:03}{}", "x".repeat((64 << 10) - 4));
+    assert_eq!(
+        create(&mut server, &path(1000), CreateMode::Persistent),
+        ErrorCode::BadArguments.code()
+    );
+    for number in 0..256 {
+        assert_eq!(create(&mut server, &path(number), CreateMode::Ephemeral), 0);
+    }
+    server.apply_all();
+    assert_eq!(create(&mut server, "/a", CreateMode::Ephemeral), ErrorCode::QuotaExceeded.code());
+    let delete = DeleteRequest { path: path(0).as_str().into(), version: -1 }.to_bytes();
+    server.prepare(SESSION, OpCode::Delete, &delete);
+    server.apply_all();
+    assert_eq!(create(&mut server, "/a", CreateMode::Ephemeral), 0);
 }

@@ -32,8 +32,8 @@ fn encoded(record: &impl Encode) -> BytesMut {
 #[test]
 fn a_session_with_many_long_names_ends_in_one_transaction_that_peers_take() {
     let mut server = with_session();
-    for name in 'a'..='f' {
-        let path = format!("/{}", name.to_string().repeat(900_000));
+    for name in 0..90 {
+        let path = format!("/{name}{}", "x".repeat(60_000));
         let create = CreateRequest {
             path: path.as_str().into(),
             data: None,

@@ -7,12 +7,12 @@ use jute::event::AddWatchMode;
 use jute::request::{AddWatchRequest, SetDataRequest};
 
 use crate::hostile::act::{Act, Length, Target};
-use crate::hostile::attacker::{Attacker, MEGABYTE, request};
+use crate::hostile::attacker::{Attacker, LONG_NAME, request};
 use crate::hostile::tally::Tally;
 
 pub(super) const ACT: Act = Act {
     name: "deaf-watchers",
-    what: "20 recursive watchers stop reading; 300 changes of a znode with a name of 500 kB",
+    what: "20 recursive watchers stop reading; 2 500 changes of a znode with a name of 60 kB",
     story: "Sessions watch everything and never read what they are told, while somebody \
             changes a znode with a long path. Events are answers that nobody asked for; they have \
             to end somewhere.",
@@ -21,7 +21,7 @@ pub(super) const ACT: Act = Act {
 };
 
 async fn play(target: Target) -> Result<Tally> {
-    let path = format!("/{}", "x".repeat(MEGABYTE / 2));
+    let path = format!("/{}", "x".repeat(LONG_NAME));
     let mode = AddWatchMode::PersistentRecursive.code();
     let watch = request(OpCode::AddWatch, &AddWatchRequest { path: "/".into(), mode });
     let mut deaf = Attacker::crowd(target.leader, 20).await?;
@@ -33,7 +33,7 @@ async fn play(target: Target) -> Result<Tally> {
     let record = SetDataRequest { path: path.as_str().into(), data: Some(b""), version: -1 };
     let write = request(OpCode::SetData, &record);
     let mut answers = Tally::default();
-    for _ in 0..300 {
+    for _ in 0..2500 {
         answers.heard(writer.ask(&write).await?);
     }
     Ok(answers)

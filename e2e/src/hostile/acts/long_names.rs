@@ -6,12 +6,12 @@ use jute::data::CreateMode;
 use jute::request::ReadRequest;
 
 use crate::hostile::act::{Act, Length, Target};
-use crate::hostile::attacker::{Attacker, MEGABYTE, request};
+use crate::hostile::attacker::{Attacker, LONG_NAME, request};
 use crate::hostile::tally::Tally;
 
 pub(super) const ACT: Act = Act {
     name: "long-names",
-    what: "100 getChildren of 60 names of 1 MB, none waited for, from each server",
+    what: "100 getChildren of 1 000 names of 60 kB, none waited for, from each server",
     story: "A list of children may be longer than anything that is stored, and is asked for \
             with 10 bytes. Nobody else may wait until it is made.",
     length: Length::Long,
@@ -21,8 +21,8 @@ pub(super) const ACT: Act = Act {
 async fn play(target: Target) -> Result<Tally> {
     let mut attacker = Attacker::open(target.leader).await?;
     attacker.create("/hostile", b"", CreateMode::Persistent).await?;
-    for number in 0..60 {
-        let path = format!("/hostile/{number:02}{}", "x".repeat(MEGABYTE - 100));
+    for number in 0..1000 {
+        let path = format!("/hostile/{number:03}{}", "x".repeat(LONG_NAME));
         attacker.create(&path, b"", CreateMode::Persistent).await?;
     }
     let list = request(OpCode::GetChildren, &ReadRequest { path: "/hostile".into(), watch: false });

@@ -25,8 +25,16 @@ use crate::path;
 use crate::tree::{DataTree, UNCOUNTED};
 
 /// Ephemeral znodes that a session may have when it creates another. All of them go at once with
-/// it, and nothing else happens meanwhile: that takes a few tenths of a second.
+/// it, and nothing else happens meanwhile: that takes some tens of milliseconds.
 const EPHEMERALS_MAX: usize = 100_000;
+
+/// The same for the bytes of their paths. Servers of Java do not get over the end of a session with
+/// an eighth of this unless they are told to take longer records (ZOOKEEPER-4306).
+const EPHEMERAL_BYTES_MAX: usize = 16 << 20;
+
+/// Bytes of the path of a new znode. Each change and each event reads it several times. Registries
+/// that put whole addresses into names need some thousands.
+const PATH_BYTES_MAX: usize = 64 << 10;
 
 /// One request being decided. On success a method has written the transaction and noted what it
 /// changes; on failure it has done neither.
@@ -86,7 +94,7 @@ impl<'a> Desk<'a> {
         };
         self.check_session()?;
         let given = create.path.as_str().ok_or(ErrorCode::MarshallingError)?;
-        if !given.contains('/') || given.contains('\0') {
+        if given.len() > PATH_BYTES_MAX || !given.contains('/') || given.contains('\0') {
             return Err(ErrorCode::BadArguments);
         }
         let acl = acl::fix_up(create.acl.as_deref(), self.request.auth)?;
@@ -112,7 +120,8 @@ impl<'a> Desk<'a> {
             return Err(ErrorCode::NoChildrenForEphemerals);
         }
         if let Owner::Session(session) = owner
-            && self.tree.ephemeral_count_of(session) >= EPHEMERALS_MAX
+            && let (count, bytes) = self.tree.ephemeral_size_of(session)
+            && (count >= EPHEMERALS_MAX || bytes >= EPHEMERAL_BYTES_MAX)
         {
             return Err(ErrorCode::QuotaExceeded);
         }
