@@ -44,7 +44,7 @@ pub struct Proposed {
 pub struct Weight {
     /// Bytes.
     pub bytes: usize,
-    /// Operations: those of a multi, the znodes that go with a session, or one.
+    /// Operations: those of a multi, the znodes that go with a session, or one; more for long paths.
     pub operations: usize,
 }
 

@@ -135,6 +135,12 @@ impl Prep {
         self.outstanding = Outstanding::default();
     }
 
+    /// For how many further operations the long paths count that were changed since the last call:
+    /// to apply a change, and to find who watches it, all of its path is gone through.
+    pub fn take_path_operations(&mut self) -> usize {
+        std::mem::take(&mut self.outstanding.path_operations)
+    }
+
     /// The number of changes decided and not yet applied.
     #[must_use]
     pub fn outstanding_len(&self) -> usize {

@@ -177,7 +177,9 @@ impl PathHashing {
         }
         let (mut hash, mut name_at) = (0, 1);
         visit(path::ROOT, hash);
-        while let Some(length) = path.get(name_at..).and_then(|rest| rest.find('/')) {
+        // Names are short: a search that is fast for long ones takes longer to begin.
+        let slash = |rest: &str| rest.bytes().position(|byte| byte == b'/');
+        while let Some(length) = path.get(name_at..).and_then(slash) {
             hash = self.next(hash, &path[name_at..name_at + length]);
             visit(&path[..name_at + length], hash);
             name_at += length + 1;

@@ -152,3 +152,14 @@ fn a_path_has_so_many_bytes_and_so_have_all_ephemerals_of_a_session() {
     server.apply_all();
     assert_eq!(create(&mut server, "/a", CreateMode::Ephemeral), 0);
 }
+
+#[test]
+fn a_long_path_counts_for_many_operations_when_it_comes_and_when_its_session_ends() {
+    let mut server = with_ephemerals(100);
+    assert_eq!(server.prep.take_path_operations(), 0);
+    create(&mut server, &format!("/{}", "x".repeat(4095)), CreateMode::Ephemeral);
+    assert_eq!(server.prep.take_path_operations(), 120);
+    server.apply_all();
+    server.prepare(SESSION, OpCode::CloseSession, &[]);
+    assert_eq!(server.prep.take_path_operations(), 120);
+}

@@ -310,7 +310,8 @@ impl Replica {
         };
         drop(tree);
         self.counters.proposed += 1;
-        let (xid, op, weight) = (request.xid, request.op, Weight::of(&payload));
+        let (xid, op, mut weight) = (request.xid, request.op, Weight::of(&payload));
+        weight.operations += self.prep.take_path_operations();
         leading.propose(Proposed { zxid, origin, xid, op, reads, weight });
         self.zab.propose(now.monotonic, payload, &mut self.from_zab);
         // Unless the requester had no right to it.

@@ -20,6 +20,16 @@ use crate::digest;
 use crate::node::Owner;
 use crate::tree::DataTree;
 
+/// Bytes of a path that are part of what any operation costs.
+const PLAIN_PATH_BYTES: usize = 256;
+
+/// Further bytes that cost as much as an operation, where every second one begins a name.
+const OPERATION_PATH_BYTES: usize = 32;
+
+fn operations_of(path: &str) -> usize {
+    path.len().saturating_sub(PLAIN_PATH_BYTES) / OPERATION_PATH_BYTES
+}
+
 /// What deciding needs to know of a znode.
 #[derive(Clone, Debug)]
 pub(super) struct PendingNode {
@@ -112,6 +122,8 @@ pub(super) struct Outstanding {
     digest: Option<u64>,
     /// Present between `begin` and `keep` or `take_back`.
     group: Option<Group>,
+    /// See [`Prep::take_path_operations`](super::Prep::take_path_operations).
+    pub(super) path_operations: usize,
 }
 
 impl Outstanding {
@@ -175,6 +187,7 @@ impl Outstanding {
                 if self.nodes.find(hash, |it| it.path == *path).is_none() {
                     let node = tree.nodes.get_hashed(hash, path).expect("an ephemeral is a znode");
                     self.digest = Some(digest::exchange(self.digest(tree), node.term, 0));
+                    self.path_operations += operations_of(path);
                     paths.push(path.clone());
                 }
             }
@@ -189,6 +202,7 @@ impl Outstanding {
     /// node: it will be deleted.
     pub(super) fn put(&mut self, tree: &DataTree, zxid: i64, place: Place<'_>) {
         let Place { path, hash, shared, term: before, node } = place;
+        self.path_operations += operations_of(path);
         let term = node.as_ref().map_or(0, |node| digest::term(path, node.content_crc, &node.stat));
         let digest = digest::exchange(self.digest(tree), before, term);
         let path = shared.unwrap_or_else(|| path.into());
