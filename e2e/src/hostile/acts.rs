@@ -7,6 +7,7 @@ mod big_writes;
 mod crowds;
 mod deaf_watchers;
 mod deep_paths;
+mod full_multis;
 mod half_frames;
 mod half_pages;
 mod hopping_session;
@@ -58,5 +59,7 @@ pub const ACTS: &[Act] = &[
     long_lists::ACT,
     deep_paths::ACT,
     vain_multis::ACT,
+    full_multis::ACT,
+    full_multis::WATCHED,
     watches_again::ACT,
 ];

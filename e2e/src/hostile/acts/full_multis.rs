@@ -1,0 +1,50 @@
+//! `make hostile ACT=full-multis` and `ACT=watched-multis`; their `story` says what they are about.
+
+use anyhow::Result;
+use jute::OpCode;
+use jute::data::CreateMode;
+use jute::event::AddWatchMode;
+use jute::multi::{MultiOp, MultiRequest};
+use jute::request::{AddWatchRequest, DeleteRequest};
+
+use crate::hostile::act::{Act, Length, Target};
+use crate::hostile::attacker::{Attacker, open_create, request};
+use crate::hostile::tally::Tally;
+
+pub(super) const ACT: Act = Act {
+    name: "full-multis",
+    what: "multis that fill a frame: 19 000 creates, 38 000 deletes",
+    story: "Nobody may see half of a multi, so it is applied in one go. This is what the longest \
+            ones cost.",
+    length: Length::Long,
+    play: |target| Box::pin(play(target, 0)),
+};
+
+pub(super) const WATCHED: Act = Act {
+    name: "watched-multis",
+    what: "the same multis below 20 recursive watches",
+    story: "Each watcher is owed an event for each operation of a multi before it may read what \
+            came of it.",
+    length: Length::Long,
+    play: |target| Box::pin(play(target, 20)),
+};
+
+async fn play(target: Target, watchers: usize) -> Result<Tally> {
+    let mode = AddWatchMode::PersistentRecursive.code();
+    let watch = request(OpCode::AddWatch, &AddWatchRequest { path: "/".into(), mode });
+    let mut watchers = Attacker::crowd(target.leader, watchers).await?;
+    for watcher in &mut watchers {
+        watcher.demand(&watch).await?;
+    }
+    let paths: Vec<_> = (0..38_000).map(|number| format!("/{number}")).collect();
+    let mut multis = Vec::new();
+    for paths in paths.chunks(19_000) {
+        let creates = paths.iter().map(|path| open_create(path, b"", CreateMode::Persistent));
+        let ops = creates.map(MultiOp::Create).collect();
+        multis.push(request(OpCode::Multi, &MultiRequest { ops }));
+    }
+    let deletes = paths.iter().map(|path| DeleteRequest { path: path.into(), version: -1 });
+    let ops = deletes.map(MultiOp::Delete).collect();
+    multis.push(request(OpCode::Multi, &MultiRequest { ops }));
+    Ok(Attacker::open(target.leader).await?.pipeline(&multis).await)
+}
