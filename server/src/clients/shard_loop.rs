@@ -128,7 +128,7 @@ impl<C: CoreSink> ShardLoop<C> {
             return Ok(Duration::ZERO);
         }
         let since = self.now();
-        {
+        let (took, inputs) = {
             let mut driver = self.0.driver.borrow_mut();
             let sent_before = driver.sent();
             let (result, took) = loop {
@@ -141,9 +141,13 @@ impl<C: CoreSink> ShardLoop<C> {
             let answered = driver.sent() - sent_before;
             self.0.counters.latency.lock().record_many(took, answered);
             result?;
-        }
-        self.settle();
-        Ok(self.since(since))
+            (took, driver.take_for_core())
+        };
+        // Reads are done by now, and need not look at the clock again.
+        let is_done = inputs.is_empty();
+        self.send(inputs);
+        self.wake();
+        Ok(if is_done { took } else { self.since(since) })
     }
 
     /// The second half: see [`Stream::give_out`].

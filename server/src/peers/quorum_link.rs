@@ -277,7 +277,14 @@ async fn write_some(
     bytes: &[u8],
     silence_limit: Duration,
 ) -> io::Result<usize> {
-    match timeout(silence_limit, writer.write(bytes)).await {
+    // There is room nearly always, and then no need for a clock and a timer.
+    let written = match writer.try_write(bytes) {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+            timeout(silence_limit, writer.write(bytes)).await
+        }
+        written => Ok(written),
+    };
+    match written {
         Ok(Ok(0)) => Err(io::ErrorKind::WriteZero.into()),
         Ok(outcome) => outcome,
         Err(_) => {
