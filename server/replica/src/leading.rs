@@ -44,7 +44,8 @@ pub struct Proposed {
 pub struct Weight {
     /// Bytes.
     pub bytes: usize,
-    /// Operations: those of a multi, the znodes that go with a session, or one; more for long paths.
+    /// Operations: those of a multi, the znodes that go with a session, or one. Long paths add
+    /// to them.
     pub operations: usize,
 }
 

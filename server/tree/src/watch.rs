@@ -162,29 +162,28 @@ impl PathHashing {
 
     /// The path itself.
     fn hash(&self, path: &str) -> u64 {
-        let mut hash = 0;
-        self.each_above(path, |_, above| hash = above);
-        match path {
-            path::ROOT => 0,
-            path => self.next(hash, &path[path.rfind('/').map_or(0, |slash| slash + 1)..]),
-        }
+        self.each_above(path, |_, _| ())
     }
 
-    /// Everything above a path, from the root down, with its hash.
-    fn each_above<'p>(&self, path: &'p str, mut visit: impl FnMut(&'p str, u64)) {
+    /// Visits everything above a path, from the root down, with its hash. That of the path itself.
+    fn each_above<'p>(&self, path: &'p str, mut visit: impl FnMut(&'p str, u64)) -> u64 {
         if path == path::ROOT {
-            return;
+            return 0;
         }
-        let (mut hash, mut name_at) = (0, 1);
+        let (mut hash, mut name_at) = (0, usize::from(path.starts_with('/')));
         visit(path::ROOT, hash);
-        // Names are short: a search that is fast for long ones takes longer to begin.
-        let slash = |rest: &str| rest.bytes().position(|byte| byte == b'/');
-        while let Some(length) = path.get(name_at..).and_then(slash) {
+        while let Some(length) = first_slash(&path[name_at..]) {
             hash = self.next(hash, &path[name_at..name_at + length]);
             visit(&path[..name_at + length], hash);
             name_at += length + 1;
         }
+        self.next(hash, &path[name_at..])
     }
+}
+
+/// The search that is fast in long names takes longer to begin than a short name takes.
+fn first_slash(text: &str) -> Option<usize> {
+    text.bytes().take(16).position(|byte| byte == b'/').or_else(|| text.find('/'))
 }
 
 /// What one watcher watches.
@@ -328,14 +327,13 @@ impl WatchTable {
         tell: &mut impl FnMut(WatcherId, WatchEvent<'_>),
     ) -> BTreeSet<WatcherId> {
         let mut due = std::mem::take(&mut self.told);
-        let hash = self.hashing.hash(event.path);
-        self.collect(event.path, hash, event.zxid, |kind| kind != WatchKind::Child, &mut due);
-        if self.recursive > 0 {
-            let recursive = |kind| kind == WatchKind::PersistentRecursive;
-            self.hashing.each_above(event.path, |ancestor, hash| {
+        let recursive = |kind| kind == WatchKind::PersistentRecursive;
+        let hash = self.hashing.each_above(event.path, |ancestor, hash| {
+            if self.recursive > 0 {
                 self.collect(ancestor, hash, event.zxid, recursive, &mut due);
-            });
-        }
+            }
+        });
+        self.collect(event.path, hash, event.zxid, |kind| kind != WatchKind::Child, &mut due);
         let told = due.iter().map(|watch| watch.watcher).collect::<BTreeSet<_>>();
         for watcher in &told {
             tell(*watcher, event);
@@ -558,7 +556,7 @@ mod tests {
             table.hashing.bytes.get()
         };
         assert!(hashed(10_000) <= 10 * hashed(1000) + 100, "{}", hashed(10_000));
-        assert!(hashed(1000) <= 2 * 4 * 1000, "{}", hashed(1000));
+        assert!(hashed(1000) <= 4 * 1000, "{}", hashed(1000));
     }
 
     #[test]
