@@ -1,5 +1,7 @@
 //! Client connections: who accepts them, the shards that hold them, the stream of one.
 
+pub mod bell;
+
 pub mod shard_loop;
 
 pub mod stream;

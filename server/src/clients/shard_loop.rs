@@ -16,8 +16,8 @@ use parking_lot::Mutex;
 use replica::shard::{Fault, Micros, Standing};
 use replica::{ConnectionId, Input, ShardOutput};
 use shell::{Next, ShardDriver, Stream};
-use tokio::sync::Notify;
 
+use super::bell::Bell;
 use crate::core_sink::CoreSink;
 use crate::liveness::Task;
 use crate::rounds;
@@ -109,11 +109,11 @@ impl<C: CoreSink> ShardLoop<C> {
         self.0.counters.clone()
     }
 
-    /// Registers a connection. The `Notify` wakes its task when there is output or an end.
+    /// Registers a connection. The bell wakes its task when there is output or an end.
     #[must_use]
-    pub fn open(&self, address: SocketAddr) -> (ConnectionId, Rc<Notify>) {
+    pub fn open(&self, address: SocketAddr) -> (ConnectionId, Rc<Bell>) {
         let connection = self.0.driver.borrow_mut().open(address.ip());
-        let waker = Rc::new(Notify::new());
+        let waker = Rc::new(Bell::default());
         let socket = Socket { address, waker: waker.clone() };
         self.0.sockets.borrow_mut().insert(connection, socket);
         (connection, waker)
@@ -243,7 +243,7 @@ impl<C: CoreSink> ShardLoop<C> {
         let sockets = self.0.sockets.borrow();
         for connection in woken {
             if let Some(socket) = sockets.get(&connection) {
-                socket.waker.notify_one();
+                socket.waker.ring();
             }
         }
     }
@@ -255,12 +255,12 @@ impl<C: CoreSink> ShardLoop<C> {
 
     /// Counts bytes that came in.
     pub fn count_received(&self, bytes: usize) {
-        self.0.counters.bytes_received.fetch_add(bytes as u64, Ordering::Relaxed);
+        add(&self.0.counters.bytes_received, bytes);
     }
 
     /// Counts bytes that went out.
     pub fn count_sent(&self, bytes: usize) {
-        self.0.counters.bytes_sent.fetch_add(bytes as u64, Ordering::Relaxed);
+        add(&self.0.counters.bytes_sent, bytes);
     }
 
     /// Publishes the numbers for other threads.
@@ -291,8 +291,13 @@ impl<C: CoreSink> ShardLoop<C> {
     }
 }
 
+/// Only the shard's own thread writes its numbers, so this need not be one step.
+fn add(counter: &AtomicU64, bytes: usize) {
+    counter.store(counter.load(Ordering::Relaxed) + bytes as u64, Ordering::Relaxed);
+}
+
 /// What is kept of a connection's socket, which its task owns.
 struct Socket {
     address: SocketAddr,
-    waker: Rc<Notify>,
+    waker: Rc<Bell>,
 }

@@ -20,10 +20,10 @@ use shell::{Next, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::net::tcp::ReadHalf;
-use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use super::bell::Bell;
 use super::shard_loop::{ShardLoop, TURN};
 use crate::core_sink::CoreSink;
 use crate::newcomers::Newcomer;
@@ -128,7 +128,7 @@ impl From<io::Error> for End {
 struct ClientStream<C> {
     socket: TcpStream,
     stream: Stream,
-    waker: Rc<Notify>,
+    waker: Rc<Bell>,
     shard: ShardLoop<C>,
     /// What the connection took of the thread since others had their turn.
     taken: Duration,
@@ -185,7 +185,7 @@ impl<C: CoreSink> ClientStream<C> {
             let (mut reader, writer) = self.socket.split();
             tokio::select! {
                 biased;
-                () = self.waker.notified() => {}
+                () = self.waker.rung() => {}
                 read = read(&mut reader, &mut self.stream.input), if next == Next::Input => {
                     match read? {
                         0 => return Ok(Last::Heard),
