@@ -16,10 +16,11 @@ use parking_lot::Mutex;
 use replica::shard::{Fault, Micros, Standing};
 use replica::{ConnectionId, Input, ShardOutput};
 use shell::{Next, ShardDriver, Stream};
-use tokio::sync::Notify;
 
+use super::bell::Bell;
 use crate::core_sink::CoreSink;
 use crate::liveness::Task;
+use crate::rounds;
 use crate::status::{ClientLine, Timing};
 
 /// Numbers of one shard for status pages on another thread.
@@ -57,6 +58,8 @@ pub struct ShardCounters {
     pub silent_closed: AtomicU64,
     /// From the arrival of a request to its answer.
     pub latency: Mutex<Timing>,
+    /// The long rounds of its thread.
+    pub long_rounds: Arc<Mutex<Timing>>,
     /// Each connection.
     pub clients: Mutex<Vec<ClientLine>>,
     /// What the core said last and the shard has not heard.
@@ -92,7 +95,10 @@ impl<C: CoreSink> ShardLoop<C> {
             driver: RefCell::new(driver),
             core,
             sockets: RefCell::new(BTreeMap::new()),
-            counters: Arc::new(ShardCounters::default()),
+            counters: Arc::new(ShardCounters {
+                long_rounds: rounds::long_rounds(),
+                ..ShardCounters::default()
+            }),
             started: Instant::now(),
         }))
     }
@@ -103,11 +109,11 @@ impl<C: CoreSink> ShardLoop<C> {
         self.0.counters.clone()
     }
 
-    /// Registers a connection. The `Notify` wakes its task when there is output or an end.
+    /// Registers a connection. The bell wakes its task when there is output or an end.
     #[must_use]
-    pub fn open(&self, address: SocketAddr) -> (ConnectionId, Rc<Notify>) {
+    pub fn open(&self, address: SocketAddr) -> (ConnectionId, Rc<Bell>) {
         let connection = self.0.driver.borrow_mut().open(address.ip());
-        let waker = Rc::new(Notify::new());
+        let waker = Rc::new(Bell::default());
         let socket = Socket { address, waker: waker.clone() };
         self.0.sockets.borrow_mut().insert(connection, socket);
         (connection, waker)
@@ -122,7 +128,7 @@ impl<C: CoreSink> ShardLoop<C> {
             return Ok(Duration::ZERO);
         }
         let since = self.now();
-        {
+        let (took, inputs) = {
             let mut driver = self.0.driver.borrow_mut();
             let sent_before = driver.sent();
             let (result, took) = loop {
@@ -135,9 +141,13 @@ impl<C: CoreSink> ShardLoop<C> {
             let answered = driver.sent() - sent_before;
             self.0.counters.latency.lock().record_many(took, answered);
             result?;
-        }
-        self.settle();
-        Ok(self.since(since))
+            (took, driver.take_for_core())
+        };
+        // Reads are done by now, and need not look at the clock again.
+        let is_done = inputs.is_empty();
+        self.send(inputs);
+        self.wake();
+        Ok(if is_done { took } else { self.since(since) })
     }
 
     /// The second half: see [`Stream::give_out`].
@@ -158,8 +168,12 @@ impl<C: CoreSink> ShardLoop<C> {
         self.0.driver.borrow().standing(connection)
     }
 
-    /// The connection's socket is gone.
-    pub fn closed(&self, connection: ConnectionId) {
+    /// The connection's socket is gone. Many watches go in turns.
+    pub async fn closed(&self, connection: ConnectionId) {
+        while self.0.driver.borrow_mut().unwatch_some(connection) {
+            rounds::spend(TURN);
+            rounds::clients_turn().await;
+        }
         self.0.sockets.borrow_mut().remove(&connection);
         self.0.driver.borrow_mut().closed(connection);
         self.settle();
@@ -229,7 +243,7 @@ impl<C: CoreSink> ShardLoop<C> {
         let sockets = self.0.sockets.borrow();
         for connection in woken {
             if let Some(socket) = sockets.get(&connection) {
-                socket.waker.notify_one();
+                socket.waker.ring();
             }
         }
     }
@@ -241,12 +255,12 @@ impl<C: CoreSink> ShardLoop<C> {
 
     /// Counts bytes that came in.
     pub fn count_received(&self, bytes: usize) {
-        self.0.counters.bytes_received.fetch_add(bytes as u64, Ordering::Relaxed);
+        add(&self.0.counters.bytes_received, bytes);
     }
 
     /// Counts bytes that went out.
     pub fn count_sent(&self, bytes: usize) {
-        self.0.counters.bytes_sent.fetch_add(bytes as u64, Ordering::Relaxed);
+        add(&self.0.counters.bytes_sent, bytes);
     }
 
     /// Publishes the numbers for other threads.
@@ -277,8 +291,13 @@ impl<C: CoreSink> ShardLoop<C> {
     }
 }
 
+/// Only the shard's own thread writes its numbers, so this need not be one step.
+fn add(counter: &AtomicU64, bytes: usize) {
+    counter.store(counter.load(Ordering::Relaxed) + bytes as u64, Ordering::Relaxed);
+}
+
 /// What is kept of a connection's socket, which its task owns.
 struct Socket {
     address: SocketAddr,
-    waker: Rc<Notify>,
+    waker: Rc<Bell>,
 }

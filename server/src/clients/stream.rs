@@ -20,13 +20,14 @@ use shell::{Next, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::net::tcp::ReadHalf;
-use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use super::bell::Bell;
 use super::shard_loop::{ShardLoop, TURN};
 use crate::core_sink::CoreSink;
 use crate::newcomers::Newcomer;
+use crate::rounds;
 
 /// How long a connection may take to get a session, as in Java.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,6 +41,9 @@ const READ_BYTES: usize = 16 * 1024;
 /// Room that is worth a read, in bytes. Requests that wait for their commit stay in the buffer they
 /// came in, which is used up before there is another.
 const ROOM_BYTES_MIN: usize = 4 * 1024;
+
+/// What it takes to make a byte and give it to the system, as measured: it saves reading a clock.
+const WRITTEN_BYTE_NS: u64 = 2;
 
 /// What is known of a client that has just come.
 #[derive(Debug)]
@@ -66,7 +70,7 @@ pub async fn serve<C: CoreSink>(stream: TcpStream, arrival: Arrival, shard: Shar
     };
     let end = client.run().await;
     // What the server keeps for the connection goes before the system's part of it does.
-    client.shard.closed(connection);
+    client.shard.closed(connection).await;
     match end {
         Ok(Last::Heard) => {}
         Ok(Last::Said) => client.finish().await,
@@ -124,7 +128,7 @@ impl From<io::Error> for End {
 struct ClientStream<C> {
     socket: TcpStream,
     stream: Stream,
-    waker: Rc<Notify>,
+    waker: Rc<Bell>,
     shard: ShardLoop<C>,
     /// What the connection took of the thread since others had their turn.
     taken: Duration,
@@ -149,6 +153,7 @@ impl<C: CoreSink> ClientStream<C> {
         // Moved only when it rings, or must ring earlier.
         let mut alarm = pin!(sleep_until(opened + HANDSHAKE_TIMEOUT));
         loop {
+            rounds::clients_turn().await;
             let Turn { next, standing, written } = self.turn()?;
             let is_as_new = std::mem::take(&mut has_spoken);
             if written > 0 && !is_as_new {
@@ -180,7 +185,7 @@ impl<C: CoreSink> ClientStream<C> {
             let (mut reader, writer) = self.socket.split();
             tokio::select! {
                 biased;
-                () = self.waker.notified() => {}
+                () = self.waker.rung() => {}
                 read = read(&mut reader, &mut self.stream.input), if next == Next::Input => {
                     match read? {
                         0 => return Ok(Last::Heard),
@@ -216,7 +221,7 @@ impl<C: CoreSink> ClientStream<C> {
 
     fn turn(&mut self) -> Result<Turn, End> {
         let Self { socket, stream, shard, taken, .. } = self;
-        *taken += shard.take_in(stream).map_err(|fault| End::Fault(fault.0))?;
+        let took = shard.take_in(stream).map_err(|fault| End::Fault(fault.0))?;
         let mut written = 0;
         let (next, standing) = shard.give_out(stream, |bytes| match socket.try_write(bytes) {
             Ok(taken) => {
@@ -227,6 +232,8 @@ impl<C: CoreSink> ClientStream<C> {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(0),
             Err(error) => Err(error),
         })?;
+        *taken += took;
+        rounds::spend(took + Duration::from_nanos(written as u64 * WRITTEN_BYTE_NS));
         Ok(Turn { next, standing, written })
     }
 }

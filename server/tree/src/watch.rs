@@ -22,7 +22,7 @@ use foldhash::quality::FixedState;
 use hashbrown::{HashMap, HashTable};
 use jute::OwnedId;
 use jute::data::permission;
-use jute::event::{EventType, KeeperState, WatcherEvent};
+use jute::event::EventType;
 
 use crate::acl::AclList;
 use crate::change::{Change, ChangeKind};
@@ -68,17 +68,11 @@ pub struct WatchEvent<'a> {
     pub(crate) acl: &'a AclList,
 }
 
-impl<'a> WatchEvent<'a> {
+impl WatchEvent<'_> {
     /// True when a connection with these identities may be told. Ask before sending.
     #[must_use]
     pub fn may_be_told_to(&self, ids: &[OwnedId]) -> bool {
         self.acl.check(permission::READ, ids).is_ok()
-    }
-
-    /// The body of the notification.
-    #[must_use]
-    pub const fn to_wire(&self) -> WatcherEvent<'a> {
-        WatcherEvent { event: self.event, state: KeeperState::SyncConnected, path: self.path }
     }
 }
 
@@ -168,27 +162,28 @@ impl PathHashing {
 
     /// The path itself.
     fn hash(&self, path: &str) -> u64 {
-        let mut hash = 0;
-        self.each_above(path, |_, above| hash = above);
-        match path {
-            path::ROOT => 0,
-            path => self.next(hash, &path[path.rfind('/').map_or(0, |slash| slash + 1)..]),
-        }
+        self.each_above(path, |_, _| ())
     }
 
-    /// Everything above a path, from the root down, with its hash.
-    fn each_above<'p>(&self, path: &'p str, mut visit: impl FnMut(&'p str, u64)) {
+    /// Visits everything above a path, from the root down, with its hash. That of the path itself.
+    fn each_above<'p>(&self, path: &'p str, mut visit: impl FnMut(&'p str, u64)) -> u64 {
         if path == path::ROOT {
-            return;
+            return 0;
         }
-        let (mut hash, mut name_at) = (0, 1);
+        let (mut hash, mut name_at) = (0, usize::from(path.starts_with('/')));
         visit(path::ROOT, hash);
-        while let Some(length) = path.get(name_at..).and_then(|rest| rest.find('/')) {
+        while let Some(length) = first_slash(&path[name_at..]) {
             hash = self.next(hash, &path[name_at..name_at + length]);
             visit(&path[..name_at + length], hash);
             name_at += length + 1;
         }
+        self.next(hash, &path[name_at..])
     }
+}
+
+/// The search that is fast in long names takes longer to begin than a short name takes.
+fn first_slash(text: &str) -> Option<usize> {
+    text.bytes().take(16).position(|byte| byte == b'/').or_else(|| text.find('/'))
 }
 
 /// What one watcher watches.
@@ -278,17 +273,22 @@ impl WatchTable {
 
     /// Takes back all watches of a watcher, in time proportional to their number.
     pub fn remove_watcher(&mut self, watcher: WatcherId) {
-        let Some(Watcher { paths, bytes }) = self.watchers.remove(&watcher) else {
-            return;
-        };
-        self.bytes -= bytes;
-        for (path, kinds) in paths {
-            for kind in KINDS {
-                if kinds & kind.bit() != 0 {
-                    self.forget_on_path(kind, &path, watcher);
-                }
+        self.remove_some(watcher, usize::MAX);
+    }
+
+    /// Takes back what a watcher has on so many paths, whichever; true when it has more.
+    pub fn remove_some(&mut self, watcher: WatcherId, count: usize) -> bool {
+        let Some(mut it) = self.watchers.remove(&watcher) else { return false };
+        for (path, kinds) in it.paths.extract_if(|_, _| true).take(count) {
+            it.bytes -= WATCH_BYTES + path.len();
+            self.bytes -= WATCH_BYTES + path.len();
+            for kind in KINDS.into_iter().filter(|kind| kinds & kind.bit() != 0) {
+                self.forget_on_path(kind, &path, watcher);
             }
         }
+        let has_more = !it.paths.is_empty();
+        self.watchers.extend(has_more.then_some((watcher, it)));
+        has_more
     }
 
     /// Tells the watchers of a change, in the order in which ZooKeeper does: the znode's data
@@ -327,14 +327,13 @@ impl WatchTable {
         tell: &mut impl FnMut(WatcherId, WatchEvent<'_>),
     ) -> BTreeSet<WatcherId> {
         let mut due = std::mem::take(&mut self.told);
-        let hash = self.hashing.hash(event.path);
-        self.collect(event.path, hash, event.zxid, |kind| kind != WatchKind::Child, &mut due);
-        if self.recursive > 0 {
-            let recursive = |kind| kind == WatchKind::PersistentRecursive;
-            self.hashing.each_above(event.path, |ancestor, hash| {
+        let recursive = |kind| kind == WatchKind::PersistentRecursive;
+        let hash = self.hashing.each_above(event.path, |ancestor, hash| {
+            if self.recursive > 0 {
                 self.collect(ancestor, hash, event.zxid, recursive, &mut due);
-            });
-        }
+            }
+        });
+        self.collect(event.path, hash, event.zxid, |kind| kind != WatchKind::Child, &mut due);
         let told = due.iter().map(|watch| watch.watcher).collect::<BTreeSet<_>>();
         for watcher in &told {
             tell(*watcher, event);
@@ -557,7 +556,7 @@ mod tests {
             table.hashing.bytes.get()
         };
         assert!(hashed(10_000) <= 10 * hashed(1000) + 100, "{}", hashed(10_000));
-        assert!(hashed(1000) <= 2 * 4 * 1000, "{}", hashed(1000));
+        assert!(hashed(1000) <= 4 * 1000, "{}", hashed(1000));
     }
 
     #[test]

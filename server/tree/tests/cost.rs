@@ -6,7 +6,7 @@ mod support;
 
 use jute::data::{CreateMode, permission};
 use jute::multi::{MultiOp, MultiRequest};
-use jute::request::{CheckVersionRequest, CreateRequest, GivenAcl, GivenId};
+use jute::request::{CheckVersionRequest, CreateRequest, DeleteRequest, GivenAcl, GivenId};
 use jute::txn::{Txn, decode_log_payload};
 use jute::{Encode, ErrorCode, OpCode, OwnedId};
 use support::Server;
@@ -65,18 +65,9 @@ fn a_session_that_ends_again_has_nothing_left() {
 #[test]
 fn a_session_has_so_many_ephemerals_and_no_more() {
     let mut server = with_ephemerals(100_000);
-    let mut code_of = |session, flags: CreateMode| {
-        let (path, acl) = ("/another".into(), Some(vec![GivenAcl::OPEN]));
-        let create = CreateRequest { path, data: None, acl, flags: flags.code() };
-        let payload = server.prepare(session, OpCode::Create, &create.to_bytes());
-        match decode_log_payload(&payload).unwrap().txn {
-            Txn::Error { code } => code,
-            _ => 0,
-        }
-    };
     let refused = ErrorCode::QuotaExceeded.code();
-    assert_eq!(code_of(SESSION, CreateMode::Ephemeral), refused);
-    assert_eq!(code_of(SESSION, CreateMode::Persistent), 0);
+    assert_eq!(create(&mut server, "/another", CreateMode::Ephemeral), refused);
+    assert_eq!(create(&mut server, "/another", CreateMode::Persistent), 0);
 }
 
 /// A list of thousands is gone through for each znode that a request names, and a request of a
@@ -114,4 +105,61 @@ fn one_request_goes_through_so_many_entries_of_lists_and_no_more() {
     let mut read = || server.tree.get_data_within(&mut effort, "/a", &ids).map(drop);
     assert_eq!([(); 425].map(|()| read()), [Ok(()); 425]);
     assert_eq!(read(), Err(ErrorCode::MarshallingError));
+}
+
+/// The error that a create is decided with, or 0.
+fn create(server: &mut Server, path: &str, mode: CreateMode) -> i32 {
+    let (path, acl) = (path.into(), Some(vec![GivenAcl::OPEN]));
+    let create = CreateRequest { path, data: None, acl, flags: mode.code() };
+    let payload = server.prepare(SESSION, OpCode::Create, &create.to_bytes());
+    match decode_log_payload(&payload).unwrap().txn {
+        Txn::Error { code } => code,
+        _ => 0,
+    }
+}
+
+#[test]
+fn the_end_of_a_session_is_noted_once_and_not_for_each_of_its_znodes() {
+    let mut server = with_ephemerals(1000);
+    server.prepare(SESSION, OpCode::CloseSession, &[]);
+    assert_eq!(server.prep.outstanding_len(), 2, "the session and the parent");
+    // They stay gone even if a learner opens a session under the same id.
+    for _ in 0..2 {
+        server.prepare(SESSION, OpCode::CreateSession, &4000_i32.to_be_bytes());
+        assert_eq!(create(&mut server, "/ephemeral-00000007", CreateMode::Ephemeral), 0);
+        server.prepare(SESSION, OpCode::CloseSession, &[]);
+    }
+    // Applying compares the digests that were foretold.
+    server.apply_all();
+    assert_eq!((server.tree.node_count(), server.prep.outstanding_len()), (4, 0));
+}
+
+#[test]
+fn a_path_has_so_many_bytes_and_so_have_all_ephemerals_of_a_session() {
+    let mut server = with_ephemerals(0);
+    let path = |number: usize| format!("/{number:03}{}", "x".repeat((64 << 10) - 4));
+    assert_eq!(
+        create(&mut server, &path(1000), CreateMode::Persistent),
+        ErrorCode::BadArguments.code()
+    );
+    for number in 0..256 {
+        assert_eq!(create(&mut server, &path(number), CreateMode::Ephemeral), 0);
+    }
+    server.apply_all();
+    assert_eq!(create(&mut server, "/a", CreateMode::Ephemeral), ErrorCode::QuotaExceeded.code());
+    let delete = DeleteRequest { path: path(0).as_str().into(), version: -1 }.to_bytes();
+    server.prepare(SESSION, OpCode::Delete, &delete);
+    server.apply_all();
+    assert_eq!(create(&mut server, "/a", CreateMode::Ephemeral), 0);
+}
+
+#[test]
+fn a_long_path_counts_for_many_operations_when_it_comes_and_when_its_session_ends() {
+    let mut server = with_ephemerals(100);
+    assert_eq!(server.prep.take_path_operations(), 0);
+    create(&mut server, &format!("/{}", "x".repeat(4095)), CreateMode::Ephemeral);
+    assert_eq!(server.prep.take_path_operations(), 120);
+    server.apply_all();
+    server.prepare(SESSION, OpCode::CloseSession, &[]);
+    assert_eq!(server.prep.take_path_operations(), 120);
 }

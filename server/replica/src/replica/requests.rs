@@ -332,6 +332,7 @@ impl Replica {
         self.counters.proposed += 1;
         let (xid, op, mut weight) = (request.xid, request.op, Weight::of(&payload));
         weight.operations += reconfig::operations(request, &self.zab);
+        weight.operations += self.prep.take_path_operations();
         leading.propose(Proposed { zxid, origin, xid, op, reads, weight });
         self.zab.propose(now.monotonic, payload, &mut self.from_zab);
         // Unless the requester had no right to it.

@@ -12,6 +12,7 @@ use super::figures::{
     BATCH_EVENT_BYTES_MAX, IDENTITY_BYTES_MAX, Limits, Load, Standing, UNREAD_EVENT_BYTES_MAX,
 };
 use super::pending::{Answerer, Pending, Queue};
+use super::rearming::Rearming;
 use crate::request::{AuthIds, ConnectionId, SessionId};
 use crate::unwritten::Unwritten;
 
@@ -74,6 +75,8 @@ pub(super) struct Connection {
     /// Bytes of `auth`: they travel with each write.
     pub(super) auth_bytes: usize,
     pub(super) pending: Queue,
+    /// How far the first of these is done, if it takes turns.
+    pub(super) rearming: Option<Rearming>,
     pub(super) output: Unwritten,
     pub(super) events: UnreadEvents,
     /// The timeout of its session in milliseconds, once it has one.
@@ -102,6 +105,7 @@ impl Connection {
             auth: Arc::from(auth),
             granted: None,
             pending: Queue::default(),
+            rearming: None,
             output: Unwritten::default(),
             events: UnreadEvents::default(),
             timeout_ms: None,
@@ -151,13 +155,15 @@ impl Connection {
         }
     }
 
-    /// The next bytes to write, which the caller takes: among them all events that were unread.
+    /// The next bytes to write, which the caller takes. Events may be among what is left.
     pub(super) fn next_output(&mut self) -> &mut BytesMut {
-        self.events.bytes = 0;
-        self.output.next()
+        let all = self.output.len();
+        let next = self.output.next();
+        self.events.bytes = self.events.bytes.min(all - next.len());
+        next
     }
 
-    /// Whether answers wait for room only.
+    /// Whether answers wait for room, or for their next turn, only.
     pub(super) fn has_more_to_say(&self) -> bool {
         matches!(self.pending.first(), Some(Pending::Read { answerer: Answerer::Shard, .. }))
     }
