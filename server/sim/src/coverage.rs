@@ -64,12 +64,29 @@ const EXPECTED: &[(Role, &str, &[&str])] = &[
     (Role::Observing, "Broadcast", &["Inform", "InformAndActivate", "Ping", "Revalidated", "Sync"]),
 ];
 
+/// What a whole run was like.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Run {
+    Standalone,
+    Ensemble,
+    Reconfigured,
+    OtherVoters,
+}
+
+const RUNS: &[(Run, &str)] = &[
+    (Run::Standalone, "of a standalone server"),
+    (Run::Ensemble, "of an ensemble"),
+    (Run::Reconfigured, "with a committed reconfiguration"),
+    (Run::OtherVoters, "with one that changed who votes"),
+];
+
 /// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
     packets: BTreeMap<Triple, u64>,
     requests: BTreeMap<(OpCode, i32), u64>,
     faults: BTreeMap<String, u64>,
+    runs: BTreeMap<Run, u64>,
 }
 
 impl Coverage {
@@ -90,6 +107,16 @@ impl Coverage {
         *self.faults.entry(format!("{fault:?}")).or_default() += 1;
     }
 
+    /// This run is such a one, however often that is said.
+    pub(crate) fn on_run(&mut self, run: Run) {
+        self.runs.insert(run, 1);
+    }
+
+    /// How many runs are such.
+    pub(crate) fn runs(&self, run: Run) -> u64 {
+        self.runs.get(&run).copied().unwrap_or(0)
+    }
+
     /// Adds what other seeds have reached.
     pub fn add(&mut self, other: &Self) {
         for (key, count) in &other.packets {
@@ -97,6 +124,9 @@ impl Coverage {
         }
         for (key, count) in &other.requests {
             *self.requests.entry(*key).or_default() += count;
+        }
+        for (key, count) in &other.runs {
+            *self.runs.entry(*key).or_default() += count;
         }
         for (key, count) in &other.faults {
             *self.faults.entry(key.clone()).or_default() += count;
@@ -113,7 +143,9 @@ impl Coverage {
         let packets = all.filter(is_missing);
         let packets = packets.map(|(role, phase, kind)| format!("{role:?} {phase} {kind}"));
         let faults = Fault::ALL.iter().map(|fault| format!("{fault:?}"));
-        packets.chain(faults.filter(|fault| !self.faults.contains_key(fault))).collect()
+        let faults = faults.filter(|fault| !self.faults.contains_key(fault));
+        let runs = RUNS.iter().filter(|(run, _)| self.runs(*run) == 0);
+        packets.chain(faults).chain(runs.map(|(_, what)| format!("a run {what}"))).collect()
     }
 }
 
@@ -136,6 +168,10 @@ impl fmt::Display for Coverage {
         writeln!(f, "faults:")?;
         for (fault, count) in &self.faults {
             writeln!(f, "  {count:>9}  {fault}")?;
+        }
+        writeln!(f, "runs:")?;
+        for (run, what) in RUNS {
+            writeln!(f, "  {:>9}  {what}", self.runs(*run))?;
         }
         for never in self.never() {
             writeln!(f, "      never  {never}")?;

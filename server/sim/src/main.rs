@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::Parser;
-use sim::{Coverage, Options, PLANTED, Planted, Show};
+use sim::{Ability, Coverage, Options, PLANTED, Planted, Show};
 
 /// A third of the time goes into memory, with that of the system.
 #[global_allocator]
@@ -25,6 +25,9 @@ struct Arguments {
     /// Go on after a failure.
     #[arg(long)]
     keep_going: bool,
+    /// Without `reconfigEnabled`, which is another way through the code.
+    #[arg(long)]
+    fixed_members: bool,
     /// Put this fault in, to find the seeds that show it.
     #[arg(long, value_parser = planted)]
     planted: Option<Planted>,
@@ -38,7 +41,8 @@ fn planted(name: &str) -> Result<Planted, String> {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let options = Options { planted: arguments.planted, ..Options::default() };
+    let without = arguments.fixed_members.then_some(Ability::Reconfigure);
+    let options = Options { planted: arguments.planted, without, ..Options::default() };
     match arguments.seed {
         Some(seed) => run_one(seed, options),
         None => run_many(&arguments, options),
@@ -82,7 +86,7 @@ fn run_many(arguments: &Arguments, options: Options) -> ExitCode {
             }
             Err(violation) => {
                 failed += 1;
-                println!("seed {seed}: {violation}\n  replay: make sim SEED={seed}");
+                println!("seed {seed}: {violation}\n  replay: {}", options.replay(seed));
                 if !arguments.keep_going {
                     break;
                 }

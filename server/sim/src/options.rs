@@ -18,6 +18,17 @@ pub struct Options {
     pub without_faults: &'static [Fault],
 }
 
+impl Options {
+    /// What to type to see a seed with its trace.
+    #[must_use]
+    pub fn replay(&self, seed: u64) -> String {
+        let is_fixed = self.without == Some(Ability::Reconfigure);
+        let fixed = if is_fixed { " --fixed-members" } else { "" };
+        let planted = self.planted.map(|it| format!(" --planted {it:?}")).unwrap_or_default();
+        format!("make sim SEED='{seed}{fixed}{planted}'")
+    }
+}
+
 impl Default for Options {
     fn default() -> Self {
         Self { show: Show::Nothing, planted: None, without: None, without_faults: &[] }

@@ -155,7 +155,7 @@ impl Profile {
         let voters = random.pick(&[1, 3, 3, 3, 3, 3, 5, 5]);
         let is_standalone = voters == 1 && random.one_in(2);
         let observers = if is_standalone { 0 } else { random.pick(&[0, 0, 1, 1, 1, 2]) };
-        let administrators = if is_standalone { 0 } else { random.pick(&[0, 1, 2, 3]) };
+        let administrators = if is_standalone { 0 } else { random.pick(&[1, 1, 2, 3]) };
         let joiners = if administrators == 0 { 0 } else { random.pick(&[0, 1, 2, 4]) };
         let mut faults: Vec<Fault> = Fault::ALL.into_iter().filter(|_| random.one_in(2)).collect();
         if is_standalone {

@@ -9,7 +9,7 @@ use zab::Standing;
 
 use crate::check::name;
 use crate::client::Client;
-use crate::coverage::Coverage;
+use crate::coverage::{Coverage, Run};
 use crate::options::Options;
 use crate::profile::{MS, SECOND};
 use crate::trace::{Time, Violation};
@@ -105,6 +105,10 @@ fn live(world: &mut World) -> Time {
         return 0;
     }
     let recovery_us = world.now - healed_at;
+    // Where epochs are short no administrator is waited for, and still the run is to have a change.
+    run_while(world, SETTLING_US_MAX, |world| {
+        world.profile.administrators > 0 && world.check.coverage.runs(Run::Reconfigured) == 0
+    });
     world.phase = Phase::Quiet;
     if !run_while(world, SETTLING_US_MAX, |world| !has_settled(world)) {
         let what = format!("not all servers have everything: {}", standings(world));

@@ -30,6 +30,7 @@ use zab::{Configuration, Configurations, Fixed, Joiners, Membership, Notation as
 use crate::ability::Ability;
 use crate::check::Check;
 use crate::client::{Client, ClientEvent};
+use crate::coverage::Run;
 use crate::host::{Clock, Host, HostEvent};
 use crate::members::{Members, Part, QUORUM_PORT};
 use crate::network::Network;
@@ -237,6 +238,8 @@ impl World {
     }
 
     fn begin(&mut self) {
+        let run = if self.profile.is_standalone { Run::Standalone } else { Run::Ensemble };
+        self.check.coverage.on_run(run);
         for host in 0..self.hosts.len() {
             let at = self.random.below(50_000);
             self.schedule(at, Event::Start { host, incarnation: 0 });

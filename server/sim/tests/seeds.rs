@@ -7,7 +7,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use sim::{Options, Summary, Violation};
+use sim::{Ability, Options, Summary, Violation};
 
 /// Seeds in a run of the tests.
 const SEEDS: u64 = 1000;
@@ -101,12 +101,12 @@ fn number(name: &str, default: u64) -> u64 {
     std::env::var(name).ok().map_or(default, |text| text.parse().unwrap())
 }
 
-fn explain(seed: u64, violation: &Violation) -> String {
-    format!("seed {seed}: {violation}\n  replay: make sim SEED={seed}")
+fn explain(seed: u64, options: Options, violation: &Violation) -> String {
+    format!("seed {seed}: {violation}\n  replay: {}", options.replay(seed))
 }
 
 /// Runs seeds on two threads.
-fn run_all(from: u64, count: u64) -> (Vec<String>, Summary) {
+fn run_all(from: u64, count: u64, options: Options) -> (Vec<String>, Summary) {
     let next = AtomicU64::new(from);
     let work = || {
         let (mut failures, mut sum) = (Vec::new(), Summary::default());
@@ -115,7 +115,7 @@ fn run_all(from: u64, count: u64) -> (Vec<String>, Summary) {
             if seed >= from + count {
                 return (failures, sum);
             }
-            match sim::run(seed, Options::default()) {
+            match sim::run(seed, options) {
                 Ok(summary) => {
                     sum.steps += summary.steps;
                     sum.virtual_us += summary.virtual_us;
@@ -124,7 +124,7 @@ fn run_all(from: u64, count: u64) -> (Vec<String>, Summary) {
                     sum.answers += summary.answers;
                     sum.coverage.add(&summary.coverage);
                 }
-                Err(violation) => failures.push(explain(seed, &violation)),
+                Err(violation) => failures.push(explain(seed, options, &violation)),
             }
         }
     };
@@ -147,7 +147,7 @@ fn run_all(from: u64, count: u64) -> (Vec<String>, Summary) {
 fn ensembles_stay_correct_and_recover_whatever_breaks() {
     let (from, count) = (number("SIM_FROM", 0), number("SIM_SEEDS", SEEDS));
     let start = Instant::now();
-    let (failures, sum) = run_all(from, count);
+    let (failures, sum) = run_all(from, count, Options::default());
     let (took, virtual_s) = (start.elapsed().as_secs_f64(), sum.virtual_us as f64 / 1e6);
     println!(
         "{count} seeds in {took:.1} s: {} steps ({:.0} per second), {} faults, {} transactions, {} answers, \
@@ -169,10 +169,17 @@ fn ensembles_stay_correct_and_recover_whatever_breaks() {
 }
 
 #[test]
+fn so_do_ensembles_whose_members_are_fixed() {
+    let options = Options { without: Some(Ability::Reconfigure), ..Options::default() };
+    let (failures, _) = run_all(number("SIM_FROM", 0), number("SIM_SEEDS", SEEDS) / 5, options);
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
 fn every_seed_that_ever_failed_stays_fixed() {
     for (seed, found) in FOUND {
         if let Err(violation) = sim::run(seed, Options::default()) {
-            panic!("{}\n  it once found: {found}", explain(seed, &violation));
+            panic!("{}\n  it once found: {found}", explain(seed, Options::default(), &violation));
         }
     }
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use zab::{Epoch, Membership, Phase, Standing, Status, Zxid};
 
 use super::ghosts::{Check, name};
-use crate::coverage::role;
+use crate::coverage::{Run, role};
 use crate::history::{Digests, EMPTY, NodeId};
 
 impl Check {
@@ -166,6 +166,10 @@ impl Check {
         self.committed.push(node);
         self.check_quorum("AckedIsDurableOnQuorum", || format!("{} applies it", name(host)));
         if let Some(change) = self.changes.get(&self.histories.zxid(node)) {
+            self.coverage.on_run(Run::Reconfigured);
+            if self.members.voters().ne(change.after.voters()) {
+                self.coverage.on_run(Run::OtherVoters);
+            }
             // What changes the majorities is on one of either kind.
             self.members = change.after.clone();
             self.check_quorum("AckedIsDurableOnQuorum", || format!("{} obeys it", name(host)));
