@@ -45,6 +45,8 @@ pub enum Ability {
     Bandwidth,
     /// Change who belongs to the ensemble.
     Reconfigure,
+    /// Decide by groups and weights.
+    Groups,
     /// Learn without a vote.
     Observers,
     /// Have connections on other threads than the core's, which lag behind it.
@@ -59,7 +61,7 @@ pub enum Ability {
 
 impl Ability {
     /// All of them.
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 26] = [
         Self::MoveSessions,
         Self::CloseInPipeline,
         Self::CountAnew,
@@ -80,6 +82,7 @@ impl Ability {
         Self::Sync,
         Self::Bandwidth,
         Self::Reconfigure,
+        Self::Groups,
         Self::Observers,
         Self::LaggingShards,
         Self::QueueLimits,

@@ -71,6 +71,7 @@ pub(crate) enum Run {
     Ensemble,
     Reconfigured,
     OtherVoters,
+    Groups,
 }
 
 const RUNS: &[(Run, &str)] = &[
@@ -78,6 +79,7 @@ const RUNS: &[(Run, &str)] = &[
     (Run::Ensemble, "of an ensemble"),
     (Run::Reconfigured, "with a committed reconfiguration"),
     (Run::OtherVoters, "with one that changed who votes"),
+    (Run::Groups, "with one to groups and weights"),
 ];
 
 /// See the module.

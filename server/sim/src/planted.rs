@@ -145,6 +145,12 @@ planted! {
         ["AckedIsDurableOnQuorum", "ConfigurationCommitted"], 0..500, Ability Reconfigure;
     JoinerVotes: "A server that joins with an empty disk votes as if it had nothing to learn.",
         ["VoteWithoutDisk"], 0..500, Ability Reconfigure;
+    GroupsIgnored: "After a change to groups more than half of the voters are still a quorum.",
+        ["AckedIsDurableOnQuorum", "ConfigurationCommitted", "EpochOnQuorum"],
+        0..500, Ability Groups;
+    WeightsIgnored: "After a change to groups each voter weighs as much as the others.",
+        ["AckedIsDurableOnQuorum", "ConfigurationCommitted", "EpochOnQuorum"],
+        0..500, Ability Groups;
     CountedBeforeNewLeader: "A learner counts as soon as NEWLEADER is sent to it.",
         ["EpochOnQuorum", "AckedIsDurableOnQuorum"], 0..50;
 

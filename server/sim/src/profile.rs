@@ -104,6 +104,8 @@ pub struct Profile {
     pub joiners: u64,
     /// Clients that change who belongs to the ensemble; 0: it never changes.
     pub administrators: usize,
+    /// Founders and administrators may put voters into groups, and give them weights.
+    pub has_groups: bool,
     /// One server without an ensemble.
     pub is_standalone: bool,
     /// As in `zoo.cfg`, in milliseconds.
@@ -193,6 +195,7 @@ impl Profile {
             faults,
             endures: random.one_in(2),
             epoch_length_max: if random.one_in(8) { SHORT_EPOCH } else { zab::EPOCH_LENGTH_MAX },
+            has_groups: !is_standalone && random.one_in(3),
         }
     }
 

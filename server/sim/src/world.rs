@@ -191,7 +191,8 @@ impl World {
         }
         profile.history_bytes_max =
             shell::history_bytes_max(profile.history_bytes_max, shards.link_queue_bytes_max);
-        let members = founders(&profile);
+        profile.has_groups &= without != Some(Ability::Groups);
+        let members = founders(&profile, &mut random.fork());
         let ids = 1..=profile.voters + profile.observers + profile.joiners;
         let mut host = |id| new_host(id, &members, &profile, &shards, &mut random);
         let hosts: Vec<_> = ids.map(|id| host(ServerId(id))).collect();
@@ -315,13 +316,19 @@ impl World {
 }
 
 /// Who belongs to the ensemble when the world begins.
-fn founders(profile: &Profile) -> Members {
+fn founders(profile: &Profile, random: &mut Random) -> Members {
     let part = |id| {
         let votes = id <= profile.voters;
         let membership = if votes { Membership::Voter } else { Membership::Observer };
         (id, Part { membership, quorum_port: QUORUM_PORT })
     };
-    Members::new((1..=profile.voters + profile.observers).map(part))
+    let plain = Members::new((1..=profile.voters + profile.observers).map(part));
+    let grouped = plain.clone().in_groups(random);
+    if profile.has_groups && random.one_in(2) && grouped.is_majority(|_| true) {
+        grouped
+    } else {
+        plain
+    }
 }
 
 /// What a configuration file says of them.

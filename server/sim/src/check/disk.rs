@@ -217,9 +217,8 @@ impl Check {
     /// that lost their disks have no vote, so every majority of the others still meets someone who
     /// has it.
     pub(crate) fn check_quorum(&mut self, check: &'static str, why: impl FnOnce() -> String) {
-        let mut lens: Vec<_> = self.members.voters().map(|host| self.committed_on(host)).collect();
-        lens.sort_unstable_by(|a, b| b.cmp(a));
-        let durable = lens[lens.len() / 2];
+        let is_durable = |len| self.members.is_majority(|host| self.committed_on(host) >= len);
+        let durable = (0..=self.committed.len()).rfind(|len| is_durable(*len)).unwrap_or(0);
         if let Some(lost) = self.committed.get(durable) {
             let what = format!(
                 "{} is committed but not on the disks of a majority when {}",

@@ -170,6 +170,9 @@ impl Check {
             if self.members.voters().ne(change.after.voters()) {
                 self.coverage.on_run(Run::OtherVoters);
             }
+            if change.after.has_groups() {
+                self.coverage.on_run(Run::Groups);
+            }
             // What changes the majorities is on one of either kind.
             self.members = change.after.clone();
             self.check_quorum("AckedIsDurableOnQuorum", || format!("{} obeys it", name(host)));

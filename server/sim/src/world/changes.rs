@@ -81,21 +81,30 @@ impl World {
         self.clients[client].draw_set(client)
     }
 
-    /// Somebody joins, leaves, or changes its part; or all members are named anew; and
-    /// sometimes who is to lead.
+    /// Somebody joins, leaves, or changes its part; or all members are named anew, in groups or
+    /// not; and sometimes who is to lead.
     fn draw_members(&mut self, client: usize) -> Bytes {
         let hosts = self.hosts.len() as u64;
         let Client { random, members_version, .. } = &mut self.clients[client];
-        let parts: Vec<_> = (1..=hosts).map(|id| members::line(id, draw_part(random))).collect();
-        let joining = if random.one_in(3) { "" } else { &parts[random.below(hosts) as usize] };
+        let parts: Vec<_> = (1..=hosts).map(|id| (id, draw_part(random))).collect();
+        let (id, part) = random.pick(&parts);
+        let joining = if random.one_in(3) { String::new() } else { members::line(id, part) };
         let leaves = joining.is_empty() || !random.one_in(3);
         let leaving = if leaves { (1 + random.below(hosts)).to_string() } else { String::new() };
-        let chosen: Vec<_> = parts.iter().filter(|_| !random.one_in(4)).cloned().collect();
-        let all = Some(chosen.join(",")).filter(|all| !all.is_empty() && random.one_in(4));
+        let mut chosen = Members::new(parts.into_iter().filter(|_| !random.one_in(4)));
+        if self.profile.has_groups && !random.one_in(4) {
+            chosen = chosen.in_groups(random);
+        }
+        let mut lines = chosen.lines();
+        // A weight of 1 need not be said.
+        lines.retain(|it| !(it.starts_with("weight") && it.ends_with("=1") && random.one_in(2)));
+        // Members in groups can be changed in no other way, so there it is the usual one.
+        let names_all = random.one_in(4) != self.check.members.has_groups();
+        let all = (names_all && !lines.is_empty()).then(|| lines.join(","));
         // Often one that is no voter then, which is refused.
         let joining = match random.one_in(6) && !joining.is_empty() {
             true => format!("{joining},{LEADER}{}", 1 + random.below(hosts)),
-            false => joining.to_owned(),
+            false => joining,
         };
         let request = ReconfigRequest {
             joining: joining.as_str().into(),

@@ -11,10 +11,11 @@ use jute::request::{
 use jute::response::{CountResponse, ReplyHeader, StatResponse};
 use jute::txn::{CreateTxn, SetAclTxn, Txn, TxnHeader};
 use jute::{Decode, Encode, OpCode, OwnedId, Reader};
+use membership::AsText;
 use replica::{Changes, Input, Outcome, PeerMessage, Request, SessionId, ShardOutput};
 use store::Recovered;
 use tree::{AclList, ApplyMode, ChangeKind, TxnResult};
-use zab::{Message, Standing, Zxid};
+use zab::{Configuration, Message, Notation, Standing, Zxid};
 
 use super::World;
 use crate::check::Side;
@@ -185,6 +186,43 @@ impl World {
             Input::Message { link, message: PeerMessage::Zab(Message::Ack { zxid }) }
         };
         acks.map(ack).collect()
+    }
+}
+
+/// How a server whose members may change reads configurations.
+pub(super) fn notation(planted: Option<Planted>) -> &'static dyn Notation {
+    match planted {
+        Some(Planted::GroupsIgnored) => &BlindTo(&["group", "weight"]),
+        Some(Planted::WeightsIgnored) => &BlindTo(&["weight"]),
+        _ => &AsText,
+    }
+}
+
+/// Makes quorums without the lines that begin so.
+#[derive(Debug)]
+struct BlindTo(&'static [&'static str]);
+
+impl BlindTo {
+    fn misread(&self, right: Configuration) -> Configuration {
+        let text = String::from_utf8_lossy(&right.text);
+        let is_seen = |line: &&str| !self.0.iter().any(|key| line.starts_with(key));
+        let seen: String = text.split_inclusive('\n').filter(is_seen).collect();
+        let wrong = AsText.in_text(&seen.into()).expect("neither groups nor weights are needed");
+        Configuration { ensemble: wrong.ensemble, ..right }
+    }
+}
+
+impl Notation for BlindTo {
+    fn in_payload(&self, payload: &Bytes) -> Option<Configuration> {
+        AsText.in_payload(payload).map(|it| self.misread(it))
+    }
+
+    fn in_text(&self, text: &Bytes) -> Option<Configuration> {
+        AsText.in_text(text).map(|it| self.misread(it))
+    }
+
+    fn under_version(&self, configuration: &Configuration, version: Zxid) -> Configuration {
+        self.misread(AsText.under_version(configuration, version))
     }
 }
 

@@ -143,6 +143,7 @@ impl World {
         let (mut config, in_files) = (self.hosts[host].config.clone(), self.files(host));
         config.zab.named = in_files.ensemble.members().map(|(id, _)| id).collect();
         if config.zab.joiners == Joiners::Welcome {
+            config.zab.notation = sabotage::notation(self.planted);
             let known = shell::known_members(in_files, recovered);
             config.zab.configurations = match self.planted {
                 Some(Planted::ProposedMembersObeyed) => Configurations::new(known.newest().clone()),
