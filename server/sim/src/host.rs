@@ -8,7 +8,7 @@ use replica::{ConnectionId, Input, ShardOutput};
 use shell::{CoreDriver, Housekeeper, Routed, ShardDriver, SnapshotJob, Stream};
 use testkit::CrashDisk;
 use tree::SharedTree;
-use zab::{LinkId, Millis, Standing};
+use zab::{LinkId, Millis, ServerId, Standing};
 
 use crate::history::NodeId;
 use crate::log::Log;
@@ -137,6 +137,8 @@ impl Process {
 pub(crate) struct Host {
     pub(crate) config: replica::Config,
     pub(crate) disk: CrashDisk,
+    /// What it finds at a start in place of that: in part or whole another one's.
+    pub(crate) misplaced: Option<CrashDisk>,
     pub(crate) process: Option<Process>,
     /// Counts processes: events for an old one are dropped.
     pub(crate) incarnation: u32,
@@ -156,6 +158,15 @@ pub(crate) struct Host {
     /// Until when its disk is slow.
     pub(crate) slow_until: Time,
     pub(crate) clock: Clock,
+}
+
+/// A disk with nothing on it but whose it is.
+pub(crate) fn empty_disk(id: ServerId) -> CrashDisk {
+    let disk = CrashDisk::default();
+    for (dir, name) in store::volume::OWNER_NOTES {
+        disk.put(dir, name, format!("{id}\n").as_bytes());
+    }
+    disk
 }
 
 /// The wall clock of a host.

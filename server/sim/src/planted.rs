@@ -110,6 +110,10 @@ planted! {
         LOST, 2340..4340, Faults [Fault::ReadError];
     MarksIgnored: "Where writes went astray a log ends with its records, whatever marks say.",
         LOST, 640..1640, Faults [Fault::MisdirectedWrite];
+    MyidIgnored: "A server starts on another one's snapshots and epochs.",
+        ["EpochsOnDisk", "RecoveredHistory"], 0..500, Faults [Fault::SwappedVolumes];
+    LogOwnerIgnored: "A server starts on another one's log, if that fits its snapshots.",
+        LOST, 0..500, Faults [Fault::SwappedVolumes];
     SlowSyncNotAwaited: "What a slow disk is to write is reported durable before it is.",
         ["AckConsistent", "AckedIsDurableOnQuorum", "AppliedIsDurable"],
         0..100, Faults [Fault::SlowDisk];

@@ -43,6 +43,8 @@ pub enum Fault {
     HandOff,
     /// A disk is replaced by an empty one.
     Wipe,
+    /// Two servers come back on each other's volumes: those of the data, of the log, or both.
+    SwappedVolumes,
     /// Something else takes the space on a volume, for a while.
     FullDisk,
     /// A bit, a byte or a sector that was durable changes.
@@ -63,7 +65,7 @@ pub enum Fault {
 
 impl Fault {
     /// All of them.
-    pub(crate) const ALL: [Self; 23] = [
+    pub(crate) const ALL: [Self; 24] = [
         Self::Kill,
         Self::PowerCut,
         Self::PowerCutMany,
@@ -79,6 +81,7 @@ impl Fault {
         Self::ResetClient,
         Self::HandOff,
         Self::Wipe,
+        Self::SwappedVolumes,
         Self::FullDisk,
         Self::BitRot,
         Self::ReadError,
@@ -161,7 +164,9 @@ impl Profile {
         let joiners = if administrators == 0 { 0 } else { random.pick(&[0, 1, 2, 4]) };
         let mut faults: Vec<Fault> = Fault::ALL.into_iter().filter(|_| random.one_in(2)).collect();
         if is_standalone {
-            let applies = |fault: &Fault| !matches!(fault, Fault::Wipe | Fault::HandOff);
+            let applies = |fault: &Fault| {
+                !matches!(fault, Fault::Wipe | Fault::SwappedVolumes | Fault::HandOff)
+            };
             faults.retain(applies);
         }
         let link_bytes_per_ms = random.pick(&[None, None, Some(20_000), Some(SLOW_LINK)]);

@@ -15,6 +15,7 @@ mod core;
 mod damage;
 mod links;
 mod shards;
+mod volumes;
 
 mod endurance;
 mod faults;
@@ -24,14 +25,14 @@ use std::collections::BinaryHeap;
 
 use membership::{AsText, Rules};
 use replica::Mode;
-use testkit::{CrashDisk, Random};
+use testkit::Random;
 use zab::{Configuration, Configurations, Fixed, Joiners, Membership, Notation as _, ServerId};
 
 use crate::ability::Ability;
 use crate::check::Check;
 use crate::client::{Client, ClientEvent};
 use crate::coverage::Run;
-use crate::host::{Clock, Host, HostEvent};
+use crate::host::{Clock, Host, HostEvent, empty_disk};
 use crate::members::{Members, Part, QUORUM_PORT};
 use crate::network::Network;
 use crate::options::Options;
@@ -372,7 +373,8 @@ fn new_host(
             snapshot_bytes: 20_000,
             snapshot_gap_ms_min: 0,
         },
-        disk: CrashDisk::default(),
+        disk: empty_disk(id),
+        misplaced: None,
         process: None,
         incarnation: 0,
         is_paused: false,

@@ -52,8 +52,11 @@ pub fn obey(
     }
     let ProcessConfig { data_dir, data_log_dir, .. } = &config.process;
     let file = data_dir.join("myid");
-    let mut owners = read_id(&file)?.into_iter().chain(store::volume::log_owner(data_log_dir));
-    let Some(owner) = owners.find(|owner| *owner != id) else { return Ok(None) };
+    // A malformed id is nobody's, and no reason to set anything aside.
+    read_id(&file)?;
+    let Some(owner) = store::volume::other_owner_of(data_dir, data_log_dir, id) else {
+        return Ok(None);
+    };
     // Who may vote with nothing would do so in the place of one that has acknowledged writes.
     if orders.anew != Some(id) || initialize(&config.process, environment).is_trusted() {
         return Ok(Some((id, Hold::Misplaced(owner))));
@@ -116,8 +119,8 @@ pub fn server_id(
 /// When it is another one's.
 pub fn check_log(config: &Config, id: ServerId) -> Result<(), Error> {
     let directory = &config.process.data_log_dir;
-    match store::volume::log_owner(directory) {
-        Some(owner) if owner != id && !config.ensemble.is_standalone() => {
+    match store::volume::other_owner_of(&config.process.data_dir, directory, id) {
+        Some(owner) if !config.ensemble.is_standalone() => {
             let problem = format!(
                 "expected the log of server {id}, found that of server {owner}. Name its own in \
                  dataLogDir; or, if both directories were copied together, remove version-2/zab-owner"

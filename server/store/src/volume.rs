@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use zab::ServerId;
 
+use crate::disk::Dir;
 use crate::ensemble_file::{self, EnsembleId};
 use crate::error::{Error, Result};
 use crate::placement::{INCARNATION, OWNER, TEMPORARY, VERSION_DIR};
@@ -35,13 +36,36 @@ pub fn incarnation(data_dir: &Path, fresh: Incarnation) -> Result<Incarnation> {
     write_line(path, &fresh).map(|()| fresh)
 }
 
-/// The server that wrote the log in `log_dir`, if that is written down.
-#[must_use]
-pub fn log_owner(log_dir: &Path) -> Option<ServerId> {
-    first_line(&log_dir.join(VERSION_DIR).join(OWNER))?.parse().ok().map(ServerId)
+/// The files whose first line says whose the directories are.
+pub const OWNER_NOTES: [(Dir, &str); 2] = [(Dir::Home, "myid"), (Dir::Log, OWNER)];
+
+/// The server other than `id` that the data or the log belong to, by the files that `read` finds.
+/// It is asked before there is a [`Disk`](crate::Disk), which would make directories and lock them.
+pub fn other_owner(id: ServerId, read: impl Fn(Dir, &str) -> Option<Vec<u8>>) -> Option<ServerId> {
+    let mut owners = OWNER_NOTES.iter().filter_map(|(dir, name)| owner(&read(*dir, name)?));
+    owners.find(|owner| *owner != id)
 }
 
-/// Writes that down, of an open store. Another member's log fits the own snapshots, and may lack
+/// The same of a `dataDir` and a `dataLogDir`.
+#[must_use]
+pub fn other_owner_of(data_dir: &Path, log_dir: &Path, id: ServerId) -> Option<ServerId> {
+    let directory = |dir| match dir {
+        Dir::Home => data_dir.to_owned(),
+        Dir::Data => data_dir.join(VERSION_DIR),
+        Dir::Log => log_dir.join(VERSION_DIR),
+    };
+    other_owner(id, |dir, name| fs::read(directory(dir).join(name)).ok())
+}
+
+fn owner(note: &[u8]) -> Option<ServerId> {
+    String::from_utf8_lossy(note).split(['\n', '\r']).next()?.trim().parse().ok().map(ServerId)
+}
+
+fn log_owner(log_dir: &Path) -> Option<ServerId> {
+    owner(&fs::read(log_dir.join(VERSION_DIR).join(OWNER)).ok()?)
+}
+
+/// Writes down whose log an open store has. Another member's fits the own snapshots, and may lack
 /// what this one has acknowledged.
 ///
 /// # Errors

@@ -7,13 +7,13 @@
 use std::sync::Arc;
 
 use store::{Dir, Disk as _, Error, Recovered, Store};
-use testkit::CrashDisk;
 use testkit::disk::Harm;
 use zab::Zxid;
 
 use super::servers::End;
 use super::{Event, World};
 use crate::check::name;
+use crate::host::empty_disk;
 use crate::planted::Planted;
 use crate::profile::Fault;
 
@@ -41,7 +41,8 @@ impl World {
     fn replace_disk(&mut self, host: usize) {
         self.trace.line(self.now, || format!("{} loses its disk", name(host)));
         let it = &mut self.hosts[host];
-        it.disk = CrashDisk::default();
+        it.disk = empty_disk(it.config.zab.id);
+        it.misplaced = None;
         it.clock.forget();
         (it.harm, it.lost_unsynced) = (None, false);
         self.check.on_wiped(host);

@@ -117,6 +117,7 @@ impl World {
             }
             Fault::HandOff => return self.hand_off(host),
             Fault::Wipe => return self.wipe(host),
+            Fault::SwappedVolumes => return self.swap_volumes(host),
             Fault::FullDisk => self.fill_disk(host),
             Fault::ClockSet => self.set_clock(host),
             Fault::BitRot | Fault::ReadError | Fault::MisdirectedWrite => {

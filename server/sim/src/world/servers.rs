@@ -62,6 +62,9 @@ impl World {
         if self.hosts[host].process.is_some() || self.hosts[host].is_held_down {
             return;
         }
+        if !self.mount(host) {
+            return;
+        }
         self.hosts[host].clock.start(self.now);
         let Some((store, mut recovered)) = self.open(host) else { return };
         self.hosts[host].lost_unsynced = false;

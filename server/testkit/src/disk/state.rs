@@ -225,6 +225,20 @@ impl CrashDisk {
         state.volatile.insert((dir, name.to_owned()), inode);
     }
 
+    /// A copy of what is durable here, with some directories as they are on another disk.
+    #[must_use]
+    pub fn with_directories_of(&self, other: &Self, directories: &[Dir]) -> Self {
+        let mixed = Self::default();
+        for (disk, is_other) in [(self, false), (other, true)] {
+            for ((dir, name), inode) in &lock(&disk.0).durable {
+                if directories.contains(dir) == is_other {
+                    mixed.put(*dir, name, &lock(inode).durable);
+                }
+            }
+        }
+        mixed
+    }
+
     /// From which byte on a file cannot be read, if there is such a place.
     #[must_use]
     pub fn unreadable_from(&self, dir: Dir, name: &str) -> Option<u64> {
