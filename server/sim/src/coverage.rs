@@ -72,6 +72,7 @@ pub(crate) enum Run {
     Reconfigured,
     OtherVoters,
     Groups,
+    OrderOfLink,
 }
 
 const RUNS: &[(Run, &str)] = &[
@@ -80,6 +81,7 @@ const RUNS: &[(Run, &str)] = &[
     (Run::Reconfigured, "with a committed reconfiguration"),
     (Run::OtherVoters, "with one that changed who votes"),
     (Run::Groups, "with one to groups and weights"),
+    (Run::OrderOfLink, "with a learner that is served as Java's are"),
 ];
 
 /// See the module.

@@ -109,6 +109,8 @@ pub struct Profile {
     pub administrators: usize,
     /// Founders and administrators may put voters into groups, and give them weights.
     pub has_groups: bool,
+    /// So many servers, the first ones, ask of their leader the order that a Java learner needs.
+    pub ordered_by_link: usize,
     /// One server without an ensemble.
     pub is_standalone: bool,
     /// As in `zoo.cfg`, in milliseconds.
@@ -201,6 +203,7 @@ impl Profile {
             endures: random.one_in(2),
             epoch_length_max: if random.one_in(8) { SHORT_EPOCH } else { zab::EPOCH_LENGTH_MAX },
             has_groups: !is_standalone && random.one_in(3),
+            ordered_by_link: random.pick(&[0, 0, 0, 1, 2]),
         }
     }
 

@@ -5,13 +5,14 @@
 //! ways: to the network, to the log, to the shards.
 
 use replica::shard::Micros;
-use replica::{Input, LogTask, Now, Output, PeerMessage, PeerTask, Report, ShardOutput};
+use replica::{Input, LogTask, Now, Order, Output, PeerMessage, PeerTask, Report, ShardOutput};
 use shell::Routed;
 use zab::{LinkId, Message, Millis, Standing, Zxid};
 
 use super::servers::End as Stop;
 use super::{Event, World, sabotage};
 use crate::check::name;
+use crate::coverage::Run;
 use crate::host::HostEvent;
 use crate::model::digests;
 use crate::planted::Planted;
@@ -249,6 +250,12 @@ impl World {
     }
 
     fn send(&mut self, host: usize, link: LinkId, mut message: PeerMessage) {
+        if let PeerMessage::Request(_, order) = &mut message
+            && host < self.profile.ordered_by_link
+        {
+            *order = Order::OfLink;
+            self.check.coverage.on_run(Run::OrderOfLink);
+        }
         if let Some(planted) = self.planted
             && let Some(process) = &mut self.hosts[host].process
         {
