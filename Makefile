@@ -48,6 +48,10 @@ sim: ## simulate ensembles from RUNS seeds on from FROM; with SEED=n replay one,
 seeds: ## the same with an optimized simulator, for many: make seeds RUNS=100000 takes 90 minutes of one processor
 	cargo run --profile seeds -p zab-sim -- --runs $(RUNS) --from $(FROM) --keep-going
 
+.PHONY: planted
+planted: ## write down anew which seeds show the planted faults, when their test has become slow
+	cargo run --profile seeds -p zab-sim -- --refresh
+
 .PHONY: links
 links: ## ensembles of ours and Apache ZooKeeper's under every fault of their links (two hours)
 	cargo build --release -p zab-server

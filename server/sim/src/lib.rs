@@ -55,9 +55,12 @@ mod world;
 
 mod run;
 
+mod search;
+
 pub use ability::Ability;
 pub use coverage::{Coverage, Role};
 pub use options::Options;
 pub use planted::{Needs, PLANTED, Planted, Planting};
 pub use run::{Summary, run};
+pub use search::Sightings;
 pub use trace::{Show, Violation};

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::Parser;
-use sim::{Ability, Coverage, Options, PLANTED, Planted, Show};
+use sim::{Ability, Coverage, Options, PLANTED, Planted, Show, Sightings};
 
 /// A third of the time goes into memory, with that of the system.
 #[global_allocator]
@@ -31,6 +31,9 @@ struct Arguments {
     /// Put this fault in, to find the seeds that show it.
     #[arg(long, value_parser = planted)]
     planted: Option<Planted>,
+    /// Find a seed for each planted fault, or for the one named, and write it down for the tests.
+    #[arg(long)]
+    refresh: bool,
 }
 
 fn planted(name: &str) -> Result<Planted, String> {
@@ -45,8 +48,24 @@ fn main() -> ExitCode {
     let options = Options { planted: arguments.planted, without, ..Options::default() };
     match arguments.seed {
         Some(seed) => run_one(seed, options),
+        None if arguments.refresh => refresh(arguments.planted),
         None => run_many(&arguments, options),
     }
+}
+
+fn refresh(only: Option<Planted>) -> ExitCode {
+    let (mut sightings, mut code) = (Sightings::read(), ExitCode::SUCCESS);
+    for fault in PLANTED.iter().filter(|it| only.is_none_or(|only| only == it.planted)) {
+        let written = sightings.search(fault).and_then(|(seed, tries)| {
+            println!("{:?}: seed {seed}, try {tries}", fault.planted);
+            sightings.write(fault, seed).map_err(|error| format!("not written down: {error}"))
+        });
+        if let Err(why) = written {
+            println!("{why}");
+            code = ExitCode::FAILURE;
+        }
+    }
+    code
 }
 
 fn run_one(seed: u64, options: Options) -> ExitCode {

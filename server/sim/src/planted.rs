@@ -2,10 +2,9 @@
 //!
 //! They sit between the production code and the fake world, which is where a mistake in either
 //! would show: what goes in is altered, or what comes out. One table says what each breaks, which
-//! checks must find it, within how many seeds, and without what nobody would.
+//! checks must find it, and without what nobody would.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::ops::Range;
 
 use replica::{Input, SessionId};
 use zab::Message;
@@ -44,12 +43,10 @@ pub struct Planting {
     pub caught_by: &'static [&'static str],
     /// Without what it does not show.
     pub needs: Needs,
-    /// It shows in one of these seeds. They begin where it was last seen, because it may be rare.
-    pub seeds: Range<u64>,
 }
 
 macro_rules! planted {
-    ($($name:ident: $breaks:literal, $checks:expr, $seeds:expr $(, $of:ident $needs:tt)?;)*) => {
+    ($($name:ident: $breaks:literal, $checks:expr $(, $of:ident $needs:tt)?;)*) => {
         /// One of them.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Planted {
@@ -63,7 +60,6 @@ macro_rules! planted {
                 breaks: $breaks,
                 caught_by: &$checks,
                 needs: planted!(@needs $($of $needs)?),
-                seeds: $seeds,
             },)*
         ];
     };
@@ -74,171 +70,163 @@ macro_rules! planted {
 
 planted! {
     AckBeforeFsync: "A transaction is reported durable as soon as it is given to the log (ZOOKEEPER-4646).",
-        ["AckConsistent", "AckedIsDurableOnQuorum", "AppliedIsDurable"], 0..10;
+        ["AckConsistent", "AckedIsDurableOnQuorum", "AppliedIsDurable"];
     CommitWithoutMajority: "A leader takes a proposal for acknowledged by everyone it was sent to.",
-        ["AckedIsDurableOnQuorum"], 0..10;
+        ["AckedIsDurableOnQuorum"];
     EpochBeforeHistory: "The current epoch is written before the history it vouches for (ZOOKEEPER-4643).",
-        ["HistoryBeforeEpoch"], 0..200;
+        ["HistoryBeforeEpoch"];
     TruncSkipped: "A log is not cut when the leader says so (ZOOKEEPER-3701).",
         ["Assertion", "AckConsistent", "AckedIsDurableOnQuorum", "AppliedIsDurable", "HistoryBeforeEpoch",
-            "HistoryConsistency", "LogWithoutGaps"], 0..200;
+            "HistoryConsistency", "LogWithoutGaps"];
     ForgottenPromise: "A server that restarts forgets to which epoch it has promised: nothing keeps an old leader out.",
-        ["Leadership1", "Leadership2"], 200..1200;
+        ["Leadership1", "Leadership2"];
     EpochReportedEarly: "Epochs are reported saved as soon as they are given to the log.",
-        ["AckConsistent", "Leadership1", "Leadership2", "EpochsOnDisk", "EpochOnQuorum"], 0..500;
+        ["AckConsistent", "Leadership1", "Leadership2", "EpochsOnDisk", "EpochOnQuorum"];
     SnapshotNotPersisted: "A snapshot of the leader is taken over in memory only (ZOOKEEPER-3642).",
-        ["Assertion", "HistoryBeforeEpoch", "AckConsistent", "AppliedIsDurable", "LogWithoutGaps"],
-        0..50;
+        ["Assertion", "HistoryBeforeEpoch", "AckConsistent", "AppliedIsDurable", "LogWithoutGaps"];
     TreeNotRebuilt: "The tree is kept when what it holds is cut from the log (ZOOKEEPER-2845, 5094).",
-        ["HistoryConsistency", "TotalOrder", "EqualDigests"], 28..228;
+        ["HistoryConsistency", "TotalOrder", "EqualDigests"];
     WipedVotes: "A server that lost its disk votes as if it never had one.",
-        ["VoteWithoutDisk"], 0..100;
+        ["VoteWithoutDisk"];
     SessionsUnheard: "The leader hears of no session.",
-        ["SessionExpiry"], 0..50;
+        ["SessionExpiry"];
     SessionsImmortal: "The leader hears of every session all the time.",
-        ["SessionExpiry", "Liveness"], 0..50;
+        ["SessionExpiry", "Liveness"];
     ReadsLeftToShard: "Reads that went with a later write are answered by their shard, when it hears of it.",
-        ["NoReadAhead", "ReadState", "StatConsistent"], 0..164, Ability LaggingShards;
+        ["NoReadAhead", "ReadState", "StatConsistent"], Ability LaggingShards;
     ChangesToldLate: "A shard on another thread is told what is applied, and only later what that changed.",
-        ["EventBeforeData"], 0..50, Ability LaggingShards;
+        ["EventBeforeData"], Ability LaggingShards;
     QueueLimitIgnored: "All that a client sends is taken in, however much of it waits.",
-        ["QueueLimit"], 0..50, Ability QueueLimits;
+        ["QueueLimit"], Ability QueueLimits;
 
     DamageCut: "A log is cut where a byte of it has changed, and the server votes on.",
-        LOST, 270..1270, Faults [Fault::BitRot];
+        LOST, Faults [Fault::BitRot];
     UnreadableCut: "A log ends where it cannot be read, and the server votes on.",
-        LOST, 2340..4340, Faults [Fault::ReadError];
+        LOST, Faults [Fault::ReadError];
     MarksIgnored: "Where writes went astray a log ends with its records, whatever marks say.",
-        LOST, 640..1640, Faults [Fault::MisdirectedWrite];
+        LOST, Faults [Fault::MisdirectedWrite];
     MyidIgnored: "A server starts on another one's snapshots and epochs.",
-        ["EpochsOnDisk", "RecoveredHistory"], 0..500, Faults [Fault::SwappedVolumes];
+        ["EpochsOnDisk", "RecoveredHistory"], Faults [Fault::SwappedVolumes];
     LogOwnerIgnored: "A server starts on another one's log, if that fits its snapshots.",
-        LOST, 0..500, Faults [Fault::SwappedVolumes];
+        LOST, Faults [Fault::SwappedVolumes];
     SlowSyncNotAwaited: "What a slow disk is to write is reported durable before it is.",
-        ["AckConsistent", "AckedIsDurableOnQuorum", "AppliedIsDurable"],
-        0..100, Faults [Fault::SlowDisk];
+        ["AckConsistent", "AckedIsDurableOnQuorum", "AppliedIsDurable"], Faults [Fault::SlowDisk];
     OldLogGoesEarly: "What a snapshot replaces goes when that is begun, not when it is written.",
-        ["Storage", "RecoveredHistory", "DurableImage"], 0..100, Ability SlowSnapshots;
+        ["Storage", "RecoveredHistory", "DurableImage"], Ability SlowSnapshots;
     NoRoomUnnoticed: "A write that found no room is taken for written.",
-        ["RecoveredHistory", "DurableImage", "CommittedLogDurability", "Storage", "EpochsOnDisk"],
-        0..500, Faults [Fault::FullDisk];
+        ["RecoveredHistory", "DurableImage", "CommittedLogDurability", "Storage", "EpochsOnDisk"], Faults [Fault::FullDisk];
 
     SessionIdsRepeat: "Session ids are made of what the wall clock shows at a start.",
-        ["Integrity"], 0..500, Faults [Fault::ClockSet];
+        ["Integrity"], Faults [Fault::ClockSet];
 
     SilenceUnnoticed: "A learner does not notice that its leader is silent.",
-        ["Liveness", "Availability", "Convergence"], 100..300, Faults [Fault::HalfOpenLink];
+        ["Liveness", "Availability", "Convergence"], Faults [Fault::HalfOpenLink];
     ConnectionIsLife: "A session lives as long as a connection of it is open.",
-        ["SessionExpiry"], 62..262, Faults [Fault::LostClient];
+        ["SessionExpiry"], Faults [Fault::LostClient];
     TreeMustHurry: "A learner gives its leader up when a tree is under way for longer than it likes.",
-        ["Liveness", "Availability"], 0..200, Ability Bandwidth;
+        ["Liveness", "Availability"], Ability Bandwidth;
     AllMustAcknowledge: "A leader waits for every voter, not for a majority.",
-        ["Availability"], 20..70, Ability Endurance;
+        ["Availability"], Ability Endurance;
     ElectedForEver: "A server that was elected and cannot lead forgets that it abstains.",
-        ["Availability"], 490..1490, Ability Endurance;
+        ["Availability"], Ability Endurance;
     FrameLimitIgnored: "A frame is taken however long it is.",
-        ["FrameLimit"], 34..534, Ability LargeValues;
+        ["FrameLimit"], Ability LargeValues;
 
     VersionOfMembersIgnored: "A change of the ensemble is made whatever version it was meant for.",
-        ["RequestOutcome"], 0..50, Ability Reconfigure;
+        ["RequestOutcome"], Ability Reconfigure;
     ProposedMembersObeyed: "A server that starts takes proposed members for committed (no JIRA: 3.9.5 does it at UPTODATE).",
-        ["ConfigurationCommitted"], 0..100, Ability Reconfigure;
+        ["ConfigurationCommitted"], Ability Reconfigure;
     NewMembersDecideAlone: "A change of the ensemble needs a majority of the new members only.",
-        ["AckedIsDurableOnQuorum", "ConfigurationCommitted"], 0..500, Ability Reconfigure;
+        ["AckedIsDurableOnQuorum", "ConfigurationCommitted"], Ability Reconfigure;
     OldMembersDecideAlone: "A change of the ensemble needs a majority of the old members only.",
-        ["AckedIsDurableOnQuorum", "ConfigurationCommitted"], 0..500, Ability Reconfigure;
+        ["AckedIsDurableOnQuorum", "ConfigurationCommitted"], Ability Reconfigure;
     JoinerVotes: "A server that joins with an empty disk votes as if it had nothing to learn.",
-        ["VoteWithoutDisk"], 0..500, Ability Reconfigure;
+        ["VoteWithoutDisk"], Ability Reconfigure;
     GroupsIgnored: "After a change to groups more than half of the voters are still a quorum.",
-        ["AckedIsDurableOnQuorum", "ConfigurationCommitted", "EpochOnQuorum"],
-        0..500, Ability Groups;
+        ["AckedIsDurableOnQuorum", "ConfigurationCommitted", "EpochOnQuorum"], Ability Groups;
     WeightsIgnored: "After a change to groups each voter weighs as much as the others.",
-        ["AckedIsDurableOnQuorum", "ConfigurationCommitted", "EpochOnQuorum"],
-        0..500, Ability Groups;
+        ["AckedIsDurableOnQuorum", "ConfigurationCommitted", "EpochOnQuorum"], Ability Groups;
     CountedBeforeNewLeader: "A learner counts as soon as NEWLEADER is sent to it.",
-        ["EpochOnQuorum", "AckedIsDurableOnQuorum"], 0..50;
+        ["EpochOnQuorum", "AckedIsDurableOnQuorum"];
 
     InformSkipped: "Observers are not told of every twentieth transaction.",
-        ["ProposalConsistent"], 0..50, Ability Observers;
+        ["ProposalConsistent"], Ability Observers;
     ProposalSkipped: "A leader leaves out every twentieth proposal to a learner.",
-        ["ProposalConsistent", "CommitConsistent"], 0..10;
+        ["ProposalConsistent", "CommitConsistent"];
     ProposalAltered: "A leader proposes under another time to its learners than it logs itself.",
-        ["AckedIsDurableOnQuorum", "PrefixConsistency", "Integrity", "ProcessConsistency"], 0..10;
+        ["AckedIsDurableOnQuorum", "PrefixConsistency", "Integrity", "ProcessConsistency"];
     CommitOutOfOrder: "Every twentieth COMMIT names the proposal behind the oldest.",
-        ["CommitConsistent"], 0..10;
+        ["CommitConsistent"];
     AckSkipped: "A learner acknowledges only every other proposal, as if that counted for those before it.",
-        ["AckConsistent"], 0..10;
+        ["AckConsistent"];
     UpToDateEarly: "A leader sends UPTODATE right behind NEWLEADER (ZOOKEEPER-3911).",
-        ["StateConsistent"], 0..10;
+        ["StateConsistent"];
     DiffLacksLast: "A DIFF lacks its last transaction (ZOOKEEPER-2846, 4785, 4925).",
         ["AckedIsDurableOnQuorum", "ProposalConsistent", "CommitConsistent", "PrimaryIntegrity",
-            "LeaderLogCompleteness", "TotalOrder"], 0..50;
+            "LeaderLogCompleteness", "TotalOrder"];
     SessionUnknownUntilDurable: "A leader knows only the sessions that its own disk has.",
-        ["FalseExpiry"], 430..1430, Ability MoveSessions;
+        ["FalseExpiry"], Ability MoveSessions;
 
     RequestTwice: "Every twentieth request of a learner comes to its leader twice.",
-        ["Integrity"], 0..10;
+        ["Integrity"];
     RequestsSwapped: "Every twentieth request of a learner reaches its leader behind the next.",
-        ["SessionOrder"], 0..50;
+        ["SessionOrder"];
     AclNotChecked: "Every request is made as `super`.",
-        ["AclEnforced", "RequestOutcome", "MultiAtomic"], 0..50, Ability Acls;
+        ["AclEnforced", "RequestOutcome", "MultiAtomic"], Ability Acls;
     MultiHalfDone: "Of a multi only the first half happens (ZOOKEEPER-3127).",
-        ["MultiAtomic"], 0..10, Ability Multi;
+        ["MultiAtomic"], Ability Multi;
     SequenceForgotten: "A sequential znode gets no number.",
-        ["SequenceNumbers", "RequestOutcome", "MultiAtomic"], 0..10, Ability Sequences;
+        ["SequenceNumbers", "RequestOutcome", "MultiAtomic"], Ability Sequences;
     EphemeralMadePersistent: "An ephemeral znode belongs to nobody.",
-        ["EphemeralsFollowSessions", "RequestOutcome", "MultiAtomic"], 0..10, Ability Ephemerals;
+        ["EphemeralsFollowSessions", "RequestOutcome", "MultiAtomic"], Ability Ephemerals;
     ContainerMadePersistent: "A container is a znode like others.",
-        ["RequestOutcome"], 0..20, Ability Containers;
+        ["RequestOutcome"], Ability Containers;
     CheckIgnored: "A `check` holds whatever version was expected.",
-        ["MultiAtomic", "RequestOutcome"], 0..100, Ability Checks;
+        ["MultiAtomic", "RequestOutcome"], Ability Checks;
     VersionIgnored: "Data are replaced whatever version was expected.",
-        ["RequestOutcome"], 0..20, Ability Versions;
+        ["RequestOutcome"], Ability Versions;
     LargeValueCut: "A value ends after 4 KiB.",
-        ["RequestOutcome"], 0..60, Ability LargeValues;
+        ["RequestOutcome"], Ability LargeValues;
     AskedBehindClose: "What is asked behind the end of a session happens for another session.",
-        ["Integrity"], 210..1210, Ability CloseInPipeline;
+        ["Integrity"], Ability CloseInPipeline;
     AnsweredByOlder: "A request is answered with what came of an older one under the same number.",
         ["LinearizableWrites", "NoReadAhead", "AcknowledgedWrite", "MonotonicSession",
-            "FifoReplies"], 0..100, Ability CountAnew;
+            "FifoReplies"], Ability CountAnew;
     SyncAnsweredAtOnce: "A learner answers `sync` by itself.",
-        ["LinearizableSync"], 0..200, Ability Sync;
+        ["LinearizableSync"], Ability Sync;
 
     WatchForgotten: "A read of a znode sets no watch.",
-        ["EventBeforeData", "EventLost", "EventOrder", "WatchesKnown"],
-        0..10, Ability OneShotWatches;
+        ["EventBeforeData", "EventLost", "EventOrder", "WatchesKnown"], Ability OneShotWatches;
     RecursiveTakenForPersistent: "A recursive watch covers a znode and its children, not what is below.",
-        ["EventBeforeData", "EventLost", "EventOrder", "EventUncalledFor", "WatchesKnown"],
-        0..20, Ability RecursiveWatches;
+        ["EventBeforeData", "EventLost", "EventOrder", "EventUncalledFor", "WatchesKnown"], Ability RecursiveWatches;
     PersistentTakenForRecursive: "A persistent watch tells of all that is below, and not of its children as such.",
-        ["EventBeforeData", "EventLost", "EventOrder", "EventUncalledFor", "WatchesKnown"],
-        0..20, Ability PersistentWatches;
+        ["EventBeforeData", "EventLost", "EventOrder", "EventUncalledFor", "WatchesKnown"], Ability PersistentWatches;
     RemoveWatchesIgnored: "Watches that are taken back stay.",
-        ["EventUncalledFor", "EventOrder", "WatchesKnown"], 0..50, Ability RemoveWatches;
+        ["EventUncalledFor", "EventOrder", "WatchesKnown"], Ability RemoveWatches;
     RearmedSilently: "A client that comes back is not told what its watches missed.",
-        ["WatchesSurviveReconnect"], 0..20, Ability OneShotWatches;
+        ["WatchesSurviveReconnect"], Ability OneShotWatches;
     EventsLost: "Watches hear of no deletion.",
-        ["EventBeforeData", "EventLost", "EventOrder"], 0..20;
+        ["EventBeforeData", "EventLost", "EventOrder"];
     EventsLeak: "Whoever may not read a znode is told of its changes (CVE-2024-23944).",
-        ["EventUncalledFor", "EventOrder"], 0..200, Ability Acls;
+        ["EventUncalledFor", "EventOrder"], Ability Acls;
 
     LastZxidForgotten: "A server takes a client that has seen more than it has itself.",
-        ["MonotonicSession"], 0..100;
+        ["MonotonicSession"];
     TimeoutIgnored: "A session gets another timeout than it asked for.",
-        ["SessionTimeout"], 0..10;
+        ["SessionTimeout"];
     AnswersSwapped: "Every fiftieth answer changes places with the one behind it.",
-        ["FifoReplies", "MonotonicSession"], 0..20;
+        ["FifoReplies", "MonotonicSession"];
     MultiReadShort: "A multiRead lacks its last member.",
-        ["ReadState"], 0..20, Ability MultiRead;
+        ["ReadState"], Ability MultiRead;
     GrandchildrenUncounted: "The number of all that is below a znode is that of its children.",
-        ["ReadState"], 0..100, Ability Depth;
+        ["ReadState"], Ability Depth;
     StatOfChildrenStale: "The zxid of the last change of the children is told too old.",
-        ["StatConsistent"], 0..10;
+        ["StatConsistent"];
 
     AclLostOnRestart: "A start brings znodes back without their ACLs (ZOOKEEPER-4846).",
-        ["RecoveredState", "AclEnforced"], 0..100, Ability Acls;
+        ["RecoveredState", "AclEnforced"], Ability Acls;
     EphemeralKept: "A start brings a znode back whose session is over (ZOOKEEPER-2355, 4837).",
-        ["RecoveredState", "EqualDigests"], 0..50;
+        ["RecoveredState", "EqualDigests"];
 }
 
 /// What a planted fault remembers of one process.

@@ -25,6 +25,9 @@ const ENDURANCE_US_MAX: Time = 60 * SECOND;
 /// The longest it may take afterwards until all servers have everything.
 const SETTLING_US_MAX: Time = 20 * SECOND;
 
+/// Seeds that are so far apart have the same servers, clients and kinds of faults, and other luck.
+pub(crate) const SIBLINGS_APART: u64 = 1_000_000_000_000;
+
 /// What a run did.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
@@ -57,8 +60,8 @@ pub struct Summary {
 /// it.
 pub fn run(seed: u64, options: Options) -> Result<Summary, Violation> {
     let outcome = catch_unwind(AssertUnwindSafe(|| {
-        let random = Random::new(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5eed);
-        let mut world = World::new(random, options);
+        let random = |seed: u64| Random::new(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5eed);
+        let mut world = World::new(random(seed % SIBLINGS_APART), random(!seed), options);
         let recovery_us = live(&mut world);
         match world.check.violation() {
             Some(violation) => Err(violation.clone()),

@@ -173,7 +173,8 @@ pub(crate) struct World {
 }
 
 impl World {
-    pub(crate) fn new(mut random: Random, options: Options) -> Self {
+    /// `random` says what kind of world it is, and `luck` what happens in it.
+    pub(crate) fn new(mut random: Random, luck: Random, options: Options) -> Self {
         let Options { planted, without, without_faults, show } = options;
         let mut shard_luck = Random::new(random.clone().number() ^ SHARD_LUCK);
         let mut shards = Shards::draw(&mut shard_luck, without);
@@ -218,7 +219,7 @@ impl World {
                 profile.is_standalone,
                 shards.limits.frame_bytes_max,
             ),
-            random,
+            random: luck,
             profile,
             shards,
             shard_luck,

@@ -4,28 +4,10 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use sim::{Ability, Needs, Options, PLANTED, Planting};
+use sim::{Ability, Needs, Options, PLANTED, Planting, Sightings};
 
 /// How many seeds are tried without an ability, at most: it costs time to find nothing.
 const SEEDS_WITHOUT_MAX: u64 = 10;
-
-/// Runs seeds until one shows the fault; which one.
-fn caught(fault: &Planting) -> Result<u64, String> {
-    let name = fault.planted;
-    for seed in fault.seeds.clone() {
-        let options = Options { planted: Some(name), ..Options::default() };
-        let Err(violation) = sim::run(seed, options) else { continue };
-        println!("{name:?}, seed {seed}: {}", violation.check);
-        return match fault.caught_by.contains(&violation.check) {
-            true => Ok(seed),
-            false => Err(format!(
-                "{name:?}: seed {seed} found something else than one of {:?}: {violation}",
-                fault.caught_by
-            )),
-        };
-    }
-    Err(format!("{name:?} was not caught in the seeds {:?}", fault.seeds))
-}
 
 /// Without what shows the fault, neither the seed that showed it nor those before it find anything.
 fn not_caught_without(fault: &Planting, without: Options, found_at: u64) -> Result<(), String> {
@@ -46,7 +28,10 @@ fn show(fault: &Planting) -> Result<(), String> {
     if !std::env::var("PLANTED").map_or(true, is_meant) {
         return Ok(());
     }
-    let found_at = caught(fault)?;
+    let (found_at, tries) = Sightings::read().search(fault)?;
+    if tries > 1 {
+        println!("{:?} took {tries} seeds: `make planted` saves that time", fault.planted);
+    }
     let without = match fault.needs {
         Needs::Nothing => return Ok(()),
         Needs::Ability(ability) => Options { without: Some(ability), ..Options::default() },
