@@ -64,3 +64,7 @@ pub use planted::{Needs, PLANTED, Planted, Planting};
 pub use run::{Summary, run};
 pub use search::Sightings;
 pub use trace::{Show, Violation};
+
+/// A third of the time goes into memory, with that of the system. Here it serves the tests too.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -6,10 +6,6 @@ use std::time::Instant;
 use clap::Parser;
 use sim::{Ability, Coverage, Options, PLANTED, Planted, Show, Sightings};
 
-/// A third of the time goes into memory, with that of the system.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// Simulates ensembles from seeds and checks that nothing acknowledged is lost, whatever breaks.
 #[derive(Debug, Parser)]
 #[command(name = "zab-sim", version)]

@@ -104,7 +104,8 @@ pub(crate) enum Broken {
 struct Scheduled {
     at: Time,
     sequence: u64,
-    event: Event,
+    /// The queue moves its entries about all the time, and an event is long.
+    event: Box<Event>,
 }
 
 impl PartialEq for Scheduled {
@@ -257,7 +258,8 @@ impl World {
 
     fn schedule(&mut self, at: Time, event: Event) {
         self.sequence += 1;
-        let scheduled = Scheduled { at: at.max(self.now), sequence: self.sequence, event };
+        let scheduled =
+            Scheduled { at: at.max(self.now), sequence: self.sequence, event: Box::new(event) };
         self.queue.push(Reverse(scheduled));
     }
 
@@ -292,7 +294,7 @@ impl World {
         self.check.now = at;
         self.steps += 1;
         self.trace.mix(&[at, kind(&event)]);
-        match event {
+        match *event {
             Event::Host { host, incarnation, event } => self.host_event(host, incarnation, event),
             Event::Start { host, incarnation } => {
                 if self.hosts[host].incarnation == incarnation {

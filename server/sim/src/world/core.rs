@@ -23,6 +23,10 @@ impl World {
     pub(super) fn inputs(&mut self, host: usize, mut batch: Vec<Input>) {
         loop {
             for input in batch.drain(..) {
+                if self.planted.is_none() {
+                    self.input(host, input);
+                    continue;
+                }
                 let (inputs, reply) = self.sabotage_input(host, input);
                 for input in inputs {
                     self.input(host, input);

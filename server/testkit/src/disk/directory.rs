@@ -11,7 +11,12 @@ use super::state::{CrashDisk, Naming, input_output_error};
 
 impl Disk for CrashDisk {
     fn path(&self, dir: Dir, name: &str) -> PathBuf {
-        PathBuf::from(format!("{dir:?}")).join(name)
+        let directory = match dir {
+            Dir::Home => "Home/",
+            Dir::Data => "Data/",
+            Dir::Log => "Log/",
+        };
+        [directory, name].concat().into()
     }
 
     fn list(&self, dir: Dir) -> io::Result<Vec<String>> {

@@ -61,11 +61,10 @@ impl Change {
 }
 
 fn put(contents: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
-    let end = offset + bytes.len();
-    if contents.len() < end {
-        contents.resize(end, 0);
-    }
-    contents[offset..end].copy_from_slice(bytes);
+    contents.resize(contents.len().max(offset), 0);
+    let (within, beyond) = bytes.split_at(bytes.len().min(contents.len() - offset));
+    contents[offset..offset + within.len()].copy_from_slice(within);
+    contents.extend_from_slice(beyond);
 }
 
 #[derive(Debug, Default)]
