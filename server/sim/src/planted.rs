@@ -10,7 +10,7 @@ use replica::{Input, SessionId};
 use zab::Message;
 
 use crate::ability::Ability;
-use crate::profile::Fault;
+use crate::profile::{Fault, Profile};
 
 /// What must happen in a world for a planted fault to show.
 #[derive(Clone, Copy, Debug)]
@@ -227,6 +227,24 @@ planted! {
         ["RecoveredState", "AclEnforced"], Ability Acls;
     EphemeralKept: "A start brings a znode back whose session is over (ZOOKEEPER-2355, 4837).",
         ["RecoveredState", "EqualDigests"];
+}
+
+impl Planted {
+    /// Makes a world one in which this is likely to show: other faults mostly wipe its traces out.
+    pub(crate) fn favor(self, profile: &mut Profile) {
+        match PLANTED[self as usize].needs {
+            // Only a start reads the medium.
+            Needs::Faults(
+                &[harm @ (Fault::BitRot | Fault::ReadError | Fault::MisdirectedWrite)],
+            ) => {
+                profile.faults = vec![harm, Fault::Kill, Fault::Kill];
+            }
+            Needs::Faults(&[Fault::HalfOpenLink]) => profile.faults = vec![Fault::HalfOpenLink],
+            Needs::Faults(faults) => profile.faults.extend(faults),
+            Needs::Ability(Ability::Endurance) => profile.endures = true,
+            Needs::Ability(_) | Needs::Nothing => {}
+        }
+    }
 }
 
 /// What a planted fault remembers of one process.

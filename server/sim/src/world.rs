@@ -180,6 +180,12 @@ impl World {
         let mut shard_luck = Random::new(random.clone().number() ^ SHARD_LUCK);
         let mut shards = Shards::draw(&mut shard_luck, without);
         let mut profile = Profile::draw(&mut random);
+        // Some stay as they are, to show that all other faults together do not find it.
+        if let Some(planted) = planted
+            && !random.clone().one_in(3)
+        {
+            planted.favor(&mut profile);
+        }
         profile.faults.retain(|fault| !without_faults.contains(fault));
         if without == Some(Ability::Bandwidth) {
             profile.link_bytes_per_ms = None;
