@@ -45,7 +45,7 @@ sim: ## simulate ensembles from RUNS seeds on from FROM; with SEED=n replay one,
 	@cargo run -q -p zab-sim -- $(if $(SEED),$(SEED),--runs $(RUNS) --from $(FROM) --keep-going)
 
 .PHONY: seeds
-seeds: ## the same with an optimized simulator, for many: make seeds RUNS=100000 takes 90 minutes of one processor
+seeds: ## the same with an optimized simulator, for many: make seeds RUNS=100000 takes two hours of one processor
 	cargo run --profile seeds -p zab-sim -- --runs $(RUNS) --from $(FROM) --keep-going
 
 .PHONY: planted

@@ -114,7 +114,8 @@ planted! {
     OldLogGoesEarly: "What a snapshot replaces goes when that is begun, not when it is written.",
         ["Storage", "RecoveredHistory", "DurableImage"], Ability SlowSnapshots;
     NoRoomUnnoticed: "A write that found no room is taken for written.",
-        ["RecoveredHistory", "DurableImage", "CommittedLogDurability", "Storage", "EpochsOnDisk"], Faults [Fault::FullDisk];
+        ["RecoveredHistory", "DurableImage", "CommittedLogDurability", "Storage", "EpochsOnDisk"],
+        Faults [Fault::FullDisk];
 
     SessionIdsRepeat: "Session ids are made of what the wall clock shows at a start.",
         ["Integrity"], Faults [Fault::ClockSet];
@@ -198,9 +199,11 @@ planted! {
     WatchForgotten: "A read of a znode sets no watch.",
         ["EventBeforeData", "EventLost", "EventOrder", "WatchesKnown"], Ability OneShotWatches;
     RecursiveTakenForPersistent: "A recursive watch covers a znode and its children, not what is below.",
-        ["EventBeforeData", "EventLost", "EventOrder", "EventUncalledFor", "WatchesKnown"], Ability RecursiveWatches;
+        ["EventBeforeData", "EventLost", "EventOrder", "EventUncalledFor", "WatchesKnown"],
+        Ability RecursiveWatches;
     PersistentTakenForRecursive: "A persistent watch tells of all that is below, and not of its children as such.",
-        ["EventBeforeData", "EventLost", "EventOrder", "EventUncalledFor", "WatchesKnown"], Ability PersistentWatches;
+        ["EventBeforeData", "EventLost", "EventOrder", "EventUncalledFor", "WatchesKnown"],
+        Ability PersistentWatches;
     RemoveWatchesIgnored: "Watches that are taken back stay.",
         ["EventUncalledFor", "EventOrder", "WatchesKnown"], Ability RemoveWatches;
     RearmedSilently: "A client that comes back is not told what its watches missed.",
