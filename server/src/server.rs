@@ -56,10 +56,9 @@ const QUIET_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// When it cannot start: the configuration, the data directory or a port is not usable.
 pub async fn run(config: Config, environment: BTreeMap<String, String>) -> anyhow::Result<()> {
-    let mut log_owner = volume::log_owner(&config.process.data_log_dir);
-    match identity::obey(&config, &environment, &mut log_owner)? {
+    match identity::obey(&config, &environment)? {
         Some((id, hold)) => hold_still(Rc::new(config), id, hold).await,
-        None => take_part(config, environment, log_owner).await,
+        None => take_part(config, environment).await,
     }
 }
 
@@ -79,13 +78,12 @@ async fn hold_still(config: Rc<Config>, id: ServerId, hold: Hold) -> anyhow::Res
 async fn take_part(
     mut config: Config,
     environment: BTreeMap<String, String>,
-    log_owner: Option<ServerId>,
 ) -> anyhow::Result<()> {
     process_stats::raise_open_files_max();
     // Before anything is written: `myid` would make a wrong directory look like the right one.
     store::placement::check(&config.process.data_dir, &config.process.data_log_dir)?;
     let id = identity::server_id(&config, &environment)?;
-    identity::check_log(&config, id, log_owner)?;
+    identity::check_log(&config, id)?;
     config.adopt(id)?;
     let config = Rc::new(config);
     let initialize = identity::initialize(&config.process, &environment);
@@ -104,7 +102,7 @@ async fn take_part(
 
     let known = Known::find(&config, id, &recovered)?;
     let is_log_apart = config.process.data_log_dir != config.process.data_dir;
-    if known.is_some() && is_log_apart && log_owner.is_none() {
+    if known.is_some() && is_log_apart {
         volume::own_log(&config.process.data_log_dir, id)?;
     }
     let tree = SharedTree::new(recovered.tree);

@@ -4,11 +4,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::Parser;
-use sim::{Coverage, Options, PLANTED, Planted, Show};
-
-/// A third of the time goes into memory, with that of the system.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use sim::{Ability, Coverage, Options, PLANTED, Planted, Show, Sightings};
 
 /// Simulates ensembles from seeds and checks that nothing acknowledged is lost, whatever breaks.
 #[derive(Debug, Parser)]
@@ -25,9 +21,15 @@ struct Arguments {
     /// Go on after a failure.
     #[arg(long)]
     keep_going: bool,
+    /// Without `reconfigEnabled`, which is another way through the code.
+    #[arg(long)]
+    fixed_members: bool,
     /// Put this fault in, to find the seeds that show it.
     #[arg(long, value_parser = planted)]
     planted: Option<Planted>,
+    /// Find a seed for each planted fault, or for the one named, and write it down for the tests.
+    #[arg(long)]
+    refresh: bool,
 }
 
 fn planted(name: &str) -> Result<Planted, String> {
@@ -38,11 +40,28 @@ fn planted(name: &str) -> Result<Planted, String> {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let options = Options { planted: arguments.planted, ..Options::default() };
+    let without = arguments.fixed_members.then_some(Ability::Reconfigure);
+    let options = Options { planted: arguments.planted, without, ..Options::default() };
     match arguments.seed {
         Some(seed) => run_one(seed, options),
+        None if arguments.refresh => refresh(arguments.planted),
         None => run_many(&arguments, options),
     }
+}
+
+fn refresh(only: Option<Planted>) -> ExitCode {
+    let (mut sightings, mut code) = (Sightings::read(), ExitCode::SUCCESS);
+    for fault in PLANTED.iter().filter(|it| only.is_none_or(|only| only == it.planted)) {
+        let written = sightings.search(fault).and_then(|(seed, tries)| {
+            println!("{:?}: seed {seed}, try {tries}", fault.planted);
+            sightings.write(fault, seed).map_err(|error| format!("not written down: {error}"))
+        });
+        if let Err(why) = written {
+            println!("{why}");
+            code = ExitCode::FAILURE;
+        }
+    }
+    code
 }
 
 fn run_one(seed: u64, options: Options) -> ExitCode {
@@ -82,7 +101,7 @@ fn run_many(arguments: &Arguments, options: Options) -> ExitCode {
             }
             Err(violation) => {
                 failed += 1;
-                println!("seed {seed}: {violation}\n  replay: make sim SEED={seed}");
+                println!("seed {seed}: {violation}\n  replay: {}", options.replay(seed));
                 if !arguments.keep_going {
                     break;
                 }

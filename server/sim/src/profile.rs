@@ -43,6 +43,8 @@ pub enum Fault {
     HandOff,
     /// A disk is replaced by an empty one.
     Wipe,
+    /// Two servers come back on each other's volumes: those of the data, of the log, or both.
+    SwappedVolumes,
     /// Something else takes the space on a volume, for a while.
     FullDisk,
     /// A bit, a byte or a sector that was durable changes.
@@ -63,7 +65,7 @@ pub enum Fault {
 
 impl Fault {
     /// All of them.
-    pub(crate) const ALL: [Self; 23] = [
+    pub(crate) const ALL: [Self; 24] = [
         Self::Kill,
         Self::PowerCut,
         Self::PowerCutMany,
@@ -79,6 +81,7 @@ impl Fault {
         Self::ResetClient,
         Self::HandOff,
         Self::Wipe,
+        Self::SwappedVolumes,
         Self::FullDisk,
         Self::BitRot,
         Self::ReadError,
@@ -104,6 +107,10 @@ pub struct Profile {
     pub joiners: u64,
     /// Clients that change who belongs to the ensemble; 0: it never changes.
     pub administrators: usize,
+    /// Founders and administrators may put voters into groups, and give them weights.
+    pub has_groups: bool,
+    /// So many servers, the first ones, ask of their leader the order that a Java learner needs.
+    pub ordered_by_link: usize,
     /// One server without an ensemble.
     pub is_standalone: bool,
     /// As in `zoo.cfg`, in milliseconds.
@@ -155,11 +162,13 @@ impl Profile {
         let voters = random.pick(&[1, 3, 3, 3, 3, 3, 5, 5]);
         let is_standalone = voters == 1 && random.one_in(2);
         let observers = if is_standalone { 0 } else { random.pick(&[0, 0, 1, 1, 1, 2]) };
-        let administrators = if is_standalone { 0 } else { random.pick(&[0, 1, 2, 3]) };
+        let administrators = if is_standalone { 0 } else { random.pick(&[1, 1, 2, 3]) };
         let joiners = if administrators == 0 { 0 } else { random.pick(&[0, 1, 2, 4]) };
         let mut faults: Vec<Fault> = Fault::ALL.into_iter().filter(|_| random.one_in(2)).collect();
         if is_standalone {
-            let applies = |fault: &Fault| !matches!(fault, Fault::Wipe | Fault::HandOff);
+            let applies = |fault: &Fault| {
+                !matches!(fault, Fault::Wipe | Fault::SwappedVolumes | Fault::HandOff)
+            };
             faults.retain(applies);
         }
         let link_bytes_per_ms = random.pick(&[None, None, Some(20_000), Some(SLOW_LINK)]);
@@ -193,6 +202,8 @@ impl Profile {
             faults,
             endures: random.one_in(2),
             epoch_length_max: if random.one_in(8) { SHORT_EPOCH } else { zab::EPOCH_LENGTH_MAX },
+            has_groups: !is_standalone && random.one_in(3),
+            ordered_by_link: random.pick(&[0, 0, 0, 1, 2]),
         }
     }
 

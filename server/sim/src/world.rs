@@ -15,6 +15,7 @@ mod core;
 mod damage;
 mod links;
 mod shards;
+mod volumes;
 
 mod endurance;
 mod faults;
@@ -24,13 +25,14 @@ use std::collections::BinaryHeap;
 
 use membership::{AsText, Rules};
 use replica::Mode;
-use testkit::{CrashDisk, Random};
+use testkit::Random;
 use zab::{Configuration, Configurations, Fixed, Joiners, Membership, Notation as _, ServerId};
 
 use crate::ability::Ability;
 use crate::check::Check;
 use crate::client::{Client, ClientEvent};
-use crate::host::{Clock, Host, HostEvent};
+use crate::coverage::Run;
+use crate::host::{Clock, Host, HostEvent, empty_disk};
 use crate::members::{Members, Part, QUORUM_PORT};
 use crate::network::Network;
 use crate::options::Options;
@@ -102,7 +104,8 @@ pub(crate) enum Broken {
 struct Scheduled {
     at: Time,
     sequence: u64,
-    event: Event,
+    /// The queue moves its entries about all the time, and an event is long.
+    event: Box<Event>,
 }
 
 impl PartialEq for Scheduled {
@@ -171,11 +174,18 @@ pub(crate) struct World {
 }
 
 impl World {
-    pub(crate) fn new(mut random: Random, options: Options) -> Self {
+    /// `random` says what kind of world it is, and `luck` what happens in it.
+    pub(crate) fn new(mut random: Random, luck: Random, options: Options) -> Self {
         let Options { planted, without, without_faults, show } = options;
         let mut shard_luck = Random::new(random.clone().number() ^ SHARD_LUCK);
         let mut shards = Shards::draw(&mut shard_luck, without);
         let mut profile = Profile::draw(&mut random);
+        // Some stay as they are, to show that all other faults together do not find it.
+        if let Some(planted) = planted
+            && !random.clone().one_in(3)
+        {
+            planted.favor(&mut profile);
+        }
         profile.faults.retain(|fault| !without_faults.contains(fault));
         if without == Some(Ability::Bandwidth) {
             profile.link_bytes_per_ms = None;
@@ -190,7 +200,8 @@ impl World {
         }
         profile.history_bytes_max =
             shell::history_bytes_max(profile.history_bytes_max, shards.link_queue_bytes_max);
-        let members = founders(&profile);
+        profile.has_groups &= without != Some(Ability::Groups);
+        let members = founders(&profile, &mut random.fork());
         let ids = 1..=profile.voters + profile.observers + profile.joiners;
         let mut host = |id| new_host(id, &members, &profile, &shards, &mut random);
         let hosts: Vec<_> = ids.map(|id| host(ServerId(id))).collect();
@@ -215,7 +226,7 @@ impl World {
                 profile.is_standalone,
                 shards.limits.frame_bytes_max,
             ),
-            random,
+            random: luck,
             profile,
             shards,
             shard_luck,
@@ -237,6 +248,8 @@ impl World {
     }
 
     fn begin(&mut self) {
+        let run = if self.profile.is_standalone { Run::Standalone } else { Run::Ensemble };
+        self.check.coverage.on_run(run);
         for host in 0..self.hosts.len() {
             let at = self.random.below(50_000);
             self.schedule(at, Event::Start { host, incarnation: 0 });
@@ -251,7 +264,8 @@ impl World {
 
     fn schedule(&mut self, at: Time, event: Event) {
         self.sequence += 1;
-        let scheduled = Scheduled { at: at.max(self.now), sequence: self.sequence, event };
+        let scheduled =
+            Scheduled { at: at.max(self.now), sequence: self.sequence, event: Box::new(event) };
         self.queue.push(Reverse(scheduled));
     }
 
@@ -286,7 +300,7 @@ impl World {
         self.check.now = at;
         self.steps += 1;
         self.trace.mix(&[at, kind(&event)]);
-        match event {
+        match *event {
             Event::Host { host, incarnation, event } => self.host_event(host, incarnation, event),
             Event::Start { host, incarnation } => {
                 if self.hosts[host].incarnation == incarnation {
@@ -312,13 +326,19 @@ impl World {
 }
 
 /// Who belongs to the ensemble when the world begins.
-fn founders(profile: &Profile) -> Members {
+fn founders(profile: &Profile, random: &mut Random) -> Members {
     let part = |id| {
         let votes = id <= profile.voters;
         let membership = if votes { Membership::Voter } else { Membership::Observer };
         (id, Part { membership, quorum_port: QUORUM_PORT })
     };
-    Members::new((1..=profile.voters + profile.observers).map(part))
+    let plain = Members::new((1..=profile.voters + profile.observers).map(part));
+    let grouped = plain.clone().in_groups(random);
+    if profile.has_groups && random.one_in(2) && grouped.is_majority(|_| true) {
+        grouped
+    } else {
+        plain
+    }
 }
 
 /// What a configuration file says of them.
@@ -362,7 +382,8 @@ fn new_host(
             snapshot_bytes: 20_000,
             snapshot_gap_ms_min: 0,
         },
-        disk: CrashDisk::default(),
+        disk: empty_disk(id),
+        misplaced: None,
         process: None,
         incarnation: 0,
         is_paused: false,

@@ -62,6 +62,9 @@ impl World {
         if self.hosts[host].process.is_some() || self.hosts[host].is_held_down {
             return;
         }
+        if !self.mount(host) {
+            return;
+        }
         self.hosts[host].clock.start(self.now);
         let Some((store, mut recovered)) = self.open(host) else { return };
         self.hosts[host].lost_unsynced = false;
@@ -143,6 +146,7 @@ impl World {
         let (mut config, in_files) = (self.hosts[host].config.clone(), self.files(host));
         config.zab.named = in_files.ensemble.members().map(|(id, _)| id).collect();
         if config.zab.joiners == Joiners::Welcome {
+            config.zab.notation = sabotage::notation(self.planted);
             let known = shell::known_members(in_files, recovered);
             config.zab.configurations = match self.planted {
                 Some(Planted::ProposedMembersObeyed) => Configurations::new(known.newest().clone()),
