@@ -348,8 +348,9 @@ pub fn tell_if_lost(scene: &Scene<'_>, draft: &mut Draft) {
     draft.wait(
         Reason::DataLost,
         format!(
-            "The volumes of {} are empty, so no majority has what was acknowledged, and no server \
-             may begin anew. Restore the volumes; or {otherwise}.",
+            "The volumes of {} are empty, or have only what was set aside as damaged (their logs \
+             say so). So no majority has what was acknowledged, and no server may begin anew. \
+             Restore the volumes; or {otherwise}.",
             listed(&empty)
         ),
     );

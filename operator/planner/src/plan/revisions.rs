@@ -152,9 +152,10 @@ fn most_used(
             *used += 1;
         }
     }
-    for name in
-        inventory.seen.objects.iter().flatten().filter_map(|(_, live)| template_revision(live))
-    {
+    // One that does not start must not count twice, by the pod that tries it and by its template.
+    let starts = |name: &&str| !servers.iter().any(|server| server.runs(name) && server.is_stuck());
+    let sets = inventory.seen.objects.iter().flatten();
+    for name in sets.filter_map(|(_, live)| template_revision(live)).filter(starts) {
         uses.entry(name).or_default().2 += 1;
     }
     let is_old = |name: &str| is_old(name, desired, inventory);

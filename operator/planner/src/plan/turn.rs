@@ -11,6 +11,7 @@ use crate::crd::status::HaltCause;
 use crate::quorum::{ServerId, majority};
 use crate::quorum_view::{Led, QuorumView};
 use crate::server::Server;
+use crate::server_page::ServerReport;
 
 /// Without a quorum, a server that does not run is left alone for this long: it may come back as
 /// it is, and a quorum with it.
@@ -33,7 +34,7 @@ pub fn next(
         (Phase::Rolling, QuorumView::NoQuorum { .. }) => {
             let stuck = stuck(scene, target, last_good);
             // What has formed had a revision that worked, though nobody may have seen which.
-            if last_good.map_or(!scene.formed, |good| good == target) {
+            if last_good.map_or(!has_formed(scene), |good| good == target) {
                 return stuck;
             }
             next_to_try(scene, target, last_good, &stuck).into_iter().collect()
@@ -78,6 +79,12 @@ fn next_to_try(
     let running = voters().filter(|server| server.report.is_some() && !server.is_empty()).count();
     let mut others = scene.servers.iter().filter(is_stuck).filter(|server| server.is_stuck());
     others.next().filter(|_| running < majority(voters().count())).map(|it| it.member.id)
+}
+
+/// The record is behind the servers: it is closed in the pass that hears of it, at the earliest.
+fn has_formed(scene: &Scene<'_>) -> bool {
+    let mut reports = scene.servers.iter().filter_map(|server| server.report.as_ref());
+    scene.formed || reports.any(ServerReport::has_formed)
 }
 
 /// Whether it was made from a revision that has not proved itself, though another one has.
@@ -125,7 +132,7 @@ fn next_with_quorum(
 /// itself. Before the ensemble has formed there is nothing that could come back, nor anything that
 /// those which run could serve.
 fn stuck(scene: &Scene<'_>, wanted: &str, last_good: Option<&str>) -> BTreeSet<ServerId> {
-    let grace = if scene.formed { QUORUM_LOSS_GRACE_SECONDS } else { 0 };
+    let grace = if has_formed(scene) { QUORUM_LOSS_GRACE_SECONDS } else { 0 };
     let is_suspect = |server: &Server| {
         let recovers = server.report.as_ref().is_some_and(|said| said.recovery().is_some());
         !recovers && (is_unproven(server, last_good) || scene.has_never_served())
@@ -134,7 +141,7 @@ fn stuck(scene: &Scene<'_>, wanted: &str, last_good: Option<&str>) -> BTreeSet<S
         .servers
         .iter()
         .filter(|server| {
-            let may_go = server.is_stopped() || !scene.formed || is_suspect(server);
+            let may_go = server.is_stopped() || !has_formed(scene) || is_suspect(server);
             let down = || patience::not_ready_seconds(scene, server);
             let is_stale = may_go && server.runs_other_than(wanted);
             is_stale && down().is_some_and(|down| down >= grace)

@@ -364,6 +364,26 @@ fn says_why(plan: &Plan) {
     );
 }
 
+/// Has an ensemble that is well try an image that does not serve; its quorum comes back.
+fn try_bad_image(voters: i32, image: u8, mishaps: &[Happening]) {
+    let mut story = Story::new(voters);
+    story.look_for(60);
+    assert!(story.world.proven.is_some());
+    story.happens(&Happening::Image(image));
+    story.look_for(15);
+    for mishap in mishaps {
+        story.happens(mishap);
+    }
+    story.world.blind = false;
+    story.world.hidden.clear();
+    story.world.edit(|spec| spec.maintenance = Maintenance::default());
+    let end = story.world.now + CALM_SECONDS;
+    while !story.has_quorum() && story.world.now < end {
+        story.look_for(5);
+    }
+    assert!(story.has_quorum(), "the quorum does not come back");
+}
+
 fn voters() -> impl Strategy<Value = i32> {
     prop_oneof![1 => Just(1), 4 => Just(3), 2 => Just(5)]
 }
@@ -410,22 +430,7 @@ proptest! {
         image in 0..2_u8,
         mishaps in prop::collection::vec(mishap(), 20..80),
     ) {
-        let mut story = Story::new(voters);
-        story.look_for(60);
-        prop_assert!(story.world.proven.is_some());
-        story.happens(&Happening::Image(image));
-        story.look_for(15);
-        for mishap in &mishaps {
-            story.happens(mishap);
-        }
-        story.world.blind = false;
-        story.world.hidden.clear();
-        story.world.edit(|spec| spec.maintenance = Maintenance::default());
-        let end = story.world.now + CALM_SECONDS;
-        while !story.has_quorum() && story.world.now < end {
-            story.look_for(5);
-        }
-        prop_assert!(story.has_quorum(), "the quorum does not come back");
+        try_bad_image(voters, image, &mishaps);
     }
 
     /// The same inputs give the same plan, and looking twice changes nothing, the status included.
@@ -475,9 +480,9 @@ fn replay(voters: i32, happenings: &[Happening]) {
 /// Histories that have failed, each as short as it can be.
 mod found {
     use super::Happening::{
-        ActOnMixedLook, Crash, Delete, Forget, Image, Maintain, Nonce, Pass, Pool, Voters,
+        ActOnMixedLook, Crash, Delete, Forget, Image, Maintain, Nonce, Pass, Pool, Voters, Wipe,
     };
-    use super::{Happening, Mode, replay};
+    use super::{Happening, Mode, replay, try_bad_image};
     use crate::world::Hidden;
 
     const PLAN: Happening = Happening::Reconcile(usize::MAX);
@@ -511,6 +516,18 @@ mod found {
     fn bad_image_is_all_that_a_stop_leaves_of_a_founding() {
         let stop = Maintain(Mode::Stopped);
         replay(3, &[PLAN, Forget(2), Pass(3), Image(0), PLAN, stop, Pass(1), PLAN, Pass(4)]);
+    }
+
+    #[test]
+    fn servers_have_formed_it_and_its_record_is_still_open() {
+        let look = ActOnMixedLook(3, vec![Hidden::Volumes]);
+        replay(5, &[PLAN, Forget(5), Image(1), look, Pass(1), Crash(0, 5), PLAN, PLAN, Pass(1)]);
+    }
+
+    #[test]
+    fn one_pod_is_all_that_is_left_of_the_good_revision() {
+        let lost = [Forget(0), Forget(7), Wipe("/rollout"), Forget(3)];
+        try_bad_image(3, 0, &[lost, [Delete(1), Forget(6), Forget(3), Pass(12)]].concat());
     }
 
     #[test]
