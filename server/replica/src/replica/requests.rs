@@ -336,9 +336,8 @@ impl Replica {
         leading.propose(Proposed { zxid, origin, xid, op, reads, weight });
         self.zab.propose(now.monotonic, payload, &mut self.from_zab);
         // Unless the requester had no right to it.
-        let is_proposed =
-            self.zab.configurations().next.as_ref().map(|it| it.version) == Some(zxid);
-        if let Some(successor) = successor.filter(|_| is_proposed) {
+        let proposed = self.zab.configurations().next.as_ref().map(|it| it.version);
+        if let Some(successor) = successor.filter(|_| proposed == Some(zxid)) {
             self.zab.name_successor(now.monotonic, successor);
         }
         self.carry_out(now, outputs);

@@ -66,12 +66,7 @@ impl World {
             Step::Delete { key, version } if key.kind == Kind::PersistentVolumeClaim => {
                 self.delete_claim(key, version)
             }
-            Step::Delete { key, version } if key.kind == Kind::Pod => {
-                self.pods.get(&key.name).filter(|it| it.uid == version.uid).ok_or("not found")?;
-                assert!(!self.servers.is_voter(&key.name), "{key} is deleted, and it votes");
-                self.terminate(&key.name);
-                Ok(())
-            }
+            Step::Delete { key, version } if key.kind == Kind::Pod => self.delete_pod(key, version),
             Step::Delete { key, version } => {
                 let live = self.objects.get(key).ok_or("not found")?;
                 if live["metadata"]["resourceVersion"] != json!(version.resource_version) {
@@ -116,6 +111,13 @@ impl World {
                 Ok(())
             }
         }
+    }
+
+    fn delete_pod(&mut self, key: &ObjectKey, version: &Version) -> Result<(), String> {
+        self.pods.get(&key.name).filter(|it| it.uid == version.uid).ok_or("not found")?;
+        assert!(!self.servers.is_voter(&key.name), "{key} is deleted, and it votes");
+        self.terminate(&key.name);
+        Ok(())
     }
 
     /// A newcomer that is struck from the table has left like one that had a vote.
