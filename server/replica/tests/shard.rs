@@ -356,7 +356,7 @@ fn a_client_that_does_not_read_its_events_is_closed_and_told_no_more() {
         fire(&mut shard, &mut tree);
     }
     assert!(shard.is_closing(CLIENT.connection));
-    assert!(shard.output(CLIENT.connection).unwrap().len() <= unread_max + event_bytes);
+    assert!(shard.output(CLIENT.connection).unwrap().len() <= unread_max + 2 * event_bytes);
     assert_eq!(shard.counters().unread_events_closed, 1);
 }
 
@@ -379,9 +379,10 @@ fn a_client_is_not_closed_for_what_came_in_one_batch() {
     batch(&mut shard, 130_000);
     assert!(told(&mut shard).len() > 130_000);
     batch(&mut shard, 130_000);
-    assert!(!shard.is_closing(CLIENT.connection));
+    batch(&mut shard, 130_000);
+    assert!(!shard.is_closing(CLIENT.connection), "its turn may not have come yet");
     batch(&mut shard, 1);
-    assert!(shard.is_closing(CLIENT.connection), "it has read nothing of the batch before");
+    assert!(shard.is_closing(CLIENT.connection), "it has read nothing of two batches");
 }
 
 #[test]
@@ -508,6 +509,8 @@ fn a_long_path_is_copied_for_a_watcher_when_it_reads_and_counts_as_unread_until_
     assert!(frames::told(output(&mut shard))[2].1.ends_with(&expected));
     fire(&mut shard, 100);
     assert!(shard.output(CLIENT.connection).unwrap().split().len() < 100_000);
+    fire(&mut shard, 100);
+    assert!(!shard.is_closing(CLIENT.connection), "it is still reading");
     fire(&mut shard, 1);
     assert!(shard.is_closing(CLIENT.connection));
 }

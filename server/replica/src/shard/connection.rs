@@ -47,17 +47,32 @@ pub(super) fn watcher(connection: ConnectionId) -> WatcherId {
 /// Events among the output of a connection.
 #[derive(Debug, Default)]
 pub(super) struct UnreadEvents {
-    pub(super) bytes: usize,
-    /// The batch of changes that the newest is of.
+    bytes: usize,
+    /// The batch of changes that the newest is of, and the bytes that came with it.
     batch: u64,
+    batch_bytes: usize,
+    /// The most of them that came in one batch.
+    burst_bytes: usize,
 }
 
 impl UnreadEvents {
     /// Whether there may be another, of this batch of changes. What came in one batch could not be
-    /// read yet: it is judged by what was unread before.
+    /// read yet: it is judged by what was unread before. The largest does not count even then: the
+    /// fastest reader needs many turns for it, and the core goes on between them.
     pub(super) fn has_room(&mut self, batch: u64) -> bool {
         let is_new = std::mem::replace(&mut self.batch, batch) != batch;
-        self.bytes <= if is_new { UNREAD_EVENT_BYTES_MAX } else { BATCH_EVENT_BYTES_MAX }
+        if is_new {
+            self.batch_bytes = 0;
+        }
+        let is_behind = is_new && self.bytes > UNREAD_EVENT_BYTES_MAX + self.burst_bytes;
+        !is_behind && self.bytes <= BATCH_EVENT_BYTES_MAX
+    }
+
+    /// Counts one that there was room for.
+    pub(super) fn add(&mut self, bytes: usize) {
+        self.bytes += bytes;
+        self.batch_bytes += bytes;
+        self.burst_bytes = self.burst_bytes.max(self.batch_bytes);
     }
 }
 
@@ -160,6 +175,7 @@ impl Connection {
         let all = self.output.len();
         let next = self.output.next();
         self.events.bytes = self.events.bytes.min(all - next.len());
+        self.events.burst_bytes = self.events.burst_bytes.min(self.events.bytes);
         next
     }
 

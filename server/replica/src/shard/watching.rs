@@ -57,7 +57,7 @@ impl Shard {
                 notify(&mut it.output, event.zxid, event.event, |body| {
                     body.path(&change.path, event.path.len())
                 });
-                it.events.bytes += it.output.len() - before;
+                it.events.add(it.output.len() - before);
                 counters.sent += 1;
                 it.sent += 1;
             });
