@@ -96,8 +96,18 @@ fn check_standalone(config: &Config, recovered: &Recovered) -> Result<(), Error>
     let texts = saved.into_iter().chain(recovered.tree.config());
     let found: Vec<_> = texts.filter_map(|text| Members::read(text).ok()).collect();
     let alone = config.ensemble.alone;
-    let Some(other) = found.iter().flat_map(Members::voters).find(|id| Some(*id) != alone) else {
-        return Ok(());
+    let evidence = match found.iter().flat_map(Members::voters).find(|id| Some(*id) != alone) {
+        Some(other) => {
+            format!("server.{other}: missing; the data are of an ensemble in which it votes")
+        }
+        // Fixed members stand nowhere in the data before the first snapshot; but only an election
+        // leaves an epoch.
+        None if recovered.epochs.accepted > Epoch(0)
+            && found.iter().all(|it| it.servers().is_empty()) =>
+        {
+            "server.N: missing; the data are of an ensemble".to_owned()
+        }
+        None => return Ok(()),
     };
     if alone.is_none() && config.dynamic_file.is_none() && config.ensemble.reconfig.is_none() {
         tracing::warn!(
@@ -106,10 +116,9 @@ fn check_standalone(config: &Config, recovered: &Recovered) -> Result<(), Error>
         return Ok(());
     }
     let problem = format!(
-        "server.{other}: missing; the data are of an ensemble in which it votes, and this server \
-         would run standalone. Restore the lines of all members; or, for a copy that never goes \
-         back there, use a zoo.cfg with clientPort and without server.N, dynamicConfigFile and \
-         reconfigEnabled"
+        "{evidence}, and this server would run standalone. Restore the lines of all members; or, \
+         for a copy that never goes back there, use a zoo.cfg with clientPort and without \
+         server.N, dynamicConfigFile and reconfigEnabled"
     );
     Err(Error::new(Place::File(config.members_file().to_owned()), problem))
 }
@@ -221,6 +230,19 @@ mod tests {
             assert!(refused.to_string().contains("would run standalone"), "{refused}");
         }
         assert!(start(home.path(), "clientPort=3").unwrap().is_none());
+    }
+
+    #[test]
+    fn an_epoch_tells_of_an_ensemble_whose_members_stand_nowhere() {
+        let home = tempfile::tempdir().unwrap();
+        let disk = OsDisk::open(home.path(), home.path()).unwrap();
+        let mut recovered = Store::open(Arc::new(disk), Options::default()).unwrap().1;
+        let file = b"dataDir=/d\ninitLimit=5\nsyncLimit=2\nserver.1=a:1:2;3\n";
+        let settings = Settings::parse(Path::new("zoo.cfg"), file).unwrap();
+        let config = Config::interpret(settings, None, 2).unwrap();
+        assert!(check_standalone(&config, &recovered).is_ok());
+        recovered.epochs.accepted = Epoch(1);
+        assert!(check_standalone(&config, &recovered).is_err());
     }
 
     /// Otherwise no restart would bring another member (ZOOKEEPER-2819, 3814).
