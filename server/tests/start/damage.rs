@@ -125,7 +125,10 @@ fn an_ensemble_that_is_damaged_everywhere_waits_and_the_readme_leads_back() {
         let directory = home.join(format!("{id}/version-2"));
         let note = fs::read_to_string(directory.join("zab-set-aside")).unwrap();
         let mut shell = Command::new("sh");
-        shell.env("FILE", file).env("OFFSET", between(&note, "at offset ", ":"));
+        shell
+            .env("FILE", file)
+            .env("SET", "damaged-1")
+            .env("OFFSET", between(&note, "at offset ", ":"));
         assert!(shell.args(["-ec", &script]).current_dir(directory).status().unwrap().success());
     }
     let _servers = start_three(home, three_with_pages);
