@@ -480,7 +480,8 @@ fn replay(voters: i32, happenings: &[Happening]) {
 /// Histories that have failed, each as short as it can be.
 mod found {
     use super::Happening::{
-        ActOnMixedLook, Crash, Delete, Forget, Image, Maintain, Nonce, Pass, Pool, Voters, Wipe,
+        ActOnMixedLook, ActOnOldLook, Crash, Delete, Forget, Image, Look, Maintain, Nonce, Pass,
+        Pool, Voters, Wipe,
     };
     use super::{Happening, Mode, replay, try_bad_image};
     use crate::world::Hidden;
@@ -528,6 +529,13 @@ mod found {
     fn one_pod_is_all_that_is_left_of_the_good_revision() {
         let lost = [Forget(0), Forget(7), Wipe("/rollout"), Forget(3)];
         try_bad_image(3, 0, &[lost, [Delete(1), Forget(6), Forget(3), Pass(12)]].concat());
+    }
+
+    /// The model was wrong: its StatefulSets kept their version when their pods became ready.
+    #[test]
+    fn a_look_from_before_the_first_pod_is_acted_on_in_a_rollout() {
+        let rolling = [PLAN, Look, Pass(6), Image(0), PLAN, Pass(10), PLAN];
+        replay(3, &[&rolling[..], &[Pass(1), Delete(1), ActOnOldLook, Pass(2)]].concat());
     }
 
     #[test]

@@ -361,6 +361,12 @@ impl World {
                 pod.ready_changed = now;
                 self.next += 1;
                 pod.version = self.next;
+                // Its set counts it in `status.readyReplicas`, which is a write like any other.
+                let set = key(Kind::StatefulSet, name.rsplit_once('-').unwrap().0);
+                if let Some(set) = self.objects.get_mut(&set).filter(|_| is_ready) {
+                    Arc::make_mut(set)["metadata"]["resourceVersion"] =
+                        json!(self.next.to_string());
+                }
             }
         }
     }
