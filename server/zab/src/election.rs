@@ -262,7 +262,7 @@ impl Looking {
         if vote.zxid < Zxid::ZERO {
             return None;
         }
-        if !server.trusted || server.abstains() {
+        if !server.trusted || server.is_outdated || server.abstains() {
             return None;
         }
         if notification.round < server.round {

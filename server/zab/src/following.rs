@@ -347,6 +347,7 @@ impl Following {
     pub(crate) fn shun(&self, server: &mut Server, link: LinkId) -> bool {
         if link == self.link {
             server.stuck = Some((self.leader, self.epoch));
+            server.is_outdated = true;
         }
         link == self.link
     }

@@ -194,7 +194,7 @@ impl Member {
     }
 
     /// Has this member not hurry back to the leader behind `link` just because others follow it.
-    /// False when there is no such leader.
+    /// It has no vote until it serves again. False when there is no such leader.
     pub fn shun_leader(&mut self, link: LinkId) -> bool {
         matches!(&self.role, Role::Following(following) if following.shun(&mut self.server, link))
     }

@@ -85,6 +85,9 @@ pub(crate) struct Server {
     abstention: Abstention,
     /// A leader that commits nothing any more and does not step down, or that we cannot follow.
     pub(crate) stuck: Option<(ServerId, Epoch)>,
+    /// Our fixed members were found to be old, and we have not served since. With a vote we would
+    /// elect in turn those whom we cannot follow, so that they never meet; or lead a minority.
+    pub(crate) is_outdated: bool,
     /// The last server that others voted for and no configuration names which we know, and where it
     /// accepts learners.
     stranger: Option<(ServerId, Bytes)>,
@@ -120,6 +123,7 @@ impl Server {
             others_heard: Vec::new(),
             abstention: Abstention::default(),
             stuck: None,
+            is_outdated: false,
             stranger: None,
         };
         // The next one is written down before the transaction that proposes it, which may not have
@@ -200,6 +204,7 @@ impl Server {
     pub(crate) fn become_standing(&mut self, standing: Standing, outputs: &mut Vec<Output>) {
         if standing != Standing::Looking {
             self.abstention = Abstention::default();
+            self.is_outdated = false;
         }
         if self.standing != standing {
             self.standing = standing;
@@ -269,7 +274,11 @@ impl Server {
     /// Whether our vote has weight. Not that of a server which promised to the last epoch there is:
     /// it can neither lead nor follow any more, until its `acceptedEpoch` is repaired.
     pub(crate) fn may_vote(&self) -> bool {
-        self.trusted && !self.abstains() && self.takes_part() && self.epochs.accepted < EPOCH_MAX
+        self.trusted
+            && !self.is_outdated
+            && !self.abstains()
+            && self.takes_part()
+            && self.epochs.accepted < EPOCH_MAX
     }
 
     /// We were wanted as leader and did not come to lead: others may try without us.
