@@ -96,8 +96,15 @@ fn makes_target(scene: &Scene<'_>, zone: &ZoneVoters, next: &BTreeSet<ServerId>)
     // A pod that was taken away is still to be made from the template it was taken away for. And
     // without a leader it is not known who is next.
     let wait = next.is_empty() && scene.view.led().is_none();
-    if wait || is_coming(scene) || here.iter().any(|server| is_between(scene, server)) {
-        return live_template(scene, &zone.name) == Some(target);
+    let names_target = |zone: &ZoneName| live_template(scene, zone) == Some(target);
+    if here.iter().any(|server| is_between(scene, server)) {
+        return names_target(&zone.name);
+    }
+    if wait || is_coming(scene) {
+        // One set at most: an edit during the founding has reached all of them.
+        let mut others = scene.servers.iter().filter(|server| server.member.zone != zone.name);
+        let would_get = |server: &Server| !server.runs(target) && names_target(&server.member.zone);
+        return names_target(&zone.name) && !others.any(would_get);
     }
     here.iter().any(|server| next.contains(&server.member.id))
 }

@@ -195,3 +195,18 @@ pub(crate) fn beginning() -> impl Strategy<Value = Happening> {
         2 => Just(ForgetRecord),
     ]
 }
+
+/// What happens in the seconds in which the first pods start, after a bad image was asked for.
+/// Among all happenings that is so rare that it would take a hundred thousand histories.
+pub(crate) fn first_seconds() -> impl Strategy<Value = Happening> {
+    use Happening::{Crash, Delete, Pass, Reconcile};
+    prop_oneof![
+        8 => (1..5_i64).prop_map(Pass),
+        8 => Just(Reconcile(usize::MAX)),
+        2 => (0..3_usize, 5..90_i64).prop_map(|(nth, seconds)| Crash(nth, seconds)),
+        2 => (0..3_usize).prop_map(Delete),
+        3 => loss(),
+        2 => mixed_look(),
+        1 => maintenance(),
+    ]
+}

@@ -16,7 +16,7 @@ use planner::words::Reason;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use crate::happenings::{Happening, beginning, happening, mishap};
+use crate::happenings::{Happening, beginning, first_seconds, happening, mishap};
 use crate::world::{World, WorldPod, key};
 
 /// Seconds in which everything must come right once nothing new happens: the longest is a server
@@ -389,7 +389,7 @@ fn voters() -> impl Strategy<Value = i32> {
 }
 
 proptest! {
-    // `e2e/check histories` makes it ten thousand histories.
+    // `e2e/check histories` makes it twelve thousand histories.
     #![proptest_config(ProptestConfig { cases: 32, ..ProptestConfig::default() })]
 
     /// Quorum, data, founding once, idempotent prefixes, staleness: checked after every happening.
@@ -431,6 +431,19 @@ proptest! {
         mishaps in prop::collection::vec(mishap(), 20..80),
     ) {
         try_bad_image(voters, image, &mishaps);
+    }
+
+    /// Once the operator has said that a revision is good, whatever it was asked before.
+    #[test]
+    fn an_image_of_the_first_seconds_reaches_no_majority_once_another_is_good(
+        voters in prop_oneof![Just(3), Just(5)],
+        image in 0..2_u8,
+        happenings in prop::collection::vec(first_seconds(), 4..14),
+    ) {
+        let mut story = Story::new(voters);
+        let begun = [Happening::Reconcile(usize::MAX), Happening::Image(image)];
+        begun.iter().chain(&happenings).for_each(|happening| story.happens(happening));
+        story.look_for(10);
     }
 
     /// The same inputs give the same plan, and looking twice changes nothing, the status included.
@@ -536,6 +549,12 @@ mod found {
     fn a_look_from_before_the_first_pod_is_acted_on_in_a_rollout() {
         let rolling = [PLAN, Look, Pass(6), Image(0), PLAN, Pass(10), PLAN];
         replay(3, &[&rolling[..], &[Pass(1), Delete(1), ActOnOldLook, Pass(2)]].concat());
+    }
+
+    #[test]
+    fn all_templates_have_a_bad_image_and_one_pod_is_still_to_come() {
+        let look = ActOnMixedLook(4, vec![Hidden::Pods]);
+        replay(3, &[PLAN, Image(1), Forget(5), look, PLAN, PLAN, Delete(0), Pass(2)]);
     }
 
     #[test]
