@@ -558,6 +558,12 @@ mod found {
     }
 
     #[test]
+    fn the_only_voter_is_on_a_bad_image_when_table_and_status_are_lost() {
+        let forming = [PLAN, Image(1), ActOnMixedLook(2, vec![Hidden::Pods]), Pass(2), PLAN];
+        replay(1, &[forming, [Pass(5), PLAN, Forget(5), Pass(2), Wipe("/rollout")]].concat());
+    }
+
+    #[test]
     fn objects_are_lost_while_a_pool_changes() {
         let grown = [PLAN, Pass(4), Voters(3), Nonce(0), Pass(1), Pass(1), PLAN, Pass(5), PLAN];
         let pooled = [PLAN, Pool(2, &["a", "far"]), PLAN, PLAN, Forget(7), Pass(1)];
