@@ -120,6 +120,16 @@ impl Inventory {
         self.recorded.bootstrapped || records.any(|it| it.permission == Permission::Closed)
     }
 
+    /// Whether a leader may have been seen: volumes are marked then.
+    pub fn may_have_been_led(&self) -> bool {
+        self.seen.volumes.as_ref().map_or(true, |it| it.values().any(Volume::is_of_member))
+    }
+
+    /// Whether nobody has seen a server serve yet: by the table, or without one by the volumes.
+    pub fn has_never_served(&self) -> bool {
+        self.members().map_or_else(|| !self.may_have_been_led(), |it| it.table.never_served)
+    }
+
     /// The table of members, if there is one that could be read.
     pub fn members(&self) -> Option<&StoredTable> {
         self.table.as_ref().ok()?.as_ref()
@@ -546,4 +556,12 @@ pub struct Volume {
     pub capacity: Option<String>,
     /// Why its resizing does not go on, if it does not.
     pub resize_problem: Option<String>,
+}
+
+impl Volume {
+    /// Whether it is marked as that of a server that has not left. Those that were left behind may
+    /// be of an earlier ensemble.
+    pub fn is_of_member(&self) -> bool {
+        self.ensemble_id.is_some() && self.left.is_none()
+    }
 }

@@ -178,7 +178,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
 
     founding::complete(desired, &founded, view.led(), inventory, &mut draft);
     // An ensemble that serves has formed, though its record does not say so yet.
-    let has_formed = founded.formed || view.led().is_some();
+    let has_formed = founded.formed || view.led().is_some() || servers.iter().any(Server::serves);
     let last_good = LastGood::find(desired, inventory, &servers, has_formed);
     let desired = &last_good.with_its_defaults(desired);
     let Some(target) = &last_good.or_rendered(desired, ensemble, inventory, &servers) else {

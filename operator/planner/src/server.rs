@@ -218,6 +218,11 @@ impl Server {
         matches!(self.hold, Some(Hold::Misplaced(_))) && self.other_ensemble.is_none()
     }
 
+    /// Whether it says that it serves clients, whatever is said of its pod.
+    pub fn serves(&self) -> bool {
+        self.report.as_ref().is_some_and(|said| said.serving)
+    }
+
     /// Whether it is up.
     pub fn is_up(&self) -> bool {
         self.state == ServerState::Up

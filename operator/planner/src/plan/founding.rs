@@ -118,7 +118,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory, draft: &mut Draft) -> Opti
             let is_made_anew = record.is_none()
                 && !inventory.recorded.bootstrapped
                 && found_volumes::sets(desired, inventory).next().is_none();
-            table.never_served = is_made_anew || !may_have_been_led(inventory);
+            table.never_served = is_made_anew || !inventory.may_have_been_led();
             table.former = remembered::former(desired, &founded.ensemble, inventory);
             table.configuration = remembered::configuration(inventory);
             let alone = table.configuration.as_ref().filter(|it| it.is_recovery());
@@ -148,18 +148,7 @@ fn unknown(why: &str, draft: &mut Draft) {
 
 /// Whether the status or a volume says that the ensemble has formed, as far as is known.
 fn may_have_formed(inventory: &Inventory) -> bool {
-    inventory.recorded.bootstrapped || may_have_been_led(inventory)
-}
-
-/// Whether a leader may have been seen: volumes are marked then.
-fn may_have_been_led(inventory: &Inventory) -> bool {
-    inventory.seen.volumes.as_ref().map_or(true, |it| it.values().any(is_of_member))
-}
-
-/// Whether a volume is marked as that of a server that has not left. Those that were left behind
-/// may be of an earlier ensemble.
-fn is_of_member(volume: &Volume) -> bool {
-    volume.ensemble_id.is_some() && volume.left.is_none()
+    inventory.recorded.bootstrapped || inventory.may_have_been_led()
 }
 
 /// Whether the spec asks for what an ensemble can only be founded with, and nothing has formed yet.
@@ -171,7 +160,7 @@ fn is_to_begin_again(desired: &Desired, record: &Record, inventory: &Inventory) 
     let (servers, _) = quorum_view::servers(&record.ensemble, inventory);
     let formed = servers.iter().filter(|server| server.may_have_formed()).count();
     // Whoever has brought data wants to go on with them. Those that are empty would outvote them.
-    let has_data = volumes.values().any(is_of_member)
+    let has_data = volumes.values().any(Volume::is_of_member)
         || found_volumes::is_any_restored(desired, &record.ensemble, inventory);
     if has_data {
         return formed < majority(servers.len());
@@ -262,7 +251,7 @@ fn found(desired: &Desired, inventory: &Inventory, draft: &mut Draft) -> Option<
     }
     let volumes = found_volumes::settled(desired, inventory, draft)?;
     let recorded = &inventory.recorded;
-    let marked = volumes.iter().filter(|(_, volume)| is_of_member(volume) && !volume.terminating);
+    let marked = volumes.iter().filter(|(_, volume)| volume.is_of_member() && !volume.terminating);
     let marked: BTreeMap<&String, &Volume> = marked.collect();
     let begins = !recorded.bootstrapped && marked.is_empty();
     if let Some(sentence) = is_going(volumes, inventory).filter(|_| begins) {
@@ -337,7 +326,7 @@ fn of_others<'a>(
     let places = places(&desired.name, &desired.counts);
     let is_used = |(name, volume): &(&String, &Volume)| {
         let is_place = || places.iter().any(|it| names::pod(name) == Some(&it.pod));
-        is_of_member(volume) || (!formed && is_place())
+        volume.is_of_member() || (!formed && is_place())
     };
     let is_other = |(_, volume): &(&String, &Volume)| {
         let of = volume.ensemble_id.as_ref();

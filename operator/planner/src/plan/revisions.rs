@@ -30,7 +30,7 @@ impl LastGood {
         let noted = || inventory.members().and_then(|stored| stored.table.last_good.clone());
         // What is asked for now may be all that is left, and no proof while it serves nowhere. Nor
         // is anything before one revision has served: until then each edit reaches all templates.
-        let never_served = inventory.members().is_some_and(|stored| stored.table.never_served);
+        let never_served = inventory.has_never_served();
         let proves = |name: &str, serving: usize| {
             serving > 0 || (!never_served && is_old(name, desired, inventory))
         };
@@ -148,7 +148,7 @@ fn most_used(
         if let Some(name) = server.pod.as_ref().and_then(|pod| pod.revision.as_ref()) {
             let (up, serving, used) = uses.entry(name).or_default();
             *up += usize::from(server.is_up());
-            *serving += usize::from(server.report.as_ref().is_some_and(|said| said.serving));
+            *serving += usize::from(server.serves());
             *used += 1;
         }
     }

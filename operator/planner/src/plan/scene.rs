@@ -79,8 +79,7 @@ impl<'a> Scene<'a> {
 
     /// Whether nobody has seen the servers serve since this resource was made.
     pub fn has_never_served(&self) -> bool {
-        self.last_good.name.is_none()
-            && self.inventory.members().is_some_and(|stored| stored.table.never_served)
+        self.last_good.name.is_none() && self.inventory.has_never_served()
     }
 
     /// The epoch that began with the latest recovery. What was committed before it, a person has

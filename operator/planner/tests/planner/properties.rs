@@ -564,6 +564,15 @@ mod found {
     }
 
     #[test]
+    fn the_first_quorum_falls_as_a_bad_image_comes_and_the_table_is_lost() {
+        let formed = [Voters(5), PLAN, Forget(5), Pass(4), Crash(0, 5), Image(0)];
+        let edited = [Delete(0), PLAN, Pass(2), Nonce(0), PLAN, Image(1)];
+        let look = ActOnMixedLook(1, vec![Hidden::Volumes]);
+        let lost = [PLAN, Forget(7), Pass(1), Maintain(Mode::Stopped), look, Pass(2)];
+        replay(3, &[formed, edited, lost].concat());
+    }
+
+    #[test]
     fn objects_are_lost_while_a_pool_changes() {
         let grown = [PLAN, Pass(4), Voters(3), Nonce(0), Pass(1), Pass(1), PLAN, Pass(5), PLAN];
         let pooled = [PLAN, Pool(2, &["a", "far"]), PLAN, PLAN, Forget(7), Pass(1)];
