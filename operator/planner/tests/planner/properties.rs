@@ -161,9 +161,10 @@ impl Story {
         let servers = &self.world.servers;
         let is_bad = |(name, pod): &(&String, &WorldPod)| pod.is_bad() && servers.is_voter(name);
         let bad = self.world.pods.iter().filter(is_bad).count();
+        // There are none when the user has given all volumes up.
         let voters = servers.voters();
         assert!(
-            self.world.proven.is_none() || voters == 1 || voters - bad >= majority(voters),
+            self.world.proven.is_none() || voters <= 1 || voters - bad >= majority(voters),
             "a majority is on an image that does not serve, though another was good"
         );
     }
