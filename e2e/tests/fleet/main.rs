@@ -65,7 +65,8 @@ fn measure(api: &ApiServer, operator: &mut Process, folder: &Path, size: usize) 
         ensure!(table.lines().filter(|line| line.contains(" Ready ")).count() == size, "{table}");
         Ok(Some(()))
     })?;
-    let versions = || api.kubectl(&["get", "zab", "--output=jsonpath={..resourceVersion}"]);
+    let columns = "--output=custom-columns=:.metadata.name,:.metadata.resourceVersion";
+    let versions = || api.kubectl(&["get", "zab", columns]);
     let (before, founding_mib) = (versions()?, peak_mib(operator)?);
     operator.signal(Signal::TERM)?;
     operator.wait_for_end(PATIENCE)?;
@@ -82,7 +83,8 @@ fn measure(api: &ApiServer, operator: &mut Process, folder: &Path, size: usize) 
         "| {size} | {mib} MiB | {millicores:.1}m | {requests} | {start_seconds} s | {start_cpu:.1?} |"
     );
     ensure!(requests == 0, "the API server is asked at rest");
-    ensure!(versions()? == before, "the new operator has changed a status");
+    let after = versions()?;
+    ensure!(after == before, "the new operator has changed a status: {before} became {after}");
     operator.ensure_runs()
 }
 
