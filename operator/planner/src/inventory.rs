@@ -21,6 +21,7 @@ use crate::names;
 use crate::quorum::ServerId;
 use crate::revision::{Revision, template_content};
 use crate::server_page::ServerReport;
+use crate::words::Reason;
 
 /// Something read from the API server, or why it could not be.
 pub type Fact<T> = Result<T, String>;
@@ -120,14 +121,9 @@ impl Inventory {
         self.recorded.bootstrapped || records.any(|it| it.permission == Permission::Closed)
     }
 
-    /// Whether a leader may have been seen: volumes are marked then.
-    pub fn may_have_been_led(&self) -> bool {
-        self.seen.volumes.as_ref().map_or(true, |it| it.values().any(Volume::is_of_member))
-    }
-
-    /// Whether nobody has seen a server serve yet: by the table, or without one by the volumes.
-    pub fn has_never_served(&self) -> bool {
-        self.members().map_or_else(|| !self.may_have_been_led(), |it| it.table.never_served)
+    /// Whether a condition of the status gives this reason.
+    pub fn was_told(&self, reason: Reason) -> bool {
+        self.recorded.conditions.iter().any(|told| told.reason == reason.as_str())
     }
 
     /// The table of members, if there is one that could be read.
@@ -306,10 +302,6 @@ pub struct Table {
     /// The last revision that all servers ran in good health.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_good: Option<String>,
-    /// Whether nobody has seen a server of this resource serve yet: it is being founded, or was
-    /// made anew over the volumes of an earlier one.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub never_served: bool,
     /// Why restarts were given up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub halted: Option<Halted>,
@@ -371,7 +363,6 @@ impl Table {
             configuration: None,
             server_ensemble_id: None,
             last_good: None,
-            never_served: false,
             halted: None,
             recovered: None,
             leader_moved: None,

@@ -37,6 +37,9 @@ pub const LEFT_ANNOTATION: &str = "zab.dev/left";
 /// resource.
 pub const VOTERS_ANNOTATION: &str = "zab.dev/voters";
 
+/// Annotation of a volume claim: `<UID of the resource>/<revision that was good last>`.
+pub const LAST_GOOD_ANNOTATION: &str = "zab.dev/last-good";
+
 /// Name of the volume in pods, and of the claim template.
 pub const DATA_VOLUME: &str = "data";
 /// Name of the volume for the log alone, and of its claim template.

@@ -176,10 +176,9 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
 
     draft.wait_for(Reason::InvalidSpec, desired.problem.as_ref().map(Problem::sentence));
 
-    founding::complete(desired, &founded, view.led(), inventory, &mut draft);
-    // An ensemble that serves has formed, though its record does not say so yet.
-    let has_formed = founded.formed || view.led().is_some() || servers.iter().any(Server::serves);
-    let last_good = LastGood::find(desired, inventory, &servers, has_formed);
+    let last_good = LastGood::find(desired, inventory, &servers);
+    let good = last_good.name.as_deref();
+    founding::complete(desired, &founded, view.led(), good, inventory, &mut draft);
     let desired = &last_good.with_its_defaults(desired);
     let Some(target) = &last_good.or_rendered(desired, ensemble, inventory, &servers) else {
         return not_founded(desired, inventory, draft, memory);

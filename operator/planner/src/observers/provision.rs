@@ -214,7 +214,7 @@ fn look_after_volumes(voters: &Report, theirs: &Inventory, found: &mut Found, dr
     let members = found.servers.iter().map(|server| server.member.clone()).collect();
     let ensemble = &Ensemble { members, ..ensemble.clone() };
     let desired = &voters.desired.on_volumes(&found.pool.storage);
-    draft.steps.extend(marking::mark(desired, ensemble, None, theirs));
+    draft.steps.extend(marking::mark(desired, ensemble, marking::Marks::default(), theirs));
     if let volumes::Resize::UnderWay(sentence) = volumes::plan(desired, ensemble, theirs, draft) {
         found.wait(Reason::Resizing, sentence);
     }

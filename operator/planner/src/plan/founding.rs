@@ -24,11 +24,11 @@ use std::fmt::Write as _;
 
 use serde_json::json;
 
-use super::marking::mark;
+use super::marking::{Marks, mark};
 use super::membership::{self, Membership};
 use super::step::{Draft, Step};
 use super::wording::counted;
-use super::{found_volumes, remembered};
+use super::{found_volumes, remembered, revisions};
 use crate::desired::Desired;
 use crate::ensemble::{Configuration, Ensemble, places};
 use crate::inventory::reading::MADE_ANEW;
@@ -114,11 +114,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory, draft: &mut Draft) -> Opti
                 founded.ensemble.members = known.map_err(|why| unknown(&why, draft)).ok()?;
             }
             let mut table = Table::new(&founded.ensemble);
-            // Where a StatefulSet or the status is left, the same resource has seen it serve.
-            let is_made_anew = record.is_none()
-                && !inventory.recorded.bootstrapped
-                && found_volumes::sets(desired, inventory).next().is_none();
-            table.never_served = is_made_anew || !inventory.may_have_been_led();
+            table.last_good = revisions::written_down(desired, inventory);
             table.former = remembered::former(desired, &founded.ensemble, inventory);
             table.configuration = remembered::configuration(inventory);
             let alone = table.configuration.as_ref().filter(|it| it.is_recovery());
@@ -148,7 +144,9 @@ fn unknown(why: &str, draft: &mut Draft) {
 
 /// Whether the status or a volume says that the ensemble has formed, as far as is known.
 fn may_have_formed(inventory: &Inventory) -> bool {
-    inventory.recorded.bootstrapped || inventory.may_have_been_led()
+    let volumes = inventory.seen.volumes.as_ref();
+    inventory.recorded.bootstrapped
+        || volumes.map_or(true, |it| it.values().any(Volume::is_of_member))
 }
 
 /// Whether the spec asks for what an ensemble can only be founded with, and nothing has formed yet.
@@ -371,6 +369,7 @@ pub fn complete(
     desired: &Desired,
     founded: &Founded,
     led: Option<&Led>,
+    last_good: Option<&str>,
     inventory: &Inventory,
     draft: &mut Draft,
 ) {
@@ -411,6 +410,9 @@ pub fn complete(
     if let Some(led) = led {
         let voting = Configuration { version: led.version, voters: led.voters.clone() };
         let voting = Some(voting).filter(|it| it.version > 0);
-        draft.steps.extend(mark(desired, ensemble, voting.as_ref(), inventory));
+        // The status may be older than the table, and marks would go to and fro.
+        let noted = inventory.members().and_then(|stored| stored.table.last_good.as_deref());
+        let marks = Marks { voting: voting.as_ref(), last_good: noted.or(last_good) };
+        draft.steps.extend(mark(desired, ensemble, marks, inventory));
     }
 }

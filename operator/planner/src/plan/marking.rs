@@ -15,16 +15,41 @@ pub fn asked_of<'a>(desired: &'a Desired, name: &str) -> Option<&'a Claim> {
     claims.find_map(|(claim, asked)| (claim == name).then_some(asked))
 }
 
-/// Marks the volumes of the members of `ensemble` that are not marked as theirs, and with who
-/// votes, if that is known.
+/// What volumes say of the ensemble, as far as it is known. They are the one thing that the
+/// operator does not make anew, so it outlasts the status and every object.
+#[derive(Clone, Copy, Default)]
+pub struct Marks<'a> {
+    /// Who votes.
+    pub voting: Option<&'a Configuration>,
+    /// The revision that was good last.
+    pub last_good: Option<&'a str>,
+}
+
+/// The revision that was good last by each volume of a member.
+pub fn good_revisions<'a>(
+    desired: &'a Desired,
+    inventory: &'a Inventory,
+) -> impl Iterator<Item = &'a str> {
+    let volumes = inventory.seen.volumes.iter().flatten().filter(|(_, it)| it.is_of_member());
+    volumes.filter_map(|(_, volume)| last_good(desired, volume))
+}
+
+/// What was good under an earlier resource went with it.
+fn last_good<'a>(desired: &Desired, volume: &'a Volume) -> Option<&'a str> {
+    let (uid, name) = volume.annotations.get(names::LAST_GOOD_ANNOTATION)?.split_once('/')?;
+    (uid == desired.uid).then_some(name)
+}
+
+/// Marks the volumes of the members of `ensemble` that are not marked as theirs, or lack `marks`.
 pub fn mark<'a>(
     desired: &'a Desired,
     ensemble: &'a Ensemble,
-    voting: Option<&'a Configuration>,
+    marks: Marks<'a>,
     inventory: &'a Inventory,
 ) -> impl Iterator<Item = Step> {
-    let voting_json = voting.map(|it| serde_json::to_string(it).expect("it is plain data"));
-    unmarked(desired, ensemble, voting, inventory).map(move |(name, volume, member)| Step::Patch {
+    let voting_json = marks.voting.map(|it| serde_json::to_string(it).expect("it is plain data"));
+    let last_good = marks.last_good.map(|name| format!("{}/{name}", desired.uid));
+    unmarked(desired, ensemble, marks, inventory).map(move |(name, volume, member)| Step::Patch {
         key: ObjectKey { kind: Kind::PersistentVolumeClaim, name: name.clone() },
         patch: json!({ "metadata": {
             "uid": volume.uid,
@@ -36,6 +61,7 @@ pub fn mark<'a>(
                 names::MEMBER_ID_ANNOTATION: member.id.to_string(),
                 names::LEFT_ANNOTATION: Value::Null,
                 names::VOTERS_ANNOTATION: voting_json,
+                names::LAST_GOOD_ANNOTATION: last_good,
             },
         }}),
         purpose: "mark",
@@ -45,7 +71,7 @@ pub fn mark<'a>(
 fn unmarked<'a>(
     desired: &'a Desired,
     ensemble: &'a Ensemble,
-    voting: Option<&'a Configuration>,
+    marks: Marks<'a>,
     inventory: &'a Inventory,
 ) -> impl Iterator<Item = (&'a String, &'a Volume, &'a Member)> {
     inventory.seen.volumes.iter().flatten().filter_map(move |(name, volume)| {
@@ -55,7 +81,8 @@ fn unmarked<'a>(
         let marked = volume.ensemble_id.as_ref() == Some(&ensemble.id)
             && volume.member_id == Some(member.id.0)
             && volume.left.is_none()
-            && volume.voters.as_ref().map(|it| &it.voters) == voting.map(|it| &it.voters);
+            && last_good(desired, volume) == marks.last_good
+            && volume.voters.as_ref().map(|it| &it.voters) == marks.voting.map(|it| &it.voters);
         (!marked).then_some((name, volume, member))
     })
 }

@@ -82,7 +82,6 @@ pub fn plan(scene: &Scene<'_>, rolling: &Rolling, decided: Decided, draft: &mut 
         if let Some(good) = rolling.last_good.as_ref().filter(is_news) {
             purposes.push(format!("note that revision {good} is good"));
             table.last_good = Some(good.clone());
-            table.never_served = false;
         }
         let halted = halted(scene, rolling);
         if table.halted != halted {

@@ -134,8 +134,7 @@ fn fence_for(scene: &Scene<'_>, server: &Server) -> (Option<Fence>, Reason, Stri
 /// Whether those that are not fenced have been no quorum for longer than an election or a start
 /// takes.
 fn is_in_the_way(scene: &Scene<'_>) -> bool {
-    let mut told = scene.inventory.recorded.conditions.iter();
-    let was_told = told.any(|it| it.reason == Reason::FenceInTheWay.as_str());
+    let was_told = scene.inventory.was_told(Reason::FenceInTheWay);
     let has_lasted = |it: &Server| {
         let is_ready = it.living_pod().is_some_and(|pod| matches!(pod.ready, Ready::Since(_)));
         !is_ready && patience::stage_seconds(scene, it) >= STUCK_SECONDS

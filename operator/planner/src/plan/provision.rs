@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
+use super::marking;
 use super::patience::{self, STUCK_SECONDS};
 use super::rolling::Rolling;
 use super::scene::Scene;
@@ -236,7 +237,7 @@ fn pods_of(scene: &Scene<'_>, zone: &ZoneVoters, live: Option<&Value>) -> usize 
 /// Deletes what is left of servers and revisions that are gone.
 pub fn clean_up(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) {
     remove_left_sets(scene, draft);
-    remove_old_revisions(rolling, scene.inventory, draft);
+    remove_old_revisions(scene, rolling, draft);
 }
 
 /// Deletes the StatefulSets of zones that all their servers have left, and pods that somebody left
@@ -274,13 +275,14 @@ fn remove_left_sets(scene: &Scene<'_>, draft: &mut Draft) {
 }
 
 /// Deletes the maps of revisions that no pod runs, nor will run.
-fn remove_old_revisions(rolling: &Rolling, inventory: &Inventory, draft: &mut Draft) {
+fn remove_old_revisions(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) {
+    let inventory = scene.inventory;
     let (Ok(revisions), Ok(pods), Ok(objects)) =
         (&inventory.seen.revisions, &inventory.seen.pods, &inventory.seen.objects)
     else {
         return;
     };
-    if !draft.steps.is_empty() {
+    if !draft.steps.is_empty() || inventory.seen.volumes.is_err() {
         return;
     }
     let mut used: BTreeSet<String> = pods.values().filter_map(|pod| pod.revision.clone()).collect();
@@ -288,6 +290,7 @@ fn remove_old_revisions(rolling: &Rolling, inventory: &Inventory, draft: &mut Dr
     used.insert(rolling.target.clone());
     used.extend(rolling.templates.values().map(|revision| revision.name().to_owned()));
     used.extend(rolling.last_good.clone());
+    used.extend(marking::good_revisions(scene.desired, inventory).map(str::to_owned));
     for (_, stored) in revisions.iter().filter(|(hash, _)| !used.contains(*hash)) {
         let key = ObjectKey { kind: Kind::ConfigMap, name: stored.name.clone() };
         draft.step(Step::delete(key, &stored.version));

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 
-use super::marking::mark;
+use super::marking::{Marks, mark};
 use super::patience;
 use super::scene::Scene;
 use super::step::{Draft, Step};
@@ -281,7 +281,8 @@ fn may_have_all(scene: &Scene<'_>, server: &Server) -> bool {
 /// The volumes say so first: if the resource is made anew, the others would not hear of it.
 fn restart_survivor(scene: &Scene<'_>, templates: &Templates, table: &Table) -> Vec<Step> {
     let Some((server, pod)) = unaware_survivor(scene, table) else { return Vec::new() };
-    let alone = table.configuration.as_ref();
+    let alone =
+        Marks { voting: table.configuration.as_ref(), last_good: table.last_good.as_deref() };
     let marks: Vec<Step> = mark(scene.desired, scene.ensemble, alone, scene.inventory).collect();
     if !marks.is_empty() {
         return marks;
@@ -304,8 +305,7 @@ fn unaware_survivor<'a>(scene: &Scene<'a>, table: &Table) -> Option<(&'a Server,
 /// Says so if so many voters are empty that the rest is no majority. None of them may vote, and
 /// nothing brings a quorum back by itself.
 pub fn tell_if_lost(scene: &Scene<'_>, draft: &mut Draft) {
-    let told = &scene.inventory.recorded.conditions;
-    let told = told.iter().any(|told| told.reason == Reason::DataLost.as_str());
+    let told = scene.inventory.was_told(Reason::DataLost);
     let has_lasted = |server: &Server| {
         told || patience::not_ready_seconds(scene, server).is_some_and(|it| it >= EMPTY_SECONDS)
     };

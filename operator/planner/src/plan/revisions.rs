@@ -1,11 +1,10 @@
 //! Which revision the spec asks for, and which one was good last.
 
-use std::collections::BTreeMap;
-
+use super::marking;
 use crate::desired::Desired;
 use crate::ensemble::{Ensemble, Placement, ZoneName};
 use crate::inventory::Inventory;
-use crate::objects::pods;
+use crate::objects::{self, pods};
 use crate::revision::{Revision, template_revision};
 use crate::server::Server;
 
@@ -19,27 +18,12 @@ pub struct LastGood {
 }
 
 impl LastGood {
-    /// Finds it: by the status or the table of members, or if neither says it, by what lives.
-    pub fn find(
-        desired: &Desired,
-        inventory: &Inventory,
-        servers: &[Server],
-        has_formed: bool,
-    ) -> Self {
-        let recorded = inventory.recorded.rollout.as_ref().and_then(|it| it.last_good.clone());
-        let noted = || inventory.members().and_then(|stored| stored.table.last_good.clone());
-        // What is asked for now may be all that is left, and no proof while it serves nowhere. Nor
-        // is anything before one revision has served: until then each edit reaches all templates.
-        let never_served = inventory.has_never_served();
-        let proves = |name: &str, serving: usize| {
-            serving > 0 || (!never_served && is_old(name, desired, inventory))
-        };
-        let used = || {
-            let used = most_used(desired, inventory, servers);
-            used.filter(|(name, serving)| has_formed && proves(name, *serving))
-                .map(|(name, _)| name)
-        };
-        let name = recorded.or_else(noted).or_else(used);
+    /// Finds it where it is written down. The first one is good as soon as it serves; before that
+    /// none is, however many pods and templates name it.
+    pub fn find(desired: &Desired, inventory: &Inventory, servers: &[Server]) -> Self {
+        let serving = servers.iter().filter(|server| server.serves());
+        let serving = || most_frequent(serving.filter_map(revision_of)).map(str::to_owned);
+        let name = written_down(desired, inventory).or_else(serving);
         let revision = name.as_ref().and_then(|name| inventory.revision(name));
         Self { name, revision }
     }
@@ -65,9 +49,12 @@ impl LastGood {
         servers: &[Server],
     ) -> Option<Revision> {
         if desired.problem.is_some() {
-            let living = || inventory.revision(&most_used(desired, inventory, servers)?.0);
+            let sets = inventory.seen.objects.iter().flatten();
+            let living = sets.filter_map(|(_, live)| template_revision(live));
+            let living = living.chain(servers.iter().filter_map(revision_of));
+            let living = || inventory.revision(most_frequent(living)?);
             let revision = self.revision.clone().or_else(living)?;
-            return Some(revision.with_placement(self.placement(desired, ensemble)));
+            return Some(revision.with_placement(self.placement(desired, ensemble, inventory)));
         }
         let is_asked = |good: &&Revision| good.settings == desired.servers.hash();
         let revision = self.revision.as_ref().filter(is_asked).cloned().unwrap_or_else(|| {
@@ -75,12 +62,17 @@ impl LastGood {
             let good = self.revision.clone();
             good.filter(|good| good.makes_the_same(&rendered)).unwrap_or(rendered)
         });
-        Some(revision.with_placement(self.placement(desired, ensemble)))
+        Some(revision.with_placement(self.placement(desired, ensemble, inventory)))
     }
 
     /// Where the zones of the members are: as the spec has it, and those that it has no more, where
     /// they were.
-    fn placement(&self, desired: &Desired, ensemble: &Ensemble) -> Placement {
+    fn placement(
+        &self,
+        desired: &Desired,
+        ensemble: &Ensemble,
+        inventory: &Inventory,
+    ) -> Placement {
         let wanted = &desired.servers.placement;
         let good = self.revision.as_ref().map(|good| &good.placement.values);
         let mut known = [Some(&wanted.values), good, Some(&ensemble.placement.values)];
@@ -90,7 +82,8 @@ impl LastGood {
         }
         let zones = ensemble.zones().into_iter().filter_map(|zone| zone.name);
         let values = zones.filter_map(|zone| {
-            let value = known.iter().flatten().find_map(|values| values.get(&zone))?.clone();
+            let value = known.iter().flatten().find_map(|values| values.get(&zone)).cloned();
+            let value = value.or_else(|| place_of_set(desired, &zone, inventory))?;
             Some((zone, value))
         });
         Placement { topology_key: wanted.topology_key.clone(), values: values.collect() }
@@ -134,37 +127,28 @@ impl LastGood {
     }
 }
 
-/// What most servers are made from that are up, or at least serve; or where none does, what most
-/// pods and templates are made from, running or not. An unproven revision is on one server at a
-/// time, and in its template, until it runs there in good health, so this is one that was good. In
-/// doubt it is the one that nobody asks for now. Says also how many servers serve on it.
-fn most_used(
-    desired: &Desired,
-    inventory: &Inventory,
-    servers: &[Server],
-) -> Option<(String, usize)> {
-    let mut uses: BTreeMap<&str, (usize, usize, usize)> = BTreeMap::new();
-    for server in servers {
-        if let Some(name) = server.pod.as_ref().and_then(|pod| pod.revision.as_ref()) {
-            let (up, serving, used) = uses.entry(name).or_default();
-            *up += usize::from(server.is_up());
-            *serving += usize::from(server.serves());
-            *used += 1;
-        }
-    }
-    // One that does not start must not count twice, by the pod that tries it and by its template.
-    let starts = |name: &&str| !servers.iter().any(|server| server.runs(name) && server.is_stuck());
-    let sets = inventory.seen.objects.iter().flatten();
-    for name in sets.filter_map(|(_, live)| template_revision(live)).filter(starts) {
-        uses.entry(name).or_default().2 += 1;
-    }
-    let is_old = |name: &str| is_old(name, desired, inventory);
-    let most = uses.into_iter().max_by_key(|(name, uses)| (*uses, is_old(name)));
-    most.map(|(name, (_, serving, _))| (name.to_owned(), serving))
+/// The name of the revision that was good last, by the status, the table of members or the volumes.
+/// Each may be a step behind the one before, and none names one that never was good.
+pub fn written_down(desired: &Desired, inventory: &Inventory) -> Option<String> {
+    let recorded = inventory.recorded.rollout.as_ref().and_then(|it| it.last_good.as_deref());
+    let noted = || inventory.members()?.table.last_good.as_deref();
+    let marked = || most_frequent(marking::good_revisions(desired, inventory));
+    recorded.or_else(noted).or_else(marked).map(str::to_owned)
 }
 
-/// Whether the revision was made of other settings than the spec has now.
-fn is_old(name: &str, desired: &Desired, inventory: &Inventory) -> bool {
-    let revision = inventory.revision(name);
-    revision.is_some_and(|revision| revision.settings != desired.servers.hash())
+/// Where the StatefulSet of `zone` makes its pods. A record that was made anew has only the zones
+/// that the spec had then.
+fn place_of_set(desired: &Desired, zone: &str, inventory: &Inventory) -> Option<String> {
+    let key = objects::set_key(&desired.name, &Some(zone.to_owned()));
+    let set = inventory.seen.objects.as_ref().ok()?.get(&key)?;
+    inventory.revision(template_revision(set)?)?.placement.values.get(zone).cloned()
+}
+
+fn revision_of(server: &Server) -> Option<&str> {
+    server.pod.as_ref()?.revision.as_deref()
+}
+
+fn most_frequent<'a>(names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let names: Vec<&str> = names.collect();
+    names.iter().copied().max_by_key(|name| names.iter().filter(|it| *it == name).count())
 }

@@ -77,11 +77,6 @@ impl<'a> Scene<'a> {
         recorded.filter(|recorded| is_for_same_servers(&recorded.asked, self.asked))
     }
 
-    /// Whether nobody has seen the servers serve since this resource was made.
-    pub fn has_never_served(&self) -> bool {
-        self.last_good.name.is_none() && self.inventory.has_never_served()
-    }
-
     /// The epoch that began with the latest recovery. What was committed before it, a person has
     /// given up.
     pub fn recovered_epoch(&self) -> i64 {

@@ -135,10 +135,9 @@ fn stuck(scene: &Scene<'_>, wanted: &str, last_good: Option<&str>) -> BTreeSet<S
     let grace = if has_formed(scene) { QUORUM_LOSS_GRACE_SECONDS } else { 0 };
     let is_suspect = |server: &Server| {
         let recovers = server.report.as_ref().is_some_and(|said| said.recovery().is_some());
-        // The only voter waits for nobody, and what it tried may be all that is left to be taken
-        // for good.
+        // The only voter waits for nobody.
         let is_alone = scene.servers.iter().all(|it| it.has_vote == (it.member == server.member));
-        !recovers && (is_unproven(server, last_good) || scene.has_never_served() || is_alone)
+        !recovers && (is_unproven(server, last_good) || last_good.is_none() || is_alone)
     };
     scene
         .servers

@@ -15,3 +15,5 @@ mod happenings;
 mod disasters;
 mod properties;
 mod scripts;
+
+mod found;

@@ -327,7 +327,7 @@ fn ask(world: &mut World, edit: &Happening) {
 fn came_right(story: &mut Story) -> Result<(), TestCaseError> {
     let (plan, _) = story.world.reconcile(usize::MAX);
     prop_assert_eq!(&plan.steps, &vec![], "{:?}", plan.report);
-    prop_assert_eq!(&plan.report.waits, &vec![]);
+    prop_assert_eq!(&plan.report.waits, &vec![], "{:?}", story.world.status());
     let status = story.world.status();
     let ready = status.conditions.iter().find(|condition| condition.type_ == "Ready").unwrap();
     prop_assert_eq!(&ready.status, "True", "{}", ready.message);
@@ -366,7 +366,7 @@ fn says_why(plan: &Plan) {
 }
 
 /// Has an ensemble that is well try an image that does not serve; its quorum comes back.
-fn try_bad_image(voters: i32, image: u8, mishaps: &[Happening]) {
+pub(crate) fn try_bad_image(voters: i32, image: u8, mishaps: &[Happening]) {
     let mut story = Story::new(voters);
     story.look_for(60);
     assert!(story.world.proven.is_some());
@@ -482,102 +482,11 @@ proptest! {
 }
 
 /// Tells a history that a property has found.
-fn replay(voters: i32, happenings: &[Happening]) {
+pub(crate) fn replay(voters: i32, happenings: &[Happening]) {
     let mut story = Story::new(voters);
     for happening in happenings {
         story.happens(happening);
     }
     story.calm();
     came_right(&mut story).unwrap();
-}
-
-/// Histories that have failed, each as short as it can be.
-mod found {
-    use super::Happening::{
-        ActOnMixedLook, ActOnOldLook, Crash, Delete, Forget, Image, Look, Maintain, Nonce, Pass,
-        Pool, Voters, Wipe,
-    };
-    use super::{Happening, Mode, replay, try_bad_image};
-    use crate::world::Hidden;
-
-    const PLAN: Happening = Happening::Reconcile(usize::MAX);
-
-    #[test]
-    fn bad_image_and_a_crash_while_it_forms() {
-        let look = ActOnMixedLook(3, vec![Hidden::Volumes]);
-        replay(3, &[PLAN, Forget(5), Image(0), look, Pass(1), Crash(1, 5), PLAN]);
-    }
-
-    #[test]
-    fn bad_image_and_a_pause_while_it_forms() {
-        let forming = [PLAN, Pass(2), Crash(2, 14), Image(0), PLAN];
-        let paused = [Maintain(Mode::Paused), Pass(2), Delete(0), PLAN, Pass(2)];
-        replay(3, &[forming, paused].concat());
-    }
-
-    #[test]
-    fn bad_image_and_a_stop_while_it_forms() {
-        let stop = Maintain(Mode::Stopped);
-        replay(3, &[PLAN, Forget(2), Pass(3), Image(0), PLAN, stop, Pass(1), PLAN, Pass(2)]);
-    }
-
-    #[test]
-    fn bad_image_and_a_crash_of_the_first_server_while_it_forms() {
-        let look = ActOnMixedLook(3, vec![Hidden::Volumes]);
-        replay(3, &[PLAN, Forget(5), Image(0), look, Pass(1), Crash(0, 5), PLAN, Pass(1)]);
-    }
-
-    #[test]
-    fn bad_image_is_all_that_a_stop_leaves_of_a_founding() {
-        let stop = Maintain(Mode::Stopped);
-        replay(3, &[PLAN, Forget(2), Pass(3), Image(0), PLAN, stop, Pass(1), PLAN, Pass(4)]);
-    }
-
-    #[test]
-    fn servers_have_formed_it_and_its_record_is_still_open() {
-        let look = ActOnMixedLook(3, vec![Hidden::Volumes]);
-        replay(5, &[PLAN, Forget(5), Image(1), look, Pass(1), Crash(0, 5), PLAN, PLAN, Pass(1)]);
-    }
-
-    #[test]
-    fn one_pod_is_all_that_is_left_of_the_good_revision() {
-        let lost = [Forget(0), Forget(7), Wipe("/rollout"), Forget(3)];
-        try_bad_image(3, 0, &[lost, [Delete(1), Forget(6), Forget(3), Pass(12)]].concat());
-    }
-
-    /// The model was wrong: its StatefulSets kept their version when their pods became ready.
-    #[test]
-    fn a_look_from_before_the_first_pod_is_acted_on_in_a_rollout() {
-        let rolling = [PLAN, Look, Pass(6), Image(0), PLAN, Pass(10), PLAN];
-        replay(3, &[&rolling[..], &[Pass(1), Delete(1), ActOnOldLook, Pass(2)]].concat());
-    }
-
-    #[test]
-    fn all_templates_have_a_bad_image_and_one_pod_is_still_to_come() {
-        let look = ActOnMixedLook(4, vec![Hidden::Pods]);
-        replay(3, &[PLAN, Image(1), Forget(5), look, PLAN, PLAN, Delete(0), Pass(2)]);
-    }
-
-    #[test]
-    fn the_only_voter_is_on_a_bad_image_when_table_and_status_are_lost() {
-        let forming = [PLAN, Image(1), ActOnMixedLook(2, vec![Hidden::Pods]), Pass(2), PLAN];
-        replay(1, &[forming, [Pass(5), PLAN, Forget(5), Pass(2), Wipe("/rollout")]].concat());
-    }
-
-    #[test]
-    fn the_first_quorum_falls_as_a_bad_image_comes_and_the_table_is_lost() {
-        let formed = [Voters(5), PLAN, Forget(5), Pass(4), Crash(0, 5), Image(0)];
-        let edited = [Delete(0), PLAN, Pass(2), Nonce(0), PLAN, Image(1)];
-        let look = ActOnMixedLook(1, vec![Hidden::Volumes]);
-        let lost = [PLAN, Forget(7), Pass(1), Maintain(Mode::Stopped), look, Pass(2)];
-        replay(3, &[formed, edited, lost].concat());
-    }
-
-    #[test]
-    fn objects_are_lost_while_a_pool_changes() {
-        let grown = [PLAN, Pass(4), Voters(3), Nonce(0), Pass(1), Pass(1), PLAN, Pass(5), PLAN];
-        let pooled = [PLAN, Pool(2, &["a", "far"]), PLAN, PLAN, Forget(7), Pass(1)];
-        let emptied = [Pool(0, &[]), Pass(1), PLAN, Forget(10)];
-        replay(1, &[&grown[..], &pooled, &emptied].concat());
-    }
 }
