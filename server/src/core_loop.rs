@@ -12,7 +12,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use tokio::sync::{Notify, watch};
 use zab::{Configurations, Millis, Standing};
 
-use crate::clients::shard_loop::{ShardCounters, ShardLoop};
+use crate::clients::shard_loop::{ShardCounters, ShardLoop, TURN};
 use crate::core_sink::CoreSink;
 use crate::log_thread::LogThread;
 use crate::peers::Peers;
@@ -75,6 +75,8 @@ struct Handle {
     /// The deadline the timer task is to keep, and its alarm when that moves forward.
     wake_at: Cell<Option<Millis>>,
     rearmed: Notify,
+    /// Told when a turn has left work undone.
+    unfinished: Notify,
     configured: watch::Sender<Option<Configurations>>,
 }
 
@@ -93,6 +95,7 @@ impl CoreHandle {
             started: Instant::now(),
             wake_at: Cell::new(None),
             rearmed: Notify::new(),
+            unfinished: Notify::new(),
             configured: watch::Sender::new(None),
         }))
     }
@@ -121,6 +124,7 @@ impl CoreHandle {
             State::Running(_) => panic!("the core is started once"),
         };
         self.inputs(&mut inputs);
+        self.change(|core| self.take_turn(core));
     }
 
     fn rearm(&self, wake_at: Option<Millis>) {
@@ -146,6 +150,37 @@ impl CoreHandle {
                     }
                 }
             }
+        }
+    }
+
+    /// Gives work that takes long a turn in each round. Never ends.
+    pub async fn keep_going(&self) {
+        loop {
+            self.0.unfinished.notified().await;
+            tokio::task::yield_now().await;
+            self.change(|core| self.take_turn(core));
+        }
+    }
+
+    /// Lets the replica go on until it is done, its time is up, or reads that have waited for a
+    /// transaction can be answered.
+    fn take_turn(&self, core: &mut Core) {
+        let (start, mut inputs) = (Instant::now(), Vec::new());
+        let is_amid = |core: &Core| core.driver.replica().is_amid_transaction();
+        let was_amid = is_amid(core);
+        while core.driver.replica().wants_to_go_on() {
+            if start.elapsed() >= TURN || (was_amid && !is_amid(core)) {
+                return self.0.unfinished.notify_one();
+            }
+            inputs.push(Input::GoOn);
+            core.run(|| self.now(), &mut inputs);
+        }
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Core)) {
+        if let State::Running(core) = &mut *self.0.state.borrow_mut() {
+            change(core);
+            self.rearm(core.driver.wake_at());
         }
     }
 
@@ -224,14 +259,17 @@ impl Default for CoreHandle {
 
 impl CoreSink for CoreHandle {
     fn inputs(&self, inputs: &mut Vec<Input>) {
-        let wake_at = match &mut *self.0.state.borrow_mut() {
-            State::Ahead(early) => return early.append(inputs),
-            State::Running(core) => {
-                core.run(|| self.now(), inputs);
-                core.driver.wake_at()
+        if let State::Ahead(early) = &mut *self.0.state.borrow_mut() {
+            return early.append(inputs);
+        }
+        self.change(|core| {
+            // Then it has had its turn.
+            let was_waiting = core.driver.replica().wants_to_go_on();
+            core.run(|| self.now(), inputs);
+            if !was_waiting && core.driver.replica().wants_to_go_on() {
+                self.take_turn(core);
             }
-        };
-        self.rearm(wake_at);
+        });
     }
 
     fn may_learn(&self) -> bool {

@@ -188,7 +188,8 @@ fn keep_going(
     peers: Option<Peers<CoreHandle>>,
     identity: Identity,
 ) {
-    let (timer, ear) = (core.clone(), core.clone());
+    let (timer, ear, worker) = (core.clone(), core.clone(), core.clone());
+    tokio::task::spawn_local(async move { worker.keep_going().await });
     tokio::task::spawn_local(async move { timer.keep_time().await });
     tokio::task::spawn_local(async move { ear.listen(reported).await });
     if let Some(peers) = peers {
@@ -335,6 +336,7 @@ fn replica_config(config: &Config, id: ServerId, known: Option<Known>) -> replic
         superuser: config.process.superuser.clone(),
         sessions_max: SESSIONS_MAX,
         request_bytes_max: peers::packet_bytes_max(&config.process) / 2,
+        piece_operations: PIECE_OPERATIONS,
         proposed_bytes_max: shell::proposed_bytes_max(
             config.process.outstanding_bytes_max,
             config.process.link_queue_bytes_max,
@@ -420,6 +422,10 @@ async fn forward(mut batches: UnboundedReceiver<Vec<replica::Input>>, core: Core
         rounds::spend(start.elapsed());
     }
 }
+
+/// Operations on the tree between two looks at the clock: a tenth of a millisecond, and as much
+/// again for every ten connections that watch them all.
+const PIECE_OPERATIONS: usize = 64;
 
 /// Probers that may wait to be accepted; there are few.
 const PAGES_BACKLOG: u32 = 128;

@@ -28,7 +28,7 @@ record! {
 }
 
 /// Closes every list.
-const END: MultiHeader = MultiHeader { op: -1, done: true, err: -1 };
+pub const END: MultiHeader = MultiHeader { op: -1, done: true, err: -1 };
 
 /// A member of a multi request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,6 +60,11 @@ impl<'a> MultiOp<'a> {
             Self::GetChildren(_) => OpCode::GetChildren,
             Self::GetData(_) => OpCode::GetData,
         }
+    }
+
+    /// The next member of a [`MultiRequest`]; `None` at its end.
+    pub fn decode_next(reader: &mut Reader<'a>) -> Result<Option<Self>, DecodeError> {
+        decode_next(reader, Self::decode_body)
     }
 
     fn decode_body(op: i32, offset: usize, reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
@@ -199,19 +204,22 @@ impl<'a> Decode<'a> for MultiResponse<'a> {
     }
 }
 
+type DecodeBody<'a, T> = fn(i32, usize, &mut Reader<'a>) -> Result<T, DecodeError>;
+
 fn decode_list<'a, T>(
     reader: &mut Reader<'a>,
-    decode_body: fn(i32, usize, &mut Reader<'a>) -> Result<T, DecodeError>,
+    decode_body: DecodeBody<'a, T>,
 ) -> Result<Vec<T>, DecodeError> {
-    let mut members = Vec::new();
-    loop {
-        let offset = reader.offset();
-        let header = MultiHeader::decode(reader)?;
-        if header.done {
-            return Ok(members);
-        }
-        members.push(decode_body(header.op, offset, reader)?);
-    }
+    std::iter::from_fn(|| decode_next(reader, decode_body).transpose()).collect()
+}
+
+fn decode_next<'a, T>(
+    reader: &mut Reader<'a>,
+    decode_body: DecodeBody<'a, T>,
+) -> Result<Option<T>, DecodeError> {
+    let offset = reader.offset();
+    let header = MultiHeader::decode(reader)?;
+    (!header.done).then(|| decode_body(header.op, offset, reader)).transpose()
 }
 
 fn unknown_member(of: &'static str, op: i32, offset: usize) -> DecodeError {

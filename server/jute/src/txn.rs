@@ -319,7 +319,8 @@ pub fn decode_log_payload(bytes: &[u8]) -> Result<LogPayload<'_>, DecodeError> {
 
 /// True when nothing but a digest follows the header of a closeSession. Read as a list of two
 /// paths, a digest would leave no byte for the paths, and no path is empty.
-fn is_bodiless(rest: &[u8]) -> bool {
+#[must_use]
+pub fn is_bodiless(rest: &[u8]) -> bool {
     rest.is_empty()
         || rest.len() == TxnDigest::SIZE && rest.starts_with(&TxnDigest::VERSION.to_be_bytes())
 }

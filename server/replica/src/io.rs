@@ -62,6 +62,8 @@ pub enum PeerMessage {
 pub enum Input {
     /// The deadline of `wake_at` has come.
     Tick,
+    /// There is time for another piece of work: see `wants_to_go_on`.
+    GoOn,
     /// An election notification arrived.
     Notification {
         /// The sender.
@@ -311,6 +313,11 @@ pub enum Rebuild {
 /// What the core tells the shards, in order: see [`ShardOutput::shard`].
 #[derive(Clone, Debug)]
 pub enum ShardOutput {
+    /// A piece of a transaction was applied, and more follow: fire watches.
+    Applying {
+        /// What changed.
+        changes: Changes,
+    },
     /// A transaction was applied: fire watches. Comes before the reply to its own request.
     Applied {
         /// Its zxid. A shard that has heard of it may answer reads from a tree that is as new.
@@ -393,7 +400,8 @@ impl ShardOutput {
             | Self::Reply { client, .. }
             | Self::Reads { client, .. }
             | Self::ReadsLeft { client, .. } => Some(client.shard),
-            Self::Applied { .. }
+            Self::Applying { .. }
+            | Self::Applied { .. }
             | Self::Established { .. }
             | Self::SessionClosed { .. }
             | Self::Serving { .. }

@@ -5,17 +5,18 @@ use std::collections::{BTreeMap, VecDeque};
 
 use jute::txn::{TxnHeader, op_of};
 use jute::{Decode, OpCode, Reader};
+use tree::PrepRequest;
 use zab::{LinkId, Zxid};
 
-use crate::io::PeerMessage;
+use crate::io::{Input, PeerMessage};
 use crate::reads::Reads;
-use crate::request::{Client, Origin, SessionId};
+use crate::request::{Client, Order, Origin, Request, SessionId};
 use crate::session_tracker::SessionTracker;
 use crate::turns::{Turns, Waiting};
 
 /// Operations that proposals may have on their way before there is another: as many as the clients
-/// of a server have by default. A request may have tens of thousands, and all that is committed at
-/// once is applied at once, by every server: that takes some ten milliseconds.
+/// of a server have by default. A request may have tens of thousands, and whatever is proposed
+/// next waits until all of them are applied: that takes some ten milliseconds.
 const OPERATIONS_MAX: usize = 10_000;
 
 /// Requests that a server may have in flight which no configuration names: it may be about to join,
@@ -37,6 +38,27 @@ pub struct Proposed {
     pub reads: Option<Box<Reads>>,
     /// What it takes of what there may be on the way.
     pub weight: Weight,
+}
+
+/// A request that is being turned into the next proposal.
+#[derive(Debug)]
+pub struct Preparing {
+    /// The request, and who waits for it.
+    pub asked: Waiting,
+    /// The zxid of its transaction.
+    pub zxid: Zxid,
+    /// Its time, in milliseconds since 1970.
+    pub time_ms: i64,
+}
+
+impl Preparing {
+    /// As the tree is asked.
+    #[must_use]
+    pub fn request(&self) -> PrepRequest<'_> {
+        let Request { session, xid, op, body, auth } = &self.asked.request;
+        let (zxid, time_ms) = (self.zxid.0, self.time_ms);
+        PrepRequest { session: session.0, cxid: *xid, op: *op, body, auth, zxid, time_ms }
+    }
 }
 
 /// What transactions cost: to send and keep, and to prepare and apply.
@@ -80,6 +102,10 @@ struct Owed {
 pub struct Leading {
     /// Deadlines of all sessions.
     pub tracker: SessionTracker,
+    /// The request that takes more than one piece to prepare. No other is proposed meanwhile.
+    pub preparing: Option<Preparing>,
+    /// Sessions that have come back meanwhile, here or at a learner: that may need a proposal.
+    pub handshakes: VecDeque<Input>,
     /// Proposals not delivered yet, in order of zxid.
     proposed: VecDeque<Proposed>,
     /// What they weigh together, and how many bytes there may be before the next.
@@ -105,6 +131,8 @@ impl Leading {
     pub fn new(tracker: SessionTracker, proposed_bytes_max: usize) -> Self {
         Self {
             tracker,
+            preparing: None,
+            handshakes: VecDeque::new(),
             proposed: VecDeque::new(),
             proposed_weight: Weight::default(),
             proposed_bytes_max,
@@ -127,19 +155,21 @@ impl Leading {
     /// Whether any request waits.
     #[must_use]
     pub fn has_waiting(&self) -> bool {
-        !self.waiting.is_empty()
+        !self.waiting.is_empty() || self.preparing.is_some()
     }
 
     /// Whether a request that comes now need not wait for its turn.
     #[must_use]
     pub fn is_free(&self) -> bool {
-        self.waiting.is_empty() && self.has_room()
+        !self.has_waiting() && self.has_room()
     }
 
     /// Whether this is a learner with something waiting that nothing of it may pass.
     #[must_use]
     pub fn has_forwarded_waiting(&self, origin: Origin) -> bool {
-        matches!(origin, Origin::Learner(link, _) if self.waiting.has_of(link))
+        let Origin::Learner(link, _) = origin else { return false };
+        let is_its = |it: &Preparing| it.asked.origin == Origin::Learner(link, Order::OfLink);
+        self.waiting.has_of(link) || self.preparing.as_ref().is_some_and(is_its)
     }
 
     /// Lets a request wait for its turn.
@@ -299,7 +329,7 @@ impl Leading {
     /// Requests that wait, and proposals in flight.
     #[must_use]
     pub fn outstanding_len(&self) -> usize {
-        self.waiting.len() + self.proposed.len()
+        self.waiting.len() + usize::from(self.preparing.is_some()) + self.proposed.len()
     }
 }
 
@@ -312,7 +342,6 @@ mod tests {
     use jute::txn::{CloseSessionTxn, MultiMember, Txn};
 
     use super::*;
-    use crate::request::{Request, SessionId};
 
     fn proposed(zxid: i64, weight: Weight) -> Proposed {
         let (zxid, origin, xid, op) = (Zxid(zxid), Origin::Server, 1, OpCode::SetData);
@@ -369,7 +398,7 @@ mod tests {
         let weight = Weight { bytes: 1, operations: 1 };
         for zxid in 1..=2 {
             leading.propose(Proposed {
-                origin: Origin::Learner(link, crate::request::Order::OfSession),
+                origin: Origin::Learner(link, Order::OfSession),
                 ..proposed(zxid, weight)
             });
             leading.delivered(Zxid(zxid));

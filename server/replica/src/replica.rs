@@ -10,14 +10,15 @@ mod reconfig;
 
 mod commits;
 mod peers;
+mod pieces;
 mod requests;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use jute::OpCode;
-use tree::{Change, DataTree, Prep, SharedTree};
+use tree::{Applying, Budget, Change, DataTree, Prep, SharedTree};
 use zab::{Configurations, LinkId, Member, Zxid};
 
 use crate::config::{Config, Mode};
@@ -79,6 +80,16 @@ pub struct Replica {
     prep: Prep,
     /// What the transaction being applied changes. Empty between calls.
     changes: Vec<Change>,
+    /// What may still be done to the tree without being told to go on. It is spent while anything
+    /// waits to be applied.
+    budget: Budget,
+    /// The transaction that is applied in part.
+    applying: Option<Applying>,
+    /// What was delivered behind it, and its bytes.
+    unapplied: VecDeque<(Zxid, Bytes)>,
+    unapplied_bytes: usize,
+    /// Sessions with a refusal that waits for the whole tree: there may be reads before it.
+    refused_meanwhile: BTreeSet<SessionId>,
     role: Role,
     /// Counts the changes of role: the mark of the tree.
     mark: u64,
@@ -115,6 +126,11 @@ impl Replica {
         let snapshot_due = snapshot_interval(config.snapshot_txns, config.zab.id.0);
         let prep = Prep::new();
         let mut replica = Self {
+            budget: Budget::new(config.piece_operations),
+            applying: None,
+            unapplied: VecDeque::new(),
+            unapplied_bytes: 0,
+            refused_meanwhile: BTreeSet::new(),
             config,
             zab,
             from_zab,
@@ -149,6 +165,7 @@ impl Replica {
     fn take(&mut self, now: Now, input: Input, outputs: &mut Vec<Output>) {
         match input {
             Input::Tick => self.tick(now, outputs),
+            Input::GoOn => self.go_on(now, outputs),
             Input::Message { link, message } => self.message(now, link, message, outputs),
             Input::Truncated { after, tree } => {
                 if let Some(tree) = tree {
@@ -296,24 +313,17 @@ impl Replica {
             for session in leading.tracker.expire(now.monotonic) {
                 self.counters.sessions_expired += 1;
                 outputs.push(Output::Report(Report::SessionExpired { session }));
-                self.close_session(now, session, outputs);
+                // A thousand sessions may expire at once, each with many znodes.
+                self.submit(now, Origin::Server, None, end_of(session), outputs);
             }
         }
         self.tell_zab(now, zab::Input::Tick, outputs);
     }
+}
 
-    /// Proposes the end of a session.
-    fn close_session(&mut self, now: Now, session: SessionId, outputs: &mut Vec<Output>) {
-        let request = Request {
-            session,
-            xid: 0,
-            op: OpCode::CloseSession,
-            body: Bytes::new(),
-            auth: Arc::from([]),
-        };
-        // A thousand sessions may expire at once, each with many znodes.
-        self.submit(now, Origin::Server, None, request, outputs);
-    }
+/// What a leader asks itself for to end a session.
+fn end_of(session: SessionId) -> Request {
+    Request { session, xid: 0, op: OpCode::CloseSession, body: Bytes::new(), auth: Arc::from([]) }
 }
 
 /// A handshake's answer: the password is a function of the session id.

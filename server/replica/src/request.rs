@@ -7,7 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use jute::multi::{MultiOp, MultiRequest};
+use jute::multi::MultiOp;
 use jute::request::{
     CheckVersionRequest, CreateRequest, CreateTtlRequest, DeleteRequest, ReconfigRequest,
     SetAclRequest, SetDataRequest,
@@ -108,8 +108,9 @@ impl Request {
             OpCode::SetAcl => reads::<SetAclRequest<'_>>(body),
             OpCode::Check => reads::<CheckVersionRequest<'_>>(body),
             OpCode::Multi => {
-                let multi = MultiRequest::decode(&mut Reader::new(body));
-                multi.is_ok_and(|it| it.ops.iter().all(has_acl))
+                let mut reader = Reader::new(body);
+                let mut ops = std::iter::from_fn(|| MultiOp::decode_next(&mut reader).transpose());
+                ops.all(|op| op.is_ok_and(|op| has_acl(&op)))
             }
             OpCode::Reconfig => reads::<ReconfigRequest<'_>>(body),
             // Nothing, a bare path, or made by this server.

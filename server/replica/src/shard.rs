@@ -201,8 +201,8 @@ impl Shard {
     }
 
     /// Whether it may read this tree: it has heard of every change in it that it owes somebody an
-    /// event for, and the tree is not one that holds what is not committed, by a server that serves
-    /// no more, of which it has not heard yet.
+    /// event for, and the tree holds neither a part of a transaction nor what is not committed, by
+    /// a server that serves no more, of which it has not heard yet.
     #[must_use]
     pub fn may_read(&self, tree: &DataTree) -> bool {
         self.books.may_read(tree)
@@ -242,9 +242,12 @@ impl Shard {
     }
 
     /// What the core says from now on comes at once, up to the next call: nobody reads in between.
+    /// The pieces of a transaction are one batch.
     pub fn begin_batch(&mut self) {
-        self.books.batch += 1;
-        self.books.audience.forget();
+        if !self.books.is_amid_transaction {
+            self.books.batch += 1;
+            self.books.audience.forget();
+        }
     }
 
     /// Takes what the core says. It may have something to say in return: see
@@ -252,7 +255,12 @@ impl Shard {
     pub fn on_core(&mut self, now: Micros, tree: &DataTree, output: ShardOutput) {
         self.books.now = now;
         match output {
+            ShardOutput::Applying { changes } => {
+                self.books.is_amid_transaction = true;
+                self.fire(changes.as_slice());
+            }
             ShardOutput::Applied { zxid, changes } => {
+                self.books.is_amid_transaction = false;
                 self.books.seen = self.books.seen.max(zxid);
                 self.fire(changes.as_slice());
             }

@@ -57,11 +57,13 @@ pub enum Ability {
     SlowSnapshots,
     /// Go on while a minority is in lasting trouble.
     Endurance,
+    /// Prepare and apply in pieces, and do other things in between.
+    Pieces,
 }
 
 impl Ability {
     /// All of them.
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 27] = [
         Self::MoveSessions,
         Self::CloseInPipeline,
         Self::CountAnew,
@@ -88,5 +90,6 @@ impl Ability {
         Self::QueueLimits,
         Self::SlowSnapshots,
         Self::Endurance,
+        Self::Pieces,
     ];
 }

@@ -73,6 +73,7 @@ pub(crate) enum Run {
     OtherVoters,
     Groups,
     OrderOfLink,
+    Pieces,
 }
 
 const RUNS: &[(Run, &str)] = &[
@@ -82,6 +83,7 @@ const RUNS: &[(Run, &str)] = &[
     (Run::OtherVoters, "with one that changed who votes"),
     (Run::Groups, "with one to groups and weights"),
     (Run::OrderOfLink, "with a learner that is served as Java's are"),
+    (Run::Pieces, "with a transaction that is applied in pieces"),
 ];
 
 /// See the module.

@@ -27,6 +27,8 @@ pub(crate) enum HostEvent {
     },
     /// The timer set for this time goes off.
     Timer(Time),
+    /// The core has time for its next piece of work.
+    GoOn,
     /// The log thread is done with its next step.
     LogStep,
     /// The snapshot thread has written a piece.
@@ -98,6 +100,7 @@ pub(crate) struct Process {
     pub(crate) standing: Standing,
     pub(crate) started_at: Time,
     pub(crate) timer_at: Option<Time>,
+    pub(crate) will_go_on: bool,
     /// Ticks in the millisecond of the last one: time must pass.
     pub(crate) ticks: (Millis, u32),
     /// Reports of the log thread come one after the other.

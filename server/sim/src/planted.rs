@@ -210,6 +210,8 @@ planted! {
         ["WatchesSurviveReconnect"], Ability OneShotWatches;
     EventsLost: "Watches hear of no deletion.",
         ["EventBeforeData", "EventLost", "EventOrder"];
+    EarlyPiecesUntold: "Watches hear only of the last piece of a long transaction.",
+        ["EventBeforeData", "EventLost", "EventOrder"], Ability Pieces;
     EventsLeak: "Whoever may not read a znode is told of its changes (CVE-2024-23944).",
         ["EventUncalledFor", "EventOrder"], Ability Acls;
 

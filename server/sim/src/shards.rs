@@ -25,6 +25,10 @@ pub(crate) struct Shards {
     pub(crate) proposed_bytes_max: usize,
     /// Bytes that may wait for a link between two servers.
     pub(crate) link_queue_bytes_max: usize,
+    /// Operations on the tree that the core does in one piece.
+    pub(crate) piece_operations: usize,
+    /// Time from one piece to the next, in microseconds.
+    pub(crate) piece_us: (Time, Time),
 }
 
 impl Shards {
@@ -56,6 +60,19 @@ impl Shards {
         let proposed = random.pick(&[400, 4_000, 1 << 20]);
         let proposed_bytes_max = shell::proposed_bytes_max(proposed, link_queue_bytes_max);
         let socket_bytes = random.pick(&[30, 1_000, 1 << 20, 1 << 20]);
-        Self { count, delay_us, limits, socket_bytes, proposed_bytes_max, link_queue_bytes_max }
+        let piece_operations = random.pick(&[1, 2, 8, 64]);
+        let piece_operations =
+            if without == Some(Ability::Pieces) { 1 << 30 } else { piece_operations };
+        let piece_us = random.pick(&[(0, 50), (0, 500), (50, 2 * MS)]);
+        Self {
+            count,
+            delay_us,
+            limits,
+            socket_bytes,
+            proposed_bytes_max,
+            link_queue_bytes_max,
+            piece_operations,
+            piece_us,
+        }
     }
 }

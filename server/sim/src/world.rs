@@ -377,6 +377,7 @@ fn new_host(
             superuser: None,
             sessions_max: 1_000_000,
             request_bytes_max: 1 << 25,
+            piece_operations: shards.piece_operations,
             proposed_bytes_max: shards.proposed_bytes_max,
             snapshot_txns: profile.snapshot_txns,
             snapshot_bytes: 20_000,

@@ -75,6 +75,7 @@ impl Server {
             superuser: None,
             sessions_max: 1_000_000,
             request_bytes_max: 1 << 25,
+            piece_operations: 1 << 30,
             proposed_bytes_max: 1 << 20,
             snapshot_txns: 1000,
             snapshot_bytes: u64::MAX,

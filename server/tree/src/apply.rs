@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use jute::data::{Acl, Stat, StatPersisted};
-use jute::multi::{MultiResponse, MultiResult};
+use jute::multi::{self, MultiResult};
 use jute::response::{Create2Response, GetDataResponse, PathResponse};
 use jute::txn::{MultiMember, Txn, TxnHeader};
 use jute::{Encode, ErrorCode, OpCode};
@@ -106,8 +106,8 @@ impl TxnResult {
                 GetDataResponse { data: Some(text), stat: *stat }.encode(out);
             }
             Self::Multi(members) => {
-                let results = members.iter().map(Self::as_multi_result).collect();
-                MultiResponse { results }.encode(out);
+                members.iter().for_each(|member| member.as_multi_result().encode(out));
+                multi::END.encode(out);
             }
             Self::Delete
             | Self::Check
@@ -138,6 +138,17 @@ impl TxnResult {
     }
 }
 
+/// What came of the member at `index` of a multi whose first error is at `failed`. A Java leader
+/// leaves those before it as they were; they did not happen.
+pub(crate) fn unapplied(txn: &Txn<'_>, index: usize, failed: usize) -> TxnResult {
+    let code = match txn {
+        Txn::Error { code } => *code,
+        _ if index < failed => 0,
+        _ => ErrorCode::RuntimeInconsistency.code(),
+    };
+    TxnResult::Error { code }
+}
+
 /// A create transaction of any kind.
 struct Create<'a> {
     path: &'a str,
@@ -161,18 +172,20 @@ impl DataTree {
         mode: ApplyMode,
         changes: &mut Vec<Change>,
     ) -> TxnResult {
-        assert!(
-            mode == ApplyMode::Replay || header.zxid > self.last_zxid,
-            "transaction {:#x} is applied to a tree at {:#x}",
-            header.zxid,
-            self.last_zxid
-        );
+        if mode == ApplyMode::Live {
+            self.expect_newer(header.zxid);
+        }
         let result = match txn {
             Txn::Multi(members) => self.apply_multi(header, members, mode, changes),
             txn => self.apply_one(header, header.op, txn, mode, changes),
         };
         self.last_zxid = self.last_zxid.max(header.zxid);
         result
+    }
+
+    pub(crate) fn expect_newer(&self, zxid: i64) {
+        let last = self.last_zxid;
+        assert!(zxid > last, "transaction {zxid:#x} is applied to a tree at {last:#x}");
     }
 
     fn apply_multi(
@@ -189,18 +202,11 @@ impl DataTree {
             };
             return TxnResult::Multi(members.iter().map(apply).collect());
         };
-        // A Java leader leaves the members before the failed one as they were; they did not happen.
-        let code = |(index, member): (usize, &MultiMember<'_>)| TxnResult::Error {
-            code: match member.txn {
-                Txn::Error { code } => code,
-                _ if index < failed => 0,
-                _ => ErrorCode::RuntimeInconsistency.code(),
-            },
-        };
-        TxnResult::Multi(members.iter().enumerate().map(code).collect())
+        let members = members.iter().enumerate();
+        TxnResult::Multi(members.map(|(index, it)| unapplied(&it.txn, index, failed)).collect())
     }
 
-    fn apply_one(
+    pub(crate) fn apply_one(
         &mut self,
         header: &TxnHeader,
         op: OpCode,
@@ -326,7 +332,7 @@ impl DataTree {
         })
     }
 
-    fn delete(
+    pub(crate) fn delete(
         &mut self,
         zxid: i64,
         path: &str,
@@ -409,14 +415,8 @@ impl DataTree {
         changes: &mut Vec<Change>,
     ) {
         let owned = self.take_ephemerals(header.client_id);
-        changes.reserve(owned.len());
-        for path in listed {
+        for path in listed.iter().copied().chain(owned.iter().map(|path| &**path)) {
             let _gone_already = self.delete(header.zxid, path, mode, changes);
-        }
-        // A leader of ours lists the first of them.
-        let done = owned.iter().zip(listed).take_while(|(own, it)| ***own == ***it).count();
-        for path in owned.into_iter().skip(done) {
-            let _gone_already = self.delete(header.zxid, &path, mode, changes);
         }
         self.sessions.remove(&header.client_id);
     }

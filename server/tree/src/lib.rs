@@ -26,11 +26,13 @@ mod digest;
 mod node;
 mod node_map;
 
+mod budget;
 mod change;
 
 mod tree;
 
 mod apply;
+mod applying;
 mod prep;
 mod read;
 
@@ -43,7 +45,9 @@ mod watch_list;
 
 pub use acl::AclList;
 pub use apply::{ApplyMode, TxnResult};
+pub use applying::Applying;
 pub use audience::Audience;
+pub use budget::Budget;
 pub use change::{Change, ChangeKind};
 pub use digest::VERSION as DIGEST_VERSION;
 pub use node::{ChildNames, NameList, Owner, Znode};

@@ -14,6 +14,7 @@ mod outstanding;
 mod request;
 
 mod desk;
+mod ending;
 mod multi;
 
 use bytes::{Bytes, BytesMut};
@@ -21,9 +22,12 @@ use jute::data::permission;
 use jute::txn::{ErrorTxn, TxnDigest, TxnHeader};
 use jute::{Encode, ErrorCode, OpCode, OwnedId};
 
+use crate::budget::Budget;
 use crate::tree::DataTree;
 use crate::{acl, digest, path};
 use desk::Desk;
+use ending::Ending;
+use multi::Multi;
 use outstanding::Outstanding;
 
 pub use request::PrepRequest;
@@ -37,12 +41,25 @@ const CHUNK_BYTES: usize = 64 * 1024;
 /// numbers of a create.
 const EXTRA_BYTES: usize = 128;
 
+/// Decisions that are forgotten in the time of one operation, and more than one makes.
+const TIDIED_PER_OPERATION: usize = 4;
+
+/// A request that may be about many znodes, and how far it is decided.
+#[derive(Debug)]
+enum Progress {
+    Multi(Multi),
+    Ending(Ending),
+}
+
 /// Decides requests, in the order of their zxids.
 #[derive(Debug, Default)]
 pub struct Prep {
     outstanding: Outstanding,
     /// Where the next transactions are written.
     chunk: BytesMut,
+    /// The request that is decided in part, with the beginning of its transaction. No decision is
+    /// forgotten meanwhile, so it is all the same to it what is applied.
+    unfinished: Option<(Progress, BytesMut)>,
 }
 
 impl Prep {
@@ -59,10 +76,64 @@ impl Prep {
     /// A body that cannot be read fails with `MarshallingError`, an operation that is no write with
     /// `Unimplemented`.
     pub fn prepare(&mut self, tree: &DataTree, request: &PrepRequest<'_>) -> Bytes {
+        self.prepare_some(tree, request, &mut Budget::new(usize::MAX))
+            .expect("the budget is enough")
+    }
+
+    /// The same, as far as `budget` goes. After `None` nothing but the same request is decided.
+    pub fn prepare_some(
+        &mut self,
+        tree: &DataTree,
+        request: &PrepRequest<'_>,
+        budget: &mut Budget,
+    ) -> Option<Bytes> {
+        if matches!(request.op, OpCode::Multi | OpCode::CloseSession) {
+            return self.prepare_piece(tree, request, budget);
+        }
+        let mut out = self.begin(request);
+        let decided = self.decide(tree, request, &mut out);
+        Some(self.finish(tree, request, decided, out))
+    }
+
+    fn prepare_piece(
+        &mut self,
+        tree: &DataTree,
+        request: &PrepRequest<'_>,
+        budget: &mut Budget,
+    ) -> Option<Bytes> {
+        // Else one long request after another would keep all decisions for ever.
+        self.tidy(budget);
+        let is_multi = request.op == OpCode::Multi;
+        if budget.is_spent()
+            && (is_multi || self.outstanding.next_ephemeral(tree, request.session, "").is_some())
+        {
+            return None;
+        }
+        let (mut progress, mut out) = self.unfinished.take().unwrap_or_else(|| {
+            let mut out = self.begin(request);
+            match is_multi {
+                true => (Progress::Multi(Multi::new(&mut self.outstanding, &mut out)), out),
+                false => (Progress::Ending(Ending::new(&mut out)), out),
+            }
+        });
+        let outstanding = &mut self.outstanding;
+        let decided = match &mut progress {
+            Progress::Multi(it) => it.go_on(outstanding, tree, request, budget, &mut out),
+            Progress::Ending(it) => it.go_on(outstanding, tree, request, budget, &mut out).map(Ok),
+        };
+        let Some(decided) = decided else {
+            self.unfinished = Some((progress, out));
+            return None;
+        };
+        Some(self.finish(tree, request, decided, out))
+    }
+
+    /// Room for the transaction of a request, with its header.
+    fn begin(&mut self, request: &PrepRequest<'_>) -> BytesMut {
+        assert!(self.unfinished.is_none(), "one request is decided at a time");
         let mut out = self.room(request.body.len() + EXTRA_BYTES);
         request.header(request.op).encode(&mut out);
-        let decided = self.decide(tree, request, &mut out);
-        self.finish(tree, request, decided, out)
+        out
     }
 
     /// Ends a transaction with its digest, or makes it one that failed.
@@ -137,12 +208,24 @@ impl Prep {
 
     /// The tree holds all transactions up to `zxid` now.
     pub fn applied(&mut self, zxid: i64) {
-        self.outstanding.applied(zxid);
+        self.outstanding.applied = zxid;
+        if self.unfinished.is_none() {
+            self.outstanding.tidy(TIDIED_PER_OPERATION);
+        }
+    }
+
+    /// Forgets what was decided for long transactions that are applied, as far as `budget` goes.
+    pub fn tidy(&mut self, budget: &mut Budget) {
+        while self.unfinished.is_none() && !self.outstanding.is_tidy() && !budget.is_spent() {
+            self.outstanding.tidy(TIDIED_PER_OPERATION);
+            budget.spend(0);
+        }
     }
 
     /// Forgets all that is outstanding: the server leads no longer, or begins to lead.
     pub fn clear(&mut self) {
         self.outstanding = Outstanding::default();
+        self.unfinished = None;
     }
 
     /// For how many further operations the long paths count that were changed since the last call:
@@ -151,7 +234,7 @@ impl Prep {
         std::mem::take(&mut self.outstanding.path_operations)
     }
 
-    /// The number of changes decided and not yet applied.
+    /// The number of changes decided and not yet forgotten.
     #[must_use]
     pub fn outstanding_len(&self) -> usize {
         self.outstanding.len()
@@ -164,9 +247,6 @@ impl Prep {
         out: &mut BytesMut,
     ) -> Result<(), ErrorCode> {
         let outstanding = &mut self.outstanding;
-        if request.op == OpCode::Multi {
-            return multi::decide(outstanding, tree, request, out);
-        }
         let mut desk = Desk { outstanding, tree, request, effort: 0 };
         match request.op {
             OpCode::Create | OpCode::Create2 | OpCode::CreateContainer => {
@@ -177,10 +257,6 @@ impl Prep {
             OpCode::SetData => desk.set_data(&desk.body()?, out),
             OpCode::SetAcl => desk.set_acl(&desk.body()?, out),
             OpCode::CreateSession => desk.create_session(desk.body()?, out),
-            OpCode::CloseSession => {
-                desk.close_session(out);
-                Ok(())
-            }
             _ => Err(ErrorCode::Unimplemented),
         }
     }

@@ -36,6 +36,7 @@ pub struct DataTree {
     pub(crate) last_zxid: i64,
     data_size: u64,
     mark: u64,
+    pub(crate) is_whole: bool,
 }
 
 /// What one session owns.
@@ -100,6 +101,7 @@ impl DataTree {
             last_zxid: 0,
             data_size: 0,
             mark: 0,
+            is_whole: true,
         }
     }
 
@@ -146,6 +148,12 @@ impl DataTree {
     #[must_use]
     pub const fn last_zxid(&self) -> i64 {
         self.last_zxid
+    }
+
+    /// Whether it has no part of a later one. Only then may a client be shown anything of it.
+    #[must_use]
+    pub const fn is_whole(&self) -> bool {
+        self.is_whole
     }
 
     /// What the owner of the tree has marked it with: whoever was told the same number may read it.
@@ -233,6 +241,7 @@ impl DataTree {
     /// of what they touch.
     #[must_use]
     pub fn freeze(&self) -> FrozenTree {
+        assert!(self.is_whole, "a tree is frozen amid a transaction");
         FrozenTree {
             nodes: self.nodes.clone(),
             acls: self.acls.freeze(),

@@ -2,10 +2,8 @@
 
 use jute::OpCode;
 use jute::txn::TxnHeader;
-use tree::{ApplyMode, TxnResult};
+use tree::TxnResult;
 use zab::{Configurations, LinkId, Message, Standing, Zxid};
-
-use bytes::Bytes;
 
 use super::{Replica, Role, snapshot_interval};
 use crate::config::Mode;
@@ -22,6 +20,9 @@ impl Replica {
     pub(super) fn carry_out(&mut self, now: Now, outputs: &mut Vec<Output>) {
         let mut from_zab = std::mem::take(&mut self.from_zab);
         for output in from_zab.drain(..) {
+            if is_behind_deliveries(&output) {
+                self.catch_up(now, outputs);
+            }
             self.carry_out_one(now, output, outputs);
         }
         self.from_zab = from_zab;
@@ -30,7 +31,7 @@ impl Replica {
     fn carry_out_one(&mut self, now: Now, output: zab::Output, outputs: &mut Vec<Output>) {
         let output = match output {
             zab::Output::Deliver { zxid, payload } => {
-                self.deliver(now, zxid, &payload, outputs);
+                self.deliver(now, zxid, payload, outputs);
                 return;
             }
             zab::Output::Append { append, zxid, payload } => {
@@ -144,26 +145,19 @@ impl Replica {
         }
     }
 
-    /// Applies a committed transaction, then tells whom it concerns: watchers, the one who asked,
-    /// `sync`s behind it.
-    fn deliver(&mut self, now: Now, zxid: Zxid, payload: &Bytes, outputs: &mut Vec<Output>) {
-        let decoded = jute::txn::decode_log_payload(payload).unwrap_or_else(|error| {
-            panic!("transaction {zxid} was committed and cannot be read: {error}")
-        });
-        let (header, txn) = (&decoded.header, &decoded.txn);
-        assert_eq!(header.zxid, zxid.0, "a transaction carries its own zxid");
-        self.answer_reads_before(header, zxid, outputs);
-        // Before it serves, a server may be handed transactions that a fuzzy snapshot already
-        // holds.
-        let mode = match self.role {
-            Role::Looking => ApplyMode::Replay,
-            Role::Leading(_) | Role::Learning(_) => ApplyMode::Live,
-        };
-        let result = self.tree.write().apply(header, txn, mode, &mut self.changes);
+    /// Tells whom a transaction concerns: watchers, the one who asked, `sync`s behind it.
+    pub(super) fn after_applying(
+        &mut self,
+        now: Now,
+        header: &TxnHeader,
+        result: TxnResult,
+        outputs: &mut Vec<Output>,
+    ) {
+        let zxid = Zxid(header.zxid);
         let changes = Changes::take(&mut self.changes);
         self.prep.applied(zxid.0);
         outputs.push(Output::Shard(ShardOutput::Applied { zxid, changes }));
-        self.session_effects(now, header, txn);
+        self.session_effects(now, header);
         self.answer(header, zxid, result, outputs);
         if header.op == OpCode::CloseSession {
             let session = SessionId(header.client_id);
@@ -172,12 +166,17 @@ impl Replica {
         self.answer_syncs(zxid, outputs);
         self.refuse_clients(zxid, outputs);
         self.answer_learner_syncs(outputs);
-        self.logged_since_snapshot += payload.len() as u64;
         self.count_for_snapshot(now, zxid, outputs);
     }
 
     /// Answers what a session has read before its write, which is applied next.
-    fn answer_reads_before(&mut self, header: &TxnHeader, zxid: Zxid, outputs: &mut Vec<Output>) {
+    pub(super) fn before_applying(
+        &mut self,
+        header: &TxnHeader,
+        zxid: Zxid,
+        outputs: &mut Vec<Output>,
+    ) {
+        assert_eq!(header.zxid, zxid.0, "a transaction carries its own zxid");
         let taken = match &mut self.role {
             Role::Looking => None,
             Role::Leading(leading) => leading.take_reads(zxid),
@@ -190,21 +189,21 @@ impl Replica {
         }
     }
 
-    fn session_effects(&mut self, now: Now, header: &TxnHeader, txn: &jute::txn::Txn<'_>) {
+    fn session_effects(&mut self, now: Now, header: &TxnHeader) {
         let session = SessionId(header.client_id);
-        match (txn, &mut self.role) {
+        match (header.op, &mut self.role) {
             // Alive since it was proposed; its client waits for the answer since then.
-            (jute::txn::Txn::CreateSession { .. }, Role::Leading(leading)) => {
+            (OpCode::CreateSession, Role::Leading(leading)) => {
                 leading.tracker.touch(now.monotonic, session);
             }
-            (jute::txn::Txn::CloseSession { .. }, Role::Leading(leading)) => {
+            (OpCode::CloseSession, Role::Leading(leading)) => {
                 leading.tracker.remove(session);
             }
-            (jute::txn::Txn::CloseSession { .. }, Role::Learning(learning)) => {
+            (OpCode::CloseSession, Role::Learning(learning)) => {
                 learning.forget_session(session);
             }
             // The tree knows it from now on.
-            (jute::txn::Txn::CreateSession { .. }, Role::Learning(learning)) => {
+            (OpCode::CreateSession, Role::Learning(learning)) => {
                 learning.forget_grant(session);
             }
             _ => {}
@@ -332,5 +331,27 @@ impl Replica {
             outputs.push(Output::Shard(ShardOutput::Halted));
             outputs.push(Output::Shard(ShardOutput::Serving { mark: self.mark }));
         }
+    }
+}
+
+/// Whether it counts on a tree that has all that was delivered. No client without the right to
+/// change members brings one of these about.
+fn is_behind_deliveries(output: &zab::Output) -> bool {
+    match output {
+        zab::Output::Send { message, .. } => matches!(message, Message::Snap { .. }),
+        zab::Output::SaveConfigurations { .. }
+        | zab::Output::Truncate { .. }
+        | zab::Output::InstallSnapshot { .. }
+        | zab::Output::Became(_)
+        | zab::Output::HandedOff => true,
+        zab::Output::Deliver { .. }
+        | zab::Output::Append { .. }
+        | zab::Output::Notify { .. }
+        | zab::Output::Dial { .. }
+        | zab::Output::Flush { .. }
+        | zab::Output::ReadLog { .. }
+        | zab::Output::Close { .. }
+        | zab::Output::SaveEpochs { .. }
+        | zab::Output::Abstains { .. } => false,
     }
 }

@@ -7,7 +7,7 @@ use zab::{LinkId, Message};
 
 use super::reconfig::overlooked;
 use super::{Replica, Role, established};
-use crate::io::{Now, Outcome, Output, PeerMessage, PeerTask, Report, ShardOutput};
+use crate::io::{Input, Now, Outcome, Output, PeerMessage, PeerTask, Report, ShardOutput};
 use crate::request::{Order, Origin, Request, SessionId};
 use crate::session_tracker::Owner;
 
@@ -45,23 +45,7 @@ impl Replica {
                 self.forwarded(now, link, order, request, outputs)
             }
             PeerMessage::Revalidate { session, timeout_ms } => {
-                self.lead_what_waits(now, session, outputs);
-                let (committed, is_known) = (self.zab.committed(), self.zab.is_of_member(link));
-                let Role::Leading(leading) = &mut self.role else { return };
-                let valid = if is_known {
-                    leading.tracker.set_owner(session, Owner::Learner(link));
-                    leading.tracker.resume(now.monotonic, session, timeout_ms)
-                } else {
-                    leading.tracker.touch(now.monotonic, session)
-                };
-                let leading = if valid {
-                    Some(&mut **leading)
-                } else {
-                    self.end_unknown(now, session, outputs)
-                };
-                let message = PeerMessage::Revalidated { session, valid };
-                let due = leading.and_then(|leading| leading.owe(link, committed, message));
-                outputs.extend(due.map(|message| PeerTask::Send { link, message }.into()));
+                self.revalidate(now, link, session, timeout_ms, outputs);
             }
             PeerMessage::Revalidated { session, valid } => {
                 let Role::Learning(learning) = &mut self.role else {
@@ -91,6 +75,35 @@ impl Replica {
                 self.answer_learner_syncs(outputs);
             }
         }
+    }
+
+    /// A session has come back at a learner.
+    fn revalidate(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        session: SessionId,
+        timeout_ms: i32,
+        outputs: &mut Vec<Output>,
+    ) {
+        self.lead_what_waits(now, session, outputs);
+        let (committed, is_known) = (self.zab.committed(), self.zab.is_of_member(link));
+        let Role::Leading(leading) = &mut self.role else { return };
+        if leading.preparing.is_some() {
+            let message = PeerMessage::Revalidate { session, timeout_ms };
+            return leading.handshakes.push_back(Input::Message { link, message });
+        }
+        let valid = if is_known {
+            leading.tracker.set_owner(session, Owner::Learner(link));
+            leading.tracker.resume(now.monotonic, session, timeout_ms)
+        } else {
+            leading.tracker.touch(now.monotonic, session)
+        };
+        let leading =
+            if valid { Some(&mut **leading) } else { self.end_unknown(now, session, outputs) };
+        let message = PeerMessage::Revalidated { session, valid };
+        let due = leading.and_then(|leading| leading.owe(link, committed, message));
+        outputs.extend(due.map(|message| PeerTask::Send { link, message }.into()));
     }
 
     /// Gives Zab its packet, unless this server would then look well and count on an old list.

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use jute::{Decode, ErrorCode, OpCode, Reader};
 use tree::acl::Superuser;
-use zab::Zxid;
+use zab::{ServerId, Zxid};
 
 use super::reconfig::{self, Decision, Requester};
-use super::{Replica, Role, established};
-use crate::io::{Now, Outcome, Output, PeerMessage, PeerTask, Report, ShardOutput};
-use crate::leading::{Leading, Proposed, Weight};
+use super::{Replica, Role, end_of, established};
+use crate::io::{Input, Now, Outcome, Output, PeerMessage, PeerTask, Report, ShardOutput};
+use crate::leading::{Leading, Preparing, Proposed, Weight};
 use crate::learning::Forwarded;
 use crate::reads::Reads;
 use crate::request::{Client, Connect, Order, Origin, Request, SessionId};
@@ -54,6 +54,9 @@ impl Replica {
         self.lead_what_waits(now, session, outputs);
         match &mut self.role {
             Role::Looking => {}
+            Role::Leading(leading) if leading.preparing.is_some() => {
+                leading.handshakes.push_back(Input::Connect { client, connect });
+            }
             Role::Leading(leading) => {
                 if leading.tracker.resume(now.monotonic, session, timeout_ms) {
                     outputs.push(Output::Shard(established(client, session, timeout_ms)));
@@ -79,9 +82,13 @@ impl Replica {
         outputs: &mut Vec<Output>,
     ) {
         let Role::Leading(leading) = &mut self.role else { return };
+        if leading.preparing.is_some() {
+            return;
+        }
         let mut waiting = leading.take_waiting_of(session);
         // While leadership is given away nothing is proposed, and that may begin with one of these.
         while self.zab.next_zxid().is_some()
+            && !matches!(&self.role, Role::Leading(leading) if leading.preparing.is_some())
             && let Some(mut next) = waiting.pop_front()
         {
             // It can wait neither for a roll call nor for room any more. What a Java learner has
@@ -113,7 +120,14 @@ impl Replica {
         outputs: &mut Vec<Output>,
     ) -> Option<&mut Leading> {
         self.zab.next_zxid()?;
-        self.close_session(now, session, outputs);
+        let Role::Leading(leading) = &mut self.role else { return None };
+        let end = Waiting { origin: Origin::Server, reads: None, request: end_of(session) };
+        // Before others that wait: else there might be no proposal to answer behind.
+        if leading.has_room() {
+            self.lead(now, end, outputs)
+        } else {
+            leading.wait(end)
+        }
         match &mut self.role {
             Role::Leading(leading) => Some(leading),
             Role::Looking | Role::Learning(_) => None,
@@ -181,8 +195,14 @@ impl Replica {
     /// requests wait for the case that nobody takes it.
     pub(super) fn lead_in_turn(&mut self, now: Now, outputs: &mut Vec<Output>) {
         while let Role::Leading(leading) = &mut self.role
+            && !self.budget.is_spent()
             && self.zab.next_zxid().is_some()
         {
+            if let Some(preparing) = leading.preparing.take() {
+                self.prepare(now, preparing, outputs);
+                self.take_handshakes(now, outputs);
+                continue;
+            }
             let is_calling = leading.is_any_held();
             if is_calling
                 && !self.zab.awaits_roll(now.monotonic)
@@ -192,6 +212,7 @@ impl Replica {
                 continue;
             }
             let Some(next) = leading.take_next() else { return };
+            self.budget.spend(next.request.body.len());
             if !self.needs_roll(&next.request) {
                 self.lead(now, next, outputs);
                 continue;
@@ -201,6 +222,18 @@ impl Replica {
             if !is_calling {
                 self.zab.call_roll(&mut self.from_zab);
                 self.carry_out(now, outputs);
+            }
+        }
+    }
+
+    /// Takes those that have waited for a proposal to be prepared, if it is. They keep their order
+    /// when one of them begins another.
+    fn take_handshakes(&mut self, now: Now, outputs: &mut Vec<Output>) {
+        if let Role::Leading(leading) = &mut self.role
+            && leading.preparing.is_none()
+        {
+            for handshake in std::mem::take(&mut leading.handshakes) {
+                self.take(now, handshake, outputs);
             }
         }
     }
@@ -216,6 +249,10 @@ impl Replica {
     /// Answers the requests of a client of this learner that were not forwarded and whose turn has
     /// come.
     pub(super) fn answer_refused(&mut self, session: SessionId, outputs: &mut Vec<Output>) {
+        if self.is_amid_transaction() {
+            self.refused_meanwhile.insert(session);
+            return;
+        }
         while let Role::Learning(learning) = &mut self.role
             && let Some((Forwarded { client, xid, reads, .. }, code)) = learning.refused(session)
         {
@@ -241,8 +278,8 @@ impl Replica {
 
     /// Does as a leader what is asked, when its turn has come.
     pub(super) fn lead(&mut self, now: Now, next: Waiting, outputs: &mut Vec<Output>) {
-        let Waiting { origin, reads, request } = next;
-        match (&mut self.role, origin) {
+        let request = &next.request;
+        match (&mut self.role, next.origin) {
             (Role::Leading(leading), Origin::Client(client)) if request.op == OpCode::Sync => {
                 if leading.client_sync(client, request.xid) {
                     self.synced(client, request.xid, outputs);
@@ -252,36 +289,22 @@ impl Replica {
                 let due = leading.owe(link, self.zab.committed(), PeerMessage::Sync);
                 outputs.extend(due.map(|message| PeerTask::Send { link, message }.into()));
             }
-            _ => self.propose(now, origin, reads, &request, outputs),
+            _ => self.judge(now, next, outputs),
         }
     }
 
     /// Turns a write into a proposal. Every write gets a zxid, those that fail too.
-    pub(super) fn propose(
-        &mut self,
-        now: Now,
-        origin: Origin,
-        reads: Option<Box<Reads>>,
-        request: &Request,
-        outputs: &mut Vec<Output>,
-    ) {
+    fn judge(&mut self, now: Now, asked: Waiting, outputs: &mut Vec<Output>) {
         let Role::Leading(leading) = &mut self.role else {
             return;
         };
         // A leader that is about to leave takes no more. Whoever asks learns that by losing its
         // link or connection, unless nobody can take over and it stays.
         let Some(zxid) = self.zab.next_zxid() else {
-            return leading.put_back(Waiting { origin, reads, request: request.clone() });
+            return leading.put_back(asked);
         };
-        let prepared = tree::PrepRequest {
-            session: request.session.0,
-            cxid: request.xid,
-            op: request.op,
-            body: &request.body,
-            auth: &request.auth,
-            zxid: zxid.0,
-            time_ms: now.wall_ms,
-        };
+        let preparing = Preparing { asked, zxid, time_ms: now.wall_ms };
+        let (origin, request) = (preparing.asked.origin, &preparing.asked.request);
         // Clients of a server that is about to join are sent elsewhere: nobody knows it yet, so
         // what it says of their sessions and identities counts for nothing.
         let is_known = match origin {
@@ -299,39 +322,65 @@ impl Replica {
         } else {
             Err(ErrorCode::SessionMoved)
         };
-        let tree = self.tree.read();
-        let mut successor = None;
-        let payload = match may_ask {
-            Ok(()) if request.op == OpCode::Reconfig => {
-                let who = Requester::of(request, &self.prep, &tree);
-                let (now, body) = (now.monotonic, &request.body);
-                match reconfig::decide(&self.config, &self.zab, now, who, body, zxid) {
-                    Ok(Decision { text, leader }) => {
-                        successor = leader;
-                        self.prep.reconfigure(&tree, &prepared, text.as_bytes())
-                    }
-                    Err(refusal) => {
-                        let (session, why) = (request.session, refusal.why);
-                        outputs.push(Output::Report(Report::ReconfigRefused { session, why }));
-                        self.prep.refuse(&prepared, refusal.code)
-                    }
-                }
-            }
-            Ok(()) => {
-                match request.op {
-                    OpCode::CreateSession => open(&mut leading.tracker, now, origin, request),
-                    OpCode::CloseSession => leading.tracker.remove(request.session),
-                    _ => {}
-                }
-                self.prep.prepare(&tree, &prepared)
-            }
+        match (may_ask, request.op) {
             // A session that moved lives on, and must still expire.
-            Err(code) => self.prep.refuse(&prepared, code),
+            (Err(code), _) => {
+                let payload = self.prep.refuse(&preparing.request(), code);
+                return self.propose(now, preparing, payload, None, outputs);
+            }
+            (Ok(()), OpCode::Reconfig) => return self.reconfigure(now, preparing, outputs),
+            (Ok(()), OpCode::CreateSession) => open(&mut leading.tracker, now, origin, request),
+            (Ok(()), OpCode::CloseSession) => leading.tracker.remove(request.session),
+            (Ok(()), _) => {}
+        }
+        self.prepare(now, preparing, outputs);
+    }
+
+    /// Prepares a piece, and proposes after the last one.
+    fn prepare(&mut self, now: Now, preparing: Preparing, outputs: &mut Vec<Output>) {
+        let mut piece = self.piece();
+        let payload = self.prep.prepare_some(&self.tree.read(), &preparing.request(), &mut piece);
+        self.budget.add(piece);
+        if let Some(payload) = payload {
+            self.propose(now, preparing, payload, None, outputs);
+        } else if let Role::Leading(leading) = &mut self.role {
+            leading.preparing = Some(preparing);
+        }
+    }
+
+    fn reconfigure(&mut self, now: Now, preparing: Preparing, outputs: &mut Vec<Output>) {
+        let (request, zxid) = (&preparing.asked.request, preparing.zxid);
+        let tree = self.tree.read();
+        let who = Requester::of(request, &self.prep, &tree);
+        let decided =
+            reconfig::decide(&self.config, &self.zab, now.monotonic, who, &request.body, zxid);
+        let (payload, successor) = match decided {
+            Ok(Decision { text, leader }) => {
+                (self.prep.reconfigure(&tree, &preparing.request(), text.as_bytes()), leader)
+            }
+            Err(refusal) => {
+                let (session, why) = (request.session, refusal.why);
+                outputs.push(Output::Report(Report::ReconfigRefused { session, why }));
+                (self.prep.refuse(&preparing.request(), refusal.code), None)
+            }
         };
         drop(tree);
+        self.propose(now, preparing, payload, successor, outputs);
+    }
+
+    fn propose(
+        &mut self,
+        now: Now,
+        prepared: Preparing,
+        payload: Bytes,
+        successor: Option<ServerId>,
+        outputs: &mut Vec<Output>,
+    ) {
+        let Preparing { asked: Waiting { origin, reads, request }, zxid, .. } = prepared;
+        let Role::Leading(leading) = &mut self.role else { return };
         self.counters.proposed += 1;
         let (xid, op, mut weight) = (request.xid, request.op, Weight::of(&payload));
-        weight.operations += reconfig::operations(request, &self.zab);
+        weight.operations += reconfig::operations(&request, &self.zab);
         weight.operations += self.prep.take_path_operations();
         leading.propose(Proposed { zxid, origin, xid, op, reads, weight });
         self.zab.propose(now.monotonic, payload, &mut self.from_zab);

@@ -26,6 +26,8 @@ pub(super) struct Books {
     pub(super) audience: Audience,
     /// Counts the batches of what the core says.
     pub(super) batch: u64,
+    /// Whether the core has told of a part of a transaction.
+    pub(super) is_amid_transaction: bool,
     /// The newest transaction the core has told of.
     pub(super) seen: Zxid,
     pub(super) serving: bool,
@@ -61,6 +63,7 @@ impl Books {
             watches: WatchTable::new(),
             audience: Audience::default(),
             batch: 0,
+            is_amid_transaction: false,
             seen: Zxid::ZERO,
             serving: false,
             leaving: false,
@@ -86,7 +89,7 @@ impl Books {
     pub(super) fn may_read(&self, tree: &DataTree) -> bool {
         let is_told = self.watches.path_count() == 0 || self.seen >= Zxid(tree.last_zxid());
         // While it does not serve, no connection has a session to read for.
-        !self.serving || (tree.mark() == self.mark && is_told)
+        !self.serving || (tree.mark() == self.mark && tree.is_whole() && is_told)
     }
 
     /// So many answers were added to the output of a connection.

@@ -5,6 +5,7 @@
 //! | `ensemble voters=3 observers=0 shards=1` | servers; none runs |
 //! | … `history-bytes=N snapshot-txns=N proposed-bytes=N sessions=N` | with these limits |
 //! | … `joiners=N` | there are more servers, and members may change |
+//! | … `piece=N`, `go-on ID…` | servers stop after so many operations; each does as many again |
 //! | `standalone` | one server without an ensemble |
 //! | `fix ID` | the server will start without `reconfigEnabled` |
 //! | `start ID…`, `crash ID…` | processes come, and go with a power cut |
@@ -108,14 +109,9 @@ impl Story {
             }
             "heal" => ensemble.heal(),
             "reset" => ensemble.reset(server_id(at(0)?)?, server_id(at(1)?)?),
-            "hand-off" => {
-                ensemble.handle(server_id(at(0)?)?, Input::HandOff);
-                ensemble.stabilize();
-            }
-            "leave" => {
-                ensemble.handle(server_id(at(0)?)?, Input::Leave);
-                ensemble.stabilize();
-            }
+            "hand-off" => tell(ensemble, ids()?, || Input::HandOff),
+            "leave" => tell(ensemble, ids()?, || Input::Leave),
+            "go-on" => tell(ensemble, ids()?, || Input::GoOn),
             "lag" => {
                 let (server, shard) = place(at(0)?)?;
                 ensemble.server(server)?.lagging.insert(shard);
@@ -171,6 +167,13 @@ impl Story {
     }
 }
 
+fn tell(ensemble: &mut Ensemble, servers: Vec<ServerId>, input: fn() -> Input) {
+    for id in servers {
+        ensemble.handle(id, input());
+        ensemble.stabilize();
+    }
+}
+
 fn words(command: &Command) -> Vec<&str> {
     let words = command.args.iter().filter_map(|argument| match argument {
         Argument::Positional(word) => Some(word.as_str()),
@@ -194,6 +197,7 @@ fn shape(arguments: &[Argument]) -> Outcome<Shape> {
         shards: usize::try_from(number("shards", 1)?)?,
         history_bytes: usize::try_from(number("history-bytes", 1 << 20)?)?,
         sessions: usize::try_from(number("sessions", 1000)?)?,
+        piece_operations: usize::try_from(number("piece", 1 << 30)?)?,
         proposed_bytes: usize::try_from(number("proposed-bytes", 1 << 20)?)?,
         snapshot_txns: u32::try_from(number("snapshot-txns", 100_000)?)?,
         snapshot_bytes: number("snapshot-bytes", u64::MAX)?,

@@ -143,6 +143,16 @@ impl Check {
         }
     }
 
+    /// A part of the next transaction is applied, and watchers are told: it must be committed.
+    pub(crate) fn on_applying(&mut self, host: usize) {
+        self.coverage.on_run(Run::Pieces);
+        let server = &self.servers[host];
+        match server.chain.get(server.applied).copied() {
+            Some(node) => self.commit(host, node),
+            None => self.fail("TotalOrder", format!("{} applies more than its log", name(host))),
+        }
+    }
+
     /// The growth of the committed log, which all servers share.
     fn commit(&mut self, host: usize, node: NodeId) {
         let len = self.histories.len(node);

@@ -48,6 +48,19 @@ impl World {
             process.routed = routed;
         }
         self.rearm(host);
+        if let Some(process) = &mut self.hosts[host].process
+            && process.core.replica().wants_to_go_on()
+            && !std::mem::replace(&mut process.will_go_on, true)
+        {
+            let at = self.after(self.shards.piece_us);
+            self.schedule_host(at, host, HostEvent::GoOn);
+        }
+    }
+
+    pub(super) fn next_piece(&mut self, host: usize) {
+        let Some(process) = &mut self.hosts[host].process else { return };
+        process.will_go_on = false;
+        self.inputs(host, vec![Input::GoOn]);
     }
 
     fn input(&mut self, host: usize, mut input: Input) {
@@ -113,6 +126,7 @@ impl World {
                 }
                 Output::Peer(_) => {}
                 Output::Shard(ShardOutput::Applied { zxid, .. }) => check.on_applied(host, *zxid),
+                Output::Shard(ShardOutput::Applying { .. }) => check.on_applying(host),
                 Output::Shard(_) => {}
                 Output::Report(Report::Became(standing)) => {
                     process.standing = *standing;
@@ -140,7 +154,9 @@ impl World {
     fn check_state(&mut self, host: usize) {
         let Some(process) = &self.hosts[host].process else { return };
         let tree = process.tree.read();
-        self.check.on_tree(host, Zxid(tree.last_zxid()), || digests(&tree));
+        if tree.is_whole() {
+            self.check.on_tree(host, Zxid(tree.last_zxid()), || digests(&tree));
+        }
         drop(tree);
         if !self.profile.is_standalone {
             let replica = process.core.replica();

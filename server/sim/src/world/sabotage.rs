@@ -323,6 +323,7 @@ impl World {
         let alter = |changes: &Changes| {
             let mut changes = changes.as_slice().to_vec();
             match self.planted {
+                Some(Planted::EarlyPiecesUntold) => changes.clear(),
                 Some(Planted::EventsLost) => changes.retain(|it| it.kind != ChangeKind::Deleted),
                 _ => {
                     for change in &mut changes {
@@ -332,11 +333,14 @@ impl World {
             }
             Changes::take(&mut changes)
         };
-        if !matches!(self.planted, Some(Planted::EventsLost | Planted::EventsLeak)) {
-            return;
-        }
         for output in outputs {
-            if let ShardOutput::Applied { changes, .. } = output {
+            if let (
+                Some(Planted::EventsLost | Planted::EventsLeak),
+                ShardOutput::Applied { changes, .. },
+            )
+            | (Some(Planted::EarlyPiecesUntold), ShardOutput::Applying { changes }) =
+                (self.planted, output)
+            {
                 *changes = alter(changes);
             }
         }

@@ -113,6 +113,7 @@ impl World {
             standing: Standing::Looking,
             started_at: self.now,
             timer_at: None,
+            will_go_on: false,
             ticks: (Millis(0), 0),
             last_report_at: self.now,
             links: std::collections::BTreeMap::new(),
@@ -267,6 +268,7 @@ impl World {
                 self.inputs(host, vec![input]);
             }
             HostEvent::Timer(at) => self.timer(host, at),
+            HostEvent::GoOn => self.next_piece(host),
             HostEvent::LogStep => self.log_step(host),
             HostEvent::SnapshotStep => self.snapshot_step(host),
             HostEvent::PrepareSegment => {

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
-use std::sync::Arc;
 
 use bytes::BytesMut;
 use jute::data::{Acl, CreateMode, StatPersisted, permission};
@@ -11,13 +10,13 @@ use jute::request::{
     SetDataRequest,
 };
 use jute::txn::{
-    CheckVersionTxn, CloseSessionTxn, CreateContainerTxn, CreateSessionTxn, CreateTxn, DeleteTxn,
-    SetAclTxn, SetDataTxn,
+    CheckVersionTxn, CreateContainerTxn, CreateSessionTxn, CreateTxn, DeleteTxn, SetAclTxn,
+    SetDataTxn,
 };
 use jute::{Decode, Encode, ErrorCode, OpCode, Reader, Text};
 
 use super::outstanding::{Outstanding, PendingNode, Place};
-use super::request::{GROWTH_BYTES_MAX, PrepRequest};
+use super::request::PrepRequest;
 use crate::acl::{self, AclList};
 use crate::digest;
 use crate::node::Owner;
@@ -25,7 +24,7 @@ use crate::path;
 use crate::tree::{DataTree, UNCOUNTED};
 
 /// Ephemeral znodes that a session may have when it creates another. All of them go at once with
-/// it, and nothing else happens meanwhile: that takes some tens of milliseconds.
+/// it, and no client is answered meanwhile: that takes some tens of milliseconds.
 const EPHEMERALS_MAX: usize = 100_000;
 
 /// The same for the bytes of their paths. Servers of Java do not get over the end of a session with
@@ -271,35 +270,6 @@ impl<'a> Desk<'a> {
         txn.encode(out);
         self.outstanding.put_session(self.request.zxid, self.request.session, true);
         Ok(())
-    }
-
-    /// Lists what goes with the session: what it owns in the tree and in what is outstanding, but
-    /// for what is about to be deleted. The session is not checked: the leader closes those that
-    /// expired, and closing twice is harmless.
-    ///
-    /// The end of a session must always succeed, so the list ends where it would be too long for
-    /// peers: all servers delete the rest of what the session owns, too, those of Java with a
-    /// warning. (They look at the list when they start from a snapshot that was written while the
-    /// session ended.)
-    pub(super) fn close_session(&mut self, out: &mut BytesMut) {
-        let PrepRequest { session, zxid, .. } = *self.request;
-        let paths = self.outstanding.end_session(self.tree, zxid, session);
-        let mut bytes = 0;
-        let listed = paths.iter().map(|path| &**path).take_while(|path| {
-            bytes += 4 + path.len();
-            bytes <= GROWTH_BYTES_MAX
-        });
-        CloseSessionTxn { paths: listed.collect() }.encode(out);
-        let parent = |path: &Arc<str>| path::parent(path).unwrap_or(path::ROOT).len();
-        // Most have the same parent, which is changed once.
-        for siblings in paths.chunk_by(|a, b| a[..parent(a)] == b[..parent(b)]) {
-            let mut parent_place = self.place(&siblings[0][..parent(&siblings[0])]);
-            if let Some(parent) = &mut parent_place.node {
-                parent.stat.pzxid = zxid;
-                parent.num_children -= i32::try_from(siblings.len()).expect("as many as children");
-                self.put(parent_place);
-            }
-        }
     }
 }
 

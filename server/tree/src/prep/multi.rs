@@ -8,51 +8,82 @@
 
 use bytes::{BufMut, BytesMut};
 use jute::data::CreateMode;
-use jute::multi::{MultiOp, MultiRequest};
+use jute::multi::MultiOp;
 use jute::request::{CreateRequest, CreateTtlRequest};
 use jute::txn::{MultiMember, Txn, TxnHeader};
-use jute::{Decode, Encode, ErrorCode, OpCode, Reader};
+use jute::{Encode, ErrorCode, OpCode, Reader};
 
 use super::desk::Desk;
 use super::outstanding::Outstanding;
-use super::request::{GROWTH_BYTES_MAX, PrepRequest};
+use super::request::{GROWTH_BYTES_MAX, PrepRequest, set_count, set_length};
+use crate::budget::Budget;
 use crate::tree::DataTree;
 
-/// Decides a multi and writes its transaction behind the header in `out`. A failed member is no
-/// error here.
-pub(super) fn decide(
-    outstanding: &mut Outstanding,
-    tree: &DataTree,
-    request: &PrepRequest<'_>,
-    out: &mut BytesMut,
-) -> Result<(), ErrorCode> {
-    let multi = MultiRequest::decode(&mut Reader::new(request.body));
-    let ops = multi.map_err(|_| ErrorCode::MarshallingError)?.ops;
-    if !ops.iter().all(is_readable) {
-        return Err(ErrorCode::MarshallingError);
+/// How far it is decided.
+#[derive(Debug, Default)]
+pub(super) struct Multi {
+    /// Where the next member begins in the request, and how many are before it.
+    offset: usize,
+    count: usize,
+    /// See [`Desk::effort`].
+    effort: usize,
+    /// The member that failed, and why.
+    failed: Option<(usize, ErrorCode)>,
+}
+
+impl Multi {
+    /// `out` has the header.
+    pub(super) fn new(outstanding: &mut Outstanding, out: &mut BytesMut) -> Self {
+        outstanding.begin();
+        out.put_i32(0);
+        Self::default()
     }
-    let ops: Vec<_> = ops.into_iter().map(without_needless_ttl).collect();
-    outstanding.begin();
-    out.put_i32(length(ops.len()));
-    let mut desk = Desk { outstanding, tree, request, effort: 0 };
-    for (index, op) in ops.iter().enumerate() {
-        let decided = desk.decide_member(op, out).and_then(|()| {
-            // Nothing but ACLs can grow so much: `auth` stands for all that was proved.
-            let fits = out.len() <= request.body.len() + GROWTH_BYTES_MAX;
-            if fits { Ok(()) } else { Err(ErrorCode::InvalidAcl) }
-        });
-        if let Err(code) = decided {
-            desk.outstanding.take_back();
-            if code == ErrorCode::MarshallingError {
-                return Err(code);
+
+    /// Decides a piece; `None` when more follow. A failed member is no error here.
+    pub(super) fn go_on(
+        &mut self,
+        outstanding: &mut Outstanding,
+        tree: &DataTree,
+        request: &PrepRequest<'_>,
+        budget: &mut Budget,
+        out: &mut BytesMut,
+    ) -> Option<Result<(), ErrorCode>> {
+        let mut desk = Desk { outstanding, tree, request, effort: self.effort };
+        while let Some((op, bytes)) = self.next(request.body) {
+            if budget.is_spent() {
+                self.effort = desk.effort;
+                return None;
             }
-            out.truncate(TxnHeader::SIZE);
-            failed(index, ops.len(), code).encode(out);
-            return Ok(());
+            budget.spend(bytes);
+            if self.failed.is_none() {
+                self.failed = desk.decide_member(&op, out).err().map(|code| (self.count, code));
+            }
+            self.offset += bytes;
+            self.count += 1;
         }
+        match self.failed {
+            None => outstanding.keep(),
+            Some(_) if !outstanding.take_back(budget) => return None,
+            Some((_, code @ ErrorCode::MarshallingError)) => return Some(Err(code)),
+            Some((index, code)) => {
+                out.truncate(TxnHeader::SIZE + 4);
+                (0..self.count).for_each(|at| failed(at, index, code).encode(out));
+            }
+        }
+        set_count(out, self.count);
+        Some(Ok(()))
     }
-    desk.outstanding.keep();
-    Ok(())
+
+    /// The next member with its length. Those behind one that failed must be readable too.
+    fn next<'a>(&mut self, body: &'a [u8]) -> Option<(MultiOp<'a>, usize)> {
+        let mut reader = Reader::new(&body[self.offset..]);
+        let op = MultiOp::decode_next(&mut reader).transpose()?.ok().filter(is_readable);
+        if op.is_none() {
+            self.failed = Some((self.count, ErrorCode::MarshallingError));
+            self.offset = body.len();
+        }
+        Some((without_needless_ttl(op?), reader.offset()))
+    }
 }
 
 /// Java cannot read a multi with reads in it, with a null path, or with a create that has no ACL or
@@ -118,24 +149,20 @@ impl<'a> Desk<'a> {
                 return Err(ErrorCode::MarshallingError);
             }
         }
-        let written = length(out.len() - length_at - 4);
-        out[length_at..length_at + 4].copy_from_slice(&written.to_be_bytes());
-        Ok(())
+        let written = out.len() - length_at - 4;
+        set_length(&mut out[length_at..], written);
+        // Nothing but ACLs can grow so much: `auth` stands for all that was proved.
+        let fits = out.len() <= self.request.body.len() + GROWTH_BYTES_MAX;
+        if fits { Ok(()) } else { Err(ErrorCode::InvalidAcl) }
     }
 }
 
-fn failed(index: usize, count: usize, code: ErrorCode) -> Vec<MultiMember<'static>> {
-    let member = |at: usize| {
-        let code = match at.cmp(&index) {
-            std::cmp::Ordering::Less => 0,
-            std::cmp::Ordering::Equal => code.code(),
-            std::cmp::Ordering::Greater => ErrorCode::RuntimeInconsistency.code(),
-        };
-        MultiMember { op: jute::OpCode::Error, txn: Txn::Error { code } }
+/// The member `at` of a multi that has failed at `index`.
+fn failed(at: usize, index: usize, code: ErrorCode) -> MultiMember<'static> {
+    let code = match at.cmp(&index) {
+        std::cmp::Ordering::Less => 0,
+        std::cmp::Ordering::Equal => code.code(),
+        std::cmp::Ordering::Greater => ErrorCode::RuntimeInconsistency.code(),
     };
-    (0..count).map(member).collect()
-}
-
-fn length(length: usize) -> i32 {
-    i32::try_from(length).expect("a frame is shorter than 2 GiB")
+    MultiMember { op: OpCode::Error, txn: Txn::Error { code } }
 }

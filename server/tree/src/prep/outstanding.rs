@@ -16,6 +16,7 @@ use hashbrown::{HashMap, HashTable};
 use jute::data::StatPersisted;
 
 use crate::acl::AclList;
+use crate::budget::Budget;
 use crate::digest;
 use crate::node::Owner;
 use crate::tree::DataTree;
@@ -93,18 +94,8 @@ enum Subject {
 /// What was before a decision, to take it back.
 #[derive(Debug)]
 struct Undo {
-    path: Arc<str>,
-    hash: u64,
-    before: Option<Decision>,
+    before: Option<Box<Decision>>,
     digest: Option<u64>,
-}
-
-/// Decisions about znodes that may have to be taken back.
-#[derive(Debug)]
-struct Group {
-    undo: Vec<Undo>,
-    /// Length of `order` before the first of them.
-    order_len: usize,
 }
 
 #[derive(Debug, Default)]
@@ -120,8 +111,10 @@ pub(super) struct Outstanding {
     order: VecDeque<(i64, Subject)>,
     /// The digest after the last decision; absent when nothing is outstanding.
     digest: Option<u64>,
-    /// Present between `begin` and `keep` or `take_back`.
-    group: Option<Group>,
+    /// The last zxid in the tree.
+    pub(super) applied: i64,
+    /// Of the newest decisions, between `begin` and `keep` or `take_back`.
+    group: Option<Vec<Undo>>,
     /// See [`Prep::take_path_operations`](super::Prep::take_path_operations).
     pub(super) path_operations: usize,
 }
@@ -166,36 +159,48 @@ impl Outstanding {
         }
     }
 
-    /// Notes that a session is ended by the transaction `zxid`, and its znodes deleted. Their
-    /// paths, in order; their parents are left to the caller.
-    pub(super) fn end_session(
+    /// The first path behind `after` that a session owns, here or in the tree.
+    pub(super) fn next_ephemeral(
+        &self,
+        tree: &DataTree,
+        session: i64,
+        after: &str,
+    ) -> Option<Arc<str>> {
+        // Those up to `after` are deleted, and so not among them.
+        let pending = self.owned.range((session, Arc::default())..).next();
+        let pending = pending.filter(|(owner, _)| *owner == session).map(|(_, path)| path);
+        let applied = tree.ephemerals_from(session, after).find(|path| ***path != *after);
+        // Else it goes with the end that is decided already.
+        let applied = applied.filter(|_| !self.ended.contains_key(&session));
+        pending.into_iter().chain(applied).min().cloned()
+    }
+
+    /// Notes that such a znode goes with the end of its session; its parent is left to the caller.
+    /// False when it will have gone before.
+    pub(super) fn delete_ephemeral(
         &mut self,
         tree: &DataTree,
         zxid: i64,
         session: i64,
-    ) -> Vec<Arc<str>> {
-        let pending = self.owned.range((session, Arc::from(""))..);
-        let pending = pending.take_while(|(owner, _)| *owner == session);
-        let mut paths: Vec<_> = pending.map(|(_, path)| path.clone()).collect();
-        for path in &paths {
-            self.put(tree, zxid, Place { node: None, ..self.place(tree, path) });
-        }
-        // Else what it has in the tree goes with the end that is decided already.
-        if self.ended.insert(session, zxid).is_none() {
-            for path in tree.ephemerals_of(session) {
-                let hash = tree.nodes.hash(path);
-                if self.nodes.find(hash, |it| it.path == *path).is_none() {
-                    let node = tree.nodes.get_hashed(hash, path).expect("an ephemeral is a znode");
-                    self.digest = Some(digest::exchange(self.digest(tree), node.term, 0));
-                    self.path_operations += operations_of(path);
-                    paths.push(path.clone());
-                }
+        path: &str,
+    ) -> bool {
+        let hash = tree.nodes.hash(path);
+        match self.nodes.find(hash, |it| *it.path == *path) {
+            Some(decision) if decision.session() != Some(session) => return false,
+            Some(_) => self.put(tree, zxid, Place { node: None, ..self.place(tree, path) }),
+            None => {
+                let node = tree.nodes.get_hashed(hash, path).expect("an ephemeral is a znode");
+                self.digest = Some(digest::exchange(self.digest(tree), node.term, 0));
+                self.path_operations += operations_of(path);
             }
         }
+        true
+    }
+
+    /// Notes that a session is ended by the transaction `zxid`, after all its znodes.
+    pub(super) fn end_session(&mut self, zxid: i64, session: i64) {
+        self.ended.insert(session, zxid);
         self.put_session(zxid, session, false);
-        // Both parts are in order, which this sort makes use of.
-        paths.sort();
-        paths
     }
 
     /// Notes that the znode at `place` will be what it says there after the transaction `zxid`; no
@@ -208,10 +213,14 @@ impl Outstanding {
         let path = shared.unwrap_or_else(|| path.into());
         let decision = Decision { path: path.clone(), hash, zxid, node, term };
         let before = self.replace(&path, hash, Some(decision));
-        if let Some(group) = &mut self.group {
-            group.undo.push(Undo { path: path.clone(), hash, before, digest: self.digest });
+        let digest = self.digest.replace(digest);
+        // Once for the parent of many.
+        if before.as_ref().is_some_and(|it| it.zxid == zxid) {
+            return;
         }
-        self.digest = Some(digest);
+        if let Some(group) = &mut self.group {
+            group.push(Undo { before: before.map(Box::new), digest });
+        }
         self.order.push_back((zxid, Subject::Node { path, hash }));
     }
 
@@ -223,7 +232,7 @@ impl Outstanding {
 
     /// Starts a group of decisions about znodes that may have to be taken back.
     pub(super) fn begin(&mut self) {
-        self.group = Some(Group { undo: Vec::new(), order_len: self.order.len() });
+        self.group = Some(Vec::new());
     }
 
     /// The group stands.
@@ -231,19 +240,33 @@ impl Outstanding {
         self.group = None;
     }
 
-    /// Takes back all decisions of the group.
-    pub(super) fn take_back(&mut self) {
-        let Some(group) = self.group.take() else { return };
-        for Undo { path, hash, before, digest } in group.undo.into_iter().rev() {
-            self.replace(&path, hash, before);
+    /// Takes back decisions of the group, newest first; true when all are.
+    pub(super) fn take_back(&mut self, budget: &mut Budget) -> bool {
+        while let Some(Undo { before, digest }) = self.group.as_mut().and_then(Vec::pop) {
+            let Some((_, Subject::Node { path, hash })) = self.order.pop_back() else {
+                unreachable!("a group is about znodes, and nothing is decided beside it")
+            };
+            self.replace(&path, hash, before.map(|it| *it));
             self.digest = digest;
+            budget.spend(0);
+            if budget.is_spent() {
+                return false;
+            }
         }
-        self.order.truncate(group.order_len);
+        self.group = None;
+        true
     }
 
-    /// Forgets the decisions up to `zxid`: the tree shows them.
-    pub(super) fn applied(&mut self, zxid: i64) {
-        while let Some((decided, subject)) = self.order.pop_front_if(|(it, _)| *it <= zxid) {
+    /// Whether it has no decision that the tree shows. Such a one does no harm.
+    pub(super) fn is_tidy(&self) -> bool {
+        self.order.front().is_none_or(|(decided, _)| *decided > self.applied)
+    }
+
+    /// Forgets so many of those at most.
+    pub(super) fn tidy(&mut self, most: usize) {
+        for _ in 0..most {
+            let first = self.order.pop_front_if(|(decided, _)| *decided <= self.applied);
+            let Some((decided, subject)) = first else { break };
             match subject {
                 Subject::Node { path, hash } => self.forget(&path, hash, decided),
                 Subject::Session(session) => {

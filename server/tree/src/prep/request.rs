@@ -40,3 +40,14 @@ impl PrepRequest<'_> {
         }
     }
 }
+
+/// Fills in the length of the list that follows the header of `transaction`.
+pub(super) fn set_count(transaction: &mut [u8], count: usize) {
+    set_length(&mut transaction[TxnHeader::SIZE..], count);
+}
+
+/// Fills in a length at the beginning of `out`.
+pub(super) fn set_length(out: &mut [u8], length: usize) {
+    let length = i32::try_from(length).expect("a frame is shorter than 2 GiB");
+    out[..4].copy_from_slice(&length.to_be_bytes());
+}

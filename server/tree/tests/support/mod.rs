@@ -16,7 +16,8 @@ use jute::request::{
 use jute::txn::decode_log_payload;
 use jute::{Encode, OpCode, OwnedId};
 use tree::{
-    AclList, ApplyMode, DataTree, Prep, PrepRequest, TreeReader, TreeWriter, TxnResult, WatchTable,
+    AclList, ApplyMode, Applying, Budget, DataTree, Prep, PrepRequest, TreeReader, TreeWriter,
+    TxnResult, WatchTable,
 };
 
 pub struct Server {
@@ -47,6 +48,11 @@ impl Default for Server {
     }
 }
 
+/// What comes of work that is cut after every other operation.
+fn in_pieces<T>(mut piece: impl FnMut(&mut Budget) -> Option<T>) -> T {
+    std::iter::repeat_with(|| piece(&mut Budget::new(2))).flatten().next().unwrap()
+}
+
 impl Server {
     /// Decides a request; its transaction stays pending.
     pub fn prepare(&mut self, session: i64, op: OpCode, body: &[u8]) -> Bytes {
@@ -61,7 +67,7 @@ impl Server {
             zxid: self.zxid,
             time_ms: self.now_ms,
         };
-        let payload = self.prep.prepare(&self.tree, &request);
+        let payload = in_pieces(|budget| self.prep.prepare_some(&self.tree, &request, budget));
         self.pending.push_back(payload.clone());
         payload
     }
@@ -72,8 +78,14 @@ impl Server {
         let decoded = decode_log_payload(&payload).unwrap();
         let mut changes = Vec::new();
         let (header, txn) = (decoded.header, decoded.txn);
-        let result = self.tree.apply(&header, &txn, ApplyMode::Live, &mut changes);
+        let result = if Applying::is_for(header.op) {
+            let mut applying = Applying::new(payload.clone()).unwrap();
+            in_pieces(|budget| applying.go_on(&mut self.tree, budget, &mut changes).unwrap())
+        } else {
+            self.tree.apply(&header, &txn, ApplyMode::Live, &mut changes)
+        };
         self.prep.applied(header.zxid);
+        self.prep.tidy(&mut Budget::new(usize::MAX));
         if let Some(digest) = decoded.digest {
             assert_eq!(digest.digest, self.tree.digest(), "digest of {header:?} {txn:?}");
         }

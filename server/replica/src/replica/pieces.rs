@@ -1,0 +1,124 @@
+//! Work on the tree is done in pieces, so that peers are heard in between, whatever clients ask:
+//! to apply what is committed, and at a leader to prepare what is asked.
+//!
+//! Most of it is done as it comes. When the budget is spent the rest waits, and the replica asks
+//! for [`Input::GoOn`](crate::Input::GoOn). To everybody else, what is delivered and not applied
+//! yet is like what is committed and not on the own disk yet.
+
+use bytes::Bytes;
+use jute::DecodeError;
+use jute::txn::{decode_log_payload, op_of};
+use tree::{ApplyMode, Applying, Budget};
+use zab::Zxid;
+
+use super::{Replica, Role};
+use crate::io::{Changes, Now, Output, ShardOutput};
+
+impl Replica {
+    /// Whether work may be waiting for [`Input::GoOn`](crate::Input::GoOn).
+    #[must_use]
+    pub fn wants_to_go_on(&self) -> bool {
+        self.budget.is_spent()
+    }
+
+    /// Whether a transaction is applied in part. No shard reads the tree until all of it is.
+    #[must_use]
+    pub fn is_amid_transaction(&self) -> bool {
+        self.applying.is_some()
+    }
+
+    /// What one piece may take. Each transaction gets one of its own, so a small one is not cut.
+    pub(super) fn piece(&self) -> Budget {
+        Budget::new(self.config.piece_operations)
+    }
+
+    /// Does what waits for a new budget.
+    pub(super) fn go_on(&mut self, now: Now, outputs: &mut Vec<Output>) {
+        self.budget = self.piece();
+        while !self.budget.is_spent() && self.apply_next(now, outputs) {}
+        self.prep.tidy(&mut self.budget);
+    }
+
+    /// Takes a committed transaction.
+    pub(super) fn deliver(
+        &mut self,
+        now: Now,
+        zxid: Zxid,
+        payload: Bytes,
+        outputs: &mut Vec<Output>,
+    ) {
+        // Who does not serve yet has nothing to do but catch up.
+        if !self.budget.is_spent() || matches!(self.role, Role::Looking) {
+            return self.apply(now, zxid, payload, outputs);
+        }
+        self.unapplied_bytes += payload.len();
+        self.unapplied.push_back((zxid, payload));
+        // A learner that is slower than its leader must not hear it faster than it applies.
+        while self.unapplied_bytes > self.config.proposed_bytes_max {
+            self.apply_next(now, outputs);
+        }
+    }
+
+    /// Applies all that was delivered, however long it takes.
+    pub(super) fn catch_up(&mut self, now: Now, outputs: &mut Vec<Output>) {
+        while self.apply_next(now, outputs) {}
+    }
+
+    /// False when nothing waits.
+    fn apply_next(&mut self, now: Now, outputs: &mut Vec<Output>) -> bool {
+        if let Some(applying) = self.applying.take() {
+            self.apply_piece(now, applying, outputs);
+            // Also after the last piece: reads have waited for it.
+            self.budget.give_up();
+        } else if let Some((zxid, payload)) = self.unapplied.pop_front() {
+            self.unapplied_bytes -= payload.len();
+            self.apply(now, zxid, payload, outputs);
+        } else {
+            return false;
+        }
+        true
+    }
+
+    /// Applies a transaction, or its first piece.
+    fn apply(&mut self, now: Now, zxid: Zxid, payload: Bytes, outputs: &mut Vec<Output>) {
+        self.logged_since_snapshot += payload.len() as u64;
+        self.budget.spend(payload.len());
+        // Before it serves, a server may be handed transactions that a fuzzy snapshot already
+        // holds.
+        let mode = match self.role {
+            Role::Looking => ApplyMode::Replay,
+            Role::Leading(_) | Role::Learning(_) => ApplyMode::Live,
+        };
+        if mode == ApplyMode::Live && op_of(&payload).is_some_and(Applying::is_for) {
+            let applying = committed(zxid, Applying::new(payload));
+            self.before_applying(&applying.header(), zxid, outputs);
+            return self.apply_piece(now, applying, outputs);
+        }
+        let decoded = committed(zxid, decode_log_payload(&payload));
+        self.before_applying(&decoded.header, zxid, outputs);
+        let result =
+            self.tree.write().apply(&decoded.header, &decoded.txn, mode, &mut self.changes);
+        self.after_applying(now, &decoded.header, result, outputs);
+    }
+
+    fn apply_piece(&mut self, now: Now, mut applying: Applying, outputs: &mut Vec<Output>) {
+        let (header, mut piece) = (applying.header(), self.piece());
+        let result = applying.go_on(&mut self.tree.write(), &mut piece, &mut self.changes);
+        self.budget.add(piece);
+        let Some(result) = committed(Zxid(header.zxid), result) else {
+            self.applying = Some(applying);
+            let changes = Changes::take(&mut self.changes);
+            return outputs.push(Output::Shard(ShardOutput::Applying { changes }));
+        };
+        self.after_applying(now, &header, result, outputs);
+        while let Some(session) = self.refused_meanwhile.pop_first() {
+            self.answer_refused(session, outputs);
+        }
+    }
+}
+
+fn committed<T>(zxid: Zxid, read: Result<T, DecodeError>) -> T {
+    read.unwrap_or_else(|error| {
+        panic!("transaction {zxid} was committed and cannot be read: {error}")
+    })
+}
