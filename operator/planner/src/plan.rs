@@ -157,7 +157,8 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
     let mut draft = Draft::default();
     let desired = &pods::checked(desired);
     let is_or_may_be = desired.mode != Mode::Paused || matches!(inventory.record, Ok(Some(_)));
-    let Some(founded) = founding::plan(desired, inventory, &mut draft).filter(|_| is_or_may_be)
+    let Some(founded) =
+        founding::plan(desired, inventory, &mut draft).filter(|it| is_or_may_be || it.formed)
     else {
         let (_, memory) = memory.take_in(desired, &[], None, clock.uptime);
         return not_founded(desired, inventory, draft, memory);

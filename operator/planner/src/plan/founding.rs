@@ -251,7 +251,8 @@ fn found(desired: &Desired, inventory: &Inventory, draft: &mut Draft) -> Option<
     let recorded = &inventory.recorded;
     let marked = volumes.iter().filter(|(_, volume)| volume.is_of_member() && !volume.terminating);
     let marked: BTreeMap<&String, &Volume> = marked.collect();
-    let begins = !recorded.bootstrapped && marked.is_empty();
+    let has_served = revisions::written_down(desired, inventory).is_some();
+    let begins = !recorded.bootstrapped && marked.is_empty() && !has_served;
     if let Some(sentence) = is_going(volumes, inventory).filter(|_| begins) {
         // Pods of our own may hold what is to go. None of those that run is touched.
         let runs = |pod: &Pod| pod.process == Process::Running;
@@ -266,7 +267,7 @@ fn found(desired: &Desired, inventory: &Inventory, draft: &mut Draft) -> Option<
     let sets = delete_sets(desired, inventory);
     let mut reports = inventory.seen.reports.values().flatten();
     let serves = !sets.is_empty() && reports.any(ServerReport::has_formed);
-    let formed = recorded.bootstrapped || !marked.is_empty() || serves;
+    let formed = !begins || serves;
     let id = recorded
         .ensemble_id
         .clone()

@@ -31,13 +31,15 @@ pub fn good_revisions<'a>(
     inventory: &'a Inventory,
 ) -> impl Iterator<Item = &'a str> {
     let volumes = inventory.seen.volumes.iter().flatten().filter(|(_, it)| it.is_of_member());
-    volumes.filter_map(|(_, volume)| last_good(desired, volume))
+    // What was good under an earlier resource went with it, unless that left its objects behind.
+    let is_inherited = inventory.record.iter().flatten().any(|record| record.version.is_orphan);
+    let marks = volumes.filter_map(|(_, volume)| last_good(volume));
+    marks.filter(move |(uid, _)| is_inherited || *uid == desired.uid).map(|(_, name)| name)
 }
 
-/// What was good under an earlier resource went with it.
-fn last_good<'a>(desired: &Desired, volume: &'a Volume) -> Option<&'a str> {
-    let (uid, name) = volume.annotations.get(names::LAST_GOOD_ANNOTATION)?.split_once('/')?;
-    (uid == desired.uid).then_some(name)
+/// The UID of a resource, and the revision that was good under it.
+fn last_good(volume: &Volume) -> Option<(&str, &str)> {
+    volume.annotations.get(names::LAST_GOOD_ANNOTATION)?.split_once('/')
 }
 
 /// Marks the volumes of the members of `ensemble` that are not marked as theirs, or lack `marks`.
@@ -81,7 +83,7 @@ fn unmarked<'a>(
         let marked = volume.ensemble_id.as_ref() == Some(&ensemble.id)
             && volume.member_id == Some(member.id.0)
             && volume.left.is_none()
-            && last_good(desired, volume) == marks.last_good
+            && last_good(volume) == marks.last_good.map(|name| (desired.uid.as_str(), name))
             && volume.voters.as_ref().map(|it| &it.voters) == marks.voting.map(|it| &it.voters);
         (!marked).then_some((name, volume, member))
     })

@@ -79,7 +79,7 @@ pub fn plan(scene: &Scene<'_>, rolling: &Rolling, decided: Decided, draft: &mut 
             Some(noted) => *good == &rolling.target && *good != noted,
             None => true,
         };
-        if let Some(good) = rolling.last_good.as_ref().filter(is_news) {
+        if let Some(good) = rolling.stored_good.as_ref().filter(is_news) {
             purposes.push(format!("note that revision {good} is good"));
             table.last_good = Some(good.clone());
         }

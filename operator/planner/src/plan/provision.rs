@@ -289,7 +289,7 @@ fn remove_old_revisions(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft)
     used.extend(objects.values().filter_map(|live| template_revision(live).map(str::to_owned)));
     used.insert(rolling.target.clone());
     used.extend(rolling.templates.values().map(|revision| revision.name().to_owned()));
-    used.extend(rolling.last_good.clone());
+    used.extend(rolling.stored_good.clone());
     used.extend(marking::good_revisions(scene.desired, inventory).map(str::to_owned));
     for (_, stored) in revisions.iter().filter(|(hash, _)| !used.contains(*hash)) {
         let key = ObjectKey { kind: Kind::ConfigMap, name: stored.name.clone() };

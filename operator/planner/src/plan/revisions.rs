@@ -15,6 +15,8 @@ pub struct LastGood {
     pub name: Option<String>,
     /// It, if it is left anywhere.
     pub revision: Option<Revision>,
+    /// The name that it was found under, before zones came or went.
+    pub found: Option<String>,
 }
 
 impl LastGood {
@@ -25,7 +27,7 @@ impl LastGood {
         let serving = || most_frequent(serving.filter_map(revision_of)).map(str::to_owned);
         let name = written_down(desired, inventory).or_else(serving);
         let revision = name.as_ref().and_then(|name| inventory.revision(name));
-        Self { name, revision }
+        Self { found: name.clone(), name, revision }
     }
 
     /// `desired` with what was filled in for the image then, and not what this operator would
@@ -98,7 +100,7 @@ impl LastGood {
         };
         let values = target.placement.values.iter().map(value).collect();
         let revision = good.with_placement(Placement { topology_key, values });
-        Self { name: Some(revision.name().to_owned()), revision: Some(revision) }
+        Self { name: Some(revision.name().to_owned()), revision: Some(revision), ..self }
     }
 
     /// Names the revisions of the pods as [`Self::equal`] does.

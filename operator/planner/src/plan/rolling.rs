@@ -26,6 +26,9 @@ pub struct Rolling {
     pub recorded: Option<RolloutStatus>,
     /// The last revision that all servers ran in good health.
     pub last_good: Option<String>,
+    /// What is written down for it. With other zones it has another name, which leads nowhere
+    /// before a revision is stored under it.
+    pub stored_good: Option<String>,
     /// Servers whose pods run the target.
     pub updated: BTreeSet<ServerId>,
     /// Servers whose pods run another revision.
@@ -51,6 +54,7 @@ impl Rolling {
             target: String::new(),
             recorded: None,
             last_good: None,
+            stored_good: None,
             updated: BTreeSet::new(),
             stale: BTreeSet::new(),
             phase: Phase::Founding,
@@ -98,5 +102,7 @@ pub fn assess(scene: &Scene<'_>) -> Rolling {
         false => templates::proven(scene),
     };
     let recorded = scene.recorded_rollout().cloned();
-    Rolling { target, recorded, last_good, updated, stale, phase, next, templates }
+    let stored_good = last_good.clone().filter(|name| scene.inventory.revision(name).is_some());
+    let stored_good = stored_good.or_else(|| scene.last_good.found.clone());
+    Rolling { target, recorded, last_good, stored_good, updated, stale, phase, next, templates }
 }

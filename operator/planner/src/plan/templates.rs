@@ -36,12 +36,7 @@ pub fn proven(scene: &Scene<'_>) -> Templates {
         || (scene.desired.mode == Mode::Running && formed < majority(scene.servers.len()));
     let zones = scene.ensemble.zones().into_iter();
     let zones = zones.filter(|zone| is_known || live_template(scene, &zone.name).is_none());
-    // A pod without a place could be bound to any.
-    let has_place = |zone: &ZoneVoters| match &zone.name {
-        Some(name) => scene.target.placement.values.contains_key(name),
-        None => true,
-    };
-    let zones = zones.filter(has_place);
+    let zones = zones.filter(|zone| has_place(scene, zone));
     zones.map(|zone| (zone.name, scene.target.clone())).collect()
 }
 
@@ -57,8 +52,13 @@ pub fn unproven(scene: &Scene<'_>, next: &BTreeSet<ServerId>, halted: bool) -> T
         // that is gone too must be made from something.
         good.clone().or_else(|| live_template(scene, &zone.name).is_none().then(|| target.clone()))
     };
-    let zones = scene.ensemble.zones().into_iter();
+    let zones = scene.ensemble.zones().into_iter().filter(|zone| has_place(scene, zone));
     zones.filter_map(|zone| Some((zone.name.clone(), revision(&zone)?))).collect()
+}
+
+/// A pod without a place could be bound to any.
+fn has_place(scene: &Scene<'_>, zone: &ZoneVoters) -> bool {
+    zone.name.as_ref().is_none_or(|name| scene.target.placement.values.contains_key(name))
 }
 
 fn makes_target(scene: &Scene<'_>, zone: &ZoneVoters, next: &BTreeSet<ServerId>) -> bool {
@@ -97,10 +97,7 @@ fn makes_target(scene: &Scene<'_>, zone: &ZoneVoters, next: &BTreeSet<ServerId>)
     // without a leader it is not known who is next.
     let wait = next.is_empty() && scene.view.led().is_none();
     let names_target = |zone: &ZoneName| live_template(scene, zone) == Some(target);
-    if here.iter().any(|server| is_between(scene, server)) {
-        return names_target(&zone.name);
-    }
-    if wait || is_coming(scene) {
+    if wait || is_coming(scene) || here.iter().any(|server| is_between(scene, server)) {
         // One set at most: an edit during the founding has reached all of them.
         let mut others = scene.servers.iter().filter(|server| server.member.zone != zone.name);
         let would_get = |server: &Server| !server.runs(target) && names_target(&server.member.zone);

@@ -48,7 +48,7 @@ pub(super) fn status(
         target: rolling.target.clone(),
         asked: found.desired.servers.asked(),
         updated: i32::try_from(rolling.updated.len()).unwrap_or(i32::MAX),
-        last_good: rolling.last_good.clone(),
+        last_good: rolling.stored_good.clone(),
         halted_revision: halt.map(|_| rolling.target.clone()),
         halted_cause: halt.map(|halt| halt.cause),
         halted_reason: halt.map(|halt| halt.why.clone()),

@@ -3,8 +3,8 @@
 use planner::crd::spec::Mode;
 
 use crate::happenings::Happening::{
-    self, ActOnMixedLook, ActOnOldLook, Blind, Crash, Delete, Forget, Hide, Image, Look, Maintain,
-    Nonce, Pass, Pool, Voters, Wipe, Zones,
+    self, ActOnMixedLook, ActOnOldLook, Blind, Crash, Delete, Forget, ForgetRecord, Hide, Image,
+    Log, Look, Maintain, Nonce, Pass, Pool, Voters, Wipe, Zones,
 };
 use crate::properties::{replay, try_bad_image};
 use crate::world::Hidden;
@@ -102,4 +102,15 @@ fn zones_change_while_an_ensemble_is_stopped_that_nobody_saw_serve() {
     let look = |seconds| ActOnMixedLook(seconds, vec![Hidden::Volumes]);
     let stopped = [Blind(true), PLAN, Maintain(Mode::Stopped), Pass(4), PLAN, look(1)];
     replay(3, &[&stopped[..], &[Forget(2), Zones(&["a", "d", "c"]), look(3)]].concat());
+}
+
+#[test]
+fn only_the_table_says_that_it_has_served() {
+    replay(1, &[PLAN, Pass(4), Delete(0), PLAN, ForgetRecord, Log(true)]);
+}
+
+#[test]
+fn bad_image_and_a_short_stop_before_anything_runs() {
+    let (stop, start) = (Maintain(Mode::Stopped), Maintain(Mode::Running));
+    replay(3, &[PLAN, Image(0), Pass(2), PLAN, stop, PLAN, start, Pass(2), PLAN, Pass(5)]);
 }

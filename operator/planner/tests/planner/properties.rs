@@ -327,7 +327,7 @@ fn ask(world: &mut World, edit: &Happening) {
 fn came_right(story: &mut Story) -> Result<(), TestCaseError> {
     let (plan, _) = story.world.reconcile(usize::MAX);
     prop_assert_eq!(&plan.steps, &vec![], "{:?}", plan.report);
-    prop_assert_eq!(&plan.report.waits, &vec![], "{:?}", story.world.status());
+    prop_assert_eq!(&plan.report.waits, &vec![]);
     let status = story.world.status();
     let ready = status.conditions.iter().find(|condition| condition.type_ == "Ready").unwrap();
     prop_assert_eq!(&ready.status, "True", "{}", ready.message);
@@ -484,7 +484,9 @@ proptest! {
 /// Tells a history that a property has found.
 pub(crate) fn replay(voters: i32, happenings: &[Happening]) {
     let mut story = Story::new(voters);
+    story.world.is_traced = true;
     for happening in happenings {
+        println!("{happening:?}");
         story.happens(happening);
     }
     story.calm();

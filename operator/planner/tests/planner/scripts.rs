@@ -265,6 +265,7 @@ fn trouble(
         "orphan" => {
             world.memory = Memory::default();
             world.cluster.status = None;
+            world.cluster.metadata.uid = Some(world.next_uid());
             for key in world.objects.keys().cloned().collect::<Vec<_>>() {
                 world.change(&key, |object| object["metadata"]["ownerReferences"] = json!([]));
             }

@@ -100,6 +100,8 @@ pub(crate) struct World {
     /// Whether the operator dies after each step, before it writes the status, and is started
     /// again.
     pub(crate) is_mortal: bool,
+    /// Whether what is done and waited for is printed.
+    pub(crate) is_traced: bool,
     /// When the operator moved leadership last, as far as the table of members may say it.
     pub(crate) leader_moved: Option<i64>,
     /// The last revision that all servers have run in good health.
@@ -147,6 +149,7 @@ impl World {
             blind: false,
             memory: Memory::default(),
             is_mortal: false,
+            is_traced: false,
             leader_moved: None,
             proven: None,
             violation: None,
@@ -239,6 +242,10 @@ impl World {
         let leaves_nothing = plan.steps.iter().take_while(|step| matches!(step, Step::Write(_)));
         let limit = if self.is_mortal { limit.min(leaves_nothing.count() + 1) } else { limit };
         let outcome = self.carry_out(&plan.steps, limit);
+        if self.is_traced {
+            outcome.done.iter().for_each(|step| println!("{}s {step}", self.now));
+            plan.report.waits.iter().for_each(|wait| println!("{}s   {:?}", self.now, wait.reason));
+        }
         self.observed = Default::default();
         if plan.steps.iter().all(Step::is_for_volume) {
             self.look_after_pools(&plan.report, inventory, limit);
@@ -268,7 +275,8 @@ impl World {
 
     /// The resource is deleted with all that it owns, and made anew. Pods on dead nodes stay.
     pub(crate) fn recreate(&mut self) {
-        let fresh = Self::new(serde_json::to_value(&self.cluster.spec).unwrap());
+        let mut fresh = Self::new(serde_json::to_value(&self.cluster.spec).unwrap());
+        fresh.cluster.metadata.uid = Some(self.next_uid());
         let (volumes, now) = (self.volumes.clone(), self.now);
         let mut servers = self.servers.clone();
         servers.running.clear();
@@ -281,6 +289,11 @@ impl World {
         let mut pods = self.pods.clone();
         pods.retain(|_, pod| pod.gone_at == Some(i64::MAX));
         *self = Self { volumes, pods, now, servers, ..fresh };
+    }
+
+    /// The UID of the next resource of this name.
+    pub(crate) fn next_uid(&self) -> String {
+        format!("{}1", self.cluster.metadata.uid.as_ref().unwrap())
     }
 
     /// Takes a part of the status away, by its path; all of it if that is empty.

@@ -17,7 +17,7 @@ impl World {
     pub(super) fn check_pause(&mut self, step: &Step) {
         let is_harmless = match step {
             Step::Replace { .. } => true,
-            Step::Create(object) => object.key.name == "x-members",
+            Step::Create(_) => !step.is_final(),
             Step::Apply(object) => object.key.kind == Kind::StatefulSet && object.names_live(),
             _ => false,
         };

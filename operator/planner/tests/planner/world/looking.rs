@@ -22,7 +22,7 @@ impl World {
         let record = self.record().transpose();
         let table_key = key(Kind::ConfigMap, &names::members_config_map("x"));
         let table = self.objects.get(&table_key);
-        let table = table.map(|map| read(&self.read.tables, map, reading::table));
+        let table = table.map(|map| read(self, &self.read.tables, map, reading::table));
         let table = table.transpose();
         let keys = objects::keys(&desired, ensemble(&record, &table).as_ref(), former(&table));
         let objects = self.objects.iter().filter(|(key, _)| keys.contains(key));
@@ -32,8 +32,8 @@ impl World {
         let voters = || self.pods.iter().filter(|(pod, _)| !is_observer(pod));
         let volumes = self.volumes.iter();
         let volumes = volumes.filter(|(_, it)| !it.labels.contains_key(names::POOL_LABEL));
-        let revisions =
-            revisions.filter_map(|(_, map)| read(&self.read.revisions, map, reading::revision));
+        let revisions = revisions
+            .filter_map(|(_, map)| read(self, &self.read.revisions, map, reading::revision));
         let seen = Seen {
             objects: Ok(objects.map(|(key, value)| (key.clone(), value.clone())).collect()),
             revisions: Ok(revisions.collect()),
@@ -75,7 +75,7 @@ impl World {
     /// The record of the ensemble, if there is one.
     pub(super) fn record(&self) -> Option<Result<Record, Unread>> {
         let map = self.objects.get(&key(Kind::ConfigMap, &names::bootstrap_config_map("x")))?;
-        Some(read(&self.read.records, map, reading::record))
+        Some(read(self, &self.read.records, map, reading::record))
     }
 
     /// What the events of StatefulSets say.
@@ -163,6 +163,7 @@ impl World {
 
 /// What `map` holds, which is parsed once.
 fn read<T: Clone>(
+    world: &World,
     known: &RefCell<BTreeMap<String, T>>,
     map: &Value,
     parse: impl Fn(ConfigMap, &str, &str) -> T,
@@ -171,7 +172,8 @@ fn read<T: Clone>(
     if let Some(read) = known.borrow().get(version) {
         return read.clone();
     }
-    let read = parse(serde_json::from_value(map.clone()).unwrap(), "x", "cluster-1");
+    let uid = world.cluster.metadata.uid.as_ref().unwrap();
+    let read = parse(serde_json::from_value(map.clone()).unwrap(), "x", uid);
     known.borrow_mut().insert(version.to_owned(), read.clone());
     read
 }
