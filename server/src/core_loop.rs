@@ -155,9 +155,18 @@ impl CoreHandle {
 
     /// Gives work that takes long a turn in each round. Never ends.
     pub async fn keep_going(&self) {
+        let is_amid = || self.inspect(Replica::is_amid_transaction) == Some(true);
+        let (mut paused, mut was_amid) = (Instant::now(), false);
         loop {
             self.0.unfinished.notified().await;
-            tokio::task::yield_now().await;
+            let has_others = self.with(|core| core.carriers.shards.len() > 1) == Some(true);
+            if has_others && was_amid && !is_amid() && paused.elapsed() >= PAUSE_EVERY {
+                tokio::time::sleep(TURN).await;
+                paused = Instant::now();
+            } else {
+                tokio::task::yield_now().await;
+            }
+            was_amid = is_amid();
             self.change(|core| self.take_turn(core));
         }
     }
@@ -276,6 +285,10 @@ impl CoreSink for CoreHandle {
         self.inspect(Replica::may_learn).unwrap_or(true)
     }
 }
+
+/// How often the core pauses for a turn while one long transaction follows another. Else shards on
+/// other threads would seldom find the tree whole.
+const PAUSE_EVERY: Duration = Duration::from_millis(20);
 
 /// Reports taken in one batch: enough to make batches, few enough to look at sockets in between.
 const REPORTS_MAX: usize = 1024;

@@ -22,7 +22,6 @@ pub struct Config {
     pub sessions_max: usize,
     /// Bytes of proposals that a leader has on their way at most, and one more. What is asked of it
     /// beyond that waits: a majority takes what it is sent, so links never hold more for it.
-    /// As many may wait to be applied.
     pub proposed_bytes_max: usize,
     /// Operations on the tree after which the replica waits to be told to go on; at least 1.
     pub piece_operations: usize,

@@ -88,6 +88,8 @@ pub struct Replica {
     /// What was delivered behind it, and its bytes.
     unapplied: VecDeque<(Zxid, Bytes)>,
     unapplied_bytes: usize,
+    /// What the disk has reported and Zab has not been told.
+    untold: VecDeque<zab::AppendId>,
     /// Sessions with a refusal that waits for the whole tree: there may be reads before it.
     refused_meanwhile: BTreeSet<SessionId>,
     role: Role,
@@ -130,6 +132,7 @@ impl Replica {
             applying: None,
             unapplied: VecDeque::new(),
             unapplied_bytes: 0,
+            untold: VecDeque::new(),
             refused_meanwhile: BTreeSet::new(),
             config,
             zab,
@@ -157,6 +160,7 @@ impl Replica {
     /// Takes one input and says what must be done about it.
     pub fn handle(&mut self, now: Now, input: Input, outputs: &mut Vec<Output>) {
         self.take(now, input, outputs);
+        self.tell_durable(now, outputs);
         if matches!(&self.role, Role::Leading(leading) if leading.has_waiting()) {
             self.lead_in_turn(now, outputs);
         }
@@ -207,9 +211,7 @@ impl Replica {
             Input::LogRead { link, entries } => {
                 self.tell_zab(now, zab::Input::LogRead { link, entries }, outputs);
             }
-            Input::Durable { append } => {
-                self.tell_zab(now, zab::Input::Durable { append }, outputs);
-            }
+            Input::Durable { append } => self.untold.push_back(append),
             Input::EpochsSaved { epochs } => {
                 self.tell_zab(now, zab::Input::EpochsSaved { epochs }, outputs);
             }

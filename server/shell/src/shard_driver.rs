@@ -138,9 +138,15 @@ impl ShardDriver {
         self.unless_lagging(connection, standing)
     }
 
+    /// Whether a connection waits for the core's word: its silence is not its own.
+    #[must_use]
+    pub fn is_lagging(&self, connection: ConnectionId) -> bool {
+        self.lagging.contains(&connection)
+    }
+
     /// Nothing more is said to one that lags, nor taken from it.
     fn unless_lagging(&self, connection: ConnectionId, standing: Standing) -> Standing {
-        match self.lagging.contains(&connection) {
+        match self.is_lagging(connection) {
             true => Standing { has_more_to_say: false, may_receive: false, ..standing },
             false => standing,
         }
@@ -150,6 +156,8 @@ impl ShardDriver {
     /// connections, some of which may be to be closed.
     pub fn take_touched(&mut self) -> Option<Input> {
         self.shard.close_greediest();
+        // They have spoken, and are not listened to.
+        self.lagging.iter().for_each(|connection| self.shard.touch(*connection));
         self.shard.take_touched()
     }
 

@@ -98,6 +98,17 @@ fn a_connection_lags_until_the_core_has_told_of_all_the_tree_shows() {
 }
 
 #[test]
+fn a_session_lives_for_as_long_as_its_connection_lags() {
+    let mut world = World::new();
+    let reader = world.client();
+    world.tree.write().set_mark(1);
+    assert_eq!(world.look(reader, 1, "/").0, Received::Held);
+    for _ in 0..3 {
+        assert!(world.driver.take_touched().is_some());
+    }
+}
+
+#[test]
 fn a_connection_that_ends_while_it_lags_is_forgotten() {
     let mut world = World::new();
     let (watcher, reader) = (world.client(), world.client());

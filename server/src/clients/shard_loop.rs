@@ -168,6 +168,12 @@ impl<C: CoreSink> ShardLoop<C> {
         self.0.driver.borrow().standing(connection)
     }
 
+    /// See [`ShardDriver::is_lagging`].
+    #[must_use]
+    pub fn is_lagging(&self, connection: ConnectionId) -> bool {
+        self.0.driver.borrow().is_lagging(connection)
+    }
+
     /// The connection's socket is gone. Many watches go in turns.
     pub async fn closed(&self, connection: ConnectionId) {
         while self.0.driver.borrow_mut().unwatch_some(connection) {

@@ -150,13 +150,16 @@ impl<C: CoreSink> ClientStream<C> {
         let (mut heard, mut closing) = (opened, None);
         // Whether its client was heard since the last turn: what that has written is as new.
         let mut has_spoken = false;
+        let mut is_unheard = false;
         // Moved only when it rings, or must ring earlier.
         let mut alarm = pin!(sleep_until(opened + HANDSHAKE_TIMEOUT));
         loop {
             rounds::clients_turn().await;
             let Turn { next, standing, written } = self.turn()?;
             let is_as_new = std::mem::take(&mut has_spoken);
-            if written > 0 && !is_as_new {
+            let was_unheard =
+                std::mem::replace(&mut is_unheard, next != Next::Input && self.is_lagging());
+            if was_unheard || (written > 0 && !is_as_new) {
                 heard = Instant::now();
             }
             if next == Next::End {
@@ -195,7 +198,7 @@ impl<C: CoreSink> ClientStream<C> {
                 }
                 ready = writer.writable(), if next == Next::Room => ready?,
                 () = displaced(&mut self.newcomer) => return Err(End::Silent),
-                () = &mut alarm => {
+                () = &mut alarm, if !is_unheard || closing.is_some() => {
                     if Instant::now() >= deadline {
                         return Err(End::Silent);
                     }
@@ -217,6 +220,10 @@ impl<C: CoreSink> ClientStream<C> {
         while let Ok(Ok(1..)) = timeout_at(deadline, read(&mut reader, input)).await {
             input.clear();
         }
+    }
+
+    fn is_lagging(&self) -> bool {
+        self.shard.is_lagging(self.stream.connection())
     }
 
     fn turn(&mut self) -> Result<Turn, End> {
@@ -440,6 +447,23 @@ mod tests {
             serving.await.unwrap();
             let silent = start.elapsed().as_secs();
             assert!((5..=6).contains(&silent), "{silent} s of a clock that only this test moves");
+        })
+        .await;
+    }
+
+    #[tokio::test(flavor = "current_thread")]
+    async fn a_client_that_is_not_listened_to_is_not_taken_for_silent() {
+        in_local_set(async {
+            let shard = shard();
+            let (mut client, serving) = established(&shard, 6000).await;
+            shard.hear(vec![ShardOutput::Serving { mark: 1 }]);
+            client.write_all(&reads(1)).await.unwrap();
+            while !shard.is_lagging(ConnectionId(0)) {
+                tokio::task::yield_now().await;
+            }
+            tokio::time::pause();
+            tokio::time::sleep(Duration::from_secs(60)).await;
+            assert!(!serving.is_finished());
         })
         .await;
     }

@@ -14,6 +14,9 @@ use zab::Zxid;
 use super::{Replica, Role};
 use crate::io::{Changes, Now, Output, ShardOutput};
 
+/// What may wait to be applied while more is acknowledged: some thousands of operations.
+const UNAPPLIED_BYTES_MAX: usize = 128 << 10;
+
 impl Replica {
     /// Whether work may be waiting for [`Input::GoOn`](crate::Input::GoOn).
     #[must_use]
@@ -53,9 +56,16 @@ impl Replica {
         }
         self.unapplied_bytes += payload.len();
         self.unapplied.push_back((zxid, payload));
-        // A learner that is slower than its leader must not hear it faster than it applies.
-        while self.unapplied_bytes > self.config.proposed_bytes_max {
-            self.apply_next(now, outputs);
+    }
+
+    /// Tells Zab what is durable, unless much waits to be applied. So a server that is slow at that
+    /// is like one with a slow disk: it hears its peers, acknowledges later, and is delivered no
+    /// more meanwhile.
+    pub(super) fn tell_durable(&mut self, now: Now, outputs: &mut Vec<Output>) {
+        while self.unapplied_bytes <= UNAPPLIED_BYTES_MAX.min(self.config.proposed_bytes_max)
+            && let Some(append) = self.untold.pop_front()
+        {
+            self.tell_zab(now, zab::Input::Durable { append }, outputs);
         }
     }
 

@@ -32,6 +32,10 @@ impl Shard {
     /// Tells the watchers of these changes. Who has not read the events of earlier batches, or is
     /// told more by one than anybody can keep, is closed.
     pub(super) fn fire(&mut self, changes: &[Change]) {
+        // All are being closed, and the server may have much to catch up with.
+        if !self.books.serving {
+            return;
+        }
         let Self {
             books: Books { batch, watches, audience, woken, counters, .. },
             connections,
