@@ -178,7 +178,7 @@ impl CoreHandle {
         let is_amid = |core: &Core| core.driver.replica().is_amid_transaction();
         let was_amid = is_amid(core);
         while core.driver.replica().wants_to_go_on() {
-            if start.elapsed() >= TURN || (was_amid && !is_amid(core)) {
+            if start.elapsed() >= OWN_TURN || (was_amid && !is_amid(core)) {
                 return self.0.unfinished.notify_one();
             }
             inputs.push(Input::GoOn);
@@ -285,6 +285,9 @@ impl CoreSink for CoreHandle {
         self.inspect(Replica::may_learn).unwrap_or(true)
     }
 }
+
+/// What the core takes of a round for work that has waited: as much as all clients together.
+const OWN_TURN: Duration = TURN.saturating_mul(2);
 
 /// How often the core pauses for a turn while one long transaction follows another. Else shards on
 /// other threads would seldom find the tree whole.

@@ -257,12 +257,12 @@ fn rounds(long_rounds: &[Timing]) -> Vec<MetricFamily> {
     vec![
         histogram(
             "zab_core_held_seconds",
-            "Processor time for which the core did not look at its peers, each time that it was 2 ms or more.",
+            "Time for which the core did not look at its peers, each time that it was 2 ms or more.",
             core,
         ),
         labelled(
             "zab_longest_round_seconds",
-            "The most processor time between two looks of a thread at its sockets, 0 below 2 ms; shard 0 is the core.",
+            "The longest time between two looks of a thread at its sockets, 0 below 2 ms; shard 0 is the core.",
             long_rounds.iter().enumerate().map(longest).collect(),
         ),
     ]

@@ -1,29 +1,31 @@
 //! The rounds of a thread: what it does between two looks at its sockets. On the core's thread that
 //! is how long no peer is heard.
 //!
-//! They are measured in the thread's own processor time, which a busy machine does not lengthen. To
-//! ask for it is a system call, so short rounds are measured together.
+//! They are measured without the time in which the thread waited for a processor, so a busy machine
+//! does not lengthen them. The thread's processor clock would tell that too, but Linux takes each
+//! look at it as a chance to run somebody else: on a shared core that cost 15 % of the writes.
 //!
 //! All clients together have a share of a round. When that is spent they stand in line.
 
 use std::cell::Cell;
+use std::fs::File;
 use std::future::poll_fn;
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use rustix::time::{ClockId, clock_gettime};
 use tokio::task::{LocalSet, yield_now};
 
 use crate::status::Timing;
 
-/// How often the system is asked at most, and so by how much a round may seem longer than it was.
+/// How often the system is asked at most, and so by how much a round may seem shorter than it was.
 const GRAIN: Duration = Duration::from_millis(1);
 
-/// What is counted. Less may be many short rounds.
+/// What is counted.
 const LONG: Duration = GRAIN.saturating_mul(2);
 
 /// What clients may take of a round before the next begins its turn. To look at the sockets costs
@@ -69,36 +71,47 @@ pub fn run<T>(work: impl Future<Output = T>) -> io::Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let tasks = LocalSet::new();
     let mut work = pin!(tasks.run_until(work));
-    let mut meter = Meter { asked: Instant::now(), used: processor_time() };
+    let statistics = File::open("/proc/thread-self/schedstat").ok();
+    let ask = || statistics.as_ref().and_then(time_in_run_queue).unwrap_or_default();
+    let mut meter = Meter { asked: Instant::now(), waited: ask() };
     // The runtime looks at sockets and timers between any two polls of this.
     Ok(runtime.block_on(poll_fn(|context| {
+        let start = Instant::now();
+        meter.begin_round(start, ask);
         let polled = work.as_mut().poll(context);
         SPENT.take();
-        if let Some(took) = meter.end_round(Instant::now(), processor_time) {
+        if let Some(took) = meter.end_round(start.elapsed(), ask) {
             LONG_ROUNDS.with(|rounds| rounds.lock().record(took));
         }
         polled
     })))
 }
 
-fn processor_time() -> Duration {
-    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
+/// The second number of a thread's `schedstat`.
+fn time_in_run_queue(statistics: &File) -> Option<Duration> {
+    let mut line = [0; 64];
+    let length = statistics.read_at(&mut line, 0).ok()?;
+    let waited_ns = str::from_utf8(&line[..length]).ok()?.split(' ').nth(1)?;
+    waited_ns.parse().ok().map(Duration::from_nanos)
 }
 
-/// When the system was last asked for the processor time, and what it said.
+/// When the system was last asked how long the thread has waited for a processor, and what it said.
 struct Meter {
     asked: Instant,
-    used: Duration,
+    waited: Duration,
 }
 
 impl Meter {
-    /// What the round took, if it was long.
-    fn end_round(&mut self, now: Instant, ask: impl FnOnce() -> Duration) -> Option<Duration> {
-        if now - self.asked < GRAIN {
-            return None;
+    fn begin_round(&mut self, now: Instant, ask: impl FnOnce() -> Duration) {
+        if now - self.asked >= GRAIN {
+            *self = Self { asked: now, waited: ask() };
         }
-        let before = std::mem::replace(self, Self { asked: now, used: ask() });
-        Some(self.used.saturating_sub(before.used)).filter(|took| *took >= LONG)
+    }
+
+    /// What the round took, if it was long.
+    fn end_round(&self, passed: Duration, ask: impl FnOnce() -> Duration) -> Option<Duration> {
+        let took = || passed.saturating_sub(ask().saturating_sub(self.waited));
+        (passed >= LONG).then(took).filter(|took| *took >= LONG)
     }
 }
 
@@ -133,19 +146,19 @@ mod tests {
     }
 
     #[test]
-    fn short_rounds_and_sleep_count_for_nothing_and_seldom_ask_the_system() {
-        let (start, mut calls) = (Instant::now(), 0);
-        let mut meter = Meter { asked: start, used: Duration::ZERO };
+    fn short_rounds_and_waiting_count_for_nothing_and_seldom_ask_the_system() {
+        let (start, calls) = (Instant::now(), Cell::new(0));
+        let mut meter = Meter { asked: start, waited: Duration::ZERO };
+        let ask = || {
+            calls.set(calls.get() + 1);
+            GRAIN
+        };
         for round in 1..=1000 {
-            let used = GRAIN / 100 * round;
-            let ask = || {
-                calls += 1;
-                used
-            };
-            assert_eq!(meter.end_round(start + used, ask), None);
+            meter.begin_round(start + GRAIN / 100 * round, ask);
+            assert_eq!(meter.end_round(GRAIN / 100, ask), None);
         }
-        assert_eq!(calls, 10);
-        assert_eq!(meter.end_round(start + GRAIN * 500, || GRAIN * 10), None);
-        assert_eq!(meter.end_round(start + GRAIN * 600, || GRAIN * 17), Some(GRAIN * 7));
+        assert_eq!(calls.get(), 10);
+        assert_eq!(meter.end_round(GRAIN * 10, || GRAIN * 10), None);
+        assert_eq!(meter.end_round(GRAIN * 10, || GRAIN * 4), Some(GRAIN * 7));
     }
 }

@@ -37,7 +37,7 @@ const LAST_WORDS: usize = 15;
 /// Members of the ensemble.
 const IDS: [u8; 3] = [1, 2, 3];
 
-/// The most processor time between two looks of a thread at its sockets.
+/// The longest time between two looks of a thread at its sockets.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Held {
     /// Of a core: so long no peer was heard.

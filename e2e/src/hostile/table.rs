@@ -29,8 +29,8 @@ pub fn page(machine: &Machine, reports: &[Report]) -> String {
          - The bystander has a session that reads and one that writes at each server, 20 requests \
          per second each. Latencies are its own; a long one counts for the requests that it held up, \
          too.\n\
-         - *Core held* is the most processor time for which the core of any server did not look at \
-         its peers (`zab_longest_round_seconds`); in brackets the same of other shards, if any.\n\
+         - *Core held* is the longest time for which the core of any server did not look at \
+         its peers, without waiting for a processor (`zab_longest_round_seconds`); in brackets the same of other shards, if any.\n\
          - An ensemble *stands* an act when its leader stays, no session, connection, watch or \
          acknowledged write of the bystander is lost, no server uses more than {LIMIT_MIB} MiB of \
          memory, and all serve when it is over. Latencies are not judged.\n\
