@@ -62,12 +62,12 @@ ACT ?=
 
 .PHONY: hostile
 hostile: ## what one hostile client does to an ensemble of three, beside Apache ZooKeeper's (20 minutes; ACT=big-read plays one act, SHARDS=4 with four shards)
-	cargo build --release -p zab-server -p zab-e2e
+	cargo build --release -p zab-server -p zab-e2e --bin zab-server --bin zab-hostile
 	"$${CARGO_TARGET_DIR:-target}"/release/zab-hostile $(if $(SHARDS),--shards $(SHARDS)) $(if $(ACT),$(ACT),--output docs/hostile.md)
 
 .PHONY: migration
 migration: ## an ensemble of Apache ZooKeeper becomes one of ours and theirs again, under writing clients (3 minutes)
-	cargo build --release -p zab-server -p zab-e2e
+	cargo build --release -p zab-server -p zab-e2e --bin zab-server --bin zab-migration
 	"$${CARGO_TARGET_DIR:-target}"/release/zab-migration
 
 .PHONY: e2e-faults

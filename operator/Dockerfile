@@ -7,7 +7,7 @@ COPY . .
 # The C library is linked in, so that the program needs nothing of the image that it runs in.
 RUN target="$(uname -m)-unknown-linux-gnu" \
     && RUSTFLAGS="-C target-feature=+crt-static" CARGO_PROFILE_RELEASE_LTO=false CARGO_PROFILE_RELEASE_OPT_LEVEL=1 \
-        cargo build --locked --release --target "$target" --package zab-operator \
+        CARGO_PROFILE_RELEASE_CODEGEN_UNITS=4 cargo build --locked --release --target "$target" --package zab-operator \
     && mkdir /image \
     && strip --strip-debug -o /image/zab-operator "target/$target/release/zab-operator"
 

@@ -15,7 +15,7 @@ build_product_images() {
     # One by one, as the Dockerfiles do it: so that they find their work done where they are given this folder.
     # What is not in the path of a request is hardly optimized: that takes minutes.
     profile=()
-    [[ $package == zab-server ]] || profile=(CARGO_PROFILE_RELEASE_LTO=false CARGO_PROFILE_RELEASE_OPT_LEVEL=1)
+    [[ $package == zab-server ]] || profile=(CARGO_PROFILE_RELEASE_{LTO=false,OPT_LEVEL=1,CODEGEN_UNITS=4})
     with_progress "cargo build of $package" "$cache_dir/log/cargo-$package.log" \
       env -C "$repository_dir" CARGO_TARGET_DIR="$target_dir" RUSTFLAGS="-C target-feature=+crt-static" \
       "${profile[@]}" \
