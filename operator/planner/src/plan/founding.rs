@@ -251,7 +251,9 @@ fn found(desired: &Desired, inventory: &Inventory, draft: &mut Draft) -> Option<
     let recorded = &inventory.recorded;
     let marked = volumes.iter().filter(|(_, volume)| volume.is_of_member() && !volume.terminating);
     let marked: BTreeMap<&String, &Volume> = marked.collect();
-    let has_served = revisions::written_down(desired, inventory).is_some();
+    let has_served = inventory
+        .members()
+        .is_some_and(|it| it.table.ensemble_id == desired.uid && it.table.last_good.is_some());
     let begins = !recorded.bootstrapped && marked.is_empty() && !has_served;
     if let Some(sentence) = is_going(volumes, inventory).filter(|_| begins) {
         // Pods of our own may hold what is to go. None of those that run is touched.

@@ -7,7 +7,7 @@ use crate::crd::spec::Claim;
 use crate::desired::Desired;
 use crate::ensemble::{Configuration, Ensemble, Member};
 use crate::inventory::{Inventory, Kind, ObjectKey, Volume};
-use crate::names;
+use crate::{names, objects};
 
 /// What the spec asks of the claim `name`, if a server would have it.
 pub fn asked_of<'a>(desired: &'a Desired, name: &str) -> Option<&'a Claim> {
@@ -32,7 +32,10 @@ pub fn good_revisions<'a>(
 ) -> impl Iterator<Item = &'a str> {
     let volumes = inventory.seen.volumes.iter().flatten().filter(|(_, it)| it.is_of_member());
     // What was good under an earlier resource went with it, unless that left its objects behind.
-    let is_inherited = inventory.record.iter().flatten().any(|record| record.version.is_orphan);
+    let mut sets =
+        inventory.seen.objects.iter().flatten().filter(|(key, _)| key.kind == Kind::StatefulSet);
+    let is_inherited = inventory.record.iter().flatten().any(|record| record.version.is_orphan)
+        || sets.any(|(_, set)| objects::version(set).is_orphan);
     let marks = volumes.filter_map(|(_, volume)| last_good(volume));
     marks.filter(move |(uid, _)| is_inherited || *uid == desired.uid).map(|(_, name)| name)
 }
