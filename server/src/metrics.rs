@@ -79,6 +79,11 @@ fn own(status: &ServerStatus) -> Vec<MetricFamily> {
         status.transactions.sessions_refused,
     ));
     families.push(counter(
+        "zab_creates_refused_total",
+        "Znodes that this server, as leader, did not create: the path was too long, or the session had too many.",
+        status.transactions.creates_refused,
+    ));
+    families.push(counter(
         "zab_links_overflowed_total",
         "Links to other servers that were cut because too much waited for them.",
         status.transactions.links_overflowed,

@@ -191,6 +191,7 @@ impl Monitor {
                 snapshots_sent: replica.counters().snapshots_sent,
                 diffs_sent: replica.counters().diffs_sent,
                 sessions_refused: replica.counters().sessions_refused,
+                creates_refused: replica.creates_refused(),
                 links_overflowed: self.core.links_overflowed(),
             },
         }

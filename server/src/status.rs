@@ -230,6 +230,8 @@ pub struct Transactions {
     pub snapshots_sent: u64,
     /// Sessions that this server refused as leader.
     pub sessions_refused: u64,
+    /// Znodes that it refused as leader for a limit.
+    pub creates_refused: u64,
     /// Links to other servers that were cut because too much waited for them.
     pub links_overflowed: u64,
 }

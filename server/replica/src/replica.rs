@@ -269,6 +269,12 @@ impl Replica {
         self.counters
     }
 
+    /// See [`Prep::creates_refused`].
+    #[must_use]
+    pub fn creates_refused(&self) -> u64 {
+        self.prep.creates_refused()
+    }
+
     /// Of how many sessions a learner remembers the connection. None that is over is among them.
     #[must_use]
     pub fn speakers(&self) -> usize {

@@ -279,7 +279,7 @@ keys! {
     TICK_TIME = Key::number("tickTime", MS, Default::Number(3000),
         "one tick, in which other times are counted");
     INIT_LIMIT = Key::number("initLimit", TICKS, Default::Said("required in an ensemble"),
-        "how long a learner may take to connect and to be brought up to date");
+        "how long a learner may take to connect, or be silent while it catches up");
     SYNC_LIMIT = Key::number("syncLimit", TICKS, Default::Said("required in an ensemble"),
         "how long a leader and a learner may hear nothing of each other");
     CONNECT_LIMIT = Key::number("connectToLearnerMasterLimit", TICKS, Default::Number(0),

@@ -224,7 +224,7 @@ impl Prep {
 
     /// Forgets all that is outstanding: the server leads no longer, or begins to lead.
     pub fn clear(&mut self) {
-        self.outstanding = Outstanding::default();
+        self.outstanding.creates_refused = std::mem::take(&mut self.outstanding).creates_refused;
         self.unfinished = None;
     }
 
@@ -232,6 +232,12 @@ impl Prep {
     /// to apply a change, and to find who watches it, all of its path is gone through.
     pub fn take_path_operations(&mut self) -> usize {
         std::mem::take(&mut self.outstanding.path_operations)
+    }
+
+    /// How many creates have failed for the length of a path, or for what a session may own.
+    #[must_use]
+    pub fn creates_refused(&self) -> u64 {
+        self.outstanding.creates_refused
     }
 
     /// The number of changes decided and not yet forgotten.

@@ -151,6 +151,8 @@ fn a_path_has_so_many_bytes_and_so_have_all_ephemerals_of_a_session() {
     server.prepare(SESSION, OpCode::Delete, &delete);
     server.apply_all();
     assert_eq!(create(&mut server, "/a", CreateMode::Ephemeral), 0);
+    server.prep.clear();
+    assert_eq!(server.prep.creates_refused(), 2);
 }
 
 #[test]

@@ -14,8 +14,8 @@ use crate::hostile::tally::Tally;
 pub(super) const ACT: Act = Act {
     name: "full-multis",
     what: "multis that fill a frame: 19 000 creates, 38 000 deletes",
-    story: "Nobody may see half of a multi, so it is applied in one go. This is what the longest \
-            ones cost.",
+    story: "Nobody may see half of a multi, so reads wait until all of it is applied. This is \
+            what the longest ones cost.",
     length: Length::Long,
     play: |target| Box::pin(play(target, 0)),
 };

@@ -72,7 +72,7 @@ impl Default for Limits {
 /// Requests that were taken in and are not answered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Load {
-    /// How many.
+    /// Their number, reads that wait for a write included.
     pub requests: usize,
     /// Their bytes, with the identities that travel with them.
     pub bytes: usize,

@@ -94,6 +94,7 @@ impl<'a> Desk<'a> {
         self.check_session()?;
         let given = create.path.as_str().ok_or(ErrorCode::MarshallingError)?;
         if given.len() > PATH_BYTES_MAX || !given.contains('/') || given.contains('\0') {
+            self.outstanding.creates_refused += u64::from(given.len() > PATH_BYTES_MAX);
             return Err(ErrorCode::BadArguments);
         }
         let acl = acl::fix_up(create.acl.as_deref(), self.request.auth)?;
@@ -122,6 +123,7 @@ impl<'a> Desk<'a> {
             && let (count, bytes) = self.tree.ephemeral_size_of(session)
             && (count >= EPHEMERALS_MAX || bytes >= EPHEMERAL_BYTES_MAX)
         {
+            self.outstanding.creates_refused += 1;
             return Err(ErrorCode::QuotaExceeded);
         }
 

@@ -117,6 +117,8 @@ pub(super) struct Outstanding {
     group: Option<Vec<Undo>>,
     /// See [`Prep::take_path_operations`](super::Prep::take_path_operations).
     pub(super) path_operations: usize,
+    /// See [`Prep::creates_refused`](super::Prep::creates_refused).
+    pub(super) creates_refused: u64,
 }
 
 impl Outstanding {
