@@ -262,7 +262,7 @@ fn rounds(long_rounds: &[Timing]) -> Vec<MetricFamily> {
     vec![
         histogram(
             "zab_core_held_seconds",
-            "Time for which the core did not look at its peers, each time that it was 2 ms or more.",
+            "How long the core did not look at its peers, each time that it was 2 ms or more.",
             core,
         ),
         labelled(

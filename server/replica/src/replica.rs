@@ -88,8 +88,8 @@ pub struct Replica {
     /// What was delivered behind it, and its bytes.
     unapplied: VecDeque<(Zxid, Bytes)>,
     unapplied_bytes: usize,
-    /// What the disk has reported and Zab has not been told.
-    untold: VecDeque<zab::AppendId>,
+    /// What the disk has reported and Zab has not been told, and since when.
+    untold: VecDeque<(zab::AppendId, zab::Millis)>,
     /// Sessions with a refusal that waits for the whole tree: there may be reads before it.
     refused_meanwhile: BTreeSet<SessionId>,
     role: Role,
@@ -211,7 +211,7 @@ impl Replica {
             Input::LogRead { link, entries } => {
                 self.tell_zab(now, zab::Input::LogRead { link, entries }, outputs);
             }
-            Input::Durable { append } => self.untold.push_back(append),
+            Input::Durable { append } => self.untold.push_back((append, now.monotonic)),
             Input::EpochsSaved { epochs } => {
                 self.tell_zab(now, zab::Input::EpochsSaved { epochs }, outputs);
             }

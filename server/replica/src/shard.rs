@@ -130,6 +130,14 @@ impl Shard {
         Ok(Received::Some)
     }
 
+    /// Whether [`receive`](Self::receive) would have anything to do with the tree.
+    #[must_use]
+    pub fn has_work(&self, connection: ConnectionId, input: &[u8]) -> bool {
+        let frame = jute::frame::peek(input, self.books.limits.frame_bytes_max);
+        let Standing { has_more_to_say, may_receive, .. } = self.standing(connection);
+        has_more_to_say || (may_receive && matches!(frame, Ok(Some(_))))
+    }
+
     /// The next bytes to write to a connection, which the caller takes; `None` when it is gone.
     pub fn output(&mut self, connection: ConnectionId) -> Option<&mut BytesMut> {
         self.connections.get_mut(&connection).map(Connection::next_output)

@@ -86,7 +86,7 @@ impl ShardDriver {
         input: &mut BytesMut,
     ) -> Result<Received, Fault> {
         let tree = self.tree.read();
-        if self.shard.may_read(&tree) {
+        if self.shard.may_read(&tree) || !self.shard.has_work(connection, input) {
             return self.shard.receive(now, &tree, connection, input);
         }
         self.lagging.insert(connection);

@@ -102,6 +102,8 @@ fn a_session_lives_for_as_long_as_its_connection_lags() {
     let mut world = World::new();
     let reader = world.client();
     world.tree.write().set_mark(1);
+    world.driver.receive(NOW, reader, &mut BytesMut::zeroed(1)).unwrap();
+    assert!(!world.driver.is_lagging(reader), "a part of a frame waits for its client");
     assert_eq!(world.look(reader, 1, "/").0, Received::Held);
     for _ in 0..3 {
         assert!(world.driver.take_touched().is_some());

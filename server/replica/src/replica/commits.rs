@@ -21,6 +21,12 @@ impl Replica {
         let mut from_zab = std::mem::take(&mut self.from_zab);
         for output in from_zab.drain(..) {
             if is_behind_deliveries(&output) {
+                // Clients are about to be sent away. To tell them of all that waits may take long.
+                if matches!(output, zab::Output::Became(Standing::Looking))
+                    && (self.is_behind() || self.is_amid_transaction())
+                {
+                    outputs.push(Output::Shard(ShardOutput::Halted));
+                }
                 self.catch_up(now, outputs);
             }
             self.carry_out_one(now, output, outputs);

@@ -62,11 +62,23 @@ impl Replica {
     /// is like one with a slow disk: it hears its peers, acknowledges later, and is delivered no
     /// more meanwhile.
     pub(super) fn tell_durable(&mut self, now: Now, outputs: &mut Vec<Output>) {
-        while self.unapplied_bytes <= UNAPPLIED_BYTES_MAX.min(self.config.proposed_bytes_max)
-            && let Some(append) = self.untold.pop_front()
+        // No leader waits for an observer, whose clients would read an ever older tree.
+        if let (Some((_, since)), Role::Learning(learning)) = (self.untold.front(), &self.role)
+            && now.monotonic.since(*since) > self.config.zab.sync_limit_ms()
+        {
+            let why = "this server is more than syncLimit behind with applying".to_owned();
+            self.tell_zab(now, zab::Input::Refuse { link: learning.link, why }, outputs);
+        }
+        while !self.is_behind()
+            && let Some((append, _)) = self.untold.pop_front()
         {
             self.tell_zab(now, zab::Input::Durable { append }, outputs);
         }
+    }
+
+    /// Whether much waits to be applied.
+    pub(super) fn is_behind(&self) -> bool {
+        self.unapplied_bytes > UNAPPLIED_BYTES_MAX.min(self.config.proposed_bytes_max)
     }
 
     /// Applies all that was delivered, however long it takes.
