@@ -18,6 +18,10 @@ use crate::wire::{self, FarEnd, SNAPSHOT_END};
 /// A buffer larger than this is given back rather than kept for the next messages.
 const SPARE_BYTES_MAX: usize = 1024 * 1024;
 
+/// A buffer with so many bytes gets no further packet. One that grows is copied, which would hold
+/// the core for a second when a learner is far behind.
+const BUFFER_BYTES: usize = SPARE_BYTES_MAX / 2;
+
 /// Bytes of the log that are read at a time: about as long as one sync takes.
 const READ_BYTES: usize = 1024 * 1024;
 
@@ -101,7 +105,7 @@ impl LinkQueue {
 
     /// Appends to the last buffer, so that one write carries all.
     fn push(&mut self, encode: impl FnOnce(&mut BytesMut)) {
-        if !matches!(self.items.back(), Some(Item::Packets(_))) {
+        if !matches!(self.items.back(), Some(Item::Packets(it)) if it.len() < BUFFER_BYTES) {
             let spare = std::mem::take(&mut self.spare);
             self.items.push_back(Item::Packets(spare));
         }
@@ -190,6 +194,16 @@ mod tests {
         assert!(!propose(2, 5000));
         assert!(!propose(3, 100));
         assert!(propose(4, 5000));
+    }
+
+    #[test]
+    fn much_that_waits_is_in_many_buffers() {
+        let mut queue = LinkQueue::new(FarEnd::Learner, usize::MAX);
+        for zxid in (1..=6).map(Zxid) {
+            let payload = Bytes::from(vec![0; BUFFER_BYTES / 2]);
+            queue.push_message(&PeerMessage::Zab(Message::Propose { zxid, payload }), None);
+        }
+        assert_eq!(std::iter::from_fn(|| queue.take_next(1)).count(), 3);
     }
 
     #[test]

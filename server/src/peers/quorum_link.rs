@@ -270,10 +270,17 @@ async fn write_all(
         let written = write_some(writer, &bytes, silence_limit).await?;
         bytes.advance(written);
         left(written);
+        // A fast learner may take all of a long queue without a pause.
+        if written >= LONG_WRITE_BYTES {
+            tokio::task::yield_now().await;
+        }
     }
     link.queue.borrow_mut().give_back(bytes);
     Ok(())
 }
+
+/// A write after which others have their turn: some tenths of a millisecond.
+const LONG_WRITE_BYTES: usize = 256 * 1024;
 
 /// One write, which fails when nothing at all can be written for too long.
 async fn write_some(
