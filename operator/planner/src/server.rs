@@ -223,6 +223,16 @@ impl Server {
         self.report.as_ref().is_some_and(|said| said.serving)
     }
 
+    /// Whether its pod as it is known is the one that serves. What is known of a pod may be older
+    /// than the answer from its address, which its successor may have by then.
+    pub fn serves_in_known_pod(&self) -> bool {
+        let may_serve = |pod: &Pod| match pod.ready {
+            Ready::Since(_) => true,
+            Ready::NotSince(_) => pod.process == Process::Running && !pod.terminating,
+        };
+        self.serves() && self.pod.as_ref().is_some_and(may_serve)
+    }
+
     /// Whether it is up.
     pub fn is_up(&self) -> bool {
         self.state == ServerState::Up

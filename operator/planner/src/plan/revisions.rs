@@ -23,7 +23,7 @@ impl LastGood {
     /// Finds it where it is written down. The first one is good as soon as it serves; before that
     /// none is, however many pods and templates name it.
     pub fn find(desired: &Desired, inventory: &Inventory, servers: &[Server]) -> Self {
-        let serving = servers.iter().filter(|server| server.serves());
+        let serving = servers.iter().filter(|server| server.serves_in_known_pod());
         let serving = || most_frequent(serving.filter_map(revision_of)).map(str::to_owned);
         let name = written_down(desired, inventory).or_else(serving);
         let revision = name.as_ref().and_then(|name| inventory.revision(name));

@@ -114,3 +114,10 @@ fn bad_image_and_a_short_stop_before_anything_runs() {
     let (stop, start) = (Maintain(Mode::Stopped), Maintain(Mode::Running));
     replay(3, &[PLAN, Image(0), Pass(2), PLAN, stop, PLAN, start, Pass(2), PLAN, Pass(5)]);
 }
+
+#[test]
+fn a_pod_on_a_bad_image_is_seen_with_the_answer_of_its_successor() {
+    let bad = [Image(0), PLAN, ActOnMixedLook(2, vec![Hidden::Record]), Image(2), PLAN];
+    let look = ActOnMixedLook(3, vec![Hidden::Pods]);
+    replay(3, &[bad, [Pass(1), PLAN, Maintain(Mode::Stopped), look, Pass(2)]].concat());
+}
