@@ -35,7 +35,8 @@ pub fn good_revisions<'a>(
     let mut sets =
         inventory.seen.objects.iter().flatten().filter(|(key, _)| key.kind == Kind::StatefulSet);
     let is_inherited = inventory.record.iter().flatten().any(|record| record.version.is_orphan)
-        || sets.any(|(_, set)| objects::version(set).is_orphan);
+        || sets.any(|(_, set)| objects::version(set).is_orphan)
+        || inventory.seen.pods.iter().flatten().any(|(_, pod)| pod.is_orphan && !pod.terminating);
     let marks = volumes.filter_map(|(_, volume)| last_good(volume));
     marks.filter(move |(uid, _)| is_inherited || *uid == desired.uid).map(|(_, name)| name)
 }
