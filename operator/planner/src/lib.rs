@@ -32,6 +32,7 @@ pub mod objects;
 pub mod server;
 
 pub mod quorum_view;
+pub mod troubles;
 
 pub mod memory;
 

@@ -14,6 +14,7 @@ use crate::inventory::Ready;
 use crate::quorum::{ServerId, majority};
 use crate::quorum_view::{self, Led};
 use crate::server::Server;
+use crate::troubles::Troubles;
 
 /// How long samples may disagree before those that come and go are left out of account.
 const RESTLESS: Duration = Duration::from_mins(1);
@@ -33,6 +34,8 @@ pub struct Memory {
     committed: Option<Position>,
     /// The servers, each with its pod.
     seen: BTreeMap<ServerId, Seen>,
+    /// What is the matter with pods, of members or not.
+    pub(crate) troubles: Troubles,
 }
 
 /// A server as it was seen last.
@@ -120,6 +123,7 @@ impl Memory {
                 false => self.committed,
             },
             seen,
+            troubles: self.troubles.clone(),
         };
         (past, next)
     }

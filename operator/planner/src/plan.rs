@@ -20,6 +20,7 @@ pub mod scene;
 pub mod patience;
 
 pub mod halting;
+pub mod lasting;
 
 pub mod phase;
 
@@ -169,7 +170,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
     let (mut servers, led) = quorum_view::servers(ensemble, inventory);
     let observers = quorum_view::observers(inventory, led.as_ref());
     let all = [&servers[..], &observers].concat();
-    let (past, memory) = memory.take_in(desired, &all, led.as_ref(), clock.uptime);
+    let (past, mut memory) = memory.take_in(desired, &all, led.as_ref(), clock.uptime);
     let led = past.steady.clone().or(led);
     let view = QuorumView::new(&servers, led, past.agreed_for, desired.agreement());
     let membership = membership::compare(desired, ensemble, &view.voters(&servers));
@@ -205,6 +206,8 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
     };
     let rolling = rolling::assess(&scene);
     let volumes = next_steps(&scene, &rolling, &mut draft);
+    memory.troubles = memory.troubles.take_in(inventory, clock.uptime);
+    lasting::tell(&scene, &memory.troubles, clock.uptime, &mut draft);
 
     Plan {
         wake: wake(&draft, &view, &servers),

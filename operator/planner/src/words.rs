@@ -148,6 +148,8 @@ words! {
         Paused,
         /// The pods could not be listed.
         PodsUnknown,
+        /// Observers have outlived their pool.
+        PoolMissing,
         /// A majority follows one leader.
         QuorumServes,
         /// Too few servers can be seen to tell whether a quorum serves.
@@ -194,6 +196,8 @@ words! {
         TooFewSeen,
         /// Volumes that nobody marked may hold data.
         UnmarkedVolumes,
+        /// A server that is ready does not answer the operator.
+        Unreachable,
         /// The resource cannot be read.
         Unreadable,
         /// The image is the one that was asked for.
@@ -223,10 +227,12 @@ impl Reason {
                 | Self::MisplacedVolume
                 | Self::NameTaken
                 | Self::OtherEnsembleVolumes
+                | Self::PoolMissing
                 | Self::RecordDamaged
                 | Self::RecoveryRefused
                 | Self::StorageElsewhere
                 | Self::UnmarkedVolumes
+                | Self::Unreachable
                 | Self::Unreadable
         )
     }

@@ -123,14 +123,18 @@ pub fn is_late(
     ages: &BTreeMap<ServerId, Age>,
     told: &[String],
 ) -> bool {
-    let grace = desired.servers.pods.termination_grace_period_seconds;
     let was_told = || {
         let late = late(desired, server);
         told.iter().any(|line| line.ends_with(&late))
     };
     let going_seconds = whole_seconds(ages, server, |age| age.stage);
     server.state == ServerState::Terminating
-        && (going_seconds > grace + SHUTDOWN_SLACK_SECONDS || was_told())
+        && (going_seconds > going_seconds_max(desired) || was_told())
+}
+
+/// Seconds within which a pod that is deleted is gone, if its node lives.
+pub fn going_seconds_max(desired: &Desired) -> i64 {
+    desired.servers.pods.termination_grace_period_seconds + SHUTDOWN_SLACK_SECONDS
 }
 
 /// The server whose pod was taken away and is not there again, as the status recorded it. One whose
@@ -143,12 +147,16 @@ pub fn restarting<'a>(scene: &Scene<'a>) -> Option<&'a Server> {
 
 /// What to say of a server that should have been gone.
 pub fn late(desired: &Desired, server: &Server) -> String {
+    late_pod(desired, &named(server))
+}
+
+/// The same of whoever is `named` so.
+pub fn late_pod(desired: &Desired, named: &str) -> String {
     let grace = desired.servers.pods.termination_grace_period_seconds;
     format!(
-        "{} should have been gone after {grace} s and is not: its node may be cut off, where it may \
-         still run, so its pod is not removed by force. If that node is gone for good, delete the \
-         pod by force.",
-        named(server)
+        "{named} should have been gone after {grace} s and is not: its node may be cut off, where \
+         it may still run, so its pod is not removed by force. If that node is gone for good, \
+         delete the pod by force."
     )
 }
 

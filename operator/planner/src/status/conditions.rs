@@ -60,6 +60,9 @@ fn ready(
         |status, reason, sentence| Finding::new(ConditionType::Ready, status, reason, sentence);
     let because = |other: &Finding| finding(Truth::False, other.reason, other.sentence.clone());
     if let Some(wait) = found.wait(&Reason::STANDSTILL) {
+        if wait.reason == Reason::Stopping && stalled.reason.needs_a_person() {
+            return because(stalled);
+        }
         return Finding::because(ConditionType::Ready, Truth::False, wait);
     }
     if matches!(found.rolling.phase, Phase::Halted(_)) {
