@@ -26,12 +26,19 @@ impl ProcessStats {
         let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
         Self {
-            open_files: fs::read_dir("/proc/self/fd").ok().map(|entries| entries.count() as u64),
+            open_files: open_files(),
             open_files_max: number_after(&limits, "Max open files"),
             resident_bytes: number_after(&status, "VmRSS:").map(|kib| kib * 1024),
             cpu_seconds: cpu_seconds(&stat),
         }
     }
+}
+
+/// Since Linux 6.2 that is the size of the directory. To list it takes a millisecond for every
+/// thousand connections.
+fn open_files() -> Option<u64> {
+    let size = fs::metadata("/proc/self/fd").ok()?.len();
+    if size > 0 { Some(size) } else { Some(fs::read_dir("/proc/self/fd").ok()?.count() as u64) }
 }
 
 /// Lets this process open as many files as the system allows. It begins with fewer for the sake of
@@ -40,6 +47,18 @@ pub fn raise_open_files_max() {
     let limit = getrlimit(Resource::Nofile);
     // Where even that is forbidden the server goes on with what it has.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
+}
+
+/// For so many file descriptors there is room from the start: half a MiB of the kernel's.
+const ROOM: u64 = 1 << 16;
+
+/// Linux doubles the table of descriptors when it is full, and once a process has threads that
+/// holds the one which accepts a connection for 10 ms and more.
+pub fn make_room_for_descriptors() {
+    let room = getrlimit(Resource::Nofile).current.map_or(ROOM, |limit| limit.min(ROOM));
+    let last = i32::try_from(room).expect("ROOM at most") - 1;
+    // If this fails, the table grows when it must.
+    drop(rustix::io::fcntl_dupfd_cloexec(std::io::stderr(), last));
 }
 
 /// File descriptors that clients never get. The log, snapshots and epochs need some, and so do
@@ -101,6 +120,13 @@ mod tests {
         setrlimit(Resource::Nofile, Rlimit { current: fewer, ..limit }).unwrap();
         raise_open_files_max();
         assert_eq!(getrlimit(Resource::Nofile).current, limit.maximum);
+    }
+
+    #[test]
+    fn the_table_of_descriptors_need_not_grow_for_a_flood() {
+        make_room_for_descriptors();
+        let status = fs::read_to_string("/proc/self/status").unwrap();
+        assert!(number_after(&status, "FDSize:").unwrap() >= 1024);
     }
 
     #[test]

@@ -25,6 +25,11 @@ use crate::status::Timing;
 /// How often the system is asked at most, and so by how much a round may seem shorter than it was.
 const GRAIN: Duration = Duration::from_millis(1);
 
+/// The same when no round has lasted a [`GRAIN`] for [`CALM_AFTER`]. To ask each millisecond costs
+/// a server that has little to do a hundredth of its time.
+const CALM_GRAIN: Duration = Duration::from_millis(20);
+const CALM_AFTER: Duration = Duration::from_millis(200);
+
 /// What is counted.
 const LONG: Duration = GRAIN.saturating_mul(2);
 
@@ -43,6 +48,12 @@ thread_local! {
 #[must_use]
 pub fn long_rounds() -> Arc<Mutex<Timing>> {
     LONG_ROUNDS.with(Arc::clone)
+}
+
+/// Forgets this round and those before it.
+pub async fn count_from_now() {
+    yield_now().await;
+    LONG_ROUNDS.with(|rounds| *rounds.lock() = Timing::default());
 }
 
 /// Clients have taken so much more of this round.
@@ -73,7 +84,7 @@ pub fn run<T>(work: impl Future<Output = T>) -> io::Result<T> {
     let mut work = pin!(tasks.run_until(work));
     let statistics = File::open("/proc/thread-self/schedstat").ok();
     let ask = || statistics.as_ref().and_then(time_in_run_queue).unwrap_or_default();
-    let mut meter = Meter { asked: Instant::now(), waited: ask() };
+    let mut meter = Meter::new(Instant::now(), ask());
     // The runtime looks at sockets and timers between any two polls of this.
     Ok(runtime.block_on(poll_fn(|context| {
         let start = Instant::now();
@@ -99,17 +110,26 @@ fn time_in_run_queue(statistics: &File) -> Option<Duration> {
 struct Meter {
     asked: Instant,
     waited: Duration,
+    calm_from: Instant,
 }
 
 impl Meter {
+    const fn new(now: Instant, waited: Duration) -> Self {
+        Self { asked: now, waited, calm_from: now }
+    }
+
     fn begin_round(&mut self, now: Instant, ask: impl FnOnce() -> Duration) {
-        if now - self.asked >= GRAIN {
-            *self = Self { asked: now, waited: ask() };
+        let grain = if now < self.calm_from { GRAIN } else { CALM_GRAIN };
+        if now - self.asked >= grain {
+            (self.asked, self.waited) = (now, ask());
         }
     }
 
     /// What the round took, if it was long.
-    fn end_round(&self, passed: Duration, ask: impl FnOnce() -> Duration) -> Option<Duration> {
+    fn end_round(&mut self, passed: Duration, ask: impl FnOnce() -> Duration) -> Option<Duration> {
+        if passed >= GRAIN {
+            self.calm_from = self.asked + passed + CALM_AFTER;
+        }
         let took = || passed.saturating_sub(ask().saturating_sub(self.waited));
         (passed >= LONG).then(took).filter(|took| *took >= LONG)
     }
@@ -148,17 +168,31 @@ mod tests {
     #[test]
     fn short_rounds_and_waiting_count_for_nothing_and_seldom_ask_the_system() {
         let (start, calls) = (Instant::now(), Cell::new(0));
-        let mut meter = Meter { asked: start, waited: Duration::ZERO };
+        let mut meter = Meter::new(start, Duration::ZERO);
         let ask = || {
             calls.set(calls.get() + 1);
             GRAIN
         };
-        for round in 1..=1000 {
+        for round in 1..=4000 {
             meter.begin_round(start + GRAIN / 100 * round, ask);
             assert_eq!(meter.end_round(GRAIN / 100, ask), None);
         }
-        assert_eq!(calls.get(), 10);
+        assert_eq!(calls.get(), 2);
         assert_eq!(meter.end_round(GRAIN * 10, || GRAIN * 10), None);
         assert_eq!(meter.end_round(GRAIN * 10, || GRAIN * 4), Some(GRAIN * 7));
+        meter.begin_round(start + GRAIN * 50, ask);
+        assert_eq!(calls.get(), 3, "after a long round it looks closely");
+    }
+
+    #[test]
+    fn what_a_thread_did_to_get_ready_is_not_counted() {
+        let work = async {
+            std::thread::sleep(LONG * 50);
+            count_from_now().await;
+            assert_eq!(*long_rounds().lock(), Timing::default());
+            std::thread::sleep(LONG * 50);
+        };
+        run(work).unwrap();
+        assert_eq!(long_rounds().lock().count(), 1);
     }
 }

@@ -80,6 +80,7 @@ async fn take_part(
     environment: BTreeMap<String, String>,
 ) -> anyhow::Result<()> {
     process_stats::raise_open_files_max();
+    process_stats::make_room_for_descriptors();
     // Before anything is written: `myid` would make a wrong directory look like the right one.
     store::placement::check(&config.process.data_dir, &config.process.data_log_dir)?;
     let id = identity::server_id(&config, &environment)?;
@@ -130,6 +131,8 @@ async fn take_part(
         .await
         .context("clientPort")?;
 
+    // Files were synced on this thread, while there was no core to hold up.
+    rounds::count_from_now().await;
     let configured = core.configured();
     let replica_config = replica_config(&config, id, known);
     let history = zab::Recovered {
