@@ -138,6 +138,12 @@ impl Shard {
         has_more_to_say || (may_receive && matches!(frame, Ok(Some(_))))
     }
 
+    /// The connections that are not read until the core has answered some of what they asked.
+    pub fn held_back(&self) -> impl Iterator<Item = ConnectionId> {
+        let Books { limits, load, .. } = &self.books;
+        self.connections.iter().filter(|(_, it)| it.is_held_back(limits, *load)).map(|(id, _)| *id)
+    }
+
     /// The next bytes to write to a connection, which the caller takes; `None` when it is gone.
     pub fn output(&mut self, connection: ConnectionId) -> Option<&mut BytesMut> {
         self.connections.get_mut(&connection).map(Connection::next_output)

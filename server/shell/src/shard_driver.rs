@@ -34,8 +34,8 @@ pub struct ShardDriver {
     connections: u64,
     /// Connections that wait for the core's word.
     lagging: BTreeSet<ConnectionId>,
-    /// Those whose time has come.
-    caught_up: Vec<ConnectionId>,
+    /// Those that began or ceased to lag outside of their turn.
+    woken: Vec<ConnectionId>,
 }
 
 impl ShardDriver {
@@ -52,7 +52,7 @@ impl ShardDriver {
             tree,
             connections: 0,
             lagging: BTreeSet::new(),
-            caught_up: Vec::new(),
+            woken: Vec::new(),
         }
     }
 
@@ -101,7 +101,7 @@ impl ShardDriver {
             self.shard.on_core(now, &tree, output);
         }
         if !self.lagging.is_empty() && self.shard.may_read(&tree) {
-            self.caught_up.extend(std::mem::take(&mut self.lagging));
+            self.woken.extend(std::mem::take(&mut self.lagging));
         }
     }
 
@@ -116,7 +116,7 @@ impl ShardDriver {
     #[must_use]
     pub fn take_woken(&mut self) -> Vec<ConnectionId> {
         let mut woken = self.shard.take_woken();
-        woken.append(&mut self.caught_up);
+        woken.append(&mut self.woken);
         woken
     }
 
@@ -156,6 +156,11 @@ impl ShardDriver {
     /// connections, some of which may be to be closed.
     pub fn take_touched(&mut self) -> Option<Input> {
         self.shard.close_greediest();
+        // Only for as long as the tree is the cause: behind a stuck disk, dead clients would keep
+        // their locks for ever.
+        if !self.shard.may_read(&self.tree.read()) {
+            self.woken.extend(self.shard.held_back().filter(|it| self.lagging.insert(*it)));
+        }
         // They have spoken, and are not listened to.
         self.lagging.iter().for_each(|connection| self.shard.touch(*connection));
         self.shard.take_touched()

@@ -6,8 +6,8 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use bytes::BytesMut;
 use jute::OpCode;
-use jute::request::{ReadRequest, xid};
-use replica::shard::{Limits, Micros, Received};
+use jute::request::{DeleteRequest, ReadRequest, xid};
+use replica::shard::{Limits, Load, Micros, Received};
 use replica::{Changes, Client, ConnectionId, SessionId, ShardId, ShardOutput};
 use shell::ShardDriver;
 use testkit::frames;
@@ -108,6 +108,23 @@ fn a_session_lives_for_as_long_as_its_connection_lags() {
     for _ in 0..3 {
         assert!(world.driver.take_touched().is_some());
     }
+}
+
+#[test]
+fn so_does_one_that_was_held_back_for_its_writes_before() {
+    let pending = Load { requests: 1, bytes: 1 };
+    let mut world = World::with(Limits { pending, ..Limits::default() });
+    let (writer, _silent) = (world.client(), world.client());
+    let mut bytes = BytesMut::new();
+    frames::ask(1, OpCode::Delete, &DeleteRequest { path: "/a".into(), version: -1 }, &mut bytes);
+    assert_eq!(world.driver.receive(NOW, writer, &mut bytes).unwrap(), Received::Held);
+    drop(world.driver.take_touched());
+    assert!(world.driver.take_touched().is_none(), "a stuck disk keeps no session alive");
+    world.tree.write().set_mark(1);
+    for _ in 0..3 {
+        assert!(world.driver.take_touched().is_some());
+    }
+    assert_eq!(world.driver.take_woken(), [writer]);
 }
 
 #[test]

@@ -159,6 +159,12 @@ impl Connection {
         }
     }
 
+    /// Whether it may not receive, and its client can do nothing about that.
+    pub(super) fn is_held_back(&self, limits: &Limits, all: Load) -> bool {
+        let has_room = self.output.len() < limits.output_bytes_max;
+        self.state == State::Ready && has_room && !self.may_receive(limits, all)
+    }
+
     /// How it stands, while all connections of the shard have `all` waiting.
     pub(super) fn standing(&self, limits: &Limits, all: Load) -> Standing {
         Standing {
