@@ -228,7 +228,7 @@ impl Replica {
             // ends.
             Role::Leading(leading) => {
                 let beat = self.ticked.plus(self.config.zab.tick_ms.div_ceil(2));
-                leading.tracker.wake_at().map(|at| at.min(beat))
+                leading.tracker.wake_at().map(|at| at.max(self.ticked.plus(1)).min(beat))
             }
             Role::Looking | Role::Learning(_) => None,
         };
@@ -318,16 +318,22 @@ impl Replica {
                 // is still to be read.
                 leading.tracker.renew(now.monotonic);
             }
-            for session in leading.tracker.expire(now.monotonic) {
+            for session in leading
+                .tracker
+                .expire(now.monotonic, EXPIRING_PIECES * self.config.piece_operations)
+            {
                 self.counters.sessions_expired += 1;
                 outputs.push(Output::Report(Report::SessionExpired { session }));
-                // A thousand sessions may expire at once, each with many znodes.
                 self.submit(now, Origin::Server, None, end_of(session), outputs);
             }
         }
         self.tell_zab(now, zab::Input::Tick, outputs);
     }
 }
+
+/// So many pieces of sessions expire in a millisecond. A million may be due at once: a new leader
+/// gives all of them the same start.
+const EXPIRING_PIECES: usize = 2;
 
 /// What a leader asks itself for to end a session.
 fn end_of(session: SessionId) -> Request {

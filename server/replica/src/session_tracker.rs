@@ -3,7 +3,7 @@
 //!
 //! Only a leader expires sessions, and it starts with a full timeout for everyone. Deadlines are
 //! rounded up to whole buckets, so a session is never expired early: it ends within (timeout,
-//! timeout + bucket].
+//! timeout + bucket], unless very many do.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -127,17 +127,16 @@ impl SessionTracker {
         }
     }
 
-    /// Takes out the sessions whose deadline has passed.
-    pub fn expire(&mut self, now: Millis) -> Vec<SessionId> {
+    /// Takes out sessions whose deadline has passed, so many at `most`.
+    pub fn expire(&mut self, now: Millis, most: usize) -> Vec<SessionId> {
         let mut expired = Vec::new();
-        while let Some(bucket) = self.buckets.first_entry() {
-            if *bucket.key() * self.bucket_ms > now.0 {
-                break;
-            }
-            for session in bucket.remove() {
-                self.sessions.remove(&session);
-                expired.push(session);
-            }
+        while expired.len() < most
+            && let Some((bucket, sessions)) = self.buckets.first_key_value()
+            && bucket * self.bucket_ms <= now.0
+        {
+            let session = *sessions.first().expect("no bucket is empty");
+            self.remove(session);
+            expired.push(session);
         }
         expired
     }
@@ -196,12 +195,21 @@ mod tests {
         let session = SessionId(7);
         tracker.add(Millis(1500), session, 4000);
         assert_eq!(tracker.wake_at(), Some(Millis(6000)));
-        assert!(tracker.expire(Millis(5999)).is_empty());
+        assert!(tracker.expire(Millis(5999), 9).is_empty());
         assert!(tracker.touch(Millis(5900), session));
-        assert!(tracker.expire(Millis(9900)).is_empty());
-        assert_eq!(tracker.expire(Millis(10_000)), vec![session]);
+        assert!(tracker.expire(Millis(9900), 9).is_empty());
+        assert_eq!(tracker.expire(Millis(10_000), 9), vec![session]);
         assert!(!tracker.touch(Millis(10_000), session));
         assert_eq!(tracker.wake_at(), None);
+    }
+
+    #[test]
+    fn of_many_that_are_due_some_expire_and_the_others_stay_due() {
+        let mut tracker = SessionTracker::new(10);
+        (1..=3).for_each(|id| tracker.add(Millis(0), SessionId(id), 5));
+        assert_eq!(tracker.expire(Millis(10), 2), [SessionId(1), SessionId(2)]);
+        assert_eq!(tracker.wake_at(), Some(Millis(10)));
+        assert_eq!(tracker.expire(Millis(11), 2), [SessionId(3)]);
     }
 
     #[test]
