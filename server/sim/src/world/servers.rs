@@ -286,6 +286,7 @@ impl World {
                         _ => touched,
                     };
                     self.shard_says(host, shard, touched.into_iter().collect());
+                    self.settle(host, shard);
                 }
                 let at = self.now + report_every_ms(self.profile.tick_ms) * MS;
                 self.schedule_host(at, host, HostEvent::ReportTouched);

@@ -142,7 +142,7 @@ impl World {
         }
     }
 
-    fn settle(&mut self, host: usize, shard: usize) {
+    pub(super) fn settle(&mut self, host: usize, shard: usize) {
         let inputs = self.settle_shard(host, shard);
         self.shard_says(host, shard, inputs);
     }
