@@ -88,14 +88,18 @@ impl Applying {
             if budget.is_spent() {
                 return Ok(None);
             }
+            let before = changes.len();
             budget.spend(self.apply_listed(tree, changes)?);
+            budget.spend_on_watchers(&changes[before..]);
         }
         let result = match &mut self.kind {
             Kind::Multi { results, .. } => TxnResult::Multi(std::mem::take(results)),
             Kind::End { owned } => {
                 while let Some(path) = owned.pop_first() {
+                    let before = changes.len();
                     let _gone_already = tree.delete(zxid, &path, ApplyMode::Live, changes);
                     budget.spend(path.len());
+                    budget.spend_on_watchers(&changes[before..]);
                     if budget.is_spent() {
                         return Ok(None);
                     }

@@ -26,8 +26,9 @@ mod digest;
 mod node;
 mod node_map;
 
-mod budget;
 mod change;
+
+mod budget;
 
 mod tree;
 

@@ -120,6 +120,7 @@ impl Replica {
         self.before_applying(&decoded.header, zxid, outputs);
         let result =
             self.tree.write().apply(&decoded.header, &decoded.txn, mode, &mut self.changes);
+        self.budget.spend_on_watchers(&self.changes);
         self.after_applying(now, &decoded.header, result, outputs);
     }
 
