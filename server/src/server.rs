@@ -56,6 +56,8 @@ const QUIET_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// When it cannot start: the configuration, the data directory or a port is not usable.
 pub async fn run(config: Config, environment: BTreeMap<String, String>) -> anyhow::Result<()> {
+    process_stats::raise_open_files_max();
+    process_stats::make_room_for_descriptors();
     match identity::obey(&config, &environment)? {
         Some((id, hold)) => hold_still(Rc::new(config), id, hold).await,
         None => take_part(config, environment).await,
@@ -79,8 +81,6 @@ async fn take_part(
     mut config: Config,
     environment: BTreeMap<String, String>,
 ) -> anyhow::Result<()> {
-    process_stats::raise_open_files_max();
-    process_stats::make_room_for_descriptors();
     // Before anything is written: `myid` would make a wrong directory look like the right one.
     store::placement::check(&config.process.data_dir, &config.process.data_log_dir)?;
     let id = identity::server_id(&config, &environment)?;
