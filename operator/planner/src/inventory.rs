@@ -478,6 +478,8 @@ pub struct Pod {
     pub terminating: bool,
     /// Whether nobody owns it: its StatefulSet was deleted without it.
     pub is_orphan: bool,
+    /// The pool that it was made for, if it is an observer's.
+    pub pool: Option<String>,
     /// Its address.
     pub ip: Option<String>,
     /// Whether its server passes the readiness probe, and since when it does or does not.

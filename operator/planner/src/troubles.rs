@@ -4,10 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kube_core::ResourceExt;
-
 use crate::inventory::{Inventory, Pod, Ready};
-use crate::names;
 
 /// What may be the matter with a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,16 +31,22 @@ struct Troubled {
 }
 
 impl Troubles {
-    /// Those that are seen now.
+    /// Those that are seen now. A look that has failed ends none.
     pub fn take_in(&self, inventory: &Inventory, uptime: Duration) -> Self {
-        let pods = [&inventory.seen, &inventory.pools.seen].map(|seen| seen.pods.iter().flatten());
+        let Inventory { seen, pools, .. } = inventory;
+        if seen.pods.is_err() || pools.seen.pods.is_err() {
+            return self.clone();
+        }
+        let pods = [seen, &pools.seen].map(|seen| seen.pods.iter().flatten());
         let since = pods.into_iter().flatten().filter_map(|(name, pod)| {
             let trouble = trouble(name, pod, inventory)?;
             let troubled = Troubled { pod: name.clone(), uid: pod.uid.clone(), trouble };
             let since = self.since.get(&troubled).copied().unwrap_or(uptime);
             Some((troubled, since))
         });
-        Self { since: since.collect() }
+        let is_unknown = |it: &Troubled| it.trouble == Trouble::PoolMissing && pools.asked.is_err();
+        let kept = self.since.clone().into_iter().filter(|(it, _)| is_unknown(it));
+        Self { since: since.chain(kept).collect() }
     }
 
     /// The name of each pod, its trouble, and how long that has lasted.
@@ -61,8 +64,8 @@ fn trouble(name: &str, pod: &Pod, inventory: &Inventory) -> Option<Trouble> {
         let is_ready = matches!(pod.ready, Ready::Since(_));
         return (is_ready && report.is_err()).then_some(Trouble::Unreachable);
     }
-    let is_in_set = inventory.pools.seen.pods.as_ref().ok()?.contains_key(name) && !pod.is_orphan;
+    let is_in_set = pod.pool.is_some() && !pod.is_orphan;
     let mut pools = inventory.pools.asked.as_ref().ok()?.iter();
-    let has_pool = pools.any(|pool| name.starts_with(&names::observer_set(&pool.name_any(), None)));
+    let has_pool = pools.any(|pool| pod.pool == pool.metadata.name);
     (is_in_set && !has_pool).then_some(Trouble::PoolMissing)
 }

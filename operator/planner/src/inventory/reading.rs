@@ -176,6 +176,7 @@ pub fn pod(pod: core::Pod) -> (String, Pod) {
         created,
         terminating: pod.metadata.deletion_timestamp.is_some(),
         is_orphan: pod.metadata.owner_references.iter().flatten().next().is_none(),
+        pool: pod.labels().get(names::POOL_LABEL).cloned(),
         ip: status.pod_ip.clone().filter(|ip| !ip.is_empty()),
         ready,
         fails_probe: container(&status).is_some_and(|container| !container.ready),

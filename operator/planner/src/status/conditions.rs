@@ -60,9 +60,8 @@ fn ready(
         |status, reason, sentence| Finding::new(ConditionType::Ready, status, reason, sentence);
     let because = |other: &Finding| finding(Truth::False, other.reason, other.sentence.clone());
     if let Some(wait) = found.wait(&Reason::STANDSTILL) {
-        if wait.reason == Reason::Stopping && stalled.reason.needs_a_person() {
-            return because(stalled);
-        }
+        let in_the_way = found.wait(&[Reason::CannotStart, Reason::PoolMissing]);
+        let wait = in_the_way.filter(|_| wait.reason == Reason::Stopping).unwrap_or(wait);
         return Finding::because(ConditionType::Ready, Truth::False, wait);
     }
     if matches!(found.rolling.phase, Phase::Halted(_)) {
