@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use e2e::commands::{Kubectl, run};
 use e2e::scene::PATIENCE;
+use e2e::scratch::Scratch;
 use e2e::story::pods;
 use e2e::wait::wait_for;
 use e2e::webhook::Webhook;
@@ -218,4 +219,26 @@ fn has_additions(kubectl: &Kubectl) -> Result<BTreeMap<String, String>> {
         Ok((text("name"), text("uid")))
     });
     pods.collect()
+}
+
+/// What the planner's `Object::if_absent` relies on, and its model takes for granted.
+#[test]
+fn an_apply_that_names_the_first_version_makes_an_object_and_changes_none() {
+    tell("founding-absent", |scene| {
+        let folder = Scratch::new("founding-absent")?;
+        let file = folder.path().join("service.json");
+        let apply = |port: u16| {
+            let service = json!({
+                "apiVersion": "v1", "kind": "Service",
+                "metadata": { "name": NAME, "resourceVersion": "1" },
+                "spec": { "ports": [{ "port": port }] },
+            });
+            std::fs::write(&file, service.to_string())?;
+            scene.kubectl.run(&["apply", "--server-side", "--filename", &file.to_string_lossy()])
+        };
+        apply(1)?;
+        let refusal = apply(2).err().context("what was there is changed")?;
+        ensure!(format!("{refusal:#}").contains("has been modified"), "{refusal:#}");
+        Ok(())
+    });
 }

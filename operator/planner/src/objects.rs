@@ -61,6 +61,14 @@ impl Object {
         self
     }
 
+    /// Restricts this object to be a new one, so that a write which comes late changes none that
+    /// was made since. An apply that creates takes no notice of the version that it names, and no
+    /// object has that of an empty store.
+    pub fn if_absent(mut self) -> Self {
+        self.value["metadata"]["resourceVersion"] = json!("1");
+        self
+    }
+
     /// Whether it is restricted to be a change of an object that was read.
     pub fn names_live(&self) -> bool {
         self.value["metadata"]["uid"].is_string()

@@ -68,7 +68,7 @@ pub fn plan(
     wanted.extend(sets(desired, &revision, theirs, found, draft));
     for object in wanted {
         match objects.get(&object.key) {
-            None => draft.step(Step::Apply(object)),
+            None => draft.step(Step::Apply(object.if_absent())),
             Some(live) => draft.steps.extend(mend(object, live)),
         }
     }

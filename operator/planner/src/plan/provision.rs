@@ -69,7 +69,7 @@ pub fn plan(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) -> Provisio
     for object in wanted {
         match objects.get(&object.key) {
             None if object.key.kind == Kind::Secret => draft.step(Step::MakePassword(object)),
-            None => draft.step(Step::Apply(object)),
+            None => draft.step(Step::Apply(object.if_absent())),
             Some(live) if !objects::is_ours(live, desired) => {}
             Some(live) => draft.steps.extend(mend(object, live)),
         }

@@ -4,12 +4,12 @@ use planner::crd::spec::Mode;
 
 use crate::happenings::Happening::{
     self, ActOnMixedLook, ActOnOldLook, Blind, Crash, Delete, Forget, ForgetRecord, Hide, Image,
-    Log, Look, Maintain, Nonce, Pass, Pool, Voters, Wipe, Zones,
+    Log, Look, Maintain, Nonce, Pass, Pool, Reconcile, Voters, Wipe, Zones,
 };
 use crate::properties::{replay, try_bad_image};
 use crate::world::Hidden;
 
-const PLAN: Happening = Happening::Reconcile(usize::MAX);
+const PLAN: Happening = Reconcile(usize::MAX);
 
 #[test]
 fn bad_image_and_a_crash_while_it_forms() {
@@ -120,4 +120,12 @@ fn a_pod_on_a_bad_image_is_seen_with_the_answer_of_its_successor() {
     let bad = [Image(0), PLAN, ActOnMixedLook(2, vec![Hidden::Record]), Image(2), PLAN];
     let look = ActOnMixedLook(3, vec![Hidden::Pods]);
     replay(3, &[bad, [Pass(1), PLAN, Maintain(Mode::Stopped), look, Pass(2)]].concat());
+}
+
+#[test]
+fn a_look_from_before_a_new_beginning_is_acted_on() {
+    let hide = |is_hidden| Hide(Hidden::Volumes, is_hidden);
+    let old = [Reconcile(2), hide(true), Voters(3), Look, hide(false)];
+    let anew = [PLAN, PLAN, ActOnMixedLook(4, vec![Hidden::Volumes]), ActOnOldLook];
+    replay(1, &[&old[..], &anew].concat());
 }

@@ -167,7 +167,8 @@ impl World {
         };
         // One that was not seen, by its label for instance, may be there and ours.
         let is_other = live.is_some_and(|live| version(live) != version(&object.value));
-        if is_other && object.names_live() || live.is_none() && object.names_live() {
+        let names_version = object.value["metadata"]["resourceVersion"].is_string();
+        if is_other && names_version || live.is_none() && object.names_live() {
             return Err(format!("{} has been modified", object.key));
         }
         self.store(&object.key, &object.value)
