@@ -19,7 +19,8 @@ pub struct Ids {
     taken: BTreeSet<ServerId>,
     /// Those of members that left, with their pods: they may come back.
     former: BTreeMap<ServerId, String>,
-    /// Those that volumes are marked with.
+    /// Those that volumes are marked with, or that servers run under: a table may be lost before
+    /// a volume is marked.
     marked: BTreeSet<ServerId>,
 }
 
@@ -27,10 +28,11 @@ impl Ids {
     /// Those of the ensemble of `table`.
     pub fn of(table: &Table, inventory: &Inventory) -> Self {
         let observers = table.observers.iter().map(|it| &it.member);
+        let reports = inventory.seen.reports.values().chain(inventory.pools.seen.reports.values());
         Self {
             taken: table.members.iter().chain(observers).map(|member| member.id).collect(),
             former: table.former.iter().map(|it| (it.id, it.pod.clone())).collect(),
-            marked: inventory.marked_ids().collect(),
+            marked: inventory.marked_ids().chain(reports.flatten().map(|said| said.id)).collect(),
         }
     }
 

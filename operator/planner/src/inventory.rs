@@ -94,6 +94,12 @@ impl Default for Pools {
 }
 
 impl Seen {
+    /// The ids that `pod` has had: by the mark of its volume, then by what its server says.
+    pub fn ids_of(&self, pod: &str) -> impl Iterator<Item = ServerId> {
+        let marked = self.volume_of(pod).and_then(|volume| volume.member_id).map(ServerId);
+        marked.into_iter().chain(self.reports.get(pod).into_iter().flatten().map(|said| said.id))
+    }
+
     /// The volume claim for the data of `pod`, if it is known.
     pub fn volume_of(&self, pod: &str) -> Option<&Volume> {
         self.volumes.as_ref().ok()?.get(&names::volume_claim(pod))

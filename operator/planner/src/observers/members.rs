@@ -125,8 +125,7 @@ fn enter(
     let others = entering.iter().map(|it| it.member.id);
     let mut ids = Ids::of(table, inventory).and(voting.iter().copied().chain(others));
     for Place { pod, zone } in vacant {
-        let own = inventory.pools.seen.volume_of(pod).and_then(|volume| volume.member_id);
-        let Some(id) = ids.for_observer(pod, own.map(ServerId)) else { continue };
+        let Some(id) = ids.for_observer(pod, inventory.pools.seen.ids_of(pod)) else { continue };
         let member = Member { id, pod: pod.clone(), zone: zone.clone(), volume_uid: None };
         entering.push(Observer { member, pool: pool.to_owned() });
     }

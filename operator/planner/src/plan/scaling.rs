@@ -175,11 +175,10 @@ fn is_any_lost(scene: &Scene<'_>, rolling: &Rolling, change: &Change) -> bool {
 
 /// Members for places that have none, as far as there are ids.
 fn entering(table: &Table, inventory: &Inventory, vacant: &[Place]) -> Vec<Member> {
-    let marked = |pod: &str| inventory.seen.volume_of(pod)?.member_id.map(ServerId);
     let mut ids = Ids::of(table, inventory);
     let enter = |Place { pod, zone }: &Place| {
         let former = table.former.iter().find(|member| member.pod == *pod).map(|it| it.id);
-        let id = ids.for_voter(pod, marked(pod).into_iter().chain(former))?;
+        let id = ids.for_voter(pod, inventory.seen.ids_of(pod).chain(former))?;
         Some(Member { id, pod: pod.clone(), zone: zone.clone(), volume_uid: None })
     };
     vacant.iter().filter_map(enter).collect()

@@ -129,3 +129,12 @@ fn a_look_from_before_a_new_beginning_is_acted_on() {
     let anew = [PLAN, PLAN, ActOnMixedLook(4, vec![Hidden::Volumes]), ActOnOldLook];
     replay(1, &[&old[..], &anew].concat());
 }
+
+#[test]
+fn the_table_is_lost_as_an_observer_goes_and_voters_come() {
+    let pooled = [Look, PLAN, Pool(1, &["a", "far"]), Pass(4), PLAN, ActOnOldLook, Pass(5), PLAN];
+    let look = ActOnMixedLook(1, vec![Hidden::Pods]);
+    let restarted = [PLAN, Nonce(0), Hide(Hidden::Volumes, true), PLAN, look];
+    let lost = [Pool(0, &[]), Pass(3), Voters(3), Forget(0), Forget(0), Forget(5)];
+    replay(1, &[&pooled[..], &restarted, &lost].concat());
+}
