@@ -12,7 +12,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use client::{Acl, CreateMode};
+use client::{Acl, CreateMode, Watch};
 use e2e::clients::Clients;
 use e2e::ensemble::Ensemble;
 use e2e::links::Link::{self, Refusing, Silent};
@@ -173,7 +173,7 @@ impl Told {
         }
         self.ensemble.wait_until_serving(&ids)?;
         self.make_lead(leader, &ids)?;
-        let load = self.load(&ids);
+        let load = self.load(&ids)?;
         let mut slowest = (Duration::ZERO, None);
         let mut late = 0;
         for fault in faults {
@@ -196,7 +196,8 @@ impl Told {
         self.nothing_is_lost(load, &ids)
     }
 
-    fn load(&self, ids: &[u8]) -> Load {
+    /// Waits until it has begun: it gives up if it cannot.
+    fn load(&self, ids: &[u8]) -> Result<Load> {
         let plan = Plan {
             servers: self.ensemble.addresses(ids),
             root: "/load".to_owned(),
@@ -206,7 +207,13 @@ impl Told {
         };
         let (stop, stopped) = watch::channel(false);
         let outcome = self.clients.start(async { Ok(workload::run(plan, stopped).await) });
-        Load { stop, outcome }
+        let (client, _events) = self.clients.connect(&self.ensemble.addresses(ids))?;
+        wait_briefly_for(PATIENCE, "the load to begin", || {
+            let root = self.clients.wait(client.exists("/load", Watch::No))?;
+            Ok(root.filter(|root| root.num_children >= 2))
+        })?;
+        self.clients.wait(client.close())?;
+        Ok(Load { stop, outcome })
     }
 
     /// Lets this member lead. Among equals the highest id does, so there must be no equals: some
