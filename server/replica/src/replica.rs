@@ -318,10 +318,8 @@ impl Replica {
                 // is still to be read.
                 leading.tracker.renew(now.monotonic);
             }
-            for session in leading
-                .tracker
-                .expire(now.monotonic, EXPIRING_PIECES * self.config.piece_operations)
-            {
+            let most = EXPIRING_PIECES * self.config.piece_operations;
+            for session in leading.tracker.expire(now.monotonic, most) {
                 self.counters.sessions_expired += 1;
                 outputs.push(Output::Report(Report::SessionExpired { session }));
                 self.submit(now, Origin::Server, None, end_of(session), outputs);

@@ -35,8 +35,8 @@ impl Budget {
     /// Counts the ACLs of changes, which are looked through for each connection that watches.
     pub fn spend_on_watchers(&mut self, changes: &[Change]) {
         let entries = changes.iter().map(|it| it.acl.effort(&[]) + it.parent_acl.effort(&[]));
-        self.spent +=
-            entries.map(|it| (it / OPERATION_ENTRIES).min(ACL_OPERATIONS_MAX)).sum::<usize>();
+        let operations = entries.map(|it| (it / OPERATION_ENTRIES).min(ACL_OPERATIONS_MAX));
+        self.spent += operations.sum::<usize>();
     }
 
     /// Counts what was spent of another.
