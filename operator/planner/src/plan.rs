@@ -207,7 +207,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
     let rolling = rolling::assess(&scene);
     let volumes = next_steps(&scene, &rolling, &mut draft);
     memory.troubles = memory.troubles.take_in(inventory, clock.uptime);
-    lasting::tell(&scene, &memory.troubles, clock.uptime, &mut draft);
+    lasting::tell(&scene, &memory.troubles, &mut draft);
 
     Plan {
         wake: wake(&draft, &view, &servers),

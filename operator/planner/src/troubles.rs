@@ -21,6 +21,8 @@ pub enum Trouble {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Troubles {
     since: BTreeMap<Troubled, Duration>,
+    /// When pods were seen last.
+    until: Duration,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,7 +33,7 @@ struct Troubled {
 }
 
 impl Troubles {
-    /// Those that are seen now. A look that has failed ends none.
+    /// Those that are seen now. A look that has failed ends none, and makes none older.
     pub fn take_in(&self, inventory: &Inventory, uptime: Duration) -> Self {
         let Inventory { seen, pools, .. } = inventory;
         if seen.pods.is_err() || pools.seen.pods.is_err() {
@@ -46,13 +48,13 @@ impl Troubles {
         });
         let is_unknown = |it: &Troubled| it.trouble == Trouble::PoolMissing && pools.asked.is_err();
         let kept = self.since.clone().into_iter().filter(|(it, _)| is_unknown(it));
-        Self { since: since.chain(kept).collect() }
+        Self { since: since.chain(kept).collect(), until: uptime }
     }
 
     /// The name of each pod, its trouble, and how long that has lasted.
-    pub fn ages(&self, uptime: Duration) -> impl Iterator<Item = (&str, Trouble, Duration)> {
+    pub fn ages(&self) -> impl Iterator<Item = (&str, Trouble, Duration)> {
         let all = self.since.iter();
-        all.map(move |(it, since)| (it.pod.as_str(), it.trouble, uptime.saturating_sub(*since)))
+        all.map(|(it, since)| (it.pod.as_str(), it.trouble, self.until.saturating_sub(*since)))
     }
 }
 

@@ -1,7 +1,5 @@
 //! Asks for a person when the trouble of a pod does not pass.
 
-use std::time::Duration;
-
 use super::membership::Membership;
 use super::patience;
 use super::scene::Scene;
@@ -13,9 +11,9 @@ use crate::words::Reason;
 /// By then Kubernetes has long noticed a dead node, and collected what a deleted pool owned.
 const LASTING_SECONDS: i64 = 300;
 
-/// Tells of the troubles that have lasted until `uptime`.
-pub fn tell(scene: &Scene<'_>, troubles: &Troubles, uptime: Duration, draft: &mut Draft) {
-    for (pod, trouble, age) in troubles.ages(uptime) {
+/// Tells of the troubles that have lasted.
+pub fn tell(scene: &Scene<'_>, troubles: &Troubles, draft: &mut Draft) {
+    for (pod, trouble, age) in troubles.ages() {
         let seconds = match trouble {
             Trouble::Terminating if !is_in_the_way(scene, pod) => continue,
             Trouble::Terminating => patience::going_seconds_max(scene.desired),

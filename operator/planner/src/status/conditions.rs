@@ -61,6 +61,7 @@ fn ready(
     let because = |other: &Finding| finding(Truth::False, other.reason, other.sentence.clone());
     if let Some(wait) = found.wait(&Reason::STANDSTILL) {
         let in_the_way = found.wait(&[Reason::CannotStart, Reason::PoolMissing]);
+        let in_the_way = in_the_way.or_else(|| found.wait(&[Reason::NameTaken]));
         let wait = in_the_way.filter(|_| wait.reason == Reason::Stopping).unwrap_or(wait);
         return Finding::because(ConditionType::Ready, Truth::False, wait);
     }
