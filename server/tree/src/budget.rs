@@ -6,8 +6,8 @@ use crate::change::Change;
 /// Entries of an ACL that take about as long to look through as to tell a watcher of an event.
 const OPERATION_ENTRIES: usize = 64;
 
-/// What the ACLs of a change count for at most. Each piece is handed to every shard, which takes its
-/// time also when nobody watches.
+/// What the ACLs of a change count for at most. Each piece is handed to every shard, which takes
+/// its time also when nobody watches.
 const ACL_OPERATIONS_MAX: usize = 3;
 
 /// Bytes of paths and data that take about as long as the rest of an operation.
