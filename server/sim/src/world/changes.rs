@@ -14,12 +14,18 @@ use zab::Membership;
 use super::{Phase, World};
 use crate::client::{Ask, Client};
 use crate::members::{self, LEADER, Members, Part, QUORUM_PORT};
+use crate::profile::SECOND;
+use crate::trace::Time;
 
 /// Changes that are under way at once, at most: what may come of them is worked out.
 const CHANGES_MAX: usize = 3;
 
 /// Where a member sometimes accepts learners.
 const OTHER_PORT: u16 = 2889;
+
+/// How long after the faults an administrator still draws its changes. Beside an only voter in a
+/// group, nearly all of those are rightly refused.
+const DRAWING_US_MAX: Time = 60 * SECOND;
 
 impl World {
     /// Whether a host may be unable to take part, for longer than others wait.
@@ -73,12 +79,23 @@ impl World {
         let it = &mut self.clients[client];
         let is_content = self.phase != Phase::Safety && it.changes_since_heal > 0;
         if !is_content && it.random.one_in(4) {
-            let ask = Ask { op: OpCode::Reconfig, body: self.draw_members(client) };
+            let body = match self.now > self.profile.safety_us + DRAWING_US_MAX {
+                true => self.same_members(),
+                false => self.draw_members(client),
+            };
+            let ask = Ask { op: OpCode::Reconfig, body };
             if self.can_decide_without(|_| false, Some(&ask.body)) {
                 return ask;
             }
         }
         self.clients[client].draw_set(client)
+    }
+
+    /// A change that no leader has a reason to refuse.
+    fn same_members(&self) -> Bytes {
+        let all = self.check.members.lines().join(",");
+        let (joining, leaving, new_members) = (Text::NULL, Text::NULL, all.as_str().into());
+        ReconfigRequest { joining, leaving, new_members, current_config_id: -1 }.to_bytes()
     }
 
     /// Somebody joins, leaves, or changes its part; or all members are named anew, in groups or
