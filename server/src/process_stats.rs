@@ -34,8 +34,8 @@ impl ProcessStats {
     }
 }
 
-/// Since Linux 6.2 that is the size of the directory. To list it takes a millisecond for every
-/// thousand connections.
+/// Since Linux 6.2 that is the size of the directory. To list it takes longer with every
+/// connection.
 fn open_files() -> Option<u64> {
     let size = fs::metadata("/proc/self/fd").ok()?.len();
     if size > 0 { Some(size) } else { Some(fs::read_dir("/proc/self/fd").ok()?.count() as u64) }

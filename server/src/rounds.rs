@@ -25,8 +25,8 @@ use crate::status::Timing;
 /// How often the system is asked at most, and so by how much a round may seem shorter than it was.
 const GRAIN: Duration = Duration::from_millis(1);
 
-/// The same when no round has lasted a [`GRAIN`] for [`CALM_AFTER`]. To ask each millisecond costs
-/// a server that has little to do a hundredth of its time.
+/// The same when no round has lasted a [`GRAIN`] for [`CALM_AFTER`]. To ask is a system call, which
+/// a server that has little to do would else make for nearly every request.
 const CALM_GRAIN: Duration = Duration::from_millis(20);
 const CALM_AFTER: Duration = Duration::from_millis(200);
 
