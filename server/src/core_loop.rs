@@ -77,6 +77,8 @@ struct Handle {
     rearmed: Notify,
     /// Told when a turn has left work undone.
     unfinished: Notify,
+    /// Whether that turn ended with a transaction that took several.
+    has_ended_long: Cell<bool>,
     configured: watch::Sender<Option<Configurations>>,
 }
 
@@ -96,6 +98,7 @@ impl CoreHandle {
             wake_at: Cell::new(None),
             rearmed: Notify::new(),
             unfinished: Notify::new(),
+            has_ended_long: Cell::new(false),
             configured: watch::Sender::new(None),
         }))
     }
@@ -155,18 +158,16 @@ impl CoreHandle {
 
     /// Gives work that takes long a turn in each round. Never ends.
     pub async fn keep_going(&self) {
-        let is_amid = || self.inspect(Replica::is_amid_transaction) == Some(true);
-        let (mut paused, mut was_amid) = (Instant::now(), false);
+        let mut paused = Instant::now();
         loop {
             self.0.unfinished.notified().await;
             let has_others = self.with(|core| core.carriers.shards.len() > 1) == Some(true);
-            if has_others && was_amid && !is_amid() && paused.elapsed() >= PAUSE_EVERY {
+            if self.0.has_ended_long.take() && has_others && paused.elapsed() >= PAUSE_EVERY {
                 tokio::time::sleep(TURN).await;
                 paused = Instant::now();
             } else {
                 tokio::task::yield_now().await;
             }
-            was_amid = is_amid();
             self.change(|core| self.take_turn(core));
         }
     }
@@ -178,7 +179,9 @@ impl CoreHandle {
         let is_amid = |core: &Core| core.driver.replica().is_amid_transaction();
         let was_amid = is_amid(core);
         while core.driver.replica().wants_to_go_on() {
-            if start.elapsed() >= OWN_TURN || (was_amid && !is_amid(core)) {
+            let has_ended_long = was_amid && !is_amid(core);
+            if has_ended_long || start.elapsed() >= OWN_TURN {
+                self.0.has_ended_long.set(has_ended_long);
                 return self.0.unfinished.notify_one();
             }
             inputs.push(Input::GoOn);

@@ -93,7 +93,7 @@ fn own(status: &ServerStatus) -> Vec<MetricFamily> {
 }
 
 /// What was refused to clients, or had to wait, because it was too much.
-fn refusals(traffic: &Traffic) -> [MetricFamily; 8] {
+fn refusals(traffic: &Traffic) -> [MetricFamily; 9] {
     [
         gauge(
             "zab_outstanding_bytes",
@@ -124,6 +124,11 @@ fn refusals(traffic: &Traffic) -> [MetricFamily; 8] {
             "zab_unread_answers_closed_total",
             "Client connections closed because their answers were not read and took too much memory.",
             traffic.unread_answers_closed,
+        ),
+        counter(
+            "zab_costly_watchers_closed_total",
+            "Client connections closed because others had waited too long for their watches.",
+            traffic.costly_watchers_closed,
         ),
         counter(
             "zab_watches_refused_total",

@@ -371,12 +371,13 @@ struct Shards {
 }
 
 fn start_shards(config: &Config, core: &CoreHandle, tree: &SharedTree) -> Shards {
-    let limits = limits(&config.process);
+    let limits = limits(config);
     let report_every = Duration::from_millis(report_every_ms(config.ensemble.tick_ms));
     let superuser = &config.process.superuser;
     let driver = |id| ShardDriver::new(id, limits, superuser.clone(), tree.clone());
     let first = ShardLoop::new(driver(ShardId(0)), core.clone());
     tokio::task::spawn_local(first.clone().keep_reporting(report_every));
+    tokio::task::spawn_local(first.clone().keep_going());
     let mut shards = Shards {
         counters: vec![first.counters()],
         ports: vec![ShardPort::Here(first.clone())],
@@ -394,7 +395,8 @@ fn start_shards(config: &Config, core: &CoreHandle, tree: &SharedTree) -> Shards
 }
 
 /// What each shard may take in: its share of what the server may.
-fn limits(process: &ProcessConfig) -> Limits {
+fn limits(config: &Config) -> Limits {
+    let process = &config.process;
     let shards = usize::from(process.io_shards);
     let pending_of_all = Load {
         requests: process.outstanding_max.div_ceil(shards),
@@ -406,6 +408,8 @@ fn limits(process: &ProcessConfig) -> Limits {
         pending_of_all,
         unread_bytes_of_all: default.unread_bytes_of_all.div_ceil(shards),
         watch_bytes_of_all: process.watch_bytes_max.div_ceil(shards),
+        // Not a share: it stands for time, and each shard has a thread.
+        spell_effort: Limits::spell_effort_of(config.ensemble.tick_ms),
         ..default
     }
 }
@@ -426,8 +430,7 @@ async fn forward(mut batches: UnboundedReceiver<Vec<replica::Input>>, core: Core
     }
 }
 
-/// Operations on the tree between two looks at the clock: a tenth of a millisecond, and as much
-/// again for every ten connections that watch them all.
+/// Operations on the tree between two looks at the clock: a tenth of a millisecond.
 const PIECE_OPERATIONS: usize = 64;
 
 /// Probers that may wait to be accepted; there are few.

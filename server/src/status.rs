@@ -183,6 +183,8 @@ pub struct Traffic {
     pub unread_events_closed: u64,
     /// Connections closed because their answers were not read.
     pub unread_answers_closed: u64,
+    /// Connections closed because others had waited too long for their watches.
+    pub costly_watchers_closed: u64,
     /// Watches that were not set because there were too many.
     pub watches_refused: u64,
     /// Connections closed because they were silent for too long.

@@ -25,6 +25,7 @@ mod subtree_counts;
 mod syncs;
 mod vain_multis;
 mod watch_storm;
+mod watched_end;
 mod watches_again;
 mod wide_acls;
 mod words;
@@ -61,5 +62,7 @@ pub const ACTS: &[Act] = &[
     vain_multis::ACT,
     full_multis::ACT,
     full_multis::WATCHED,
+    watched_end::ACT,
+    watched_end::NESTED,
     watches_again::ACT,
 ];

@@ -12,7 +12,7 @@ use jute::multi::{MultiOp, MultiRequest};
 use jute::request::{ConnectRequest, CreateRequest, GivenAcl, RequestHeader};
 use jute::response::ConnectResponse;
 use jute::{Decode, Encode, ErrorCode, OpCode, Trailing, frame};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, BufWriter, copy, sink};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, BufWriter, copy, copy_buf, sink};
 use tokio::net::TcpSocket;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::task::JoinSet;
@@ -36,8 +36,8 @@ pub const MEGABYTE: usize = 1_000_000;
 /// Bytes of a reply header.
 const HEADER_BYTES: usize = 16;
 
-/// Znodes created by one request where many are needed.
-const BATCH: u32 = 1000;
+/// Znodes created by one request where many are needed, if their paths fit into it.
+const BATCH: usize = 1000;
 
 /// Bytes of a name that is nearly as long as our servers let the path of a znode be.
 pub const LONG_NAME: usize = 60_000;
@@ -172,6 +172,11 @@ impl Attacker {
         Ok(all)
     }
 
+    /// Takes whatever comes as fast as anybody can, until the connection ends in whichever way.
+    pub async fn take_all(mut self) {
+        let _ = copy_buf(&mut self.reader, &mut sink()).await;
+    }
+
     /// Asks for a four-letter word over a connection of its own; how long the answer is.
     ///
     /// # Errors
@@ -234,15 +239,15 @@ impl Attacker {
         Ok(())
     }
 
-    /// Creates znodes below `parent`, named by their numbers, a thousand in each request.
+    /// Creates znodes below `parent`, named by their numbers, many in each request.
     ///
     /// # Errors
     /// When they are not there afterwards.
     pub async fn create_many(&mut self, parent: &str, count: u32, mode: CreateMode) -> Result<()> {
-        for first in (0..count).step_by(BATCH as usize) {
-            let paths: Vec<_> = (first..count.min(first + BATCH))
-                .map(|number| format!("{parent}/{number}"))
-                .collect();
+        let batch = BATCH.min(MEGABYTE / 2 / parent.len());
+        for first in (0..count).step_by(batch) {
+            let numbers = (first..count).take(batch);
+            let paths: Vec<_> = numbers.map(|number| format!("{parent}/{number}")).collect();
             let creates = paths.iter().map(|path| MultiOp::Create(open_create(path, b"", mode)));
             let batch = MultiRequest { ops: creates.collect() };
             self.demand(&request(OpCode::Multi, &batch)).await?;

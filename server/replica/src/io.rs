@@ -64,6 +64,13 @@ pub enum Input {
     Tick,
     /// There is time for another piece of work: see `wants_to_go_on`.
     GoOn,
+    /// A shard has fallen behind with telling its watchers, or has caught up.
+    ShardPace {
+        /// The shard.
+        shard: ShardId,
+        /// How it is now.
+        pace: Pace,
+    },
     /// An election notification arrived.
     Notification {
         /// The sender.
@@ -310,6 +317,16 @@ pub enum Rebuild {
     FromDisk,
 }
 
+/// Whether the core keeps up with what is committed, or a shard with what the core says.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Pace {
+    /// It does.
+    #[default]
+    KeepsUp,
+    /// Work waits. A shard that is behind has its core wait.
+    Behind,
+}
+
 /// What the core tells the shards, in order: see [`ShardOutput::shard`].
 #[derive(Clone, Debug)]
 pub enum ShardOutput {
@@ -380,6 +397,8 @@ pub enum ShardOutput {
         /// See [`DataTree::mark`].
         mark: u64,
     },
+    /// The core is a tick behind with applying or acknowledging, or has caught up.
+    Pace(Pace),
     /// The server has no leader: all client connections are closed.
     Halted,
     /// The server is about to stop: nothing more is taken in, and each connection is closed after
@@ -405,6 +424,7 @@ impl ShardOutput {
             | Self::Established { .. }
             | Self::SessionClosed { .. }
             | Self::Serving { .. }
+            | Self::Pace(_)
             | Self::Halted
             | Self::Leaving => None,
         }
@@ -436,6 +456,15 @@ impl Changes {
             Self::Few(change) => change.as_slice(),
             Self::Many(changes) => changes,
         }
+    }
+
+    /// Those behind the first `count`, if there are any.
+    pub(crate) fn after(mut self, count: usize) -> Option<Self> {
+        let is_any = count < self.as_slice().len();
+        if let (true, Self::Many(changes)) = (is_any, &mut self) {
+            changes.drain(..count);
+        }
+        is_any.then_some(self)
     }
 }
 

@@ -34,7 +34,7 @@ pub mod shard;
 
 pub use config::{Config, Mode};
 pub use io::{
-    Changes, Input, LogTask, Now, Outcome, Output, PeerMessage, PeerTask, Rebuild, Report,
+    Changes, Input, LogTask, Now, Outcome, Output, Pace, PeerMessage, PeerTask, Rebuild, Report,
     ShardOutput,
 };
 pub use reads::{Answers, Reads};

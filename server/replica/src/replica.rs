@@ -22,10 +22,10 @@ use tree::{Applying, Budget, Change, DataTree, Prep, SharedTree};
 use zab::{Configurations, LinkId, Member, Zxid};
 
 use crate::config::{Config, Mode};
-use crate::io::{Input, Now, Output, Report, ShardOutput};
+use crate::io::{Input, Now, Output, Pace, Report, ShardOutput};
 use crate::leading::Leading;
 use crate::learning::Learning;
-use crate::request::{Client, Origin, Request, SessionId};
+use crate::request::{Client, Origin, Request, SessionId, ShardId};
 use crate::session_tracker::SessionIds;
 
 /// The books of the current role.
@@ -85,11 +85,15 @@ pub struct Replica {
     budget: Budget,
     /// The transaction that is applied in part.
     applying: Option<Applying>,
-    /// What was delivered behind it, and its bytes.
-    unapplied: VecDeque<(Zxid, Bytes)>,
+    /// What was delivered behind it and when, and its bytes.
+    unapplied: VecDeque<(Zxid, Bytes, zab::Millis)>,
     unapplied_bytes: usize,
+    /// The shards that have said that they are behind with telling watchers.
+    shards_behind: BTreeSet<ShardId>,
     /// What the disk has reported and Zab has not been told, and since when.
     untold: VecDeque<(zab::AppendId, zab::Millis)>,
+    /// What the shards were last told of how long both have waited.
+    pace: Pace,
     /// Sessions with a refusal that waits for the whole tree: there may be reads before it.
     refused_meanwhile: BTreeSet<SessionId>,
     role: Role,
@@ -132,6 +136,8 @@ impl Replica {
             applying: None,
             unapplied: VecDeque::new(),
             unapplied_bytes: 0,
+            pace: Pace::KeepsUp,
+            shards_behind: BTreeSet::new(),
             untold: VecDeque::new(),
             refused_meanwhile: BTreeSet::new(),
             config,
@@ -161,6 +167,7 @@ impl Replica {
     pub fn handle(&mut self, now: Now, input: Input, outputs: &mut Vec<Output>) {
         self.take(now, input, outputs);
         self.tell_durable(now, outputs);
+        self.tell_pace(now, outputs);
         if matches!(&self.role, Role::Leading(leading) if leading.has_waiting()) {
             self.lead_in_turn(now, outputs);
         }
@@ -189,6 +196,7 @@ impl Replica {
                 self.submit(now, Origin::Client(client), reads, request, outputs);
             }
             Input::Touched { sessions } => self.touched(now, &sessions),
+            Input::ShardPace { shard, pace } => self.shard_has(shard, pace),
             Input::Notification { from, notification } => {
                 self.tell_zab(now, zab::Input::Notification { from, notification }, outputs);
             }

@@ -5,6 +5,7 @@
 //! The caller's part:
 //! - hand it all that the core said ([`Shard::on_core`]) before it lets it answer reads from a
 //!   newer tree;
+//! - give it further turns for that while it [`wants_to_go_on`](Shard::wants_to_go_on);
 //! - pass [`Shard::take_for_core`] on after each call, and write out the output of
 //!   [`Shard::take_woken`] connections.
 
@@ -14,9 +15,13 @@ mod rearming;
 
 mod pending;
 
+mod spell;
+
 mod connection;
 
 mod books;
+
+mod unread;
 
 mod watching;
 
@@ -24,9 +29,9 @@ mod replies;
 
 mod handshake;
 
-mod unread;
+mod hearing;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -34,7 +39,6 @@ use jute::request::RequestHeader;
 use jute::{Decode, OpCode, OpKind, Reader};
 use tree::DataTree;
 use tree::acl::Superuser;
-use zab::Zxid;
 
 use self::books::Books;
 use self::connection::{Connection, State, watcher};
@@ -55,6 +59,8 @@ pub struct Shard {
     books: Books,
     connections: BTreeMap<ConnectionId, Connection>,
     sessions: BTreeMap<SessionId, ConnectionId>,
+    /// What the core has said, from the first change on that watchers have not been told.
+    unheard: VecDeque<ShardOutput>,
 }
 
 impl Shard {
@@ -65,6 +71,7 @@ impl Shard {
             books: Books::new(id, limits, superuser),
             connections: BTreeMap::new(),
             sessions: BTreeMap::new(),
+            unheard: VecDeque::new(),
         }
     }
 
@@ -253,100 +260,6 @@ impl Shard {
             sent: it.sent,
             outstanding: it.pending.load().requests as u64,
         })
-    }
-
-    /// What the core says from now on comes at once, up to the next call: nobody reads in between.
-    /// The pieces of a transaction are one batch.
-    pub fn begin_batch(&mut self) {
-        if !self.books.is_amid_transaction {
-            self.books.batch += 1;
-            self.books.audience.forget();
-        }
-    }
-
-    /// Takes what the core says. It may have something to say in return: see
-    /// [`Shard::take_for_core`].
-    pub fn on_core(&mut self, now: Micros, tree: &DataTree, output: ShardOutput) {
-        self.books.now = now;
-        match output {
-            ShardOutput::Applying { changes } => {
-                self.books.is_amid_transaction = true;
-                self.fire(changes.as_slice());
-            }
-            ShardOutput::Applied { zxid, changes } => {
-                self.books.is_amid_transaction = false;
-                self.books.seen = self.books.seen.max(zxid);
-                self.fire(changes.as_slice());
-            }
-            ShardOutput::Established { client, session, .. } if client.shard != self.books.id => {
-                self.give_up(session);
-            }
-            ShardOutput::Established { client, session, timeout_ms, password } => {
-                self.established(client.connection, session, timeout_ms, &password);
-            }
-            ShardOutput::Refused { client } => self.refused(client.connection),
-            ShardOutput::Reply { client, xid, zxid, outcome } => {
-                if !self.books.is_abandoned(client.connection)
-                    && let Some(it) = self.connections.get_mut(&client.connection)
-                {
-                    self.books.reply(tree, it, xid, zxid, outcome);
-                    self.books.close_if_leaving(it);
-                }
-            }
-            ShardOutput::Reads { client, zxid, answers } => {
-                if let Some(it) = self.connections.get_mut(&client.connection) {
-                    self.books.take_answers(tree, it, zxid, answers);
-                }
-            }
-            ShardOutput::ReadsLeft { client, count } => {
-                if let Some(it) = self.connections.get_mut(&client.connection) {
-                    it.pending.take_back_reads(count);
-                    self.books.advance(tree, it);
-                }
-            }
-            ShardOutput::SessionClosed { session } => self.give_up(session),
-            ShardOutput::Serving { mark } => {
-                self.books.serving = true;
-                self.books.mark = mark;
-                self.books.seen = Zxid(tree.last_zxid());
-            }
-            ShardOutput::Halted => self.halt(),
-            ShardOutput::Leaving => self.leave(),
-        }
-        if !self.books.stuck.is_empty() && self.may_read(tree) {
-            for connection in std::mem::take(&mut self.books.stuck) {
-                if let Some(it) = self.connections.get_mut(&connection) {
-                    self.books.advance(tree, it);
-                    self.books.close_if_leaving(it);
-                }
-            }
-        }
-    }
-
-    /// Every connection is closed: its client looks for a server that has a leader.
-    fn halt(&mut self) {
-        self.books.serving = false;
-        self.books.touched.clear();
-        for it in self.connections.values_mut() {
-            self.books.close(it);
-        }
-        self.books.forget_abandoned();
-    }
-
-    /// Nothing more is taken in, and whoever waits for nothing is closed.
-    fn leave(&mut self) {
-        self.books.leaving = true;
-        self.books.limits.pending = Load::default();
-        for it in self.connections.values_mut() {
-            self.books.close_if_leaving(it);
-        }
-    }
-
-    /// A session ended, or goes on at another shard.
-    fn give_up(&mut self, session: SessionId) {
-        if let Some(connection) = self.sessions.remove(&session) {
-            self.close(connection);
-        }
     }
 
     fn close(&mut self, connection: ConnectionId) {

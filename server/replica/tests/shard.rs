@@ -65,6 +65,13 @@ fn set(shard: &mut Shard, tree: &DataTree, xid: i32) {
     );
 }
 
+/// Gives the shard all the turns that it needs for what the core has said.
+fn hear_all(shard: &mut Shard, tree: &DataTree) {
+    while shard.wants_to_go_on() {
+        shard.go_on(Micros(0), tree);
+    }
+}
+
 /// All there is to write.
 fn output(shard: &mut Shard) -> BytesMut {
     let mut all = BytesMut::new();
@@ -375,6 +382,7 @@ fn a_client_is_not_closed_for_what_came_in_one_batch() {
             let changes = change(&mut tree, zxid);
             shard.on_core(Micros(0), &tree, ShardOutput::Applied { zxid: Zxid(zxid), changes });
         }
+        hear_all(shard, &tree);
     };
     batch(&mut shard, 130_000);
     assert!(told(&mut shard).len() > 130_000);
@@ -502,6 +510,7 @@ fn a_long_path_is_copied_for_a_watcher_when_it_reads_and_counts_as_unread_until_
         let changes = Changes::take(&mut vec![change.clone(); count]);
         shard.begin_batch();
         shard.on_core(Micros(0), &tree, ShardOutput::Applied { zxid: Zxid(1), changes });
+        hear_all(shard, &tree);
     };
     fire(&mut shard, 2);
     let (event, state) = (EventType::NodeChildrenChanged, KeeperState::SyncConnected);

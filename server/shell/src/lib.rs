@@ -33,6 +33,8 @@ mod log_worker;
 mod opening;
 
 mod core_driver;
+mod hold;
+
 mod shard_driver;
 
 mod stream;

@@ -13,8 +13,10 @@ use std::net::IpAddr;
 use bytes::BytesMut;
 use replica::shard::{ConnectionCounters, Counters, Fault, Limits, Micros, Received, Standing};
 use replica::{ConnectionId, Input, Shard, ShardId, ShardOutput};
-use tree::SharedTree;
 use tree::acl::Superuser;
+use tree::{DataTree, SharedTree};
+
+use crate::hold::Hold;
 
 /// How often a shard reports the sessions it heard of, for a tick of so many milliseconds: often
 /// enough that they are never late by more than a quarter of it.
@@ -36,6 +38,7 @@ pub struct ShardDriver {
     lagging: BTreeSet<ConnectionId>,
     /// Those that began or ceased to lag outside of their turn.
     woken: Vec<ConnectionId>,
+    hold: Hold,
 }
 
 impl ShardDriver {
@@ -53,6 +56,7 @@ impl ShardDriver {
             connections: 0,
             lagging: BTreeSet::new(),
             woken: Vec::new(),
+            hold: Hold::default(),
         }
     }
 
@@ -64,14 +68,16 @@ impl ShardDriver {
         connection
     }
 
-    /// See [`Shard::unwatch_some`].
+    /// See [`Shard::unwatch_some`]. It counts as a turn: the core does not wait for all of them.
     pub fn unwatch_some(&mut self, connection: ConnectionId) -> bool {
+        self.hold.served(connection);
         self.shard.unwatch_some(connection)
     }
 
     /// A connection is gone, whoever ended it.
     pub fn closed(&mut self, connection: ConnectionId) {
         self.lagging.remove(&connection);
+        self.hold.served(connection);
         self.shard.closed(connection);
     }
 
@@ -93,16 +99,43 @@ impl ShardDriver {
         Ok(Received::Held)
     }
 
-    /// Takes what the core says, all of it under one lock.
+    /// Takes what the core says, under one lock.
     pub fn on_core(&mut self, now: Micros, outputs: impl IntoIterator<Item = ShardOutput>) {
+        self.hear(now, |shard, tree| {
+            shard.begin_batch();
+            for output in outputs {
+                shard.on_core(now, tree, output);
+            }
+        });
+    }
+
+    /// Whether the core waits for [`go_on`](Self::go_on), which the caller does when others have
+    /// had their turn. To be asked after what the core said, and after a connection's turn or end.
+    #[must_use]
+    pub fn wants_to_go_on(&self) -> bool {
+        self.shard.wants_to_go_on() || self.hold.has_served_all()
+    }
+
+    /// Another turn for what is left of the core's word.
+    pub fn go_on(&mut self, now: Micros) {
+        self.hear(now, |shard, tree| shard.go_on(now, tree));
+    }
+
+    fn hear(&mut self, now: Micros, hear: impl FnOnce(&mut Shard, &DataTree)) {
         let tree = self.tree.read();
-        self.shard.begin_batch();
-        for output in outputs {
-            self.shard.on_core(now, &tree, output);
-        }
+        hear(&mut self.shard, &tree);
         if !self.lagging.is_empty() && self.shard.may_read(&tree) {
+            self.hold.woke(now, &self.lagging);
             self.woken.extend(std::mem::take(&mut self.lagging));
         }
+        if let Some(pace) = self.hold.news(now, self.shard.pace(&tree)) {
+            self.shard.tell_core(pace);
+        }
+    }
+
+    /// A connection has had the first half of a turn, if there was anything to take in.
+    pub(crate) fn served(&mut self, connection: ConnectionId) {
+        self.hold.served(connection);
     }
 
     /// What the core must be told, in order.

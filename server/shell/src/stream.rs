@@ -99,6 +99,7 @@ impl Stream {
         driver: &mut ShardDriver,
         mut write: impl FnMut(&[u8]) -> Result<usize, E>,
     ) -> Result<(Next, Standing), E> {
+        driver.served(self.connection);
         let was_full = !self.output.is_empty();
         let (mut written, mut last) = (0, None);
         let standing = loop {

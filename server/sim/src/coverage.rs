@@ -74,6 +74,8 @@ pub(crate) enum Run {
     Groups,
     OrderOfLink,
     Pieces,
+    WatchersInTurns,
+    CostlyWatchers,
 }
 
 const RUNS: &[(Run, &str)] = &[
@@ -84,6 +86,8 @@ const RUNS: &[(Run, &str)] = &[
     (Run::Groups, "with one to groups and weights"),
     (Run::OrderOfLink, "with a learner that is served as Java's are"),
     (Run::Pieces, "with a transaction that is applied in pieces"),
+    (Run::WatchersInTurns, "with watchers that are told in turns"),
+    (Run::CostlyWatchers, "with one that is closed because others wait for it"),
 ];
 
 /// See the module.

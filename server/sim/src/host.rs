@@ -42,6 +42,10 @@ pub(crate) enum HostEvent {
         shard: usize,
         outputs: Vec<ShardOutput>,
     },
+    /// A shard has another turn for what it has left of that.
+    ShardGoesOn {
+        shard: usize,
+    },
     /// The core hears what such a shard said.
     ShardSays(Vec<Input>),
     /// A client connects.
@@ -85,6 +89,7 @@ pub(crate) struct HostShard {
     /// The last arrivals here and at the core: queues between threads keep their order.
     pub(crate) from_core_at: Time,
     pub(crate) to_core_at: Time,
+    pub(crate) will_go_on: bool,
 }
 
 /// A running server.

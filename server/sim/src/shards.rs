@@ -1,5 +1,5 @@
 //! How the shards of a server are: how many, how far they lag behind its core, and how little may
-//! wait: of a connection, of all of them, at a leader, and for another server.
+//! wait: of a connection, of all of them, for watchers, at a leader, and for another server.
 //!
 //! Drawn from a luck of their own: a world is otherwise the same whatever they are.
 
@@ -64,6 +64,8 @@ impl Shards {
         let piece_operations =
             if without == Some(Ability::Pieces) { 1 << 30 } else { piece_operations };
         let piece_us = random.pick(&[(0, 50), (0, 500), (50, 2 * MS)]);
+        limits.turn_effort = random.pick(&[1, 1, 3, limits.turn_effort]);
+        limits.spell_effort = random.pick(&[1, 4, limits.spell_effort, limits.spell_effort]);
         Self {
             count,
             delay_us,

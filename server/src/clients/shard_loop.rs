@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use replica::shard::{Fault, Micros, Standing};
 use replica::{ConnectionId, Input, ShardOutput};
 use shell::{Next, ShardDriver, Stream};
+use tokio::sync::Notify;
 
 use super::bell::Bell;
 use crate::core_sink::CoreSink;
@@ -52,6 +53,8 @@ pub struct ShardCounters {
     pub unread_events_closed: AtomicU64,
     /// Connections closed because their answers were not read.
     pub unread_answers_closed: AtomicU64,
+    /// Connections closed because others had waited too long for their watches.
+    pub costly_watchers_closed: AtomicU64,
     /// Watches that were not set because there were too many.
     pub watches_refused: AtomicU64,
     /// Connections closed because they were silent for too long.
@@ -85,6 +88,8 @@ struct Inner<C> {
     sockets: RefCell<BTreeMap<ConnectionId, Socket>>,
     counters: Arc<ShardCounters>,
     started: Instant,
+    /// Told when a turn has left some of the core's word unheard.
+    unfinished: Notify,
 }
 
 impl<C: CoreSink> ShardLoop<C> {
@@ -100,6 +105,7 @@ impl<C: CoreSink> ShardLoop<C> {
                 ..ShardCounters::default()
             }),
             started: Instant::now(),
+            unfinished: Notify::new(),
         }))
     }
 
@@ -159,7 +165,10 @@ impl<C: CoreSink> ShardLoop<C> {
         stream: &mut Stream,
         write: impl FnMut(&[u8]) -> Result<usize, E>,
     ) -> Result<(Next, Standing), E> {
-        stream.give_out(&mut self.0.driver.borrow_mut(), write)
+        let mut driver = self.0.driver.borrow_mut();
+        let given = stream.give_out(&mut driver, write);
+        self.go_on_later(&driver);
+        given
     }
 
     /// How a connection stands.
@@ -177,20 +186,45 @@ impl<C: CoreSink> ShardLoop<C> {
     /// The connection's socket is gone. Many watches go in turns.
     pub async fn closed(&self, connection: ConnectionId) {
         while self.0.driver.borrow_mut().unwatch_some(connection) {
+            self.go_on_later(&self.0.driver.borrow());
             rounds::spend(TURN);
             rounds::clients_turn().await;
         }
         self.0.sockets.borrow_mut().remove(&connection);
         self.0.driver.borrow_mut().closed(connection);
+        self.go_on_later(&self.0.driver.borrow());
         self.settle();
     }
 
     /// Takes what the core says, on the shard's thread; leaves `outputs` empty. What the shard says
     /// to that is added to `inputs`.
     pub fn on_core(&self, outputs: &mut Vec<ShardOutput>, inputs: &mut Vec<Input>) {
+        self.hear_by(|driver| driver.on_core(self.now(), outputs.drain(..)), inputs);
+    }
+
+    /// Gives what the core has said a turn in each round, while watchers take longer than one.
+    /// Never ends.
+    pub async fn keep_going(self) {
+        loop {
+            self.0.unfinished.notified().await;
+            tokio::task::yield_now().await;
+            let mut inputs = Vec::new();
+            self.hear_by(|driver| driver.go_on(self.now()), &mut inputs);
+            self.send(inputs);
+        }
+    }
+
+    fn go_on_later(&self, driver: &ShardDriver) {
+        if driver.wants_to_go_on() {
+            self.0.unfinished.notify_one();
+        }
+    }
+
+    fn hear_by(&self, hear: impl FnOnce(&mut ShardDriver), inputs: &mut Vec<Input>) {
         {
             let mut driver = self.0.driver.borrow_mut();
-            driver.on_core(self.now(), outputs.drain(..));
+            hear(&mut driver);
+            self.go_on_later(&driver);
             let mut latency = self.0.counters.latency.lock();
             for wait_us in driver.take_waits_us() {
                 latency.record(Duration::from_micros(wait_us));
@@ -285,6 +319,7 @@ impl<C: CoreSink> ShardLoop<C> {
         counters.identities_refused.store(now.identities_refused, Ordering::Relaxed);
         counters.unread_events_closed.store(now.unread_events_closed, Ordering::Relaxed);
         counters.unread_answers_closed.store(now.unread_answers_closed, Ordering::Relaxed);
+        counters.costly_watchers_closed.store(now.costly_watchers_closed, Ordering::Relaxed);
         counters.watches_refused.store(now.watches_refused, Ordering::Relaxed);
         let sockets = self.0.sockets.borrow();
         let mut clients = counters.clients.lock();

@@ -43,6 +43,7 @@ impl ShardThread {
                     let shard = ShardLoop::new(driver, CoreQueue(wanted));
                     counted.send(shard.counters()).expect("the starter waits");
                     tokio::task::spawn_local(shard.clone().keep_reporting(report_every));
+                    tokio::task::spawn_local(shard.clone().keep_going());
                     tokio::join!(listen(shard.clone(), said), accept(shard, handed));
                 });
                 ran.expect("a runtime can be made");

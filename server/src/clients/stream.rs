@@ -45,6 +45,9 @@ const ROOM_BYTES_MIN: usize = 4 * 1024;
 /// What it takes to make a byte and give it to the system, as measured: it saves reading a clock.
 const WRITTEN_BYTE_NS: u64 = 2;
 
+/// And to write at all. One change may have thousands of watchers write a few bytes each.
+const WRITE_NS: u64 = 10_000;
+
 /// What is known of a client that has just come.
 #[derive(Debug)]
 pub struct Arrival {
@@ -240,7 +243,8 @@ impl<C: CoreSink> ClientStream<C> {
             Err(error) => Err(error),
         })?;
         *taken += took;
-        rounds::spend(took + Duration::from_nanos(written as u64 * WRITTEN_BYTE_NS));
+        let writing_ns = u64::from(written > 0) * WRITE_NS + written as u64 * WRITTEN_BYTE_NS;
+        rounds::spend(took + Duration::from_nanos(writing_ns));
         Ok(Turn { next, standing, written })
     }
 }

@@ -84,26 +84,15 @@ impl Applying {
         {
             *owned = tree.take_ephemerals(session);
         }
-        while self.count > 0 {
+        while self.has_more() {
             if budget.is_spent() {
                 return Ok(None);
             }
-            let before = changes.len();
-            budget.spend(self.apply_listed(tree, changes)?);
-            budget.spend_on_watchers(&changes[before..]);
+            budget.spend(self.apply_next(tree, changes)?);
         }
         let result = match &mut self.kind {
             Kind::Multi { results, .. } => TxnResult::Multi(std::mem::take(results)),
-            Kind::End { owned } => {
-                while let Some(path) = owned.pop_first() {
-                    let before = changes.len();
-                    let _gone_already = tree.delete(zxid, &path, ApplyMode::Live, changes);
-                    budget.spend(path.len());
-                    budget.spend_on_watchers(&changes[before..]);
-                    if budget.is_spent() {
-                        return Ok(None);
-                    }
-                }
+            Kind::End { .. } => {
                 tree.sessions.remove(&session);
                 TxnResult::CloseSession
             }
@@ -112,12 +101,24 @@ impl Applying {
         Ok(Some(result))
     }
 
-    /// Applies the next of the list; says how many bytes it had.
-    fn apply_listed(
+    fn has_more(&self) -> bool {
+        self.count > 0 || matches!(&self.kind, Kind::End { owned } if !owned.is_empty())
+    }
+
+    /// Applies the next of the list, or behind it deletes an ephemeral znode that it does not name;
+    /// says how many bytes that had.
+    fn apply_next(
         &mut self,
         tree: &mut DataTree,
         changes: &mut Vec<Change>,
     ) -> Result<usize, DecodeError> {
+        if self.count == 0
+            && let Kind::End { owned } = &mut self.kind
+            && let Some(path) = owned.pop_first()
+        {
+            let _gone_already = tree.delete(self.header.zxid, &path, ApplyMode::Live, changes);
+            return Ok(path.len());
+        }
         let mut reader = Reader::new(&self.rest);
         match &mut self.kind {
             Kind::Multi { failed, results } => {

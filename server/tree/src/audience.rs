@@ -22,6 +22,8 @@ const KNOWN_MAX: usize = 4096;
 pub struct Audience {
     /// By where the list and the identities lie.
     known: BTreeMap<(usize, usize), Known>,
+    /// Of long lists, gone through since that was last asked.
+    entries: usize,
 }
 
 #[derive(Debug)]
@@ -42,9 +44,16 @@ impl Audience {
             self.forget();
         }
         let known = self.known.entry((acl.address(), ids.as_ptr().addr()));
-        let found =
-            || Known { may_be_told: event.may_be_told_to(ids), _kept: (acl.clone(), ids.clone()) };
+        let found = || {
+            self.entries += acl.effort(ids);
+            Known { may_be_told: event.may_be_told_to(ids), _kept: (acl.clone(), ids.clone()) }
+        };
         known.or_insert_with(found).may_be_told
+    }
+
+    /// For how many events it counts what lists were gone through since the last call.
+    pub fn take_effort(&mut self) -> usize {
+        std::mem::take(&mut self.entries) / LONG_ENTRIES
     }
 
     /// Gives free what it has kept.
@@ -80,10 +89,11 @@ mod tests {
         let (acl, mut audience) = (list_of(1000), Audience::default());
         for zxid in 1..=100 {
             let event = EventType::NodeDataChanged;
-            let event = WatchEvent { event, path: "/a", zxid, acl: &acl };
+            let event = WatchEvent { event, path: "/a", zxid, effort: 1, acl: &acl };
             assert!(audience.includes(&event, &named));
             assert!(!audience.includes(&event, &other));
         }
         assert_eq!(audience.known.len(), 2);
+        assert_eq!([audience.take_effort(), audience.take_effort()], [2002 / LONG_ENTRIES, 0]);
     }
 }

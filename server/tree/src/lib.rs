@@ -55,5 +55,5 @@ pub use node::{ChildNames, NameList, Owner, Znode};
 pub use prep::{Prep, PrepRequest};
 pub use snapshot::{TreeReader, TreeWriter};
 pub use tree::{DataTree, FrozenTree, SharedTree};
-pub use watch::{WatchKind, WatchTable, WatcherId};
+pub use watch::{Listener, WatchKind, WatchTable, WatcherId};
 pub use watch_list::{Rearmed, WatchList};

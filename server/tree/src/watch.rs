@@ -7,15 +7,17 @@
 //!
 //! As in ZooKeeper there are data and child watches, and a persistent watch counts as both. A
 //! recursive watch is a data watch on all that is below: it never tells `NodeChildrenChanged`. A
-//! change tells each watcher once per table; for a deletion, whoever was told by the data watches
-//! is passed over by the child watches. A one-shot watch is used up even when the watcher may not
-//! read the znode and so is not told.
+//! watcher is told of an event once, however many of its watches that meets. A one-shot watch is
+//! used up even when the watcher may not read the znode and so is not told.
+//!
+//! An event costs as much as it meets watches: those of other kinds are not looked at.
 //!
 //! A path that nobody watches has no entry. A path with one watch, the most common, holds it
 //! inline.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, Hasher};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use foldhash::quality::FixedState;
@@ -64,6 +66,9 @@ pub struct WatchEvent<'a> {
     pub path: &'a str,
     /// The transaction; goes into the header of the notification.
     pub zxid: i64,
+    /// For how many events it counts: one for each watch of the watcher that it has met, of which
+    /// there may be one for each znode above it, and more for those on very long paths.
+    pub effort: usize,
     /// Decides who is told.
     pub(crate) acl: &'a AclList,
 }
@@ -76,6 +81,15 @@ impl WatchEvent<'_> {
     }
 }
 
+/// What becomes of a watcher that an event was for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listener {
+    /// It goes on watching.
+    Stays,
+    /// It is told nothing any more: the watches that this event has met go, also persistent ones.
+    Leaves,
+}
+
 #[derive(Clone, Copy, Debug)]
 struct Watch {
     watcher: WatcherId,
@@ -83,22 +97,33 @@ struct Watch {
     zxid: i64,
 }
 
-/// The watches on one path, by watcher and kind, with the zxid they were set at.
+/// A watch that an event has met.
+#[derive(Clone, Copy, Debug)]
+struct Met {
+    watcher: WatcherId,
+    kind: WatchKind,
+    /// So much of the event's path is the watched one.
+    path_bytes: usize,
+    /// Of that path.
+    hash: u64,
+}
+
+/// The watches on one path, by kind and watcher, with the zxid they were set at.
 #[derive(Debug)]
 enum Watches {
     One(Watch),
-    Many(BTreeMap<(WatcherId, WatchKind), i64>),
+    Many(BTreeMap<(WatchKind, WatcherId), i64>),
 }
 
 impl Watches {
     fn insert(&mut self, watch: Watch) {
         match self {
             Self::One(first) => {
-                let many = [*first, watch].map(|it| ((it.watcher, it.kind), it.zxid));
+                let many = [*first, watch].map(|it| ((it.kind, it.watcher), it.zxid));
                 *self = Self::Many(BTreeMap::from(many));
             }
             Self::Many(many) => {
-                many.insert((watch.watcher, watch.kind), watch.zxid);
+                many.insert((watch.kind, watch.watcher), watch.zxid);
             }
         }
     }
@@ -108,22 +133,34 @@ impl Watches {
         match self {
             Self::One(watch) => watch.watcher == watcher && watch.kind == kind,
             Self::Many(many) => {
-                many.remove(&(watcher, kind));
+                many.remove(&(kind, watcher));
                 many.is_empty()
             }
         }
     }
 
-    fn for_each(&self, mut visit: impl FnMut(Watch)) {
+    fn has(&self, kind: WatchKind) -> bool {
         match self {
-            Self::One(watch) => visit(*watch),
+            Self::One(watch) => watch.kind == kind,
+            Self::Many(many) => many.range(all_of(kind)).next().is_some(),
+        }
+    }
+
+    fn for_each(&self, kind: WatchKind, mut visit: impl FnMut(Watch)) {
+        match self {
+            Self::One(watch) if watch.kind == kind => visit(*watch),
+            Self::One(_) => {}
             Self::Many(many) => {
-                for ((watcher, kind), zxid) in many {
-                    visit(Watch { watcher: *watcher, kind: *kind, zxid: *zxid });
+                for ((_, watcher), zxid) in many.range(all_of(kind)) {
+                    visit(Watch { watcher: *watcher, kind, zxid: *zxid });
                 }
             }
         }
     }
+}
+
+fn all_of(kind: WatchKind) -> RangeInclusive<(WatchKind, WatcherId)> {
+    (kind, WatcherId(0))..=(kind, WatcherId(u64::MAX))
 }
 
 /// A path and the watches on it.
@@ -195,6 +232,9 @@ struct Watcher {
     bytes: usize,
 }
 
+/// Bytes of two paths that take as long to compare as a watcher takes to be told.
+const COMPARED_BYTES: usize = 4096;
+
 /// What a watched path costs besides its text: entries here and there.
 const WATCH_BYTES: usize = 100;
 
@@ -210,8 +250,8 @@ pub struct WatchTable {
     bytes: usize,
     /// While there are none, ancestors need not be looked up.
     recursive: usize,
-    /// Reused between events: who is told, and who was told by the data watches.
-    told: Vec<Watch>,
+    /// Empty between events, and kept for its capacity.
+    met: Vec<Met>,
 }
 
 impl WatchTable {
@@ -266,7 +306,7 @@ impl WatchTable {
         let path = if path.is_empty() { path::ROOT } else { path };
         let found = self.contains(kind, path, watcher);
         if found {
-            self.forget(kind, path, watcher);
+            self.forget(kind, path, self.hashing.hash(path), watcher);
         }
         found
     }
@@ -282,8 +322,8 @@ impl WatchTable {
         for (path, kinds) in it.paths.extract_if(|_, _| true).take(count) {
             it.bytes -= WATCH_BYTES + path.len();
             self.bytes -= WATCH_BYTES + path.len();
-            for kind in KINDS.into_iter().filter(|kind| kinds & kind.bit() != 0) {
-                self.forget_on_path(kind, &path, watcher);
+            for kind in KINDS.iter().copied().filter(|kind| kinds & kind.bit() != 0) {
+                self.forget_on_path(kind, &path, self.hashing.hash(&path), watcher);
             }
         }
         let has_more = !it.paths.is_empty();
@@ -291,107 +331,78 @@ impl WatchTable {
         has_more
     }
 
-    /// Tells the watchers of a change, in the order in which ZooKeeper does: the znode's data
-    /// watches, its child watches, the parent's child watches. `tell` must ask
-    /// [`WatchEvent::may_be_told_to`] before it sends.
-    pub fn fire(&mut self, change: &Change, tell: &mut impl FnMut(WatcherId, WatchEvent<'_>)) {
+    /// Tells the watchers of a change, in the order in which ZooKeeper does: those of the znode,
+    /// then those of its parent's children. `tell` must ask [`WatchEvent::may_be_told_to`] before
+    /// it sends.
+    pub fn fire(
+        &mut self,
+        change: &Change,
+        tell: &mut impl FnMut(WatcherId, WatchEvent<'_>) -> Listener,
+    ) {
         if self.paths.is_empty() {
             return;
         }
-        let path = &*change.path;
-        let event = |event, path, acl| WatchEvent { event, path, zxid: change.zxid, acl };
-        match change.kind {
-            ChangeKind::Created => {
-                self.fire_data(event(EventType::NodeCreated, path, &change.acl), tell);
-            }
-            ChangeKind::DataChanged => {
-                self.fire_data(event(EventType::NodeDataChanged, path, &change.acl), tell);
-                return;
-            }
-            ChangeKind::Deleted => {
-                let deleted = event(EventType::NodeDeleted, path, &change.acl);
-                let told = self.fire_data(deleted, tell);
-                self.fire_child(deleted, &told, tell);
-            }
-        }
-        if let Some(parent) = path::parent(path) {
-            let changed = event(EventType::NodeChildrenChanged, parent, &change.parent_acl);
-            self.fire_child(changed, &BTreeSet::new(), tell);
-        }
-    }
-
-    /// Tells the data watches of a znode and the recursive watches above it; returns who was told.
-    fn fire_data(
-        &mut self,
-        event: WatchEvent<'_>,
-        tell: &mut impl FnMut(WatcherId, WatchEvent<'_>),
-    ) -> BTreeSet<WatcherId> {
-        let mut due = std::mem::take(&mut self.told);
-        let recursive = |kind| kind == WatchKind::PersistentRecursive;
-        let hash = self.hashing.each_above(event.path, |ancestor, hash| {
+        let (path, zxid) = (&*change.path, change.zxid);
+        let (event, kinds) = match change.kind {
+            ChangeKind::Created => (EventType::NodeCreated, DATA_KINDS),
+            ChangeKind::DataChanged => (EventType::NodeDataChanged, DATA_KINDS),
+            ChangeKind::Deleted => (EventType::NodeDeleted, KINDS),
+        };
+        let mut met = std::mem::take(&mut self.met);
+        let hash = self.hashing.each_above(path, |ancestor, hash| {
             if self.recursive > 0 {
-                self.collect(ancestor, hash, event.zxid, recursive, &mut due);
+                self.collect(ancestor, hash, zxid, &[WatchKind::PersistentRecursive], &mut met);
             }
         });
-        self.collect(event.path, hash, event.zxid, |kind| kind != WatchKind::Child, &mut due);
-        let told = due.iter().map(|watch| watch.watcher).collect::<BTreeSet<_>>();
-        for watcher in &told {
-            tell(*watcher, event);
+        self.collect(path, hash, zxid, kinds, &mut met);
+        self.tell(WatchEvent { event, path, zxid, effort: 0, acl: &change.acl }, &mut met, tell);
+        if change.kind != ChangeKind::DataChanged
+            && let Some(path) = path::parent(path)
+        {
+            self.collect(path, self.hashing.hash(path), zxid, CHILD_KINDS, &mut met);
+            let (event, acl) = (EventType::NodeChildrenChanged, &change.parent_acl);
+            self.tell(WatchEvent { event, path, zxid, effort: 0, acl }, &mut met, tell);
         }
-        self.use_up(event.path, due);
-        told
+        self.met = met;
     }
 
-    /// Tells the child watches of a znode, except those who were told already.
-    fn fire_child(
-        &mut self,
-        event: WatchEvent<'_>,
-        told: &BTreeSet<WatcherId>,
-        tell: &mut impl FnMut(WatcherId, WatchEvent<'_>),
-    ) {
-        let mut due = std::mem::take(&mut self.told);
-        let is_child = |kind| matches!(kind, WatchKind::Child | WatchKind::Persistent);
-        let hash = self.hashing.hash(event.path);
-        self.collect(event.path, hash, event.zxid, is_child, &mut due);
-        let mut last = None;
-        for watch in &due {
-            // One watcher's kinds lie side by side.
-            if last != Some(watch.watcher) && !told.contains(&watch.watcher) {
-                tell(watch.watcher, event);
-            }
-            last = Some(watch.watcher);
-        }
-        self.use_up(event.path, due);
-    }
-
-    fn collect(
-        &self,
-        path: &str,
-        hash: u64,
-        zxid: i64,
-        counts: impl Fn(WatchKind) -> bool,
-        due: &mut Vec<Watch>,
-    ) {
-        if let Some(watched) = self.paths.find(hash, |it| it.is(hash, path)) {
-            watched.watches.for_each(|watch| {
-                if counts(watch.kind) && zxid > watch.zxid {
-                    due.push(watch);
+    /// Adds the watches of these kinds on a path that were set before `zxid`.
+    fn collect(&self, path: &str, hash: u64, zxid: i64, kinds: &[WatchKind], met: &mut Vec<Met>) {
+        // Paths are compared last: that takes long, and is counted only where a watch is met.
+        let is_meant = |it: &Watched| kinds.iter().any(|kind| it.watches.has(*kind));
+        let found = self.paths.find(hash, |it| is_meant(it) && it.is(hash, path));
+        let Some(watched) = found else { return };
+        for kind in kinds {
+            watched.watches.for_each(*kind, |Watch { watcher, kind, zxid: set_at }| {
+                if zxid > set_at {
+                    met.push(Met { watcher, kind, path_bytes: path.len(), hash });
                 }
             });
         }
     }
 
-    fn use_up(&mut self, path: &str, mut due: Vec<Watch>) {
-        for watch in due.drain(..) {
-            if watch.kind.is_one_shot() {
-                self.forget(watch.kind, path, watch.watcher);
+    /// Tells each watcher among `met` once, and leaves that empty.
+    fn tell(
+        &mut self,
+        event: WatchEvent<'_>,
+        met: &mut Vec<Met>,
+        tell: &mut impl FnMut(WatcherId, WatchEvent<'_>) -> Listener,
+    ) {
+        // Those of one path and kind are in order, of which a stable sort makes use.
+        met.sort_by_key(|it| it.watcher);
+        for own in met.chunk_by(|one, next| one.watcher == next.watcher) {
+            let effort = own.iter().map(|it| 1 + it.path_bytes / COMPARED_BYTES).sum();
+            let listener = tell(own[0].watcher, WatchEvent { effort, ..event });
+            for it in own.iter().filter(|it| it.kind.is_one_shot() || listener == Listener::Leaves)
+            {
+                self.forget(it.kind, &event.path[..it.path_bytes], it.hash, it.watcher);
             }
         }
-        self.told = due;
+        met.clear();
     }
 
-    fn forget(&mut self, kind: WatchKind, path: &str, watcher: WatcherId) {
-        self.forget_on_path(kind, path, watcher);
+    fn forget(&mut self, kind: WatchKind, path: &str, hash: u64, watcher: WatcherId) {
+        self.forget_on_path(kind, path, hash, watcher);
         let Some(Watcher { paths, bytes }) = self.watchers.get_mut(&watcher) else {
             return;
         };
@@ -408,8 +419,7 @@ impl WatchTable {
         }
     }
 
-    fn forget_on_path(&mut self, kind: WatchKind, path: &str, watcher: WatcherId) {
-        let hash = self.hashing.hash(path);
+    fn forget_on_path(&mut self, kind: WatchKind, path: &str, hash: u64, watcher: WatcherId) {
         if let Ok(mut entry) = self.paths.find_entry(hash, |it| it.is(hash, path))
             && entry.get_mut().watches.remove(watcher, kind)
         {
@@ -457,126 +467,13 @@ impl WatchTable {
     }
 }
 
-const KINDS: [WatchKind; 4] =
-    [WatchKind::Data, WatchKind::Child, WatchKind::Persistent, WatchKind::PersistentRecursive];
+const KINDS: &[WatchKind] =
+    &[WatchKind::Data, WatchKind::Child, WatchKind::Persistent, WatchKind::PersistentRecursive];
+
+/// Those that hear of a znode itself, and those that hear of its children.
+const DATA_KINDS: &[WatchKind] =
+    &[WatchKind::Data, WatchKind::Persistent, WatchKind::PersistentRecursive];
+const CHILD_KINDS: &[WatchKind] = &[WatchKind::Child, WatchKind::Persistent];
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const WATCHER: WatcherId = WatcherId(1);
-
-    fn change(zxid: i64, kind: ChangeKind, path: &str) -> Change {
-        let (acl, parent_acl) = (AclList::OPEN, AclList::OPEN);
-        Change { zxid, kind, path: path.into(), acl, parent_acl }
-    }
-
-    fn fired(table: &mut WatchTable, change: &Change) -> Vec<String> {
-        let mut events = Vec::new();
-        table.fire(change, &mut |watcher, event| {
-            events.push(format!("{} {} {}", watcher.0, event.event, event.path));
-        });
-        events
-    }
-
-    #[test]
-    fn a_change_that_the_watcher_was_shown_already_does_not_fire() {
-        let mut table = WatchTable::new();
-        table.add(WatchKind::Data, "/a", WATCHER, 7);
-        table.add(WatchKind::PersistentRecursive, "/", WATCHER, 8);
-        assert!(fired(&mut table, &change(7, ChangeKind::DataChanged, "/a")).is_empty());
-        let event = fired(&mut table, &change(8, ChangeKind::DataChanged, "/a"));
-        assert_eq!(event, ["1 NodeDataChanged /a"]);
-        // The one-shot watch is used up; the recursive one sees what comes after its zxid.
-        let event = fired(&mut table, &change(9, ChangeKind::Deleted, "/a"));
-        assert_eq!(event, ["1 NodeDeleted /a"]);
-        assert!(!table.contains(WatchKind::Data, "/a", WATCHER));
-        assert!(table.contains(WatchKind::PersistentRecursive, "/", WATCHER));
-    }
-
-    #[test]
-    fn setting_a_watch_again_loses_no_change_that_is_still_on_its_way() {
-        let mut table = WatchTable::new();
-        table.add(WatchKind::Child, "/a", WATCHER, 5);
-        table.add(WatchKind::Child, "/a", WATCHER, 7);
-        let event = fired(&mut table, &change(6, ChangeKind::Created, "/a/b"));
-        assert_eq!(event, ["1 NodeChildrenChanged /a"]);
-        assert!(fired(&mut table, &change(8, ChangeKind::Created, "/a/c")).is_empty());
-    }
-
-    #[test]
-    fn nothing_is_kept_for_paths_and_watchers_without_watches() {
-        let mut table = WatchTable::new();
-        for watcher in (0..50).map(WatcherId) {
-            for kind in KINDS {
-                table.add(kind, "/a", watcher, 0);
-                table.add(kind, "/b", watcher, 0);
-            }
-        }
-        assert_eq!(table.watch_count(), 400);
-        assert!(table.remove(WatchKind::Data, "/b", WatcherId(3)));
-        assert!(!table.remove(WatchKind::Data, "/b", WatcherId(3)));
-        assert_eq!(fired(&mut table, &change(1, ChangeKind::Deleted, "/a")).len(), 50);
-        assert_eq!(table.watch_count(), 299);
-        (0..50).map(WatcherId).for_each(|watcher| table.remove_watcher(watcher));
-        let counts = (table.path_count(), table.watcher_count(), table.watch_count());
-        assert_eq!((counts, table.recursive), ((0, 0, 0), 0));
-    }
-
-    #[test]
-    fn the_bytes_of_a_watcher_are_those_of_its_paths() {
-        let mut table = WatchTable::new();
-        table.add(WatchKind::Data, "/a", WATCHER, 0);
-        let first = table.bytes_of(WATCHER);
-        table.add(WatchKind::Child, "/a", WATCHER, 0);
-        assert_eq!(table.bytes_of(WATCHER), first);
-        let long = "/long".repeat(1000);
-        table.add(WatchKind::Data, &long, WATCHER, 0);
-        assert_eq!(table.bytes_of(WATCHER), 2 * first + 4998);
-        table.add(WatchKind::Data, &long, WatcherId(2), 0);
-        assert_eq!(table.bytes(), 3 * first + 2 * 4998);
-        assert!(table.remove(WatchKind::Data, &long, WATCHER));
-        assert_eq!(table.bytes_of(WATCHER), first);
-        table.remove_watcher(WATCHER);
-        assert_eq!(table.bytes(), first + 4998);
-        // A one-shot watch goes when it has fired.
-        fired(&mut table, &change(1, ChangeKind::Deleted, &long));
-        assert_eq!(table.bytes(), 0);
-    }
-
-    #[test]
-    fn an_event_hashes_each_name_above_it_a_few_times_however_many_there_are() {
-        let hashed = |names: usize| {
-            let path = "/name".repeat(names);
-            let mut table = WatchTable::new();
-            table.add(WatchKind::PersistentRecursive, "/", WATCHER, 0);
-            table.hashing.bytes.set(0);
-            let event = fired(&mut table, &change(1, ChangeKind::DataChanged, &path));
-            assert_eq!(event.len(), 1);
-            table.hashing.bytes.get()
-        };
-        assert!(hashed(10_000) <= 10 * hashed(1000) + 100, "{}", hashed(10_000));
-        assert!(hashed(1000) <= 4 * 1000, "{}", hashed(1000));
-    }
-
-    #[test]
-    fn watches_are_found_above_a_path_and_nowhere_else() {
-        for (watched, changed, is_told) in [
-            ("/", "/a/b/c", true),
-            ("/a", "/a/b/c", true),
-            ("/a/b", "/a/b/c", true),
-            ("/a/b/c", "/a/b/c", true),
-            ("/a/b/c", "/a/b", false),
-            ("/a/bc", "/a/b/c", false),
-            ("/ab", "/a/b", false),
-            ("/", "/", true),
-        ] {
-            let mut table = WatchTable::new();
-            table.add(WatchKind::PersistentRecursive, watched, WATCHER, 0);
-            let event = fired(&mut table, &change(1, ChangeKind::DataChanged, changed));
-            assert_eq!(!event.is_empty(), is_told, "{watched} {changed}");
-            assert!(table.remove(WatchKind::PersistentRecursive, watched, WATCHER));
-            assert_eq!(table.path_count(), 0);
-        }
-    }
-}
+mod tests;

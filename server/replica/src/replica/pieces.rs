@@ -12,16 +12,28 @@ use tree::{ApplyMode, Applying, Budget};
 use zab::Zxid;
 
 use super::{Replica, Role};
-use crate::io::{Changes, Now, Output, ShardOutput};
+use crate::io::{Changes, Now, Output, Pace, ShardOutput};
+use crate::request::ShardId;
 
 /// What may wait to be applied while more is acknowledged: some thousands of operations.
 const UNAPPLIED_BYTES_MAX: usize = 128 << 10;
 
 impl Replica {
-    /// Whether work may be waiting for [`Input::GoOn`](crate::Input::GoOn).
+    /// Whether work may be waiting for [`Input::GoOn`](crate::Input::GoOn). Not while a shard has
+    /// watchers to tell of what was done before: so writers wait for watchers.
     #[must_use]
     pub fn wants_to_go_on(&self) -> bool {
-        self.budget.is_spent()
+        self.budget.is_spent() && self.shards_behind.is_empty()
+    }
+
+    /// Takes what a shard says of itself.
+    pub(super) fn shard_has(&mut self, shard: ShardId, pace: Pace) {
+        if pace == Pace::Behind {
+            self.shards_behind.insert(shard);
+            self.budget.give_up();
+        } else {
+            self.shards_behind.remove(&shard);
+        }
     }
 
     /// Whether a transaction is applied in part. No shard reads the tree until all of it is.
@@ -55,7 +67,7 @@ impl Replica {
             return self.apply(now, zxid, payload, outputs);
         }
         self.unapplied_bytes += payload.len();
-        self.unapplied.push_back((zxid, payload));
+        self.unapplied.push_back((zxid, payload, now.monotonic));
     }
 
     /// Tells Zab what is durable, unless much waits to be applied. So a server that is slow at that
@@ -63,8 +75,8 @@ impl Replica {
     /// more meanwhile.
     pub(super) fn tell_durable(&mut self, now: Now, outputs: &mut Vec<Output>) {
         // No leader waits for an observer, whose clients would read an ever older tree.
-        if let (Some((_, since)), Role::Learning(learning)) = (self.untold.front(), &self.role)
-            && now.monotonic.since(*since) > self.config.zab.sync_limit_ms()
+        if let Role::Learning(learning) = &self.role
+            && self.untold_ms(now) > self.config.zab.sync_limit_ms()
         {
             let why = "this server is more than syncLimit behind with applying".to_owned();
             self.tell_zab(now, zab::Input::Refuse { link: learning.link, why }, outputs);
@@ -74,6 +86,22 @@ impl Replica {
         {
             self.tell_zab(now, zab::Input::Durable { append }, outputs);
         }
+    }
+
+    /// Tells the shards when anything has waited for a tick, and when no longer: their watchers may
+    /// be the cause, and neither clients nor a leader wait for many.
+    pub(super) fn tell_pace(&mut self, now: Now, outputs: &mut Vec<Output>) {
+        let unapplied_ms = self.unapplied.front().map_or(0, |(.., at)| now.monotonic.since(*at));
+        let is_late = unapplied_ms.max(self.untold_ms(now)) > self.config.zab.tick_ms;
+        let pace = if is_late { Pace::Behind } else { Pace::KeepsUp };
+        if std::mem::replace(&mut self.pace, pace) != pace {
+            outputs.push(Output::Shard(ShardOutput::Pace(pace)));
+        }
+    }
+
+    /// How long the oldest acknowledgement has been held back.
+    fn untold_ms(&self, now: Now) -> u64 {
+        self.untold.front().map_or(0, |(_, since)| now.monotonic.since(*since))
     }
 
     /// Whether much waits to be applied.
@@ -92,7 +120,7 @@ impl Replica {
             self.apply_piece(now, applying, outputs);
             // Also after the last piece: reads have waited for it.
             self.budget.give_up();
-        } else if let Some((zxid, payload)) = self.unapplied.pop_front() {
+        } else if let Some((zxid, payload, _)) = self.unapplied.pop_front() {
             self.unapplied_bytes -= payload.len();
             self.apply(now, zxid, payload, outputs);
         } else {
@@ -120,7 +148,6 @@ impl Replica {
         self.before_applying(&decoded.header, zxid, outputs);
         let result =
             self.tree.write().apply(&decoded.header, &decoded.txn, mode, &mut self.changes);
-        self.budget.spend_on_watchers(&self.changes);
         self.after_applying(now, &decoded.header, result, outputs);
     }
 

@@ -12,6 +12,7 @@ use zab::Zxid;
 use super::connection::{Connection, State};
 use super::figures::{Counters, Limits, Load, Micros};
 use super::pending::Pending;
+use super::spell::Spell;
 use crate::io::Input;
 use crate::request::{Client, ConnectionId, ShardId};
 
@@ -24,8 +25,18 @@ pub(super) struct Books {
     pub(super) watches: WatchTable,
     /// Who of them may be told of the events of this batch.
     pub(super) audience: Audience,
+    /// What they have cost while others waited.
+    pub(super) spell: Spell,
+    /// What they have cost in this turn.
+    pub(super) turn_effort: usize,
+    /// Bytes of events since it was last looked at how much all connections have unread.
+    pub(super) event_bytes: usize,
     /// Counts the batches of what the core says.
     pub(super) batch: u64,
+    /// Whether the last turn has left some of the core's word.
+    pub(super) has_unheard: bool,
+    /// Whether there are events that their connections were not woken for.
+    pub(super) has_events_put_off: bool,
     /// Whether the core has told of a part of a transaction.
     pub(super) is_amid_transaction: bool,
     /// The newest transaction the core has told of.
@@ -62,7 +73,12 @@ impl Books {
             superuser,
             watches: WatchTable::new(),
             audience: Audience::default(),
+            spell: Spell::default(),
+            turn_effort: 0,
+            event_bytes: 0,
             batch: 0,
+            has_unheard: false,
+            has_events_put_off: false,
             is_amid_transaction: false,
             seen: Zxid::ZERO,
             serving: false,
@@ -90,6 +106,17 @@ impl Books {
         let is_told = self.watches.path_count() == 0 || self.seen >= Zxid(tree.last_zxid());
         // While it does not serve, no connection has a session to read for.
         !self.serving || (tree.mark() == self.mark && tree.is_whole() && is_told)
+    }
+
+    /// Whether watchers may be told of another change in this turn.
+    pub(super) fn has_time(&self) -> bool {
+        self.turn_effort < self.limits.turn_effort
+    }
+
+    /// Whether more changes are sure to follow at once. Events are gathered then: to write a few to
+    /// a socket takes as long as to make a hundred.
+    pub(super) fn gathers_events(&self) -> bool {
+        self.is_amid_transaction || self.has_unheard
     }
 
     /// So many answers were added to the output of a connection.

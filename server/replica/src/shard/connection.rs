@@ -13,6 +13,7 @@ use super::figures::{
 };
 use super::pending::{Answerer, Pending, Queue};
 use super::rearming::Rearming;
+use super::spell::Part;
 use crate::request::{AuthIds, ConnectionId, SessionId};
 use crate::unwritten::Unwritten;
 
@@ -94,6 +95,8 @@ pub(super) struct Connection {
     pub(super) rearming: Option<Rearming>,
     pub(super) output: Unwritten,
     pub(super) events: UnreadEvents,
+    /// What its watches have cost while others waited.
+    pub(super) part: Part,
     /// The timeout of its session in milliseconds, once it has one.
     pub(super) timeout_ms: Option<i32>,
     /// Whether it was heard of since the shard last reported that.
@@ -123,6 +126,7 @@ impl Connection {
             rearming: None,
             output: Unwritten::default(),
             events: UnreadEvents::default(),
+            part: Part::default(),
             timeout_ms: None,
             touched: false,
             woken: false,

@@ -30,6 +30,9 @@ const WATCH_BYTES_MAX: usize = 64 << 20;
 /// The same where all connections together have too many: some 400, so that nobody goes without.
 const WATCH_BYTES_MIN: usize = 64 << 10;
 
+/// To tell a watcher, and to write that to its socket, takes a third of a microsecond at most.
+const EFFORT_PER_MS: usize = 3000;
+
 /// Bytes of the identities that a connection may prove, some hundred digests. They travel with each
 /// of its writes.
 pub(super) const IDENTITY_BYTES_MAX: usize = 16 << 10;
@@ -52,6 +55,12 @@ pub struct Limits {
     /// Bytes that the watches of all connections may take together. Beyond it each may still have
     /// some hundred.
     pub watch_bytes_of_all: usize,
+    /// Watches that changes may meet in one turn, and those of the change that passes them; at
+    /// least 1. One below a long ACL, or with a long path, counts for more.
+    pub turn_effort: usize,
+    /// The same while no connection can read, or the core is a tick behind. Beyond it those are
+    /// closed whose watches were more than an equal part.
+    pub spell_effort: usize,
 }
 
 /// While one long request is written the next may come, and whoever comes behind them hardly waits;
@@ -65,6 +74,8 @@ impl Default for Limits {
             output_bytes_max: 4 << 20,
             unread_bytes_of_all: 256 << 20,
             watch_bytes_of_all: 256 << 20,
+            turn_effort: 2 * EFFORT_PER_MS,
+            spell_effort: Self::spell_effort_of(2000),
         }
     }
 }
@@ -96,6 +107,13 @@ impl Load {
 }
 
 impl Limits {
+    /// The `spell_effort` that takes a tick of so many milliseconds. No client gives its
+    /// server up within a tick, nor does a leader.
+    #[must_use]
+    pub const fn spell_effort_of(tick_ms: u64) -> usize {
+        (tick_ms as usize).saturating_mul(EFFORT_PER_MS)
+    }
+
     /// The most bytes of one answer: what a client could write it can read.
     pub(super) fn answer_bytes_max(&self) -> usize {
         ANSWER_BYTES_MAX.max(2 * self.frame_bytes_max)
@@ -191,6 +209,8 @@ pub struct Counters {
     pub unread_events_closed: u64,
     /// Connections closed because their answers were not read, and all together kept too much.
     pub unread_answers_closed: u64,
+    /// Connections closed because others had waited too long for their watches.
+    pub costly_watchers_closed: u64,
     /// Watches that were not set because there were too many.
     pub watches_refused: u64,
 }

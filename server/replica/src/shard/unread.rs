@@ -17,6 +17,7 @@ impl Shard {
     /// Looks at every connection: to be called a few times per tick. In that time nobody can write,
     /// and so replace, more than a disk takes.
     pub fn close_greediest(&mut self) {
+        self.books.event_bytes = 0;
         let keeps = self.connections.values().filter(|it| !it.output.is_empty());
         let mut kept: Vec<_> = keeps.map(|it| (Reverse(it.output.kept_bytes()), it.id)).collect();
         let mut all: usize = kept.iter().map(|(Reverse(bytes), _)| bytes).sum();

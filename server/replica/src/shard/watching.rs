@@ -4,7 +4,8 @@ use jute::event::{AddWatchMode, EventType, KeeperState, WatcherType};
 use jute::request::{AddWatchRequest, WatchesRequest, xid};
 use jute::response::{ErrorResponse, ReplyHeader};
 use jute::{Encode, ErrorCode, OpCode, Reader, Text};
-use tree::{Change, DataTree, Rearmed, WatchKind, WatchList, WatcherId};
+use tree::watch::WatchEvent;
+use tree::{Change, DataTree, Listener, Rearmed, WatchKind, WatchList, WatcherId};
 
 use super::Shard;
 use super::books::Books;
@@ -12,12 +13,23 @@ use super::connection::{Connection, State, watcher};
 use super::figures::REQUEST_HEADER_BYTES;
 use super::pending::Pending;
 use super::rearming::{REARMED_BYTES, Rearming, takes_turns};
+use crate::io::Changes;
 use crate::reads::record;
 use crate::request::ConnectionId;
 use crate::unwritten::{Body, Unwritten};
 
 /// The zxid in the header of events that are made up by setWatches, as Java gives it.
 const MADE_UP_ZXID: i64 = -1;
+
+/// Bytes of events that are gathered for one write while more are sure to follow: some hundred.
+const GATHERED_BYTES: usize = 16 << 10;
+
+/// Bytes of a path that take as long to give to a watcher as the rest of an event.
+const TOLD_BYTES: usize = 256;
+
+/// Events may add this part of all that may be unread before it is looked at: they are made much
+/// faster than a disk takes anything.
+const UNSEEN_SHARE: usize = 8;
 
 /// Watched paths that are forgotten in one turn: about a millisecond.
 const UNWATCHED_PATHS: usize = 2000;
@@ -29,50 +41,81 @@ impl Shard {
         self.books.watches.remove_some(watcher(connection), UNWATCHED_PATHS)
     }
 
-    /// Tells the watchers of these changes. Who has not read the events of earlier batches, or is
-    /// told more by one than anybody can keep, is closed.
-    pub(super) fn fire(&mut self, changes: &[Change]) {
+    /// Tells the watchers of these changes, and returns those that the turn has no time for.
+    #[inline]
+    pub(super) fn fire(&mut self, changes: Changes) -> Option<Changes> {
         // All are being closed, and the server may have much to catch up with.
-        if !self.books.serving {
-            return;
+        if !self.books.serving || self.books.watches.path_count() == 0 {
+            return None;
         }
-        let Self {
-            books: Books { batch, watches, audience, woken, counters, .. },
-            connections,
-            ..
-        } = self;
-        let mut overwhelmed = Vec::new();
-        for change in changes {
+        let Self { books, connections, .. } = self;
+        // Taken out meanwhile, so that the rest of the books can be written.
+        let mut watches = std::mem::take(&mut books.watches);
+        let (mut told, count) = (0, connections.len());
+        while let Some(change) = changes.as_slice().get(told)
+            && books.has_time()
+        {
             watches.fire(change, &mut |WatcherId(id), event| {
-                let Some(it) = connections.get_mut(&ConnectionId(id)) else {
-                    return;
-                };
-                if it.state == State::Closing || !audience.includes(&event, it.rights()) {
-                    return;
-                }
-                if !it.events.has_room(*batch) {
-                    it.state = State::Closing;
-                    counters.unread_events_closed += 1;
-                    return overwhelmed.push(it.id);
-                }
-                it.wake(woken);
-                let before = it.output.len();
-                // The path of the znode, or of its parent, with which it begins.
-                notify(&mut it.output, event.zxid, event.event, |body| {
-                    body.path(&change.path, event.path.len())
-                });
-                it.events.add(it.output.len() - before);
-                counters.sent += 1;
-                it.sent += 1;
+                let it = connections.get_mut(&ConnectionId(id));
+                it.map_or(Listener::Leaves, |it| books.tell(it, count, change, &event))
             });
+            told += 1;
         }
-        for connection in overwhelmed {
-            self.close(connection);
+        books.watches = watches;
+        if books.event_bytes > books.limits.unread_bytes_of_all / UNSEEN_SHARE {
+            self.close_greediest();
         }
+        changes.after(told)
     }
 }
 
 impl Books {
+    /// Tells one of so many connections of an event. It is closed instead if it has others wait too
+    /// long, has not read the events of earlier batches, or is told more by one than it can keep.
+    fn tell(
+        &mut self,
+        it: &mut Connection,
+        connections: usize,
+        change: &Change,
+        event: &WatchEvent<'_>,
+    ) -> Listener {
+        if it.state == State::Closing {
+            self.turn_effort += event.effort;
+            return Listener::Leaves;
+        }
+        let may_be_told = self.audience.includes(event, it.rights());
+        let effort = event.effort + self.audience.take_effort() + event.path.len() / TOLD_BYTES;
+        self.turn_effort += effort;
+        if !self.spell.bear(&mut it.part, effort, self.limits.spell_effort, connections) {
+            self.counters.costly_watchers_closed += 1;
+        } else if !may_be_told {
+            return Listener::Stays;
+        } else if it.events.has_room(self.batch) {
+            self.add_event(it, change, event);
+            return Listener::Stays;
+        } else {
+            self.counters.unread_events_closed += 1;
+        }
+        self.close(it);
+        Listener::Leaves
+    }
+
+    fn add_event(&mut self, it: &mut Connection, change: &Change, event: &WatchEvent<'_>) {
+        let before = it.output.len();
+        // The path of the znode, or of its parent, with which it begins.
+        notify(&mut it.output, event.zxid, event.event, |body| {
+            body.path(&change.path, event.path.len())
+        });
+        it.events.add(it.output.len() - before);
+        self.event_bytes += it.output.len() - before;
+        self.count_sent(it, 1);
+        if self.gathers_events() && it.output.len() < GATHERED_BYTES {
+            self.has_events_put_off = true;
+        } else {
+            self.wake(it);
+        }
+    }
+
     /// Whether a connection may set this watch: there is room for it, or it is set already. One
     /// that may not is refused with what asks for it, so its client does not count on it, nor names
     /// it when it comes back.

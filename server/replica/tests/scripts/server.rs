@@ -28,6 +28,8 @@ const LIMITS: Limits = Limits {
     output_bytes_max: 1 << 16,
     unread_bytes_of_all: 1 << 20,
     watch_bytes_of_all: 1 << 20,
+    turn_effort: 1 << 20,
+    spell_effort: 1 << 20,
 };
 
 /// What a shard was told and has not heard yet.

@@ -171,6 +171,7 @@ impl World {
             clients: std::collections::BTreeMap::new(),
             from_core_at: self.now,
             to_core_at: self.now,
+            will_go_on: false,
         }
     }
 
@@ -292,6 +293,7 @@ impl World {
                 self.schedule_host(at, host, HostEvent::ReportTouched);
             }
             HostEvent::ShardHears { shard, outputs } => self.shard_hears(host, shard, outputs),
+            HostEvent::ShardGoesOn { shard } => self.shard_goes_on(host, shard),
             HostEvent::ShardSays(inputs) => self.inputs(host, inputs),
             HostEvent::Accept { client, attempt } => self.accept_client(host, client, attempt),
             HostEvent::Bytes { client, attempt, bytes } => {

@@ -16,6 +16,7 @@ use shell::{Next, Stream};
 use super::World;
 use crate::check::name;
 use crate::client::ClientEvent;
+use crate::coverage::Run;
 use crate::host::{ClientEnd, HostEvent, HostShard};
 use crate::planted::Planted;
 use crate::profile::MS;
@@ -113,6 +114,9 @@ impl World {
         let Some(it) = self.shard(host, shard) else { return };
         let Some(end) = it.clients.remove(&connection) else { return };
         it.driver.closed(connection);
+        if it.driver.counters().costly_watchers_closed > 0 {
+            self.check.coverage.on_run(Run::CostlyWatchers);
+        }
         self.send_to_client(end.client, end.attempt, ClientEvent::Closed);
     }
 
@@ -134,7 +138,12 @@ impl World {
             let Some(it) = self.shard(host, shard) else { return Vec::new() };
             let woken = it.driver.take_woken();
             if woken.is_empty() {
-                return it.driver.take_for_core();
+                let inputs = it.driver.take_for_core();
+                if it.driver.wants_to_go_on() && !std::mem::replace(&mut it.will_go_on, true) {
+                    let at = self.now + self.shard_luck.within(self.shards.piece_us);
+                    self.schedule_host(at, host, HostEvent::ShardGoesOn { shard });
+                }
+                return inputs;
             }
             for connection in woken {
                 self.turn(host, shard, connection);
@@ -199,6 +208,15 @@ impl World {
         let now = Micros(self.now);
         let Some(it) = self.shard(host, shard) else { return };
         it.driver.on_core(now, outputs);
+        self.settle(host, shard);
+    }
+
+    pub(super) fn shard_goes_on(&mut self, host: usize, shard: usize) {
+        let now = Micros(self.now);
+        let Some(it) = self.shard(host, shard) else { return };
+        it.will_go_on = false;
+        it.driver.go_on(now);
+        self.check.coverage.on_run(Run::WatchersInTurns);
         self.settle(host, shard);
     }
 }

@@ -98,6 +98,7 @@ impl Server {
                 };
                 let (kind, path) = (event.event, event.path);
                 writeln!(out, "  s{} ← {kind} {path}{told}", watcher.0).unwrap();
+                tree::Listener::Stays
             });
         }
         let mut shown = show_result(&result);
