@@ -36,6 +36,27 @@ fn a_file_renamed_to_a_later_version_is_refused_until_the_others_restart() {
     });
 }
 
+/// As when a tool that manages configurations brings an old `zoo.cfg` back. The two would elect one
+/// of them, and acknowledge writes that the ensemble never hears of.
+#[test]
+fn two_that_have_left_found_nothing_by_a_file_from_before_there_was_reconfig() {
+    Stage::play(&[Zab; 3], |stage| {
+        stage.found(THREE)?;
+        stage.change(&stage.admin(3)?, leaving("1,2"))?;
+        let version = stage.wait_for_voters(&[3])?;
+        stage.servers.set(&[1, 2], "reconfigEnabled", "false");
+        for id in [1, 2] {
+            stage.servers.terminate(id)?;
+            stage.servers.start(id, THREE)?;
+            let server = stage.servers.running(id)?;
+            let (end, said) = (server.wait_for_end()?, server.log());
+            let is_told = said.contains(&format!("(version {version})"));
+            ensure!(end.code() == Some(2) && is_told, "{end}: {said}");
+        }
+        stage.write(&stage.anybody(3)?).map(drop)
+    });
+}
+
 #[test]
 #[ignore = "starts nine Java servers, and none of ours"]
 fn java_treats_its_files_alike() {

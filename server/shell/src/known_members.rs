@@ -43,6 +43,20 @@ pub fn known_members(file: Configuration, recovered: &Recovered) -> Configuratio
     known
 }
 
+/// Other voters that the data tell of, and that a server would overlook which goes by `file` alone.
+/// Its log may be the longest, so it could be elected by a majority of the old members, beside the
+/// leader of the new ones. A list that was edited without a higher version is none to go by either:
+/// it would give way to the data as soon as those count again.
+#[must_use]
+pub fn overlooked_change(file: &Configuration, recovered: &Recovered) -> Option<Configuration> {
+    let Configurations { in_force, next } = known_members(file.clone(), recovered);
+    // The first version of a list is that of an epoch. It changes nothing, and Apache ZooKeeper
+    // leaves one behind with fixed members too; but one that was written down overrules a file.
+    let counts = |it: &Configuration| it.version.counter() > 0 || recovered.members.is_some();
+    let mut changes = next.into_iter().chain([in_force]).filter(counts);
+    changes.find(|it| !it.ensemble.decides_like(&file.ensemble))
+}
+
 /// Under one version there is one configuration, and only what was written down has a checksum:
 /// a file that lost a line would have a minority decide.
 pub(crate) fn overrules(saved: &Configuration, of_file: Zxid) -> bool {

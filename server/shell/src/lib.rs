@@ -43,7 +43,7 @@ pub use belonging::Belonging;
 pub use core_driver::{CoreDriver, Routed};
 pub use election_link::{ElectionQueue, Speaker, Unheard};
 pub use housekeeping::{Housekeeper, SnapshotJob, SnapshotResult, SnapshotStep};
-pub use known_members::known_members;
+pub use known_members::{known_members, overlooked_change};
 pub use link_queue::{LinkQueue, Outgoing, history_bytes_max, proposed_bytes_max};
 pub use link_reader::{LinkReader, Senseless};
 pub use log_worker::{Done, LogWorker, Step};

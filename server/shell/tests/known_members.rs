@@ -8,7 +8,7 @@ use bytes::Bytes;
 use jute::txn::{LogPayload, SetDataTxn, Txn, TxnHeader};
 use jute::{Encode, OpCode};
 use membership::AsText;
-use shell::{known_members, open_store};
+use shell::{known_members, open_store, overlooked_change};
 use store::{Empty, Options, OsDisk, SavedMembers, Store};
 use zab::{Configurations, Epoch, Epochs, Notation as _, ServerId, Zxid};
 
@@ -87,6 +87,23 @@ fn a_server_without_its_data_asks_those_in_its_file_too() {
 fn a_file_that_names_others_under_the_same_version_does_not_count() {
     let known = started_with("server.3=s3:2888:3888\nversion=100000001", Empty::IsNew);
     assert!(known.in_force.ensemble.is_voter(ServerId(1)));
+}
+
+/// It would be in force again with `reconfigEnabled`, beside those that go by the edited list.
+#[test]
+fn a_first_list_that_was_written_down_is_not_overlooked_for_an_edit_without_a_higher_version() {
+    let directory = tempfile::tempdir().unwrap();
+    let open = || {
+        let disk = OsDisk::open(directory.path(), directory.path()).unwrap();
+        Store::open(Arc::new(disk), Options::default()).unwrap()
+    };
+    let in_force = Bytes::from("server.1=s1:1:2\nversion=100000000");
+    open().0.save_members(&SavedMembers { in_force, next: None }).unwrap();
+    let is_refused = ["0", "100000000", "100000001"].map(|version| {
+        let edited = format!("server.1=s1:1:2\nserver.2=s2:1:2\nversion={version}");
+        overlooked_change(&AsText.in_text(&edited.into()).unwrap(), &open().1).is_some()
+    });
+    assert_eq!(is_refused, [true, true, false]);
 }
 
 /// Server 1 with a log that was cut, whose file names voters 1 to `in_file`, and which wrote down 1

@@ -2,7 +2,7 @@
 //! itself.
 
 use membership::{AsText, Member, Members};
-use shell::known_members;
+use shell::{known_members, overlooked_change};
 use store::Recovered;
 use zab::{Configuration, Configurations, EPOCH_LENGTH_MAX, Epoch, Fixed, Joiners, ServerId, Zxid};
 
@@ -26,7 +26,8 @@ impl Known {
     /// that say something else than the data under the same version are written anew.
     ///
     /// # Errors
-    /// When damaged files would have a member of an ensemble run standalone.
+    /// When damaged files would have a member of an ensemble run standalone, or fixed members are
+    /// older than the data.
     ///
     /// # Panics
     /// When the files have no line for `id`: see [`Config::adopt`].
@@ -40,7 +41,7 @@ impl Known {
         };
         let configurations = match config.ensemble.reconfig {
             Some(_) => known_members(files.configuration(), recovered),
-            None => Configurations::new(files.configuration()),
+            None => fixed(config, files.configuration(), recovered)?,
         };
         let line = |configuration: &Configuration| {
             let members = Members::read(&configuration.text).ok()?;
@@ -79,14 +80,38 @@ impl Known {
         (files.file() != Members::read(&counts.text).ok()?.file()).then(|| {
             format!(
                 "{} names other members than the ensemble has since {}, which count; they are \
-                 changed by reconfig. An edit by hand counts only under a version above {:x}, which \
-                 is the end of the name of dynamicConfigFile",
+                 changed by reconfig. An edit by hand counts only under a version above {:x}: the \
+                 end of the name of dynamicConfigFile, or without one the line version=",
                 config.members_file().display(),
                 counts.version,
                 counts.version.0
             )
         })
     }
+}
+
+/// The members of the files, unless the ensemble has changed since they were written.
+fn fixed(
+    config: &Config,
+    file: Configuration,
+    recovered: &Recovered,
+) -> Result<Configurations, Error> {
+    let Some(change) = overlooked_change(&file, recovered) else {
+        return Ok(Configurations::new(file));
+    };
+    let (version, above) = (change.version.0, change.version.next().0);
+    let voters = Vec::from_iter(change.ensemble.voters().iter().map(ToString::to_string));
+    let mend = match config.dynamic_file {
+        Some(_) => format!("in a dynamicConfigFile whose name ends with .dynamic.{above:x}"),
+        None => format!("with the line version={above:x}"),
+    };
+    let problem = format!(
+        "server.N: the data say that the voters are {} (version {version:x}); by this list a \
+         minority of them could elect a leader. Name those, or set reconfigEnabled=true. To \
+         change them by hand, stop all servers and give each the same list {mend}",
+        voters.join(", ")
+    );
+    Err(Error::new(Place::File(config.members_file().to_owned()), problem))
 }
 
 /// Alone, a member would write under zxids that its ensemble uses for other things, and nobody
@@ -190,7 +215,7 @@ mod tests {
     use super::*;
 
     /// What server 1 knows whose files name three, and that was alone when it ended.
-    fn found(more: &str) -> Known {
+    fn found(more: &str) -> Result<Known, Error> {
         let directory = tempfile::tempdir().unwrap();
         let open = || {
             let disk = OsDisk::open(directory.path(), directory.path()).unwrap();
@@ -204,7 +229,7 @@ mod tests {
         );
         let settings = Settings::parse(Path::new("zoo.cfg"), file.as_bytes()).unwrap();
         let config = Config::interpret(settings, None, 2).unwrap();
-        Known::find(&config, ServerId(1), &open().1).unwrap().unwrap()
+        Known::find(&config, ServerId(1), &open().1).map(Option::unwrap)
     }
 
     const TWO: &str = "server.1=a:1:2:participant;0.0.0.0:3\nserver.2=b:1:2:participant;0.0.0.0:3";
@@ -247,10 +272,24 @@ mod tests {
 
     /// Otherwise no restart would bring another member (ZOOKEEPER-2819, 3814).
     #[test]
-    fn where_nobody_may_reconfigure_the_files_count_and_nothing_else() {
-        let members = |known: Known| known.configurations.newest().ensemble.members().count();
-        assert_eq!(members(found("")), 3);
-        assert_eq!(members(found("reconfigEnabled=true")), 1);
+    fn where_nobody_may_reconfigure_the_files_count_if_they_are_newer_than_the_last_change() {
+        let members =
+            |more| found(more).unwrap().configurations.newest().ensemble.members().count();
+        assert_eq!(members("version=100000002"), 3);
+        assert_eq!(members("reconfigEnabled=true"), 1);
+    }
+
+    /// With one more whose files are as old, it would be a second ensemble.
+    #[test]
+    fn fixed_members_that_are_older_than_the_data_are_refused() {
+        let refused = found("").unwrap_err().to_string();
+        assert!(refused.contains("reconfigEnabled=true"), "{refused}");
+        assert!(refused.contains("the voters are 1 ("), "{refused}");
+        assert!(refused.contains("the line version=100000002"), "{refused}");
+        assert!(found("version=100000001").is_err(), "under one version there is one list");
+        let home = tempfile::tempdir().unwrap();
+        assert!(start(home.path(), TWO).is_ok(), "an old list that names the same is as good");
+        assert!(start(home.path(), &format!("{TWO}\nserver.3=c:1:2:observer;3")).is_ok());
     }
 
     #[test]

@@ -105,6 +105,12 @@ impl Ensemble {
         &self.voters
     }
 
+    /// Whether both have the same quorums, whoever observes.
+    #[must_use]
+    pub fn decides_like(&self, other: &Self) -> bool {
+        self.voters == other.voters && self.groups == other.groups
+    }
+
     /// Whether the configuration names `id`.
     #[must_use]
     pub fn is_member(&self, id: ServerId) -> bool {
