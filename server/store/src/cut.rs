@@ -52,7 +52,9 @@ fn close(file: &mut OpenFile, end: u64) -> Result<()> {
 
 /// Writes what follows the records of a complete file, durably.
 fn end_well(file: &mut OpenFile, end: u64) -> Result<()> {
-    file.write_at(end, &segment::tail(end, end, file.page_bytes()))?;
+    let mut tail = Vec::new();
+    segment::push_tail(&mut tail, end, end, file.page_bytes());
+    file.write_at(end, &tail)?;
     file.sync()
 }
 

@@ -195,20 +195,13 @@ pub(crate) fn end(at: u64, durable: u64) -> [u8; END_BYTES as usize] {
     end
 }
 
-/// All that follows the records of a file that stop at offset `at`: the end, zeros up to the next
-/// page, and the guard.
-pub(crate) fn tail(at: u64, durable: u64, page_bytes: u64) -> Vec<u8> {
-    let mut tail = vec![0; (guard_offset(at, page_bytes) + MARK_BYTES - at) as usize];
-    mark(&mut tail, at, durable, page_bytes);
-    tail
-}
-
-/// Writes both marks into such a tail.
-pub(crate) fn mark(tail: &mut [u8], at: u64, durable: u64, page_bytes: u64) {
+/// Adds all that follows the records of a file that stop at offset `at`: the end, zeros up to the
+/// next page, and the guard.
+pub(crate) fn push_tail(out: &mut Vec<u8>, at: u64, durable: u64, page_bytes: u64) {
     let guard_at = guard_offset(at, page_bytes);
-    tail[..END_BYTES as usize].copy_from_slice(&end(at, durable));
-    let mark = &end(guard_at, durable)[..MARK_BYTES as usize];
-    tail[(guard_at - at) as usize..].copy_from_slice(mark);
+    out.extend_from_slice(&end(at, durable));
+    out.resize(out.len() + (guard_at - at - END_BYTES) as usize, 0);
+    out.extend_from_slice(&end(guard_at, durable)[..MARK_BYTES as usize]);
 }
 
 /// Length of a complete file whose records stop at offset `at`. The guard stays: the rest may lie

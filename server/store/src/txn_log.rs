@@ -14,7 +14,7 @@ use crate::error::{Error, Result};
 use crate::files::{Files, OpenFile};
 use crate::log_marker;
 use crate::reader::BATCH_BYTES_MAX;
-use crate::segment::{self, HEADER_BYTES, MARK_BYTES};
+use crate::segment::{self, HEADER_BYTES};
 use crate::snapshot_file;
 
 /// The file that becomes the next log file. Not `log.…`: Apache ZooKeeper would read it.
@@ -207,10 +207,11 @@ impl TxnLog {
         let active = self.active.as_mut().expect("started above if missing");
         let (end, page_bytes) = (active.end + length, active.file.page_bytes());
         let guard_at = segment::guard_offset(end, page_bytes);
-        let tail = length as usize..(guard_at + MARK_BYTES - active.end) as usize;
-        batch.bytes.resize(tail.end, 0);
-        segment::mark(&mut batch.bytes[tail.clone()], end, active.end, page_bytes);
-        if guard_at >= active.whole_end {
+        if guard_at < active.whole_end {
+            // The guard stands there, and says the same: it was written behind the last sync.
+            batch.bytes.extend_from_slice(&segment::end(end, active.end));
+        } else {
+            segment::push_tail(&mut batch.bytes, end, active.end, page_bytes);
             // To the end of its page, in zeros: a prepared file is not in the cache, and a page
             // that is overwritten whole is not read first.
             active.whole_end = guard_at + page_bytes;
@@ -224,8 +225,9 @@ impl TxnLog {
         active.end = end;
         // Not synced: it costs one system call, and reaches the disk with the next batch or by
         // itself.
-        segment::mark(&mut batch.bytes[tail.clone()], end, end, page_bytes);
-        active.file.write_at(end, &batch.bytes[tail])?;
+        batch.bytes.clear();
+        segment::push_tail(&mut batch.bytes, end, end, page_bytes);
+        active.file.write_at(end, &batch.bytes)?;
         self.durable = batch.last;
         batch.bytes.clear();
         self.spare = batch.bytes;
