@@ -25,8 +25,8 @@ use crate::status::Timing;
 /// How often the system is asked at most, and so by how much a round may seem shorter than it was.
 const GRAIN: Duration = Duration::from_millis(1);
 
-/// The same when no round has lasted a [`GRAIN`] for [`CALM_AFTER`]. To ask is a system call, which
-/// a server that has little to do would else make for nearly every request.
+/// The same when no round has been long for [`CALM_AFTER`]. To ask is a system call: every
+/// millisecond it takes 0.7 % of a server that shares its processor.
 const CALM_GRAIN: Duration = Duration::from_millis(20);
 const CALM_AFTER: Duration = Duration::from_millis(200);
 
@@ -91,7 +91,7 @@ pub fn run<T>(work: impl Future<Output = T>) -> io::Result<T> {
         meter.begin_round(start, ask);
         let polled = work.as_mut().poll(context);
         SPENT.take();
-        if let Some(took) = meter.end_round(start.elapsed(), ask) {
+        if let Some(took) = meter.end_round(start, start.elapsed(), ask) {
             LONG_ROUNDS.with(|rounds| rounds.lock().record(took));
         }
         polled
@@ -126,12 +126,22 @@ impl Meter {
     }
 
     /// What the round took, if it was long.
-    fn end_round(&mut self, passed: Duration, ask: impl FnOnce() -> Duration) -> Option<Duration> {
-        if passed >= GRAIN {
-            self.calm_from = self.asked + passed + CALM_AFTER;
+    fn end_round(
+        &mut self,
+        start: Instant,
+        passed: Duration,
+        ask: impl FnOnce() -> Duration,
+    ) -> Option<Duration> {
+        if passed < LONG {
+            return None;
         }
-        let took = || passed.saturating_sub(ask().saturating_sub(self.waited));
-        (passed >= LONG).then(took).filter(|took| *took >= LONG)
+        let before = std::mem::replace(&mut self.waited, ask());
+        self.asked = start + passed;
+        let took = passed.saturating_sub(self.waited.saturating_sub(before));
+        if took >= GRAIN {
+            self.calm_from = self.asked + CALM_AFTER;
+        }
+        (took >= LONG).then_some(took)
     }
 }
 
@@ -174,13 +184,17 @@ mod tests {
             GRAIN
         };
         for round in 1..=4000 {
-            meter.begin_round(start + GRAIN / 100 * round, ask);
-            assert_eq!(meter.end_round(GRAIN / 100, ask), None);
+            let now = start + GRAIN / 100 * round;
+            meter.begin_round(now, ask);
+            assert_eq!(meter.end_round(now, GRAIN / 100, ask), None);
         }
         assert_eq!(calls.get(), 2);
-        assert_eq!(meter.end_round(GRAIN * 10, || GRAIN * 10), None);
-        assert_eq!(meter.end_round(GRAIN * 10, || GRAIN * 4), Some(GRAIN * 7));
-        meter.begin_round(start + GRAIN * 50, ask);
+        assert_eq!(meter.end_round(start + GRAIN * 40, GRAIN * 10, || GRAIN * 11), None);
+        meter.begin_round(start + GRAIN * 52, ask);
+        assert_eq!(calls.get(), 2, "to have waited is no reason to look closely");
+        let took = meter.end_round(start + GRAIN * 52, GRAIN * 10, || GRAIN * 14);
+        assert_eq!(took, Some(GRAIN * 7));
+        meter.begin_round(start + GRAIN * 63, ask);
         assert_eq!(calls.get(), 3, "after a long round it looks closely");
     }
 
