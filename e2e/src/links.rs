@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use bytes::BytesMut;
@@ -21,6 +21,9 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{oneshot, watch};
 
 use crate::scratch::free_port;
+
+/// Between two tries to listen, or to connect.
+const PAUSE: Duration = Duration::from_millis(10);
 
 /// How a link from one member to another is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -140,7 +143,7 @@ impl Relay {
         while self.there.wait_for(|link| *link != Link::Refusing).await.is_ok() {
             let Ok(listener) = TcpListener::bind((Ipv4Addr::LOCALHOST, self.own)).await else {
                 // One of the connections that were reset is still on its way out.
-                tokio::time::sleep(Duration::from_millis(10)).await;
+                tokio::time::sleep(PAUSE).await;
                 continue;
             };
             let mut there = self.there.clone();
@@ -174,7 +177,8 @@ impl Relay {
         if sounds(&mut there).await.is_err() {
             return;
         }
-        let Ok(mut reached) = reach(target).await else { return };
+        let patience = if back.is_none() { LEADER_PATIENCE } else { Duration::ZERO };
+        let Ok(mut reached) = reach_within(patience, target).await else { return };
         if reached.set_nodelay(true).and_then(|()| dialed.set_nodelay(true)).is_err() {
             return;
         }
@@ -194,6 +198,21 @@ impl Relay {
         tokio::select! {
             _ = outward => {}
             _ = copy(from_target, to_dialer, home) => {}
+        }
+    }
+}
+
+/// How long a relay tries a quorum port. A learner may be there before its leader listens; without
+/// a relay it is refused, and tries again. One of Java that a relay has taken in gives up instead,
+/// and its leader waits for it until `initLimit` is over.
+const LEADER_PATIENCE: Duration = Duration::from_secs(1);
+
+async fn reach_within(patience: Duration, target: SocketAddr) -> io::Result<TcpStream> {
+    let start = Instant::now();
+    loop {
+        match reach(target).await {
+            Err(_) if start.elapsed() < patience => tokio::time::sleep(PAUSE).await,
+            reached => return reached,
         }
     }
 }
@@ -306,6 +325,17 @@ mod tests {
         while Stream::connect(("127.0.0.1", port)).is_ok() {}
         links.heal();
         dial(port).unwrap().write_all(&[1]).unwrap();
+        assert_eq!(heard(&mut quorum.accept().unwrap().0), Some(1));
+    }
+
+    #[test]
+    fn a_learner_that_comes_before_its_leader_listens_is_not_reset() {
+        let port = free_port();
+        let links = Links::start(&[(1, (9, 9)), (2, (port, 9))].into()).unwrap();
+        let mut near = dial(links.ports(1, 2).0).unwrap();
+        near.write_all(&[1]).unwrap();
+        assert_eq!(near.read(&mut [0]).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+        let quorum = std::net::TcpListener::bind(("127.0.0.1", port)).unwrap();
         assert_eq!(heard(&mut quorum.accept().unwrap().0), Some(1));
     }
 
