@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use e2e::commands::{Kubectl, run};
 use e2e::scene::PATIENCE;
 use e2e::scratch::Scratch;
-use e2e::story::pods;
+use e2e::story::{in_namespace, pods};
 use e2e::wait::wait_for;
 use e2e::webhook::Webhook;
 use serde_json::{Value, json};
@@ -224,7 +224,7 @@ fn has_additions(kubectl: &Kubectl) -> Result<BTreeMap<String, String>> {
 /// What the planner's `Object::if_absent` relies on, and its model takes for granted.
 #[test]
 fn an_apply_that_names_the_first_version_makes_an_object_and_changes_none() {
-    tell("founding-absent", |scene| {
+    in_namespace("founding-absent", |kubectl| {
         let folder = Scratch::new("founding-absent")?;
         let file = folder.path().join("service.json");
         let apply = |port: u16| {
@@ -234,11 +234,12 @@ fn an_apply_that_names_the_first_version_makes_an_object_and_changes_none() {
                 "spec": { "ports": [{ "port": port }] },
             });
             std::fs::write(&file, service.to_string())?;
-            scene.kubectl.run(&["apply", "--server-side", "--filename", &file.to_string_lossy()])
+            kubectl.run(&["apply", "--server-side", "--filename", &file.to_string_lossy()])
         };
         apply(1)?;
         let refusal = apply(2).err().context("what was there is changed")?;
         ensure!(format!("{refusal:#}").contains("has been modified"), "{refusal:#}");
         Ok(())
-    });
+    })
+    .unwrap();
 }
