@@ -348,7 +348,7 @@ impl Core {
                     tracing::warn!(%session, why, "the members stay as they are");
                 }
                 Report::CannotFollowChange { version } => tracing::error!(
-                    "the members were changed by reconfig (version {:x}), and here they are fixed: \
+                    "the members are changed by reconfig (version {:x}), and here they are fixed: \
                      this server does not serve. Set reconfigEnabled=true and start it again",
                     version.0
                 ),

@@ -38,7 +38,7 @@ impl Replica {
                 let configuration = tree.config().map(Bytes::copy_from_slice).unwrap_or_default();
                 let message = Message::Snap { to, configuration };
                 self.received = Some(tree);
-                self.tell_zab(now, zab::Input::Message { link, message }, outputs);
+                self.hear(now, link, message, outputs);
                 self.received = None;
             }
             PeerMessage::Request(request, order) => {
@@ -108,8 +108,7 @@ impl Replica {
 
     /// Gives Zab its packet, unless this server would then look well and count on an old list.
     fn hear(&mut self, now: Now, link: LinkId, message: Message, outputs: &mut Vec<Output>) {
-        if let Message::NewLeader { epoch, config } = &message
-            && let Some(version) = overlooked(&self.config, *epoch, config)
+        if let Some(version) = overlooked(&self.config, &message)
             && self.zab.shun_leader(link)
         {
             outputs.push(Output::Report(Report::CannotFollowChange { version }));

@@ -3,9 +3,9 @@
 
 use jute::request::ReconfigRequest;
 use jute::{Decode, ErrorCode, OpCode, Reader};
-use membership::{Members, Refusal};
+use membership::{AsText, Members, Refusal};
 use tree::{DataTree, Prep};
-use zab::{Epoch, Member, Millis, ServerId, Zxid};
+use zab::{Configuration, Member, Message, Millis, Notation as _, ServerId, Zxid};
 
 use crate::config::{Config, Mode};
 use crate::request::Request;
@@ -54,18 +54,27 @@ pub(super) fn operations(request: &Request, zab: &Member) -> usize {
     }
 }
 
-/// The version of a change that a server with fixed members would overlook under the leader of
-/// `epoch`, which has the configuration `text`. An old change that led to the same members is none,
-/// nor is the first version of a list: so the key can be set and unset one server at a time.
-pub(super) fn overlooked(config: &Config, epoch: Epoch, text: &[u8]) -> Option<Zxid> {
+/// The version of a change that a server with fixed members would overlook if it took this from its
+/// leader. It must not even log one to other voters: it would vouch for the change, and could then
+/// be elected by the old list, with the longest log. An old change that led to the same members is
+/// none, nor is the first version of a list: so the key can be set and unset one server at a time.
+pub(super) fn overlooked(config: &Config, message: &Message) -> Option<Zxid> {
     if config.reconfig.is_some() {
         return None;
     }
-    let (ours, theirs) = (&config.zab.configurations.in_force, Members::read(text).ok()?);
-    let version = theirs.version();
-    let is_change = version > ours.version && version.counter() > 0;
-    let matters = version.epoch() == epoch || theirs.configuration().ensemble != ours.ensemble;
-    (is_change && matters).then_some(version)
+    let ours = &config.zab.configurations.in_force;
+    let has_other_voters = |it: &Configuration| !it.ensemble.decides_like(&ours.ensemble);
+    let theirs = match message {
+        Message::Propose { payload, .. } => AsText.in_payload(payload).filter(has_other_voters),
+        Message::Snap { configuration, .. } => {
+            AsText.in_text(configuration).filter(has_other_voters)
+        }
+        Message::NewLeader { epoch, config } => AsText
+            .in_text(config)
+            .filter(|it| it.version.epoch() == *epoch || it.ensemble != ours.ensemble),
+        _ => None,
+    };
+    theirs.map(|it| it.version).filter(|it| *it > ours.version && it.counter() > 0)
 }
 
 /// What is to be proposed.
