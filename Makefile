@@ -53,7 +53,7 @@ planted: ## write down anew which seeds show the planted faults, when their test
 	cargo run --profile seeds -p zab-sim -- --refresh
 
 .PHONY: links
-links: ## ensembles of ours and Apache ZooKeeper's under every fault of their links (two hours)
+links: ## ensembles of ours and Apache ZooKeeper's under every fault of their links (half an hour)
 	cargo build --release -p zab-server
 	cargo test -p zab-e2e --test broken_links -- --ignored --nocapture --test-threads=1 three five
 

@@ -99,10 +99,10 @@ impl Links {
         self.states[&(from, to)].send_replace(link);
     }
 
-    /// Makes all links of a member so, in both directions.
-    pub fn set_all_of(&self, id: u8, link: Link) {
+    /// Makes all links between these members and the others so, in both directions.
+    pub fn set_between(&self, some: &[u8], link: Link) {
         for ((from, to), state) in &self.states {
-            if id == *from || id == *to {
+            if some.contains(from) != some.contains(to) {
                 state.send_replace(link);
             }
         }

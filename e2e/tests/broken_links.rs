@@ -6,9 +6,9 @@
 //! through each must be done; in the end nothing that was acknowledged may be missing, and no
 //! server may have ended by itself.
 //!
-//! The short ones are those that were seen to go wrong. `cargo test --test broken_links --
-//! --ignored` tells all.
+//! The short ones are those that were seen to go wrong. `make links` tells all.
 
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -38,6 +38,9 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// half a minute before it said its first word.
 const STARTING: Duration = Duration::from_secs(90);
 
+/// Stories of the long form that are told at a time: each waits most of it.
+const AT_A_TIME: usize = 4;
+
 /// What is done to an ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
@@ -45,6 +48,8 @@ enum Fault {
     One(u8, u8, Link),
     /// All links of a member.
     All(u8, Link),
+    /// The links between these two and all others: each side hears itself.
+    Apart([u8; 2], Link),
     /// A member dies and is started again.
     Kill(u8),
     /// A member stops as asked to and is started again.
@@ -53,31 +58,30 @@ enum Fault {
     Pause(u8),
 }
 
+/// How long it took after a fault until all was well again.
+type Recovery = (Duration, Fault);
+
 /// A java member was out for minutes: the leader of ours announced itself so often that it never
 /// asked the third one.
 #[test]
 fn a_java_follower_comes_back_to_our_leader() {
     let faults = [Fault::All(1, Refusing), Fault::All(1, Silent), Fault::All(3, Refusing)];
-    tell("java-zab-java", &[Java, Zab, Java], 2, &LASTING[..1], &faults);
+    tell(&[Java, Zab, Java], 2, &LASTING[..1], &faults);
 }
 
 #[test]
 fn our_follower_comes_back_to_a_java_leader() {
     let faults = [Fault::All(1, Refusing), Fault::One(3, 1, Silent), Fault::One(1, 3, Refusing)];
-    tell("zab-java-java", &[Zab, Java, Java], 3, &LASTING[..1], &faults);
+    tell(&[Zab, Java, Java], 3, &LASTING[..1], &faults);
 }
 
 /// An ensemble of three of every mixture, each member leading: every fault of every link, and of
 /// every member.
 #[test]
-#[ignore = "takes an hour"]
+#[ignore = "takes a quarter of an hour"]
 fn three_of_any_mixture_bear_every_fault() {
-    for kinds in mixtures() {
-        for leader in 1..=3 {
-            let name = format!("three-{kinds:?}-{leader}").replace([' ', '[', ']', ','], "");
-            tell(&name, &kinds, leader, &LASTING, &all_faults(3));
-        }
-    }
+    let mixtures = mixtures();
+    tell_all(mixtures.iter().flat_map(|kinds| [1, 2, 3].map(|leader| (&kinds[..], leader))));
 }
 
 /// One of the above, named in `BROKEN_LINKS` as its kinds and its leader: `jzj2`. With
@@ -92,20 +96,15 @@ fn one_mixture_bears_every_fault() {
     let only = std::env::var("FAULT").unwrap_or_default();
     faults.retain(|fault| format!("{fault:?}").starts_with(&only));
     assert!(!faults.is_empty(), "there is no fault {only}");
-    tell(&name, &kinds, u8::try_from(leader).unwrap(), &LASTING, &faults);
+    tell(&kinds, u8::try_from(leader).unwrap(), &LASTING, &faults);
 }
 
 #[test]
-#[ignore = "takes half an hour"]
+#[ignore = "takes a quarter of an hour"]
 fn five_of_both_kinds_bear_every_fault() {
-    for (kinds, leaders) in
-        [([Java, Zab, Java, Zab, Java], [2, 5]), ([Zab, Java, Zab, Java, Zab], [4, 5])]
-    {
-        for leader in leaders {
-            let name = format!("five-{kinds:?}-{leader}").replace([' ', '[', ']', ','], "");
-            tell(&name, &kinds, leader, &LASTING[..1], &all_faults(5));
-        }
-    }
+    let more_java = &[Java, Zab, Java, Zab, Java][..];
+    let more_zab = &[Zab, Java, Zab, Java, Zab][..];
+    tell_all([(more_java, 2), (more_java, 5), (more_zab, 4), (more_zab, 5)].into_iter());
 }
 
 fn kind_of(letter: char) -> Option<Kind> {
@@ -114,6 +113,12 @@ fn kind_of(letter: char) -> Option<Kind> {
         'z' => Some(Zab),
         _ => None,
     }
+}
+
+/// As `BROKEN_LINKS` takes it.
+fn name_of(kinds: &[Kind], leader: u8) -> String {
+    let letters = kinds.iter().map(|kind| if *kind == Java { 'j' } else { 'z' });
+    format!("{}{leader}", letters.collect::<String>())
 }
 
 /// All ensembles of three that have both kinds.
@@ -129,21 +134,57 @@ fn all_faults(members: u8) -> Vec<Fault> {
             faults.push(Fault::All(id, link));
             let others = (1..=members).filter(|other| *other != id);
             faults.extend(others.map(|other| Fault::One(id, other, link)));
+            // Of three, that is the third one's `All`.
+            if members > 3 {
+                faults.extend((1..id).map(|other| Fault::Apart([other, id], link)));
+            }
         }
         faults.extend([Fault::Kill(id), Fault::Stop(id), Fault::Pause(id)]);
     }
     faults
 }
 
+/// Has each of these ensembles bear every fault while this member leads.
+fn tell_all<'a>(stories: impl Iterator<Item = (&'a [Kind], u8)> + Send) {
+    let stories = Mutex::new(stories);
+    let recoveries = Mutex::new(Vec::new());
+    let next = || stories.lock().unwrap().next();
+    std::thread::scope(|scope| {
+        for _ in 0..AT_A_TIME {
+            scope.spawn(|| {
+                while let Some((kinds, leader)) = next() {
+                    let faults = all_faults(u8::try_from(kinds.len()).unwrap());
+                    let told = tell(kinds, leader, &LASTING, &faults);
+                    recoveries.lock().unwrap().extend(told);
+                }
+            });
+        }
+    });
+    eprintln!("in all {}", summary(recoveries.into_inner().unwrap()));
+}
+
+fn summary(mut recoveries: Vec<Recovery>) -> String {
+    recoveries.sort_by_key(|(took, _)| *took);
+    let count = recoveries.len();
+    let in_time = recoveries.partition_point(|(took, _)| *took <= GOAL);
+    let ((median, _), (slowest, fault)) = (recoveries[count / 2], recoveries[count - 1]);
+    format!(
+        "{in_time} of {count} within {GOAL:?}, half within {median:.1?}; \
+         the slowest {slowest:.1?} after {fault:?}"
+    )
+}
+
 /// A story that fails panics while its servers are still there: their logs are shown, and their
 /// folders kept.
-fn tell(name: &str, kinds: &[Kind], leader: u8, lasting: &[Duration], faults: &[Fault]) {
-    eprintln!("{name}: {kinds:?}, member {leader} leads");
-    let mut told = Told::new(name, kinds).expect("folders and ports");
-    told.story(leader, lasting, faults).expect("the story");
+fn tell(kinds: &[Kind], leader: u8, lasting: &[Duration], faults: &[Fault]) -> Vec<Recovery> {
+    let name = name_of(kinds, leader);
+    let mut told = Told::new(&name, kinds).expect("folders and ports");
+    told.note(&format!("{kinds:?}, member {leader} leads"));
+    told.story(leader, lasting, faults).expect(&name)
 }
 
 struct Told {
+    name: String,
     clients: Clients,
     ensemble: Ensemble,
     start: Instant,
@@ -159,14 +200,19 @@ struct Load {
 impl Told {
     fn new(name: &str, kinds: &[Kind]) -> Result<Self> {
         let (clients, ensemble) = (Clients::new()?, Ensemble::with_links(name, kinds)?);
-        Ok(Self { clients, ensemble, start: Instant::now(), writes: 0 })
+        Ok(Self { name: name.to_owned(), clients, ensemble, start: Instant::now(), writes: 0 })
     }
 
     fn note(&self, what: &str) {
-        eprintln!("[{:6.1} s] {what}", self.start.elapsed().as_secs_f64());
+        eprintln!("[{} {:6.1} s] {what}", self.name, self.start.elapsed().as_secs_f64());
     }
 
-    fn story(&mut self, leader: u8, lasting: &[Duration], faults: &[Fault]) -> Result<()> {
+    fn story(
+        &mut self,
+        leader: u8,
+        lasting: &[Duration],
+        faults: &[Fault],
+    ) -> Result<Vec<Recovery>> {
         let ids: Vec<_> = self.ensemble.ids().collect();
         for id in &ids {
             self.ensemble.start(*id)?;
@@ -174,26 +220,23 @@ impl Told {
         self.ensemble.wait_until_serving(&ids)?;
         self.make_lead(leader, &ids)?;
         let load = self.load(&ids)?;
-        let mut slowest = (Duration::ZERO, None);
-        let mut late = 0;
+        let mut recoveries = Vec::new();
         for fault in faults {
             for lasting in lasting {
                 self.make_lead(leader, &ids)?;
                 let took = self.bear(*fault, *lasting, &ids).with_context(|| {
                     format!("{fault:?} for {lasting:?} while member {leader} leads")
                 })?;
-                late += u32::from(took > GOAL);
-                if took > slowest.0 {
-                    slowest = (took, Some(*fault));
-                }
+                recoveries.push((took, *fault));
                 // What a single link does to an ensemble does not depend on how long it lasts.
-                if !matches!(fault, Fault::All(..) | Fault::Pause(_)) {
+                if !matches!(fault, Fault::All(..) | Fault::Apart(..) | Fault::Pause(_)) {
                     break;
                 }
             }
         }
-        self.note(&format!("{late} took longer than {GOAL:?}; the slowest: {slowest:?}"));
-        self.nothing_is_lost(load, &ids)
+        self.note(&summary(recoveries.clone()));
+        self.nothing_is_lost(load, &ids)?;
+        Ok(recoveries)
     }
 
     /// Waits until it has begun: it gives up if it cannot.
@@ -249,20 +292,21 @@ impl Told {
         let links = self.ensemble.links();
         match fault {
             Fault::One(from, to, link) => links.set(from, to, link),
-            Fault::All(id, link) => links.set_all_of(id, link),
+            Fault::All(id, link) => links.set_between(&[id], link),
+            Fault::Apart(some, link) => links.set_between(&some, link),
             Fault::Kill(id) => self.ensemble.kill(id)?,
             Fault::Stop(id) => self.ensemble.terminate(id)?,
             Fault::Pause(id) => self.ensemble.running(id)?.pause()?,
         }
         std::thread::sleep(lasting);
         match fault {
-            Fault::One(..) | Fault::All(..) => self.ensemble.links().heal(),
+            Fault::One(..) | Fault::All(..) | Fault::Apart(..) => self.ensemble.links().heal(),
             Fault::Kill(id) | Fault::Stop(id) => self.ensemble.start(id)?,
             Fault::Pause(id) => self.ensemble.running(id)?.resume()?,
         }
         let healed = Instant::now();
         let patience = match fault {
-            Fault::One(..) | Fault::All(..) | Fault::Pause(_) => PATIENCE,
+            Fault::One(..) | Fault::All(..) | Fault::Apart(..) | Fault::Pause(_) => PATIENCE,
             Fault::Kill(_) | Fault::Stop(_) => STARTING,
         };
         let leader = self.ensemble.wait_until_whole(ids, patience)?;
