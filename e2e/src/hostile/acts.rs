@@ -24,6 +24,7 @@ mod slow_readers;
 mod subtree_counts;
 mod syncs;
 mod vain_multis;
+mod waiting_reads;
 mod watch_storm;
 mod watched_end;
 mod watches_again;
@@ -38,6 +39,7 @@ pub const ACTS: &[Act] = &[
     big_end::ACT,
     big_read::ACT,
     deaf_watchers::ACT,
+    deaf_watchers::CROWD,
     wide_acls::ACT,
     subtree_counts::ACT,
     long_identities::ACT,
@@ -45,6 +47,9 @@ pub const ACTS: &[Act] = &[
     long_watches::ACT,
     slow_readers::ACT,
     long_answers::ACT,
+    waiting_reads::UNREAD,
+    waiting_reads::ACT,
+    waiting_reads::ROWS,
     long_names::ACT,
     million_children::ACT,
     many_ephemerals::ACT,

@@ -24,6 +24,9 @@ use super::tally::{Heard, Tally};
 /// themselves.
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 66);
 
+/// Connections of one address, within what a server takes by default.
+const OF_AN_ADDRESS: usize = 50;
+
 /// The session timeout that is asked for where it does not matter: the client sends no pings.
 pub const SESSION_TIMEOUT_MS: i32 = 40_000;
 
@@ -92,14 +95,17 @@ impl Attacker {
         })
     }
 
-    /// As many connections as one address may have at one server by default, each with a session.
+    /// So many connections, each with a session, from as many addresses as that takes.
     ///
     /// # Errors
     /// When the server takes fewer.
     pub async fn crowd(server: SocketAddr, count: usize) -> Result<Vec<Self>> {
         let mut crowd = Vec::new();
-        for _ in 0..count {
-            crowd.push(Self::open(server).await?);
+        for number in 0..count {
+            let from = Ipv4Addr::new(127, 0, 1, u8::try_from(1 + number / OF_AN_ADDRESS)?);
+            let mut attacker = Self::dial_from(from, server).await?;
+            attacker.greet(None, SESSION_TIMEOUT_MS).await?;
+            crowd.push(attacker);
         }
         Ok(crowd)
     }
@@ -192,7 +198,17 @@ impl Attacker {
     /// # Errors
     /// When the connection is gone.
     pub async fn send(&mut self, request: &Request) -> Result<()> {
-        write_request(&mut self.writer, 1, request).await?;
+        self.send_all(std::slice::from_ref(request)).await
+    }
+
+    /// The same of several, at once.
+    ///
+    /// # Errors
+    /// When the connection is gone.
+    pub async fn send_all(&mut self, requests: &[Request]) -> Result<()> {
+        for (xid, request) in (1..).zip(requests) {
+            write_request(&mut self.writer, xid, request).await?;
+        }
         Ok(self.writer.flush().await?)
     }
 

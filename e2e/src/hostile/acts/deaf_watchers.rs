@@ -1,9 +1,10 @@
-//! `make hostile ACT=deaf-watchers`; its `story` says what it is about.
+//! `make hostile ACT=deaf-watchers` and `ACT=deaf-crowd`; their `story` says what they are about.
 
 use anyhow::Result;
 use jute::OpCode;
 use jute::data::CreateMode;
 use jute::event::AddWatchMode;
+use jute::multi::{MultiOp, MultiRequest};
 use jute::request::{AddWatchRequest, SetDataRequest};
 
 use crate::hostile::act::{Act, Length, Target};
@@ -17,23 +18,39 @@ pub(super) const ACT: Act = Act {
             changes a znode with a long path. Events are answers that nobody asked for; they have \
             to end somewhere.",
     length: Length::Long,
-    play: |target| Box::pin(play(target)),
+    play: |target| Box::pin(play(target, 20, LONG_NAME, 2500, 1)),
 };
 
-async fn play(target: Target) -> Result<Tally> {
-    let path = format!("/{}", "x".repeat(LONG_NAME));
+pub(super) const CROWD: Act = Act {
+    name: "deaf-crowd",
+    what: "900 recursive watchers stop reading; 9 000 changes of a znode with a name of 1 kB",
+    story: "None of them has much unread, and each socket has begun to take it. What all \
+            together keep has to end somewhere, too.",
+    length: Length::Long,
+    play: |target| Box::pin(play(target, 900, 1000, 10, 900)),
+};
+
+async fn play(
+    target: Target,
+    watchers: usize,
+    name_bytes: usize,
+    writes: usize,
+    changes_per_write: usize,
+) -> Result<Tally> {
+    let path = format!("/{}", "x".repeat(name_bytes));
     let mode = AddWatchMode::PersistentRecursive.code();
     let watch = request(OpCode::AddWatch, &AddWatchRequest { path: "/".into(), mode });
-    let mut deaf = Attacker::crowd(target.leader, 20).await?;
+    let mut deaf = Attacker::crowd(target.leader, watchers).await?;
     for watcher in &mut deaf {
         watcher.demand(&watch).await?;
     }
     let mut writer = Attacker::open(target.followers[0]).await?;
     writer.create(&path, b"", CreateMode::Persistent).await?;
     let record = SetDataRequest { path: path.as_str().into(), data: Some(b""), version: -1 };
-    let write = request(OpCode::SetData, &record);
+    let ops = vec![MultiOp::SetData(record); changes_per_write];
+    let write = request(OpCode::Multi, &MultiRequest { ops });
     let mut answers = Tally::default();
-    for _ in 0..2500 {
+    for _ in 0..writes {
         answers.heard(writer.ask(&write).await?);
     }
     Ok(answers)

@@ -1,7 +1,5 @@
 //! `make hostile ACT=watched-end` and `ACT=nested-watches`; their `story` says what they are about.
 
-use std::net::Ipv4Addr;
-
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use jute::OpCode;
@@ -10,7 +8,7 @@ use jute::event::AddWatchMode;
 use jute::request::{AddWatchRequest, PathRequest};
 
 use crate::hostile::act::{Act, Length, Target};
-use crate::hostile::attacker::{Attacker, Request, SESSION_TIMEOUT_MS, create, request};
+use crate::hostile::attacker::{Attacker, Request, create, request};
 use crate::hostile::tally::{Heard, Tally};
 
 pub(super) const ACT: Act = Act {
@@ -32,10 +30,7 @@ pub(super) const NESTED: Act = Act {
     play: |target| Box::pin(play(target, 50, 600, 12_000)),
 };
 
-/// Connections of one address, within what a server takes by default.
-const OF_AN_ADDRESS: u16 = 50;
-
-async fn play(target: Target, watchers: u16, levels: usize, ephemerals: u32) -> Result<Tally> {
+async fn play(target: Target, watchers: usize, levels: usize, ephemerals: u32) -> Result<Tally> {
     let paths: Vec<_> = (1..=levels).map(|level| "/a".repeat(level)).collect();
     let mut owner = Attacker::open(target.leader).await?;
     let creates: Vec<_> = paths.iter().map(|it| create(it, b"", CreateMode::Persistent)).collect();
@@ -43,10 +38,7 @@ async fn play(target: Target, watchers: u16, levels: usize, ephemerals: u32) -> 
     owner.create_many(&paths[levels - 1], ephemerals, CreateMode::Ephemeral).await?;
     let watches: Vec<_> = paths.iter().map(|path| watch(path)).collect();
     for follower in &target.followers {
-        for number in 0..watchers {
-            let from = Ipv4Addr::new(127, 0, 1, u8::try_from(1 + number / OF_AN_ADDRESS)?);
-            let mut watcher = Attacker::dial_from(from, *follower).await?;
-            watcher.greet(None, SESSION_TIMEOUT_MS).await?;
+        for mut watcher in Attacker::crowd(*follower, watchers).await? {
             answers.add(&watcher.pipeline(&watches).await);
             tokio::spawn(watcher.take_all());
         }
