@@ -93,12 +93,17 @@ fn own(status: &ServerStatus) -> Vec<MetricFamily> {
 }
 
 /// What was refused to clients, or had to wait, because it was too much.
-fn refusals(traffic: &Traffic) -> [MetricFamily; 9] {
+fn refusals(traffic: &Traffic) -> [MetricFamily; 10] {
     [
         gauge(
             "zab_outstanding_bytes",
             "Bytes of the requests that wait for their commit, and of those behind them.",
             traffic.outstanding_bytes as f64,
+        ),
+        gauge(
+            "zab_unread_bytes",
+            "Bytes of memory that answers and events keep which their clients have not taken.",
+            traffic.unread_bytes as f64,
         ),
         counter(
             "zab_requests_held_back_total",

@@ -233,6 +233,7 @@ impl Monitor {
             traffic.bytes_received += shard.bytes_received.load(Ordering::Relaxed);
             traffic.bytes_sent += shard.bytes_sent.load(Ordering::Relaxed);
             traffic.outstanding += shard.outstanding.load(Ordering::Relaxed);
+            traffic.unread_bytes += shard.unread_bytes.load(Ordering::Relaxed);
             traffic.outstanding_bytes += shard.outstanding_bytes.load(Ordering::Relaxed);
             traffic.held_back += shard.held_back.load(Ordering::Relaxed);
             traffic.answers_refused += shard.answers_refused.load(Ordering::Relaxed);

@@ -394,6 +394,10 @@ fn start_shards(config: &Config, core: &CoreHandle, tree: &SharedTree) -> Shards
     shards
 }
 
+/// What may be unread at a shard, however many there are: the room for two of the longest answers
+/// that are made at once.
+const UNREAD_BYTES_MIN: usize = 32 << 20;
+
 /// What each shard may take in: its share of what the server may.
 fn limits(config: &Config) -> Limits {
     let process = &config.process;
@@ -406,7 +410,7 @@ fn limits(config: &Config) -> Limits {
     Limits {
         frame_bytes_max: process.frame_bytes_max,
         pending_of_all,
-        unread_bytes_of_all: default.unread_bytes_of_all.div_ceil(shards),
+        unread_bytes_of_all: default.unread_bytes_of_all.div_ceil(shards).max(UNREAD_BYTES_MIN),
         watch_bytes_of_all: process.watch_bytes_max.div_ceil(shards),
         // Not a share: it stands for time, and each shard has a thread.
         spell_effort: Limits::spell_effort_of(config.ensemble.tick_ms),

@@ -171,6 +171,8 @@ pub struct Traffic {
     pub outstanding: u64,
     /// Their bytes.
     pub outstanding_bytes: u64,
+    /// Bytes of memory that answers and events keep which clients have not taken.
+    pub unread_bytes: u64,
     /// Times that a connection had to wait, because too much was waiting.
     pub held_back: u64,
     /// From the arrival of a request to its answer.

@@ -111,30 +111,21 @@ impl Shard {
         connection: ConnectionId,
         input: &mut BytesMut,
     ) -> Result<Received, Fault> {
+        self.limit_unread();
         let Self { books, connections, .. } = self;
         let Some(it) = connections.get_mut(&connection) else {
             return Ok(Received::Held);
         };
         books.now = now;
         if it.has_more_to_say() {
+            books.turn_effort = 0;
             books.advance(tree, it);
             books.close_if_leaving(it);
         }
-        let mut taken = Load::default();
-        while taken.is_below(PIECE) {
-            if !it.may_receive(&books.limits, books.load) {
-                books.counters.held_back += u64::from(!input.is_empty());
-                return Ok(Received::Held);
-            }
-            let Some(frame) = jute::frame::take(input, books.limits.frame_bytes_max)? else {
-                return Ok(Received::All);
-            };
-            books.counters.received += 1;
-            it.received += 1;
-            taken.add(frame.len());
-            books.frame(tree, it, frame)?;
-        }
-        Ok(Received::Some)
+        let before = it.output.len();
+        let received = books.frames(tree, it, input);
+        books.unseen_bytes += it.output.len() - before;
+        received
     }
 
     /// Whether [`receive`](Self::receive) would have anything to do with the tree.
@@ -151,19 +142,22 @@ impl Shard {
         self.connections.iter().filter(|(_, it)| it.is_held_back(limits, *load)).map(|(id, _)| *id)
     }
 
-    /// The next bytes to write to a connection, which the caller takes; `None` when it is gone.
-    pub fn output(&mut self, connection: ConnectionId) -> Option<&mut BytesMut> {
-        self.connections.get_mut(&connection).map(Connection::next_output)
-    }
-
-    /// Moves the next bytes to write to `output`, which is empty; it stays so when there are none.
-    /// How the connection stands then.
-    pub fn take_output(&mut self, connection: ConnectionId, output: &mut BytesMut) -> Standing {
+    /// Offers `write` the output of a connection, piece after piece, until all is taken or it takes
+    /// nothing; it says how many bytes it has taken. The rest stays here, where it is counted. How
+    /// the connection stands then.
+    ///
+    /// # Errors
+    /// Those of `write`.
+    pub fn give_out<E>(
+        &mut self,
+        connection: ConnectionId,
+        write: impl FnMut(&[u8]) -> Result<usize, E>,
+    ) -> Result<Standing, E> {
         let Some(it) = self.connections.get_mut(&connection) else {
-            return Standing::GONE;
+            return Ok(Standing::GONE);
         };
-        std::mem::swap(it.next_output(), output);
-        it.standing(&self.books.limits, self.books.load)
+        it.give_out(write)?;
+        Ok(it.standing(&self.books.limits, self.books.load))
     }
 
     /// How a connection stands.
@@ -271,6 +265,30 @@ impl Shard {
 
 /// Frames of clients.
 impl Books {
+    /// Takes a piece.
+    fn frames(
+        &mut self,
+        tree: &DataTree,
+        it: &mut Connection,
+        input: &mut BytesMut,
+    ) -> Result<Received, Fault> {
+        let mut taken = Load::default();
+        while taken.is_below(PIECE) {
+            if !it.may_receive(&self.limits, self.load) {
+                self.counters.held_back += u64::from(!input.is_empty());
+                return Ok(Received::Held);
+            }
+            let Some(frame) = jute::frame::take(input, self.limits.frame_bytes_max)? else {
+                return Ok(Received::All);
+            };
+            self.counters.received += 1;
+            it.received += 1;
+            taken.add(frame.len());
+            self.frame(tree, it, frame)?;
+        }
+        Ok(Received::Some)
+    }
+
     fn frame(&mut self, tree: &DataTree, it: &mut Connection, frame: Bytes) -> Result<(), Fault> {
         let session = match (it.state, it.session) {
             (State::Fresh, _) => return self.handshake(tree, it, &frame),

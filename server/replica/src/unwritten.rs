@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use bytes::BytesMut;
+use bytes::{Buf as _, BytesMut};
 use jute::codec::encode_length;
 use jute::response::ReplyHeader;
 use jute::{Encode, ErrorCode};
@@ -24,6 +24,16 @@ const MANY_BYTES: usize = 4 * LONG_BYTES;
 
 /// Bytes that are made at a time.
 const PIECE_BYTES: usize = 64 * 1024;
+
+/// Room that an idle connection keeps. What was longer once gives its memory back.
+const KEPT_BYTES: usize = 2 * PIECE_BYTES;
+
+/// The same of parts.
+const KEPT_PARTS: usize = 64;
+
+/// Room that is made at a time for events that pile up, and the most that one takes of it.
+const CHUNK_BYTES: usize = 16 * 1024;
+const EVENT_BYTES_MAX: usize = LONG_AMONG_MANY_BYTES + 32;
 
 /// Something long, with the bytes that are left of it.
 #[derive(Clone, Debug)]
@@ -72,6 +82,8 @@ pub(crate) struct Unwritten {
     rest: VecDeque<Part>,
     /// Bytes of the rest.
     rest_len: usize,
+    /// The most room that `bytes` had: what is taken of a buffer leaves its memory with the rest.
+    most_room: usize,
 }
 
 /// The body of a frame that is being written.
@@ -140,14 +152,17 @@ impl Unwritten {
 
     /// The memory that would be free without it. Of a value that others keep, too, it is one share:
     /// what a thousand clients were slow to read at once is kept only once. Names are kept by the
-    /// tree, all but a few.
+    /// tree, all but a few. To remember something counts as much as the least that is long, which
+    /// also bounds how many parts there are to look at.
     pub(crate) fn kept_bytes(&self) -> usize {
         let kept = |part: &Part| match part {
-            Part::Bytes(bytes) => bytes.len(),
-            Part::Long(Long::Data { data, .. }) => data.len() / Arc::strong_count(data),
-            Part::Long(Long::Names { .. }) => 0,
+            Part::Bytes(bytes) => bytes.capacity(),
+            Part::Long(Long::Data { data, .. }) => {
+                (data.len() / Arc::strong_count(data)).max(LONG_AMONG_MANY_BYTES)
+            }
+            Part::Long(Long::Names { .. }) => LONG_AMONG_MANY_BYTES,
         };
-        self.bytes.len() + self.rest.iter().map(kept).sum::<usize>()
+        self.most_room.max(self.bytes.capacity()) + self.rest.iter().map(kept).sum::<usize>()
     }
 
     /// Whether all was taken.
@@ -155,15 +170,39 @@ impl Unwritten {
         self.len() == 0
     }
 
-    /// The next bytes to write, which the caller takes; none when all was taken.
-    pub(crate) fn next(&mut self) -> &mut BytesMut {
+    /// Offers `write` piece after piece, until all is taken or it takes nothing. It says how many
+    /// bytes it has taken.
+    #[inline]
+    pub(crate) fn give_out<E>(
+        &mut self,
+        mut write: impl FnMut(&[u8]) -> Result<usize, E>,
+    ) -> Result<(), E> {
+        while !self.is_empty() {
+            self.make_piece();
+            self.most_room = self.most_room.max(self.bytes.capacity());
+            let taken = write(&self.bytes)?;
+            if taken == 0 {
+                break;
+            }
+            self.bytes.advance(taken);
+            if self.bytes.is_empty() && self.most_room > KEPT_BYTES {
+                (self.bytes, self.most_room) = (BytesMut::new(), 0);
+            }
+        }
+        if self.rest.is_empty() {
+            self.rest.shrink_to(KEPT_PARTS);
+        }
+        Ok(())
+    }
+
+    fn make_piece(&mut self) {
         while self.bytes.len() < PIECE_BYTES
             && let Some(part) = self.rest.front_mut()
         {
             let is_done = match part {
                 Part::Bytes(bytes) => {
                     self.rest_len -= bytes.len();
-                    if self.bytes.is_empty() {
+                    if self.bytes.is_empty() && bytes.len() >= PIECE_BYTES {
                         std::mem::swap(&mut self.bytes, bytes);
                     } else {
                         self.bytes.extend_from_slice(bytes);
@@ -181,7 +220,19 @@ impl Unwritten {
                 self.rest.pop_front();
             }
         }
-        &mut self.bytes
+    }
+
+    /// Makes room for an event without moving those that lie there: thousands of watchers have the
+    /// same, and all their buffers would grow by one change.
+    pub(crate) fn make_room_for_event(&mut self) {
+        let last = match self.rest.back() {
+            None => &self.bytes,
+            Some(Part::Bytes(bytes)) => bytes,
+            Some(Part::Long(_)) => return,
+        };
+        if last.len() + EVENT_BYTES_MAX > CHUNK_BYTES {
+            self.rest.push_back(Part::Bytes(BytesMut::with_capacity(CHUNK_BYTES)));
+        }
     }
 
     /// Adds a frame whose body is whatever `write` makes.
@@ -210,7 +261,9 @@ impl Unwritten {
         out[start..start + 4].copy_from_slice(&length);
         let mut parts = VecDeque::with_capacity(2 * longs.len());
         for (at, long) in longs.into_iter().rev() {
-            let behind = out.split_off(at);
+            // A copy: a few bytes that were split off would keep all the memory.
+            let behind = BytesMut::from(&out[at..]);
+            out.truncate(at);
             if !is_rest {
                 self.rest_len += behind.len();
             }
@@ -233,7 +286,11 @@ impl Unwritten {
             let start = body.out.len();
             ReplyHeader { xid, zxid, err: 0 }.encode(body.out);
             if let Err(code) = write(body) {
+                let was_long = body.out.len() - start > KEPT_BYTES;
                 body.out.truncate(start);
+                if was_long {
+                    *body.out = BytesMut::from(&body.out[..]);
+                }
                 body.longs.clear();
                 ReplyHeader { xid, zxid, err: code.code() }.encode(body.out);
             }
@@ -242,7 +299,7 @@ impl Unwritten {
 
     /// Adds all that another has.
     pub(crate) fn append(&mut self, other: Self) {
-        let Self { bytes, mut rest, rest_len } = other;
+        let Self { bytes, mut rest, rest_len, .. } = other;
         match self.rest.back_mut() {
             None => self.bytes.extend_from_slice(&bytes),
             Some(Part::Bytes(last)) => {

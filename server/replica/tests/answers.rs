@@ -11,6 +11,7 @@ use bytes::{Buf, BytesMut};
 use replica::shard::{Limits, Micros};
 use replica::{Config, ConnectionId, Input, LogTask, Mode, Now, Output, Replica, Shard, ShardId};
 use testkit::answers::{self, Heard, Server as AnySide, Side, golden_text};
+use testkit::frames;
 use tree::SharedTree;
 use zab::{Membership, ServerId};
 
@@ -71,10 +72,7 @@ impl Alone {
     }
 
     fn take_output(&mut self) {
-        if let Some(output) = self.shard.output(self.connection) {
-            self.output.extend_from_slice(output);
-            output.clear();
-        }
+        self.shard.give_out(self.connection, frames::socket(&mut self.output)).unwrap();
         self.is_closed |= self.shard.is_closing(self.connection);
     }
 }

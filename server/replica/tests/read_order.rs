@@ -13,7 +13,7 @@ use jute::request::{ReadRequest, SetDataRequest, xid};
 use jute::response::{GetDataResponse, ReplyHeader};
 use jute::{Decode, OpCode};
 use replica::shard::{Limits, Micros};
-use replica::{ConnectionId, Input, LogTask, Mode, Now, Output, Replica, Shard, ShardId};
+use replica::{Config, ConnectionId, Input, LogTask, Mode, Now, Output, Replica, Shard, ShardId};
 use testkit::frames;
 use tree::SharedTree;
 use zab::{AppendId, Membership, ServerId};
@@ -28,7 +28,12 @@ struct Server {
 
 impl Server {
     fn new() -> Self {
+        Self::with_pieces_of(1 << 30)
+    }
+
+    fn with_pieces_of(piece_operations: usize) -> Self {
         let config = fresh::config(&[(ServerId(1), Membership::Voter)], Mode::Standalone);
+        let config = Config { piece_operations, ..config };
         let (replica, tree, outputs) = fresh::start(config, Now::default());
         let shard = Shard::new(ShardId(0), Limits::default(), None);
         let mut server = Self { replica, shard, tree, appended: AppendId(0) };
@@ -79,7 +84,7 @@ impl Client {
         server.shard.open(client.connection, IpAddr::V4(Ipv4Addr::LOCALHOST));
         client.send(server);
         server.sync();
-        server.shard.output(client.connection).unwrap().clear();
+        server.shard.give_out(client.connection, frames::socket(&mut BytesMut::new())).unwrap();
         client
     }
 
@@ -115,7 +120,8 @@ impl Client {
 
     /// What it was told, a word each: `set`, `event`, or the data that was read.
     fn told(&self, server: &mut Server) -> Vec<String> {
-        let output = std::mem::take(server.shard.output(self.connection).unwrap());
+        let mut output = BytesMut::new();
+        server.shard.give_out(self.connection, frames::socket(&mut output)).unwrap();
         let word = |(header, body): (ReplyHeader, Bytes)| {
             assert_eq!(header.err, 0);
             match GetDataResponse::decode_all(&body) {
@@ -157,4 +163,16 @@ fn sessions_do_not_wait_for_each_others_reads() {
     // Each reads at least its own last write, and nothing it has not written or another has not.
     assert_eq!(two.told(&mut server), ["set", "b", "set"]);
     assert_eq!(one.told(&mut server), ["set", "c", "set", "d"]);
+}
+
+#[test]
+fn reads_between_two_writes_count_as_work_of_the_core() {
+    let wants_a_turn = |reads| {
+        let mut server = Server::with_pieces_of(30);
+        let mut client = Client::connect(&mut server, 1);
+        (0..reads).fold(client.set("a"), |client, _| client.get()).set("b").send(&mut server);
+        server.sync();
+        server.replica.wants_to_go_on()
+    };
+    assert_eq!([1, 30].map(wants_a_turn), [false, true]);
 }

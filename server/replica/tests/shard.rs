@@ -42,7 +42,7 @@ fn connect(shard: &mut Shard, tree: &DataTree, client: Client, session: SessionI
     let (timeout_ms, password) = (1000, [0; 16]);
     let established = ShardOutput::Established { client, session, timeout_ms, password };
     shard.on_core(Micros(0), tree, established);
-    shard.output(client.connection).unwrap().clear();
+    shard.give_out(client.connection, frames::socket(&mut BytesMut::new())).unwrap();
 }
 
 fn receive(shard: &mut Shard, tree: &DataTree, mut bytes: BytesMut) {
@@ -75,14 +75,14 @@ fn hear_all(shard: &mut Shard, tree: &DataTree) {
 /// All there is to write.
 fn output(shard: &mut Shard) -> BytesMut {
     let mut all = BytesMut::new();
-    loop {
-        let mut next = BytesMut::new();
-        shard.take_output(CLIENT.connection, &mut next);
-        if next.is_empty() {
-            return all;
-        }
-        all.unsplit(next);
-    }
+    shard.give_out(CLIENT.connection, frames::socket(&mut all)).unwrap();
+    all
+}
+
+/// The memory that output keeps.
+fn unread_bytes(shard: &mut Shard) -> u64 {
+    shard.close_greediest();
+    shard.counters().unread_bytes
 }
 
 /// The xids of the answers since the last call, with their zxids.
@@ -281,7 +281,7 @@ fn an_answer_that_would_be_too_large_is_refused_and_not_built() {
     let read = || MultiOp::GetData(ReadRequest { path: "/".into(), watch: false });
     let reads = |count| MultiRequest { ops: (0..count).map(|_| read()).collect() };
     ask(&mut shard, &tree, 1, OpCode::MultiRead, &reads(2100));
-    assert!(shard.output(CLIENT.connection).unwrap().len() < 100);
+    assert!(unread_bytes(&mut shard) < 10_000);
     let refused = ErrorCode::MarshallingError.code();
     assert_eq!(errors(&mut shard), [(1, refused)]);
     ask(&mut shard, &tree, 2, OpCode::MultiRead, &reads(3));
@@ -330,9 +330,8 @@ fn a_list_of_short_values_takes_little_memory_until_it_is_read() {
         filled(&mut tree, value_bytes);
         let mut shard = connected(&tree);
         ask(&mut shard, &tree, 1, OpCode::MultiRead, &reads(count));
-        // What is made at once comes first.
-        let made = shard.output(CLIENT.connection).unwrap().len();
-        assert!(made < 8 << 20, "{made} bytes are made");
+        let made = unread_bytes(&mut shard);
+        assert!(made < 12 << 20, "{made} bytes are made");
         assert_eq!(errors(&mut shard), [(1, refused)], "{count} values of {value_bytes} bytes");
     }
 }
@@ -343,7 +342,7 @@ fn a_client_that_does_not_read_its_events_is_closed_and_told_no_more() {
     let mut shard = connected(&tree);
     let watch = AddWatchRequest { path: "/".into(), mode: 0 };
     ask(&mut shard, &tree, 1, OpCode::AddWatch, &watch);
-    shard.output(CLIENT.connection).unwrap().clear();
+    output(&mut shard);
     let event_bytes = 4 + 16 + 8 + 4 + 1;
     let unread_max = 4 << 20;
     let mut zxid = 0;
@@ -358,12 +357,12 @@ fn a_client_that_does_not_read_its_events_is_closed_and_told_no_more() {
         assert!(!shard.is_closing(CLIENT.connection));
     }
     // Whoever reads them may have as many again, and who does not has no more.
-    shard.output(CLIENT.connection).unwrap().clear();
+    output(&mut shard);
     for _ in 0..2 * unread_max / event_bytes {
         fire(&mut shard, &mut tree);
     }
     assert!(shard.is_closing(CLIENT.connection));
-    assert!(shard.output(CLIENT.connection).unwrap().len() <= unread_max + 2 * event_bytes);
+    assert!(output(&mut shard).len() <= unread_max + 2 * event_bytes);
     assert_eq!(shard.counters().unread_events_closed, 1);
 }
 
@@ -517,7 +516,7 @@ fn a_long_path_is_copied_for_a_watcher_when_it_reads_and_counts_as_unread_until_
     let expected = WatcherEvent { event, state, path: &parent }.to_bytes();
     assert!(frames::told(output(&mut shard))[2].1.ends_with(&expected));
     fire(&mut shard, 100);
-    assert!(shard.output(CLIENT.connection).unwrap().split().len() < 100_000);
+    assert!(unread_bytes(&mut shard) < 1 << 20);
     fire(&mut shard, 100);
     assert!(!shard.is_closing(CLIENT.connection), "it is still reading");
     fire(&mut shard, 1);

@@ -164,11 +164,17 @@ impl ShardDriver {
         self.shard.touch(connection);
     }
 
-    /// Moves the next bytes to write to `output`, which is empty; it stays so when there are none.
-    /// How the connection stands then.
-    pub fn take_output(&mut self, connection: ConnectionId, output: &mut BytesMut) -> Standing {
-        let standing = self.shard.take_output(connection, output);
-        self.unless_lagging(connection, standing)
+    /// See [`Shard::give_out`].
+    ///
+    /// # Errors
+    /// Those of `write`.
+    pub fn give_out<E>(
+        &mut self,
+        connection: ConnectionId,
+        write: impl FnMut(&[u8]) -> Result<usize, E>,
+    ) -> Result<Standing, E> {
+        let standing = self.shard.give_out(connection, write)?;
+        Ok(self.unless_lagging(connection, standing))
     }
 
     /// Whether a connection waits for the core's word: its silence is not its own.

@@ -3,7 +3,7 @@
 //! A turn takes in what has come, and gives out what there is to say. A client that does not read
 //! is not read either; and however much there is to do for one, others have their turn in between.
 
-use bytes::{Buf, BytesMut};
+use bytes::BytesMut;
 use replica::ConnectionId;
 use replica::shard::{Fault, Micros, Received, Standing};
 
@@ -36,26 +36,18 @@ pub struct Stream {
     connection: ConnectionId,
     /// What has come and is not taken yet. The caller adds to it when the turn says so.
     pub input: BytesMut,
-    /// What the socket has not taken yet.
-    output: BytesMut,
-    received: Received,
-    /// The most bytes that either had since its memory was given back.
+    /// The most bytes that it had since its memory was given back.
     most_input: usize,
-    most_output: usize,
+    received: Received,
+    /// Whether the last turn has left output with the shard.
+    has_output: bool,
 }
 
 impl Stream {
     /// The stream of a connection that was opened; `first` was read already.
     #[must_use]
     pub fn new(connection: ConnectionId, first: BytesMut) -> Self {
-        Self {
-            connection,
-            input: first,
-            output: BytesMut::new(),
-            received: Received::All,
-            most_input: 0,
-            most_output: 0,
-        }
+        Self { connection, input: first, most_input: 0, received: Received::All, has_output: false }
     }
 
     /// The connection.
@@ -67,7 +59,7 @@ impl Stream {
     /// Whether a turn begins with [`Stream::take_in`].
     #[must_use]
     pub fn has_input(&self) -> bool {
-        self.output.is_empty() && (!self.input.is_empty() || self.received != Received::All)
+        !self.has_output && (!self.input.is_empty() || self.received != Received::All)
     }
 
     /// Whether there is more to take in at once. How much of it fits into a turn is for whoever has
@@ -85,7 +77,10 @@ impl Stream {
     pub fn take_in(&mut self, now: Micros, driver: &mut ShardDriver) -> Result<(), Fault> {
         self.most_input = self.most_input.max(self.input.len());
         self.received = driver.receive(now, self.connection, &mut self.input)?;
-        give_back(&mut self.input, &mut self.most_input);
+        // What is split off a buffer leaves all of its memory with the rest.
+        if self.most_input > KEPT_BYTES && self.input.is_empty() {
+            (self.input, self.most_input) = (BytesMut::new(), 0);
+        }
         Ok(())
     }
 
@@ -100,33 +95,18 @@ impl Stream {
         mut write: impl FnMut(&[u8]) -> Result<usize, E>,
     ) -> Result<(Next, Standing), E> {
         driver.served(self.connection);
-        let was_full = !self.output.is_empty();
-        let (mut written, mut last) = (0, None);
-        let standing = loop {
-            if self.output.is_empty() {
-                give_back(&mut self.output, &mut self.most_output);
-                if let Some(standing @ Standing { has_output: false, .. }) = last {
-                    break standing;
-                }
-                let standing = driver.take_output(self.connection, &mut self.output);
-                if self.output.is_empty() {
-                    break standing;
-                }
-                last = Some(standing);
-                self.most_output = self.most_output.max(self.output.len());
-            }
-            let taken = if written < TURN_BYTES { write(&self.output)? } else { 0 };
-            self.output.advance(taken);
+        let mut written = 0;
+        let standing = driver.give_out(self.connection, |bytes| {
+            let taken = if written < TURN_BYTES { write(bytes)? } else { 0 };
             written += taken;
-            if was_full && taken > 0 {
-                driver.touch(self.connection);
-            }
-            if taken == 0 {
-                let next = if written < TURN_BYTES { Next::Room } else { Next::Turn };
-                return Ok((next, driver.standing(self.connection)));
-            }
-        };
+            Ok(taken)
+        })?;
+        if std::mem::replace(&mut self.has_output, standing.has_output) && written > 0 {
+            driver.touch(self.connection);
+        }
         let next = match standing {
+            Standing { has_output: true, .. } if written < TURN_BYTES => Next::Room,
+            Standing { has_output: true, .. } => Next::Turn,
             Standing { is_closing: true, .. } => Next::End,
             Standing { has_more_to_say: true, .. } => self.again(),
             Standing { may_receive: false, .. } => Next::Word,
@@ -139,13 +119,5 @@ impl Stream {
     fn again(&mut self) -> Next {
         self.received = Received::Some;
         Next::Turn
-    }
-}
-
-/// Gives the memory of an empty buffer back that had `most` bytes once: what is split off a buffer
-/// leaves all of its memory with the rest.
-fn give_back(buffer: &mut BytesMut, most: &mut usize) {
-    if *most > KEPT_BYTES && buffer.is_empty() {
-        (*buffer, *most) = (BytesMut::new(), 0);
     }
 }

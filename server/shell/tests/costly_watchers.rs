@@ -170,15 +170,18 @@ fn the_events_of_a_transaction_are_gathered_until_it_is_whole() {
     assert_eq!(world.driver.take_woken(), [watcher]);
 }
 
+/// A long path is kept once for all, but to remember it takes memory, too.
 #[test]
 fn events_that_nobody_reads_are_bounded_as_they_are_made() {
-    let mut world = World::with(Limits { unread_bytes_of_all: 80_000, ..Limits::default() });
-    let watchers = [(); 10].map(|()| world.watcher(&["/"]));
-    let path = format!("/{}", "n".repeat(200));
-    world.change_one_by_one(&path, 30);
-    assert_eq!(world.closed(watchers), [false; 10]);
-    world.change_one_by_one(&path, 100);
-    assert!(world.closed(watchers).iter().filter(|is_closed| **is_closed).count() >= 7);
+    for (name_bytes, bearable) in [(200, 15), (2000, 5)] {
+        let mut world = World::with(Limits { unread_bytes_of_all: 80_000, ..Limits::default() });
+        let watchers = [(); 10].map(|()| world.watcher(&["/"]));
+        let path = format!("/{}", "n".repeat(name_bytes));
+        world.change_one_by_one(&path, bearable);
+        assert_eq!(world.closed(watchers), [false; 10]);
+        world.change_one_by_one(&path, 6 * bearable);
+        assert!(world.closed(watchers).iter().filter(|is_closed| **is_closed).count() >= 7);
+    }
 }
 
 #[test]

@@ -64,7 +64,7 @@ impl World {
     /// The xids of what a connection was told.
     fn told(&mut self, connection: ConnectionId) -> Vec<i32> {
         let mut output = BytesMut::new();
-        assert!(!self.driver.take_output(connection, &mut output).is_closing);
+        assert!(!self.driver.give_out(connection, frames::socket(&mut output)).unwrap().is_closing);
         xids(output)
     }
 }

@@ -7,7 +7,10 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use bytes::BytesMut;
 use jute::codec::Encode;
-use jute::request::{ConnectRequest, ReadRequest, RequestHeader, SetDataRequest};
+use jute::multi::{MultiOp, MultiRequest};
+use jute::request::{
+    ConnectRequest, PathRequest, ReadRequest, RequestHeader, SetDataRequest, SetWatches,
+};
 use jute::response::ReplyHeader;
 use jute::txn::{SetDataTxn, Txn, TxnHeader};
 use jute::{Decode, OpCode, Reader, Trailing};
@@ -117,6 +120,11 @@ impl World {
         xids
     }
 
+    fn unread_bytes(&mut self) -> u64 {
+        self.driver.take_touched();
+        self.driver.counters().unread_bytes
+    }
+
     fn writes_at_core(&mut self) -> usize {
         let inputs = self.driver.take_for_core();
         inputs.iter().filter(|input| matches!(input, Input::Request { .. })).count()
@@ -196,4 +204,92 @@ fn who_takes_bytes_is_heard_of() {
     assert!(world.driver.take_touched().is_none());
     assert_eq!(world.turn(100), Next::Room);
     assert!(world.driver.take_touched().is_some());
+}
+
+#[test]
+fn what_a_socket_has_not_taken_counts_as_unread_and_is_given_up() {
+    let mut world = World::new(Limits { unread_bytes_of_all: 40_000, ..Limits::default() }, 900);
+    (1..=20).for_each(|xid| world.get(xid));
+    assert_eq!(world.turn(10), Next::Room);
+    world.driver.take_touched();
+    assert_eq!(world.go_on(1000), Next::Input);
+    (1..=50).for_each(|xid| world.get(xid));
+    assert_eq!(world.turn(0), Next::Room);
+    // It takes no clock to notice: anybody's request does.
+    let other = world.driver.open(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    world.driver.receive(NOW, other, &mut BytesMut::new()).unwrap();
+    assert_eq!(world.turn(0), Next::End);
+}
+
+/// Memory is given back when all is taken, and not byte by byte.
+#[test]
+fn who_reads_all_but_the_last_bytes_keeps_all() {
+    let mut world = World::new(Limits::default(), 900);
+    (1..=60).for_each(|xid| world.get(xid));
+    assert_eq!(world.turn(59_000), Next::Room);
+    assert!(world.unread_bytes() > 59_000);
+    assert_eq!(world.go_on(1000), Next::Input);
+    assert_eq!(world.unread_bytes(), 0);
+}
+
+#[test]
+fn an_answer_that_is_refused_half_way_leaves_no_memory_behind() {
+    let mut world = World::new(Limits::default(), 900);
+    let read = MultiOp::GetData(ReadRequest { path: "/".into(), watch: false });
+    world.ask(1, OpCode::MultiRead, &MultiRequest { ops: vec![read; 10_000] });
+    assert_eq!(world.turn(0), Next::Room);
+    assert!(world.unread_bytes() < 1000);
+}
+
+/// One word of the core may answer the writes of thousands of connections.
+#[test]
+fn reads_that_have_waited_for_a_write_are_made_in_turns() {
+    let mut world = World::new(Limits::default(), 15_000);
+    world.set(1);
+    (2..=100).for_each(|xid| world.get(xid));
+    world.go_on(0);
+    let before = world.driver.sent();
+    world.refuse(1);
+    assert!((2..50).contains(&(world.driver.sent() - before)));
+    assert_eq!(world.go_on(usize::MAX), Next::Input);
+    assert_eq!(world.told(), (1..=100).collect::<Vec<_>>());
+}
+
+/// They would all be made at once, before the write behind them is applied.
+#[test]
+fn only_so_many_reads_wait_in_a_row() {
+    for (reads, writes_at_core) in [(127, 3), (128, 1)] {
+        let mut world = World::new(Limits::default(), 0);
+        for _ in 0..3 {
+            world.set(1);
+            (0..reads).for_each(|_| world.get(2));
+        }
+        world.go_on(usize::MAX);
+        assert_eq!(world.writes_at_core(), writes_at_core, "{reads} reads in a row");
+    }
+}
+
+#[test]
+fn a_read_that_is_answered_makes_room_in_its_row() {
+    let mut world = World::new(Limits::default(), 0);
+    for xid in 1..=200 {
+        world.ask(xid, OpCode::Sync, &PathRequest { path: "/".into() });
+        world.get(0);
+    }
+    assert_eq!(world.go_on(usize::MAX), Next::Word);
+    assert_eq!(world.writes_at_core(), 128);
+    world.refuse(1);
+    assert_eq!(world.go_on(usize::MAX), Next::Word);
+    assert_eq!(world.writes_at_core(), 1);
+}
+
+#[test]
+fn no_write_waits_behind_a_short_list_of_watches_either() {
+    let mut world = World::new(Limits::default(), 0);
+    let watches = SetWatches { relative_zxid: 0, data: None, exist: None, child: None };
+    world.set(1);
+    world.ask(2, OpCode::SetWatches, &watches);
+    world.set(3);
+    assert_eq!(world.go_on(usize::MAX), Next::Word);
+    assert_eq!(world.writes_at_core(), 1);
 }

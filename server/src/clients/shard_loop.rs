@@ -43,6 +43,8 @@ pub struct ShardCounters {
     pub bytes_sent: AtomicU64,
     /// Bytes of these.
     pub outstanding_bytes: AtomicU64,
+    /// Bytes of memory that unread output keeps.
+    pub unread_bytes: AtomicU64,
     /// Times that a connection had to wait, because too much was waiting.
     pub held_back: AtomicU64,
     /// Reads refused because their answers would have been too large.
@@ -314,6 +316,7 @@ impl<C: CoreSink> ShardLoop<C> {
         counters.watches.store(now.watches, Ordering::Relaxed);
         counters.outstanding.store(now.outstanding, Ordering::Relaxed);
         counters.outstanding_bytes.store(now.outstanding_bytes, Ordering::Relaxed);
+        counters.unread_bytes.store(now.unread_bytes, Ordering::Relaxed);
         counters.held_back.store(now.held_back, Ordering::Relaxed);
         counters.answers_refused.store(now.answers_refused, Ordering::Relaxed);
         counters.identities_refused.store(now.identities_refused, Ordering::Relaxed);

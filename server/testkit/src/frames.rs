@@ -1,5 +1,7 @@
 //! What clients say and are told, as the frames that they are on the wire; and a change to tell of.
 
+use std::convert::Infallible;
+
 use bytes::{Bytes, BytesMut};
 use jute::request::{ConnectRequest, RequestHeader};
 use jute::response::ReplyHeader;
@@ -47,6 +49,14 @@ pub fn told(mut output: BytesMut) -> Vec<(ReplyHeader, Bytes)> {
         told.push((header, Bytes::copy_from_slice(reader.take_rest())));
     }
     told
+}
+
+/// Writes as to a socket that takes everything; it lands in `taken`.
+pub fn socket(taken: &mut BytesMut) -> impl FnMut(&[u8]) -> Result<usize, Infallible> {
+    |bytes| {
+        taken.extend_from_slice(bytes);
+        Ok(bytes.len())
+    }
 }
 
 /// Commits a change of the root, made by anyone, and says what changed.

@@ -270,9 +270,16 @@ impl Replica {
     }
 
     /// Answers what a session has read before its write, which is next.
-    pub(super) fn answer_reads(&self, client: Client, reads: &Reads, outputs: &mut Vec<Output>) {
+    pub(super) fn answer_reads(
+        &mut self,
+        client: Client,
+        reads: &Reads,
+        outputs: &mut Vec<Output>,
+    ) {
         let tree = self.tree.read();
         let (zxid, answers) = (Zxid(tree.last_zxid()), reads.answer(&tree));
+        reads.frames.iter().for_each(|frame| self.budget.spend(frame.len()));
+        answers.iter().for_each(|some| self.budget.spend(some.output.len()));
         outputs.push(Output::Shard(ShardOutput::Reads { client, zxid, answers }));
     }
 

@@ -27,10 +27,10 @@ pub(super) struct Books {
     pub(super) audience: Audience,
     /// What they have cost while others waited.
     pub(super) spell: Spell,
-    /// What they have cost in this turn.
+    /// What they, and reads that have waited, have cost in this turn.
     pub(super) turn_effort: usize,
-    /// Bytes of events since it was last looked at how much all connections have unread.
-    pub(super) event_bytes: usize,
+    /// Bytes of output since it was last looked at how much all connections have unread.
+    pub(super) unseen_bytes: usize,
     /// Counts the batches of what the core says.
     pub(super) batch: u64,
     /// Whether the last turn has left some of the core's word.
@@ -75,7 +75,7 @@ impl Books {
             audience: Audience::default(),
             spell: Spell::default(),
             turn_effort: 0,
-            event_bytes: 0,
+            unseen_bytes: 0,
             batch: 0,
             has_unheard: false,
             has_events_put_off: false,
@@ -108,7 +108,7 @@ impl Books {
         !self.serving || (tree.mark() == self.mark && tree.is_whole() && is_told)
     }
 
-    /// Whether watchers may be told of another change in this turn.
+    /// Whether watchers may be told of another change in this turn, or another read be made.
     pub(super) fn has_time(&self) -> bool {
         self.turn_effort < self.limits.turn_effort
     }

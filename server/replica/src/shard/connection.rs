@@ -4,7 +4,6 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use bytes::BytesMut;
 use jute::OwnedId;
 use tree::WatcherId;
 
@@ -180,13 +179,16 @@ impl Connection {
         }
     }
 
-    /// The next bytes to write, which the caller takes. Events may be among what is left.
-    pub(super) fn next_output(&mut self) -> &mut BytesMut {
-        let all = self.output.len();
-        let next = self.output.next();
-        self.events.bytes = self.events.bytes.min(all - next.len());
+    /// See [`Unwritten::give_out`]. Events may be among what is left.
+    #[inline]
+    pub(super) fn give_out<E>(
+        &mut self,
+        write: impl FnMut(&[u8]) -> Result<usize, E>,
+    ) -> Result<(), E> {
+        self.output.give_out(write)?;
+        self.events.bytes = self.events.bytes.min(self.output.len());
         self.events.burst_bytes = self.events.burst_bytes.min(self.events.bytes);
-        next
+        Ok(())
     }
 
     /// Whether answers wait for room, or for their next turn, only.

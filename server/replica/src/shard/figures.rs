@@ -30,7 +30,7 @@ const WATCH_BYTES_MAX: usize = 64 << 20;
 /// The same where all connections together have too many: some 400, so that nobody goes without.
 const WATCH_BYTES_MIN: usize = 64 << 10;
 
-/// To tell a watcher, and to write that to its socket, takes a third of a microsecond at most.
+/// To tell a watcher, and to write that to its socket, takes about a third of a microsecond.
 const EFFORT_PER_MS: usize = 3000;
 
 /// Bytes of the identities that a connection may prove, some hundred digests. They travel with each
@@ -56,7 +56,8 @@ pub struct Limits {
     /// some hundred.
     pub watch_bytes_of_all: usize,
     /// Watches that changes may meet in one turn, and those of the change that passes them; at
-    /// least 1. One below a long ACL, or with a long path, counts for more.
+    /// least 1. One below a long ACL, or with a long path, counts for more. Reads that have waited
+    /// for a write take of the same; the rest of them is made in their connections' own turns.
     pub turn_effort: usize,
     /// The same while no connection can read, or the core is a tick behind. Beyond it those are
     /// closed whose watches were more than an equal part.
@@ -199,6 +200,8 @@ pub struct Counters {
     pub outstanding: u64,
     /// Their bytes.
     pub outstanding_bytes: u64,
+    /// Bytes of memory that output kept which was not taken, when that was last looked at.
+    pub unread_bytes: u64,
     /// Times that a connection had to wait with what it had sent, because too much was waiting.
     pub held_back: u64,
     /// Reads refused because their answers would have been too large.

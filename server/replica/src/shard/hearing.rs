@@ -68,6 +68,7 @@ impl Shard {
 
     /// Wakes those whose events were gathered, unless more are to come.
     fn end_turn(&mut self) {
+        self.limit_unread();
         self.books.has_unheard = self.wants_to_go_on();
         if self.books.has_events_put_off && !self.books.gathers_events() {
             self.books.has_events_put_off = false;

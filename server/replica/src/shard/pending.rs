@@ -8,9 +8,12 @@ use jute::{Decode, OpCode, Reader};
 use zab::Zxid;
 
 use super::figures::{Load, Micros};
-use super::rearming::takes_turns;
 use crate::io::Outcome;
 use crate::reads::Answers;
+
+/// Reads that may wait between two writes. The core answers them at once before it applies the
+/// second: some milliseconds, if all are as costly as can be.
+const READS_IN_A_ROW_MAX: usize = 128;
 
 /// A request that waits.
 #[derive(Debug)]
@@ -60,14 +63,14 @@ impl Pending {
 /// Whether requests behind a read may come before it is answered.
 ///
 /// Most answers are kept as references to what was read, or are short. Those of a few kinds may be
-/// long and are made at once: a thousand of them, all to be made before the next write of their
+/// long and are made at once: a hundred of them, all to be made before the next write of their
 /// session is applied, would be more than a server has memory for. Nor can a write wait at the core
-/// for what takes turns here.
+/// while watches are set again here.
 fn holds_back(frame: &Bytes) -> bool {
+    use OpCode::{GetAcl, GetEphemerals, MultiRead, SetWatches, SetWatches2};
     let op = RequestHeader::decode(&mut Reader::new(frame)).ok().map(|header| header.op);
-    let long = [OpCode::MultiRead, OpCode::GetEphemerals, OpCode::GetAcl];
+    let long = [MultiRead, GetEphemerals, GetAcl, SetWatches, SetWatches2];
     op.and_then(OpCode::from_code).is_some_and(|op| long.contains(&op))
-        || takes_turns(frame).is_some()
 }
 
 /// Those of one connection, in the order of arrival.
@@ -78,6 +81,9 @@ pub(super) struct Queue {
     bytes: usize,
     /// The newest must be answered before there is another request.
     is_held_back: bool,
+    /// The requests behind the last one that changes something, and the reads among them.
+    row: usize,
+    row_reads: usize,
 }
 
 impl Queue {
@@ -89,9 +95,9 @@ impl Queue {
         Load { requests: self.requests.len(), bytes: self.bytes }
     }
 
-    /// Whether nothing may come before the newest is answered.
+    /// Whether nothing may come before a read is answered.
     pub(super) fn is_held_back(&self) -> bool {
-        self.is_held_back
+        self.is_held_back || self.row_reads >= READS_IN_A_ROW_MAX
     }
 
     /// Nothing may come before all are answered.
@@ -100,8 +106,14 @@ impl Queue {
     }
 
     pub(super) fn push(&mut self, bytes: usize, request: Pending) {
-        if let Pending::Read { frame, .. } = &request {
-            self.is_held_back = holds_back(frame);
+        match &request {
+            Pending::Read { frame, .. } => {
+                self.is_held_back = holds_back(frame);
+                self.row += 1;
+                self.row_reads += 1;
+            }
+            Pending::Write { op: OpCode::Sync, .. } => self.row += 1,
+            Pending::Write { .. } => (self.row, self.row_reads) = (0, 0),
         }
         self.bytes += bytes;
         self.requests.push_back((bytes, request));
@@ -116,6 +128,10 @@ impl Queue {
         let (bytes, request) = self.requests.pop_front()?;
         self.bytes -= bytes;
         self.is_held_back &= !self.requests.is_empty();
+        if self.row > self.requests.len() {
+            self.row -= 1;
+            self.row_reads -= usize::from(matches!(request, Pending::Read { .. }));
+        }
         Some((bytes, request))
     }
 
@@ -126,13 +142,11 @@ impl Queue {
     /// Forgets all. What the core has of it is still to be answered: its load.
     pub(super) fn abandon(&mut self) -> Load {
         let mut at_core = Load::default();
-        for (bytes, request) in self.requests.drain(..) {
+        for (bytes, request) in std::mem::take(self).requests {
             if request.is_at_core() {
                 at_core.add(bytes);
             }
         }
-        self.bytes = 0;
-        self.is_held_back = false;
         at_core
     }
 
@@ -140,13 +154,8 @@ impl Queue {
     /// behind the last write that changes something. With them come the places before which another
     /// request is answered.
     pub(super) fn send_reads(&mut self) -> (Vec<Bytes>, Vec<usize>) {
-        let changes = |request: &Pending| match request {
-            Pending::Write { op, .. } => *op != OpCode::Sync,
-            Pending::Read { .. } => false,
-        };
-        let last_write = self.requests.iter().rposition(|(_, request)| changes(request));
-        let first = last_write.map_or(0, |at| at + 1);
-        let mut frames = Vec::with_capacity(self.requests.len() - first);
+        let first = self.requests.len() - self.row;
+        let mut frames = Vec::with_capacity(self.row_reads);
         let mut breaks = Vec::new();
         for (_, request) in self.requests.range_mut(first..) {
             match request {

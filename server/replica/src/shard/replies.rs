@@ -16,6 +16,12 @@ use crate::unwritten::Body;
 /// The zxid in the header of an answer to an operation that is not known, as Java gives it.
 const NO_ZXID: i64 = -1;
 
+/// What a read counts for in a turn, in watches: as it takes with the longest ACL. So many of its
+/// bytes, asked or answered, are one more; and so are so many identities, to be looked for there.
+const READ_EFFORT: usize = 12;
+const BYTES_PER_EFFORT: usize = 64;
+const IDENTITIES_PER_EFFORT: usize = 4;
+
 impl Books {
     /// Takes the core's answer to a request and gives all answers whose turn has come. An answer
     /// may come before those to older requests: a `sync` goes another way than a write.
@@ -73,7 +79,8 @@ impl Books {
     }
 
     /// Answers the oldest requests of a connection, up to the first that has to wait: for the core,
-    /// for room, or, a read, until the shard has heard of every change that it would show.
+    /// for room, or, a read, for a turn, or until the shard has heard of every change that it would
+    /// show.
     pub(super) fn advance(&mut self, tree: &DataTree, it: &mut Connection) {
         loop {
             match it.pending.first() {
@@ -85,6 +92,9 @@ impl Books {
                 Some(Pending::Read { answerer: Answerer::Shard, .. }) => {
                     if !self.may_read(tree) {
                         return self.stuck.push(it.id);
+                    }
+                    if !self.has_time() {
+                        return self.wake(it);
                     }
                     if it.output.len() >= self.limits.output_bytes_max || self.rearm_piece(tree, it)
                     {
@@ -113,11 +123,16 @@ impl Books {
 
     /// Answers a read that has waited.
     fn read_late(&mut self, tree: &DataTree, it: &mut Connection, frame: &Bytes, zxid: i64) {
-        let mut reader = Reader::new(frame);
+        let (mut reader, before) = (Reader::new(frame), it.output.len());
         match RequestHeader::decode(&mut reader) {
             Ok(header) => self.read(tree, it, header, &mut reader, zxid),
             Err(_) => self.close(it),
         }
+        let made = it.output.len() - before;
+        self.unseen_bytes += made;
+        self.turn_effort += READ_EFFORT
+            + (frame.len() + made) / BYTES_PER_EFFORT
+            + it.auth.len() / IDENTITIES_PER_EFFORT;
     }
 
     /// Answers one read from a tree that shows all up to `zxid`, and maybe more; `reader` stands
@@ -191,6 +206,7 @@ impl Books {
             self.next(it);
         }
         it.told = it.told.max(zxid.0);
+        self.unseen_bytes += output.len();
         it.output.append(output);
         self.counters.answers_refused += refused;
         self.count_sent(it, count);

@@ -10,21 +10,32 @@ use super::Shard;
 use super::connection::State;
 use crate::unwritten::Unwritten;
 
+/// Output may grow by this part of all that may be unread before it is looked at.
+const UNSEEN_SHARE: usize = 8;
+
 impl Shard {
+    /// Looks at all connections if much was made since the last time.
+    #[inline]
+    pub(super) fn limit_unread(&mut self) {
+        if self.books.unseen_bytes > self.books.limits.unread_bytes_of_all / UNSEEN_SHARE {
+            self.close_greediest();
+        }
+    }
+
     /// Closes the connections whose unread output keeps most memory, until the others keep no more
     /// than [`unread_bytes_of_all`](super::Limits::unread_bytes_of_all). Their sessions go on.
     ///
-    /// Looks at every connection: to be called a few times per tick. In that time nobody can write,
-    /// and so replace, more than a disk takes.
+    /// Looks at every connection. The shard does so itself as it makes output, but a value that is
+    /// replaced comes to count without any: to be called a few times per tick, in which nobody can
+    /// replace more than a disk takes.
     pub fn close_greediest(&mut self) {
-        self.books.event_bytes = 0;
+        self.books.unseen_bytes = 0;
         let keeps = self.connections.values().filter(|it| !it.output.is_empty());
         let mut kept: Vec<_> = keeps.map(|it| (Reverse(it.output.kept_bytes()), it.id)).collect();
         let mut all: usize = kept.iter().map(|(Reverse(bytes), _)| bytes).sum();
-        if all <= self.books.limits.unread_bytes_of_all {
-            return;
+        if all > self.books.limits.unread_bytes_of_all {
+            kept.sort_unstable();
         }
-        kept.sort_unstable();
         for (Reverse(bytes), connection) in kept {
             if all <= self.books.limits.unread_bytes_of_all {
                 break;
@@ -36,5 +47,6 @@ impl Shard {
                 self.books.close(it);
             }
         }
+        self.books.counters.unread_bytes = all as u64;
     }
 }

@@ -27,10 +27,6 @@ const GATHERED_BYTES: usize = 16 << 10;
 /// Bytes of a path that take as long to give to a watcher as the rest of an event.
 const TOLD_BYTES: usize = 256;
 
-/// Events may add this part of all that may be unread before it is looked at: they are made much
-/// faster than a disk takes anything.
-const UNSEEN_SHARE: usize = 8;
-
 /// Watched paths that are forgotten in one turn: about a millisecond.
 const UNWATCHED_PATHS: usize = 2000;
 
@@ -62,9 +58,6 @@ impl Shard {
             told += 1;
         }
         books.watches = watches;
-        if books.event_bytes > books.limits.unread_bytes_of_all / UNSEEN_SHARE {
-            self.close_greediest();
-        }
         changes.after(told)
     }
 }
@@ -107,7 +100,7 @@ impl Books {
             body.path(&change.path, event.path.len())
         });
         it.events.add(it.output.len() - before);
-        self.event_bytes += it.output.len() - before;
+        self.unseen_bytes += it.output.len() - before;
         self.count_sent(it, 1);
         if self.gathers_events() && it.output.len() < GATHERED_BYTES {
             self.has_events_put_off = true;
@@ -310,6 +303,7 @@ enum WatchTableUse {
 
 /// Adds a [`WatcherEvent`](jute::event::WatcherEvent) that ends with what `path` writes.
 fn notify(output: &mut Unwritten, zxid: i64, event: EventType, path: impl FnOnce(&mut Body<'_>)) {
+    output.make_room_for_event();
     output.frame(|body| {
         ReplyHeader { xid: xid::NOTIFICATION, zxid, err: 0 }.encode(body.out);
         event.code().encode(body.out);
