@@ -183,17 +183,15 @@ fn permits(entries: &[AclEntry], perms: i32, ids: &[OwnedId]) -> bool {
     }
     let (addresses, words): (Vec<_>, Vec<_>) = ids.iter().partition(|id| id.scheme == "ip");
     let addresses: Vec<_> = addresses.iter().filter_map(|id| Address::parse(&id.id)).collect();
-    let mut words: Vec<_> = words.iter().map(|id| (hash(&id.scheme, &id.id), *id)).collect();
-    words.sort_unstable_by_key(|(hash, _)| *hash);
+    // Ordered by the words, too: a client can choose as many with the same hash as it likes.
+    let words = words.iter().map(|id| (hash(&id.scheme, &id.id), &*id.scheme, &*id.id));
+    let mut words: Vec<_> = words.collect();
+    words.sort_unstable();
     meant.any(|entry| match entry.meaning {
         Meaning::Anyone => true,
         Meaning::Network(network) => addresses.iter().any(|it| network.contains(*it)),
         Meaning::Nowhere => false,
-        Meaning::Words(hash) => {
-            let alike = &words[words.partition_point(|(other, _)| *other < hash)..];
-            let mut alike = alike.iter().take_while(|(other, _)| *other == hash);
-            alike.any(|(_, id)| matches(entry, id))
-        }
+        Meaning::Words(hash) => words.binary_search(&(hash, &entry.scheme, &entry.id)).is_ok(),
     })
 }
 
