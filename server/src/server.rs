@@ -408,6 +408,7 @@ fn limits(config: &Config) -> Limits {
     };
     let default = Limits::default();
     Limits {
+        hash_seed: draw(),
         frame_bytes_max: process.frame_bytes_max,
         pending_of_all,
         unread_bytes_of_all: default.unread_bytes_of_all.div_ceil(shards).max(UNREAD_BYTES_MIN),

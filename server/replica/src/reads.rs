@@ -123,6 +123,8 @@ pub(crate) struct Read<'a> {
     pub(crate) is_refused: bool,
     /// Whether it was refused because there is no room for its watch.
     pub(crate) is_watch_refused: bool,
+    /// Entries of ACLs, and identities, that a `multiRead` has gone through.
+    pub(crate) entries: usize,
 }
 
 impl Asker<'_> {
@@ -158,6 +160,7 @@ impl Asker<'_> {
         });
         read.is_refused = room.was_exceeded;
         read.is_watch_refused = room.is_without_watch;
+        read.entries = room.entries;
         Some(read)
     }
 
@@ -263,7 +266,9 @@ impl Asker<'_> {
                 MultiOp::GetChildren(request) => (&request.path, children_bytes),
                 _ => return Err(ErrorCode::MarshallingError),
             };
-            let node = match tree.get_data_within(&mut effort, path_of(path)?, self.ids) {
+            let node = tree.get_data_within(&mut effort, path_of(path)?, self.ids);
+            room.entries = EFFORT_MAX - effort;
+            let node = match node {
                 Ok(node) => node,
                 Err(code @ ErrorCode::MarshallingError) => {
                     room.was_exceeded = true;
@@ -303,6 +308,8 @@ struct Room {
     was_exceeded: bool,
     /// There was none for a watch.
     is_without_watch: bool,
+    /// See [`Read::entries`].
+    entries: usize,
 }
 
 impl Room {

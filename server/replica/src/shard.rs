@@ -42,7 +42,7 @@ use tree::acl::Superuser;
 
 use self::books::Books;
 use self::connection::{Connection, State, watcher};
-use self::figures::{PIECE, REQUEST_HEADER_BYTES};
+use self::figures::{PIECE, PIECE_EFFORT, REQUEST_HEADER_BYTES};
 use self::pending::{Answerer, Pending};
 use self::rearming::takes_turns;
 use crate::io::{Input, ShardOutput};
@@ -111,7 +111,7 @@ impl Shard {
         connection: ConnectionId,
         input: &mut BytesMut,
     ) -> Result<Received, Fault> {
-        self.limit_unread();
+        self.limit_unread(tree);
         let Self { books, connections, .. } = self;
         let Some(it) = connections.get_mut(&connection) else {
             return Ok(Received::Held);
@@ -122,10 +122,7 @@ impl Shard {
             books.advance(tree, it);
             books.close_if_leaving(it);
         }
-        let before = it.output.len();
-        let received = books.frames(tree, it, input);
-        books.unseen_bytes += it.output.len() - before;
-        received
+        books.frames(tree, it, input)
     }
 
     /// Whether [`receive`](Self::receive) would have anything to do with the tree.
@@ -273,7 +270,8 @@ impl Books {
         input: &mut BytesMut,
     ) -> Result<Received, Fault> {
         let mut taken = Load::default();
-        while taken.is_below(PIECE) {
+        self.turn_effort = 0;
+        while taken.is_below(PIECE) && self.turn_effort < PIECE_EFFORT {
             if !it.may_receive(&self.limits, self.load) {
                 self.counters.held_back += u64::from(!input.is_empty());
                 return Ok(Received::Held);

@@ -13,7 +13,7 @@ use bytes::{Buf as _, BytesMut};
 use jute::codec::encode_length;
 use jute::response::ReplyHeader;
 use jute::{Encode, ErrorCode};
-use tree::{NameList, Znode};
+use tree::{DataTree, NameList, Znode};
 
 /// Bytes from which on something is long: less is copied faster than it is remembered.
 const LONG_BYTES: usize = 16 * 1024;
@@ -39,7 +39,7 @@ const EVENT_BYTES_MAX: usize = LONG_AMONG_MANY_BYTES + 32;
 #[derive(Clone, Debug)]
 enum Long {
     Data { data: Arc<[u8]>, length: usize, left: usize },
-    Names { names: NameList, left: usize },
+    Names { names: Box<NameList>, left: usize },
 }
 
 impl Long {
@@ -125,7 +125,7 @@ impl Body<'_> {
         encode_length(names.len(), self.out);
         let left = list_bytes(node);
         if left >= LONG_BYTES {
-            let long = Long::Names { names: node.keep_children(), left };
+            let long = Long::Names { names: Box::new(node.keep_children()), left };
             return self.longs.push((self.out.len(), long));
         }
         for name in names {
@@ -152,15 +152,18 @@ impl Unwritten {
 
     /// The memory that would be free without it. Of a value that others keep, too, it is one share:
     /// what a thousand clients were slow to read at once is kept only once. Names are kept by the
-    /// tree, all but a few. To remember something counts as much as the least that is long, which
-    /// also bounds how many parts there are to look at.
-    pub(crate) fn kept_bytes(&self) -> usize {
+    /// tree while it has them. To remember something counts as much as the least that is long,
+    /// which also bounds how many parts there are to look at.
+    pub(crate) fn kept_bytes(&self, tree: &DataTree) -> usize {
         let kept = |part: &Part| match part {
             Part::Bytes(bytes) => bytes.capacity(),
             Part::Long(Long::Data { data, .. }) => {
                 (data.len() / Arc::strong_count(data)).max(LONG_AMONG_MANY_BYTES)
             }
-            Part::Long(Long::Names { .. }) => LONG_AMONG_MANY_BYTES,
+            Part::Long(Long::Names { names, .. }) => {
+                let parent = names.parent();
+                names.kept_bytes(tree.get(parent)).max(LONG_AMONG_MANY_BYTES + parent.len())
+            }
         };
         self.most_room.max(self.bytes.capacity()) + self.rest.iter().map(kept).sum::<usize>()
     }

@@ -80,8 +80,8 @@ fn output(shard: &mut Shard) -> BytesMut {
 }
 
 /// The memory that output keeps.
-fn unread_bytes(shard: &mut Shard) -> u64 {
-    shard.close_greediest();
+fn unread_bytes(shard: &mut Shard, tree: &DataTree) -> u64 {
+    shard.close_greediest(tree);
     shard.counters().unread_bytes
 }
 
@@ -281,7 +281,7 @@ fn an_answer_that_would_be_too_large_is_refused_and_not_built() {
     let read = || MultiOp::GetData(ReadRequest { path: "/".into(), watch: false });
     let reads = |count| MultiRequest { ops: (0..count).map(|_| read()).collect() };
     ask(&mut shard, &tree, 1, OpCode::MultiRead, &reads(2100));
-    assert!(unread_bytes(&mut shard) < 10_000);
+    assert!(unread_bytes(&mut shard, &tree) < 10_000);
     let refused = ErrorCode::MarshallingError.code();
     assert_eq!(errors(&mut shard), [(1, refused)]);
     ask(&mut shard, &tree, 2, OpCode::MultiRead, &reads(3));
@@ -305,7 +305,7 @@ fn who_keeps_most_unread_answers_is_closed_when_all_keep_too_much() {
             frames::ask(1, OpCode::GetData, &root, &mut bytes);
             shard.receive(Micros(0), tree, client.connection, &mut bytes).unwrap();
         }
-        shard.close_greediest();
+        shard.close_greediest(tree);
         let is_closing = |it: &u64| shard.is_closing(ConnectionId(*it));
         (10..end).filter(is_closing).collect::<Vec<_>>()
     };
@@ -330,7 +330,7 @@ fn a_list_of_short_values_takes_little_memory_until_it_is_read() {
         filled(&mut tree, value_bytes);
         let mut shard = connected(&tree);
         ask(&mut shard, &tree, 1, OpCode::MultiRead, &reads(count));
-        let made = unread_bytes(&mut shard);
+        let made = unread_bytes(&mut shard, &tree);
         assert!(made < 12 << 20, "{made} bytes are made");
         assert_eq!(errors(&mut shard), [(1, refused)], "{count} values of {value_bytes} bytes");
     }
@@ -516,7 +516,7 @@ fn a_long_path_is_copied_for_a_watcher_when_it_reads_and_counts_as_unread_until_
     let expected = WatcherEvent { event, state, path: &parent }.to_bytes();
     assert!(frames::told(output(&mut shard))[2].1.ends_with(&expected));
     fire(&mut shard, 100);
-    assert!(unread_bytes(&mut shard) < 1 << 20);
+    assert!(unread_bytes(&mut shard, &tree) < 1 << 20);
     fire(&mut shard, 100);
     assert!(!shard.is_closing(CLIENT.connection), "it is still reading");
     fire(&mut shard, 1);

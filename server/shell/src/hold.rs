@@ -3,7 +3,7 @@
 //!
 //! Without the latter the core would go on the moment that the shard has caught up, and nobody
 //! would ever read. But readers can be many and slow, too: so the core waits for them half of the
-//! time at most.
+//! time at most, and never for long.
 
 use std::collections::BTreeSet;
 
@@ -33,6 +33,13 @@ impl Hold {
     pub(crate) fn served(&mut self, connection: ConnectionId) {
         if let Some((readers, _)) = &mut self.readers {
             readers.remove(&connection);
+        }
+    }
+
+    /// The core has waited long enough for those that are left.
+    pub(crate) fn release(&mut self) {
+        if let Some((readers, _)) = &mut self.readers {
+            readers.clear();
         }
     }
 

@@ -110,7 +110,8 @@ impl ShardDriver {
     }
 
     /// Whether the core waits for [`go_on`](Self::go_on), which the caller does when others have
-    /// had their turn. To be asked after what the core said, and after a connection's turn or end.
+    /// had their turn. To be asked after what the core said, after a connection's turn or end,
+    /// and after [`take_touched`](Self::take_touched).
     #[must_use]
     pub fn wants_to_go_on(&self) -> bool {
         self.shard.wants_to_go_on() || self.hold.has_served_all()
@@ -192,12 +193,14 @@ impl ShardDriver {
     }
 
     /// The sessions heard of since the last call, for the core. A good moment to look at all
-    /// connections, some of which may be to be closed.
+    /// connections, some of which may be to be closed, and to have the core wait no longer for any.
     pub fn take_touched(&mut self) -> Option<Input> {
-        self.shard.close_greediest();
+        self.hold.release();
+        let tree = self.tree.read();
+        self.shard.close_greediest(&tree);
         // Only for as long as the tree is the cause: behind a stuck disk, dead clients would keep
         // their locks for ever.
-        if !self.shard.may_read(&self.tree.read()) {
+        if !self.shard.may_read(&tree) {
             self.woken.extend(self.shard.held_back().filter(|it| self.lagging.insert(*it)));
         }
         // They have spoken, and are not listened to.

@@ -142,8 +142,8 @@ fn the_core_waits_for_those_who_could_not_read_but_only_half_of_the_time() {
     assert_eq!([0, 15, 20].map(&mut goes_on_first), [false, true, false]);
 }
 
-#[test]
-fn the_core_does_not_wait_until_all_watches_of_a_reader_that_has_gone_are_taken_back() {
+/// The core waits for this reader.
+fn held_for_a_reader() -> (World, ConnectionId) {
     let mut world = World::with(Limits { turn_effort: 1, ..Limits::default() });
     let reader = world.watcher(&["/"]);
     let word = world.change("/a", 2);
@@ -153,8 +153,24 @@ fn the_core_does_not_wait_until_all_watches_of_a_reader_that_has_gone_are_taken_
     world.driver.receive(NOW, reader, &mut read).unwrap();
     world.driver.go_on(NOW);
     assert!(!world.driver.wants_to_go_on());
+    (world, reader)
+}
+
+#[test]
+fn the_core_does_not_wait_until_all_watches_of_a_reader_that_has_gone_are_taken_back() {
+    let (mut world, reader) = held_for_a_reader();
     world.driver.unwatch_some(reader);
     assert!(world.driver.wants_to_go_on());
+}
+
+/// It may stand in a line of thousands, and the leader waits for this server meanwhile.
+#[test]
+fn the_core_waits_for_a_reader_no_longer_than_until_the_next_report() {
+    let (mut world, _) = held_for_a_reader();
+    world.driver.take_touched();
+    assert!(world.driver.wants_to_go_on());
+    world.driver.go_on(NOW);
+    assert_eq!(world.pace(), Some(Pace::KeepsUp));
 }
 
 #[test]
@@ -194,6 +210,17 @@ fn who_keeps_a_shard_from_reading_for_too_long_is_closed_and_costs_nothing_more(
     assert_eq!(world.closed(all), [true, true, false]);
     let counters = world.driver.counters();
     assert_eq!((counters.costly_watchers_closed, counters.watches), (2, 1));
+}
+
+#[test]
+fn connections_that_cost_nothing_do_not_make_the_equal_part_smaller() {
+    let mut world = World::new();
+    let _idle = [(); 50].map(|()| world.watcher(&["/idle"]));
+    let all = [["/hot"], ["/calm"]].map(|paths| world.watcher(&paths));
+    let mut word = world.change("/hot", SPELL_EFFORT + 1);
+    word.extend(world.change("/calm", 10));
+    world.driver.on_core(NOW, word);
+    assert_eq!(world.closed(all), [true, false]);
 }
 
 #[test]
@@ -252,5 +279,5 @@ fn who_comes_back_again_and_again_does_not_lengthen_a_spell() {
         told += world.driver.sent() - before;
         world.driver.closed(watcher);
     }
-    assert_eq!(told, 2 * SPELL_EFFORT as u64);
+    assert!(told <= 2 * SPELL_EFFORT as u64);
 }

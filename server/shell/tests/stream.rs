@@ -7,12 +7,13 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use bytes::BytesMut;
 use jute::codec::Encode;
+use jute::data::Acl;
 use jute::multi::{MultiOp, MultiRequest};
 use jute::request::{
     ConnectRequest, PathRequest, ReadRequest, RequestHeader, SetDataRequest, SetWatches,
 };
 use jute::response::ReplyHeader;
-use jute::txn::{SetDataTxn, Txn, TxnHeader};
+use jute::txn::{CreateTxn, DeleteTxn, SetDataTxn, Txn, TxnHeader};
 use jute::{Decode, OpCode, Reader, Trailing};
 use replica::shard::{Limits, Load, Micros};
 use replica::{Client, Input, Outcome, SessionId, ShardId, ShardOutput};
@@ -25,6 +26,7 @@ const NOW: Micros = Micros(0);
 /// A shard, one client with a session, and what its socket has taken.
 struct World {
     driver: ShardDriver,
+    tree: SharedTree,
     stream: Stream,
     client: Client,
     taken: BytesMut,
@@ -38,12 +40,13 @@ impl World {
         let data = vec![7; bytes];
         let txn = Txn::SetData(SetDataTxn { path: "/", data: Some(&data), version: 1 });
         tree.apply(&header, &txn, ApplyMode::Live, &mut Vec::new());
-        let mut driver = ShardDriver::new(ShardId(0), limits, None, SharedTree::new(tree));
+        let tree = SharedTree::new(tree);
+        let mut driver = ShardDriver::new(ShardId(0), limits, None, tree.clone());
         driver.on_core(NOW, [ShardOutput::Serving { mark: 0 }]);
         let connection = driver.open(IpAddr::V4(Ipv4Addr::LOCALHOST));
         let client = Client { shard: ShardId(0), connection };
         let stream = Stream::new(connection, BytesMut::new());
-        let mut world = Self { driver, stream, client, taken: BytesMut::new() };
+        let mut world = Self { driver, tree, stream, client, taken: BytesMut::new() };
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: 0,
@@ -118,6 +121,18 @@ impl World {
         }
         assert!(self.taken.is_empty(), "half an answer");
         xids
+    }
+
+    fn commit(&self, op: OpCode, txn: &Txn<'_>) {
+        let mut tree = self.tree.write();
+        let header =
+            TxnHeader { client_id: 9, cxid: 1, zxid: tree.last_zxid() + 1, time_ms: 0, op };
+        tree.apply(&header, txn, ApplyMode::Live, &mut Vec::new());
+    }
+
+    fn create(&self, path: &str, acl: Vec<Acl<'_>>, parent_cversion: i32) {
+        let create = CreateTxn { path, data: None, acl, ephemeral: false, parent_cversion };
+        self.commit(OpCode::Create, &Txn::Create(create));
     }
 
     fn unread_bytes(&mut self) -> u64 {
@@ -226,6 +241,9 @@ fn what_a_socket_has_not_taken_counts_as_unread_and_is_given_up() {
 fn who_reads_all_but_the_last_bytes_keeps_all() {
     let mut world = World::new(Limits::default(), 900);
     (1..=60).for_each(|xid| world.get(xid));
+    while world.stream.has_input() {
+        world.stream.take_in(NOW, &mut world.driver).unwrap();
+    }
     assert_eq!(world.turn(59_000), Next::Room);
     assert!(world.unread_bytes() > 59_000);
     assert_eq!(world.go_on(1000), Next::Input);
@@ -292,4 +310,41 @@ fn no_write_waits_behind_a_short_list_of_watches_either() {
     world.set(3);
     assert_eq!(world.go_on(usize::MAX), Next::Word);
     assert_eq!(world.writes_at_core(), 1);
+}
+
+#[test]
+fn an_unread_list_counts_for_the_names_that_the_tree_has_no_more() {
+    let mut world = World::new(Limits::default(), 0);
+    let paths = Vec::from_iter((0..100).map(|number| format!("/p/{number:060000}")));
+    world.create("/p", vec![Acl::OPEN], 1);
+    let create = |world: &World, first| {
+        paths.iter().zip(first..).for_each(|(path, at)| world.create(path, vec![Acl::OPEN], at));
+    };
+    let delete = |world: &World, paths: &[String]| {
+        paths
+            .iter()
+            .for_each(|path| world.commit(OpCode::Delete, &Txn::Delete(DeleteTxn { path })));
+    };
+    create(&world, 1);
+    world.ask(1, OpCode::GetChildren, &ReadRequest { path: "/p".into(), watch: false });
+    world.turn(0);
+    let megabytes = |world: &mut World| world.unread_bytes() / 1_000_000;
+    assert_eq!(megabytes(&mut world), 0);
+    delete(&world, &paths[..50]);
+    assert_eq!(megabytes(&mut world), 3);
+    delete(&world, &paths[50..]);
+    create(&world, 101);
+    assert_eq!(megabytes(&mut world), 6);
+}
+
+/// Each is short, and so is its answer. The caller looks at its clock between two pieces.
+#[test]
+fn a_read_that_has_gone_through_long_acls_ends_its_piece() {
+    let mut world = World::new(Limits::default(), 0);
+    world.create("/a", vec![Acl::OPEN; 3000], 1);
+    let read = MultiOp::GetChildren(ReadRequest { path: "/a".into(), watch: false });
+    let reads = MultiRequest { ops: vec![read; 300] };
+    (1..=5).for_each(|xid| world.ask(xid, OpCode::MultiRead, &reads));
+    assert_eq!(world.turn(usize::MAX), Next::Turn);
+    assert_eq!(world.told(), [1]);
 }

@@ -150,7 +150,17 @@ impl Znode {
     #[must_use]
     pub fn keep_children(&self) -> NameList {
         let children = self.family.as_ref().map_or(Children::new(), |it| it.children.clone());
-        NameList { children, offset: path::name_offset(&self.path), last: None }
+        let (parent, offset) = (self.path.clone(), path::name_offset(&self.path));
+        let bytes = self.name_bytes() + children.len() * (offset + CHILD_BYTES);
+        NameList { children, parent, bytes, history: self.history(), last: None }
+    }
+
+    fn history(&self) -> History {
+        History {
+            czxid: self.stat.czxid,
+            deletions: self.stat.cversion.wrapping_sub(self.num_children()),
+            replaced_bytes: self.family.as_ref().map_or(0, |family| family.replaced_bytes),
+        }
     }
 
     /// Computes the term anew after a change; returns the one before and the new one.
@@ -166,11 +176,12 @@ impl Znode {
     /// Adds a child; `slot` is that of this znode.
     pub(crate) fn add_child(&mut self, path: Arc<str>, slot: Slot) {
         let children = Children::new();
-        let family =
-            self.family.get_or_insert_with(|| Box::new(Family { children, name_bytes: 0, slot }));
+        let new = || Box::new(Family { children, name_bytes: 0, replaced_bytes: 0, slot });
+        let family = self.family.get_or_insert_with(new);
         let bytes = path.len() - path::name_offset(&self.path);
         if family.children.insert(path) {
             family.name_bytes += bytes;
+            family.replaced_bytes += COPIED_BYTES;
         }
     }
 
@@ -179,6 +190,7 @@ impl Znode {
         let family = self.family.as_mut()?;
         if family.children.remove(path) {
             family.name_bytes -= path.len() - path::name_offset(&self.path);
+            family.replaced_bytes += COPIED_BYTES + path.len() as u64;
         }
         if family.children.len() > 0 {
             return None;
@@ -199,8 +211,24 @@ pub(crate) struct Family {
     pub(crate) children: Children,
     /// Bytes of the names of all children.
     name_bytes: usize,
+    /// The most memory that its changes so far could have left to a [`NameList`] alone.
+    replaced_bytes: u64,
     /// Where the live tree counts what is below.
     pub(crate) slot: Slot,
+}
+
+/// What a child takes of a set besides the text of its path.
+const CHILD_BYTES: usize = 48;
+
+/// The part of a set that is copied for one change while somebody keeps the set as it was.
+const COPIED_BYTES: u64 = 1024;
+
+/// How far the children of a znode have changed.
+#[derive(Clone, Copy, Debug)]
+struct History {
+    czxid: i64,
+    deletions: i32,
+    replaced_bytes: u64,
 }
 
 /// Lengths and counts are i32 on the wire; a tree of 2³¹ children does not fit into memory.
@@ -225,21 +253,44 @@ impl fmt::Debug for Znode {
 #[derive(Clone, Debug)]
 pub struct NameList {
     children: Children,
-    offset: usize,
+    parent: Arc<str>,
+    /// The memory of all of them.
+    bytes: usize,
+    history: History,
     /// The path of the last that was written.
     last: Option<Arc<str>>,
 }
 
 impl NameList {
+    /// The path of the znode whose children they were.
+    #[must_use]
+    pub fn parent(&self) -> &str {
+        &self.parent
+    }
+
+    /// The most memory that it alone may keep, given what is at its [`parent`](Self::parent) now.
+    #[must_use]
+    pub fn kept_bytes(&self, parent: Option<&Znode>) -> usize {
+        let then = self.history;
+        // A family that has had no children in between has begun to count anew.
+        let is_same = |now: &History| {
+            let deletions = now.deletions.wrapping_sub(then.deletions);
+            now.czxid == then.czxid && (0..length_i32(self.children.len())).contains(&deletions)
+        };
+        let now = parent.map(Znode::history).filter(is_same);
+        let replaced = now.and_then(|now| now.replaced_bytes.checked_sub(then.replaced_bytes));
+        replaced.and_then(|bytes| bytes.try_into().ok()).unwrap_or(usize::MAX).min(self.bytes)
+    }
+
     /// Appends the next names as elements of a list: until `out` holds `length` bytes or a little
     /// more (one name), or none is left.
     pub fn next_chunk(&mut self, length: usize, out: &mut BytesMut) {
-        let mut last = None;
+        let (mut last, offset) = (None, path::name_offset(&self.parent));
         for path in self.children.after(self.last.as_deref()) {
             if out.len() >= length {
                 break;
             }
-            (&path[self.offset..]).encode(out);
+            (&path[offset..]).encode(out);
             last = Some(path);
         }
         if let Some(path) = last.cloned() {

@@ -15,6 +15,8 @@
 //! A path that nobody watches has no entry. A path with one watch, the most common, holds it
 //! inline.
 
+mod depths;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, Hasher};
 use std::ops::RangeInclusive;
@@ -26,6 +28,7 @@ use jute::OwnedId;
 use jute::data::permission;
 use jute::event::EventType;
 
+use self::depths::{Depths, SharedDepths};
 use crate::acl::AclList;
 use crate::change::{Change, ChangeKind};
 use crate::path;
@@ -86,7 +89,8 @@ impl WatchEvent<'_> {
 pub enum Listener {
     /// It goes on watching.
     Stays,
-    /// It is told nothing any more: the watches that this event has met go, also persistent ones.
+    /// It is told nothing any more: the watches that this event has met go, also persistent ones;
+    /// of very many, the deepest.
     Leaves,
 }
 
@@ -230,10 +234,21 @@ struct Watcher {
     paths: HashMap<Arc<str>, u8, FixedState>,
     /// About what they take.
     bytes: usize,
+    depths: Depths,
 }
+
+/// A watcher's table is made smaller when it has so many bytes for each path, and one more.
+const SPARSE_BYTES: usize = 256;
 
 /// Bytes of two paths that take as long to compare as a watcher takes to be told.
 const COMPARED_BYTES: usize = 4096;
+
+/// Watches that go with one event when their watcher leaves: to forget one takes ten times as long
+/// as to meet it.
+const LEAVING_MAX: usize = 64;
+
+/// Bytes of a path that take as long to forget as the rest of its watch.
+const FORGOTTEN_BYTES: usize = 128;
 
 /// What a watched path costs besides its text: entries here and there.
 const WATCH_BYTES: usize = 100;
@@ -250,15 +265,25 @@ pub struct WatchTable {
     bytes: usize,
     /// While there are none, ancestors need not be looked up.
     recursive: usize,
+    shared_depths: SharedDepths,
     /// Empty between events, and kept for its capacity.
     met: Vec<Met>,
 }
 
 impl WatchTable {
-    /// No watches.
+    /// No watches. `hash_seed` is as in [`DataTree::new`](crate::DataTree::new).
     #[must_use]
-    pub fn new() -> Self {
-        Self::default()
+    pub fn new(hash_seed: u64) -> Self {
+        let mut table = Self::default();
+        table.hashing.state = FixedState::with_seed(hash_seed);
+        table
+    }
+
+    /// Whether a watcher may have this watch, without that one change could meet too many.
+    #[must_use]
+    pub fn has_room_for(&self, kind: WatchKind, path: &str, watcher: WatcherId) -> bool {
+        let has_room = |it: &Watcher| it.depths.have_room_for(path, &self.shared_depths);
+        kind != WatchKind::PersistentRecursive || self.watchers.get(&watcher).is_none_or(has_room)
     }
 
     /// Sets a watch. `zxid` is the last zxid of the tree that the watcher was shown: changes up to
@@ -271,7 +296,11 @@ impl WatchTable {
             Some(watched) => watched.path.clone(),
             None => path.into(),
         };
-        let Watcher { paths, bytes } = self.watchers.entry(watcher).or_default();
+        let Watcher { paths, bytes, depths } =
+            self.watchers.entry(watcher).or_insert_with(|| Watcher {
+                paths: HashMap::with_hasher(self.hashing.state.clone()),
+                ..Watcher::default()
+            });
         let kinds = paths.entry(shared.clone()).or_default();
         if *kinds & kind.bit() != 0 {
             return;
@@ -282,7 +311,10 @@ impl WatchTable {
         }
         *kinds |= kind.bit();
         self.count += 1;
-        self.recursive += usize::from(kind == WatchKind::PersistentRecursive);
+        if kind == WatchKind::PersistentRecursive {
+            self.recursive += 1;
+            depths.add(path, &mut self.shared_depths);
+        }
         let watch = Watch { watcher, kind, zxid };
         match self.paths.find_mut(hash, |it| it.is(hash, path)) {
             Some(watched) => watched.watches.insert(watch),
@@ -316,14 +348,22 @@ impl WatchTable {
         self.remove_some(watcher, usize::MAX);
     }
 
-    /// Takes back what a watcher has on so many paths, whichever; true when it has more.
-    pub fn remove_some(&mut self, watcher: WatcherId, count: usize) -> bool {
+    /// Takes back what a watcher has on so many paths, whichever, of which a long one counts for
+    /// several; true when it has more.
+    pub fn remove_some(&mut self, watcher: WatcherId, mut count: usize) -> bool {
         let Some(mut it) = self.watchers.remove(&watcher) else { return false };
-        for (path, kinds) in it.paths.extract_if(|_, _| true).take(count) {
+        for (path, kinds) in it.paths.extract_if(|_, _| true) {
             it.bytes -= WATCH_BYTES + path.len();
             self.bytes -= WATCH_BYTES + path.len();
+            if kinds & WatchKind::PersistentRecursive.bit() != 0 {
+                it.depths.remove(&path, &mut self.shared_depths);
+            }
             for kind in KINDS.iter().copied().filter(|kind| kinds & kind.bit() != 0) {
                 self.forget_on_path(kind, &path, self.hashing.hash(&path), watcher);
+            }
+            count = count.saturating_sub(1 + path.len() / FORGOTTEN_BYTES);
+            if count == 0 {
+                break;
             }
         }
         let has_more = !it.paths.is_empty();
@@ -393,9 +433,11 @@ impl WatchTable {
         for own in met.chunk_by(|one, next| one.watcher == next.watcher) {
             let effort = own.iter().map(|it| 1 + it.path_bytes / COMPARED_BYTES).sum();
             let listener = tell(own[0].watcher, WatchEvent { effort, ..event });
-            for it in own.iter().filter(|it| it.kind.is_one_shot() || listener == Listener::Leaves)
-            {
-                self.forget(it.kind, &event.path[..it.path_bytes], it.hash, it.watcher);
+            let leaving = if listener == Listener::Leaves { LEAVING_MAX } else { 0 };
+            for (at, it) in own.iter().rev().enumerate() {
+                if it.kind.is_one_shot() || at < leaving {
+                    self.forget(it.kind, &event.path[..it.path_bytes], it.hash, it.watcher);
+                }
             }
         }
         met.clear();
@@ -403,9 +445,12 @@ impl WatchTable {
 
     fn forget(&mut self, kind: WatchKind, path: &str, hash: u64, watcher: WatcherId) {
         self.forget_on_path(kind, path, hash, watcher);
-        let Some(Watcher { paths, bytes }) = self.watchers.get_mut(&watcher) else {
+        let Some(Watcher { paths, bytes, depths }) = self.watchers.get_mut(&watcher) else {
             return;
         };
+        if kind == WatchKind::PersistentRecursive {
+            depths.remove(path, &mut self.shared_depths);
+        }
         if let Some(kinds) = paths.get_mut(path) {
             *kinds &= !kind.bit();
             if *kinds == 0 {
@@ -416,6 +461,8 @@ impl WatchTable {
         }
         if paths.is_empty() {
             self.watchers.remove(&watcher);
+        } else if paths.allocation_size() > SPARSE_BYTES * (paths.len() + 1) {
+            paths.shrink_to(2 * paths.len());
         }
     }
 

@@ -71,7 +71,7 @@ impl Books {
             id,
             limits,
             superuser,
-            watches: WatchTable::new(),
+            watches: WatchTable::new(limits.hash_seed),
             audience: Audience::default(),
             spell: Spell::default(),
             turn_effort: 0,

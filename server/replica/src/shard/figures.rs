@@ -16,6 +16,9 @@ const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// the caller looks at its clock in between, and lets others have their turn.
 pub(super) const PIECE: Load = Load { requests: 64, bytes: 64 << 10 };
 
+/// What the reads among it may count for, and the one that passes that.
+pub(super) const PIECE_EFFORT: usize = EFFORT_PER_MS / 2;
+
 /// Bytes of events that a connection may have unread when there are new ones, some 50 000 of them;
 /// beyond it is closed. Its session goes on, and its client finds out what it missed when it sets
 /// its watches anew.
@@ -41,6 +44,8 @@ pub(super) const IDENTITY_BYTES_MAX: usize = 16 << 10;
 /// its socket full, and waits.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
+    /// Of the watched paths, as in [`DataTree::new`](tree::DataTree::new).
+    pub hash_seed: u64,
     /// Bytes of the longest frame (`jute.maxbuffer`).
     pub frame_bytes_max: usize,
     /// Requests of one connection that wait for the core or behind one that does.
@@ -69,6 +74,7 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
+            hash_seed: 0,
             frame_bytes_max: 0xf_ffff,
             pending: Load { requests: 1000, bytes: 1 << 20 },
             pending_of_all: Load { requests: 10_000, bytes: 32 << 20 },

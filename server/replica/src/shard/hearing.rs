@@ -30,7 +30,7 @@ impl Shard {
             return self.unheard.push_back(output);
         }
         self.hear(now, tree, output);
-        self.end_turn();
+        self.end_turn(tree);
     }
 
     /// Whether something of the core's waits for [`go_on`](Self::go_on).
@@ -47,7 +47,7 @@ impl Shard {
         {
             self.hear(now, tree, output);
         }
-        self.end_turn();
+        self.end_turn(tree);
     }
 
     /// Whether watchers keep it behind the tree: by what it has left for another turn, or by a
@@ -67,8 +67,8 @@ impl Shard {
     }
 
     /// Wakes those whose events were gathered, unless more are to come.
-    fn end_turn(&mut self) {
-        self.limit_unread();
+    fn end_turn(&mut self, tree: &DataTree) {
+        self.limit_unread(tree);
         self.books.has_unheard = self.wants_to_go_on();
         if self.books.has_events_put_off && !self.books.gathers_events() {
             self.books.has_events_put_off = false;

@@ -16,11 +16,13 @@ use crate::unwritten::Body;
 /// The zxid in the header of an answer to an operation that is not known, as Java gives it.
 const NO_ZXID: i64 = -1;
 
-/// What a read counts for in a turn, in watches: as it takes with the longest ACL. So many of its
-/// bytes, asked or answered, are one more; and so are so many identities, to be looked for there.
+/// What a read counts for in a turn, in watches: as it takes with the longest ACL. One more are so
+/// many of its bytes, asked or answered; so many identities, to be looked for in that ACL; and so
+/// many entries of the ACLs that a `multiRead` has gone through.
 const READ_EFFORT: usize = 12;
 const BYTES_PER_EFFORT: usize = 64;
 const IDENTITIES_PER_EFFORT: usize = 4;
+const ENTRIES_PER_EFFORT: usize = 64;
 
 impl Books {
     /// Takes the core's answer to a request and gives all answers whose turn has come. An answer
@@ -123,21 +125,33 @@ impl Books {
 
     /// Answers a read that has waited.
     fn read_late(&mut self, tree: &DataTree, it: &mut Connection, frame: &Bytes, zxid: i64) {
-        let (mut reader, before) = (Reader::new(frame), it.output.len());
+        let mut reader = Reader::new(frame);
         match RequestHeader::decode(&mut reader) {
             Ok(header) => self.read(tree, it, header, &mut reader, zxid),
             Err(_) => self.close(it),
         }
-        let made = it.output.len() - before;
-        self.unseen_bytes += made;
-        self.turn_effort += READ_EFFORT
-            + (frame.len() + made) / BYTES_PER_EFFORT
-            + it.auth.len() / IDENTITIES_PER_EFFORT;
     }
 
     /// Answers one read from a tree that shows all up to `zxid`, and maybe more; `reader` stands
     /// behind its header.
     pub(super) fn read(
+        &mut self,
+        tree: &DataTree,
+        it: &mut Connection,
+        header: RequestHeader,
+        reader: &mut Reader<'_>,
+        zxid: i64,
+    ) {
+        let (asked, before) = (reader.rest().len(), it.output.len());
+        self.make_answer(tree, it, header, reader, zxid);
+        let made = it.output.len() - before;
+        self.unseen_bytes += made;
+        self.turn_effort +=
+            READ_EFFORT + (asked + made) / BYTES_PER_EFFORT + it.auth.len() / IDENTITIES_PER_EFFORT;
+    }
+
+    #[inline(always)]
+    fn make_answer(
         &mut self,
         tree: &DataTree,
         it: &mut Connection,
@@ -158,6 +172,9 @@ impl Books {
         if let Some(read) = asker.read(tree, header, reader, it.told, &mut it.output) {
             self.counters.answers_refused += u64::from(read.is_refused);
             self.counters.watches_refused += u64::from(read.is_watch_refused);
+            self.turn_effort += read.entries / ENTRIES_PER_EFFORT;
+            // It may have made megabytes before it found that they were too many.
+            self.turn_effort += usize::from(read.is_refused) * self.limits.turn_effort;
             self.count_sent(it, 1);
             if let Some((kind, path)) = read.watch {
                 self.watch(kind, path.or_empty(), it, zxid);

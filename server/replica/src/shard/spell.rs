@@ -15,6 +15,8 @@ pub(super) struct Spell {
     number: u64,
     /// Of all connections: see [`Limits::spell_effort`](super::Limits::spell_effort).
     effort: usize,
+    /// Those that have taken any of it.
+    takers: usize,
     /// What the core has last said of itself.
     pub(super) core: Pace,
 }
@@ -39,25 +41,20 @@ impl Spell {
     /// Begins the next one.
     pub(super) fn end(&mut self) {
         self.number += 1;
-        self.effort = 0;
+        (self.effort, self.takers) = (0, 0);
     }
 
-    /// Counts what an event for one of so many connections has cost. False when all have taken
-    /// more than `effort_max`, and this one more than an equal part of that; and for everybody at
-    /// twice as much, which it comes to when those that were closed come back for a new part.
-    pub(super) fn bear(
-        &mut self,
-        part: &mut Part,
-        effort: usize,
-        effort_max: usize,
-        connections: usize,
-    ) -> bool {
+    /// Counts what an event has cost. False when all have taken more than `effort_max`, and this
+    /// one more than an equal part of that among those who took any; and for everybody at twice as
+    /// much, which it comes to when those that were closed come back for a new part.
+    pub(super) fn bear(&mut self, part: &mut Part, effort: usize, effort_max: usize) -> bool {
         if part.spell != self.number {
             *part = Part { spell: self.number, effort: 0 };
         }
+        self.takers += usize::from(part.effort == 0);
         part.effort += effort;
         self.effort += effort;
         self.effort <= effort_max
-            || (part.effort <= effort_max / connections && self.effort - effort_max <= effort_max)
+            || (part.effort <= effort_max / self.takers && self.effort - effort_max <= effort_max)
     }
 }

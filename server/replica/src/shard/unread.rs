@@ -6,6 +6,8 @@
 
 use std::cmp::Reverse;
 
+use tree::DataTree;
+
 use super::Shard;
 use super::connection::State;
 use crate::unwritten::Unwritten;
@@ -16,9 +18,9 @@ const UNSEEN_SHARE: usize = 8;
 impl Shard {
     /// Looks at all connections if much was made since the last time.
     #[inline]
-    pub(super) fn limit_unread(&mut self) {
+    pub(super) fn limit_unread(&mut self, tree: &DataTree) {
         if self.books.unseen_bytes > self.books.limits.unread_bytes_of_all / UNSEEN_SHARE {
-            self.close_greediest();
+            self.close_greediest(tree);
         }
     }
 
@@ -28,10 +30,11 @@ impl Shard {
     /// Looks at every connection. The shard does so itself as it makes output, but a value that is
     /// replaced comes to count without any: to be called a few times per tick, in which nobody can
     /// replace more than a disk takes.
-    pub fn close_greediest(&mut self) {
+    pub fn close_greediest(&mut self, tree: &DataTree) {
         self.books.unseen_bytes = 0;
         let keeps = self.connections.values().filter(|it| !it.output.is_empty());
-        let mut kept: Vec<_> = keeps.map(|it| (Reverse(it.output.kept_bytes()), it.id)).collect();
+        let mut kept: Vec<_> =
+            keeps.map(|it| (Reverse(it.output.kept_bytes(tree)), it.id)).collect();
         let mut all: usize = kept.iter().map(|(Reverse(bytes), _)| bytes).sum();
         if all > self.books.limits.unread_bytes_of_all {
             kept.sort_unstable();

@@ -47,13 +47,13 @@ impl Shard {
         let Self { books, connections, .. } = self;
         // Taken out meanwhile, so that the rest of the books can be written.
         let mut watches = std::mem::take(&mut books.watches);
-        let (mut told, count) = (0, connections.len());
+        let mut told = 0;
         while let Some(change) = changes.as_slice().get(told)
             && books.has_time()
         {
             watches.fire(change, &mut |WatcherId(id), event| {
                 let it = connections.get_mut(&ConnectionId(id));
-                it.map_or(Listener::Leaves, |it| books.tell(it, count, change, &event))
+                it.map_or(Listener::Leaves, |it| books.tell(it, change, &event))
             });
             told += 1;
         }
@@ -63,15 +63,9 @@ impl Shard {
 }
 
 impl Books {
-    /// Tells one of so many connections of an event. It is closed instead if it has others wait too
-    /// long, has not read the events of earlier batches, or is told more by one than it can keep.
-    fn tell(
-        &mut self,
-        it: &mut Connection,
-        connections: usize,
-        change: &Change,
-        event: &WatchEvent<'_>,
-    ) -> Listener {
+    /// Tells a connection of an event. It is closed instead if it has others wait too long, has not
+    /// read the events of earlier batches, or is told more by one than it can keep.
+    fn tell(&mut self, it: &mut Connection, change: &Change, event: &WatchEvent<'_>) -> Listener {
         if it.state == State::Closing {
             self.turn_effort += event.effort;
             return Listener::Leaves;
@@ -79,7 +73,7 @@ impl Books {
         let may_be_told = self.audience.includes(event, it.rights());
         let effort = event.effort + self.audience.take_effort() + event.path.len() / TOLD_BYTES;
         self.turn_effort += effort;
-        if !self.spell.bear(&mut it.part, effort, self.limits.spell_effort, connections) {
+        if !self.spell.bear(&mut it.part, effort, self.limits.spell_effort) {
             self.counters.costly_watchers_closed += 1;
         } else if !may_be_told {
             return Listener::Stays;
@@ -114,7 +108,8 @@ impl Books {
     /// it when it comes back.
     pub(super) fn may_watch(&self, connection: ConnectionId, kind: WatchKind, path: &str) -> bool {
         let (watches, watcher) = (&self.watches, watcher(connection));
-        self.limits.have_room_for_watch(watches.bytes_of(watcher), watches.bytes())
+        let has_bytes = self.limits.have_room_for_watch(watches.bytes_of(watcher), watches.bytes());
+        (has_bytes && watches.has_room_for(kind, path, watcher))
             || watches.contains(kind, path, watcher)
     }
 

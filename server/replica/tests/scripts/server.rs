@@ -22,6 +22,7 @@ use crate::wire;
 
 /// Small, so that a story can meet them.
 const LIMITS: Limits = Limits {
+    hash_seed: 0,
     frame_bytes_max: 1 << 16,
     pending: Load { requests: 16, bytes: 1 << 12 },
     pending_of_all: Load { requests: 64, bytes: 1 << 13 },

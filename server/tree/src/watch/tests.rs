@@ -20,7 +20,7 @@ fn fired(table: &mut WatchTable, change: &Change) -> Vec<String> {
 
 #[test]
 fn a_change_that_the_watcher_was_shown_already_does_not_fire() {
-    let mut table = WatchTable::new();
+    let mut table = WatchTable::new(0);
     table.add(WatchKind::Data, "/a", WATCHER, 7);
     table.add(WatchKind::PersistentRecursive, "/", WATCHER, 8);
     assert!(fired(&mut table, &change(7, ChangeKind::DataChanged, "/a")).is_empty());
@@ -35,7 +35,7 @@ fn a_change_that_the_watcher_was_shown_already_does_not_fire() {
 
 #[test]
 fn setting_a_watch_again_loses_no_change_that_is_still_on_its_way() {
-    let mut table = WatchTable::new();
+    let mut table = WatchTable::new(0);
     table.add(WatchKind::Child, "/a", WATCHER, 5);
     table.add(WatchKind::Child, "/a", WATCHER, 7);
     let event = fired(&mut table, &change(6, ChangeKind::Created, "/a/b"));
@@ -45,7 +45,7 @@ fn setting_a_watch_again_loses_no_change_that_is_still_on_its_way() {
 
 #[test]
 fn nothing_is_kept_for_paths_and_watchers_without_watches() {
-    let mut table = WatchTable::new();
+    let mut table = WatchTable::new(0);
     for watcher in (0..50).map(WatcherId) {
         for &kind in KINDS {
             table.add(kind, "/a", watcher, 0);
@@ -64,7 +64,7 @@ fn nothing_is_kept_for_paths_and_watchers_without_watches() {
 
 #[test]
 fn the_bytes_of_a_watcher_are_those_of_its_paths() {
-    let mut table = WatchTable::new();
+    let mut table = WatchTable::new(0);
     table.add(WatchKind::Data, "/a", WATCHER, 0);
     let first = table.bytes_of(WATCHER);
     table.add(WatchKind::Child, "/a", WATCHER, 0);
@@ -87,7 +87,7 @@ fn the_bytes_of_a_watcher_are_those_of_its_paths() {
 fn an_event_hashes_each_name_above_it_a_few_times_however_many_there_are() {
     let hashed = |names: usize| {
         let path = "/name".repeat(names);
-        let mut table = WatchTable::new();
+        let mut table = WatchTable::new(0);
         table.add(WatchKind::PersistentRecursive, "/", WATCHER, 0);
         table.hashing.bytes.set(0);
         let event = fired(&mut table, &change(1, ChangeKind::DataChanged, &path));
@@ -110,7 +110,7 @@ fn watches_are_found_above_a_path_and_nowhere_else() {
         ("/ab", "/a/b", false),
         ("/", "/", true),
     ] {
-        let mut table = WatchTable::new();
+        let mut table = WatchTable::new(0);
         table.add(WatchKind::PersistentRecursive, watched, WATCHER, 0);
         let event = fired(&mut table, &change(1, ChangeKind::DataChanged, changed));
         assert_eq!(!event.is_empty(), is_told, "{watched} {changed}");
@@ -121,7 +121,7 @@ fn watches_are_found_above_a_path_and_nowhere_else() {
 
 #[test]
 fn a_watcher_is_told_once_with_the_number_of_its_watches_which_go_when_it_leaves() {
-    let mut table = WatchTable::new();
+    let mut table = WatchTable::new(0);
     for watcher in [1, 2].map(WatcherId) {
         for path in ["/", "/a", "/a/b", "/elsewhere"] {
             table.add(WatchKind::PersistentRecursive, path, watcher, 0);
@@ -141,7 +141,7 @@ fn a_watcher_is_told_once_with_the_number_of_its_watches_which_go_when_it_leaves
 
 #[test]
 fn a_watch_on_a_long_path_counts_for_several_and_one_that_is_not_met_for_none() {
-    let (mut table, long) = (WatchTable::new(), format!("/{}", "n".repeat(3 * COMPARED_BYTES)));
+    let (mut table, long) = (WatchTable::new(0), format!("/{}", "n".repeat(3 * COMPARED_BYTES)));
     table.add(WatchKind::PersistentRecursive, &long, WATCHER, 0);
     table.add(WatchKind::Data, &format!("{long}/a"), WATCHER, 0);
     let mut efforts = Vec::new();
@@ -150,4 +150,59 @@ fn a_watch_on_a_long_path_counts_for_several_and_one_that_is_not_met_for_none() 
         Listener::Stays
     });
     assert_eq!(efforts, [4]);
+}
+
+/// Whoever knows the hash can make thousands of names that have the same, and all of them are
+/// looked at for each level of each change.
+#[test]
+fn where_a_path_lies_depends_on_the_seed() {
+    let hashes = [1, 2].map(|seed| {
+        let mut table = WatchTable::new(seed);
+        table.add(WatchKind::Data, "/a", WATCHER, 0);
+        (table.hashing.hash("/a"), table.watchers[&WATCHER].paths.hasher().hash_one("/a"))
+    });
+    assert!(hashes[0].0 != hashes[1].0 && hashes[0].1 != hashes[1].1);
+}
+
+#[test]
+fn the_room_of_watches_that_are_gone_is_given_back() {
+    let mut table = WatchTable::new(0);
+    let paths = Vec::from_iter((0..10_000).map(|number| format!("/{number}")));
+    paths.iter().for_each(|path| table.add(WatchKind::Data, path, WATCHER, 0));
+    paths[1..].iter().for_each(|path| assert!(table.remove(WatchKind::Data, path, WATCHER)));
+    assert!(table.watchers[&WATCHER].paths.allocation_size() < 10_000);
+}
+
+#[test]
+fn everybody_may_watch_some_depths_and_all_together_some_more() {
+    let mut table = WatchTable::new(0);
+    let watch_all = |table: &mut WatchTable, watcher| {
+        let kind = WatchKind::PersistentRecursive;
+        // From below, where nothing is above them yet.
+        for path in (1..=4000).rev().map(|depth| "/a".repeat(depth)) {
+            if table.has_room_for(kind, &path, watcher) {
+                table.add(kind, &path, watcher, 0);
+            }
+        }
+        assert!(table.has_room_for(kind, &"/b".repeat(4000), watcher), "a depth that it has");
+        assert!(table.has_room_for(WatchKind::Persistent, "/", watcher));
+        table.paths_of(watcher).len()
+    };
+    assert_eq!([1, 2, 3].map(|id| watch_all(&mut table, WatcherId(id))), [4000, 2032, 16]);
+    table.remove_watcher(WatcherId(1));
+    let deepest = change(1, ChangeKind::DataChanged, &"/a".repeat(4000));
+    while table.watch_count() > 0 {
+        let before = table.watch_count();
+        table.fire(&deepest, &mut |_, _| Listener::Leaves);
+        assert!(before - table.watch_count() <= 2 * LEAVING_MAX, "they go a few at a time");
+    }
+    assert_eq!([4, 5].map(|id| watch_all(&mut table, WatcherId(id))), [4000, 2032]);
+}
+
+#[test]
+fn long_paths_are_taken_back_fewer_at_a_time() {
+    let mut table = WatchTable::new(0);
+    (0..100).for_each(|name| table.add(WatchKind::Data, &format!("/{name:01200}"), WATCHER, 0));
+    assert!(table.remove_some(WATCHER, 100));
+    assert_eq!(table.watch_count(), 90);
 }

@@ -37,7 +37,7 @@ impl Default for Server {
         Self {
             tree: DataTree::new(1),
             prep: Prep::new(),
-            watches: WatchTable::new(),
+            watches: WatchTable::new(0),
             ids: BTreeMap::new(),
             now_ms: 1_000_000,
             zxid: 0,
