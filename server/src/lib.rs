@@ -13,6 +13,8 @@ pub mod liveness;
 pub mod process_stats;
 pub mod status;
 
+pub mod line;
+
 pub mod rounds;
 
 pub mod four_letter;

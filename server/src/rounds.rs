@@ -13,13 +13,13 @@ use std::future::poll_fn;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::pin::pin;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::task::{LocalSet, yield_now};
 
+use crate::line::{Cost, Line};
 use crate::status::Timing;
 
 /// How often the system is asked at most, and so by how much a round may seem shorter than it was.
@@ -39,8 +39,7 @@ const CLIENTS_SHARE: Duration = Duration::from_millis(2);
 
 thread_local! {
     static SPENT: Cell<Duration> = const { Cell::new(Duration::ZERO) };
-    /// The lock is given in the order in which it is asked for. Whoever waits has a reference.
-    static LINE: Rc<tokio::sync::Mutex<()>> = Rc::default();
+    static LINE: Line = Line::default();
     static LONG_ROUNDS: Arc<Mutex<Timing>> = Arc::default();
 }
 
@@ -59,15 +58,15 @@ pub async fn count_from_now() {
 /// Clients have taken so much more of this round.
 pub fn spend(took: Duration) {
     SPENT.set(SPENT.get() + took);
+    LINE.with(|line| line.spend(took));
 }
 
 /// Waits until something may be done for a client: nearly always not at all.
-pub async fn clients_turn() {
-    if SPENT.get() < CLIENTS_SHARE && LINE.with(Rc::strong_count) == 1 {
+pub async fn clients_turn(cost: impl FnOnce() -> Cost) {
+    if SPENT.get() < CLIENTS_SHARE && LINE.with(Line::is_empty) {
         return;
     }
-    let line = LINE.with(Rc::clone);
-    let _first = line.lock().await;
+    let _first = LINE.with(Line::clone).stand(cost()).await;
     if SPENT.get() >= CLIENTS_SHARE {
         yield_now().await;
         SPENT.take();
@@ -148,6 +147,7 @@ impl Meter {
 #[cfg(test)]
 mod tests {
     use std::cell::RefCell;
+    use std::rc::Rc;
 
     use super::*;
 
@@ -159,7 +159,7 @@ mod tests {
                 let turns = turns.clone();
                 tokio::task::spawn_local(async move {
                     for _ in 0..3 {
-                        clients_turn().await;
+                        clients_turn(|| Cost::High).await;
                         turns.borrow_mut().push(client);
                         spend(CLIENTS_SHARE);
                     }

@@ -30,6 +30,7 @@ use crate::core_sink::CoreSink;
 use crate::four_letter;
 use crate::housekeeping::Housekeeping;
 use crate::http;
+use crate::line::Cost;
 use crate::listening::Listener;
 use crate::log_thread::LogThread;
 use crate::monitor::Monitor;
@@ -422,7 +423,7 @@ fn limits(config: &Config) -> Limits {
 /// Brings the core what another shard's clients want.
 async fn forward(mut batches: UnboundedReceiver<Vec<replica::Input>>, core: CoreHandle) {
     while let Some(mut batch) = batches.recv().await {
-        rounds::clients_turn().await;
+        rounds::clients_turn(|| Cost::Low).await;
         let start = Instant::now();
         core.inputs(&mut batch);
         // Its place in line is that of all clients of the shard.

@@ -20,6 +20,7 @@ use tokio::sync::Notify;
 
 use super::bell::Bell;
 use crate::core_sink::CoreSink;
+use crate::line::Cost;
 use crate::liveness::Task;
 use crate::rounds;
 use crate::status::{ClientLine, Timing};
@@ -174,7 +175,7 @@ impl<C: CoreSink> ShardLoop<C> {
     }
 
     /// How a connection stands.
-    #[cfg(test)]
+    #[must_use]
     pub fn standing(&self, connection: ConnectionId) -> Standing {
         self.0.driver.borrow().standing(connection)
     }
@@ -190,7 +191,7 @@ impl<C: CoreSink> ShardLoop<C> {
         while self.0.driver.borrow_mut().unwatch_some(connection) {
             self.go_on_later(&self.0.driver.borrow());
             rounds::spend(TURN);
-            rounds::clients_turn().await;
+            rounds::clients_turn(|| Cost::High).await;
         }
         self.0.sockets.borrow_mut().remove(&connection);
         self.0.driver.borrow_mut().closed(connection);
@@ -255,6 +256,7 @@ impl<C: CoreSink> ShardLoop<C> {
 
     fn report_touched(&self) {
         let touched = self.0.driver.borrow_mut().take_touched();
+        self.go_on_later(&self.0.driver.borrow());
         self.send(touched.into_iter().collect());
         self.wake();
         self.count();

@@ -26,6 +26,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::bell::Bell;
 use super::shard_loop::{ShardLoop, TURN};
 use crate::core_sink::CoreSink;
+use crate::line::Cost;
 use crate::newcomers::Newcomer;
 use crate::rounds;
 
@@ -48,6 +49,9 @@ const WRITTEN_BYTE_NS: u64 = 2;
 /// And to write at all. One change may have thousands of watchers write a few bytes each.
 const WRITE_NS: u64 = 10_000;
 
+/// Requests of no more bytes are taken for cheap: they name some dozens of znodes at most.
+const LITTLE_BYTES: usize = 1024;
+
 /// What is known of a client that has just come.
 #[derive(Debug)]
 pub struct Arrival {
@@ -69,6 +73,7 @@ pub async fn serve<C: CoreSink>(stream: TcpStream, arrival: Arrival, shard: Shar
         waker,
         shard,
         taken: Duration::ZERO,
+        long_turns: 0,
         newcomer: Some(newcomer),
     };
     let end = client.run().await;
@@ -135,6 +140,8 @@ struct ClientStream<C> {
     shard: ShardLoop<C>,
     /// What the connection took of the thread since others had their turn.
     taken: Duration,
+    /// Its last turns in a row that were long. One alone may have waited for a processor.
+    long_turns: u8,
     /// Its place among those that have not greeted, until it has.
     newcomer: Option<Newcomer>,
 }
@@ -157,7 +164,7 @@ impl<C: CoreSink> ClientStream<C> {
         // Moved only when it rings, or must ring earlier.
         let mut alarm = pin!(sleep_until(opened + HANDSHAKE_TIMEOUT));
         loop {
-            rounds::clients_turn().await;
+            rounds::clients_turn(|| self.cost()).await;
             let Turn { next, standing, written } = self.turn()?;
             let is_as_new = std::mem::take(&mut has_spoken);
             let was_unheard =
@@ -225,12 +232,22 @@ impl<C: CoreSink> ClientStream<C> {
         }
     }
 
+    /// What its next turn looks like.
+    fn cost(&self) -> Cost {
+        let asks_much = self.stream.has_input() && self.stream.input.len() > LITTLE_BYTES;
+        let has_waiting_reads = self.shard.standing(self.stream.connection()).has_more_to_say;
+        match asks_much || has_waiting_reads || self.long_turns > 1 {
+            true => Cost::High,
+            false => Cost::Low,
+        }
+    }
+
     fn is_lagging(&self) -> bool {
         self.shard.is_lagging(self.stream.connection())
     }
 
     fn turn(&mut self) -> Result<Turn, End> {
-        let Self { socket, stream, shard, taken, .. } = self;
+        let Self { socket, stream, shard, taken, long_turns, .. } = self;
         let took = shard.take_in(stream).map_err(|fault| End::Fault(fault.0))?;
         let mut written = 0;
         let (next, standing) = shard.give_out(stream, |bytes| match socket.try_write(bytes) {
@@ -244,7 +261,9 @@ impl<C: CoreSink> ClientStream<C> {
         })?;
         *taken += took;
         let writing_ns = u64::from(written > 0) * WRITE_NS + written as u64 * WRITTEN_BYTE_NS;
-        rounds::spend(took + Duration::from_nanos(writing_ns));
+        let took = took + Duration::from_nanos(writing_ns);
+        *long_turns = if took > TURN / 2 { long_turns.saturating_add(1) } else { 0 };
+        rounds::spend(took);
         Ok(Turn { next, standing, written })
     }
 }
