@@ -4,6 +4,7 @@ mod auth_expansion;
 mod big_end;
 mod big_read;
 mod big_writes;
+mod costly_reads;
 mod crowds;
 mod deaf_watchers;
 mod deep_paths;
@@ -50,6 +51,7 @@ pub const ACTS: &[Act] = &[
     waiting_reads::UNREAD,
     waiting_reads::ACT,
     waiting_reads::ROWS,
+    costly_reads::ACT,
     long_names::ACT,
     million_children::ACT,
     many_ephemerals::ACT,
