@@ -135,10 +135,15 @@ impl AclList {
         self.0.as_ref().map_or(0, |entries| entries.as_ptr().addr())
     }
 
-    /// What it costs to [check](Self::check) it for these identities, in entries looked at.
+    /// What it costs to [check](Self::check) it for these identities, in entries looked at. A long
+    /// identity counts for several, and so does each where they are sorted.
     #[must_use]
     pub fn effort(&self, ids: &[OwnedId]) -> usize {
-        self.0.as_ref().map_or(0, |entries| entries.len() + ids.len())
+        self.0.as_ref().map_or(0, |entries| {
+            let each = if entries.len() <= FEW_ENTRIES { 1 } else { SORTED_EFFORT };
+            let of_ids = ids.iter().map(|id| each + id.id.len() / ID_BYTES_PER_EFFORT);
+            entries.len() + of_ids.sum::<usize>()
+        })
     }
 
     /// The list as it is shown to those without ADMIN: the hash of digest ids is hidden.
@@ -172,6 +177,10 @@ pub const EFFORT_MAX: usize = 1_000_000;
 
 /// So many entries are compared with each identity; more are looked up.
 const FEW_ENTRIES: usize = 8;
+
+/// What an identity counts for that is sorted, and the bytes for which it counts once more.
+const SORTED_EFFORT: usize = 4;
+const ID_BYTES_PER_EFFORT: usize = 64;
 
 fn permits(entries: &[AclEntry], perms: i32, ids: &[OwnedId]) -> bool {
     if entries.is_empty() || ids.iter().any(|id| id.scheme == "super") {
@@ -500,6 +509,13 @@ mod tests {
         assert_eq!(user_name(&id("digest", "u:h")), "u");
         assert_eq!(user_name(&address_id("::1".parse().unwrap())), "0:0:0:0:0:0:0:1");
         assert_eq!(user_name(&id("super", "")), "");
+    }
+
+    #[test]
+    fn a_long_identity_takes_more_effort() {
+        let list = AclList::new(vec![AclEntry::new(permission::READ, "digest", "a:b")]);
+        let effort = |bytes| list.effort(&[id("digest", &"a".repeat(bytes))]);
+        assert_eq!([40, 8000].map(effort), [2, 127]);
     }
 
     #[test]

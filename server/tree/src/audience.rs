@@ -94,6 +94,6 @@ mod tests {
             assert!(!audience.includes(&event, &other));
         }
         assert_eq!(audience.known.len(), 2);
-        assert_eq!([audience.take_effort(), audience.take_effort()], [2002 / LONG_ENTRIES, 0]);
+        assert_eq!([audience.take_effort(), audience.take_effort()], [2008 / LONG_ENTRIES, 0]);
     }
 }
