@@ -36,8 +36,8 @@ struct Waiting {
 #[derive(Debug, Default)]
 struct Queue {
     calls: VecDeque<oneshot::Sender<First>>,
-    /// What it has had of the thread since one of the two was empty.
-    used: Duration,
+    /// What it has had of the thread more than the other.
+    debt: Duration,
 }
 
 /// The first place. Its turn begins when it is dropped, and the next is called.
@@ -64,9 +64,16 @@ impl Line {
     /// The turn that began last has taken so long.
     pub fn spend(&self, took: Duration) {
         let waiting = &mut *self.0.borrow_mut();
-        if let Some(cost) = waiting.served.take() {
-            waiting.queues[cost as usize].used += took;
+        let (own, other) = match (waiting.served.take(), &mut waiting.queues) {
+            (None, _) => return,
+            (Some(Cost::Low), [own, other]) | (Some(Cost::High), [other, own]) => (own, other),
+        };
+        // Nobody saves up by staying away.
+        if other.calls.is_empty() {
+            own.debt = Duration::ZERO;
         }
+        own.debt += took.saturating_sub(other.debt);
+        other.debt = other.debt.saturating_sub(took);
     }
 
     fn call_next(&self) {
@@ -85,10 +92,7 @@ impl Line {
 impl Waiting {
     fn next(&mut self) -> Option<(oneshot::Sender<First>, Cost)> {
         let [low, high] = &mut self.queues;
-        if low.calls.is_empty() || high.calls.is_empty() {
-            (low.used, high.used) = (Duration::ZERO, Duration::ZERO);
-        }
-        match high.calls.is_empty() || (!low.calls.is_empty() && low.used <= high.used) {
+        match high.calls.is_empty() || (!low.calls.is_empty() && low.debt.is_zero()) {
             true => low.calls.pop_front().map(|call| (call, Cost::Low)),
             false => high.calls.pop_front().map(|call| (call, Cost::High)),
         }
@@ -128,6 +132,7 @@ mod tests {
                     drop(first);
                     thread.turns.borrow_mut().push(cost);
                     thread.line.spend(took);
+                    yield_now().await;
                 }
             };
             (0..clients).map(|_| spawn_local(client(self.clone()))).collect()
@@ -155,16 +160,19 @@ mod tests {
         assert!(Thread::turns_meanwhile(Cost::Low, 10, Cost::High) <= 1100);
     }
 
+    /// Also when its only client is not in it during its own turn.
     #[tokio::test(flavor = "current_thread")]
     async fn either_queue_has_half_of_the_thread() {
-        let thread = Thread::default();
-        let test = async {
-            let _low = thread.clients(10, 1000, Cost::Low);
-            thread.clients(10, 2, Cost::High).remove(9).await.unwrap();
-        };
-        LocalSet::new().run_until(test).await;
-        let low = thread.turns.borrow().iter().filter(|it| **it == Cost::Low).count();
-        assert!((1500..=2100).contains(&low), "{low} turns beside 20");
+        for costly in [1, 10] {
+            let thread = Thread::default();
+            let test = async {
+                let _low = thread.clients(100, 1000, Cost::Low);
+                thread.clients(costly, 20 / costly, Cost::High).pop().unwrap().await.unwrap();
+            };
+            LocalSet::new().run_until(test).await;
+            let low = thread.turns.borrow().iter().filter(|it| **it == Cost::Low).count();
+            assert!((1500..=2100).contains(&low), "{low} turns beside 20 of {costly} clients");
+        }
     }
 
     #[tokio::test(flavor = "current_thread")]

@@ -4,8 +4,10 @@
 //! is not read either; and however much there is to do for one, others have their turn in between.
 
 use bytes::BytesMut;
+use jute::request::RequestHeader;
+use jute::{Decode as _, OpCode, Reader};
 use replica::ConnectionId;
-use replica::shard::{Fault, Micros, Received, Standing};
+use replica::shard::{Fault, Load, Micros, Received, Standing};
 
 use crate::shard_driver::ShardDriver;
 
@@ -14,6 +16,9 @@ const TURN_BYTES: usize = 512 * 1024;
 
 /// Room that an idle connection keeps. What was longer once gives its memory back.
 const KEPT_BYTES: usize = 64 * 1024;
+
+/// Requests that take a third of a millisecond, if each is as costly as can be.
+const LITTLE: Load = Load { requests: 8, bytes: 1024 };
 
 /// What a connection waits for after a turn. Whatever it is, it may also be woken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +65,28 @@ impl Stream {
     #[must_use]
     pub fn has_input(&self) -> bool {
         !self.has_output && (!self.input.is_empty() || self.received != Received::All)
+    }
+
+    /// Whether what a turn would take in is sure to cost little: a few short requests, none of
+    /// which stands for many.
+    #[must_use]
+    pub fn asks_for_little(&self) -> bool {
+        if self.has_output {
+            return true;
+        }
+        let mut input = &self.input[..];
+        for _ in 0..=LITTLE.requests {
+            let Ok(Some(frame)) = jute::frame::peek(input, LITTLE.bytes) else {
+                return self.input.len() <= LITTLE.bytes;
+            };
+            let header = RequestHeader::decode(&mut Reader::new(frame));
+            let op = header.ok().and_then(|header| OpCode::from_code(header.op));
+            if matches!(op, Some(OpCode::MultiRead | OpCode::GetEphemerals | OpCode::GetAcl)) {
+                return false;
+            }
+            input = &input[4 + frame.len()..];
+        }
+        false
     }
 
     /// Whether there is more to take in at once. How much of it fits into a turn is for whoever has

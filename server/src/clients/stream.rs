@@ -49,8 +49,9 @@ const WRITTEN_BYTE_NS: u64 = 2;
 /// And to write at all. One change may have thousands of watchers write a few bytes each.
 const WRITE_NS: u64 = 10_000;
 
-/// Requests of no more bytes are taken for cheap: they name some dozens of znodes at most.
-const LITTLE_BYTES: usize = 1024;
+/// For so many short turns a long one is held against a connection. One alone counts for nothing:
+/// it may have waited for a processor.
+const REMEMBERED_TURNS: u8 = 8;
 
 /// What is known of a client that has just come.
 #[derive(Debug)]
@@ -73,7 +74,7 @@ pub async fn serve<C: CoreSink>(stream: TcpStream, arrival: Arrival, shard: Shar
         waker,
         shard,
         taken: Duration::ZERO,
-        long_turns: 0,
+        grudge: 0,
         newcomer: Some(newcomer),
     };
     let end = client.run().await;
@@ -140,8 +141,8 @@ struct ClientStream<C> {
     shard: ShardLoop<C>,
     /// What the connection took of the thread since others had their turn.
     taken: Duration,
-    /// Its last turns in a row that were long. One alone may have waited for a processor.
-    long_turns: u8,
+    /// How many short turns it takes until its long ones are forgotten.
+    grudge: u8,
     /// Its place among those that have not greeted, until it has.
     newcomer: Option<Newcomer>,
 }
@@ -234,9 +235,9 @@ impl<C: CoreSink> ClientStream<C> {
 
     /// What its next turn looks like.
     fn cost(&self) -> Cost {
-        let asks_much = self.stream.has_input() && self.stream.input.len() > LITTLE_BYTES;
         let has_waiting_reads = self.shard.standing(self.stream.connection()).has_more_to_say;
-        match asks_much || has_waiting_reads || self.long_turns > 1 {
+        match !self.stream.asks_for_little() || has_waiting_reads || self.grudge > REMEMBERED_TURNS
+        {
             true => Cost::High,
             false => Cost::Low,
         }
@@ -247,7 +248,7 @@ impl<C: CoreSink> ClientStream<C> {
     }
 
     fn turn(&mut self) -> Result<Turn, End> {
-        let Self { socket, stream, shard, taken, long_turns, .. } = self;
+        let Self { socket, stream, shard, taken, grudge, .. } = self;
         let took = shard.take_in(stream).map_err(|fault| End::Fault(fault.0))?;
         let mut written = 0;
         let (next, standing) = shard.give_out(stream, |bytes| match socket.try_write(bytes) {
@@ -262,7 +263,10 @@ impl<C: CoreSink> ClientStream<C> {
         *taken += took;
         let writing_ns = u64::from(written > 0) * WRITE_NS + written as u64 * WRITTEN_BYTE_NS;
         let took = took + Duration::from_nanos(writing_ns);
-        *long_turns = if took > TURN / 2 { long_turns.saturating_add(1) } else { 0 };
+        *grudge = match took > TURN / 2 {
+            true => (*grudge + REMEMBERED_TURNS).min(3 * REMEMBERED_TURNS),
+            false => grudge.saturating_sub(1),
+        };
         rounds::spend(took);
         Ok(Turn { next, standing, written })
     }
