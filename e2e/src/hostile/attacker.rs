@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 use super::tally::{Heard, Tally};
 
 /// From where hostile clients connect: what an address may have at most, they use up for
-/// themselves.
+/// themselves. A crowd has further addresses, none of them the bystander's.
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 66);
 
 /// Connections of one address, within what a server takes by default.

@@ -218,7 +218,9 @@ impl Asker<'_> {
                 // A null prefix is a blank one.
                 let items: Vec<_> =
                     tree.get_ephemerals(self.session.0, request.path.or_empty()).collect();
-                room.take(items.iter().map(|path| 4 + path.len()).sum())?;
+                let bytes = items.iter().map(|path| 4 + path.len()).sum();
+                room.take(bytes)?;
+                body.out.reserve(FRAME_BYTES + bytes);
                 ListResponse { items }.encode(body.out);
             }
             OpCode::GetAllChildrenNumber => {

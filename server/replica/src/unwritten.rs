@@ -6,7 +6,7 @@
 //!
 //! Every read goes this way, so its few steps are always inlined: calls cost 3 % of a read.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::{Buf as _, BytesMut};
@@ -82,6 +82,8 @@ pub(crate) struct Unwritten {
     rest: VecDeque<Part>,
     /// Bytes of the rest.
     rest_len: usize,
+    /// Those of them that are still to be made.
+    long_len: usize,
     /// The most room that `bytes` had: what is taken of a buffer leaves its memory with the rest.
     most_room: usize,
 }
@@ -150,22 +152,36 @@ impl Unwritten {
         self.bytes.len() + self.rest_len
     }
 
+    /// The memory that it took to add what is not taken yet.
+    pub(crate) fn made_bytes(&self) -> usize {
+        // Something long comes with a part for the bytes behind it.
+        self.len() - self.long_len + self.rest.len() * (LONG_AMONG_MANY_BYTES / 2)
+    }
+
     /// The memory that would be free without it. Of a value that others keep, too, it is one share:
     /// what a thousand clients were slow to read at once is kept only once. Names are kept by the
     /// tree while it has them. To remember something counts as much as the least that is long,
     /// which also bounds how many parts there are to look at.
     pub(crate) fn kept_bytes(&self, tree: &DataTree) -> usize {
-        let kept = |part: &Part| match part {
+        let mut later_lists = BTreeMap::new();
+        let kept = self.rest.iter().rev().map(|part| match part {
             Part::Bytes(bytes) => bytes.capacity(),
             Part::Long(Long::Data { data, .. }) => {
                 (data.len() / Arc::strong_count(data)).max(LONG_AMONG_MANY_BYTES)
             }
             Part::Long(Long::Names { names, .. }) => {
                 let parent = names.parent();
-                names.kept_bytes(tree.get(parent)).max(LONG_AMONG_MANY_BYTES + parent.len())
+                let kept = match later_lists.insert(parent, names) {
+                    Some(later) => names.kept_bytes_besides(later),
+                    None => names.kept_bytes(tree.get(parent)),
+                };
+                kept.max(LONG_AMONG_MANY_BYTES + parent.len())
             }
-        };
-        self.most_room.max(self.bytes.capacity()) + self.rest.iter().map(kept).sum::<usize>()
+        });
+        let room = self.most_room.max(self.bytes.capacity());
+        // So little it keeps with all taken, too.
+        let first = if room <= KEPT_BYTES { self.bytes.len() } else { room };
+        first + kept.sum::<usize>()
     }
 
     /// Whether all was taken.
@@ -216,6 +232,7 @@ impl Unwritten {
                     let before = long.left();
                     long.next_piece(PIECE_BYTES, &mut self.bytes);
                     self.rest_len -= before - long.left();
+                    self.long_len -= before - long.left();
                     long.left() == 0
                 }
             };
@@ -275,6 +292,7 @@ impl Unwritten {
         }
         self.rest.append(&mut parts);
         self.rest_len += left;
+        self.long_len += left;
     }
 
     /// Adds an answer: what `body` writes behind the header, or its error alone.
@@ -302,7 +320,8 @@ impl Unwritten {
 
     /// Adds all that another has.
     pub(crate) fn append(&mut self, other: Self) {
-        let Self { bytes, mut rest, rest_len, .. } = other;
+        let Self { bytes, mut rest, rest_len, long_len, .. } = other;
+        self.long_len += long_len;
         match self.rest.back_mut() {
             None => self.bytes.extend_from_slice(&bytes),
             Some(Part::Bytes(last)) => {

@@ -199,6 +199,9 @@ fn whoever_has_nothing_on_its_way_is_always_heard() {
         set(&mut shard, &tree, xid);
     }
     assert!(!may_receive(&shard));
+    let other = Client { connection: ConnectionId(2), ..CLIENT };
+    connect(&mut shard, &tree, other, SessionId(6));
+    assert!(shard.standing(other.connection).may_receive);
     // A client that goes leaves to others what it has asked for only when that is done.
     shard.closed(CLIENT.connection);
     assert_eq!(shard.counters().outstanding, 3);
@@ -469,7 +472,7 @@ fn whoever_has_few_watches_may_have_another_though_all_together_have_too_many() 
         });
         shard.receive(Micros(0), &tree, other, &mut bytes).unwrap();
     }
-    assert!((500..1000).contains(&set), "{set} watches");
+    assert!((250..500).contains(&set), "{set} watches");
 }
 
 /// No client looks at the error of a `setWatches`: it would wait for events that never come.
@@ -487,7 +490,7 @@ fn a_watch_that_cannot_be_set_again_is_told_as_if_something_had_happened() {
     assert_eq!(told.last(), Some(&(xid::SET_WATCHES, 0)));
     let counters = shard.counters();
     assert_eq!(told.len() as u64 - 1 + counters.watches, 1001, "each is set or told");
-    assert!((400..1000).contains(&counters.watches), "{} watches", counters.watches);
+    assert!((250..500).contains(&counters.watches), "{} watches", counters.watches);
     assert!(!shard.is_closing(CLIENT.connection));
 }
 

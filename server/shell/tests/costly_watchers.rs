@@ -279,5 +279,5 @@ fn who_comes_back_again_and_again_does_not_lengthen_a_spell() {
         told += world.driver.sent() - before;
         world.driver.closed(watcher);
     }
-    assert!(told <= 2 * SPELL_EFFORT as u64);
+    assert!((SPELL_EFFORT as u64..=2 * SPELL_EFFORT as u64).contains(&told), "{told}");
 }

@@ -240,14 +240,25 @@ fn what_a_socket_has_not_taken_counts_as_unread_and_is_given_up() {
 #[test]
 fn who_reads_all_but_the_last_bytes_keeps_all() {
     let mut world = World::new(Limits::default(), 900);
-    (1..=60).for_each(|xid| world.get(xid));
+    (1..=200).for_each(|xid| world.get(xid));
     while world.stream.has_input() {
         world.stream.take_in(NOW, &mut world.driver).unwrap();
     }
-    assert_eq!(world.turn(59_000), Next::Room);
-    assert!(world.unread_bytes() > 59_000);
+    assert_eq!(world.turn(198_000), Next::Room);
+    assert!(world.unread_bytes() > 198_000);
     assert_eq!(world.go_on(1000), Next::Input);
     assert_eq!(world.unread_bytes(), 0);
+}
+
+/// Thousands of honest watchers have that room, and an event in it, at the same moment.
+#[test]
+fn the_room_that_an_idle_connection_keeps_is_not_held_against_it() {
+    let mut world = World::new(Limits::default(), 100_000);
+    world.get(1);
+    assert_eq!(world.go_on(usize::MAX), Next::Input);
+    world.ask(2, OpCode::Exists, &ReadRequest { path: "/".into(), watch: false });
+    assert_eq!(world.turn(0), Next::Room);
+    assert!(world.unread_bytes() < 1000);
 }
 
 #[test]
@@ -347,4 +358,42 @@ fn a_read_that_has_gone_through_long_acls_ends_its_piece() {
     (1..=5).for_each(|xid| world.ask(xid, OpCode::MultiRead, &reads));
     assert_eq!(world.turn(usize::MAX), Next::Turn);
     assert_eq!(world.told(), [1]);
+}
+
+#[test]
+fn only_a_few_plain_requests_are_taken_for_little() {
+    let is_little = |reads, op| {
+        let mut world = World::new(Limits::default(), 0);
+        (0..reads).for_each(|xid| world.get(xid));
+        world.ask(9, op, &0_i32);
+        world.stream.asks_for_little()
+    };
+    let cases = [(7, OpCode::Ping), (8, OpCode::Ping), (1, OpCode::MultiRead)];
+    assert_eq!(cases.map(|(reads, op)| is_little(reads, op)), [true, false, false]);
+}
+
+/// A client that adds to a queue and lists it, again and again, and waits for neither.
+#[test]
+fn what_unread_lists_of_one_parent_share_counts_once() {
+    let mut world = World::new(Limits::default(), 0);
+    let add = |world: &World, at: i32| world.create(&format!("/{at:0100}"), vec![Acl::OPEN], at);
+    (1..200).for_each(|at| add(&world, at));
+    for at in 200..300 {
+        add(&world, at);
+        world.ask(at, OpCode::GetChildren, &ReadRequest { path: "/".into(), watch: false });
+        world.stream.take_in(NOW, &mut world.driver).unwrap();
+    }
+    assert!(world.unread_bytes() < 200_000);
+}
+
+/// To look at all that is unread may take as long as a thousand reads.
+#[test]
+fn a_long_answer_that_is_not_copied_is_no_reason_to_look_at_all_connections() {
+    let mut world =
+        World::new(Limits { unread_bytes_of_all: 800_000, ..Limits::default() }, 200_000);
+    for xid in 1..=5 {
+        world.get(xid);
+        world.stream.take_in(NOW, &mut world.driver).unwrap();
+    }
+    assert_eq!(world.driver.counters().unread_bytes, 0, "as when it was last looked at");
 }

@@ -373,7 +373,7 @@ keys! {
     OUTSTANDING_BYTES = Key::number("zab.outstandingBytes", BYTES, Default::Number(32 << 20),
         "the same for the bytes of these requests, and of what a leader proposes at a time");
     WATCH_BYTES = Key::number("zab.watchBytes", BYTES, Default::Number(256 << 20),
-        "what the watches of all clients may take, some 150 bytes each; beyond it each client may have 400");
+        "what the watches of all clients may take, some 250 bytes each; beyond it each client may have 300");
     HISTORY_BYTES = Key::number("zab.historyBytes", BYTES, Default::Number(64 << 20),
         "recent transactions kept in memory to bring learners up to date");
     LINK_QUEUE_BYTES = Key::number("zab.linkQueueBytes", BYTES, Default::Number(256 << 20),

@@ -271,13 +271,23 @@ impl NameList {
     /// The most memory that it alone may keep, given what is at its [`parent`](Self::parent) now.
     #[must_use]
     pub fn kept_bytes(&self, parent: Option<&Znode>) -> usize {
+        self.kept_until(parent.map(Znode::history))
+    }
+
+    /// The same while a later list of that parent is kept, too.
+    #[must_use]
+    pub fn kept_bytes_besides(&self, later: &Self) -> usize {
+        self.kept_until(Some(later.history))
+    }
+
+    fn kept_until(&self, now: Option<History>) -> usize {
         let then = self.history;
         // A family that has had no children in between has begun to count anew.
         let is_same = |now: &History| {
             let deletions = now.deletions.wrapping_sub(then.deletions);
             now.czxid == then.czxid && (0..length_i32(self.children.len())).contains(&deletions)
         };
-        let now = parent.map(Znode::history).filter(is_same);
+        let now = now.filter(is_same);
         let replaced = now.and_then(|now| now.replaced_bytes.checked_sub(then.replaced_bytes));
         replaced.and_then(|bytes| bytes.try_into().ok()).unwrap_or(usize::MAX).min(self.bytes)
     }

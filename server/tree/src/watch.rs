@@ -16,6 +16,7 @@
 //! inline.
 
 mod depths;
+mod split;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, Hasher};
@@ -23,12 +24,13 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use foldhash::quality::FixedState;
-use hashbrown::{HashMap, HashTable};
+use hashbrown::HashMap;
 use jute::OwnedId;
 use jute::data::permission;
 use jute::event::EventType;
 
 use self::depths::{Depths, SharedDepths};
+use self::split::SplitTable;
 use crate::acl::AclList;
 use crate::change::{Change, ChangeKind};
 use crate::path;
@@ -250,13 +252,13 @@ const LEAVING_MAX: usize = 64;
 /// Bytes of a path that take as long to forget as the rest of its watch.
 const FORGOTTEN_BYTES: usize = 128;
 
-/// What a watched path costs besides its text: entries here and there.
-const WATCH_BYTES: usize = 100;
+/// What a watch costs besides the text of its path, as measured: entries here and there.
+const WATCH_BYTES: usize = 200;
 
 /// The watches of one shard.
 #[derive(Debug, Default)]
 pub struct WatchTable {
-    paths: HashTable<Watched>,
+    paths: SplitTable<Watched>,
     hashing: PathHashing,
     watchers: HashMap<WatcherId, Watcher, FixedState>,
     /// Watches, of all kinds.
@@ -305,10 +307,9 @@ impl WatchTable {
         if *kinds & kind.bit() != 0 {
             return;
         }
-        if *kinds == 0 {
-            *bytes += WATCH_BYTES + path.len();
-            self.bytes += WATCH_BYTES + path.len();
-        }
+        let more = WATCH_BYTES + if *kinds == 0 { path.len() } else { 0 };
+        *bytes += more;
+        self.bytes += more;
         *kinds |= kind.bit();
         self.count += 1;
         if kind == WatchKind::PersistentRecursive {
@@ -320,7 +321,7 @@ impl WatchTable {
             Some(watched) => watched.watches.insert(watch),
             None => {
                 let watched = Watched { path: shared, hash, watches: Watches::One(watch) };
-                self.paths.insert_unique(hash, watched, |it| it.hash);
+                self.paths.insert(watched, |it| it.hash);
             }
         }
     }
@@ -353,8 +354,9 @@ impl WatchTable {
     pub fn remove_some(&mut self, watcher: WatcherId, mut count: usize) -> bool {
         let Some(mut it) = self.watchers.remove(&watcher) else { return false };
         for (path, kinds) in it.paths.extract_if(|_, _| true) {
-            it.bytes -= WATCH_BYTES + path.len();
-            self.bytes -= WATCH_BYTES + path.len();
+            let less = WATCH_BYTES * kinds.count_ones() as usize + path.len();
+            it.bytes -= less;
+            self.bytes -= less;
             if kinds & WatchKind::PersistentRecursive.bit() != 0 {
                 it.depths.remove(&path, &mut self.shared_depths);
             }
@@ -379,7 +381,7 @@ impl WatchTable {
         change: &Change,
         tell: &mut impl FnMut(WatcherId, WatchEvent<'_>) -> Listener,
     ) {
-        if self.paths.is_empty() {
+        if self.paths.len() == 0 {
             return;
         }
         let (path, zxid) = (&*change.path, change.zxid);
@@ -453,10 +455,11 @@ impl WatchTable {
         }
         if let Some(kinds) = paths.get_mut(path) {
             *kinds &= !kind.bit();
+            let less = WATCH_BYTES + if *kinds == 0 { path.len() } else { 0 };
+            *bytes -= less;
+            self.bytes -= less;
             if *kinds == 0 {
                 paths.remove(path);
-                *bytes -= WATCH_BYTES + path.len();
-                self.bytes -= WATCH_BYTES + path.len();
             }
         }
         if paths.is_empty() {
@@ -467,11 +470,7 @@ impl WatchTable {
     }
 
     fn forget_on_path(&mut self, kind: WatchKind, path: &str, hash: u64, watcher: WatcherId) {
-        if let Ok(mut entry) = self.paths.find_entry(hash, |it| it.is(hash, path))
-            && entry.get_mut().watches.remove(watcher, kind)
-        {
-            entry.remove();
-        }
+        self.paths.reduce(hash, |it| it.is(hash, path), |it| it.watches.remove(watcher, kind));
         self.count -= 1;
         self.recursive -= usize::from(kind == WatchKind::PersistentRecursive);
     }

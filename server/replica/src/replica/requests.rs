@@ -279,7 +279,7 @@ impl Replica {
         let tree = self.tree.read();
         let (zxid, answers) = (Zxid(tree.last_zxid()), reads.answer(&tree));
         reads.frames.iter().for_each(|frame| self.budget.spend(frame.len()));
-        answers.iter().for_each(|some| self.budget.spend(some.output.len()));
+        answers.iter().for_each(|some| self.budget.spend(some.output.made_bytes()));
         outputs.push(Output::Shard(ShardOutput::Reads { client, zxid, answers }));
     }
 

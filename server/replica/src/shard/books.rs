@@ -29,7 +29,7 @@ pub(super) struct Books {
     pub(super) spell: Spell,
     /// What they, and reads that have waited, have cost in this turn.
     pub(super) turn_effort: usize,
-    /// Bytes of output since it was last looked at how much all connections have unread.
+    /// Bytes of output made since it was last looked at how much all connections have unread.
     pub(super) unseen_bytes: usize,
     /// Counts the batches of what the core says.
     pub(super) batch: u64,

@@ -27,10 +27,10 @@ pub(super) const UNREAD_EVENT_BYTES_MAX: usize = 4 << 20;
 /// The same when nobody could have read them: all came at once. As much as one answer may have.
 pub(super) const BATCH_EVENT_BYTES_MAX: usize = ANSWER_BYTES_MAX;
 
-/// Bytes that the watches of a connection may take, some 400 000 of them; then no more are set.
+/// Bytes that the watches of a connection may take, some 300 000 of them; then no more are set.
 const WATCH_BYTES_MAX: usize = 64 << 20;
 
-/// The same where all connections together have too many: some 400, so that nobody goes without.
+/// The same where all connections together have too many: some 300, so that nobody goes without.
 const WATCH_BYTES_MIN: usize = 64 << 10;
 
 /// To tell a watcher, and to write that to its socket, takes about a third of a microsecond.

@@ -17,11 +17,11 @@ use crate::unwritten::Body;
 const NO_ZXID: i64 = -1;
 
 /// What a read counts for in a turn, in watches: as it takes with the longest ACL. One more are so
-/// many of its bytes, asked or answered; so many identities, to be looked for in that ACL; and so
+/// many of its bytes, asked or copied; so many of identities, to be looked for in that ACL; and so
 /// many entries of the ACLs that a `multiRead` has gone through.
 const READ_EFFORT: usize = 12;
 const BYTES_PER_EFFORT: usize = 64;
-const IDENTITIES_PER_EFFORT: usize = 4;
+const IDENTITY_BYTES_PER_EFFORT: usize = 128;
 const ENTRIES_PER_EFFORT: usize = 64;
 
 impl Books {
@@ -142,12 +142,13 @@ impl Books {
         reader: &mut Reader<'_>,
         zxid: i64,
     ) {
-        let (asked, before) = (reader.rest().len(), it.output.len());
+        let (asked, before) = (reader.rest().len(), it.output.made_bytes());
         self.make_answer(tree, it, header, reader, zxid);
-        let made = it.output.len() - before;
+        let made = it.output.made_bytes() - before;
         self.unseen_bytes += made;
-        self.turn_effort +=
-            READ_EFFORT + (asked + made) / BYTES_PER_EFFORT + it.auth.len() / IDENTITIES_PER_EFFORT;
+        self.turn_effort += READ_EFFORT
+            + (asked + made) / BYTES_PER_EFFORT
+            + it.auth_bytes / IDENTITY_BYTES_PER_EFFORT;
     }
 
     #[inline(always)]
@@ -223,7 +224,7 @@ impl Books {
             self.next(it);
         }
         it.told = it.told.max(zxid.0);
-        self.unseen_bytes += output.len();
+        self.unseen_bytes += output.made_bytes();
         it.output.append(output);
         self.counters.answers_refused += refused;
         self.count_sent(it, count);
@@ -269,6 +270,7 @@ impl Books {
             // Java never shows this error: the client finds out by losing the connection.
             return self.close(it);
         }
+        let before = it.output.made_bytes();
         self.answer(it, xid, zxid.0, |answer| match outcome {
             Outcome::Txn(TxnResult::Error { code }) => {
                 Err(ErrorCode::from_code(*code).unwrap_or(ErrorCode::SystemError))
@@ -285,6 +287,7 @@ impl Books {
             }
             Outcome::Error(code) => Err(*code),
         });
+        self.unseen_bytes += it.output.made_bytes() - before;
         if op == OpCode::CloseSession {
             self.close(it);
         }

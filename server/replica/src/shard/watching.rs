@@ -21,6 +21,9 @@ use crate::unwritten::{Body, Unwritten};
 /// The zxid in the header of events that are made up by setWatches, as Java gives it.
 const MADE_UP_ZXID: i64 = -1;
 
+/// Bytes of an event's frame besides the path.
+const EVENT_HEADER_BYTES: usize = 32;
+
 /// Bytes of events that are gathered for one write while more are sure to follow: some hundred.
 const GATHERED_BYTES: usize = 16 << 10;
 
@@ -88,13 +91,13 @@ impl Books {
     }
 
     fn add_event(&mut self, it: &mut Connection, change: &Change, event: &WatchEvent<'_>) {
-        let before = it.output.len();
+        let (before, made_before) = (it.output.len(), it.output.made_bytes());
         // The path of the znode, or of its parent, with which it begins.
         notify(&mut it.output, event.zxid, event.event, |body| {
             body.path(&change.path, event.path.len())
         });
         it.events.add(it.output.len() - before);
-        self.unseen_bytes += it.output.len() - before;
+        self.unseen_bytes += it.output.made_bytes() - made_before;
         self.count_sent(it, 1);
         if self.gathers_events() && it.output.len() < GATHERED_BYTES {
             self.has_events_put_off = true;
@@ -226,6 +229,7 @@ impl Books {
         match event {
             Some(event) => {
                 notify(&mut it.output, MADE_UP_ZXID, event, |body| path.encode(body.out));
+                self.unseen_bytes += EVENT_HEADER_BYTES + path.len();
                 self.count_sent(it, 1);
             }
             // Another server may have room.

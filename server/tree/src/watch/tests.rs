@@ -63,12 +63,13 @@ fn nothing_is_kept_for_paths_and_watchers_without_watches() {
 }
 
 #[test]
-fn the_bytes_of_a_watcher_are_those_of_its_paths() {
+fn the_bytes_of_a_watcher_are_those_of_its_watches_and_their_paths() {
     let mut table = WatchTable::new(0);
     table.add(WatchKind::Data, "/a", WATCHER, 0);
     let first = table.bytes_of(WATCHER);
     table.add(WatchKind::Child, "/a", WATCHER, 0);
-    assert_eq!(table.bytes_of(WATCHER), first);
+    assert_eq!(table.bytes_of(WATCHER), first + WATCH_BYTES);
+    assert!(table.remove(WatchKind::Child, "/a", WATCHER));
     let long = "/long".repeat(1000);
     table.add(WatchKind::Data, &long, WATCHER, 0);
     assert_eq!(table.bytes_of(WATCHER), 2 * first + 4998);
@@ -76,6 +77,7 @@ fn the_bytes_of_a_watcher_are_those_of_its_paths() {
     assert_eq!(table.bytes(), 3 * first + 2 * 4998);
     assert!(table.remove(WatchKind::Data, &long, WATCHER));
     assert_eq!(table.bytes_of(WATCHER), first);
+    table.add(WatchKind::Child, "/a", WATCHER, 0);
     table.remove_watcher(WATCHER);
     assert_eq!(table.bytes(), first + 4998);
     // A one-shot watch goes when it has fired.
@@ -205,4 +207,11 @@ fn long_paths_are_taken_back_fewer_at_a_time() {
     (0..100).for_each(|name| table.add(WatchKind::Data, &format!("/{name:01200}"), WATCHER, 0));
     assert!(table.remove_some(WATCHER, 100));
     assert_eq!(table.watch_count(), 90);
+}
+
+#[test]
+fn no_watch_makes_all_others_move() {
+    let mut table = WatchTable::new(0);
+    (0..50_000).for_each(|name| table.add(WatchKind::Data, &format!("/{name}"), WATCHER, 0));
+    assert!(table.paths.largest_part() < 1000);
 }
