@@ -98,12 +98,13 @@ fn one_request_goes_through_so_many_entries_of_lists_and_no_more() {
             _ => 0,
         }
     };
-    assert_eq!(code_of(425), 0);
-    assert_eq!(code_of(426), ErrorCode::BadArguments.code());
+    // A million, by 2000 entries and 350 identities that count four times each.
+    assert_eq!(code_of(294), 0);
+    assert_eq!(code_of(295), ErrorCode::BadArguments.code());
 
     let mut effort = EFFORT_MAX;
     let mut read = || server.tree.get_data_within(&mut effort, "/a", &ids).map(drop);
-    assert_eq!([(); 425].map(|()| read()), [Ok(()); 425]);
+    assert_eq!([(); 294].map(|()| read()), [Ok(()); 294]);
     assert_eq!(read(), Err(ErrorCode::MarshallingError));
 }
 
