@@ -279,5 +279,6 @@ fn who_comes_back_again_and_again_does_not_lengthen_a_spell() {
         told += world.driver.sent() - before;
         world.driver.closed(watcher);
     }
-    assert!((SPELL_EFFORT as u64..=2 * SPELL_EFFORT as u64).contains(&told), "{told}");
+    // The second and the third pass their equal parts, by an event that counts and is not told.
+    assert_eq!(told, 2 * SPELL_EFFORT as u64 - 2);
 }
