@@ -13,7 +13,7 @@
 //! An event costs as much as it meets watches: those of other kinds are not looked at.
 //!
 //! A path that nobody watches has no entry. A path with one watch, the most common, holds it
-//! inline.
+//! inline. A path is compared once, when it is looked up; from then on it goes by its `PathId`.
 
 mod depths;
 mod split;
@@ -21,7 +21,6 @@ mod split;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, Hasher};
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
 use foldhash::quality::FixedState;
 use hashbrown::HashMap;
@@ -55,10 +54,6 @@ pub enum WatchKind {
 impl WatchKind {
     const fn is_one_shot(self) -> bool {
         matches!(self, Self::Data | Self::Child)
-    }
-
-    const fn bit(self) -> u8 {
-        1 << self as u8
     }
 }
 
@@ -103,15 +98,21 @@ struct Watch {
     zxid: i64,
 }
 
+/// A path, for as long as somebody watches it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct PathId {
+    /// Never reused.
+    number: u64,
+    hash: u64,
+}
+
 /// A watch that an event has met.
 #[derive(Clone, Copy, Debug)]
 struct Met {
     watcher: WatcherId,
     kind: WatchKind,
-    /// So much of the event's path is the watched one.
+    path: PathId,
     path_bytes: usize,
-    /// Of that path.
-    hash: u64,
 }
 
 /// The watches on one path, by kind and watcher, with the zxid they were set at.
@@ -172,14 +173,14 @@ fn all_of(kind: WatchKind) -> RangeInclusive<(WatchKind, WatcherId)> {
 /// A path and the watches on it.
 #[derive(Debug)]
 struct Watched {
-    path: Arc<str>,
-    hash: u64,
+    id: PathId,
+    path: Box<str>,
     watches: Watches,
 }
 
 impl Watched {
     fn is(&self, hash: u64, path: &str) -> bool {
-        self.hash == hash && *self.path == *path
+        self.id.hash == hash && *self.path == *path
     }
 }
 
@@ -232,15 +233,12 @@ fn first_slash(text: &str) -> Option<usize> {
 /// What one watcher watches.
 #[derive(Debug, Default)]
 struct Watcher {
-    /// The kinds, as bits, by path.
-    paths: HashMap<Arc<str>, u8, FixedState>,
+    /// A tree: a table of so many would grow all at once.
+    watches: BTreeSet<(PathId, WatchKind)>,
     /// About what they take.
     bytes: usize,
     depths: Depths,
 }
-
-/// A watcher's table is made smaller when it has so many bytes for each path, and one more.
-const SPARSE_BYTES: usize = 256;
 
 /// Bytes of two paths that take as long to compare as a watcher takes to be told.
 const COMPARED_BYTES: usize = 4096;
@@ -255,12 +253,24 @@ const FORGOTTEN_BYTES: usize = 128;
 /// What a watch costs besides the text of its path, as measured: entries here and there.
 const WATCH_BYTES: usize = 200;
 
+/// About what a watch on this path takes.
+const fn watch_bytes(path: &str) -> usize {
+    WATCH_BYTES + path.len()
+}
+
+/// The empty path is an alias of the root, and events name the root.
+const fn or_root(path: &str) -> &str {
+    if path.is_empty() { path::ROOT } else { path }
+}
+
 /// The watches of one shard.
 #[derive(Debug, Default)]
 pub struct WatchTable {
     paths: SplitTable<Watched>,
     hashing: PathHashing,
     watchers: HashMap<WatcherId, Watcher, FixedState>,
+    /// Paths that were ever watched.
+    numbered: u64,
     /// Watches, of all kinds.
     count: usize,
     /// About what they take, of all watchers together.
@@ -284,64 +294,56 @@ impl WatchTable {
     /// Whether a watcher may have this watch, without that one change could meet too many.
     #[must_use]
     pub fn has_room_for(&self, kind: WatchKind, path: &str, watcher: WatcherId) -> bool {
-        let has_room = |it: &Watcher| it.depths.have_room_for(path, &self.shared_depths);
-        kind != WatchKind::PersistentRecursive || self.watchers.get(&watcher).is_none_or(has_room)
+        let depths = self.watchers.get(&watcher).map(|it| &it.depths);
+        kind != WatchKind::PersistentRecursive || self.shared_depths.have_room_for(path, depths)
     }
 
     /// Sets a watch. `zxid` is the last zxid of the tree that the watcher was shown: changes up to
     /// it are not told. A watch that is set already stays as it was, with its older zxid.
     pub fn add(&mut self, kind: WatchKind, path: &str, watcher: WatcherId, zxid: i64) {
-        // The empty path is an alias of the root, and events name the root.
-        let path = if path.is_empty() { path::ROOT } else { path };
+        let path = or_root(path);
         let hash = self.hashing.hash(path);
-        let shared = match self.paths.find(hash, |it| it.is(hash, path)) {
-            Some(watched) => watched.path.clone(),
-            None => path.into(),
-        };
-        let Watcher { paths, bytes, depths } =
-            self.watchers.entry(watcher).or_insert_with(|| Watcher {
-                paths: HashMap::with_hasher(self.hashing.state.clone()),
-                ..Watcher::default()
-            });
-        let kinds = paths.entry(shared.clone()).or_default();
-        if *kinds & kind.bit() != 0 {
+        let watched = self.paths.find_mut(hash, |it| it.is(hash, path));
+        let id = watched.as_ref().map_or(PathId { number: self.numbered, hash }, |it| it.id);
+        let Watcher { watches, bytes, depths } = self.watchers.entry(watcher).or_default();
+        if !watches.insert((id, kind)) {
             return;
         }
-        let more = WATCH_BYTES + if *kinds == 0 { path.len() } else { 0 };
-        *bytes += more;
-        self.bytes += more;
-        *kinds |= kind.bit();
+        *bytes += watch_bytes(path);
+        self.bytes += watch_bytes(path);
         self.count += 1;
         if kind == WatchKind::PersistentRecursive {
             self.recursive += 1;
             depths.add(path, &mut self.shared_depths);
         }
         let watch = Watch { watcher, kind, zxid };
-        match self.paths.find_mut(hash, |it| it.is(hash, path)) {
+        match watched {
             Some(watched) => watched.watches.insert(watch),
             None => {
-                let watched = Watched { path: shared, hash, watches: Watches::One(watch) };
-                self.paths.insert(watched, |it| it.hash);
+                self.numbered += 1;
+                let watched = Watched { id, path: path.into(), watches: Watches::One(watch) };
+                self.paths.insert(watched, |it| it.id.hash);
             }
         }
+    }
+
+    /// The path of a watch, if that is set.
+    fn find(&self, kind: WatchKind, path: &str, watcher: WatcherId) -> Option<PathId> {
+        let (it, path) = (self.watchers.get(&watcher)?, or_root(path));
+        let hash = self.hashing.hash(path);
+        let id = self.paths.find(hash, |it| it.is(hash, path))?.id;
+        it.watches.contains(&(id, kind)).then_some(id)
     }
 
     /// True when the watch is set.
     #[must_use]
     pub fn contains(&self, kind: WatchKind, path: &str, watcher: WatcherId) -> bool {
-        let path = if path.is_empty() { path::ROOT } else { path };
-        let kinds = self.watchers.get(&watcher).and_then(|it| it.paths.get(path));
-        kinds.is_some_and(|kinds| kinds & kind.bit() != 0)
+        self.find(kind, path, watcher).is_some()
     }
 
     /// Takes a watch back; false when it was not set.
     pub fn remove(&mut self, kind: WatchKind, path: &str, watcher: WatcherId) -> bool {
-        let path = if path.is_empty() { path::ROOT } else { path };
-        let found = self.contains(kind, path, watcher);
-        if found {
-            self.forget(kind, path, self.hashing.hash(path), watcher);
-        }
-        found
+        self.find(kind, path, watcher).map(|path| self.forget(kind, path, watcher)).is_some()
     }
 
     /// Takes back all watches of a watcher, in time proportional to their number.
@@ -349,28 +351,18 @@ impl WatchTable {
         self.remove_some(watcher, usize::MAX);
     }
 
-    /// Takes back what a watcher has on so many paths, whichever, of which a long one counts for
-    /// several; true when it has more.
+    /// Takes back so many watches of a watcher, the oldest paths first, of which a long one counts
+    /// for several; true when it has more.
     pub fn remove_some(&mut self, watcher: WatcherId, mut count: usize) -> bool {
-        let Some(mut it) = self.watchers.remove(&watcher) else { return false };
-        for (path, kinds) in it.paths.extract_if(|_, _| true) {
-            let less = WATCH_BYTES * kinds.count_ones() as usize + path.len();
-            it.bytes -= less;
-            self.bytes -= less;
-            if kinds & WatchKind::PersistentRecursive.bit() != 0 {
-                it.depths.remove(&path, &mut self.shared_depths);
-            }
-            for kind in KINDS.iter().copied().filter(|kind| kinds & kind.bit() != 0) {
-                self.forget_on_path(kind, &path, self.hashing.hash(&path), watcher);
-            }
-            count = count.saturating_sub(1 + path.len() / FORGOTTEN_BYTES);
+        while let Some(&(path, kind)) =
+            self.watchers.get(&watcher).and_then(|it| it.watches.first())
+        {
             if count == 0 {
-                break;
+                return true;
             }
+            count = count.saturating_sub(1 + self.forget(kind, path, watcher) / FORGOTTEN_BYTES);
         }
-        let has_more = !it.paths.is_empty();
-        self.watchers.extend(has_more.then_some((watcher, it)));
-        has_more
+        false
     }
 
     /// Tells the watchers of a change, in the order in which ZooKeeper does: those of the znode,
@@ -417,7 +409,7 @@ impl WatchTable {
         for kind in kinds {
             watched.watches.for_each(*kind, |Watch { watcher, kind, zxid: set_at }| {
                 if zxid > set_at {
-                    met.push(Met { watcher, kind, path_bytes: path.len(), hash });
+                    met.push(Met { watcher, kind, path: watched.id, path_bytes: path.len() });
                 }
             });
         }
@@ -438,41 +430,34 @@ impl WatchTable {
             let leaving = if listener == Listener::Leaves { LEAVING_MAX } else { 0 };
             for (at, it) in own.iter().rev().enumerate() {
                 if it.kind.is_one_shot() || at < leaving {
-                    self.forget(it.kind, &event.path[..it.path_bytes], it.hash, it.watcher);
+                    self.forget(it.kind, it.path, it.watcher);
                 }
             }
         }
         met.clear();
     }
 
-    fn forget(&mut self, kind: WatchKind, path: &str, hash: u64, watcher: WatcherId) {
-        self.forget_on_path(kind, path, hash, watcher);
-        let Some(Watcher { paths, bytes, depths }) = self.watchers.get_mut(&watcher) else {
-            return;
-        };
-        if kind == WatchKind::PersistentRecursive {
-            depths.remove(path, &mut self.shared_depths);
-        }
-        if let Some(kinds) = paths.get_mut(path) {
-            *kinds &= !kind.bit();
-            let less = WATCH_BYTES + if *kinds == 0 { path.len() } else { 0 };
-            *bytes -= less;
-            self.bytes -= less;
-            if *kinds == 0 {
-                paths.remove(path);
+    /// Takes back a watch that is set; the bytes of its path.
+    fn forget(&mut self, kind: WatchKind, id: PathId, watcher: WatcherId) -> usize {
+        let it = self.watchers.get_mut(&watcher).expect("a watch has its watcher");
+        let mut path_bytes = 0;
+        let take_back = |Watched { path, watches, .. }: &mut Watched| {
+            path_bytes = path.len();
+            it.bytes -= watch_bytes(path);
+            self.bytes -= watch_bytes(path);
+            self.count -= 1;
+            if kind == WatchKind::PersistentRecursive {
+                self.recursive -= 1;
+                it.depths.remove(path, &mut self.shared_depths);
             }
-        }
-        if paths.is_empty() {
+            watches.remove(watcher, kind)
+        };
+        self.paths.reduce(id.hash, |watched| watched.id == id, take_back);
+        it.watches.remove(&(id, kind));
+        if it.watches.is_empty() {
             self.watchers.remove(&watcher);
-        } else if paths.allocation_size() > SPARSE_BYTES * (paths.len() + 1) {
-            paths.shrink_to(2 * paths.len());
         }
-    }
-
-    fn forget_on_path(&mut self, kind: WatchKind, path: &str, hash: u64, watcher: WatcherId) {
-        self.paths.reduce(hash, |it| it.is(hash, path), |it| it.watches.remove(watcher, kind));
-        self.count -= 1;
-        self.recursive -= usize::from(kind == WatchKind::PersistentRecursive);
+        path_bytes
     }
 
     /// Watched paths.
@@ -508,8 +493,9 @@ impl WatchTable {
     /// The paths that a watcher watches, in order.
     #[must_use]
     pub fn paths_of(&self, watcher: WatcherId) -> BTreeSet<&str> {
-        let it = self.watchers.get(&watcher);
-        it.into_iter().flat_map(|it| it.paths.keys()).map(|path| &**path).collect()
+        let watches = self.watchers.get(&watcher).into_iter().flat_map(|it| &it.watches);
+        let watched = watches.filter_map(|(id, _)| self.paths.find(id.hash, |it| it.id == *id));
+        watched.map(|it| &*it.path).collect()
     }
 }
 

@@ -18,9 +18,11 @@ impl<T> Default for SplitTable<T> {
     }
 }
 
-/// By bits from the middle: a table takes the lowest and the highest.
+/// By bits from the middle: a table takes the lowest and the highest. The last part gets twice as
+/// much as the first, for parts of one size would all grow at about the same time.
 const fn part(hash: u64) -> usize {
-    (hash >> 32) as usize % PARTS
+    let share = (hash >> 32) & 0xffff;
+    ((share * (0x4_0000 - share) * PARTS as u64 / 3) >> 32) as usize
 }
 
 impl<T> SplitTable<T> {
@@ -60,9 +62,9 @@ impl<T> SplitTable<T> {
         }
     }
 
-    /// The most entries that one part has room for.
+    /// The entries that all parts have room for.
     #[cfg(test)]
-    pub(super) fn largest_part(&self) -> usize {
-        self.parts.iter().map(HashTable::capacity).max().unwrap_or(0)
+    pub(super) fn capacity(&self) -> usize {
+        self.parts.iter().map(HashTable::capacity).sum()
     }
 }

@@ -68,7 +68,7 @@ fn the_bytes_of_a_watcher_are_those_of_its_watches_and_their_paths() {
     table.add(WatchKind::Data, "/a", WATCHER, 0);
     let first = table.bytes_of(WATCHER);
     table.add(WatchKind::Child, "/a", WATCHER, 0);
-    assert_eq!(table.bytes_of(WATCHER), first + WATCH_BYTES);
+    assert_eq!(table.bytes_of(WATCHER), 2 * first);
     assert!(table.remove(WatchKind::Child, "/a", WATCHER));
     let long = "/long".repeat(1000);
     table.add(WatchKind::Data, &long, WATCHER, 0);
@@ -158,47 +158,50 @@ fn a_watch_on_a_long_path_counts_for_several_and_one_that_is_not_met_for_none() 
 /// looked at for each level of each change.
 #[test]
 fn where_a_path_lies_depends_on_the_seed() {
-    let hashes = [1, 2].map(|seed| {
-        let mut table = WatchTable::new(seed);
-        table.add(WatchKind::Data, "/a", WATCHER, 0);
-        (table.hashing.hash("/a"), table.watchers[&WATCHER].paths.hasher().hash_one("/a"))
-    });
-    assert!(hashes[0].0 != hashes[1].0 && hashes[0].1 != hashes[1].1);
+    let [one, other] = [1, 2].map(|seed| WatchTable::new(seed).hashing.hash("/a"));
+    assert_ne!(one, other);
 }
 
-#[test]
-fn the_room_of_watches_that_are_gone_is_given_back() {
-    let mut table = WatchTable::new(0);
-    let paths = Vec::from_iter((0..10_000).map(|number| format!("/{number}")));
-    paths.iter().for_each(|path| table.add(WatchKind::Data, path, WATCHER, 0));
-    paths[1..].iter().for_each(|path| assert!(table.remove(WatchKind::Data, path, WATCHER)));
-    assert!(table.watchers[&WATCHER].paths.allocation_size() < 10_000);
+/// Sets recursive watches on those of the paths that there is room for; how many the watcher has.
+fn watch_all(table: &mut WatchTable, watcher: u64, paths: impl Iterator<Item = String>) -> usize {
+    let (kind, watcher) = (WatchKind::PersistentRecursive, WatcherId(watcher));
+    for path in paths {
+        if table.has_room_for(kind, &path, watcher) {
+            table.add(kind, &path, watcher, 0);
+        }
+    }
+    assert!(table.has_room_for(WatchKind::Persistent, &"/a".repeat(9000), watcher));
+    table.paths_of(watcher).len()
 }
 
 #[test]
 fn everybody_may_watch_some_depths_and_all_together_some_more() {
     let mut table = WatchTable::new(0);
-    let watch_all = |table: &mut WatchTable, watcher| {
-        let kind = WatchKind::PersistentRecursive;
-        // From below, where nothing is above them yet.
-        for path in (1..=4000).rev().map(|depth| "/a".repeat(depth)) {
-            if table.has_room_for(kind, &path, watcher) {
-                table.add(kind, &path, watcher, 0);
-            }
-        }
-        assert!(table.has_room_for(kind, &"/b".repeat(4000), watcher), "a depth that it has");
-        assert!(table.has_room_for(WatchKind::Persistent, "/", watcher));
-        table.paths_of(watcher).len()
-    };
-    assert_eq!([1, 2, 3].map(|id| watch_all(&mut table, WatcherId(id))), [4000, 2032, 16]);
-    table.remove_watcher(WatcherId(1));
-    let deepest = change(1, ChangeKind::DataChanged, &"/a".repeat(4000));
+    // From below, where nothing is above them yet.
+    let nested = || (1..=2000).rev().map(|depth| "/a".repeat(depth));
+    let counts = [1, 2, 3, 4, 5].map(|id| watch_all(&mut table, id, nested()));
+    assert_eq!(counts, [2000, 2000, 2000, 64, 16]);
+    assert_eq!(watch_all(&mut table, 5, ["/b".repeat(2000)].into_iter()), 17, "a depth it has");
+    [1, 5].map(WatcherId).into_iter().for_each(|watcher| table.remove_watcher(watcher));
+    let deepest = change(1, ChangeKind::DataChanged, &"/a".repeat(2000));
     while table.watch_count() > 0 {
         let before = table.watch_count();
         table.fire(&deepest, &mut |_, _| Listener::Leaves);
-        assert!(before - table.watch_count() <= 2 * LEAVING_MAX, "they go a few at a time");
+        assert!(before - table.watch_count() <= 3 * LEAVING_MAX, "they go a few at a time");
     }
-    assert_eq!([4, 5].map(|id| watch_all(&mut table, WatcherId(id))), [4000, 2032]);
+    assert_eq!([6, 7, 8, 9].map(|id| watch_all(&mut table, id, nested())), [2000, 2000, 2000, 64]);
+}
+
+/// One change would compare 200 MB, though each watcher has only a few.
+#[test]
+fn recursive_watches_on_very_long_paths_share_a_bound() {
+    let mut table = WatchTable::new(0);
+    let long = || (0..10).map(|depth| format!("/{:040000}{}", 0, "/a".repeat(depth)));
+    let set: usize = (0..500).map(|id| watch_all(&mut table, id, long())).sum();
+    assert_eq!(set, 104);
+    assert_eq!(watch_all(&mut table, 500, ["/short".to_owned()].into_iter()), 1);
+    table.remove_watcher(WatcherId(0));
+    assert_eq!(watch_all(&mut table, 501, long()), 10);
 }
 
 #[test]
@@ -209,9 +212,16 @@ fn long_paths_are_taken_back_fewer_at_a_time() {
     assert_eq!(table.watch_count(), 90);
 }
 
+/// A turn sets 2000 at most, and a table that grows takes its new memory at once.
 #[test]
-fn no_watch_makes_all_others_move() {
+fn no_turn_makes_much_of_the_table_grow() {
     let mut table = WatchTable::new(0);
-    (0..50_000).for_each(|name| table.add(WatchKind::Data, &format!("/{name}"), WATCHER, 0));
-    assert!(table.paths.largest_part() < 1000);
+    for turn in 0..130 {
+        let before = table.paths.capacity();
+        for name in 0..2000 {
+            table.add(WatchKind::Data, &format!("/{turn}-{name}"), WATCHER, 0);
+        }
+        let more = table.paths.capacity() - before;
+        assert!(more < 10_000, "room for {more} more in turn {turn}");
+    }
 }
