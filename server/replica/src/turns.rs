@@ -2,7 +2,8 @@
 //!
 //! Sessions take turns. Those of one session keep their order; between sessions there is none, so
 //! whoever asks for little waits for little, however much others have asked for before. A long
-//! request takes as many turns as it has pieces.
+//! request takes as many turns as it has pieces, in a circle of its own: a crowd of them has had
+//! its turns at the same moment, and whoever stood behind it would wait for all.
 //!
 //! All that a Java learner forwards stands in one line: see [`Order`].
 
@@ -15,6 +16,9 @@ use crate::request::{Order, Origin, Request, SessionId};
 
 /// Bytes of a piece: a turn is enough for nearly every request.
 const PIECE_BYTES: usize = 4 * 1024;
+
+/// Turns that short requests may have in a row while long ones wait: those of a megabyte.
+const CREDIT_MAX: usize = 256;
 
 /// A request whose turn has not come.
 #[derive(Debug)]
@@ -88,8 +92,12 @@ impl Line {
 #[derive(Debug, Default)]
 pub struct Turns {
     lines: BTreeMap<Asker, Line>,
-    /// Every asker with a line that is not held, the next first.
-    order: VecDeque<Asker>,
+    /// Every asker with a line that is not held, the next first: by whether the first request
+    /// needs more than one turn.
+    short: VecDeque<Asker>,
+    long: VecDeque<Asker>,
+    /// Turns that the former are owed.
+    credit: usize,
     /// Askers whose first request waits for something else than its turn.
     held: BTreeSet<Asker>,
     len: usize,
@@ -100,12 +108,32 @@ impl Turns {
     pub fn push(&mut self, next: Waiting) {
         let asker = next.asker();
         let line = self.lines.entry(asker).or_default();
-        if line.requests.is_empty() {
-            self.order.push_back(asker);
-        }
         line.count(&next);
         line.requests.push_back(next);
         self.len += 1;
+        if line.requests.len() == 1 {
+            self.stand(asker);
+        }
+    }
+
+    /// Lets an asker stand last, if it has anything waiting.
+    fn stand(&mut self, asker: Asker) {
+        match self.lines.get(&asker).and_then(|line| line.requests.front()) {
+            Some(first) if first.pieces() == 1 => self.short.push_back(asker),
+            Some(_) => self.long.push_back(asker),
+            None => drop(self.lines.remove(&asker)),
+        }
+    }
+
+    /// Lets one be the next whose request has had its turns.
+    fn stand_first(&mut self, asker: Asker) {
+        self.short.push_front(asker);
+        self.credit += 1;
+    }
+
+    fn leave(&mut self, asker: Asker) {
+        self.short.retain(|other| *other != asker);
+        self.long.retain(|other| *other != asker);
     }
 
     /// Takes back a request that was taken out just now: it is the next.
@@ -115,15 +143,15 @@ impl Turns {
         line.turns = next.pieces();
         line.count(&next);
         line.requests.push_front(next);
-        self.order.retain(|other| *other != asker);
-        self.order.push_front(asker);
+        self.leave(asker);
+        self.stand_first(asker);
         self.len += 1;
     }
 
     /// Takes back a request that was next. Its asker has no turn until that is released.
     pub fn hold(&mut self, next: Waiting) {
         self.put_back(next);
-        self.held.extend(self.order.pop_front());
+        self.held.extend(self.short.pop_front());
     }
 
     /// Whether any is held.
@@ -134,7 +162,8 @@ impl Turns {
 
     /// Takes out a request that was held.
     pub fn release(&mut self) -> Option<Waiting> {
-        self.order.push_front(self.held.pop_first()?);
+        let asker = self.held.pop_first()?;
+        self.stand_first(asker);
         self.pop()
     }
 
@@ -161,9 +190,9 @@ impl Turns {
             let was_held = self.held.remove(&asker);
             if line.requests.is_empty() {
                 self.lines.remove(&asker);
-                self.order.retain(|other| *other != asker);
+                self.leave(asker);
             } else if was_held {
-                self.order.push_back(asker);
+                self.stand(asker);
             }
         }
         self.len -= taken.len();
@@ -173,20 +202,19 @@ impl Turns {
     /// Takes out the next request.
     pub fn pop(&mut self) -> Option<Waiting> {
         loop {
-            let asker = self.order.pop_front()?;
+            let is_short = !self.short.is_empty() && (self.credit > 0 || self.long.is_empty());
+            let asker = if is_short { self.short.pop_front() } else { self.long.pop_front() }?;
             let line = self.lines.get_mut(&asker)?;
             line.turns += 1;
             let is_due = line.requests.front().is_some_and(|first| first.pieces() <= line.turns);
             let next = if is_due { line.pop() } else { None };
+            self.credit = match is_short {
+                true => self.credit.saturating_sub(1),
+                false => next.as_ref().map_or(1, Waiting::pieces).min(CREDIT_MAX),
+            };
+            self.stand(asker);
             if next.is_some() {
                 self.len -= 1;
-            }
-            if line.requests.is_empty() {
-                self.lines.remove(&asker);
-            } else {
-                self.order.push_back(asker);
-            }
-            if next.is_some() {
                 return next;
             }
         }
@@ -240,6 +268,16 @@ mod tests {
         assert_eq!(turns.len(), 98);
         let rest: Vec<_> = std::iter::from_fn(|| next(&mut turns)).collect();
         assert_eq!((rest.len(), rest[97], turns.is_empty()), (98, (50, 2), true));
+    }
+
+    #[test]
+    fn nor_for_a_crowd_that_has_had_its_turns_and_long_ones_have_their_half() {
+        let mut turns = Turns::default();
+        (1..=50).for_each(|session| turns.push(waiting(session, 1, 40_000)));
+        assert_eq!(next(&mut turns), Some((1, 1)));
+        (1..=30).for_each(|xid| turns.push(waiting(99, xid, 100)));
+        let order = Vec::from_iter((0..22).filter_map(|_| next(&mut turns)).map(|it| it.0));
+        assert_eq!(order, [&[99; 10][..], &[2], &[99; 10], &[3]].concat());
     }
 
     #[test]
