@@ -238,6 +238,7 @@ async fn recover(
     id: ServerId,
     initialize: Initialize,
 ) -> anyhow::Result<(Store, store::Recovered)> {
+    let accepted_epoch = config.process.data_dir.join("version-2/acceptedEpoch");
     let config = config.clone();
     let start = Instant::now();
     let (done, opened) = tokio::sync::oneshot::channel();
@@ -265,10 +266,12 @@ async fn recover(
              Nothing was deleted; see \"When a log is damaged\" in the README"
         );
     } else if recovered.epochs.is_promise_beyond_belief() {
-        tracing::warn!(
-            accepted = %recovered.epochs.accepted,
-            "acceptedEpoch is far ahead of currentEpoch: no leader will believe it; the README says how to repair it"
+        let zab::Epochs { accepted, current } = recovered.epochs;
+        let what = format!(
+            "epoch {accepted} is further ahead of currentEpoch, {current}, than an honest leader's \
+             could be; see \"When an epoch is out of reach\" in the README"
         );
+        return Err(store::Error::Refused { path: accepted_epoch, what }.into());
     }
     if recovered.report.digest_differs {
         tracing::warn!(

@@ -1,6 +1,7 @@
 //! Members whose logs have lost what they acknowledged.
 
 use std::fs;
+use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
 use std::thread::sleep;
@@ -116,21 +117,75 @@ fn an_ensemble_that_is_damaged_everywhere_waits_and_the_readme_leads_back() {
     let mut standalone = Server::start(home, "1", None, "clientPort=2181\n");
     assert_eq!(standalone.wait_for_end().code(), Some(3), "{}", standalone.log());
 
-    let between = |text: &str, from, to| {
-        text.split_once(from).unwrap().1.split_once(to).unwrap().0.to_owned()
-    };
-    let way_back = between(include_str!("../../README.md"), "**The way back**", "\n## ");
-    let script: String = way_back.split("```").filter_map(|it| it.strip_prefix("sh")).collect();
-    for (id, file) in (1..).zip(files) {
-        let directory = home.join(format!("{id}/version-2"));
-        let note = fs::read_to_string(directory.join("zab-set-aside")).unwrap();
-        let mut shell = Command::new("sh");
-        shell
-            .env("FILE", file)
-            .env("SET", "damaged-1")
-            .env("OFFSET", between(&note, "at offset ", ":"));
-        assert!(shell.args(["-ec", &script]).current_dir(directory).status().unwrap().success());
-    }
+    (1..).zip(files).for_each(|(id, file)| cut_as_the_readme_says(home, id, &file));
     let _servers = start_three(home, three_with_pages);
     assert!(has(1, "/first") && !has(1, "/last"));
+}
+
+fn between<'a>(text: &'a str, from: &str, to: &str) -> &'a str {
+    text.split_once(from).unwrap().1.split_once(to).unwrap().0
+}
+
+/// A shell in a server's `version-2` with some of the scripts of the README's way back.
+fn way_back(home: &Path, id: u64, steps: Range<usize>) -> Command {
+    let text = between(include_str!("../../README.md"), "**The way back**", "\n## ");
+    let scripts = Vec::from_iter(text.split("```").filter_map(|it| it.strip_prefix("sh")));
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", &scripts[steps].concat()]).current_dir(home.join(format!("{id}/version-2")));
+    shell
+}
+
+fn cut_as_the_readme_says(home: &Path, id: u64, file: &str) {
+    let note = fs::read_to_string(home.join(format!("{id}/version-2/zab-set-aside"))).unwrap();
+    let offset = between(&note, "at offset ", ":");
+    let variables = [("FILE", file), ("SET", "damaged-1"), ("OFFSET", offset)];
+    assert!(way_back(home, id, 0..2).envs(variables).status().unwrap().success());
+}
+
+#[test]
+fn the_way_back_keeps_what_an_undamaged_server_of_an_earlier_epoch_has() {
+    if !is_within_a_network_of_its_own("") {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let home = home.path();
+    write_and_die(home);
+    let mut without_first = [start(home, 2), start(home, 3)];
+    for (id, server) in (2..).zip(&mut without_first) {
+        server.wait_until_serving(&format!("127.0.0.1:218{id}"));
+    }
+    drop(without_first);
+    for id in [2, 3] {
+        let file = damage(home, id);
+        start(home, id).wait_for_line(NO_VOTE);
+        cut_as_the_readme_says(home, id, &file);
+    }
+    for id in [1, 2] {
+        let latest = home.join("3/version-2");
+        assert!(way_back(home, id, 2..3).env("LATEST", latest).status().unwrap().success());
+    }
+    let _servers = [start(home, 1), start(home, 2)];
+    assert!(has(2, "/last"));
+}
+
+/// Two that have promised to it would elect each other, and then no repair is left.
+#[test]
+fn an_epoch_that_is_out_of_reach_is_refused_at_the_start_and_can_be_repaired() {
+    if !is_within_a_network_of_its_own("") {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let home = home.path();
+    write_and_die(home);
+    let file = |id: u64, name: &str| home.join(format!("{id}/version-2/{name}"));
+    for id in [2, 3] {
+        fs::write(file(id, "acceptedEpoch"), "2147483645").unwrap();
+        let mut server = start(home, id);
+        assert_eq!(server.wait_for_end().code(), Some(3), "{}", server.log());
+        assert!(server.log().contains("When an epoch is out of reach"));
+        let current = fs::read_to_string(file(id, "currentEpoch")).unwrap();
+        fs::write(file(id, "acceptedEpoch"), current.lines().next().unwrap()).unwrap();
+    }
+    let _servers = [start(home, 2), start(home, 3)];
+    assert!(has(2, "/last"));
 }

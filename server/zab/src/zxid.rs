@@ -80,10 +80,11 @@ pub struct Epochs {
 
 impl Epochs {
     /// Whether the promise is so far ahead of what was adopted that no leader will believe it: the
-    /// server that made it is on its own until it is repaired.
+    /// server that made it is on its own until it is repaired. One that has adopted nothing may
+    /// have been told any epoch.
     #[must_use]
     pub fn is_promise_beyond_belief(self) -> bool {
-        !self.accepted.is_plausible(self.current, EPOCHS_AHEAD_MAX)
+        self.current > Epoch(0) && !self.accepted.is_plausible(self.current, EPOCHS_AHEAD_MAX)
     }
 }
 
