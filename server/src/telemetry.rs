@@ -5,6 +5,7 @@
 
 use std::io::{self, IsTerminal as _};
 
+use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -53,8 +54,11 @@ pub fn start() -> Result<(), Error> {
 
 fn filter(level: Option<String>) -> Result<EnvFilter, Error> {
     let level = level.unwrap_or_else(|| "info".to_owned());
-    let expected = "a level (error, warn, info, debug, trace) or a filter";
-    EnvFilter::try_new(&level).map_err(|_| Error { variable: "ZAB_LOG", expected, found: level })
+    let expected = "a level (error, warn, info, debug, trace) or a filter (info,zab_server=debug)";
+    // A filter takes any other word for the only module that is to be heard.
+    let is_known = |part: &str| part.contains('=') || part.parse::<LevelFilter>().is_ok();
+    let filter = EnvFilter::try_new(&level).ok().filter(|_| level.split(',').all(is_known));
+    filter.ok_or(Error { variable: "ZAB_LOG", expected, found: level })
 }
 
 fn format(name: Option<String>) -> Result<Format, Error> {
@@ -82,6 +86,7 @@ mod tests {
             "environment variable ZAB_LOG_FORMAT: expected text or json, found \"xml\""
         );
         assert!(filter(Some("info,zab_server=debug".to_owned())).is_ok());
+        assert!(filter(Some("verbose".to_owned())).is_err(), "it would silence the log");
         assert!(filter(Some("zab=loud".to_owned())).unwrap_err().to_string().contains("zab=loud"));
     }
 }

@@ -104,6 +104,7 @@ pub fn server_id(
             );
             Err(Error::new(place, problem))
         }
+        (None, Some((id, _))) if config.ensemble.member(id).is_none() => Err(config.lacks(id)),
         (None, Some((id, _))) => {
             write_id(&file, id)?;
             Ok(id)

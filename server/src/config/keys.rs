@@ -279,7 +279,7 @@ keys! {
     TICK_TIME = Key::number("tickTime", MS, Default::Number(3000),
         "one tick, in which other times are counted");
     INIT_LIMIT = Key::number("initLimit", TICKS, Default::Said("required in an ensemble"),
-        "how long a learner may take to connect, or be silent while it catches up");
+        "how long a learner may take to connect, or be silent while it catches up; not 0 in an ensemble");
     SYNC_LIMIT = Key::number("syncLimit", TICKS, Default::Said("required in an ensemble"),
         "how long a leader and a learner may hear nothing of each other");
     CONNECT_LIMIT = Key::number("connectToLearnerMasterLimit", TICKS, Default::Number(0),
@@ -346,7 +346,8 @@ keys! {
         "the length of a log file, which is filled with zeros beforehand; 0 or less: the default")
         .below(Below::Default).property("zookeeper.preAllocSize");
     SNAP_RETAIN_COUNT = Key::number("autopurge.snapRetainCount", (3, INT_MAX, "a count"),
-        Default::Number(3), "snapshots kept, with the logs they need; purged after every new one")
+        Default::Number(3),
+        "snapshots kept, with the logs they need; purged after every new one; less counts as 3")
         .below(Below::Least);
     DB_AUTOCREATE = Key::new("db.autocreate", Takes::Flag(Otherwise::False), Default::Flag(true),
         "`false`: an empty data directory has no vote until it is synchronized, see below")

@@ -409,6 +409,7 @@ fn the_id_comes_from_the_environment_once_and_from_the_disk_ever_after() {
     assert!(id(&[("ZAB_SERVER_NAME", "zk")]).unwrap_err().contains("first label, found \"zk\""));
     let contradiction = id(&[("ZAB_SERVER_NAME", "zk2"), ("ZAB_MYID", "1")]).unwrap_err();
     assert!(contradiction.contains("expected 2 as ZAB_SERVER_NAME says, found 1"));
+    assert!(id(&[("ZAB_MYID", "9")]).unwrap_err().contains("server.9: missing"), "and not written");
 
     assert_eq!(id(&[("ZAB_SERVER_NAME", "zk2")]), Ok(ServerId(2)));
     assert_eq!(fs::read_to_string(directory.path().join("fresh/myid")).unwrap(), "2");

@@ -64,9 +64,9 @@ fn not_the_directory(files: &Files, last: Zxid) -> Error {
         path: files.path(Dir::Log, ""),
         what: format!(
             "this is not the log directory that this server wrote to, which has a file {MARK}; the \
-             history would end with {last}, and what was logged later is lost. If the directory \
-             was moved, move that file too. If the log is lost, empty both directories, and the \
-             server learns everything from the others"
+             history would end with {last}, and what was logged later is lost. Name the right one in \
+             dataLogDir; if it was moved, move that file too. If the log is lost and other servers \
+             have everything, empty both directories, and this one learns it from them"
         ),
     }
 }

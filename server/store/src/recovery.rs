@@ -105,8 +105,11 @@ pub(crate) fn recover(
             None => Ok(None),
             Some(first) => Err(Error::Refused {
                 path: files.path(Dir::Log, &segment::name(*first)),
-                what: "there is a log but no snapshot it starts from; the snapshots were lost"
-                    .into(),
+                what: format!(
+                    "there is a log but no snapshot it starts from in {}: dataDir names the wrong \
+                     directory, or the snapshots were lost",
+                    files.path(Dir::Data, "").display()
+                ),
             }),
         };
     };
