@@ -16,6 +16,7 @@ pub mod status;
 pub mod line;
 
 pub mod rounds;
+pub mod sweeper;
 
 pub mod four_letter;
 

@@ -5,14 +5,13 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use anyhow::Context as _;
 use clap::Parser;
 use zab_server::config::{self, Config};
-use zab_server::{rounds, server, telemetry};
+use zab_server::{rounds, server, sweeper, telemetry};
 
-/// A transaction is allocated by the core and freed by the log thread, a znode the other way round
-/// when a snapshot is dropped: the C library's allocator pays for that with locks and fragments.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 /// A ZooKeeper-compatible coordination server.
 #[derive(Debug, Parser)]
@@ -27,6 +26,7 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
+    let kept = allocator::keep_free_memory();
     let arguments = Arguments::parse();
     let Some(file) = arguments.config.filter(|_| !arguments.keys) else {
         print!("{}", config::manual());
@@ -35,6 +35,9 @@ fn main() -> ExitCode {
     if let Err(error) = telemetry::start() {
         eprintln!("zab-server: {error}");
         return ExitCode::from(config::Error::EXIT_CODE);
+    }
+    if let Err(error) = kept {
+        tracing::warn!(%error, "any thread gives free memory back, which may hold up clients");
     }
     match start(&file, environment()) {
         Ok(()) => ExitCode::SUCCESS,
@@ -58,6 +61,7 @@ fn environment() -> BTreeMap<String, String> {
 }
 
 fn start(file: &Path, environment: BTreeMap<String, String>) -> anyhow::Result<()> {
+    sweeper::start().context("start the thread that frees memory")?;
     let config = Config::load(file, &environment)?;
     for warning in &config.warnings {
         tracing::warn!("{warning}");

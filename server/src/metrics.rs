@@ -93,7 +93,7 @@ fn own(status: &ServerStatus) -> Vec<MetricFamily> {
 }
 
 /// What was refused to clients, or had to wait, because it was too much.
-fn refusals(traffic: &Traffic) -> [MetricFamily; 10] {
+fn refusals(traffic: &Traffic) -> [MetricFamily; 11] {
     [
         gauge(
             "zab_outstanding_bytes",
@@ -139,6 +139,11 @@ fn refusals(traffic: &Traffic) -> [MetricFamily; 10] {
             "zab_watches_refused_total",
             "Watches that were not set because there were too many.",
             traffic.watches_refused,
+        ),
+        counter(
+            "zab_long_frames_closed_total",
+            "Client connections closed because a long request came too slowly while others waited.",
+            traffic.long_frames_closed,
         ),
         counter(
             "zab_silent_connections_closed_total",

@@ -241,6 +241,7 @@ impl Monitor {
             traffic.unread_events_closed += shard.unread_events_closed.load(Ordering::Relaxed);
             traffic.unread_answers_closed += shard.unread_answers_closed.load(Ordering::Relaxed);
             traffic.costly_watchers_closed += shard.costly_watchers_closed.load(Ordering::Relaxed);
+            traffic.long_frames_closed += shard.long_frames_closed.load(Ordering::Relaxed);
             traffic.watches_refused += shard.watches_refused.load(Ordering::Relaxed);
             traffic.silent_closed += shard.silent_closed.load(Ordering::Relaxed);
             traffic.latency.merge(&shard.latency.lock());

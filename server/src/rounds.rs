@@ -35,7 +35,7 @@ const LONG: Duration = GRAIN.saturating_mul(2);
 
 /// What clients may take of a round before the next begins its turn. To look at the sockets costs
 /// a thousandth of it.
-const CLIENTS_SHARE: Duration = Duration::from_millis(2);
+pub const CLIENTS_SHARE: Duration = Duration::from_millis(2);
 
 thread_local! {
     static SPENT: Cell<Duration> = const { Cell::new(Duration::ZERO) };

@@ -187,6 +187,8 @@ pub struct Traffic {
     pub unread_answers_closed: u64,
     /// Connections closed because others had waited too long for their watches.
     pub costly_watchers_closed: u64,
+    /// Connections closed because others had waited too long for their long frames.
+    pub long_frames_closed: u64,
     /// Watches that were not set because there were too many.
     pub watches_refused: u64,
     /// Connections closed because they were silent for too long.

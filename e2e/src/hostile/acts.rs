@@ -37,6 +37,7 @@ use super::act::Act;
 /// In the order in which they are shown.
 pub const ACTS: &[Act] = &[
     big_writes::ACT,
+    big_writes::CROWD,
     big_end::ACT,
     big_read::ACT,
     deaf_watchers::ACT,

@@ -254,5 +254,6 @@ const WORDS: &[Word] = &[
     Word { word: "unto", under: EVERYWHERE, instead: "say to" },
 ];
 
-/// Pieces that others take apart at present, and what is left to do there.
-const EXCEPTIONS: &[Exception] = &[];
+/// The allocator's package has lints of its own: those of the workspace forbid `unsafe`.
+const EXCEPTIONS: &[Exception] =
+    &[Exception { rule: Rule::Dependencies, under: "server/allocator/Cargo.toml" }];

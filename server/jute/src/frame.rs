@@ -17,17 +17,23 @@ pub struct FrameError {
     pub limit: usize,
 }
 
+/// Bytes of the body of the frame at the beginning of `bytes`, whether or not that has come; `None`
+/// when not even its length is there.
+#[inline]
+pub fn length(bytes: &[u8], limit: usize) -> Result<Option<usize>, FrameError> {
+    let Some(length) = bytes.first_chunk().map(|head| i32::from_be_bytes(*head)) else {
+        return Ok(None);
+    };
+    match usize::try_from(length) {
+        Ok(size) if size <= limit => Ok(Some(size)),
+        _ => Err(FrameError { length, limit }),
+    }
+}
+
 /// The body of the frame at the beginning of `bytes`, borrowed; `None` when it is not all there.
 /// The next frame begins `4 + body.len()` bytes further on.
 pub fn peek(bytes: &[u8], limit: usize) -> Result<Option<&[u8]>, FrameError> {
-    let Some((head, rest)) = bytes.split_first_chunk::<4>() else {
-        return Ok(None);
-    };
-    let length = i32::from_be_bytes(*head);
-    match usize::try_from(length) {
-        Ok(size) if size <= limit => Ok(rest.get(..size)),
-        _ => Err(FrameError { length, limit }),
-    }
+    Ok(length(bytes, limit)?.and_then(|size| bytes[4..].get(..size)))
 }
 
 /// Takes the frame at the beginning of `buffer` out of it without copying; `None` when it is not

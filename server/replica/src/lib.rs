@@ -15,9 +15,13 @@
 pub mod config;
 pub mod request;
 
+mod litter;
+
 mod unwritten;
 
 mod reads;
+
+mod long_read;
 
 pub mod io;
 
@@ -37,6 +41,7 @@ pub use io::{
     Changes, Input, LogTask, Now, Outcome, Output, Pace, PeerMessage, PeerTask, Rebuild, Report,
     ShardOutput,
 };
+pub use litter::Litter;
 pub use reads::{Answers, Reads};
 pub use replica::{Recovered, Replica};
 pub use request::{AuthIds, Client, Connect, ConnectionId, Order, Request, SessionId, ShardId};

@@ -2,22 +2,18 @@
 //! place between two writes.
 
 use bytes::{Bytes, BytesMut};
-use jute::multi::{MultiHeader, MultiOp, MultiRequest, MultiResponse, MultiResult};
 use jute::request::{PathRequest, ReadRequest, RequestHeader, xid};
-use jute::response::{CountResponse, ListResponse, WhoAmIResponse};
+use jute::response::{CountResponse, WhoAmIResponse};
 use jute::{Decode, Encode, ErrorCode, OpCode, OpKind, OwnedId, Reader, Text};
-use tree::acl::EFFORT_MAX;
 use tree::{DataTree, WatchKind, Znode};
 
-use crate::request::{AuthIds, SessionId};
+use crate::request::AuthIds;
 use crate::unwritten::{Body, Unwritten, list_bytes};
 
 /// Reads that a session sent between two writes, while the first was not answered yet. They travel
 /// with the second: before that is applied they are answered, and show the one and not the other.
 #[derive(Clone, Debug)]
 pub struct Reads {
-    /// The session.
-    pub session: SessionId,
     /// The identities they are made under.
     pub auth: AuthIds,
     /// Those that ACLs are asked for instead, with `skipACL`.
@@ -58,7 +54,6 @@ impl Reads {
     /// Answers them from a tree. Those that concern more than the tree are left to their shard.
     pub(crate) fn answer(&self, tree: &DataTree) -> Vec<Answers> {
         let asker = Asker {
-            session: self.session,
             ids: self.granted.as_ref().unwrap_or(&self.auth),
             proved: &self.auth,
             answer_bytes_max: self.answer_bytes_max,
@@ -101,10 +96,14 @@ fn asks_for_watch(frame: &[u8]) -> bool {
     })
 }
 
+/// Whether a read stands for thousands, and is answered in pieces.
+pub(crate) const fn is_long(op: OpCode) -> bool {
+    matches!(op, OpCode::MultiRead | OpCode::GetEphemerals)
+}
+
 /// Who reads.
 #[derive(Clone, Copy)]
 pub(crate) struct Asker<'a> {
-    pub(crate) session: SessionId,
     /// What ACLs are asked for.
     pub(crate) ids: &'a [OwnedId],
     /// What `whoAmI` shows.
@@ -123,8 +122,6 @@ pub(crate) struct Read<'a> {
     pub(crate) is_refused: bool,
     /// Whether it was refused because there is no room for its watch.
     pub(crate) is_watch_refused: bool,
-    /// Entries of ACLs, and identities, that a `multiRead` has gone through.
-    pub(crate) entries: usize,
 }
 
 impl Asker<'_> {
@@ -140,7 +137,7 @@ impl Asker<'_> {
         self.read(tree, header, &mut reader, tree.last_zxid(), output)
     }
 
-    /// Answers a request, under `zxid`, when it asks for something of the tree; `reader` stands
+    /// Answers a request, under `zxid`, when it asks for one thing of the tree; `reader` stands
     /// behind its header.
     pub(crate) fn read<'a>(
         &self,
@@ -151,6 +148,9 @@ impl Asker<'_> {
         output: &mut Unwritten,
     ) -> Option<Read<'a>> {
         let op = OpCode::from_code(header.op).filter(|op| op.kind() == OpKind::Read)?;
+        if is_long(op) {
+            return None;
+        }
         // A ping is answered with the xid of pings, whatever it had.
         let xid = if op == OpCode::Ping { xid::PING } else { header.xid };
         let mut read = Read::default();
@@ -160,7 +160,6 @@ impl Asker<'_> {
         });
         read.is_refused = room.was_exceeded;
         read.is_watch_refused = room.is_without_watch;
-        read.entries = room.entries;
         Some(read)
     }
 
@@ -212,17 +211,6 @@ impl Asker<'_> {
                 stat.encode(body.out);
             }
             OpCode::Ping => {}
-            OpCode::MultiRead => self.multi_read(tree, reader, room, body)?,
-            OpCode::GetEphemerals => {
-                let request: PathRequest<'a> = record(reader)?;
-                // A null prefix is a blank one.
-                let items: Vec<_> =
-                    tree.get_ephemerals(self.session.0, request.path.or_empty()).collect();
-                let bytes = items.iter().map(|path| 4 + path.len()).sum();
-                room.take(bytes)?;
-                body.out.reserve(FRAME_BYTES + bytes);
-                ListResponse { items }.encode(body.out);
-            }
             OpCode::GetAllChildrenNumber => {
                 let request: PathRequest<'a> = record(reader)?;
                 let count = tree.get_all_children_number(path_of(&request.path)?, self.ids)?;
@@ -247,61 +235,7 @@ impl Asker<'_> {
         room.is_without_watch = true;
         Err(ErrorCode::QuotaExceeded)
     }
-
-    fn multi_read(
-        &self,
-        tree: &DataTree,
-        reader: &mut Reader<'_>,
-        room: &mut Room,
-        body: &mut Body<'_>,
-    ) -> Result<(), ErrorCode> {
-        let request: MultiRequest<'_> = record(reader)?;
-        let (start, mut effort) = (body.out.len(), EFFORT_MAX);
-        room.bytes = room.bytes.min(VALUES_BYTES_MAX);
-        for op in &request.ops {
-            if body.out.len() - start > COPIED_BYTES_MAX {
-                room.was_exceeded = true;
-                return Err(ErrorCode::MarshallingError);
-            }
-            let (path, bytes_of): (_, fn(&Znode) -> usize) = match op {
-                MultiOp::GetData(request) => (&request.path, data_bytes),
-                MultiOp::GetChildren(request) => (&request.path, children_bytes),
-                _ => return Err(ErrorCode::MarshallingError),
-            };
-            let node = tree.get_data_within(&mut effort, path_of(path)?, self.ids);
-            room.entries = EFFORT_MAX - effort;
-            let node = match node {
-                Ok(node) => node,
-                Err(code @ ErrorCode::MarshallingError) => {
-                    room.was_exceeded = true;
-                    return Err(code);
-                }
-                Err(code) => {
-                    MultiResult::Error(code.code()).encode(body.out);
-                    continue;
-                }
-            };
-            room.take(bytes_of(node))?;
-            MultiHeader { op: op.op().code(), done: false, err: 0 }.encode(body.out);
-            if op.op() == OpCode::GetData {
-                body.data(node);
-                node.stat().encode(body.out);
-            } else {
-                body.names(node);
-            }
-        }
-        MultiResponse { results: Vec::new() }.encode(body.out);
-        Ok(())
-    }
 }
-
-/// Bytes of a `multiRead`'s answer: as long as it waits, its values are kept as they were, whatever
-/// is written over them. Clients of Java take a megabyte unless they are told otherwise.
-const VALUES_BYTES_MAX: usize = 16 << 20;
-
-/// Bytes of a `multiRead`'s answer that are copied from short values: its request may name thirty
-/// times as many as it has itself. Clients of Java take a megabyte unless they are told otherwise.
-const COPIED_BYTES_MAX: usize = 8 << 20;
 
 /// How much an answer may still have. What does not fit is refused before a byte of it is written.
 #[derive(Default)]
@@ -310,8 +244,6 @@ struct Room {
     was_exceeded: bool,
     /// There was none for a watch.
     is_without_watch: bool,
-    /// See [`Read::entries`].
-    entries: usize,
 }
 
 impl Room {
@@ -330,7 +262,7 @@ impl Room {
 }
 
 /// The path of a read. Java takes a null one for a request that cannot be read.
-fn path_of<'a>(path: &'a Text<'_>) -> Result<&'a str, ErrorCode> {
+pub(crate) fn path_of<'a>(path: &'a Text<'_>) -> Result<&'a str, ErrorCode> {
     path.as_str().ok_or(ErrorCode::MarshallingError)
 }
 
@@ -343,11 +275,11 @@ pub(crate) fn record<'a, T: Decode<'a>>(reader: &mut Reader<'a>) -> Result<T, Er
 /// Bytes around a value or a list of names in an answer: headers, lengths and Stat.
 const FRAME_BYTES: usize = 128;
 
-fn data_bytes(node: &Znode) -> usize {
+pub(crate) fn data_bytes(node: &Znode) -> usize {
     FRAME_BYTES + node.data().map_or(0, <[u8]>::len)
 }
 
-fn children_bytes(node: &Znode) -> usize {
+pub(crate) fn children_bytes(node: &Znode) -> usize {
     FRAME_BYTES + list_bytes(node)
 }
 

@@ -6,6 +6,8 @@
 //! - hand it all that the core said ([`Shard::on_core`]) before it lets it answer reads from a
 //!   newer tree;
 //! - give it further turns for that while it [`wants_to_go_on`](Shard::wants_to_go_on);
+//! - and for long answers while it [`is_making`](Shard::is_making) one;
+//! - drop what [`Shard::take_litter`] gives, where that holds nobody up;
 //! - pass [`Shard::take_for_core`] on after each call, and write out the output of
 //!   [`Shard::take_woken`] connections.
 
@@ -17,13 +19,21 @@ mod pending;
 
 mod spell;
 
+mod tickets;
+
 mod connection;
+
+mod long_line;
 
 mod books;
 
 mod unread;
 
 mod watching;
+
+mod long_frames;
+
+mod long_reads;
 
 mod replies;
 
@@ -45,13 +55,16 @@ use self::connection::{Connection, State, watcher};
 use self::figures::{PIECE, PIECE_EFFORT, REQUEST_HEADER_BYTES};
 use self::pending::{Answerer, Pending};
 use self::rearming::takes_turns;
+use self::tickets::Ticket;
 use crate::io::{Input, ShardOutput};
+use crate::litter::Litter;
 use crate::reads::Reads;
 use crate::request::{ConnectionId, Request, SessionId, ShardId};
 
 pub use self::figures::{
     ConnectionCounters, Counters, Fault, Limits, Load, Micros, Received, Standing,
 };
+pub use self::pending::stands_for_many;
 
 /// The client side of a server.
 #[derive(Debug)]
@@ -90,6 +103,10 @@ impl Shard {
             return;
         };
         self.books.abandon(&mut gone);
+        self.books.return_ticket(&mut gone);
+        self.hand_out_tickets();
+        self.books.long_line.leave(connection);
+        gone.output.discard(&mut self.books.litter);
         self.books.watches.remove_watcher(watcher(connection));
         if let Some(session) = gone.session
             && self.sessions.get(&session) == Some(&connection)
@@ -122,7 +139,9 @@ impl Shard {
             books.advance(tree, it);
             books.close_if_leaving(it);
         }
-        books.frames(tree, it, input)
+        let received = books.frames(tree, it, input);
+        self.hand_out_tickets();
+        received
     }
 
     /// Whether [`receive`](Self::receive) would have anything to do with the tree.
@@ -153,8 +172,11 @@ impl Shard {
         let Some(it) = self.connections.get_mut(&connection) else {
             return Ok(Standing::GONE);
         };
-        it.give_out(write)?;
-        Ok(it.standing(&self.books.limits, self.books.load))
+        it.give_out(&mut self.books.litter, write)?;
+        self.books.return_used_ticket(it);
+        let standing = it.standing(&self.books.limits, self.books.load);
+        self.hand_out_tickets();
+        Ok(standing)
     }
 
     /// How a connection stands.
@@ -178,7 +200,7 @@ impl Shard {
         self.standing(connection).is_closing
     }
 
-    /// Connections that got output, or are to be closed, by something else than their own
+    /// Connections that got output, are to be closed or may go on, by something else than their own
     /// `receive`.
     pub fn take_woken(&mut self) -> Vec<ConnectionId> {
         let woken = std::mem::take(&mut self.books.woken);
@@ -198,6 +220,12 @@ impl Shard {
         // The next batch has room for as many: most are alike.
         let next = Vec::with_capacity(self.books.for_core.len());
         std::mem::replace(&mut self.books.for_core, next)
+    }
+
+    /// What is to be freed, when that is worth it.
+    #[inline]
+    pub fn take_litter(&mut self) -> Option<Litter> {
+        self.books.litter.take()
     }
 
     /// The sessions heard since the last call. The caller asks a few times per tick.
@@ -276,13 +304,24 @@ impl Books {
                 self.counters.held_back += u64::from(!input.is_empty());
                 return Ok(Received::Held);
             }
-            let Some(frame) = jute::frame::take(input, self.limits.frame_bytes_max)? else {
+            let Some(bytes) = jute::frame::length(input, self.limits.frame_bytes_max)? else {
+                return Ok(Received::All);
+            };
+            let is_long = bytes.min(input.len()) > self.limits.short_frame_bytes;
+            if is_long && !self.admit(it, bytes, input.len())? {
+                self.counters.held_back += 1;
+                return Ok(Received::Held);
+            }
+            let Some(frame) = jute::frame::take(input, bytes)? else {
                 return Ok(Received::All);
             };
             self.counters.received += 1;
             it.received += 1;
             taken.add(frame.len());
             self.frame(tree, it, frame)?;
+            if is_long && it.state != State::Closing {
+                it.ticket = Ticket::Used { requests: it.pending.load().requests, deaf_looks: 0 };
+            }
         }
         Ok(Received::Some)
     }
@@ -294,15 +333,14 @@ impl Books {
             _ => return Ok(()),
         };
         self.touch(it);
-        let mut reader = Reader::new(&frame);
-        let header = RequestHeader::decode(&mut reader)?;
+        let header = RequestHeader::decode(&mut Reader::new(&frame))?;
         match OpCode::from_code(header.op) {
             Some(OpCode::Auth) => return self.authenticate(it, header.xid, &frame),
             Some(OpCode::Sasl) => return self.decline_sasl(it, header.xid, &frame),
             Some(op) if matches!(op.kind(), OpKind::Write | OpKind::Sync) => {
                 let (bytes, mut body) = (frame.len(), frame);
                 body.advance(REQUEST_HEADER_BYTES);
-                let reads = if op == OpCode::Sync { None } else { self.reads_before(it, session) };
+                let reads = if op == OpCode::Sync { None } else { self.reads_before(it) };
                 let (xid, auth) = (header.xid, it.auth.clone());
                 let waiting = Pending::Write {
                     xid,
@@ -321,7 +359,7 @@ impl Books {
                 self.for_core.push(Input::Request { client: self.client(it), request, reads });
             }
             _ if it.pending.is_empty() && takes_turns(&frame).is_none() => {
-                self.read(tree, it, header, &mut reader, tree.last_zxid());
+                self.read(tree, it, &frame, header, tree.last_zxid());
             }
             _ => {
                 let bytes = frame.len();
@@ -332,14 +370,14 @@ impl Books {
     }
 
     /// The reads that a write takes along.
-    fn reads_before(&self, it: &mut Connection, session: SessionId) -> Option<Box<Reads>> {
+    fn reads_before(&self, it: &mut Connection) -> Option<Box<Reads>> {
         let (frames, breaks) = it.pending.send_reads();
         if frames.is_empty() {
             return None;
         }
         let (auth, answer_bytes_max) = (it.auth.clone(), self.limits.answer_bytes_max());
         let granted = it.granted.clone();
-        Some(Box::new(Reads { session, auth, granted, answer_bytes_max, frames, breaks }))
+        Some(Box::new(Reads { auth, granted, answer_bytes_max, frames, breaks }))
     }
 
     fn touch(&mut self, it: &mut Connection) {

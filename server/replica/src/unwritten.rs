@@ -15,6 +15,8 @@ use jute::response::ReplyHeader;
 use jute::{Encode, ErrorCode};
 use tree::{DataTree, NameList, Znode};
 
+use crate::litter::Litter;
+
 /// Bytes from which on something is long: less is copied faster than it is remembered.
 const LONG_BYTES: usize = 16 * 1024;
 
@@ -28,7 +30,11 @@ const PIECE_BYTES: usize = 64 * 1024;
 /// Room that an idle connection keeps. What was longer once gives its memory back.
 const KEPT_BYTES: usize = 2 * PIECE_BYTES;
 
-/// The same of parts.
+/// Bytes behind which nothing is added: a buffer that grows is copied, to memory that the system
+/// may take milliseconds for each megabyte to give.
+const FULL_BYTES: usize = 4 * PIECE_BYTES;
+
+/// [`KEPT_BYTES`] for parts.
 const KEPT_PARTS: usize = 64;
 
 /// Room that is made at a time for events that pile up, and the most that one takes of it.
@@ -71,6 +77,8 @@ impl Long {
 enum Part {
     Bytes(BytesMut),
     Long(Long),
+    /// The place of an answer that is being made. What comes behind it waits.
+    Gap,
 }
 
 /// See the module. Nearly always nothing but bytes.
@@ -100,7 +108,16 @@ impl Body<'_> {
     #[inline(always)]
     pub(crate) fn data(&mut self, node: &Znode) {
         let has_many = self.out.len() >= MANY_BYTES;
-        let long_bytes = if has_many { LONG_AMONG_MANY_BYTES } else { LONG_BYTES };
+        self.data_long_from(if has_many { LONG_AMONG_MANY_BYTES } else { LONG_BYTES }, node);
+    }
+
+    /// The same for one of the many that an answer has.
+    pub(crate) fn data_among_many(&mut self, node: &Znode) {
+        self.data_long_from(LONG_AMONG_MANY_BYTES, node);
+    }
+
+    #[inline(always)]
+    fn data_long_from(&mut self, long_bytes: usize, node: &Znode) {
         match node.shared_data() {
             Some(data) if data.len() >= long_bytes => {
                 encode_length(data.len(), self.out);
@@ -136,6 +153,10 @@ impl Body<'_> {
     }
 }
 
+fn left_of(longs: &[(usize, Long)]) -> usize {
+    longs.iter().map(|(_, long)| long.left()).sum()
+}
+
 /// Bytes of the names of a znode's children in a list.
 pub(crate) fn list_bytes(node: &Znode) -> usize {
     node.name_bytes() + 4 * node.children().len()
@@ -166,6 +187,7 @@ impl Unwritten {
         let mut later_lists = BTreeMap::new();
         let kept = self.rest.iter().rev().map(|part| match part {
             Part::Bytes(bytes) => bytes.capacity(),
+            Part::Gap => 0,
             Part::Long(Long::Data { data, .. }) => {
                 (data.len() / Arc::strong_count(data)).max(LONG_AMONG_MANY_BYTES)
             }
@@ -175,7 +197,7 @@ impl Unwritten {
                     Some(later) => names.kept_bytes_besides(later),
                     None => names.kept_bytes(tree.get(parent)),
                 };
-                kept.max(LONG_AMONG_MANY_BYTES + parent.len())
+                kept.max(LONG_BYTES + parent.len())
             }
         });
         let room = self.most_room.max(self.bytes.capacity());
@@ -189,15 +211,31 @@ impl Unwritten {
         self.len() == 0
     }
 
-    /// Offers `write` piece after piece, until all is taken or it takes nothing. It says how many
-    /// bytes it has taken.
+    /// Whether there is something that can be taken now.
+    pub(crate) fn is_ready(&self) -> bool {
+        !self.bytes.is_empty() || (!self.is_empty() && !matches!(self.rest[0], Part::Gap))
+    }
+
+    /// Gives up all of it.
+    pub(crate) fn discard(self, litter: &mut Litter) {
+        if !self.rest.is_empty() {
+            litter.add(self);
+        }
+    }
+
+    /// Offers `write` piece after piece, until all that is ready is taken or it takes nothing. It
+    /// says how many bytes it has taken.
     #[inline]
     pub(crate) fn give_out<E>(
         &mut self,
+        litter: &mut Litter,
         mut write: impl FnMut(&[u8]) -> Result<usize, E>,
     ) -> Result<(), E> {
         while !self.is_empty() {
-            self.make_piece();
+            self.make_piece(litter);
+            if self.bytes.is_empty() {
+                break;
+            }
             self.most_room = self.most_room.max(self.bytes.capacity());
             let taken = write(&self.bytes)?;
             if taken == 0 {
@@ -214,7 +252,7 @@ impl Unwritten {
         Ok(())
     }
 
-    fn make_piece(&mut self) {
+    fn make_piece(&mut self, litter: &mut Litter) {
         while self.bytes.len() < PIECE_BYTES
             && let Some(part) = self.rest.front_mut()
         {
@@ -235,9 +273,11 @@ impl Unwritten {
                     self.long_len -= before - long.left();
                     long.left() == 0
                 }
+                Part::Gap => return,
             };
-            if is_done {
-                self.rest.pop_front();
+            if is_done && let Some(Part::Long(Long::Names { names, .. })) = self.rest.pop_front() {
+                let bytes = names.bytes();
+                litter.add_small(names, bytes);
             }
         }
     }
@@ -248,37 +288,66 @@ impl Unwritten {
         let last = match self.rest.back() {
             None => &self.bytes,
             Some(Part::Bytes(bytes)) => bytes,
-            Some(Part::Long(_)) => return,
+            Some(Part::Long(_) | Part::Gap) => return,
         };
         if last.len() + EVENT_BYTES_MAX > CHUNK_BYTES {
             self.rest.push_back(Part::Bytes(BytesMut::with_capacity(CHUNK_BYTES)));
         }
     }
 
+    /// Where more bytes go, and whether that is among the rest.
+    #[inline(always)]
+    fn end(&mut self, more: usize) -> (&mut BytesMut, bool) {
+        let has_room = |bytes: &BytesMut| bytes.is_empty() || bytes.len() + more < FULL_BYTES;
+        match self.rest.back() {
+            None if has_room(&self.bytes) => return (&mut self.bytes, false),
+            Some(Part::Bytes(bytes)) if has_room(bytes) => {}
+            _ => self.rest.push_back(Part::Bytes(BytesMut::new())),
+        }
+        match self.rest.back_mut() {
+            Some(Part::Bytes(bytes)) => (bytes, true),
+            _ => unreachable!("bytes come last"),
+        }
+    }
+
     /// Adds a frame whose body is whatever `write` makes.
     #[inline(always)]
     pub(crate) fn frame(&mut self, write: impl FnOnce(&mut Body<'_>)) {
-        if matches!(self.rest.back(), Some(Part::Long(_))) {
-            self.rest.push_back(Part::Bytes(BytesMut::new()));
+        self.add(|body| {
+            let start = body.out.len();
+            jute::frame::write(body.out, |out| write(&mut Body { out, longs: body.longs }));
+            if body.longs.is_empty() {
+                return;
+            }
+            // What was left out belongs to the frame, too.
+            let mut length = BytesMut::with_capacity(4);
+            encode_length(body.out.len() - start - 4 + left_of(body.longs), &mut length);
+            body.out[start..start + 4].copy_from_slice(&length);
+        });
+    }
+
+    /// Adds whatever `write` makes.
+    #[inline(always)]
+    pub(crate) fn add(&mut self, write: impl FnOnce(&mut Body<'_>)) {
+        let (out, is_rest) = self.end(0);
+        let (start, mut longs) = (out.len(), Vec::new());
+        write(&mut Body { out, longs: &mut longs });
+        let made = out.len() - start;
+        if is_rest {
+            self.rest_len += made;
         }
+        if !longs.is_empty() {
+            self.insert(longs);
+        }
+    }
+
+    /// Puts what was left out of the last bytes at its places.
+    fn insert(&mut self, longs: Vec<(usize, Long)>) {
         let (out, is_rest) = match self.rest.back_mut() {
             Some(Part::Bytes(bytes)) => (bytes, true),
             _ => (&mut self.bytes, false),
         };
-        let start = out.len();
-        let mut longs = Vec::new();
-        jute::frame::write(out, |out| write(&mut Body { out, longs: &mut longs }));
-        if is_rest {
-            self.rest_len += out.len() - start;
-        }
-        if longs.is_empty() {
-            return;
-        }
-        // What was left out belongs to the frame, too.
-        let left = longs.iter().map(|(_, long)| long.left()).sum::<usize>();
-        let mut length = BytesMut::with_capacity(4);
-        encode_length(out.len() - start - 4 + left, &mut length);
-        out[start..start + 4].copy_from_slice(&length);
+        let left = left_of(&longs);
         let mut parts = VecDeque::with_capacity(2 * longs.len());
         for (at, long) in longs.into_iter().rev() {
             // A copy: a few bytes that were split off would keep all the memory.
@@ -307,11 +376,7 @@ impl Unwritten {
             let start = body.out.len();
             ReplyHeader { xid, zxid, err: 0 }.encode(body.out);
             if let Err(code) = write(body) {
-                let was_long = body.out.len() - start > KEPT_BYTES;
                 body.out.truncate(start);
-                if was_long {
-                    *body.out = BytesMut::from(&body.out[..]);
-                }
                 body.longs.clear();
                 ReplyHeader { xid, zxid, err: code.code() }.encode(body.out);
             }
@@ -322,20 +387,26 @@ impl Unwritten {
     pub(crate) fn append(&mut self, other: Self) {
         let Self { bytes, mut rest, rest_len, long_len, .. } = other;
         self.long_len += long_len;
-        match self.rest.back_mut() {
-            None => self.bytes.extend_from_slice(&bytes),
-            Some(Part::Bytes(last)) => {
-                last.extend_from_slice(&bytes);
-                self.rest_len += bytes.len();
-            }
-            Some(Part::Long(_)) => {
-                self.rest_len += bytes.len();
-                self.rest.push_back(Part::Bytes(bytes));
-            }
-        }
+        let (out, is_rest) = self.end(bytes.len());
+        out.extend_from_slice(&bytes);
+        self.rest_len += usize::from(is_rest) * bytes.len();
         if !rest.is_empty() {
             self.rest.append(&mut rest);
             self.rest_len += rest_len;
         }
+    }
+
+    /// Leaves a place for an answer that comes later.
+    pub(crate) fn add_gap(&mut self) {
+        self.rest.push_back(Part::Gap);
+    }
+
+    /// Puts what `add` adds in that place.
+    pub(crate) fn fill_gap(&mut self, add: impl FnOnce(&mut Self)) {
+        let gap = self.rest.iter().rposition(|part| matches!(part, Part::Gap));
+        let mut behind = self.rest.split_off(gap.expect("a gap was left"));
+        behind.pop_front();
+        add(self);
+        self.rest.append(&mut behind);
     }
 }

@@ -53,6 +53,9 @@ fn ask(shard: &mut Shard, tree: &DataTree, xid: i32, op: OpCode, body: &impl Enc
     let mut bytes = BytesMut::new();
     frames::ask(xid, op, body, &mut bytes);
     receive(shard, tree, bytes);
+    while shard.is_making() {
+        shard.make_piece(tree);
+    }
 }
 
 fn set(shard: &mut Shard, tree: &DataTree, xid: i32) {

@@ -12,7 +12,7 @@ use std::net::IpAddr;
 
 use bytes::BytesMut;
 use replica::shard::{ConnectionCounters, Counters, Fault, Limits, Micros, Received, Standing};
-use replica::{ConnectionId, Input, Shard, ShardId, ShardOutput};
+use replica::{ConnectionId, Input, Litter, Shard, ShardId, ShardOutput};
 use tree::acl::Superuser;
 use tree::{DataTree, SharedTree};
 
@@ -27,8 +27,9 @@ pub fn report_every_ms(tick_ms: u64) -> u64 {
 
 /// See the module.
 ///
-/// After each call that takes something in, the caller passes [`ShardDriver::take_for_core`] on and
-/// gives the connections of [`ShardDriver::take_woken`] a turn of their [`Stream`](crate::Stream).
+/// After each call that takes something in, the caller passes [`ShardDriver::take_for_core`] on;
+/// then, and after one that gives something out, it gives the connections of
+/// [`ShardDriver::take_woken`] a turn of their [`Stream`](crate::Stream).
 #[derive(Debug)]
 pub struct ShardDriver {
     shard: Shard,
@@ -109,17 +110,32 @@ impl ShardDriver {
         });
     }
 
-    /// Whether the core waits for [`go_on`](Self::go_on), which the caller does when others have
-    /// had their turn. To be asked after what the core said, after a connection's turn or end,
-    /// and after [`take_touched`](Self::take_touched).
+    /// Whether the core, or a long answer, waits for [`go_on`](Self::go_on), which the caller does
+    /// when others have had their turn. To be asked after what the core said, after a connection's
+    /// turn or end, and after [`take_touched`](Self::take_touched).
     #[must_use]
     pub fn wants_to_go_on(&self) -> bool {
-        self.shard.wants_to_go_on() || self.hold.has_served_all()
+        self.shard.wants_to_go_on() || self.shard.is_making() || self.hold.has_served_all()
     }
 
-    /// Another turn for what is left of the core's word.
+    /// Another turn for what is left of the core's word, and of a long answer.
     pub fn go_on(&mut self, now: Micros) {
-        self.hear(now, |shard, tree| shard.go_on(now, tree));
+        self.hear(now, |shard, tree| {
+            shard.go_on(now, tree);
+            shard.make_piece(tree);
+        });
+    }
+
+    /// See [`Shard::is_making`]. How many pieces fit into a turn is for whoever has a clock.
+    #[must_use]
+    pub fn is_making(&self) -> bool {
+        self.shard.is_making()
+    }
+
+    /// See [`Shard::take_litter`]. To be asked with [`wants_to_go_on`](Self::wants_to_go_on).
+    #[inline]
+    pub fn take_litter(&mut self) -> Option<Litter> {
+        self.shard.take_litter()
     }
 
     fn hear(&mut self, now: Micros, hear: impl FnOnce(&mut Shard, &DataTree)) {
@@ -198,6 +214,7 @@ impl ShardDriver {
         self.hold.release();
         let tree = self.tree.read();
         self.shard.close_greediest(&tree);
+        self.shard.look_at_long_frames(&tree);
         // Only for as long as the tree is the cause: behind a stuck disk, dead clients would keep
         // their locks for ever.
         if !self.shard.may_read(&tree) {

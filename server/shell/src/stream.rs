@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use jute::request::RequestHeader;
 use jute::{Decode as _, OpCode, Reader};
 use replica::ConnectionId;
-use replica::shard::{Fault, Load, Micros, Received, Standing};
+use replica::shard::{Fault, Load, Micros, Received, Standing, stands_for_many};
 
 use crate::shard_driver::ShardDriver;
 
@@ -81,7 +81,7 @@ impl Stream {
             };
             let header = RequestHeader::decode(&mut Reader::new(frame));
             let op = header.ok().and_then(|header| OpCode::from_code(header.op));
-            if matches!(op, Some(OpCode::MultiRead | OpCode::GetEphemerals | OpCode::GetAcl)) {
+            if op.is_some_and(stands_for_many) {
                 return false;
             }
             input = &input[4 + frame.len()..];
@@ -105,8 +105,8 @@ impl Stream {
         self.most_input = self.most_input.max(self.input.len());
         self.received = driver.receive(now, self.connection, &mut self.input)?;
         // What is split off a buffer leaves all of its memory with the rest.
-        if self.most_input > KEPT_BYTES && self.input.is_empty() {
-            (self.input, self.most_input) = (BytesMut::new(), 0);
+        if self.most_input > KEPT_BYTES && self.input.len() <= KEPT_BYTES {
+            (self.input, self.most_input) = (BytesMut::from(&self.input[..]), 0);
         }
         Ok(())
     }

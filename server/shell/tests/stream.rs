@@ -250,6 +250,17 @@ fn who_reads_all_but_the_last_bytes_keeps_all() {
     assert_eq!(world.unread_bytes(), 0);
 }
 
+#[test]
+fn a_byte_behind_a_long_request_does_not_keep_its_memory() {
+    let mut world = World::new(Limits::default(), 0);
+    world.stream.input.reserve(1 << 20);
+    let path = "/".repeat(500_000);
+    world.ask(1, OpCode::Exists, &ReadRequest { path: (&path).into(), watch: false });
+    world.stream.input.extend_from_slice(&[0]);
+    assert_eq!(world.go_on(usize::MAX), Next::Input);
+    assert_eq!((world.stream.input.len(), world.stream.input.capacity()), (1, 1));
+}
+
 /// Thousands of honest watchers have that room, and an event in it, at the same moment.
 #[test]
 fn the_room_that_an_idle_connection_keeps_is_not_held_against_it() {
@@ -257,15 +268,6 @@ fn the_room_that_an_idle_connection_keeps_is_not_held_against_it() {
     world.get(1);
     assert_eq!(world.go_on(usize::MAX), Next::Input);
     world.ask(2, OpCode::Exists, &ReadRequest { path: "/".into(), watch: false });
-    assert_eq!(world.turn(0), Next::Room);
-    assert!(world.unread_bytes() < 1000);
-}
-
-#[test]
-fn an_answer_that_is_refused_half_way_leaves_no_memory_behind() {
-    let mut world = World::new(Limits::default(), 900);
-    let read = MultiOp::GetData(ReadRequest { path: "/".into(), watch: false });
-    world.ask(1, OpCode::MultiRead, &MultiRequest { ops: vec![read; 10_000] });
     assert_eq!(world.turn(0), Next::Room);
     assert!(world.unread_bytes() < 1000);
 }
@@ -354,10 +356,26 @@ fn a_read_that_has_gone_through_long_acls_ends_its_piece() {
     let mut world = World::new(Limits::default(), 0);
     world.create("/a", vec![Acl::OPEN; 3000], 1);
     let read = MultiOp::GetChildren(ReadRequest { path: "/a".into(), watch: false });
-    let reads = MultiRequest { ops: vec![read; 300] };
+    let reads = MultiRequest { ops: vec![read; 40] };
     (1..=5).for_each(|xid| world.ask(xid, OpCode::MultiRead, &reads));
     assert_eq!(world.turn(usize::MAX), Next::Turn);
     assert_eq!(world.told(), [1]);
+}
+
+#[test]
+fn a_long_answer_is_made_in_the_turns_of_the_shard_and_not_of_its_client() {
+    let mut world = World::new(Limits::default(), 900);
+    let read = MultiOp::GetData(ReadRequest { path: "/".into(), watch: false });
+    world.ask(1, OpCode::MultiRead, &MultiRequest { ops: vec![read; 1000] });
+    world.get(2);
+    assert_eq!(world.go_on(usize::MAX), Next::Word);
+    drop(world.driver.take_woken());
+    while world.driver.wants_to_go_on() {
+        world.driver.go_on(NOW);
+    }
+    assert_eq!(world.driver.take_woken(), [world.client.connection]);
+    assert_eq!(world.go_on(usize::MAX), Next::Input);
+    assert_eq!(world.told(), [1, 2]);
 }
 
 #[test]
@@ -383,7 +401,7 @@ fn what_unread_lists_of_one_parent_share_counts_once() {
         world.ask(at, OpCode::GetChildren, &ReadRequest { path: "/".into(), watch: false });
         world.stream.take_in(NOW, &mut world.driver).unwrap();
     }
-    assert!(world.unread_bytes() < 200_000);
+    assert!(world.unread_bytes() < 1_700_000, "the least that a list counts for, a hundred times");
 }
 
 /// To look at all that is unread may take as long as a thousand reads.

@@ -74,7 +74,7 @@ pub(crate) enum Run {
     Groups,
     OrderOfLink,
     Pieces,
-    WatchersInTurns,
+    ShardInTurns,
     CostlyWatchers,
 }
 
@@ -86,7 +86,7 @@ const RUNS: &[(Run, &str)] = &[
     (Run::Groups, "with one to groups and weights"),
     (Run::OrderOfLink, "with a learner that is served as Java's are"),
     (Run::Pieces, "with a transaction that is applied in pieces"),
-    (Run::WatchersInTurns, "with watchers that are told in turns"),
+    (Run::ShardInTurns, "with watchers that are told, or an answer that is made, in turns"),
     (Run::CostlyWatchers, "with one that is closed because others wait for it"),
 ];
 

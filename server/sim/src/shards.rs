@@ -66,6 +66,7 @@ impl Shards {
         let piece_us = random.pick(&[(0, 50), (0, 500), (50, 2 * MS)]);
         limits.turn_effort = random.pick(&[1, 1, 3, limits.turn_effort]);
         limits.spell_effort = random.pick(&[1, 4, limits.spell_effort, limits.spell_effort]);
+        limits.short_frame_bytes = random.pick(&[48, 100, limits.short_frame_bytes]);
         Self {
             count,
             delay_us,

@@ -24,6 +24,7 @@ use crate::line::Cost;
 use crate::liveness::Task;
 use crate::rounds;
 use crate::status::{ClientLine, Timing};
+use crate::sweeper;
 
 /// Numbers of one shard for status pages on another thread.
 #[derive(Debug, Default)]
@@ -58,6 +59,8 @@ pub struct ShardCounters {
     pub unread_answers_closed: AtomicU64,
     /// Connections closed because others had waited too long for their watches.
     pub costly_watchers_closed: AtomicU64,
+    /// Connections closed because others had waited too long for their long frames.
+    pub long_frames_closed: AtomicU64,
     /// Watches that were not set because there were too many.
     pub watches_refused: AtomicU64,
     /// Connections closed because they were silent for too long.
@@ -91,7 +94,7 @@ struct Inner<C> {
     sockets: RefCell<BTreeMap<ConnectionId, Socket>>,
     counters: Arc<ShardCounters>,
     started: Instant,
-    /// Told when a turn has left some of the core's word unheard.
+    /// Told when a turn has left some of the core's word unheard, or of an answer unmade.
     unfinished: Notify,
 }
 
@@ -170,7 +173,9 @@ impl<C: CoreSink> ShardLoop<C> {
     ) -> Result<(Next, Standing), E> {
         let mut driver = self.0.driver.borrow_mut();
         let given = stream.give_out(&mut driver, write);
-        self.go_on_later(&driver);
+        self.go_on_later(&mut driver);
+        drop(driver);
+        self.wake();
         given
     }
 
@@ -188,15 +193,23 @@ impl<C: CoreSink> ShardLoop<C> {
 
     /// The connection's socket is gone. Many watches go in turns.
     pub async fn closed(&self, connection: ConnectionId) {
-        while self.0.driver.borrow_mut().unwatch_some(connection) {
-            self.go_on_later(&self.0.driver.borrow());
-            rounds::spend(TURN);
+        // Thousands may go at once, each with less than a turn's worth.
+        rounds::clients_turn(|| Cost::Low).await;
+        while self.unwatch_some(connection) {
             rounds::clients_turn(|| Cost::High).await;
         }
         self.0.sockets.borrow_mut().remove(&connection);
         self.0.driver.borrow_mut().closed(connection);
-        self.go_on_later(&self.0.driver.borrow());
+        self.go_on_later(&mut self.0.driver.borrow_mut());
         self.settle();
+    }
+
+    fn unwatch_some(&self, connection: ConnectionId) -> bool {
+        let (since, mut driver) = (self.now(), self.0.driver.borrow_mut());
+        let has_more = driver.unwatch_some(connection);
+        self.go_on_later(&mut driver);
+        rounds::spend(self.since(since));
+        has_more
     }
 
     /// Takes what the core says, on the shard's thread; leaves `outputs` empty. What the shard says
@@ -205,19 +218,31 @@ impl<C: CoreSink> ShardLoop<C> {
         self.hear_by(|driver| driver.on_core(self.now(), outputs.drain(..)), inputs);
     }
 
-    /// Gives what the core has said a turn in each round, while watchers take longer than one.
-    /// Never ends.
+    /// Gives what the core has said a turn in each round, while watchers take longer than one, and
+    /// a long answer, too. Never ends.
     pub async fn keep_going(self) {
         loop {
             self.0.unfinished.notified().await;
             tokio::task::yield_now().await;
             let mut inputs = Vec::new();
-            self.hear_by(|driver| driver.go_on(self.now()), &mut inputs);
+            let since = self.now();
+            let go_on = |driver: &mut ShardDriver| {
+                driver.go_on(since);
+                // As much as all other clients have of a round.
+                while driver.is_making() && self.since(since) < rounds::CLIENTS_SHARE {
+                    driver.go_on(self.now());
+                }
+            };
+            self.hear_by(go_on, &mut inputs);
             self.send(inputs);
         }
     }
 
-    fn go_on_later(&self, driver: &ShardDriver) {
+    /// Leaves to others what the last step has left.
+    fn go_on_later(&self, driver: &mut ShardDriver) {
+        if let Some(litter) = driver.take_litter() {
+            sweeper::free(litter);
+        }
         if driver.wants_to_go_on() {
             self.0.unfinished.notify_one();
         }
@@ -227,7 +252,7 @@ impl<C: CoreSink> ShardLoop<C> {
         {
             let mut driver = self.0.driver.borrow_mut();
             hear(&mut driver);
-            self.go_on_later(&driver);
+            self.go_on_later(&mut driver);
             let mut latency = self.0.counters.latency.lock();
             for wait_us in driver.take_waits_us() {
                 latency.record(Duration::from_micros(wait_us));
@@ -256,7 +281,7 @@ impl<C: CoreSink> ShardLoop<C> {
 
     fn report_touched(&self) {
         let touched = self.0.driver.borrow_mut().take_touched();
-        self.go_on_later(&self.0.driver.borrow());
+        self.go_on_later(&mut self.0.driver.borrow_mut());
         self.send(touched.into_iter().collect());
         self.wake();
         self.count();
@@ -325,6 +350,7 @@ impl<C: CoreSink> ShardLoop<C> {
         counters.unread_events_closed.store(now.unread_events_closed, Ordering::Relaxed);
         counters.unread_answers_closed.store(now.unread_answers_closed, Ordering::Relaxed);
         counters.costly_watchers_closed.store(now.costly_watchers_closed, Ordering::Relaxed);
+        counters.long_frames_closed.store(now.long_frames_closed, Ordering::Relaxed);
         counters.watches_refused.store(now.watches_refused, Ordering::Relaxed);
         let sockets = self.0.sockets.borrow();
         let mut clients = counters.clients.lock();

@@ -32,6 +32,13 @@ pub(crate) struct AclTable {
 #[derive(Clone)]
 pub(crate) struct FrozenAcls(OrdMap<i64, Entry>);
 
+fn list_of(lists: &OrdMap<i64, Entry>, number: i64) -> &AclList {
+    if number == OPEN {
+        return &OPEN_LIST;
+    }
+    &lists.get(&number).expect("a list is kept while a znode uses it").list
+}
+
 impl AclTable {
     pub(crate) fn new(seed: u64) -> Self {
         let numbers = HashMap::with_hasher(FixedState::with_seed(seed));
@@ -40,11 +47,7 @@ impl AclTable {
 
     /// The list with this number.
     pub(crate) fn get(&self, number: i64) -> &AclList {
-        if number == OPEN {
-            return &OPEN_LIST;
-        }
-        let entry = self.lists.get(&number);
-        &entry.expect("a list is kept while a znode uses it").list
+        list_of(&self.lists, number)
     }
 
     pub(crate) fn contains(&self, number: i64) -> bool {
@@ -120,6 +123,11 @@ impl AclTable {
 }
 
 impl FrozenAcls {
+    /// The list with this number.
+    pub(crate) fn get(&self, number: i64) -> &AclList {
+        list_of(&self.0, number)
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }

@@ -4,9 +4,6 @@
 //! Between two pieces the tree shows a state that never was, and says so: see
 //! [`DataTree::is_whole`].
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
-
 use bytes::{Buf, Bytes};
 use jute::txn::{MultiMember, TxnHeader, is_bodiless};
 use jute::{Decode, DecodeError, OpCode, Reader};
@@ -14,6 +11,7 @@ use jute::{Decode, DecodeError, OpCode, Reader};
 use crate::apply::{ApplyMode, TxnResult, unapplied};
 use crate::budget::Budget;
 use crate::change::Change;
+use crate::children::Children;
 use crate::tree::DataTree;
 
 /// A transaction that follows the last one of a tree, and how far it is applied.
@@ -30,7 +28,7 @@ pub struct Applying {
 #[derive(Debug)]
 enum Kind {
     Multi { failed: Option<usize>, results: Vec<TxnResult> },
-    End { owned: BTreeSet<Arc<str>> },
+    End { owned: Children },
 }
 
 impl Applying {
@@ -54,7 +52,7 @@ impl Applying {
                 let failed = first_error(reader.clone(), count)?;
                 Kind::Multi { failed, results: Vec::with_capacity(count) }
             }
-            _ => Kind::End { owned: BTreeSet::new() },
+            _ => Kind::End { owned: Children::new() },
         };
         payload.advance(reader.offset());
         Ok(Self { header, rest: payload, count, kind })
@@ -102,7 +100,7 @@ impl Applying {
     }
 
     fn has_more(&self) -> bool {
-        self.count > 0 || matches!(&self.kind, Kind::End { owned } if !owned.is_empty())
+        self.count > 0 || matches!(&self.kind, Kind::End { owned } if owned.len() > 0)
     }
 
     /// Applies the next of the list, or behind it deletes an ephemeral znode that it does not name;

@@ -1,4 +1,4 @@
-//! The children of a znode: their full paths, in order.
+//! The children of a znode, or the ephemerals of a session: their full paths, in order.
 //!
 //! A set holds the very `Arc<str>` of each child's path, so a name costs 16 bytes and no copy.
 //! Siblings share all but their last segment, hence the order of paths is that of names.
@@ -7,7 +7,7 @@
 //! copied when it changes after a freeze: that must cost O(log n) for a parent of 10⁷ children,
 //! not 10⁷.
 
-use std::ops::Bound;
+use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 use imbl::OrdSet;
@@ -23,6 +23,12 @@ const FEW_AGAIN: usize = 24;
 pub(crate) enum Children {
     Few(Vec<Arc<str>>),
     Many(OrdSet<Arc<str>>),
+}
+
+impl Default for Children {
+    fn default() -> Self {
+        Self::new()
+    }
 }
 
 impl Children {
@@ -93,17 +99,29 @@ impl Children {
         }
     }
 
+    /// Takes out the first path.
+    pub(crate) fn pop_first(&mut self) -> Option<Arc<str>> {
+        match self {
+            Self::Few(paths) => (!paths.is_empty()).then(|| paths.remove(0)),
+            Self::Many(paths) => paths.remove_min(),
+        }
+    }
+
     /// The paths after `path`, or all.
     pub(crate) fn after(&self, path: Option<&str>) -> impl Iterator<Item = &Arc<str>> {
+        self.from(path.map_or(Bound::Unbounded, Bound::Excluded))
+    }
+
+    /// The paths from `start` on.
+    pub(crate) fn from(&self, start: Bound<&str>) -> impl Iterator<Item = &Arc<str>> {
+        let range = (start, Bound::Unbounded);
         let (few, many) = match self {
             Self::Few(paths) => {
-                let start = path.map_or(0, |path| paths.partition_point(|it| **it <= *path));
+                let is_before = |path: &Arc<str>| !RangeBounds::<str>::contains(&range, &**path);
+                let start = paths.partition_point(is_before);
                 (Some(&paths[start..]), None)
             }
-            Self::Many(paths) => {
-                let start = path.map_or(Bound::Unbounded, Bound::Excluded);
-                (None, Some(paths.range::<_, str>((start, Bound::Unbounded))))
-            }
+            Self::Many(paths) => (None, Some(paths.range::<_, str>(range))),
         };
         few.into_iter().flatten().chain(many.into_iter().flatten())
     }

@@ -53,6 +53,7 @@ pub use change::{Change, ChangeKind};
 pub use digest::VERSION as DIGEST_VERSION;
 pub use node::{ChildNames, NameList, Owner, Znode};
 pub use prep::{Prep, PrepRequest};
+pub use read::EphemeralList;
 pub use snapshot::{TreeReader, TreeWriter};
 pub use tree::{DataTree, FrozenTree, SharedTree};
 pub use watch::{Listener, WatchKind, WatchTable, WatcherId};

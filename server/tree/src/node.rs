@@ -268,6 +268,12 @@ impl NameList {
         &self.parent
     }
 
+    /// The memory of all names, whoever else has them.
+    #[must_use]
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// The most memory that it alone may keep, given what is at its [`parent`](Self::parent) now.
     #[must_use]
     pub fn kept_bytes(&self, parent: Option<&Znode>) -> usize {

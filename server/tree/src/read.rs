@@ -1,15 +1,17 @@
 //! What clients read, with the permission checks and errors of Java. Answers are references into
 //! the tree: the caller encodes them where they are to go.
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use jute::data::{Stat, permission};
 use jute::{ErrorCode, OwnedId};
 
 use crate::acl::AclList;
+use crate::children::Children;
 use crate::node::Znode;
 use crate::path;
-use crate::tree::DataTree;
+use crate::tree::{DataTree, FrozenTree};
 
 impl DataTree {
     /// For getData: the znode, whose data and Stat are the answer.
@@ -20,23 +22,6 @@ impl DataTree {
     pub fn get_data(&self, path: &str, ids: &[OwnedId]) -> Result<&Znode, ErrorCode> {
         let node = self.get(path).ok_or(ErrorCode::NoNode)?;
         self.acl(node).check(permission::READ, ids)?;
-        Ok(node)
-    }
-
-    /// The same for one of many that a request reads, which may cost so much `effort` together.
-    ///
-    /// # Errors
-    /// As [`get_data`](Self::get_data), and `MarshallingError` when that is used up.
-    pub fn get_data_within(
-        &self,
-        effort: &mut usize,
-        path: &str,
-        ids: &[OwnedId],
-    ) -> Result<&Znode, ErrorCode> {
-        let node = self.get(path).ok_or(ErrorCode::NoNode)?;
-        let acl = self.acl(node);
-        *effort = effort.checked_sub(acl.effort(ids)).ok_or(ErrorCode::MarshallingError)?;
-        acl.check(permission::READ, ids)?;
         Ok(node)
     }
 
@@ -78,17 +63,13 @@ impl DataTree {
 
     /// For getEphemerals: those of the session whose path begins with `prefix`, as text, in order.
     /// No ACL applies. A blank prefix and `/` mean all.
-    pub fn get_ephemerals<'a>(
-        &'a self,
-        session: i64,
-        prefix: &'a str,
-    ) -> impl Iterator<Item = &'a str> + 'a {
+    #[must_use]
+    pub fn get_ephemerals(&self, session: i64, prefix: &str) -> EphemeralList {
         let prefix = match prefix.trim() {
             "" | path::ROOT => "",
             _ => prefix,
         };
-        let from_prefix = self.ephemerals_from(session, prefix).map(|path: &Arc<str>| &**path);
-        from_prefix.take_while(move |path| path.starts_with(prefix))
+        EphemeralList { paths: self.keep_ephemerals(session), prefix: prefix.into(), last: None }
     }
 
     /// For getAllChildrenNumber: the znodes below `path`, which the tree counts as it changes.
@@ -100,5 +81,48 @@ impl DataTree {
         // Below the empty path Java counts the root too.
         let count = self.descendants(node) + usize::from(path.is_empty());
         Ok(i32::try_from(count).unwrap_or(i32::MAX))
+    }
+}
+
+impl FrozenTree {
+    /// For a member of multiRead: as [`DataTree::get_data`], while all members may cost so much
+    /// `effort` together.
+    ///
+    /// # Errors
+    /// As there, and `MarshallingError` when that is used up.
+    pub fn get_data_within(
+        &self,
+        effort: &mut usize,
+        path: &str,
+        ids: &[OwnedId],
+    ) -> Result<&Znode, ErrorCode> {
+        let node = self.nodes.get(if path.is_empty() { path::ROOT } else { path });
+        let node = node.ok_or(ErrorCode::NoNode)?;
+        let acl = self.acls.get(node.acl);
+        *effort = effort.checked_sub(acl.effort(ids)).ok_or(ErrorCode::MarshallingError)?;
+        acl.check(permission::READ, ids)?;
+        Ok(node)
+    }
+}
+
+/// Ephemerals of a session as they were once, while the tree goes on.
+#[derive(Debug)]
+pub struct EphemeralList {
+    paths: Children,
+    prefix: Box<str>,
+    /// The last that was passed.
+    last: Option<Arc<str>>,
+}
+
+impl EphemeralList {
+    /// Those that were not passed yet, in order.
+    pub fn rest(&self) -> impl Iterator<Item = &Arc<str>> {
+        let start = self.last.as_deref().map_or(Bound::Included(&*self.prefix), Bound::Excluded);
+        self.paths.from(start).take_while(|path| path.starts_with(&*self.prefix))
+    }
+
+    /// Passes all up to this one.
+    pub fn pass(&mut self, path: Arc<str>) {
+        self.last = Some(path);
     }
 }

@@ -3,9 +3,8 @@
 //! Everything that changes a znode goes through `change_node`, `insert_node` or `remove_node`, so
 //! that the digest can be kept beside the tree without ever being computed whole.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::Bound;
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -15,6 +14,7 @@ use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::acl::AclList;
 use crate::acl_table::{self, AclTable, FrozenAcls};
+use crate::children::Children;
 use crate::descendants::Descendants;
 use crate::digest;
 use crate::node::{Owner, Znode};
@@ -42,7 +42,7 @@ pub struct DataTree {
 /// What one session owns.
 #[derive(Default)]
 struct Ephemerals {
-    paths: BTreeSet<Arc<str>>,
+    paths: Children,
     path_bytes: usize,
 }
 
@@ -206,23 +206,22 @@ impl DataTree {
 
     /// The ephemerals of one session, in order.
     pub fn ephemerals_of(&self, session: i64) -> impl Iterator<Item = &Arc<str>> + '_ {
-        self.ephemerals.get(&session).into_iter().flat_map(|it| &it.paths)
+        self.ephemerals.get(&session).into_iter().flat_map(|it| it.paths.iter())
     }
 
     /// The same, taken out of their list at once by who deletes them all.
-    pub(crate) fn take_ephemerals(&mut self, session: i64) -> BTreeSet<Arc<str>> {
+    pub(crate) fn take_ephemerals(&mut self, session: i64) -> Children {
         self.ephemerals.remove(&session).unwrap_or_default().paths
     }
 
-    /// The ephemerals of one session from a path on.
-    pub(crate) fn ephemerals_from(
-        &self,
-        session: i64,
-        path: &str,
-    ) -> impl Iterator<Item = &Arc<str>> {
-        let from = (Bound::Included(path), Bound::Unbounded);
-        let paths = self.ephemerals.get(&session).map(|it| it.paths.range::<str, _>(from));
-        paths.into_iter().flatten()
+    /// The first ephemeral of one session after a path.
+    pub(crate) fn next_ephemeral(&self, session: i64, after: &str) -> Option<&Arc<str>> {
+        self.ephemerals.get(&session)?.paths.next_after(Some(after))
+    }
+
+    /// The ephemerals of one session as they are now, to be kept while the tree goes on.
+    pub(crate) fn keep_ephemerals(&self, session: i64) -> Children {
+        self.ephemerals.get(&session).map(|it| it.paths.clone()).unwrap_or_default()
     }
 
     /// The timeout of a session in milliseconds, if the session exists.
@@ -236,9 +235,9 @@ impl DataTree {
         self.sessions.iter().map(|(id, timeout_ms)| (*id, *timeout_ms))
     }
 
-    /// The state as it is now, for a snapshot. Takes time proportional to the number of chunks of
-    /// the map of znodes (some 30 per 10⁶ znodes), copies no znode, and costs later writes a copy
-    /// of what they touch.
+    /// The state as it is now, for a snapshot or a long read. Takes time proportional to the number
+    /// of chunks of the map of znodes (some 30 per 10⁶ znodes), copies no znode, and costs later
+    /// writes a copy of what they touch.
     #[must_use]
     pub fn freeze(&self) -> FrozenTree {
         assert!(self.is_whole, "a tree is frozen amid a transaction");
@@ -290,7 +289,7 @@ impl DataTree {
         {
             paths.remove(path);
             *path_bytes -= path.len();
-            if paths.is_empty() {
+            if paths.len() == 0 {
                 self.ephemerals.remove(&session);
             }
         }

@@ -37,10 +37,10 @@ fn with_ephemerals(count: usize) -> Server {
 fn get_ephemerals_looks_at_what_it_answers() {
     let server = with_ephemerals(100_000);
     for _ in 0..100_000 {
-        assert_eq!(server.tree.get_ephemerals(SESSION, "/nothing").count(), 0);
-        assert_eq!(server.tree.get_ephemerals(SESSION, "/ephemeral-0000123").count(), 10);
+        assert_eq!(server.tree.get_ephemerals(SESSION, "/nothing").rest().count(), 0);
+        assert_eq!(server.tree.get_ephemerals(SESSION, "/ephemeral-0000123").rest().count(), 10);
     }
-    assert_eq!(server.tree.get_ephemerals(SESSION, " ").count(), 100_000);
+    assert_eq!(server.tree.get_ephemerals(SESSION, " ").rest().count(), 100_000);
 }
 
 /// A client may ask for the end of its session a thousand times before the first is committed. To
@@ -103,7 +103,8 @@ fn one_request_goes_through_so_many_entries_of_lists_and_no_more() {
     assert_eq!(code_of(295), ErrorCode::BadArguments.code());
 
     let mut effort = EFFORT_MAX;
-    let mut read = || server.tree.get_data_within(&mut effort, "/a", &ids).map(drop);
+    let frozen = server.tree.freeze();
+    let mut read = || frozen.get_data_within(&mut effort, "/a", &ids).map(drop);
     assert_eq!([(); 294].map(|()| read()), [Ok(()); 294]);
     assert_eq!(read(), Err(ErrorCode::MarshallingError));
 }

@@ -73,7 +73,7 @@ impl goldenscript::Runner for Stories {
             "auth" => self.auth(session, args[0], args[1]),
             "ephemerals" => {
                 let prefix = args.first().copied().unwrap_or_default();
-                Ok(join(self.server.tree.get_ephemerals(session, prefix)))
+                Ok(join(self.server.tree.get_ephemerals(session, prefix).rest()))
             }
             "sessions" => Ok(join(
                 self.server.tree.sessions().map(|(id, timeout_ms)| format!("{id:#x}:{timeout_ms}")),

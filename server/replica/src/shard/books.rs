@@ -11,10 +11,24 @@ use zab::Zxid;
 
 use super::connection::{Connection, State};
 use super::figures::{Counters, Limits, Load, Micros};
+use super::long_line::{Length, LongLine};
 use super::pending::Pending;
 use super::spell::Spell;
+use super::tickets::{Ticket, Tickets};
 use crate::io::Input;
+use crate::litter::Litter;
+use crate::long_read::LongRead;
 use crate::request::{Client, ConnectionId, ShardId};
+
+/// An answer that is being made in pieces.
+#[derive(Debug)]
+pub(super) struct Making {
+    pub(super) connection: ConnectionId,
+    pub(super) xid: i32,
+    pub(super) zxid: i64,
+    pub(super) read: LongRead,
+    pub(super) length: Length,
+}
 
 #[derive(Debug)]
 pub(super) struct Books {
@@ -49,6 +63,11 @@ pub(super) struct Books {
     /// Connections whose next request is a read that has to wait until the shard has heard of all
     /// the tree shows.
     pub(super) stuck: Vec<ConnectionId>,
+    pub(super) making: Option<Box<Making>>,
+    /// Connections whose long reads wait for that.
+    pub(super) long_line: LongLine,
+    pub(super) tickets: Tickets,
+    pub(super) litter: Litter,
     /// Connections heard of since that was last reported.
     pub(super) touched: Vec<ConnectionId>,
     /// What all connections have waiting, with what the core still has of those that are gone: a
@@ -85,6 +104,10 @@ impl Books {
             leaving: false,
             mark: 0,
             stuck: Vec::new(),
+            making: None,
+            long_line: LongLine::default(),
+            tickets: Tickets::default(),
+            litter: Litter::default(),
             touched: Vec::new(),
             load: Load::default(),
             abandoned: BTreeMap::new(),
@@ -148,6 +171,9 @@ impl Books {
     pub(super) fn next(&mut self, it: &mut Connection) -> Option<Pending> {
         let (bytes, request) = it.pending.pop()?;
         self.load.take(bytes);
+        if let Ticket::Used { requests: left @ 1.., .. } = &mut it.ticket {
+            *left -= 1;
+        }
         Some(request)
     }
 
@@ -174,20 +200,34 @@ impl Books {
         if rest.requests == 0 {
             self.load.bytes -= rest.bytes;
             self.abandoned.remove(&connection);
+            self.tickets.give_back(connection);
         }
         true
     }
 
     /// The core answers nothing any more that it was asked so far.
     pub(super) fn forget_abandoned(&mut self) {
-        self.abandoned.clear();
+        for connection in std::mem::take(&mut self.abandoned).into_keys() {
+            self.tickets.give_back(connection);
+        }
         self.load = Load::default();
+    }
+
+    /// A connection needs no ticket any more. One for what the core still has goes back with that.
+    pub(super) fn return_ticket(&mut self, it: &mut Connection) {
+        match std::mem::take(&mut it.ticket) {
+            Ticket::None => {}
+            Ticket::Awaited => self.tickets.leave(it.id),
+            _ if self.abandoned.contains_key(&it.id) => {}
+            Ticket::Held(_) | Ticket::Used { .. } => self.tickets.give_back(it.id),
+        }
     }
 
     /// Ends a connection once its output is written.
     pub(super) fn close(&mut self, it: &mut Connection) {
         it.state = State::Closing;
         self.abandon(it);
+        self.return_ticket(it);
         self.wake(it);
     }
 }

@@ -13,6 +13,8 @@ use super::figures::{
 use super::pending::{Answerer, Pending, Queue};
 use super::rearming::Rearming;
 use super::spell::Part;
+use super::tickets::Ticket;
+use crate::litter::Litter;
 use crate::request::{AuthIds, ConnectionId, SessionId};
 use crate::unwritten::Unwritten;
 
@@ -80,6 +82,7 @@ impl UnreadEvents {
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) id: ConnectionId,
+    pub(super) address: IpAddr,
     pub(super) state: State,
     /// Its session, once it has one.
     pub(super) session: Option<SessionId>,
@@ -90,6 +93,7 @@ pub(super) struct Connection {
     /// Bytes of `auth`: they travel with each write.
     pub(super) auth_bytes: usize,
     pub(super) pending: Queue,
+    pub(super) ticket: Ticket,
     /// How far the first of these is done, if it takes turns.
     pub(super) rearming: Option<Rearming>,
     pub(super) output: Unwritten,
@@ -116,12 +120,14 @@ impl Connection {
         let auth = [tree::acl::address_id(address)];
         Self {
             id,
+            address,
             state: State::Fresh,
             session: None,
             auth_bytes: size_of(&auth),
             auth: Arc::from(auth),
             granted: None,
             pending: Queue::default(),
+            ticket: Ticket::None,
             rearming: None,
             output: Unwritten::default(),
             events: UnreadEvents::default(),
@@ -140,6 +146,11 @@ impl Connection {
         self.granted.as_ref().unwrap_or(&self.auth)
     }
 
+    /// Its session, and its [`rights`](Self::rights).
+    pub(super) fn asker(&self) -> (SessionId, &AuthIds) {
+        (self.session.unwrap_or_default(), self.rights())
+    }
+
     /// Lets the shell look at its output: its id is added to `woken`, once.
     pub(super) fn wake(&mut self, woken: &mut Vec<ConnectionId>) {
         if !std::mem::replace(&mut self.woken, true) {
@@ -156,7 +167,9 @@ impl Connection {
                     || self.pending.load().is_below(limits.pending)
                         && all.is_below(limits.pending_of_all)
                         && !self.pending.is_held_back();
-                may_wait && self.output.len() < limits.output_bytes_max
+                may_wait
+                    && self.output.len() < limits.output_bytes_max
+                    && !matches!(self.ticket, Ticket::Awaited)
             }
             State::Handshaking(..) | State::Closing => false,
         }
@@ -172,7 +185,7 @@ impl Connection {
     pub(super) fn standing(&self, limits: &Limits, all: Load) -> Standing {
         Standing {
             is_closing: self.state == State::Closing,
-            has_output: !self.output.is_empty(),
+            has_output: self.output.is_ready(),
             has_more_to_say: self.has_more_to_say(),
             may_receive: self.may_receive(limits, all),
             timeout_ms: self.timeout_ms,
@@ -183,9 +196,10 @@ impl Connection {
     #[inline]
     pub(super) fn give_out<E>(
         &mut self,
+        litter: &mut Litter,
         write: impl FnMut(&[u8]) -> Result<usize, E>,
     ) -> Result<(), E> {
-        self.output.give_out(write)?;
+        self.output.give_out(litter, write)?;
         self.events.bytes = self.events.bytes.min(self.output.len());
         self.events.burst_bytes = self.events.burst_bytes.min(self.events.bytes);
         Ok(())

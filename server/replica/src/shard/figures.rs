@@ -48,6 +48,8 @@ pub struct Limits {
     pub hash_seed: u64,
     /// Bytes of the longest frame (`jute.maxbuffer`).
     pub frame_bytes_max: usize,
+    /// Bytes of the longest that needs no ticket: a connection may always have one such.
+    pub short_frame_bytes: usize,
     /// Requests of one connection that wait for the core or behind one that does.
     pub pending: Load,
     /// The same of all connections together. Beyond it each may still have one: nobody starves.
@@ -76,6 +78,7 @@ impl Default for Limits {
         Self {
             hash_seed: 0,
             frame_bytes_max: 0xf_ffff,
+            short_frame_bytes: 16 << 10,
             pending: Load { requests: 1000, bytes: 1 << 20 },
             pending_of_all: Load { requests: 10_000, bytes: 32 << 20 },
             output_bytes_max: 4 << 20,
@@ -119,6 +122,11 @@ impl Limits {
     #[must_use]
     pub const fn spell_effort_of(tick_ms: u64) -> usize {
         (tick_ms as usize).saturating_mul(EFFORT_PER_MS)
+    }
+
+    /// What a piece of a long answer may take: half of a turn.
+    pub(super) fn piece_effort(&self) -> usize {
+        self.turn_effort.div_ceil(2)
     }
 
     /// The most bytes of one answer: what a client could write it can read.
@@ -220,6 +228,8 @@ pub struct Counters {
     pub unread_answers_closed: u64,
     /// Connections closed because others had waited too long for their watches.
     pub costly_watchers_closed: u64,
+    /// Connections closed because others had waited too long for their long frames.
+    pub long_frames_closed: u64,
     /// Watches that were not set because there were too many.
     pub watches_refused: u64,
 }

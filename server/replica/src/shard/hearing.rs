@@ -69,6 +69,8 @@ impl Shard {
     /// Wakes those whose events were gathered, unless more are to come.
     fn end_turn(&mut self, tree: &DataTree) {
         self.limit_unread(tree);
+        self.begin_long_read(tree);
+        self.hand_out_tickets();
         self.books.has_unheard = self.wants_to_go_on();
         if self.books.has_events_put_off && !self.books.gathers_events() {
             self.books.has_events_put_off = false;

@@ -9,7 +9,7 @@ use zab::Zxid;
 
 use super::figures::{Load, Micros};
 use crate::io::Outcome;
-use crate::reads::Answers;
+use crate::reads::{Answers, is_long};
 
 /// Reads that may wait between two writes. The core answers them at once before it applies the
 /// second: some milliseconds, if all are as costly as can be.
@@ -45,6 +45,8 @@ pub(super) enum Pending {
 pub(super) enum Answerer {
     /// This shard, from the tree as it is then.
     Shard,
+    /// This shard, in pieces: it has begun, or stands in line for that.
+    Pieces,
     /// The core: the read went with a later write.
     Core,
     /// The core has answered it, and those behind it, as of this transaction.
@@ -60,17 +62,23 @@ impl Pending {
     }
 }
 
-/// Whether requests behind a read may come before it is answered.
+/// Whether a short request of this kind may take as long as thousands, and have a long answer that
+/// is copied. Most answers are kept as references to what was read, or are short.
+#[must_use]
+pub const fn stands_for_many(op: OpCode) -> bool {
+    is_long(op) || matches!(op, OpCode::GetAcl)
+}
+
+/// Whether no request may come behind a read before it is answered.
 ///
-/// Most answers are kept as references to what was read, or are short. Those of a few kinds may be
-/// long and are made at once: a hundred of them, all to be made before the next write of their
+/// A hundred that [stand for many](stands_for_many), all to be made before the next write of their
 /// session is applied, would be more than a server has memory for. Nor can a write wait at the core
 /// while watches are set again here.
 fn holds_back(frame: &Bytes) -> bool {
-    use OpCode::{GetAcl, GetEphemerals, MultiRead, SetWatches, SetWatches2};
     let op = RequestHeader::decode(&mut Reader::new(frame)).ok().map(|header| header.op);
-    let long = [MultiRead, GetEphemerals, GetAcl, SetWatches, SetWatches2];
-    op.and_then(OpCode::from_code).is_some_and(|op| long.contains(&op))
+    op.and_then(OpCode::from_code).is_some_and(|op| {
+        stands_for_many(op) || matches!(op, OpCode::SetWatches | OpCode::SetWatches2)
+    })
 }
 
 /// Those of one connection, in the order of arrival.

@@ -8,21 +8,20 @@ use zab::Zxid;
 
 use super::books::Books;
 use super::connection::Connection;
+use super::figures::REQUEST_HEADER_BYTES;
 use super::pending::{Answerer, Pending};
 use crate::io::Outcome;
-use crate::reads::{Answers, Asker, record};
+use crate::long_read::BYTES_PER_EFFORT;
+use crate::reads::{Answers, Asker, is_long, record};
 use crate::unwritten::Body;
 
 /// The zxid in the header of an answer to an operation that is not known, as Java gives it.
 const NO_ZXID: i64 = -1;
 
-/// What a read counts for in a turn, in watches: as it takes with the longest ACL. One more are so
-/// many of its bytes, asked or copied; so many of identities, to be looked for in that ACL; and so
-/// many entries of the ACLs that a `multiRead` has gone through.
+/// What a read counts for in a turn, in watches, besides its bytes: as it takes with the longest
+/// ACL. One more are so many bytes of identities, to be looked for in that ACL.
 const READ_EFFORT: usize = 12;
-const BYTES_PER_EFFORT: usize = 64;
 const IDENTITY_BYTES_PER_EFFORT: usize = 128;
-const ENTRIES_PER_EFFORT: usize = 64;
 
 impl Books {
     /// Takes the core's answer to a request and gives all answers whose turn has come. An answer
@@ -89,7 +88,7 @@ impl Books {
                 None
                 | Some(
                     Pending::Write { answer: None, .. }
-                    | Pending::Read { answerer: Answerer::Core, .. },
+                    | Pending::Read { answerer: Answerer::Core | Answerer::Pieces, .. },
                 ) => return,
                 Some(Pending::Read { answerer: Answerer::Shard, .. }) => {
                     if !self.may_read(tree) {
@@ -125,44 +124,24 @@ impl Books {
 
     /// Answers a read that has waited.
     fn read_late(&mut self, tree: &DataTree, it: &mut Connection, frame: &Bytes, zxid: i64) {
-        let mut reader = Reader::new(frame);
-        match RequestHeader::decode(&mut reader) {
-            Ok(header) => self.read(tree, it, header, &mut reader, zxid),
+        match RequestHeader::decode(&mut Reader::new(frame)) {
+            Ok(header) => self.read(tree, it, frame, header, zxid),
             Err(_) => self.close(it),
         }
     }
 
-    /// Answers one read from a tree that shows all up to `zxid`, and maybe more; `reader` stands
-    /// behind its header.
+    /// Answers one read from a tree that shows all up to `zxid`, and maybe more.
     pub(super) fn read(
         &mut self,
         tree: &DataTree,
         it: &mut Connection,
+        frame: &Bytes,
         header: RequestHeader,
-        reader: &mut Reader<'_>,
         zxid: i64,
     ) {
-        let (asked, before) = (reader.rest().len(), it.output.made_bytes());
-        self.make_answer(tree, it, header, reader, zxid);
-        let made = it.output.made_bytes() - before;
-        self.unseen_bytes += made;
-        self.turn_effort += READ_EFFORT
-            + (asked + made) / BYTES_PER_EFFORT
-            + it.auth_bytes / IDENTITY_BYTES_PER_EFFORT;
-    }
-
-    #[inline(always)]
-    fn make_answer(
-        &mut self,
-        tree: &DataTree,
-        it: &mut Connection,
-        header: RequestHeader,
-        reader: &mut Reader<'_>,
-        zxid: i64,
-    ) {
-        let connection = it.id;
+        let (connection, before) = (it.id, it.output.made_bytes());
+        let reader = &mut Reader::new(&frame[REQUEST_HEADER_BYTES..]);
         let asker = Asker {
-            session: it.session.unwrap_or_default(),
             ids: it.granted.as_ref().unwrap_or(&it.auth),
             proved: &it.auth,
             answer_bytes_max: self.limits.answer_bytes_max(),
@@ -173,24 +152,27 @@ impl Books {
         if let Some(read) = asker.read(tree, header, reader, it.told, &mut it.output) {
             self.counters.answers_refused += u64::from(read.is_refused);
             self.counters.watches_refused += u64::from(read.is_watch_refused);
-            self.turn_effort += read.entries / ENTRIES_PER_EFFORT;
-            // It may have made megabytes before it found that they were too many.
-            self.turn_effort += usize::from(read.is_refused) * self.limits.turn_effort;
             self.count_sent(it, 1);
             if let Some((kind, path)) = read.watch {
                 self.watch(kind, path.or_empty(), it, zxid);
             }
-            return;
-        }
-        match OpCode::from_code(header.op) {
-            Some(op) if op.kind() == OpKind::Watch => {
-                self.watch_request(tree, it, header.xid, op, reader, zxid);
+        } else {
+            match OpCode::from_code(header.op) {
+                Some(op) if is_long(op) => self.long_read(tree, it, frame),
+                Some(op) if op.kind() == OpKind::Watch => {
+                    self.watch_request(tree, it, header.xid, op, reader, zxid);
+                }
+                _ => {
+                    self.answer(it, header.xid, NO_ZXID, |_| Err(ErrorCode::Unimplemented));
+                    self.close(it);
+                }
             }
-            _ => {
-                self.answer(it, header.xid, NO_ZXID, |_| Err(ErrorCode::Unimplemented));
-                self.close(it);
-            }
         }
+        let made = it.output.made_bytes() - before;
+        self.unseen_bytes += made;
+        self.turn_effort += READ_EFFORT
+            + (frame.len() + made) / BYTES_PER_EFFORT
+            + it.auth_bytes / IDENTITY_BYTES_PER_EFFORT;
     }
 
     /// Gives the core's answers to a read that was taken out, and to those behind it; or, when the

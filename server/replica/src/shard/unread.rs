@@ -10,7 +10,6 @@ use tree::DataTree;
 
 use super::Shard;
 use super::connection::State;
-use crate::unwritten::Unwritten;
 
 /// Output may grow by this part of all that may be unread before it is looked at.
 const UNSEEN_SHARE: usize = 8;
@@ -32,6 +31,7 @@ impl Shard {
     /// replace more than a disk takes.
     pub fn close_greediest(&mut self, tree: &DataTree) {
         self.books.unseen_bytes = 0;
+        self.books.litter.sweep();
         let keeps = self.connections.values().filter(|it| !it.output.is_empty());
         let mut kept: Vec<_> =
             keeps.map(|it| (Reverse(it.output.kept_bytes(tree)), it.id)).collect();
@@ -45,7 +45,7 @@ impl Shard {
             }
             all -= bytes;
             if let Some(it) = self.connections.get_mut(&connection) {
-                it.output = Unwritten::default();
+                std::mem::take(&mut it.output).discard(&mut self.books.litter);
                 self.books.counters.unread_answers_closed += u64::from(it.state != State::Closing);
                 self.books.close(it);
             }

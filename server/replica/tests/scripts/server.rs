@@ -22,6 +22,7 @@ use crate::wire;
 
 /// Small, so that a story can meet them.
 const LIMITS: Limits = Limits {
+    short_frame_bytes: 16 << 10,
     hash_seed: 0,
     frame_bytes_max: 1 << 16,
     pending: Load { requests: 16, bytes: 1 << 12 },

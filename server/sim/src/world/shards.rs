@@ -139,6 +139,7 @@ impl World {
             let woken = it.driver.take_woken();
             if woken.is_empty() {
                 let inputs = it.driver.take_for_core();
+                drop(it.driver.take_litter());
                 if it.driver.wants_to_go_on() && !std::mem::replace(&mut it.will_go_on, true) {
                     let at = self.now + self.shard_luck.within(self.shards.piece_us);
                     self.schedule_host(at, host, HostEvent::ShardGoesOn { shard });
@@ -216,7 +217,7 @@ impl World {
         let Some(it) = self.shard(host, shard) else { return };
         it.will_go_on = false;
         it.driver.go_on(now);
-        self.check.coverage.on_run(Run::WatchersInTurns);
+        self.check.coverage.on_run(Run::ShardInTurns);
         self.settle(host, shard);
     }
 }

@@ -171,7 +171,7 @@ impl Outstanding {
         // Those up to `after` are deleted, and so not among them.
         let pending = self.owned.range((session, Arc::default())..).next();
         let pending = pending.filter(|(owner, _)| *owner == session).map(|(_, path)| path);
-        let applied = tree.ephemerals_from(session, after).find(|path| ***path != *after);
+        let applied = tree.next_ephemeral(session, after);
         // Else it goes with the end that is decided already.
         let applied = applied.filter(|_| !self.ended.contains_key(&session));
         pending.into_iter().chain(applied).min().cloned()
