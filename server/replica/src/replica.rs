@@ -83,6 +83,9 @@ pub struct Replica {
     /// What may still be done to the tree without being told to go on. It is spent while anything
     /// waits to be applied.
     budget: Budget,
+    /// The same, of which only preparing takes. Until it is spent a request that finds nobody
+    /// waiting is proposed as it comes, which is faster.
+    preparing_budget: Budget,
     /// The transaction that is applied in part.
     applying: Option<Applying>,
     /// What was delivered behind it and when, and its bytes.
@@ -133,6 +136,7 @@ impl Replica {
         let prep = Prep::new();
         let mut replica = Self {
             budget: Budget::new(config.piece_operations),
+            preparing_budget: Budget::new(config.piece_operations),
             applying: None,
             unapplied: VecDeque::new(),
             unapplied_bytes: 0,

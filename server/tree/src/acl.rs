@@ -227,6 +227,15 @@ fn size_of_given(entry: &GivenAcl<'_>) -> usize {
     size_of_entry(entry.id.scheme.or_empty(), entry.id.id.or_empty())
 }
 
+/// What an entry counts for that is checked and stored.
+const GIVEN_EFFORT: usize = 16;
+
+/// What [`fix_up`] costs at most, as [`AclList::effort`] counts.
+pub(crate) fn effort_to_fix_up(acl: &[GivenAcl<'_>], ids: &[OwnedId]) -> usize {
+    let entries = |it: &GivenAcl<'_>| if it.id.scheme.or_empty() == "auth" { ids.len() } else { 1 };
+    GIVEN_EFFORT * acl.iter().map(entries).sum::<usize>()
+}
+
 /// Turns the list of a create or setACL request into the one to store: duplicates dropped, `auth`
 /// replaced by the ids of the asker that were authenticated (not `ip`), everything else checked.
 ///

@@ -4,6 +4,9 @@
 /// Bytes of paths and data that take about as long as the rest of an operation.
 const OPERATION_BYTES: usize = 256;
 
+/// The same of entries of ACLs that are gone through.
+const OPERATION_EFFORT: usize = 128;
+
 /// Operations that may still be done; each takes a microsecond or two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget {
@@ -21,6 +24,11 @@ impl Budget {
     /// Counts an operation of so many bytes.
     pub const fn spend(&mut self, bytes: usize) {
         self.spent += 1 + bytes / OPERATION_BYTES;
+    }
+
+    /// Counts the [effort](crate::AclList::effort) of an ACL; that of a short one is nothing.
+    pub(crate) const fn spend_effort(&mut self, effort: usize) {
+        self.spent += effort / OPERATION_EFFORT;
     }
 
     /// Counts what was spent of another.

@@ -91,7 +91,7 @@ impl Prep {
             return self.prepare_piece(tree, request, budget);
         }
         let mut out = self.begin(request);
-        let decided = self.decide(tree, request, &mut out);
+        let decided = self.decide(tree, request, budget, &mut out);
         Some(self.finish(tree, request, decided, out))
     }
 
@@ -184,8 +184,9 @@ impl Prep {
     ) -> Bytes {
         let mut out = self.room(text.len() + EXTRA_BYTES);
         request.header(request.op).encode(&mut out);
-        let outstanding = &mut self.outstanding;
-        let decided = Desk { outstanding, tree, request, effort: 0 }.reconfigure(text, &mut out);
+        let (outstanding, budget) = (&mut self.outstanding, &mut Budget::new(usize::MAX));
+        let mut desk = Desk { outstanding, tree, request, effort: 0, budget };
+        let decided = desk.reconfigure(text, &mut out);
         self.finish(tree, request, decided, out)
     }
 
@@ -250,10 +251,11 @@ impl Prep {
         &mut self,
         tree: &DataTree,
         request: &PrepRequest<'_>,
+        budget: &mut Budget,
         out: &mut BytesMut,
     ) -> Result<(), ErrorCode> {
         let outstanding = &mut self.outstanding;
-        let mut desk = Desk { outstanding, tree, request, effort: 0 };
+        let mut desk = Desk { outstanding, tree, request, effort: 0, budget };
         match request.op {
             OpCode::Create | OpCode::Create2 | OpCode::CreateContainer => {
                 desk.create(request.op, &desk.body()?, out)

@@ -49,7 +49,7 @@ impl Replica {
 
     /// Does what waits for a new budget.
     pub(super) fn go_on(&mut self, now: Now, outputs: &mut Vec<Output>) {
-        self.budget = self.piece();
+        (self.budget, self.preparing_budget) = (self.piece(), self.piece());
         while !self.budget.is_spent() && self.apply_next(now, outputs) {}
         self.prep.tidy(&mut self.budget);
     }

@@ -182,7 +182,8 @@ impl Replica {
                 // asked before is answered first all the same.
                 let op = next.request.op;
                 let may_pass = op == OpCode::Sync && !leading.has_forwarded_waiting(origin);
-                if may_pass || (leading.is_free() && op != OpCode::Reconfig) {
+                let is_free = leading.is_free() && !self.preparing_budget.is_spent();
+                if may_pass || (is_free && op != OpCode::Reconfig) {
                     self.lead(now, next, outputs);
                 } else {
                     leading.wait(next);
@@ -348,6 +349,7 @@ impl Replica {
         let mut piece = self.piece();
         let payload = self.prep.prepare_some(&self.tree.read(), &preparing.request(), &mut piece);
         self.budget.add(piece);
+        self.preparing_budget.add(piece);
         if let Some(payload) = payload {
             self.propose(now, preparing, payload, None, outputs);
         } else if let Role::Leading(leading) = &mut self.role {

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use bytes::BytesMut;
 use jute::data::{Acl, CreateMode, StatPersisted, permission};
 use jute::request::{
-    CheckVersionRequest, CreateRequest, CreateTtlRequest, DeleteRequest, SetAclRequest,
+    CheckVersionRequest, CreateRequest, CreateTtlRequest, DeleteRequest, GivenAcl, SetAclRequest,
     SetDataRequest,
 };
 use jute::txn::{
@@ -18,6 +18,7 @@ use jute::{Decode, Encode, ErrorCode, OpCode, Reader, Text};
 use super::outstanding::{Outstanding, PendingNode, Place};
 use super::request::PrepRequest;
 use crate::acl::{self, AclList};
+use crate::budget::Budget;
 use crate::digest;
 use crate::node::Owner;
 use crate::path;
@@ -43,6 +44,8 @@ pub(super) struct Desk<'a> {
     pub(super) request: &'a PrepRequest<'a>,
     /// What its access has cost: see [`acl::EFFORT_MAX`].
     pub(super) effort: usize,
+    /// Of the piece that it belongs to.
+    pub(super) budget: &'a mut Budget,
 }
 
 impl<'a> Desk<'a> {
@@ -62,11 +65,20 @@ impl<'a> Desk<'a> {
 
     /// Checks that whoever asks may do this where that list is.
     fn permit(&mut self, acl: &AclList, perms: i32) -> Result<(), ErrorCode> {
-        self.effort += acl.effort(self.request.auth);
+        let effort = acl.effort(self.request.auth);
+        self.effort += effort;
+        self.budget.spend_effort(effort);
         if self.effort > acl::EFFORT_MAX {
             return Err(ErrorCode::BadArguments);
         }
         acl.check(perms, self.request.auth)
+    }
+
+    /// The list to store for the one that was given.
+    fn fix_up(&mut self, given: Option<&[GivenAcl<'_>]>) -> Result<AclList, ErrorCode> {
+        let ids = self.request.auth;
+        self.budget.spend_effort(acl::effort_to_fix_up(given.unwrap_or_default(), ids));
+        acl::fix_up(given, ids)
     }
 
     fn check_session(&self) -> Result<(), ErrorCode> {
@@ -97,7 +109,7 @@ impl<'a> Desk<'a> {
             self.outstanding.creates_refused += u64::from(given.len() > PATH_BYTES_MAX);
             return Err(ErrorCode::BadArguments);
         }
-        let acl = acl::fix_up(create.acl.as_deref(), self.request.auth)?;
+        let acl = self.fix_up(create.acl.as_deref())?;
         let parent_path = path::parent(given).unwrap_or(path::ROOT);
         let mut parent_place = self.place(parent_path);
         let parent = parent_place.node.as_mut().ok_or(ErrorCode::NoNode)?;
@@ -237,7 +249,7 @@ impl<'a> Desk<'a> {
     ) -> Result<(), ErrorCode> {
         self.check_session()?;
         let path = checked(&set.path)?;
-        let acl = acl::fix_up(set.acl.as_deref(), self.request.auth)?;
+        let acl = self.fix_up(set.acl.as_deref())?;
         let mut place = self.place(path);
         let node = place.node.as_mut().ok_or(ErrorCode::NoNode)?;
         self.permit(&node.acl, permission::ADMIN)?;

@@ -48,13 +48,13 @@ impl Multi {
         budget: &mut Budget,
         out: &mut BytesMut,
     ) -> Option<Result<(), ErrorCode>> {
-        let mut desk = Desk { outstanding, tree, request, effort: self.effort };
+        let mut desk = Desk { outstanding, tree, request, effort: self.effort, budget };
         while let Some((op, bytes)) = self.next(request.body) {
-            if budget.is_spent() {
+            if desk.budget.is_spent() {
                 self.effort = desk.effort;
                 return None;
             }
-            budget.spend(bytes);
+            desk.budget.spend(bytes);
             if self.failed.is_none() {
                 self.failed = desk.decide_member(&op, out).err().map(|code| (self.count, code));
             }
