@@ -275,7 +275,9 @@ async fn recover(
     }
     if recovered.report.digest_differs {
         tracing::warn!(
-            "the digest of the data differs from the one in the log: another server wrote it differently"
+            "the digest of the data differs from the one in the log: another server wrote it \
+             differently, or a log file is missing; see \"When a log is damaged\" \
+             in the README"
         );
     }
     Ok((store, recovered))

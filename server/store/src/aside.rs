@@ -16,6 +16,7 @@ use crate::error::{Error, Result};
 use crate::files::Files;
 use crate::members_file::{self, SavedMembers};
 use crate::placement::{INCARNATION, SET_ASIDE, SETTING_ASIDE};
+use crate::seams::Seam;
 use crate::{epoch_file, log_marker, segment, snapshot_file};
 
 /// One for each history. None is ever deleted, and a disk that fails a third time needs a person.
@@ -87,6 +88,7 @@ fn durable_note(files: &Files, name: &str) -> Result<Option<String>> {
 
 fn is_of_history(name: &str) -> bool {
     segment::zxid_of(name).is_some()
+        || Seam::parse(name).is_some()
         || snapshot_file::zxid_of(name).is_some()
         || [epoch_file::CURRENT, log_marker::MARK, log_marker::NOTE, INCARNATION].contains(&name)
 }

@@ -6,8 +6,8 @@ use zab::Zxid;
 use crate::error::{Error, Result};
 use crate::files::Files;
 use crate::reader::{Reader, Tail, logs};
-use crate::segment;
 use crate::txn_log::may_follow;
+use crate::{seams, segment};
 
 /// Readings that go on where they stopped, more than an ensemble has learners that lag at a time.
 /// Any other one looks for its place from the beginning of a file.
@@ -40,7 +40,7 @@ impl Places {
         let (mut entries, mut bytes) = (Vec::new(), 0);
         while bytes < bytes_max {
             if let Some(record) = place.reader.next()? {
-                check_order(&place, record.zxid)?;
+                check_order(files, &place, record.zxid)?;
                 place.last = record.zxid;
                 bytes += record.payload.len();
                 entries.push((record.zxid, record.payload));
@@ -76,8 +76,8 @@ fn file_after(files: &Files, reader: &mut Reader) -> Result<Option<Reader>> {
     }
 }
 
-fn check_order(place: &Place, next: Zxid) -> Result<()> {
-    match may_follow(place.last, next) {
+fn check_order(files: &Files, place: &Place, next: Zxid) -> Result<()> {
+    match may_follow(place.last, next) && seams::other_than(files, place.last, next)?.is_none() {
         true => Ok(()),
         false => refuse(&place.reader, format!("{next} comes after {}: a gap", place.last)),
     }

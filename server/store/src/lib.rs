@@ -10,6 +10,7 @@
 //! dataLogDir/version-2/log.<zxid>        transactions from that one on
 //! dataLogDir/version-2/prepared-log      zeros that become the next log file
 //! dataLogDir/version-2/zab-log           names the newest log file
+//! dataLogDir/version-2/zab-*-after-*     where the epoch before a log file ended
 //! dataDir/version-2/zab-log-exists       such a file must be there
 //! dataDir/version-2/zab-started          when the server was started last
 //! dataDir/version-2/zab-set-aside        why the history is in damaged-*, until there is another
@@ -58,6 +59,8 @@ mod ensemble_file;
 mod epoch_file;
 mod members_file;
 mod snapshot_file;
+
+mod seams;
 
 mod log_marker;
 mod start_stamp;

@@ -15,7 +15,7 @@ use crate::disk::Dir;
 use crate::error::{Error, Result};
 use crate::files::Files;
 use crate::reader::{Reader, logs};
-use crate::{epoch_file, register, segment};
+use crate::{epoch_file, register, seams, segment};
 
 /// In the directory of the log.
 pub(crate) const MARK: &str = "zab-log";
@@ -65,8 +65,9 @@ fn not_the_directory(files: &Files, last: Zxid) -> Error {
         what: format!(
             "this is not the log directory that this server wrote to, which has a file {MARK}; the \
              history would end with {last}, and what was logged later is lost. Name the right one in \
-             dataLogDir; if it was moved, move that file too. If the log is lost and other servers \
-             have everything, empty both directories, and this one learns it from them"
+             dataLogDir; if it was moved, move that file too, and {}. If the log is lost and other \
+             servers have everything, empty both directories, and this one learns it from them",
+            seams::NAMES
         ),
     }
 }

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use zab::Zxid;
 
 use crate::error::{Error, Result};
+use crate::seams::{self, Seam};
 use crate::{
     ensemble_file, epoch_file, log_marker, members_file, segment, snapshot_file, start_stamp,
     txn_log,
@@ -59,7 +60,9 @@ const NAMES: &[&str] = &[
 /// Whether a file of this name in `version-2` is this server's, or Apache ZooKeeper's. No other is
 /// touched.
 pub(crate) fn is_ours(name: &str) -> bool {
-    let is_whole = |name: &str| NAMES.contains(&name) || zxid_of(name).is_some();
+    let is_whole = |name: &str| {
+        NAMES.contains(&name) || zxid_of(name).is_some() || Seam::parse(name).is_some()
+    };
     is_whole(name) || name.strip_suffix(TEMPORARY).is_some_and(|name| is_unfinished(name, is_whole))
 }
 
@@ -124,9 +127,10 @@ pub fn check(data_dir: &Path, log_dir: &Path) -> Result<()> {
             &data,
             format!(
                 "{file} lies here, but dataLogDir={log_dir} says that the log is in {logs}; without \
-                 it the newest transactions would be missing. Move all files log.*, and {} if it is \
-                 there, to {logs} (or leave dataLogDir away, if that has none)",
-                log_marker::MARK
+                 it the newest transactions would be missing. Move all files log.*, and {} and {} if they \
+                 are there, to {logs} (or leave dataLogDir away, if that has none)",
+                log_marker::MARK,
+                seams::NAMES
             ),
         ),
         (None, Some(state)) if !in_log.has_no_newer_state_than(&in_data) => refuse(

@@ -16,10 +16,10 @@ use zab::Zxid;
 use crate::disk::Dir;
 use crate::error::{Error, Result};
 use crate::files::Files;
-use crate::reader::{Reader, Tail, logs};
-use crate::segment;
+use crate::reader::{Reader, Record, Tail, logs};
 use crate::snapshot_file::{self, Form};
 use crate::txn_log::may_follow;
+use crate::{seams, segment};
 
 /// What a start found and did, for the log of the server and for people.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -245,6 +245,7 @@ impl Replay<'_> {
         while let Some(record) = reader.next()? {
             if records == 0 {
                 self.begin(&reader, record.zxid)?;
+                self.check_seam(&reader, &record)?;
             }
             records += 1;
             self.record(&reader, record.offset, record.zxid, record.payload)?;
@@ -302,6 +303,19 @@ impl Replay<'_> {
                 reader.name()
             ),
         })
+    }
+
+    /// The first record of a file follows what it was logged behind.
+    fn check_seam(&self, reader: &Reader, first: &Record) -> Result<()> {
+        let (last, zxid) = (self.history.last, first.zxid);
+        let Some(seam) = seams::other_than(self.files, last, zxid)? else { return Ok(()) };
+        let what = format!(
+            "transaction {zxid} follows {last}, but was logged behind {}, says {}: the file before \
+             this one is missing, or not the one that was here",
+            seam.after,
+            seam.name()
+        );
+        Err(Error::Corrupt { path: reader.path().to_owned(), offset: first.offset, what })
     }
 
     fn record(&mut self, reader: &Reader, offset: u64, zxid: Zxid, payload: Bytes) -> Result<()> {
@@ -384,9 +398,10 @@ fn extend_recent(files: &Files, older: &[Zxid], base: Zxid, recent: &mut Recent)
         if at_snapshot && earlier.last() != Some(base) {
             return Ok(());
         }
-        // Nor does the beginning of an epoch follow what a snapshot lies behind.
+        // Nor does the beginning of an epoch follow what a snapshot, or its seam, lies behind.
         if let (Some(last), Some(oldest)) = (earlier.last(), recent.first())
-            && snapshots.iter().any(|it| last < it.zxid && it.zxid < oldest)
+            && (snapshots.iter().any(|it| last < it.zxid && it.zxid < oldest)
+                || seams::other_than(files, last, oldest)?.is_some())
         {
             return Ok(());
         }

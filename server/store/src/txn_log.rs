@@ -12,10 +12,9 @@ use zab::Zxid;
 use crate::disk::Dir;
 use crate::error::{Error, Result};
 use crate::files::{Files, OpenFile};
-use crate::log_marker;
 use crate::reader::BATCH_BYTES_MAX;
 use crate::segment::{self, HEADER_BYTES};
-use crate::snapshot_file;
+use crate::{log_marker, seams, snapshot_file};
 
 /// The file that becomes the next log file. Not `log.…`: Apache ZooKeeper would read it.
 pub(crate) const PREPARED: &str = "prepared-log";
@@ -236,6 +235,7 @@ impl TxnLog {
 
     /// Gives the prepared file its name.
     fn start(&mut self, first: Zxid) -> Result<Active> {
+        seams::note(&self.files, self.durable, first)?;
         let name = segment::name(first);
         match self.files.rename(Dir::Log, PREPARED, &name) {
             Err(Error::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => {

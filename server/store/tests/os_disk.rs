@@ -128,7 +128,7 @@ fn a_log_that_lies_among_the_snapshots_is_not_left_out() {
     java(&data, &data);
     let places = [data.join("version-2"), log.join("version-2")];
     let [from, to] = places.map(|place| place.display().to_string());
-    refused(home.path(), &data, &log, &[&from, &to, "log.1", "Move all files log.*"]);
+    refused(home.path(), &data, &log, &[&from, &to, "log.1", "Move all files log.*", "-after-"]);
     // Part of it was moved, and a folder that is called like a log is none.
     fs::create_dir_all(log.join("version-2")).unwrap();
     fs::rename(data.join("version-2/log.1"), log.join("version-2/log.1")).unwrap();

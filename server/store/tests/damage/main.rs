@@ -5,6 +5,7 @@
 mod sound;
 
 mod aside;
+mod epoch_gap;
 mod java_log;
 mod log;
 mod missing;

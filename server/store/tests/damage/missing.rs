@@ -126,6 +126,7 @@ fn a_damaged_snapshot_whose_transactions_no_log_has_is_refused() {
     store.sync().unwrap();
     drop(store);
     disk.put(Dir::Log, "log.100000001", &old_log);
+    disk.remove(Dir::Log, "zab-300000001-after-200000007").unwrap();
     let empty = sound().get(Dir::Data, "snapshot.0").unwrap();
     disk.put(Dir::Data, "snapshot.0", &empty);
     let (_, found) = open(&disk).unwrap();

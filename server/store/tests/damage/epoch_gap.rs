@@ -1,0 +1,90 @@
+//! The end of an epoch is missing: no number tells, since the next one begins at 1 anyway.
+
+use store::{Dir, Disk, Store};
+use testkit::disk::Fate;
+use testkit::{CrashDisk, txns};
+use tree::DataTree;
+use zab::{Epoch, Zxid};
+
+use crate::sound::{LOG, accept, append, open, refused, snapshot, sound, zxid};
+
+const NEXT_LOG: &str = "log.200000001";
+
+/// Starts, and logs the first transaction of `epoch`.
+fn begin_epoch(disk: &CrashDisk, epoch: u32) -> (Store, DataTree) {
+    let (mut store, found) = open(disk).unwrap();
+    let (mut tree, first) = (found.tree, Zxid::new(Epoch(epoch), 1));
+    accept(&mut store, epoch, epoch);
+    store.append(first, &txns::create(&mut tree, first, 100)).unwrap();
+    store.sync().unwrap();
+    (store, tree)
+}
+
+#[test]
+fn the_last_log_file_of_an_epoch_does_not_vanish_unnoticed() {
+    let disk = sound();
+    begin_epoch(&disk, 2);
+    let disk = disk.after_crash(Fate::Lost);
+    disk.remove(Dir::Log, LOG).unwrap();
+    refused(&disk, &[NEXT_LOG, "offset 16", "2:1 follows 1:20", "logged behind 1:30"]);
+}
+
+#[test]
+fn nor_does_a_whole_epoch() {
+    let disk = sound();
+    begin_epoch(&disk, 2);
+    begin_epoch(&disk, 3);
+    disk.remove(Dir::Log, NEXT_LOG).unwrap();
+    refused(&disk, &["log.300000001", "3:1 follows 1:30", "logged behind 2:1"]);
+}
+
+#[test]
+fn a_copy_that_was_made_before_the_file_was_complete_does_not_pass_for_it() {
+    let disk = sound();
+    let (mut store, found) = open(&disk).unwrap();
+    let mut tree = found.tree;
+    append(&mut store, &mut tree, 31..=31);
+    let copy = disk.get(Dir::Log, "log.10000001f").unwrap();
+    append(&mut store, &mut tree, 32..=35);
+    drop(store);
+    begin_epoch(&disk, 2);
+    disk.put(Dir::Log, "log.10000001f", &copy);
+    refused(&disk, &[NEXT_LOG, "2:1 follows 1:31", "logged behind 1:35"]);
+}
+
+#[test]
+fn nor_does_one_with_transactions_that_were_never_committed() {
+    let disk = sound();
+    let copy = disk.get(Dir::Log, LOG).unwrap();
+    open(&disk).unwrap().0.truncate(zxid(28)).unwrap();
+    begin_epoch(&disk, 2);
+    disk.put(Dir::Log, LOG, &copy);
+    refused(&disk, &[NEXT_LOG, "2:1 follows 1:30", "logged behind 1:28"]);
+}
+
+/// The server itself lacks nothing: a snapshot has it.
+#[test]
+fn no_learner_is_given_a_history_that_lacks_the_end_of_an_epoch() {
+    let disk = sound();
+    let (mut store, tree) = begin_epoch(&disk, 2);
+    snapshot(&mut store, &tree);
+    drop(store);
+    disk.remove(Dir::Log, LOG).unwrap();
+    let (mut store, found) = open(&disk).unwrap();
+    assert_eq!(found.recent.len(), 1);
+    let error = store.read_after(zxid(20), 1 << 20).unwrap_err().to_string();
+    assert!(error.contains("2:1 comes after 1:20: a gap"), "{error}");
+}
+
+#[test]
+fn what_was_noted_of_a_file_goes_with_it() {
+    let disk = sound();
+    let notes = || disk.list(Dir::Log).unwrap().into_iter().filter(|it| it.contains("-after-"));
+    // Only who mends a log by hand can make an epoch begin twice.
+    begin_epoch(&disk, 2).0.truncate(zxid(25)).unwrap();
+    begin_epoch(&disk, 2);
+    assert_eq!(notes().collect::<Vec<_>>(), ["zab-200000001-after-100000019"]);
+    open(&disk).unwrap().0.truncate(zxid(25)).unwrap();
+    begin_epoch(&disk, 3);
+    assert_eq!(notes().collect::<Vec<_>>(), ["zab-300000001-after-100000019"]);
+}
