@@ -17,6 +17,7 @@ use replica::shard::{Fault, Micros, Standing};
 use replica::{ConnectionId, Input, ShardOutput};
 use shell::{Next, ShardDriver, Stream};
 use tokio::sync::Notify;
+use tokio::time::MissedTickBehavior;
 
 use super::bell::Bell;
 use crate::core_sink::CoreSink;
@@ -273,6 +274,8 @@ impl<C: CoreSink> ShardLoop<C> {
     /// Reports the sessions heard of and publishes the numbers, again and again.
     pub async fn keep_reporting(self, every: Duration) {
         let mut rounds = tokio::time::interval(every);
+        // Looks that are made up for would find that no client has sent anything in between.
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             rounds.tick().await;
             self.report_touched();

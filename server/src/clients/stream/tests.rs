@@ -1,6 +1,7 @@
 //! One connection over a real socket: its deadlines, its turns and its end.
 
 use std::cell::RefCell;
+use std::sync::atomic::Ordering::Relaxed;
 
 use jute::request::{ConnectRequest, ReadRequest, RequestHeader};
 use jute::txn::{SetDataTxn, Txn, TxnHeader};
@@ -116,7 +117,7 @@ fn requests(op: OpCode, count: i32) -> BytesMut {
 
 /// Waits until the client's end of the socket is full.
 async fn is_stuck(shard: &ShardLoop<Nobody>) {
-    let sent = || shard.counters().bytes_sent.load(std::sync::atomic::Ordering::Relaxed);
+    let sent = || shard.counters().bytes_sent.load(Relaxed);
     let (mut last, mut unchanged) = (0, 0);
     while last == 0 || unchanged < 100 {
         tokio::task::yield_now().await;
@@ -235,6 +236,25 @@ async fn a_client_that_is_not_listened_to_is_not_taken_for_silent() {
         tokio::time::pause();
         tokio::time::sleep(Duration::from_secs(60)).await;
         assert!(!serving.is_finished());
+    })
+    .await;
+}
+
+/// Each look counts against those whose long frames have not come, and nothing was read meanwhile.
+#[tokio::test(flavor = "current_thread")]
+async fn a_shard_that_was_paused_does_not_make_up_for_the_looks_that_it_has_missed() {
+    in_local_set(async {
+        let (shard, every) = (shard(), Duration::from_secs(1));
+        let (_client, _serving) = established(&shard, 60_000).await;
+        tokio::time::pause();
+        tokio::task::spawn_local(shard.clone().keep_reporting(every));
+        yield_now().await;
+        tokio::time::advance(every * 10 + every / 2).await;
+        yield_now().await;
+        let connections = &shard.counters().connections;
+        assert_eq!(connections.swap(0, Relaxed), 1, "each look publishes the numbers");
+        tokio::time::sleep(every * 3 / 4).await;
+        assert_eq!(connections.load(Relaxed), 0);
     })
     .await;
 }
