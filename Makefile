@@ -61,7 +61,7 @@ links: ## ensembles of ours and Apache ZooKeeper's under every fault of their li
 ACT ?=
 
 .PHONY: hostile
-hostile: ## what one hostile client does to an ensemble of three, beside Apache ZooKeeper's (25 minutes; ACT=big-read plays one act, SHARDS=4 with four shards)
+hostile: ## what one hostile client does to an ensemble of three, beside Apache ZooKeeper's (35 minutes; ACT=big-read plays one act, SHARDS=4 with four shards)
 	cargo build --release -p zab-server -p zab-e2e --bin zab-server --bin zab-hostile
 	"$${CARGO_TARGET_DIR:-target}"/release/zab-hostile $(if $(SHARDS),--shards $(SHARDS)) $(if $(ACT),$(ACT),--output docs/hostile.md)
 

@@ -5,6 +5,7 @@ mod big_end;
 mod big_read;
 mod big_writes;
 mod costly_reads;
+mod costly_writes;
 mod crowds;
 mod deaf_watchers;
 mod deep_paths;
@@ -53,6 +54,7 @@ pub const ACTS: &[Act] = &[
     waiting_reads::ACT,
     waiting_reads::ROWS,
     costly_reads::ACT,
+    costly_writes::ACT,
     long_names::ACT,
     million_children::ACT,
     many_ephemerals::ACT,
