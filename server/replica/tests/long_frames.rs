@@ -5,7 +5,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use bytes::BytesMut;
-use jute::request::SetDataRequest;
+use jute::request::{SaslToken, SetDataRequest};
 use jute::{ErrorCode, OpCode};
 use replica::shard::{Limits, Load, Micros, Received};
 use replica::{Client, ConnectionId, Input, Outcome, SessionId, Shard, ShardId, ShardOutput};
@@ -182,6 +182,15 @@ fn a_frame_that_does_not_come_is_given_up_when_others_wait_and_only_then() {
     assert_eq!(world.wait(4), []);
     assert_eq!(world.wait(1), [0]);
     assert_eq!((world.at_core(), world.shard.counters().long_frames_closed), (vec![2], 1));
+}
+
+/// A request that waits keeps the buffer that it came in, with all that came beside it.
+#[test]
+fn what_overtakes_a_request_that_waits_counts_with_the_next() {
+    let (mut world, mut pair) = (World::new(), write(1));
+    frames::ask(2, OpCode::Sasl, &SaslToken { token: Some(&[0; 15_000]) }, &mut pair);
+    world.send(0, &pair.repeat(99));
+    assert_eq!(world.at_core().len(), 68, "a megabyte");
 }
 
 #[test]

@@ -163,6 +163,7 @@ impl Books {
 
     /// Lets a request wait that has so many bytes.
     pub(super) fn wait(&mut self, it: &mut Connection, bytes: usize, request: Pending) {
+        let bytes = bytes + std::mem::take(&mut it.overtaking_bytes);
         self.load.add(bytes);
         it.pending.push(bytes, request);
     }

@@ -18,6 +18,9 @@ use crate::litter::Litter;
 use crate::request::{AuthIds, ConnectionId, SessionId};
 use crate::unwritten::Unwritten;
 
+/// The most that a short request keeps of the buffer that it came in.
+const BUFFER_BYTES_MAX: usize = 128 * 1024;
+
 /// Where a connection is in its life.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
@@ -92,6 +95,9 @@ pub(super) struct Connection {
     pub(super) granted: Option<AuthIds>,
     /// Bytes of `auth`: they travel with each write.
     pub(super) auth_bytes: usize,
+    /// Bytes that have overtaken waiting requests since the last one came. Those keep the buffers
+    /// that both came in, so these count with the next.
+    pub(super) overtaking_bytes: usize,
     pub(super) pending: Queue,
     pub(super) ticket: Ticket,
     /// How far the first of these is done, if it takes turns.
@@ -126,6 +132,7 @@ impl Connection {
             auth_bytes: size_of(&auth),
             auth: Arc::from(auth),
             granted: None,
+            overtaking_bytes: 0,
             pending: Queue::default(),
             ticket: Ticket::None,
             rearming: None,
@@ -172,6 +179,13 @@ impl Connection {
                     && !matches!(self.ticket, Ticket::Awaited)
             }
             State::Handshaking(..) | State::Closing => false,
+        }
+    }
+
+    /// Counts a frame that is answered at once, whatever waits.
+    pub(super) fn overtake(&mut self, frame: &[u8]) {
+        if !self.pending.is_empty() {
+            self.overtaking_bytes = (self.overtaking_bytes + frame.len()).min(BUFFER_BYTES_MAX);
         }
     }
 

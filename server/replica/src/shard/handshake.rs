@@ -83,6 +83,7 @@ impl Books {
         xid: i32,
         frame: &Bytes,
     ) -> Result<(), Fault> {
+        it.overtake(frame);
         let packet = AuthPacket::decode(&mut Reader::new(&frame[REQUEST_HEADER_BYTES..]))?;
         let err = match (packet.scheme.as_str(), packet.auth) {
             (Some("digest"), Some(proof)) => {
@@ -115,6 +116,7 @@ impl Books {
         xid: i32,
         frame: &Bytes,
     ) -> Result<(), Fault> {
+        it.overtake(frame);
         let given = SaslToken::decode(&mut Reader::new(&frame[REQUEST_HEADER_BYTES..]))?;
         if given.token.is_none() {
             return Err(Fault("SaslToken.token: expected a value, found null".to_owned()));
