@@ -19,6 +19,8 @@ mod pending;
 
 mod spell;
 
+mod address_line;
+
 mod tickets;
 
 mod connection;

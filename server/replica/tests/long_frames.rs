@@ -5,7 +5,8 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use bytes::BytesMut;
-use jute::request::{SaslToken, SetDataRequest};
+use jute::multi::{MultiOp, MultiRequest};
+use jute::request::{ReadRequest, SaslToken, SetDataRequest};
 use jute::{ErrorCode, OpCode};
 use replica::shard::{Limits, Load, Micros, Received};
 use replica::{Client, ConnectionId, Input, Outcome, SessionId, Shard, ShardId, ShardOutput};
@@ -182,6 +183,49 @@ fn a_frame_that_does_not_come_is_given_up_when_others_wait_and_only_then() {
     assert_eq!(world.wait(4), []);
     assert_eq!(world.wait(1), [0]);
     assert_eq!((world.at_core(), world.shard.counters().long_frames_closed), (vec![2], 1));
+}
+
+#[test]
+fn a_host_that_has_all_tickets_gives_one_up_after_a_tick_to_a_host_that_has_none() {
+    let (mut world, frame) = (World::new(), write(MEGABYTE));
+    (0..4).for_each(|number| world.send(number, &frame[..20_000]));
+    let drip = |world: &mut World, eighth: usize| {
+        let part = &frame[20_000 + eighth * 130_000..][..130_000];
+        (0..2).for_each(|number| world.send(number, part));
+        world.wait(4)
+    };
+    assert_eq!([0, 1].map(|eighth| drip(&mut world, eighth)), [[], []], "its own may wait");
+    world.send(5, &frame);
+    assert_eq!((drip(&mut world, 2), world.at_core()), (vec![0], vec![5]));
+}
+
+#[test]
+fn so_it_does_when_they_are_those_of_reads_that_wait_to_be_made() {
+    let mut world = World::new();
+    let ops = vec![MultiOp::GetData(ReadRequest { path: "/".into(), watch: false }); 68_000];
+    let mut frame = BytesMut::new();
+    frames::ask(1, OpCode::MultiRead, &MultiRequest { ops }, &mut frame);
+    (0..2).for_each(|number| world.send(number, &frame));
+    world.send(5, &write(MEGABYTE));
+    assert_eq!(world.wait(4), []);
+    assert_eq!((world.wait(1), world.at_core()), (vec![0], vec![5]));
+}
+
+#[test]
+fn but_not_when_it_is_the_core_that_takes_long() {
+    let mut world = World::new();
+    [0, 1, 5].into_iter().for_each(|number| world.send(number, &write(MEGABYTE)));
+    assert_eq!(world.wait(100), []);
+}
+
+#[test]
+fn nor_does_the_time_count_in_which_it_was_not_read() {
+    let mut world = World::new();
+    world.send(0, &[&write(1)[..], &write(MEGABYTE)[..20_000]].concat());
+    [1, 5].into_iter().for_each(|number| world.send(number, &write(MEGABYTE)));
+    assert_eq!(world.wait(100), []);
+    world.answer(0);
+    assert_eq!((world.wait(4), world.wait(1)), (vec![], vec![0]));
 }
 
 /// A request that waits keeps the buffer that it came in, with all that came beside it.

@@ -18,7 +18,7 @@ use testkit::frames;
 use tree::{ApplyMode, DataTree};
 use zab::Zxid;
 
-/// A shard with three clients, each with the session of its number.
+/// A shard with six clients, each with the session of its number; the last is on another host.
 struct World {
     shard: Shard,
     tree: DataTree,
@@ -29,9 +29,10 @@ impl World {
         let shard = Shard::new(ShardId(0), Limits::default(), None);
         let mut world = Self { shard, tree: DataTree::new(0) };
         world.hear(ShardOutput::Serving { mark: 0 });
-        for number in 1..=3 {
+        for number in 1..=6 {
             let client = Client { shard: ShardId(0), connection: ConnectionId(number) };
-            world.shard.open(client.connection, IpAddr::V4(Ipv4Addr::LOCALHOST));
+            let host = if number < 6 { 1 } else { 2 };
+            world.shard.open(client.connection, IpAddr::V4(Ipv4Addr::new(127, 0, 0, host)));
             world.receive(number, frames::connect());
             let (session, password) = (SessionId(number.cast_signed()), [0; 16]);
             world.hear(ShardOutput::Established { client, session, timeout_ms: 1000, password });
@@ -182,6 +183,18 @@ fn nor_do_those_who_ask_for_some_keep_the_others_waiting_for_ever() {
         !world.told(1).is_empty()
     };
     assert!((0..200).any(|_| has_answer(&mut world)));
+}
+
+#[test]
+fn addresses_take_turns() {
+    for results in [500, 5000] {
+        let mut world = World::new();
+        (1..=6).for_each(|client| world.read_root(client, results));
+        while world.told(6).is_empty() {
+            world.shard.make_piece(&world.tree);
+        }
+        assert_eq!(world.told(5), [], "{results}");
+    }
 }
 
 #[test]

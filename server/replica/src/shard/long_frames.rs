@@ -6,15 +6,19 @@ use tree::DataTree;
 use super::Shard;
 use super::books::Books;
 use super::connection::{Connection, State};
-use super::figures::Fault;
+use super::figures::{Fault, Limits, Load};
 use super::pending::{Answerer, Pending};
 use super::tickets::{Arrival, Ticket};
+use crate::request::ConnectionId;
 
 /// Looks that make a tick.
 const TICK_LOOKS: usize = 4;
 
 /// While others wait for its ticket, a frame has to come in so many ticks, and evenly.
 const ARRIVAL_TICKS: usize = 8;
+
+/// So many make way for other addresses at one look; each is searched among all.
+const MAKING_WAY_MAX: usize = 8;
 
 impl Shard {
     /// Lets those go on for whom a ticket has come back.
@@ -36,15 +40,45 @@ impl Shard {
             return;
         }
         for (connection, frame_bytes) in books.tickets.wanted() {
-            if let Some(it) = connections.get_mut(&connection)
-                && books.keeps_ticket_in_vain(it, frame_bytes)
-            {
+            let Some(it) = connections.get_mut(&connection) else { continue };
+            if lingers(it, &books.limits, books.load) {
+                books.tickets.count_look(connection);
+            }
+            if books.keeps_ticket_in_vain(it, frame_bytes) {
                 books.counters.long_frames_closed += 1;
                 books.close(it);
             }
         }
         self.hand_out_tickets();
+        for _ in 0..MAKING_WAY_MAX {
+            let Some(connection) = self.next_to_make_way() else { return };
+            self.books.counters.long_frames_closed += 1;
+            self.close(connection);
+            self.hand_out_tickets();
+        }
     }
+
+    /// One address could take all tickets, and keep each for as long as is allowed.
+    fn next_to_make_way(&mut self) -> Option<ConnectionId> {
+        let Books { tickets, limits, load, .. } = &mut self.books;
+        tickets.make_way(|connection, looks| {
+            let it = self.connections.get(&connection);
+            looks > TICK_LOOKS && it.is_some_and(|it| lingers(it, limits, *load))
+        })
+    }
+}
+
+/// Whether it keeps a ticket for something else than the core.
+fn lingers(it: &Connection, limits: &Limits, all: Load) -> bool {
+    match it.ticket {
+        Ticket::Held(_) => !it.is_held_back(limits, all),
+        Ticket::Used { .. } => is_read_in_pieces(it),
+        Ticket::None | Ticket::Awaited => false,
+    }
+}
+
+fn is_read_in_pieces(it: &Connection) -> bool {
+    matches!(it.pending.first(), Some(Pending::Read { answerer: Answerer::Pieces, .. }))
 }
 
 /// Counts a look at a frame of so many bytes.
@@ -75,7 +109,7 @@ impl Books {
         self.return_used_ticket(it);
         match &mut it.ticket {
             Ticket::Held(arrival) => arrival.bytes = bytes,
-            ticket if self.tickets.try_take(it.id, frame_bytes, &self.limits) => {
+            ticket if self.tickets.try_take((it.id, it.address), frame_bytes, &self.limits) => {
                 *ticket = Ticket::Held(Arrival { bytes, ..Arrival::default() });
             }
             Ticket::Used { .. } => it.pending.hold_back(),
@@ -90,9 +124,7 @@ impl Books {
     /// Takes a ticket back whose frame is answered. One that is read in pieces is still kept.
     #[inline]
     pub(super) fn return_used_ticket(&mut self, it: &mut Connection) {
-        if matches!(it.ticket, Ticket::Used { requests: 0, .. })
-            && !matches!(it.pending.first(), Some(Pending::Read { answerer: Answerer::Pieces, .. }))
-        {
+        if matches!(it.ticket, Ticket::Used { requests: 0, .. }) && !is_read_in_pieces(it) {
             self.return_ticket(it);
         }
     }

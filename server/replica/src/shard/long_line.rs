@@ -2,10 +2,10 @@
 //!
 //! Nobody can tell how long one is before it is made. So each gets a few pieces first, and goes to
 //! a second queue if that was not enough; either queue has half of all pieces. Whoever asks for a
-//! thousand results then does not wait for the megabytes of everybody before it.
+//! thousand results then does not wait for the megabytes of everybody before it. In both,
+//! addresses take turns.
 
-use std::collections::VecDeque;
-
+use super::address_line::{AddressLine, Asker};
 use crate::request::ConnectionId;
 
 /// Pieces that an answer gets at first: more than a client of Java takes unless it is told to.
@@ -35,8 +35,8 @@ pub(super) enum Verdict {
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct LongLine {
-    unknown: VecDeque<ConnectionId>,
-    great: VecDeque<ConnectionId>,
+    unknown: AddressLine<()>,
+    great: AddressLine<()>,
     /// Pieces that the first queue has had more than the second.
     lead: isize,
 }
@@ -46,13 +46,13 @@ impl LongLine {
         self.unknown.is_empty() && self.great.is_empty()
     }
 
-    pub(super) fn join(&mut self, connection: ConnectionId) {
-        self.unknown.push_back(connection);
+    pub(super) fn join(&mut self, asker: Asker) {
+        self.unknown.join(asker, ());
     }
 
     pub(super) fn leave(&mut self, connection: ConnectionId) {
-        self.unknown.retain(|it| *it != connection);
-        self.great.retain(|it| *it != connection);
+        self.unknown.leave(connection);
+        self.great.leave(connection);
     }
 
     /// Takes out whose turn it is.
@@ -65,11 +65,11 @@ impl LongLine {
             self.lead = self.lead.min(0);
         }
         if self.lead <= 0
-            && let Some(first) = self.unknown.pop_front()
+            && let Some(((first, _), ())) = self.unknown.next()
         {
             return Some((first, Length::NEW));
         }
-        self.great.pop_front().map(|first| (first, Length::Great))
+        self.great.next().map(|((first, _), ())| (first, Length::Great))
     }
 
     /// Counts a piece of an answer.
@@ -81,7 +81,7 @@ impl LongLine {
     }
 
     /// Decides about an answer that its last piece has not finished.
-    pub(super) fn judge(&mut self, connection: ConnectionId, length: &mut Length) -> Verdict {
+    pub(super) fn judge(&mut self, asker: Asker, length: &mut Length) -> Verdict {
         if *length != (Length::Unknown { pieces: FIRST_PIECES }) {
             return Verdict::GoesOn;
         }
@@ -89,7 +89,7 @@ impl LongLine {
         if self.is_empty() {
             return Verdict::GoesOn;
         }
-        self.great.push_back(connection);
+        self.great.join(asker, ());
         Verdict::GivesWay
     }
 }

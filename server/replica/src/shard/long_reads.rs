@@ -35,7 +35,9 @@ impl Shard {
             books.long_line.count(&mut making.length);
             match making.read.go_on(books.limits.piece_effort(), &mut 0) {
                 Ok(Progress::Partly) => {
-                    if books.long_line.judge(it.id, &mut making.length) == Verdict::GoesOn {
+                    if books.long_line.judge((it.id, it.address), &mut making.length)
+                        == Verdict::GoesOn
+                    {
                         books.making = Some(making);
                         return;
                     }
@@ -85,7 +87,7 @@ impl Books {
                 if self.making.is_none() && self.long_line.is_empty() {
                     return self.go_on_later(tree, it, xid, read, Length::NEW);
                 }
-                self.long_line.join(it.id);
+                self.long_line.join((it.id, it.address));
             }
             (mut read, progress) => {
                 it.told = it.told.max(tree.last_zxid());

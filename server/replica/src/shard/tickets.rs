@@ -9,11 +9,12 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use super::address_line::{AddressLine, Asker};
 use super::figures::Limits;
 use crate::request::ConnectionId;
 
 /// Of each class, its longest frame as a multiple of the longest that needs no ticket; and its room
-/// as a multiple of what may be on its way. That of the last is more than one address can take.
+/// as a multiple of what may be on its way.
 const CLASSES: [(usize, usize); 3] = [(4, 1), (16, 1), (usize::MAX, 2)];
 
 /// Where a connection stands with its ticket.
@@ -48,16 +49,26 @@ pub(super) struct Arrival {
 struct Class {
     /// Bytes of the frames that have tickets.
     bytes: usize,
-    /// By round, in which each address has one: with that, and the bytes of the frame.
-    waiting: BTreeMap<(u64, ConnectionId), (IpAddr, usize)>,
+    /// With the bytes of their frames.
+    waiting: AddressLine<usize>,
+}
+
+/// A ticket that was given.
+#[derive(Clone, Copy, Debug)]
+struct Given {
+    address: IpAddr,
+    class: usize,
+    /// Of its frame.
+    bytes: usize,
+    /// At which it has lingered while others waited.
+    looks: usize,
 }
 
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Tickets {
     classes: [Class; CLASSES.len()],
-    /// The class and the bytes of each.
-    given: BTreeMap<ConnectionId, (usize, usize)>,
+    given: BTreeMap<ConnectionId, Given>,
     /// Whether any has come back since [`next`](Self::next) found nobody.
     has_news: bool,
 }
@@ -73,52 +84,38 @@ impl Tickets {
         self.classes[class].bytes < (CLASSES[class].1 * limits.pending_of_all.bytes).max(1)
     }
 
-    fn give(&mut self, connection: ConnectionId, class: usize, bytes: usize) {
+    fn give(&mut self, (connection, address): Asker, class: usize, bytes: usize) {
         self.classes[class].bytes += bytes;
-        self.given.insert(connection, (class, bytes));
+        self.given.insert(connection, Given { address, class, bytes, looks: 0 });
     }
 
     /// Gives a connection a ticket for a frame at once, in place of the one it has, if nobody has
     /// to wait for that.
-    pub(super) fn try_take(
-        &mut self,
-        connection: ConnectionId,
-        bytes: usize,
-        limits: &Limits,
-    ) -> bool {
+    pub(super) fn try_take(&mut self, asker: Asker, bytes: usize, limits: &Limits) -> bool {
         let class = class_of(bytes, limits);
         let is_free = self.classes[class].waiting.is_empty() && self.has_room(class, limits);
         if is_free {
-            self.give_back(connection);
-            self.give(connection, class, bytes);
+            self.give_back(asker.0);
+            self.give(asker, class, bytes);
         }
         is_free
     }
 
     /// Lets a connection wait that has none.
-    pub(super) fn wait(
-        &mut self,
-        (connection, address): (ConnectionId, IpAddr),
-        bytes: usize,
-        limits: &Limits,
-    ) {
-        let waiting = &mut self.classes[class_of(bytes, limits)].waiting;
-        let own = waiting.iter().rfind(|(_, (other, _))| *other == address);
-        // Not in the round that is on, which newcomers could make last for ever.
-        let before = own.or(waiting.first_key_value()).map_or(0, |((round, _), _)| *round);
-        waiting.insert((before + 1, connection), (address, bytes));
+    pub(super) fn wait(&mut self, asker: Asker, bytes: usize, limits: &Limits) {
+        self.classes[class_of(bytes, limits)].waiting.join(asker, bytes);
     }
 
     /// A connection waits no more.
     pub(super) fn leave(&mut self, connection: ConnectionId) {
         for class in &mut self.classes {
-            class.waiting.retain(|(_, other), _| *other != connection);
+            class.waiting.leave(connection);
         }
     }
 
     /// Takes the ticket of a connection back, if it has one.
     pub(super) fn give_back(&mut self, connection: ConnectionId) {
-        if let Some((class, bytes)) = self.given.remove(&connection) {
+        if let Some(Given { class, bytes, .. }) = self.given.remove(&connection) {
             self.classes[class].bytes -= bytes;
             self.has_news = true;
         }
@@ -132,10 +129,10 @@ impl Tickets {
         }
         for class in 0..CLASSES.len() {
             if self.has_room(class, limits)
-                && let Some(((_, connection), (_, bytes))) = self.classes[class].waiting.pop_first()
+                && let Some((asker, bytes)) = self.classes[class].waiting.next()
             {
-                self.give(connection, class, bytes);
-                return Some(connection);
+                self.give(asker, class, bytes);
+                return Some(asker.0);
             }
         }
         self.has_news = false;
@@ -144,7 +141,30 @@ impl Tickets {
 
     /// Those whose tickets others wait for, with the bytes of their frames.
     pub(super) fn wanted(&self) -> Vec<(ConnectionId, usize)> {
-        let wanted = self.given.iter().filter(|(_, it)| !self.classes[it.0].waiting.is_empty());
-        wanted.map(|(connection, (_, bytes))| (*connection, *bytes)).collect()
+        let wanted = self.given.iter().filter(|(_, it)| !self.classes[it.class].waiting.is_empty());
+        wanted.map(|(connection, it)| (*connection, it.bytes)).collect()
+    }
+
+    /// Counts a look at one of these that lingers.
+    pub(super) fn count_look(&mut self, connection: ConnectionId) {
+        self.given.entry(connection).and_modify(|it| it.looks += 1);
+    }
+
+    /// Finds one that `lingers` after so many looks and whose address has several tickets, while an
+    /// address waits that has none of that class. That one is first now; the caller ends the other.
+    pub(super) fn make_way(
+        &mut self,
+        lingers: impl Fn(ConnectionId, usize) -> bool,
+    ) -> Option<ConnectionId> {
+        let Self { classes, given, .. } = self;
+        let mut wanted = classes.iter_mut().enumerate().filter(|(_, it)| !it.waiting.is_empty());
+        wanted.find_map(|(class, Class { waiting, .. })| {
+            let mut tickets = given.iter().filter(|(_, it)| it.class == class);
+            let mut counts = BTreeMap::<_, usize>::new();
+            tickets.clone().for_each(|(_, it)| *counts.entry(it.address).or_default() += 1);
+            let (connection, _) =
+                tickets.find(|(id, it)| counts[&it.address] > 1 && lingers(**id, it.looks))?;
+            waiting.put_first(|address| !counts.contains_key(&address)).then_some(*connection)
+        })
     }
 }

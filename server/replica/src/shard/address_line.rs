@@ -1,0 +1,51 @@
+//! A line of connections in which addresses take turns: however many connections a host has, it
+//! goes before another host once in each round.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use crate::request::ConnectionId;
+
+/// A connection, and the address that it comes from.
+pub(super) type Asker = (ConnectionId, IpAddr);
+
+/// See the module. Each waits with a `T`.
+#[derive(Debug, Default)]
+pub(super) struct AddressLine<T> {
+    /// By round, in which each address has one.
+    waiting: BTreeMap<(i64, ConnectionId), (IpAddr, T)>,
+}
+
+impl<T> AddressLine<T> {
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    fn first_round(&self) -> i64 {
+        self.waiting.first_key_value().map_or(0, |((round, _), _)| *round)
+    }
+
+    pub(super) fn join(&mut self, (connection, address): Asker, with: T) {
+        let own = self.waiting.iter().rfind(|(_, (other, _))| *other == address);
+        // Not in the round that is on, which newcomers could make last for ever.
+        let before = own.map_or(self.first_round(), |((round, _), _)| *round);
+        self.waiting.insert((before + 1, connection), (address, with));
+    }
+
+    pub(super) fn leave(&mut self, connection: ConnectionId) {
+        self.waiting.retain(|(_, other), _| *other != connection);
+    }
+
+    /// Takes out whose turn it is.
+    pub(super) fn next(&mut self) -> Option<(Asker, T)> {
+        let ((_, connection), (address, with)) = self.waiting.pop_first()?;
+        Some(((connection, address), with))
+    }
+
+    /// Lets the foremost of some addresses go before all; false when none of them waits.
+    pub(super) fn put_first(&mut self, is_meant: impl Fn(IpAddr) -> bool) -> bool {
+        let round = self.first_round() - 1;
+        let found = self.waiting.extract_if(.., |_, (address, _)| is_meant(*address)).next();
+        found.map(|((_, connection), it)| self.waiting.insert((round, connection), it)).is_some()
+    }
+}
