@@ -14,7 +14,7 @@ const SEEDS: u64 = 1000;
 
 /// Seeds that have failed, each with what they found. Since servers have several shards that lag,
 /// most of them are other worlds than those in which that was found.
-const FOUND: [(u64, &str); 51] = [
+const FOUND: [(u64, &str); 52] = [
     (
         5_000_000,
         "what came late over an older connection was done behind newer writes of its session",
@@ -96,6 +96,7 @@ const FOUND: [(u64, &str); 51] = [
     (710_039_341, "an epoch ended while sessions were to expire (the check was wrong)"),
     (710_042_226, "a stranger's request, kept without its body, was read when it had joined"),
     (2_500_025_780, "an administrator asked only for what cannot be done (the world was wrong)"),
+    (26_120_034, "a disk went while only strangers knew of a change (the world was wrong)"),
 ];
 
 fn number(name: &str, default: u64) -> u64 {
