@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use crate::request::ConnectionId;
 
 /// A connection, and the address that it comes from.
-pub(super) type Asker = (ConnectionId, IpAddr);
+pub(super) type Applicant = (ConnectionId, IpAddr);
 
 /// See the module. Each waits with a `T`.
 #[derive(Debug, Default)]
@@ -25,7 +25,7 @@ impl<T> AddressLine<T> {
         self.waiting.first_key_value().map_or(0, |((round, _), _)| *round)
     }
 
-    pub(super) fn join(&mut self, (connection, address): Asker, with: T) {
+    pub(super) fn join(&mut self, (connection, address): Applicant, with: T) {
         let own = self.waiting.iter().rfind(|(_, (other, _))| *other == address);
         // Not in the round that is on, which newcomers could make last for ever.
         let before = own.map_or(self.first_round(), |((round, _), _)| *round);
@@ -37,7 +37,7 @@ impl<T> AddressLine<T> {
     }
 
     /// Takes out whose turn it is.
-    pub(super) fn next(&mut self) -> Option<(Asker, T)> {
+    pub(super) fn next(&mut self) -> Option<(Applicant, T)> {
         let ((_, connection), (address, with)) = self.waiting.pop_first()?;
         Some(((connection, address), with))
     }

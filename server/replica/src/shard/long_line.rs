@@ -5,7 +5,7 @@
 //! thousand results then does not wait for the megabytes of everybody before it. In both,
 //! addresses take turns.
 
-use super::address_line::{AddressLine, Asker};
+use super::address_line::{AddressLine, Applicant};
 use crate::request::ConnectionId;
 
 /// Pieces that an answer gets at first: more than a client of Java takes unless it is told to.
@@ -46,8 +46,8 @@ impl LongLine {
         self.unknown.is_empty() && self.great.is_empty()
     }
 
-    pub(super) fn join(&mut self, asker: Asker) {
-        self.unknown.join(asker, ());
+    pub(super) fn join(&mut self, applicant: Applicant) {
+        self.unknown.join(applicant, ());
     }
 
     pub(super) fn leave(&mut self, connection: ConnectionId) {
@@ -81,7 +81,7 @@ impl LongLine {
     }
 
     /// Decides about an answer that its last piece has not finished.
-    pub(super) fn judge(&mut self, asker: Asker, length: &mut Length) -> Verdict {
+    pub(super) fn judge(&mut self, applicant: Applicant, length: &mut Length) -> Verdict {
         if *length != (Length::Unknown { pieces: FIRST_PIECES }) {
             return Verdict::GoesOn;
         }
@@ -89,7 +89,7 @@ impl LongLine {
         if self.is_empty() {
             return Verdict::GoesOn;
         }
-        self.great.join(asker, ());
+        self.great.join(applicant, ());
         Verdict::GivesWay
     }
 }

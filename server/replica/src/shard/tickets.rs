@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use super::address_line::{AddressLine, Asker};
+use super::address_line::{AddressLine, Applicant};
 use super::figures::Limits;
 use crate::request::ConnectionId;
 
@@ -84,26 +84,26 @@ impl Tickets {
         self.classes[class].bytes < (CLASSES[class].1 * limits.pending_of_all.bytes).max(1)
     }
 
-    fn give(&mut self, (connection, address): Asker, class: usize, bytes: usize) {
+    fn give(&mut self, (connection, address): Applicant, class: usize, bytes: usize) {
         self.classes[class].bytes += bytes;
         self.given.insert(connection, Given { address, class, bytes, looks: 0 });
     }
 
     /// Gives a connection a ticket for a frame at once, in place of the one it has, if nobody has
     /// to wait for that.
-    pub(super) fn try_take(&mut self, asker: Asker, bytes: usize, limits: &Limits) -> bool {
+    pub(super) fn try_take(&mut self, applicant: Applicant, bytes: usize, limits: &Limits) -> bool {
         let class = class_of(bytes, limits);
         let is_free = self.classes[class].waiting.is_empty() && self.has_room(class, limits);
         if is_free {
-            self.give_back(asker.0);
-            self.give(asker, class, bytes);
+            self.give_back(applicant.0);
+            self.give(applicant, class, bytes);
         }
         is_free
     }
 
     /// Lets a connection wait that has none.
-    pub(super) fn wait(&mut self, asker: Asker, bytes: usize, limits: &Limits) {
-        self.classes[class_of(bytes, limits)].waiting.join(asker, bytes);
+    pub(super) fn wait(&mut self, applicant: Applicant, bytes: usize, limits: &Limits) {
+        self.classes[class_of(bytes, limits)].waiting.join(applicant, bytes);
     }
 
     /// A connection waits no more.
@@ -129,10 +129,10 @@ impl Tickets {
         }
         for class in 0..CLASSES.len() {
             if self.has_room(class, limits)
-                && let Some((asker, bytes)) = self.classes[class].waiting.next()
+                && let Some((applicant, bytes)) = self.classes[class].waiting.next()
             {
-                self.give(asker, class, bytes);
-                return Some(asker.0);
+                self.give(applicant, class, bytes);
+                return Some(applicant.0);
             }
         }
         self.has_news = false;
