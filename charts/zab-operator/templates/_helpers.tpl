@@ -108,7 +108,7 @@ no
       fieldPath: metadata.name
 {{- end -}}
 
-{{/* What the operator may do where it watches. Secrets and nodes are not among it. */}}
+{{/* What the operator may do where it watches. It may not read nodes or list Secrets. */}}
 {{- define "zab-operator.rules" -}}
 # The resources it serves. It never writes their spec.
 - apiGroups: [zab.dev]
@@ -127,18 +127,20 @@ no
 - apiGroups: [apps]
   resources: [statefulsets]
   verbs: [get, list, watch, create, patch, delete]
-# Services for peers and for clients.
+# Services for peers and for clients. The operator deletes none, but the admission plugin
+# OwnerReferencesPermissionEnforcement requires `delete` to adopt one.
 - apiGroups: [""]
   resources: [services]
-  verbs: [get, list, watch, create, patch]
+  verbs: [get, list, watch, create, patch, delete]
 # The record of the ensemble (created, replaced once) and the revisions (applied, deleted).
 - apiGroups: [""]
   resources: [configmaps]
   verbs: [get, list, watch, create, update, patch, delete]
 # The password by which members are changed: made once, and read when they are.
+# `delete` is only needed to adopt the Secret, as for Services.
 - apiGroups: [""]
   resources: [secrets]
-  verbs: [get, create, patch]
+  verbs: [get, create, patch, delete]
 # The disruption budget; deleted when none is wanted any more.
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]

@@ -11,7 +11,8 @@ apiserver_options=(
   --etcd-servers=http://127.0.0.1:2379
   --advertise-address="${address[control-plane]}" --bind-address=0.0.0.0 --secure-port=6443
   --service-cluster-ip-range="$service_network"
-  --allow-privileged=true '--authorization-mode=Node,RBAC' --enable-admission-plugins=NodeRestriction
+  --allow-privileged=true '--authorization-mode=Node,RBAC'
+  '--enable-admission-plugins=NodeRestriction,OwnerReferencesPermissionEnforcement'
   --client-ca-file="$pki_dir/ca.crt"
   --tls-cert-file="$pki_dir/apiserver.crt" --tls-private-key-file="$pki_dir/apiserver.key"
   --kubelet-certificate-authority="$pki_dir/ca.crt" --kubelet-preferred-address-types=InternalIP
