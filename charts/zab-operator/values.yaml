@@ -15,7 +15,7 @@ image:
   # When the kubelet pulls it: IfNotPresent, Always or Never.
   pullPolicy: IfNotPresent
 
-# Secrets with registry credentials for the operator's image, such as [{name: my-registry}].
+# Secrets with registry credentials for the operator's image, such as [{name: my-registry}] or [my-registry].
 imagePullSecrets: []
 
 server:
@@ -37,7 +37,7 @@ crds:
 admissionWarnings: true
 
 # The only namespaces to watch; all if there are none. With namespaces the operator has no rights outside
-# of them.
+# of them. The deprecated `watchNamespace: team-a` names one namespace, and applies while this list is empty.
 watchNamespaces: []
 
 # Name of all objects of the release, instead of one made from the release's name.

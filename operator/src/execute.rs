@@ -9,7 +9,7 @@ use kube::api::{
 };
 use kube::{Api, Client};
 use planner::inventory::Kind;
-use planner::names::{self, FIELD_MANAGER, PASSWORD_KEY};
+use planner::names::{self, FIELD_MANAGER, PASSWORD_KEY, USERNAME_KEY};
 use planner::objects::Object;
 use planner::outcome::{Failure, FailureKind, Outcome};
 use planner::plan::step::{Restart, Step};
@@ -80,33 +80,34 @@ impl Writer<'_> {
     async fn carry_out(&self, step: &Step) -> Result<(), (String, FailureKind)> {
         match step {
             Step::Reconfigure(change) => {
-                let password = self.password().await?;
-                members::reconfigure(members::address(&change.leader)?, &password, change).await
+                let login = self.login().await?;
+                members::reconfigure(members::address(&change.leader)?, &login, change).await
             }
             Step::ChangeObservers(change) => {
-                let password = self.password().await?;
-                members::change_observers(members::address(&change.leader)?, &password, change)
+                let login = self.login().await?;
+                members::change_observers(members::address(&change.leader)?, &login, change)
                     .await
             }
             Step::HandOver(succession) => {
-                let password = self.password().await?;
+                let login = self.login().await?;
                 let leader = members::address(&succession.leader)?;
-                members::hand_over(leader, &password, succession).await
+                members::hand_over(leader, &login, succession).await
             }
             Step::Write(leader) => members::write(members::address(leader)?).await,
             _ => in_time(self.write(step)).await.map_err(|error| classify(&error)),
         }
     }
 
-    /// The password of `super`.
-    async fn password(&self) -> Result<String, (String, FailureKind)> {
+    /// The superuser's credentials, as `user:password`.
+    async fn login(&self) -> Result<String, (String, FailureKind)> {
         let api: Api<Secret> = Api::namespaced(self.client.clone(), self.namespace);
         let name = names::super_secret(self.name);
         let secret = in_time(api.get(&name)).await.map_err(|error| classify(&error))?;
-        let password = secret.data.unwrap_or_default().remove(PASSWORD_KEY);
-        let password = password.and_then(|bytes| String::from_utf8(bytes.0).ok());
+        let mut data = secret.data.unwrap_or_default();
+        let mut text = |key| data.remove(key).and_then(|bytes| String::from_utf8(bytes.0).ok());
+        let user = text(USERNAME_KEY).unwrap_or_else(|| "super".to_owned());
         let missing = || (format!("Secret {name} has no {PASSWORD_KEY}"), FailureKind::Refused);
-        password.ok_or_else(missing)
+        Ok(format!("{user}:{}", text(PASSWORD_KEY).ok_or_else(missing)?))
     }
 
     async fn write(&self, step: &Step) -> kube::Result<()> {

@@ -7,6 +7,7 @@ use anyhow::Context as _;
 use clap::{Parser, Subcommand, ValueEnum};
 use planner::crd;
 use planner::desired::Settings;
+use tracing::warn;
 use tracing_subscriber::EnvFilter;
 use zab_operator::controller::{self, Options};
 use zab_operator::selftest;
@@ -51,6 +52,9 @@ struct RunArguments {
     /// The only namespaces to watch, separated by commas. Default: all.
     #[arg(long, value_delimiter = ',')]
     watch_namespaces: Vec<String>,
+    /// Deprecated: one namespace to watch. --watch-namespaces takes precedence.
+    #[arg(long, env = "WATCH_NAMESPACE")]
+    watch_namespace: Option<String>,
     /// Namespace of the Lease.
     #[arg(long, env = "POD_NAMESPACE", default_value = "default")]
     namespace: String,
@@ -72,6 +76,24 @@ struct RunArguments {
     /// Format of the log.
     #[arg(long, default_value = "text")]
     log_format: LogFormat,
+}
+
+impl RunArguments {
+    /// The namespaces to watch; none means all.
+    fn watched_namespaces(&self) -> Vec<String> {
+        // The first chart sets the variable to an empty text to watch all namespaces.
+        let Some(single) = self.watch_namespace.as_ref().filter(|name| !name.is_empty()) else {
+            return self.watch_namespaces.clone();
+        };
+        if self.watch_namespaces.is_empty() {
+            warn!("--watch-namespace and WATCH_NAMESPACE are deprecated; use --watch-namespaces");
+            return vec![single.clone()];
+        }
+        warn!(
+            "--watch-namespace or WATCH_NAMESPACE ({single}) is ignored: --watch-namespaces is set"
+        );
+        self.watch_namespaces.clone()
+    }
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -116,7 +138,7 @@ async fn run(arguments: RunArguments) -> anyhow::Result<()> {
         LogFormat::Json => log.json().init(),
     }
     controller::run(Options {
-        watch_namespaces: arguments.watch_namespaces,
+        watch_namespaces: arguments.watched_namespaces(),
         namespace: arguments.namespace,
         lease: arguments.lease_name,
         // Two processes of one host differ by their ids, and so do restarts of one pod.

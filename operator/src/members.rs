@@ -33,14 +33,14 @@ pub fn address(leader: &Leader) -> Result<SocketAddr, Refusal> {
     Ok(SocketAddr::new(ip, u16::try_from(ports::CLIENT).expect("ports fit")))
 }
 
-/// Asks the leader at `address` for a change of the members.
+/// Asks the leader at `address` for a change of the members. `login` is `user:password`.
 ///
 /// # Errors
 /// In words. A leader that leaves by it may end the connection before it answers; whether the
 /// change was made shows at the next look.
 pub async fn reconfigure(
     address: SocketAddr,
-    password: &str,
+    login: &str,
     change: &Reconfiguration,
 ) -> Result<(), Refusal> {
     let members = change.members.join(",");
@@ -50,7 +50,7 @@ pub async fn reconfigure(
         new_members: Text::from(members.as_str()),
         current_config_id: change.version,
     };
-    ask(address, password, &request).await?.map_err(refusal)
+    ask(address, login, &request).await?.map_err(refusal)
 }
 
 /// Asks the leader at `address` for other observers.
@@ -59,7 +59,7 @@ pub async fn reconfigure(
 /// In words.
 pub async fn change_observers(
     address: SocketAddr,
-    password: &str,
+    login: &str,
     change: &Observing,
 ) -> Result<(), Refusal> {
     let joining = change.joining.join(",");
@@ -71,7 +71,7 @@ pub async fn change_observers(
         new_members: Text::NULL,
         current_config_id: change.version,
     };
-    ask(address, password, &request).await?.map_err(refusal)
+    ask(address, login, &request).await?.map_err(refusal)
 }
 
 /// Asks the leader at `address` to have another server lead.
@@ -81,7 +81,7 @@ pub async fn change_observers(
 /// before it answers, and nothing is built on its answer.
 pub async fn hand_over(
     address: SocketAddr,
-    password: &str,
+    login: &str,
     succession: &Succession,
 ) -> Result<(), Refusal> {
     let leader = format!("leader={}", succession.next);
@@ -91,7 +91,7 @@ pub async fn hand_over(
         new_members: Text::NULL,
         current_config_id: succession.version,
     };
-    match ask(address, password, &request).await? {
+    match ask(address, login, &request).await? {
         Err(Error::ConnectionLoss) => Ok(()),
         answer => answer.map_err(refusal),
     }
@@ -99,12 +99,12 @@ pub async fn hand_over(
 
 async fn ask(
     address: SocketAddr,
-    password: &str,
+    login: &str,
     request: &ReconfigRequest<'_>,
 ) -> Result<Result<(), Error>, Refusal> {
     let client = connect(address).await?;
     let asked = async {
-        client.add_auth("digest", format!("super:{password}").as_bytes()).await?;
+        client.add_auth("digest", login.as_bytes()).await?;
         client.reconfig(request).await.map(drop)
     };
     let answer = in_time(asked).await;
@@ -143,7 +143,9 @@ fn refusal(error: Error) -> Refusal {
     match error {
         Error::Zookeeper(ErrorCode::NoAuth | ErrorCode::AuthFailed) => (
             "the servers do not take the password in the Secret, which they read when they start: \
-             restart them by another spec.rollout.restartNonce"
+             restart them by another spec.rollout.restartNonce. If spec.config sets \
+             DigestAuthenticationProvider.superDigest, put that user's username and password into \
+             the Secret instead"
                 .to_owned(),
             FailureKind::Refused,
         ),

@@ -31,6 +31,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The password of `super`.
 const PASSWORD: &str = "secret";
+const LOGIN: &str = "super:secret";
 
 /// An ensemble as the operator would make it.
 struct Rendered {
@@ -414,7 +415,7 @@ fn one_voter_becomes_three_and_one_again() {
         };
         let leader = SocketAddr::new(servers.host, servers.home(1).client);
         block_on(async {
-            members::reconfigure(leader, PASSWORD, &change).await?;
+            members::reconfigure(leader, LOGIN, &change).await?;
             members::write(leader).await
         })
     };
@@ -468,7 +469,7 @@ fn leadership_goes_to_the_voter_that_is_named() {
         pod: String::new(),
     };
     let address = SocketAddr::new(servers.host, servers.home(leader.id.0).client);
-    block_on(members::hand_over(address, PASSWORD, &succession)).unwrap();
+    block_on(members::hand_over(address, LOGIN, &succession)).unwrap();
     let reports = servers.reports(&[1, 2, 3], |all| {
         all.iter().all(|it| it.serving && it.leader == Some(next) && it.epoch > leader.epoch)
     });
@@ -501,7 +502,7 @@ fn an_observer_comes_and_goes_while_a_single_voter_leads() {
     };
     let line = servers.localized(&config_map::observer(&rendered.desired, &member));
     let joins = change(version, vec![line.trim().to_owned()], ids(&[]));
-    block_on(members::change_observers(leader, PASSWORD, &joins)).unwrap();
+    block_on(members::change_observers(leader, LOGIN, &joins)).unwrap();
 
     table.configuration = Some(Configuration { version, voters: ids(&[1]) });
     table.observers = vec![Observer { member, pool: "reads".to_owned() }];
@@ -516,7 +517,7 @@ fn an_observer_comes_and_goes_while_a_single_voter_leads() {
 
     servers.kill(3);
     let leaves = change(both[0].configuration, Vec::new(), ids(&[3]));
-    block_on(members::change_observers(leader, PASSWORD, &leaves)).unwrap();
+    block_on(members::change_observers(leader, LOGIN, &leaves)).unwrap();
     let one = servers.reports(&[1], |all| all[0].configuration > both[0].configuration);
     assert_eq!((&one[0].voters, one[0].epoch), (&ids(&[1]), both[0].epoch));
 }

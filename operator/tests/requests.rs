@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test stops where it fails")]
 
 use std::net::Ipv4Addr;
+use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -11,6 +12,7 @@ use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
+use k8s_openapi::apimachinery::pkg::version::Info;
 use kube::{Client, Config};
 use planner::outcome::FailureKind;
 use planner::plan::step::{Restart, Step};
@@ -29,6 +31,7 @@ use zab_operator::metrics::Metrics;
 struct Fake {
     word: &'static str,
     then: Then,
+    url: String,
     requests: Arc<Mutex<Vec<String>>>,
 }
 
@@ -42,9 +45,9 @@ enum Then {
 
 impl Fake {
     async fn start(word: &'static str, then: Then) -> (Self, Client) {
-        let fake = Self { word, then, requests: Arc::default() };
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
+        let fake = Self { word, then, url: url.clone(), requests: Arc::default() };
         let router = Router::new().fallback(answer).with_state(fake.clone());
         tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
         let client = api_server::client(Config::new(url.parse().unwrap())).unwrap();
@@ -65,7 +68,11 @@ async fn answer(State(fake): State<Fake>, request: Request) -> Response {
             Then::Silence => std::future::pending().await,
         };
     }
-    if method == "POST" && path.contains("leases") {
+    if path == "/version" {
+        let version = serde_json::to_string(&Info::default()).unwrap();
+        return Response::new(Body::from(version));
+    }
+    if method != "GET" && path.contains("leases") {
         let body = to_bytes(request.into_body(), 1 << 20).await.unwrap();
         let mut lease: Value = serde_json::from_slice(&body).unwrap();
         lease["metadata"]["resourceVersion"] = json!("1");
@@ -155,4 +162,54 @@ async fn a_read_that_is_not_answered_is_an_unknown_fact_and_the_others_are_known
     let inventory = collect(&client, &desired, Default::default()).await;
     assert!(inventory.seen.volumes.unwrap_err().contains("did not answer"));
     assert_eq!(inventory.record, Ok(None));
+}
+
+/// Runs the operator's binary until it lists `ZabCluster`s. Returns that request and the log.
+async fn first_list(arguments: &[&str], variables: &[(&str, &str)]) -> (String, String) {
+    let (fake, _) = Fake::start("/zabclusters", Then::Silence).await;
+    let folder = tempfile::tempdir().unwrap();
+    let kubeconfig = folder.path().join("kubeconfig");
+    let config = json!({
+        "current-context": "fake",
+        "clusters": [{ "name": "fake", "cluster": { "server": fake.url } }],
+        "contexts": [{ "name": "fake", "context": { "cluster": "fake" } }],
+    });
+    std::fs::write(&kubeconfig, config.to_string()).unwrap();
+    let mut operator = Command::new(env!("CARGO_BIN_EXE_zab-operator"))
+        .args(["run", "--metrics-address=127.0.0.1:0"])
+        .args(arguments)
+        .env_clear()
+        .env("KUBECONFIG", &kubeconfig)
+        .envs(variables.iter().copied())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let deadline = Instant::now() + Duration::from_secs(60);
+    let mut is_starting = || operator.try_wait().unwrap().is_none() && Instant::now() < deadline;
+    while fake.seen("/zabclusters") == 0 && is_starting() {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    operator.kill().unwrap();
+    let log = String::from_utf8(operator.wait_with_output().unwrap().stderr).unwrap();
+    let requests = fake.requests.lock().unwrap();
+    let list = requests.iter().find(|request| request.contains("/zabclusters"));
+    (list.unwrap_or_else(|| panic!("the operator listed nothing: {log}")).clone(), log)
+}
+
+#[tokio::test]
+async fn watch_namespace_of_the_first_release_limits_what_is_watched() {
+    let team_a = "GET /apis/zab.dev/v1/namespaces/team-a/zabclusters";
+    let (list, log) = first_list(&["--watch-namespace=team-a"], &[]).await;
+    assert_eq!(list, team_a);
+    assert!(log.contains("deprecated"), "{log}");
+
+    let (list, log) = first_list(&[], &[("WATCH_NAMESPACE", "team-a"), ("RUST_LOG", "off")]).await;
+    assert_eq!((list.as_str(), log.as_str()), (team_a, ""));
+
+    let (list, _) = first_list(&[], &[("WATCH_NAMESPACE", "")]).await;
+    assert_eq!(list, "GET /apis/zab.dev/v1/zabclusters");
+
+    let (list, log) = first_list(&["--watch-namespaces=team-a"], &[("WATCH_NAMESPACE", "b")]).await;
+    assert_eq!(list, team_a);
+    assert!(log.contains("is ignored"), "{log}");
 }

@@ -83,8 +83,7 @@ spec:
                   rule: >-
                     self.all(k, !(k.replace('zookeeper.', '') in ['dataDir', 'dataLogDir',
                     'clientPort', 'clientPortAddress', 'dynamicConfigFile', 'standaloneEnabled',
-                    'reconfigEnabled', 'peerType', 'myid', 'serverName', 'quorumListenOnAllIPs',
-                    'DigestAuthenticationProvider.superDigest']) &&
+                    'reconfigEnabled', 'peerType', 'myid', 'serverName', 'quorumListenOnAllIPs']) &&
                     !k.matches('^(zookeeper[.])?(server|group|weight|db|metricsProvider)[.].*'))
               disruption:
                 default:
@@ -595,9 +594,6 @@ spec:
             - fieldPath: .zones
               message: "two zones have the same topologyValue: they would be one zone with two names"
               rule: "self.zones.all(a, self.zones.exists_one(b, (has(a.topologyValue) ? a.topologyValue : a.name) == (has(b.topologyValue) ? b.topologyValue : b.name)))"
-            - fieldPath: .zones
-              message: "the name of a zone has 'observer' in it: such names are for the pods of observer pools"
-              rule: self.zones.all(z, !z.name.contains('observer'))
             - fieldPath: .preferredLeaderZones
               message: preferredLeaderZones has a name that is none of zones[].name
               rule: self.preferredLeaderZones.all(name, self.zones.exists(z, z.name == name))

@@ -1,3 +1,4 @@
+{{- include "zab-operator.upgradeValues" . }}
 {{- $name := include "zab-operator.name" . }}
 apiVersion: apps/v1
 kind: Deployment

@@ -1,3 +1,4 @@
+{{- include "zab-operator.upgradeValues" . }}
 {{- $monitor := (.Values.metrics).podMonitor | default dict }}
 {{- if $monitor.enabled }}
 {{- $name := include "zab-operator.name" . }}

@@ -1,3 +1,4 @@
+{{- include "zab-operator.upgradeValues" . }}
 {{- $name := include "zab-operator.name" . }}
 {{- $global := include "zab-operator.globalName" . }}
 {{- $labels := include "zab-operator.labels" . }}

@@ -1,3 +1,4 @@
+{{- include "zab-operator.upgradeValues" . }}
 {{- /* The rules of a definition can only refuse. What is allowed, and costs something, is told by this. */}}
 {{- if and .Values.admissionWarnings (eq (include "zab-operator.definition" .) "yes") }}
 {{- $name := include "zab-operator.globalName" . | replace ":" "." }}

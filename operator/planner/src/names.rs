@@ -65,6 +65,8 @@ pub const REVISION_KEY: &str = "revision.json";
 
 /// Key of the Secret with the password of `super`, who may change the members.
 pub const PASSWORD_KEY: &str = "password";
+/// Optional key of the Secret: the name of a superuser that `spec.config` sets instead of `super`.
+pub const USERNAME_KEY: &str = "username";
 /// Key of the Secret with what servers know that password by.
 pub const DIGEST_KEY: &str = "digest";
 
@@ -115,8 +117,8 @@ pub fn stateful_set(cluster: &str, zone: Option<&str>) -> String {
     zone.map_or_else(|| cluster.to_owned(), |zone| format!("{cluster}-{zone}"))
 }
 
-/// Name of the StatefulSet of a pool in one of its zones, or of the only one. No ensemble has one
-/// of this name: its zones may not be called so.
+/// Name of the StatefulSet of a pool in one of its zones, or of the only one. A zone of an ensemble
+/// can need the same name; the one that comes second waits.
 pub fn observer_set(pool: &str, zone: Option<&str>) -> String {
     stateful_set(&format!("{pool}-observer"), zone)
 }

@@ -236,8 +236,17 @@ fn no_pool_has_the_names_of_an_ensemble() {
     }
     let moved = check(&pool("reads", "y"), Some(&pool("reads", "x"))).unwrap_err();
     assert!(moved.contains("make another pool"), "{moved}");
-    let zones = json!([{ "name": "a" }, { "name": "b" }, { "name": "my-observer" }]);
-    refused(json!({ "replicas": 3, "zones": zones }), "for the pods of observer pools");
+}
+
+#[test]
+fn specs_that_the_first_release_accepted_are_accepted() {
+    let zones =
+        json!([{ "name": "observer" }, { "name": "observer-a" }, { "name": "my-observer" }]);
+    accepted(json!({ "replicas": 3, "zones": zones }));
+    for prefix in ["", "zookeeper."] {
+        let key = format!("{prefix}DigestAuthenticationProvider.superDigest");
+        accepted(json!({ "config": { key: "super:lK75jTNcA+U9vtVEw5vB51mj/w4=" } }));
+    }
 }
 
 /// A category with the short name of a resource would stand for all of it: `kubectl get zab NAME`

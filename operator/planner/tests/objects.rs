@@ -249,6 +249,20 @@ fn every_knob_of_the_spec_reaches_what_it_names() {
 }
 
 #[test]
+fn super_digest_of_the_spec_is_not_overridden_by_the_secret() {
+    let is_overridden = |key: &str, digest: &str| {
+        let revision = pods::revision(&desired(json!({ "config": { key: digest } })));
+        assert!(revision.zoo_cfg.contains(&format!("\n{key}={digest}\n")));
+        revision.pods.to_string().contains("ZAB_DIGEST_AUTHENTICATION_PROVIDER_SUPER_DIGEST")
+    };
+    let key = "DigestAuthenticationProvider.superDigest";
+    assert!(!is_overridden(key, "admin:digest"));
+    assert!(!is_overridden(&format!("zookeeper.{key}"), "admin:digest"));
+    // An empty digest names no superuser, so the operator's own is used.
+    assert!(is_overridden(key, ""));
+}
+
+#[test]
 fn no_setting_brings_a_second_line_with_it() {
     let smuggled = desired(json!({ "config": { "snapCount": "9\nserver.9=evil:2888:3888" } }));
     let problem = smuggled.problem.unwrap().sentence();

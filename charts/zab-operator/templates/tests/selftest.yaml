@@ -1,3 +1,4 @@
+{{- include "zab-operator.upgradeValues" . }}
 {{- $name := printf "%s-selftest" (include "zab-operator.name" .) }}
 # `helm test`: the operator's own image checks the installation. It changes nothing. Its pod stays
 # until the next test, for its log.

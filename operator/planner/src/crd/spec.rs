@@ -149,9 +149,6 @@ pub use zones::{Zone, ZoneFailurePolicy, ZoneState};
     validation = Rule::new("self.zones.all(a, self.zones.exists_one(b, (has(a.topologyValue) ? a.topologyValue : a.name) == (has(b.topologyValue) ? b.topologyValue : b.name)))")
         .message("two zones have the same topologyValue: they would be one zone with two names")
         .field_path(".zones"),
-    validation = Rule::new("self.zones.all(z, !z.name.contains('observer'))")
-        .message("the name of a zone has 'observer' in it: such names are for the pods of observer pools")
-        .field_path(".zones"),
     validation = Rule::new("self.preferredLeaderZones.all(name, self.zones.exists(z, z.name == name))")
         .message("preferredLeaderZones has a name that is none of zones[].name")
         .field_path(".preferredLeaderZones"),

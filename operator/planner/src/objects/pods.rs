@@ -32,6 +32,10 @@ const VOTER: &str = "voter";
 const OBSERVER: &str = "observer";
 /// By this variable a server is allowed to begin with an empty database.
 const AUTOCREATE: &str = "ZAB_DB_AUTOCREATE";
+/// The key of `zoo.cfg` that names the superuser.
+const SUPER_DIGEST_KEY: &str = "DigestAuthenticationProvider.superDigest";
+/// The variable that overrides [`SUPER_DIGEST_KEY`].
+const SUPER_DIGEST_VARIABLE: &str = "ZAB_DIGEST_AUTHENTICATION_PROVIDER_SUPER_DIGEST";
 /// The node label that names hosts.
 const HOST_KEY: &str = "kubernetes.io/hostname";
 
@@ -253,12 +257,17 @@ fn container(cluster: &str, settings: &ServerSettings) -> Container {
         read_only,
         ..VolumeMount::default()
     };
+    let mut env = environment(cluster);
+    if has_own_superuser(settings) {
+        // The variable would override the user's digest and lock their superuser out.
+        env.retain(|variable| variable.name != SUPER_DIGEST_VARIABLE);
+    }
     Container {
         name: names::CONTAINER.to_owned(),
         image: Some(settings.image.clone()),
         image_pull_policy: Some(pull_policy.to_owned()),
         args: Some(vec![format!("/conf/{ZOO_CFG_KEY}")]),
-        env: Some(environment(cluster)),
+        env: Some(env),
         ports: Some(
             [
                 ("client", ports::CLIENT),
@@ -301,6 +310,15 @@ fn container(cluster: &str, settings: &ServerSettings) -> Container {
     }
 }
 
+/// Whether `spec.config` names a superuser. A server has only one, so the operator must then log in
+/// with the user's credentials.
+fn has_own_superuser(settings: &ServerSettings) -> bool {
+    settings.config.iter().any(|(key, value)| {
+        key.strip_prefix("zookeeper.").unwrap_or(key) == SUPER_DIGEST_KEY
+            && !value.trim().is_empty()
+    })
+}
+
 /// The name under which a server finds itself in the member list, what it knows the password of
 /// `super` by, and the permission to start an empty database: a variable wins over
 /// `db.autocreate=false` in the file, and is not set once the record has no permission any more.
@@ -320,7 +338,7 @@ fn environment(cluster: &str) -> Vec<EnvVar> {
             value: None,
         },
         EnvVar {
-            name: "ZAB_DIGEST_AUTHENTICATION_PROVIDER_SUPER_DIGEST".to_owned(),
+            name: SUPER_DIGEST_VARIABLE.to_owned(),
             value_from: Some(EnvVarSource {
                 secret_key_ref: Some(SecretKeySelector {
                     name: names::super_secret(cluster),

@@ -118,6 +118,13 @@ pub fn plan(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) -> Entries 
     none
 }
 
+/// Whether an observer has, or has left its volume under, the pod name that a voter needs. A zone
+/// named `observer` gives its pods the names of a pool that is named like the ensemble.
+fn is_of_pool(scene: &Scene<'_>, table: &Table, pod: &str) -> bool {
+    table.observers.iter().any(|observer| observer.member.pod == pod)
+        || scene.inventory.pools.seen.volume_of(pod).is_some()
+}
+
 /// Members for the vacant places, or why they wait.
 fn fill(
     scene: &Scene<'_>,
@@ -129,6 +136,14 @@ fn fill(
     if let Err(why) = &scene.inventory.seen.volumes {
         // They say whose an id is, and which of them are to be deleted first.
         return Err(format!("The volumes could not be listed, so nobody comes: {why}."));
+    }
+    if let Some(pod) =
+        change.vacant.iter().map(|it| &it.pod).find(|it| is_of_pool(scene, table, it))
+    {
+        return Err(format!(
+            "The name {pod} is in use by an observer pool. Give the zone another name, or delete \
+             the pool and its volume claims."
+        ));
     }
     let mut vacant = change.vacant.clone();
     // A second copy of the data comes before all restarts.

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// Keys of `zoo.cfg` that the operator writes itself; prefixes end in a dot.
-pub const OWNED_CONFIG_KEYS: [&str; 17] = [
+pub const OWNED_CONFIG_KEYS: [&str; 16] = [
     "dataDir",
     "dataLogDir",
     "clientPort",
@@ -16,7 +16,6 @@ pub const OWNED_CONFIG_KEYS: [&str; 17] = [
     "myid",
     "serverName",
     "quorumListenOnAllIPs",
-    "DigestAuthenticationProvider.superDigest",
     "server.",
     "group.",
     "weight.",
@@ -25,7 +24,7 @@ pub const OWNED_CONFIG_KEYS: [&str; 17] = [
 ];
 
 /// `OWNED_CONFIG_KEYS` as CEL; a test holds the two together.
-pub(super) const OWNED_CONFIG_RULE: &str = "self.all(k, !(k.replace('zookeeper.', '') in ['dataDir', 'dataLogDir', 'clientPort', 'clientPortAddress', 'dynamicConfigFile', 'standaloneEnabled', 'reconfigEnabled', 'peerType', 'myid', 'serverName', 'quorumListenOnAllIPs', 'DigestAuthenticationProvider.superDigest']) && !k.matches('^(zookeeper[.])?(server|group|weight|db|metricsProvider)[.].*'))";
+pub(super) const OWNED_CONFIG_RULE: &str = "self.all(k, !(k.replace('zookeeper.', '') in ['dataDir', 'dataLogDir', 'clientPort', 'clientPortAddress', 'dynamicConfigFile', 'standaloneEnabled', 'reconfigEnabled', 'peerType', 'myid', 'serverName', 'quorumListenOnAllIPs']) && !k.matches('^(zookeeper[.])?(server|group|weight|db|metricsProvider)[.].*'))";
 
 /// One value of `config`: a line, or a number.
 #[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize)]

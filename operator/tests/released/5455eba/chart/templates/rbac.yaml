@@ -1,0 +1,119 @@
+{{- $name := include "zab-operator.name" . }}
+{{- $global := include "zab-operator.globalName" . }}
+{{- $labels := include "zab-operator.labels" . }}
+{{- $rules := include "zab-operator.rules" . }}
+{{- define "zab-operator.subject" -}}
+- kind: ServiceAccount
+  name: {{ include "zab-operator.serviceAccount" . | quote }}
+  namespace: {{ .Release.Namespace }}
+{{- end }}
+{{- range .Values.watchNamespaces }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $global | quote }}
+  namespace: {{ . | quote }}
+  labels:
+    {{- $labels | nindent 4 }}
+rules:
+  {{- $rules | nindent 2 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $global | quote }}
+  namespace: {{ . | quote }}
+  labels:
+    {{- $labels | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: {{ $global | quote }}
+subjects:
+  {{- include "zab-operator.subject" $ | nindent 2 }}
+{{- else }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $global | quote }}
+  labels:
+    {{- $labels | nindent 4 }}
+rules:
+  {{- $rules | nindent 2 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ $global | quote }}
+  labels:
+    {{- $labels | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: {{ $global | quote }}
+subjects:
+  {{- include "zab-operator.subject" . | nindent 2 }}
+{{- end }}
+---
+# The lease, in the operator's own namespace.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $name }}-lease
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- $labels | nindent 4 }}
+rules:
+  # Creation cannot be limited to a name.
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    verbs: [create]
+  # Take, renew and release the one lease.
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    resourceNames: [{{ $name | quote }}]
+    verbs: [get, update]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $name }}-lease
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- $labels | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: {{ $name }}-lease
+subjects:
+  {{- include "zab-operator.subject" . | nindent 2 }}
+{{- if and (.Values.rbac).aggregate (not .Values.watchNamespaces) }}
+---
+# Whoever may see or edit a namespace may do so with the ensembles in it.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ printf "%s:view" $global | quote }}
+  labels:
+    {{- $labels | nindent 4 }}
+    rbac.authorization.k8s.io/aggregate-to-view: "true"
+rules:
+  - apiGroups: [zab.dev]
+    resources: [zabclusters, zabclusters/status, zabobserverpools, zabobserverpools/status]
+    verbs: [get, list, watch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ printf "%s:edit" $global | quote }}
+  labels:
+    {{- $labels | nindent 4 }}
+    rbac.authorization.k8s.io/aggregate-to-edit: "true"
+    rbac.authorization.k8s.io/aggregate-to-admin: "true"
+rules:
+  - apiGroups: [zab.dev]
+    resources: [zabclusters, zabobserverpools, zabobserverpools/scale]
+    verbs: [create, update, patch, delete, deletecollection]
+{{- end }}

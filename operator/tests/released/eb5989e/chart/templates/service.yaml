@@ -1,0 +1,15 @@
+# For Prometheus, and for `helm test`.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "zab-operator.name" . }}-metrics
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "zab-operator.labels" . | nindent 4 }}
+spec:
+  selector:
+    {{- include "zab-operator.selector" . | nindent 4 }}
+  ports:
+    - name: metrics
+      port: {{ .Values.metrics.port }}
+      targetPort: metrics

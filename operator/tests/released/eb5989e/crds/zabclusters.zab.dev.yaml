@@ -1,0 +1,684 @@
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: zabclusters.zab.dev
+spec:
+  group: zab.dev
+  names:
+    categories:
+    - zab
+    kind: ZabCluster
+    plural: zabclusters
+    shortNames:
+    - zab
+    singular: zabcluster
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - description: Voters asked for
+      jsonPath: .spec.replicas
+      name: Voters
+      type: integer
+    - description: Voters that serve clients in step with the leader
+      jsonPath: .status.readyReplicas
+      name: Ready
+      type: integer
+    - description: The pod that leads
+      jsonPath: .status.membership.leader
+      name: Leader
+      type: string
+    - description: Whether any one zone may be lost right now
+      jsonPath: .status.conditions[?(@.type=="ZoneFailureTolerant")].status
+      name: Zone-safe
+      type: string
+    - description: Why the ensemble is or is not ready
+      jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Status
+      type: string
+    - description: Epoch of the leader
+      jsonPath: .status.membership.epoch
+      name: Epoch
+      priority: 1
+      type: integer
+    - description: Version the servers report
+      jsonPath: .status.version
+      name: Version
+      priority: 1
+      type: string
+    - description: Time since creation
+      jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1
+    schema:
+      openAPIV3Schema:
+        description: An ensemble of servers that speak the ZooKeeper protocol, spread over zones.
+        properties:
+          spec:
+            description: An ensemble of servers that speak the ZooKeeper protocol.
+            properties:
+              config:
+                additionalProperties:
+                  description: >-
+                    One value of `config`; a length bound lets the API server estimate the cost of
+                    the rules.
+                  maxLength: 1024
+                  type: string
+                default: {}
+                description: Further lines of `zoo.cfg`. A change restarts the servers, one at a time.
+                maxProperties: 64
+                type: object
+                x-kubernetes-validations:
+                - message: "keys of config are keys of zoo.cfg: letters, digits, '.', '_' and '-', at most 128 characters"
+                  rule: self.all(k, k.matches('^[A-Za-z0-9][A-Za-z0-9._-]*$') && k.size() <= 128)
+                - message: values of config are one line of at most 1024 characters each
+                  rule: >-
+                    self.all(k, !self[k].contains('\n') && !self[k].contains('\r') &&
+                    self[k].size() <= 1024)
+                - message: >-
+                    config has a key that belongs to the operator (dataDir, clientPort, server.N,
+                    membership, ports and database creation are derived from the rest of the spec)
+                  rule: >-
+                    self.all(k, !(k.replace('zookeeper.', '') in ['dataDir', 'dataLogDir',
+                    'clientPort', 'clientPortAddress', 'dynamicConfigFile', 'standaloneEnabled',
+                    'reconfigEnabled', 'peerType', 'myid', 'serverName', 'quorumListenOnAllIPs']) &&
+                    !k.matches('^(zookeeper[.])?(server|group|weight|db|metricsProvider)[.].*'))
+              disruption:
+                default:
+                  budget: Managed
+                  unhealthyPodEvictionPolicy: IfHealthyBudget
+                description: Protection from voluntary disruption, such as node drains.
+                properties:
+                  budget:
+                    default: Managed
+                    description: |-
+                      `Managed`: a PodDisruptionBudget lets one voter at a time be evicted (none is made for a
+                      single voter, which could never be evicted then). `None`: there is no budget.
+                    enum:
+                    - Managed
+                    - None
+                    type: string
+                  unhealthyPodEvictionPolicy:
+                    default: IfHealthyBudget
+                    description: Whether pods that are not ready may always be evicted.
+                    enum:
+                    - IfHealthyBudget
+                    - AlwaysAllow
+                    type: string
+                type: object
+              image:
+                default:
+                  pullPolicy: IfNotPresent
+                description: Where the image comes from, when not from the operator's default repository.
+                properties:
+                  digest:
+                    description: Digest, such as `sha256:…`. Used instead of a tag.
+                    maxLength: 256
+                    minLength: 1
+                    pattern: ^[a-z0-9+._-]+:[a-fA-F0-9]{32,}$
+                    type: string
+                  pullPolicy:
+                    default: IfNotPresent
+                    description: When the kubelet pulls the image.
+                    enum:
+                    - IfNotPresent
+                    - Always
+                    - Never
+                    type: string
+                  pullSecrets:
+                    description: Names of Secrets with registry credentials, in the namespace of the resource.
+                    items:
+                      type: string
+                    maxItems: 8
+                    type: array
+                  repository:
+                    description: "Repository without a tag. Default: the operator's `--server-image-repository`."
+                    maxLength: 512
+                    minLength: 1
+                    type: string
+                  tag:
+                    description: "Tag. Default: `spec.version`."
+                    maxLength: 128
+                    minLength: 1
+                    pattern: ^[A-Za-z0-9_][A-Za-z0-9._-]*$
+                    type: string
+                type: object
+              pods:
+                default:
+                  resources: {}
+                  terminationGracePeriodSeconds: 60
+                description: The pods of the servers.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Further annotations of the pods; those of the operator win.
+                    type: object
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Further labels of the pods; those of the operator win.
+                    type: object
+                  nodeSelector:
+                    additionalProperties:
+                      type: string
+                    description: Labels a node must have, besides being in the zone.
+                    type: object
+                  resources:
+                    default: {}
+                    description: CPU and memory of a server.
+                    properties:
+                      limits:
+                        additionalProperties:
+                          x-kubernetes-int-or-string: true
+                        description: What is not exceeded.
+                        type: object
+                      requests:
+                        additionalProperties:
+                          x-kubernetes-int-or-string: true
+                        description: What is reserved.
+                        type: object
+                    type: object
+                  terminationGracePeriodSeconds:
+                    default: 60
+                    description: Seconds a server has to hand over leadership, drain its clients and exit.
+                    format: int64
+                    maximum: 3600.0
+                    minimum: 1.0
+                    type: integer
+                  tolerations:
+                    description: Taints that the pods tolerate.
+                    items:
+                      description: >-
+                        The pod this Toleration is attached to tolerates any taint that matches the
+                        triple <key,value,effect> using the matching operator <operator>.
+                      properties:
+                        effect:
+                          description: >-
+                            Effect indicates the taint effect to match. Empty means match all taint
+                            effects. When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
+                          type: string
+                        key:
+                          description: >-
+                            Key is the taint key that the toleration applies to. Empty means match all
+                            taint keys. If the key is empty, operator must be Exists; this combination means to
+                            match all values and all keys.
+                          type: string
+                        operator:
+                          description: >-
+                            Operator represents a key's relationship to the value. Valid operators are
+                            Exists and Equal. Defaults to Equal. Exists is equivalent to wildcard for value, so
+                            that a pod can tolerate all taints of a particular category.
+                          type: string
+                        tolerationSeconds:
+                          description: >-
+                            TolerationSeconds represents the period of time the toleration (which must be
+                            of effect NoExecute, otherwise this field is ignored) tolerates the taint. By
+                            default, it is not set, which means tolerate the taint forever (do not evict). Zero
+                            and negative values will be treated as 0 (evict immediately) by the system.
+                          format: int64
+                          type: integer
+                        value:
+                          description: >-
+                            Value is the taint value the toleration matches to. If the operator is Exists,
+                            the value should be empty, otherwise just a regular string.
+                          type: string
+                      type: object
+                    maxItems: 32
+                    type: array
+                type: object
+              replicas:
+                default: 3
+                description: "Number of voters: 1, 3, 5, 7, 9 or 11. It cannot be changed once the ensemble exists."
+                format: int32
+                type: integer
+              rollout:
+                default:
+                  memberTimeoutSeconds: 600
+                  minReadySeconds: 10
+                  paused: false
+                description: How changes that need a restart are carried out, and restarts on demand.
+                properties:
+                  memberTimeoutSeconds:
+                    default: 600
+                    description: |-
+                      Seconds a restarted server has to come back. After that the rollout is halted until the
+                      spec changes. A server that reports progress of its recovery has ten times as long.
+                    format: int64
+                    maximum: 86400.0
+                    minimum: 10.0
+                    type: integer
+                  minReadySeconds:
+                    default: 10
+                    description: >-
+                      Seconds a restarted server must have been ready before the next one is
+                      restarted.
+                    format: int64
+                    maximum: 3600.0
+                    minimum: 0.0
+                    type: integer
+                  paused:
+                    default: false
+                    description: While true no server is restarted by the operator.
+                    type: boolean
+                  restartNonce:
+                    description: Any text. Changing it restarts all servers, one at a time.
+                    maxLength: 128
+                    type: string
+                type: object
+              services:
+                default:
+                  client:
+                    type: ClusterIP
+                description: The Services.
+                properties:
+                  client:
+                    default:
+                      type: ClusterIP
+                    description: The Service for clients, `<name>-client`.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Annotations, for instance for a cloud's load balancer.
+                        type: object
+                      type:
+                        default: ClusterIP
+                        description: Type of the Service.
+                        enum:
+                        - ClusterIP
+                        - NodePort
+                        - LoadBalancer
+                        type: string
+                    type: object
+                type: object
+              storage:
+                default:
+                  data:
+                    size: 10Gi
+                description: The volumes of the servers.
+                properties:
+                  data:
+                    default:
+                      size: 10Gi
+                    description: |-
+                      The volume with the transaction log and the snapshots. It is kept when its pod or the
+                      resource is deleted.
+                    properties:
+                      size:
+                        default: 10Gi
+                        description: Size. It can grow (when the storage class can), but not shrink.
+                        maxLength: 32
+                        minLength: 1
+                        type: string
+                      storageClassName:
+                        description: "Storage class. Default: the default class of the cluster. It cannot be changed."
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .size
+                      message: size must be a quantity above 0, such as 10Gi
+                      rule: isQuantity(self.size) && quantity(self.size).isGreaterThan(quantity('0'))
+                    - fieldPath: .size
+                      message: "size can grow but not shrink: volumes cannot be made smaller"
+                      reason: FieldValueForbidden
+                      rule: "!isQuantity(self.size) || !isQuantity(oldSelf.size) || quantity(self.size).compareTo(quantity(oldSelf.size)) >= 0"
+                    - message: "storageClassName cannot be changed: volumes stay in the class they were made in"
+                      reason: FieldValueForbidden
+                      rule: >-
+                        has(self.storageClassName) == has(oldSelf.storageClassName) &&
+                        (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
+                type: object
+              topologyKey:
+                default: topology.kubernetes.io/zone
+                description: The node label that says which zone a node is in.
+                maxLength: 317
+                minLength: 1
+                type: string
+              version:
+                description: |-
+                  Version of the server: the image tag, unless `image.tag` or `image.digest` is given.
+                  Default: the version of the operator that created the ensemble; a newer operator does not
+                  change it, but says so by the condition UpdateAvailable.
+                maxLength: 128
+                minLength: 1
+                pattern: ^[A-Za-z0-9_][A-Za-z0-9._-]*$
+                type: string
+              zoneFailurePolicy:
+                default: Required
+                description: |-
+                  `Required`: the loss of any one zone must leave a majority, or the resource is refused.
+                  `BestEffort`: any layout is taken, and the condition ZoneFailureTolerant tells the truth.
+                enum:
+                - Required
+                - BestEffort
+                type: string
+              zones:
+                default: []
+                description: |-
+                  The zones to spread over: one StatefulSet each, its pods bound to the zone.
+                  Empty: one StatefulSet, spread as well as the scheduler can, with no guarantee.
+                  They cannot be changed once the ensemble exists.
+                items:
+                  description: One zone.
+                  properties:
+                    name:
+                      description: "Short name, used in the names of objects: at most 11 characters."
+                      maxLength: 11
+                      minLength: 1
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                    topologyValue:
+                      description: "Value of the topology key on the zone's nodes. Default: the name."
+                      maxLength: 63
+                      minLength: 1
+                      type: string
+                    voters:
+                      description: "Voters in this zone, for all zones or for none. Default: spread evenly."
+                      format: int32
+                      maximum: 11.0
+                      minimum: 1.0
+                      type: integer
+                  required:
+                  - name
+                  type: object
+                maxItems: 11
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
+            type: object
+            x-kubernetes-validations:
+            - fieldPath: .replicas
+              message: "replicas counts voters and must be 1, 3, 5, 7, 9 or 11: an even count survives no more failures than one voter less"
+              rule: self.replicas in [1, 3, 5, 7, 9, 11]
+            - fieldPath: .zones
+              message: "zoneFailurePolicy Required needs at least 3 zones: with fewer, the loss of one zone can take the majority; set BestEffort to accept that"
+              rule: >-
+                self.zones.size() == 0 || self.zoneFailurePolicy == 'BestEffort' ||
+                self.zones.size() >= 3
+            - fieldPath: .zones
+              message: "there are more zones than voters: every zone holds at least one"
+              rule: self.zones.size() <= self.replicas
+            - fieldPath: .zones
+              message: zones[].voters must be given for all zones or for none
+              rule: self.zones.all(z, has(z.voters)) || !self.zones.exists(z, has(z.voters))
+            - fieldPath: .zones
+              message: zones[].voters must add up to replicas
+              rule: "!self.zones.exists(z, has(z.voters)) || self.zones.map(z, has(z.voters) ? z.voters : 0).sum() == self.replicas"
+            - fieldPath: .zones
+              message: "a zone would hold too many voters: with n voters and zoneFailurePolicy Required no zone may hold more than (n-1)/2, or its loss takes the majority"
+              rule: "self.zones.size() == 0 || self.zoneFailurePolicy == 'BestEffort' || (self.zones.exists(z, has(z.voters)) ? self.zones.all(z, !has(z.voters) || z.voters <= (self.replicas - 1) / 2) : (self.replicas + self.zones.size() - 1) / self.zones.size() <= (self.replicas - 1) / 2)"
+            - fieldPath: .zones
+              message: "two zones have the same topologyValue: they would be one zone with two names"
+              rule: "self.zones.all(a, self.zones.exists_one(b, (has(a.topologyValue) ? a.topologyValue : a.name) == (has(b.topologyValue) ? b.topologyValue : b.name)))"
+          status:
+            description: >-
+              What the operator last saw and what it is doing. Written only when something
+              changes.
+            properties:
+              bootstrapped:
+                default: false
+                description: |-
+                  Whether the ensemble has been formed. Once true it stays true: no server will ever again
+                  be permitted to start a new database with a vote.
+                type: boolean
+              conditions:
+                description: Conditions, each with a sentence.
+                items:
+                  description: >-
+                    Condition contains details for one aspect of the current state of this API
+                    Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: >-
+                        lastTransitionTime is the last time the condition transitioned from one status
+                        to another. This should be when the underlying condition changed.  If that is not
+                        known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: >-
+                        message is a human readable message indicating details about the transition.
+                        This may be an empty string.
+                      type: string
+                    observedGeneration:
+                      description: >-
+                        observedGeneration represents the .metadata.generation that the condition was
+                        set based upon. For instance, if .metadata.generation is currently 12, but the
+                        .status.conditions[x].observedGeneration is 9, the condition is out of date with
+                        respect to the current state of the instance.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: >-
+                        reason contains a programmatic identifier indicating the reason for the
+                        condition's last transition. Producers of specific condition types may define expected
+                        values and meanings for this field, and whether the values are considered a
+                        guaranteed API. The value should be a CamelCase string. This field may not be empty.
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              ensembleId:
+                description: The identity of the ensemble, kept by its volumes too.
+                type: string
+              imageDefaults:
+                description: |-
+                  What the operator filled in where the spec leaves the image open. It is kept from the first
+                  pass on, so that an update of the operator restarts no server.
+                properties:
+                  repository:
+                    description: Used when `spec.image.repository` is not given.
+                    type: string
+                  version:
+                    description: Used when neither `spec.version` nor a tag or digest is given.
+                    type: string
+                required:
+                - repository
+                - version
+                type: object
+              members:
+                description: The servers, by id.
+                items:
+                  description: One server.
+                  properties:
+                    id:
+                      description: Server id, never reused.
+                      format: int32
+                      type: integer
+                    pod:
+                      description: Name of its pod.
+                      type: string
+                    podUID:
+                      description: UID of its pod.
+                      type: string
+                    revision:
+                      description: Revision of the pod template it runs.
+                      type: string
+                    role:
+                      description: The role the server reports.
+                      enum:
+                      - Leader
+                      - Follower
+                      - Observer
+                      - Looking
+                      - Standalone
+                      - Unknown
+                      type: string
+                    synced:
+                      description: Whether the leader counts it as synchronized.
+                      type: boolean
+                    zone:
+                      description: Name of its zone, when zones are given.
+                      type: string
+                  required:
+                  - id
+                  - pod
+                  - role
+                  - synced
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - id
+                x-kubernetes-list-type: map
+              membership:
+                description: Who leads.
+                properties:
+                  epoch:
+                    description: Epoch of the leader.
+                    format: int64
+                    type: integer
+                  leader:
+                    description: Pod of the leader.
+                    type: string
+                  leaderId:
+                    description: Server id of the leader.
+                    format: int32
+                    type: integer
+                required:
+                - epoch
+                - leader
+                - leaderId
+                type: object
+              observedGeneration:
+                description: The generation of the spec that this status answers.
+                format: int64
+                type: integer
+              plan:
+                description: The next steps and what they wait for, at most five lines.
+                items:
+                  type: string
+                type: array
+              readyReplicas:
+                default: 0
+                description: Voters that serve clients in step with the leader.
+                format: int32
+                type: integer
+              rollout:
+                description: The rollout under way, or the last one.
+                properties:
+                  committed:
+                    description: How far the ensemble had committed when the latest restart was ordered.
+                    properties:
+                      counter:
+                        description: Its number within the epoch.
+                        format: int64
+                        type: integer
+                      epoch:
+                        description: The epoch of a transaction.
+                        format: int64
+                        type: integer
+                    required:
+                    - counter
+                    - epoch
+                    type: object
+                  elections:
+                    default: 0
+                    description: Elections since it began.
+                    format: int64
+                    type: integer
+                  haltedCause:
+                    description: Why a rollout was halted.
+                    enum:
+                    - ServerNotBack
+                    - ElectionStorm
+                    - CommittedWentBack
+                    type: string
+                  haltedReason:
+                    description: Why it was halted, in words.
+                    type: string
+                  haltedRevision:
+                    description: The revision that was given up.
+                    type: string
+                  lastGood:
+                    description: |-
+                      The last revision that all servers ran in good health. Pods that are lost come back on it
+                      until the target has been run in good health too.
+                    type: string
+                  phase:
+                    description: Where it stands.
+                    enum:
+                    - Complete
+                    - Rolling
+                    - Paused
+                    - Halted
+                    type: string
+                  recentElections:
+                    description: >-
+                      When the latest elections were noticed while it lasted, oldest first, at most
+                      three.
+                    items:
+                      description: >-
+                        Time is a wrapper around time.Time which supports correct marshaling to YAML
+                        and JSON.  Wrappers are provided for many of the factory methods that the time
+                        package offers.
+                      format: date-time
+                      type: string
+                    type: array
+                  restarting:
+                    description: The server whose pod was taken away and is not there again.
+                    properties:
+                      id:
+                        description: Its id.
+                        format: int32
+                        type: integer
+                      since:
+                        description: When that was ordered.
+                        format: date-time
+                        type: string
+                    required:
+                    - id
+                    - since
+                    type: object
+                  startedEpoch:
+                    description: The epoch in which it began.
+                    format: int64
+                    type: integer
+                  target:
+                    description: The revision that the spec asks for.
+                    type: string
+                  updated:
+                    description: Servers that run the target revision.
+                    format: int32
+                    type: integer
+                required:
+                - phase
+                - target
+                - updated
+                type: object
+              version:
+                description: Version the servers report; several while they differ.
+                type: string
+            type: object
+        required:
+        - spec
+        title: ZabCluster
+        type: object
+        x-kubernetes-validations:
+        - message: "metadata.name must have at most 40 characters: names of pods and their labels are made from it"
+          reason: FieldValueInvalid
+          rule: self.metadata.name.size() <= 40
+        - message: "metadata.name must start with a letter and have only a-z, 0-9 and '-': names of Services are made from it"
+          reason: FieldValueInvalid
+          rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+    served: true
+    storage: true
+    subresources:
+      status: {}
