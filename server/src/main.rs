@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use clap::Parser;
@@ -23,6 +24,9 @@ struct Arguments {
     /// Prints the keys of the configuration file, and what each is for.
     #[arg(long)]
     keys: bool,
+    /// Converts the data of a stopped server for release eb5989e, then exits.
+    #[arg(long)]
+    downgrade_data: bool,
 }
 
 fn main() -> ExitCode {
@@ -39,7 +43,8 @@ fn main() -> ExitCode {
     if let Err(error) = kept {
         tracing::warn!(%error, "any thread gives free memory back, which may hold up clients");
     }
-    match start(&file, environment()) {
+    let run = if arguments.downgrade_data { downgrade_data } else { start };
+    match run(&file, environment()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!("{error:#}");
@@ -67,4 +72,15 @@ fn start(file: &Path, environment: BTreeMap<String, String>) -> anyhow::Result<(
         tracing::warn!("{warning}");
     }
     rounds::run(server::run(config, environment))?
+}
+
+fn downgrade_data(file: &Path, environment: BTreeMap<String, String>) -> anyhow::Result<()> {
+    let process = Config::load(file, &environment)?.process;
+    let disk = store::OsDisk::open(&process.data_dir, &process.data_log_dir)?;
+    let last = store::downgrade(Arc::new(disk))?;
+    println!(
+        "Converted {} for release eb5989e. The last zxid is {last}.",
+        process.data_dir.display()
+    );
+    Ok(())
 }

@@ -301,6 +301,10 @@ fn open_store(
         );
     }
     let disk = OsDisk::open(&process.data_dir, &process.data_log_dir)?;
+    if let Some(folder) = disk.copied_logs() {
+        let folder = folder.display();
+        tracing::warn!("moved redundant log files from dataDir to {folder}, which you can delete");
+    }
     let options = store::Options {
         segment_bytes: process.segment_bytes,
         history_bytes: process.history_bytes_max,

@@ -14,6 +14,7 @@
 //! dataDir/version-2/zab-log-exists       such a file must be there
 //! dataDir/version-2/zab-started          when the server was started last
 //! dataDir/version-2/zab-set-aside        why the history is in damaged-*, until there is another
+//! dataDir/copied-logs.<n>                redundant log files that were also in dataLogDir
 //! ```
 //!
 //! One thread owns a [`Store`]; [`Maintenance`] and [`SnapshotWriter`] work beside it on other
@@ -67,7 +68,11 @@ mod start_stamp;
 
 mod txn_log;
 
+mod stray_logs;
+
 pub mod placement;
+
+pub mod contents;
 
 pub mod volume;
 
@@ -86,8 +91,11 @@ mod maintenance;
 
 mod store;
 
+mod downgrade;
+
 pub use aside::give_up_history;
 pub use disk::{Dir, Disk, File};
+pub use downgrade::downgrade;
 pub use ensemble_file::EnsembleId;
 pub use error::{Error, Result};
 pub use maintenance::{Maintenance, Removed, SnapshotWriter, Step, Written};

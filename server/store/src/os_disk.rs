@@ -19,6 +19,7 @@ pub struct OsDisk {
     home: PathBuf,
     data: PathBuf,
     log: PathBuf,
+    copied_logs: Option<PathBuf>,
     // Locks are released when the files are closed.
     _locks: Vec<fs::File>,
 }
@@ -39,7 +40,14 @@ impl OsDisk {
         if !same {
             locks.push(lock(&log)?);
         }
-        Ok(Self { home: data_dir.to_owned(), data, log, _locks: locks })
+        let copied_logs = placement::set_copied_logs_aside(data_dir, log_dir)?;
+        Ok(Self { home: data_dir.to_owned(), data, log, copied_logs, _locks: locks })
+    }
+
+    /// The folder to which [`open`](Self::open) moved redundant log files from `dataDir`, if any.
+    #[must_use]
+    pub fn copied_logs(&self) -> Option<&Path> {
+        self.copied_logs.as_deref()
     }
 
     fn dir(&self, dir: Dir) -> &Path {
@@ -243,5 +251,6 @@ impl File for OsFile {
 #[must_use]
 pub fn volume_bytes(directory: &Path) -> Option<u64> {
     let volume = rustix::fs::statvfs(directory).ok()?;
-    Some(volume.f_blocks.saturating_mul(volume.f_frsize))
+    // A volume without a limit, such as a tmpfs with size=0, reports 0 blocks.
+    Some(volume.f_blocks.saturating_mul(volume.f_frsize)).filter(|bytes| *bytes > 0)
 }

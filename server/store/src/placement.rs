@@ -12,6 +12,7 @@ use zab::Zxid;
 
 use crate::error::{Error, Result};
 use crate::seams::{self, Seam};
+use crate::stray_logs::{self, Comparison};
 use crate::{
     ensemble_file, epoch_file, log_marker, members_file, segment, snapshot_file, start_stamp,
     txn_log,
@@ -87,17 +88,21 @@ fn is_unfinished(name: &str, is_whole: impl Fn(&str) -> bool) -> bool {
 /// `Refused`, naming both places and what to do. `Io` when a directory that exists cannot be read.
 pub fn check(data_dir: &Path, log_dir: &Path) -> Result<()> {
     let (data, log) = (data_dir.join(VERSION_DIR), log_dir.join(VERSION_DIR));
+    let compare =
+        |stray: &Path| stray_logs::compare(stray, &log, History::find(&data)?.newest_snapshot());
     for (key, directory) in [("dataDir", data_dir), ("dataLogDir", log_dir)] {
         let (inner, here) = (directory.join(VERSION_DIR), History::find(directory)?);
         if let Some(found) = here.any()
-            && !(here.log.is_none() && here.has_no_newer_state_than(&History::find(&inner)?))
+            && !(here.has_no_newer_state_than(&History::find(&inner)?)
+                && (here.log.is_none() || compare(directory)? == Comparison::Redundant))
         {
             let advice = match directory.parent() {
                 Some(parent) if directory.ends_with(VERSION_DIR) => {
                     format!("Set {key} to {}, without {VERSION_DIR}", parent.display())
                 }
                 _ => format!(
-                    "Move the files there, or set {key} to the folder that has {VERSION_DIR} in it"
+                    "Move the files there without replacing any, or set {key} to the folder that \
+                     has {VERSION_DIR} in it"
                 ),
             };
             let inner = inner.display();
@@ -115,37 +120,113 @@ pub fn check(data_dir: &Path, log_dir: &Path) -> Result<()> {
     let (in_data, in_log) = (History::find(&data)?, History::find(&log)?);
     let (data_dir, log_dir) = (data_dir.display(), log_dir.display());
     let (snapshots, logs) = (data.display(), log.display());
-    match (&in_data.log, in_log.state()) {
-        (Some(file), Some(state)) if in_data.state().is_none() && in_log.log.is_none() => refuse(
-            &data,
-            format!(
-                "the log lies here ({file}), and the snapshots in {logs} ({state}): \
+    let stray = match &in_data.log {
+        Some(file) => Some((file, compare(&data)?)),
+        None => None,
+    };
+    match (stray, in_log.state()) {
+        (Some((file, _)), Some(state)) if in_data.state().is_none() && in_log.log.is_none() => {
+            refuse(
+                &data,
+                format!(
+                    "the log lies here ({file}), and the snapshots in {logs} ({state}): \
                  dataDir={data_dir} and dataLogDir={log_dir} are the wrong way round. Exchange them"
-            ),
-        ),
-        (Some(file), _) => refuse(
+                ),
+            )
+        }
+        (Some((file, comparison)), _) if comparison != Comparison::Redundant => refuse(
             &data,
             format!(
-                "{file} lies here, but dataLogDir={log_dir} says that the log is in {logs}; without \
-                 it the newest transactions would be missing. Move all files log.*, and {} and {} if they \
-                 are there, to {logs} (or leave dataLogDir away, if that has none)",
-                log_marker::MARK,
-                seams::NAMES
+                "{file} lies here, but dataLogDir={log_dir} says that the log is in {logs}. {}",
+                stray_log_advice(comparison, &data, &log)
             ),
         ),
-        (None, Some(state)) if !in_log.has_no_newer_state_than(&in_data) => refuse(
+        (_, Some(state)) if !in_log.has_no_newer_state_than(&in_data) => refuse(
             &log,
             format!(
                 "{state} lies here, but dataDir={data_dir} says that snapshots and epochs are in \
                  {snapshots}; without them the data would be older than they were, or none. Move \
                  all files snapshot.*, {}, {} and {UNTRUSTED} to {snapshots}, and myid to {data_dir} \
-                 (or set dataDir to {log_dir}, if that is where all of it belongs)",
+                 after backing up any file of the same name (or set dataDir to {log_dir}, if that is where all of it belongs)",
                 epoch_file::ACCEPTED,
                 epoch_file::CURRENT,
             ),
         ),
         _ => Ok(()),
     }
+}
+
+/// What to do about log files in `data` that hold transactions which the log in `log` lacks.
+fn stray_log_advice(comparison: Comparison, data: &Path, log: &Path) -> String {
+    let (data, log) = (data.display(), log.display());
+    let files = format!("all files log.*, and {} and {}", log_marker::MARK, seams::NAMES);
+    match comparison {
+        Comparison::Redundant | Comparison::Disjoint => format!(
+            "That log lacks the transactions in {data}. Move {files} if they are there, to {log} \
+             without replacing any file (or remove dataLogDir, if that has no log)"
+        ),
+        Comparison::Longer(zxid) => format!(
+            "That log is an incomplete copy: it lacks transaction {zxid}. Move {files} from {log} \
+             to a backup folder. Then move those of {data} to {log}"
+        ),
+        Comparison::Diverged(zxid) => format!(
+            "The two logs differ from transaction {zxid} on, and each has transactions that the \
+             other lacks. Do not copy one over the other. Back up both directories. If this server \
+             last ran with this dataLogDir, move {files} from {data} to a backup folder. If it last \
+             ran without, move those of {log} to a backup folder, and then those of {data} to {log}"
+        ),
+    }
+}
+
+/// Moves log files from `data_dir` to a folder that no server reads, and returns that folder. Call
+/// it only after [`check`] has found them redundant, and with both directories locked.
+///
+/// Left in place, they would pass for the whole log if `dataLogDir` were removed later.
+pub(crate) fn set_copied_logs_aside(data_dir: &Path, log_dir: &Path) -> Result<Option<PathBuf>> {
+    let (data, log) = (data_dir.join(VERSION_DIR), log_dir.join(VERSION_DIR));
+    if is_same(&data, &log) || History::find(&data)?.log.is_none() {
+        return Ok(None);
+    }
+    let names = stray_logs::names(&data)?;
+    let seams = names.iter().filter(|name| Seam::parse(name).is_some());
+    let notes = Vec::from_iter(seams.chain(names.iter().filter(|name| *name == log_marker::MARK)));
+    let is_log = |name: &&String| {
+        segment::zxid_of(name).is_some() && says_what_its_name_says(&data.join(name), name)
+    };
+    let mut folders = (1_u64..).map(|nth| data_dir.join(format!("copied-logs.{nth}")));
+    let aside = folders.find(|folder| !folder.exists()).expect("some number is free");
+    let sync = |path: &Path| fs::File::open(path)?.sync_all();
+    let move_files = || {
+        // A copy that was made just now may not be on the disk yet.
+        for entry in fs::read_dir(&log)? {
+            let path = entry?.path();
+            if path.is_file() {
+                sync(&path)?;
+            }
+        }
+        // Whoever copied only log.* left behind the files that describe the log.
+        if !log.join(log_marker::MARK).exists() {
+            for name in &notes {
+                let temporary = log.join(format!("{name}{TEMPORARY}"));
+                fs::copy(data.join(name), &temporary)?;
+                sync(&temporary)?;
+                fs::rename(temporary, log.join(name))?;
+            }
+        }
+        sync(&log)?;
+        fs::create_dir(&aside)?;
+        // The log files go last, so that the next start finishes an interrupted move.
+        for name in notes.iter().copied().chain(names.iter().filter(is_log)) {
+            fs::rename(data.join(name), aside.join(name))?;
+        }
+        [&aside, data_dir, &data].into_iter().try_for_each(sync)
+    };
+    move_files().map_err(|source| Error::Io {
+        op: "move copied logs to",
+        path: aside.clone(),
+        source,
+    })?;
+    Ok(Some(aside))
 }
 
 /// Whether there is a snapshot of some transaction and no log at all, and never was one of ours. A

@@ -139,6 +139,90 @@ fn a_log_that_lies_among_the_snapshots_is_not_left_out() {
     assert_eq!(found.last, Zxid(0x18));
 }
 
+/// Opens the store, appends a transaction, and returns its zxid. `value` makes histories differ.
+fn append_one(data: &Path, log: &Path, value: u8) -> Zxid {
+    let (mut store, found) = open(data, log).unwrap();
+    let zxid = found.last.next();
+    // A transaction header: session, cxid, zxid, time and the type, here closeSession.
+    let fields: [&[u8]; 5] =
+        [&[value; 8], &[0; 4], &zxid.0.to_be_bytes(), &[0; 8], &(-11_i32).to_be_bytes()];
+    store.append(zxid, &fields.concat().into()).unwrap();
+    store.sync().unwrap()
+}
+
+fn copy_logs(from: &Path, to: &Path) {
+    fs::create_dir_all(to.join("version-2")).unwrap();
+    for name in names(from).iter().filter(|name| name.starts_with("log.")) {
+        fs::copy(from.join("version-2").join(name), to.join("version-2").join(name)).unwrap();
+    }
+}
+
+#[test]
+fn logs_that_were_copied_to_the_log_directory_are_set_aside() {
+    let home = tempfile::tempdir().unwrap();
+    let (data, log) = (home.path().join("data"), home.path().join("log"));
+    java(&data, &data);
+    let last = append_one(&data, &data, 1);
+    copy_logs(&data, &log);
+    assert_eq!(open(&data, &log).unwrap().1.last, last);
+    assert!(data.join("copied-logs.1/log.15").exists());
+    // Without dataLogDir, the old copies must not pass for the whole log.
+    refused(home.path(), &data, &data, &["not the log directory"]);
+
+    // The first release went on in dataLogDir, purged there, and ignored the copies.
+    let stale = home.path().join("stale");
+    copy_logs(&log, &stale);
+    let last = append_one(&data, &log, 1);
+    fs::remove_file(log.join("version-2/log.1")).unwrap();
+    copy_logs(&stale, &data);
+    assert_eq!(open(&data, &log).unwrap().1.last, last);
+    assert!(data.join("copied-logs.2/log.1").exists());
+}
+
+#[test]
+fn an_incomplete_or_diverged_copy_of_the_log_is_refused() {
+    let home = tempfile::tempdir().unwrap();
+    let [data, log, other] = ["data", "log", "other"].map(|name| home.path().join(name));
+    java(&data, &data);
+    copy_logs(&data, &log);
+    append_one(&data, &data, 1);
+    refused(home.path(), &data, &log, &["incomplete copy", "0:25", "backup folder"]);
+    java(&other, &log);
+    append_one(&other, &log, 2);
+    refused(home.path(), &data, &log, &["differ from transaction 0:25", "Do not copy"]);
+}
+
+#[test]
+fn a_downgrade_keeps_every_transaction_and_can_be_repeated() {
+    let home = tempfile::tempdir().unwrap();
+    let (data, log) = (home.path().join("data"), home.path().join("log"));
+    let downgrade = || store::downgrade(Arc::new(OsDisk::open(&data, &log)?));
+    assert!(downgrade().unwrap_err().to_string().contains("no snapshot"));
+    java(&data, &log);
+    let last = append_one(&data, &log, 1);
+    let (running, _) = open(&data, &log).unwrap();
+    assert!(downgrade().is_err(), "a running server holds the lock");
+    drop(running);
+    let newest = log.join("version-2/log.19");
+    let closed_header = fs::read(&newest).unwrap()[..16].to_vec();
+    assert_eq!(downgrade().unwrap(), last);
+    let plain = fs::read(&newest).unwrap();
+    // The header, then one record of 32 bytes with its checksum, length and trailer.
+    assert_eq!((plain.len(), &plain[8..16]), (16 + 32 + 13, &[0; 8][..]));
+    assert_eq!(fs::read_to_string(data.join("version-2/acceptedEpoch")).unwrap(), "0");
+    // A crash came after the file was cut and before its header was changed.
+    fs::write(&newest, [&closed_header, &plain[16..]].concat()).unwrap();
+    assert_eq!(downgrade().unwrap(), last);
+    assert_eq!(fs::read(&newest).unwrap(), plain);
+    assert_eq!(open(&data, &log).unwrap().1.last, last);
+}
+
+#[test]
+fn a_volume_that_reports_no_blocks_has_no_known_size() {
+    assert_eq!(store::volume_bytes(Path::new("/proc")), None);
+    assert!(store::volume_bytes(Path::new(env!("CARGO_MANIFEST_DIR"))) > Some(0));
+}
+
 #[test]
 fn directories_that_are_the_wrong_way_round_are_refused() {
     let home = tempfile::tempdir().unwrap();

@@ -1,0 +1,60 @@
+//! What a directory holds, found without opening or creating it. The server uses this to choose
+//! between two directories that one configuration can mean.
+
+use std::fs;
+use std::path::Path;
+
+use zab::Zxid;
+
+use crate::placement::VERSION_DIR;
+use crate::stray_logs::names;
+use crate::{epoch_file, log_marker, segment, snapshot_file};
+
+/// How much a directory holds, from least to most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Contents {
+    /// No file of a server.
+    Nothing,
+    /// A `myid` file.
+    ServerId,
+    /// A server has started here.
+    Initialized,
+    /// Transactions, or an epoch that the server has accepted.
+    History,
+}
+
+impl Contents {
+    /// Of a `dataDir`, including a log that is stored in it.
+    #[must_use]
+    pub fn of_data(directory: &Path) -> Self {
+        let names = names(&directory.join(VERSION_DIR)).unwrap_or_default();
+        let data = match names.iter().filter_map(|name| snapshot_file::zxid_of(name)).max() {
+            _ if has_accepted_epoch(directory) => Self::History,
+            Some(Zxid::ZERO) => Self::Initialized,
+            Some(_) => Self::History,
+            None if directory.join("myid").exists() => Self::ServerId,
+            None => Self::Nothing,
+        };
+        data.max(Self::of_log(directory))
+    }
+
+    /// Of a `dataLogDir`. Snapshots do not count.
+    #[must_use]
+    pub fn of_log(directory: &Path) -> Self {
+        let names = names(&directory.join(VERSION_DIR)).unwrap_or_default();
+        if names.iter().any(|name| segment::zxid_of(name).is_some()) {
+            Self::History
+        } else if names.iter().any(|name| name == log_marker::MARK) {
+            Self::Initialized
+        } else {
+            Self::Nothing
+        }
+    }
+}
+
+/// Whether the server of `data_dir` has taken part in an election. A standalone one never does.
+#[must_use]
+pub fn has_accepted_epoch(data_dir: &Path) -> bool {
+    let text = fs::read_to_string(data_dir.join(VERSION_DIR).join(epoch_file::ACCEPTED));
+    text.is_ok_and(|text| text.lines().next().is_some_and(|line| line.trim() != "0"))
+}
