@@ -3,6 +3,7 @@
 //! [`EnsembleConfig`] must be equal on all servers of an ensemble, [`ProcessConfig`] may differ. A
 //! file is read as Apache ZooKeeper 3.9.5 reads it: `testdata/zoo_cfg` has what that does, and
 //! `golden_tests` the few places where this server does something else, with the reasons.
+//! `legacy` adds the forms that only the first release accepted.
 
 mod error;
 
@@ -11,6 +12,12 @@ pub(crate) mod keys;
 mod manual;
 
 mod settings;
+
+mod legacy_syntax;
+
+mod legacy_paths;
+
+mod legacy;
 
 mod ensemble;
 mod orders;
@@ -28,6 +35,8 @@ pub mod identity;
 
 #[cfg(test)]
 mod golden_tests;
+#[cfg(test)]
+mod legacy_tests;
 #[cfg(test)]
 mod tests;
 

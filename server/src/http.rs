@@ -138,6 +138,8 @@ fn describe(status: &ServerStatus) -> Value {
         "current_epoch": status.epochs.current.0,
         "accepted_epoch": status.epochs.accepted.0,
         "last_applied": zxid(status.last_applied),
+        // The name of last_applied in the first release.
+        "last_committed": zxid(status.last_applied),
         "last_durable": zxid(status.last_durable),
         "last_logged": zxid(status.last_logged),
         "config_version": format!("{:x}", status.config_version().0),

@@ -33,7 +33,8 @@ enum Format {
 /// When one of the two variables says something unknown.
 pub fn start() -> Result<(), Error> {
     let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-    let filter = filter(variable("ZAB_LOG"))?;
+    let level = variable("ZAB_LOG");
+    let filter = filter(level.clone())?;
     let limit = LogLimit::default();
     let lines = tracing_subscriber::fmt::layer().with_writer(io::stderr);
     let all = tracing_subscriber::registry().with(filter).with(limit.clone());
@@ -49,16 +50,27 @@ pub fn start() -> Result<(), Error> {
         }
     };
     limit.keep_telling();
+    if let Some(module) = level.as_deref().and_then(bare_module) {
+        tracing::warn!(
+            "environment variable ZAB_LOG: {module:?} is no level and is taken for a module, which \
+             is deprecated. Write a level (error, warn, info, debug, trace) or {module}=trace"
+        );
+    }
     Ok(())
 }
 
 fn filter(level: Option<String>) -> Result<EnvFilter, Error> {
     let level = level.unwrap_or_else(|| "info".to_owned());
     let expected = "a level (error, warn, info, debug, trace) or a filter (info,zab_server=debug)";
-    // A filter takes any other word for the only module that is to be heard.
-    let is_known = |part: &str| part.contains('=') || part.parse::<LevelFilter>().is_ok();
-    let filter = EnvFilter::try_new(&level).ok().filter(|_| level.split(',').all(is_known));
-    filter.ok_or(Error { variable: "ZAB_LOG", expected, found: level })
+    // A misspelled level would otherwise silence the log.
+    let default = if bare_module(&level).is_some() { "warn," } else { "" };
+    let filter = EnvFilter::try_new(format!("{default}{level}"));
+    filter.map_err(|_| Error { variable: "ZAB_LOG", expected, found: level })
+}
+
+/// The first part of a filter that is neither a level nor `module=level`.
+fn bare_module(filter: &str) -> Option<&str> {
+    filter.split(',').find(|part| !part.contains('=') && part.parse::<LevelFilter>().is_err())
 }
 
 fn format(name: Option<String>) -> Result<Format, Error> {
@@ -86,7 +98,8 @@ mod tests {
             "environment variable ZAB_LOG_FORMAT: expected text or json, found \"xml\""
         );
         assert!(filter(Some("info,zab_server=debug".to_owned())).is_ok());
-        assert!(filter(Some("verbose".to_owned())).is_err(), "it would silence the log");
+        let misspelled = filter(Some("verbose".to_owned())).unwrap().to_string();
+        assert_eq!(misspelled, "verbose=trace,warn", "warnings are still logged");
         assert!(filter(Some("zab=loud".to_owned())).unwrap_err().to_string().contains("zab=loud"));
     }
 }

@@ -11,6 +11,7 @@ use zab::ServerId;
 use super::ensemble::EnsembleConfig;
 use super::error::{Error, Place};
 use super::keys;
+use super::legacy::{self, LegacyKeys, Readings};
 use super::orders::Orders;
 use super::process::ProcessConfig;
 use super::settings::Settings;
@@ -41,19 +42,33 @@ impl Config {
             let problem = format!("expected a readable configuration file ({error})");
             Error::new(Place::File(file.to_owned()), problem)
         })?;
-        let mut settings = Settings::parse(file, &content)?;
-        let member =
-            settings.members().next().map(|(key, _, setting)| (key.to_owned(), setting.clone()));
-        settings.overlay(environment)?;
-        let (mut version, mut odd_name, mut orders) = (None, None, None);
-        if let Some(setting) = settings.get(&keys::DYNAMIC_CONFIG_FILE).cloned() {
-            let key = keys::DYNAMIC_CONFIG_FILE.name;
-            if let Some((member, setting)) = member {
-                // Two lists could not both be right.
-                let problem =
-                    format!("expected in the file that {key} names, found beside that key");
-                return Err(setting.error(&member, &problem));
+        let read =
+            |legacy_keys| Self::read(Readings::parse(file, &content, legacy_keys)?, environment);
+        // Release 5455eba ignored keys such as zookeeper.tickTime. Applying them must not stop a
+        // server that it ran, or turn its standalone server into a member of an ensemble.
+        let ignoring = || read(LegacyKeys::Ignore).ok().filter(Self::has_client_port);
+        match read(LegacyKeys::Apply) {
+            Ok(config) if !config.ensemble.is_standalone() && config.has_standalone_history() => {
+                Ok(ignoring().filter(|it| it.ensemble.is_standalone()).unwrap_or(config))
             }
+            Ok(config) => Ok(config),
+            Err(error) => ignoring().ok_or(error),
+        }
+    }
+
+    fn has_client_port(&self) -> bool {
+        self.process.client.port != 0 || !self.ensemble.is_standalone()
+    }
+
+    fn has_standalone_history(&self) -> bool {
+        legacy::has_standalone_history(&self.process.data_dir, &self.process.data_log_dir)
+    }
+
+    fn read(mut readings: Readings, environment: &BTreeMap<String, String>) -> Result<Self, Error> {
+        readings.overlay(environment)?;
+        let (mut version, mut odd_name, mut orders) = (None, None, None);
+        if let Some(setting) = readings.dynamic_file() {
+            let key = keys::DYNAMIC_CONFIG_FILE.name;
             let path = PathBuf::from(&setting.value);
             let content = fs::read(&path)
                 .map_err(|error| setting.expected(key, &format!("a readable file ({error})")))?;
@@ -63,14 +78,27 @@ impl Config {
                 let odd = setting.expected(key, expected);
                 odd_name = Some(format!("{odd}; its end counts as the version of the members"));
             }
-            settings.add_members(&path, &content)?;
+            readings.add_dynamic_file(&path, &content)?;
             orders = Orders::find(&path, &content)?;
             // The environment still wins over what the second file says.
-            settings.overlay(environment)?;
+            readings.overlay(environment)?;
         }
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let mut config = Self::interpret(settings, version, cores)?;
+        let mut config = Self::interpret(readings.merge()?, version, cores)?;
         config.warnings.extend(odd_name);
+        // A myid file of another server is refused for a member that has left its ensemble. The
+        // first release did not read that file on a standalone server.
+        if let Some(alone) = config.ensemble.alone
+            && let Ok(id) = fs::read_to_string(config.process.data_dir.join("myid"))
+            && id.trim() != alone.to_string()
+            && config.has_standalone_history()
+        {
+            config.ensemble.alone = None;
+            config.warnings.push(format!(
+                "a myid file that differs from the only line, server.{alone}, is deprecated. Remove \
+                 the file from dataDir"
+            ));
+        }
         Ok(Self { orders, ..config })
     }
 
@@ -109,8 +137,8 @@ impl Config {
     /// Takes from the own `server.N` line what belongs to this process, once the id is known.
     ///
     /// # Errors
-    /// When no `server.N` line has this id, when it contradicts `clientPort` or
-    /// `clientPortAddress`, or when nothing names the client port.
+    /// When no `server.N` line has this id, when it contradicts `clientPort`, or when
+    /// nothing names the client port.
     pub fn adopt(&mut self, id: ServerId) -> Result<(), Error> {
         if self.ensemble.is_standalone() {
             return self.need_client_port();
@@ -133,13 +161,12 @@ impl Config {
                 return Err(Error::new(place, problem));
             }
             if own.port != 0 && is_elsewhere(own, client) {
-                let problem = format!(
-                    "{}: expected {} as server.{id} says, found {}",
-                    keys::CLIENT_PORT_ADDRESS.name,
-                    client.host,
-                    own.host
+                tracing::warn!(
+                    "{place}: clientPortAddress={} is ignored, which is deprecated. The server \
+                     listens on {}, as server.{id} says. Write the address in that line",
+                    own.host,
+                    client.host
                 );
-                return Err(Error::new(place, problem));
             }
             self.process.client = client.clone();
         }

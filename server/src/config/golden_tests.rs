@@ -23,8 +23,17 @@ const TAKEN_HERE: &[(&str, &str)] = &[
     ("a scope", "the line is sound; that address is of no host of the generator's"),
     ("one voter and an observer", "an ensemble of one voter does what it is asked for"),
     ("a dynamic file with a version inside", "older servers wrote such files"),
+    ("a malformed escape", FIRST_RELEASE),
+    ("a path with half a letter", FIRST_RELEASE),
+    ("myid with an empty first line", FIRST_RELEASE),
+    ("quorumListenOnAllIPs=yes", FIRST_RELEASE),
+    ("a wider address in the line", FIRST_RELEASE),
+    ("no server line, and not standalone", FIRST_RELEASE),
+    ("a dynamic file with another key", FIRST_RELEASE),
+    ("a dynamic file beside server lines", FIRST_RELEASE),
 ];
 
+const FIRST_RELEASE: &str = "release eb5989e started with it";
 const BLANKS: &str = "nobody sees a blank, and it can mean nothing else";
 const SEVERAL: &str = "the key says so; Java also wants to hear it on its command line";
 
@@ -34,7 +43,6 @@ const REFUSED_HERE: &[(&str, &str)] = &[
     ("initLimit=-1", "a limit of less than nothing: no learner would ever be in time"),
     ("syncLimit=-1", "a limit of less than nothing: every link would be lost"),
     ("snapCount=junk", NO_NUMBER),
-    ("snapCount=1000000000000", NO_NUMBER),
     ("preAllocSize=0x10", NO_NUMBER),
     ("preAllocSize=junk", NO_NUMBER),
     ("globalOutstandingLimit=junk", NO_NUMBER),
@@ -57,6 +65,11 @@ const ANY_PORT: &str = "a port that changes with every start is a mistake";
 const ANOTHER_VALUE: &[(&str, &str, &str)] = &[
     // Java knows this name on its command line alone, and says nothing. Whoever writes it means it.
     ("the name of the system property", "snapCount", "7"),
+    // What release eb5989e made of these. Java gives them no meaning that anybody intends.
+    ("a path with half a letter", "dataDir", "@HOME@/\\uD834x"),
+    ("a path with half a letter", "dataLogDir", "@HOME@/\\uD834x"),
+    ("snapCount=1000000000000", "snapCount", "2147483647"),
+    ("db.autocreate=yes", "db.autocreate", "true"),
 ];
 
 /// What Java's value of a key means, where it is not the value that is in force here.

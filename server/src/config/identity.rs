@@ -188,7 +188,10 @@ fn read_id(file: &Path) -> Result<Option<ServerId>, Error> {
         Ok(bytes) => {
             // Java reads one line, and people write notes below it.
             let text = String::from_utf8_lossy(&bytes);
-            let first = text.split(['\n', '\r']).next().unwrap_or_default();
+            if text.starts_with(['\n', '\r']) {
+                tracing::warn!("{}: an empty first line is deprecated. Remove it", file.display());
+            }
+            let first = text.trim_start().split(['\n', '\r']).next().unwrap_or_default();
             parse_id(first).map(Some).ok_or_else(|| {
                 let problem = format!("expected {EXPECTED_ID}, found {first:?}");
                 Error::new(Place::Line(file.to_owned(), 1), problem)

@@ -196,8 +196,11 @@ fn directory(settings: &Settings, key: &Key) -> Result<Option<PathBuf>, Error> {
 fn client(settings: &Settings, warnings: &mut Vec<String>) -> Result<HostPort, Error> {
     let port = settings.number_given(&keys::CLIENT_PORT)?;
     if let (None, Some(address)) = (port, settings.get(&keys::CLIENT_PORT_ADDRESS)) {
-        let problem = format!("expected {} beside it", keys::CLIENT_PORT.name);
-        return Err(address.error(keys::CLIENT_PORT_ADDRESS.name, &problem));
+        warnings.push(format!(
+            "{}: clientPortAddress without clientPort is ignored, which is deprecated. Write the \
+             address in the server.N line",
+            address.place
+        ));
     }
     let host = host(settings, &keys::CLIENT_PORT_ADDRESS, warnings);
     Ok(HostPort { host, port: port.unwrap_or(0) as u16 })

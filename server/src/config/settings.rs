@@ -62,22 +62,44 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Adds the members that a second file (`dynamicConfigFile`) lists.
-    ///
-    /// # Errors
-    /// As [`Settings::parse`], and any other key, as in Java.
-    pub(crate) fn add_members(&mut self, file: &Path, content: &[u8]) -> Result<(), Error> {
-        let mut members = Self::parse(file, content)?;
-        for (key, setting) in &members.by_key {
-            if !keys::is_of_members(key) && key != keys::VERSION.name {
-                return Err(
-                    setting.error(key, "expected server.N, group.N and weight.N keys alone")
-                );
-            }
-        }
-        self.by_key.append(&mut members.by_key);
-        self.warnings.append(&mut members.warnings);
-        Ok(())
+    /// Adds the settings of a second file (`dynamicConfigFile`), which win over these.
+    pub(crate) fn append(&mut self, mut other: Self) {
+        self.by_key.append(&mut other.by_key);
+        self.warnings.append(&mut other.warnings);
+    }
+
+    /// Sets `key`, and drops what was read from the same line under another name.
+    pub(crate) fn replace(&mut self, key: &str, setting: Setting) {
+        self.by_key
+            .retain(|name, other| other.place != setting.place || keys::find(name).is_some());
+        self.by_key.insert(key.to_owned(), setting);
+    }
+
+    /// Removes the setting of the key called `name`.
+    pub(crate) fn remove(&mut self, name: &str) -> Option<Setting> {
+        self.by_key.remove(name)
+    }
+
+    /// The setting of the key called `name`, if given.
+    pub(crate) fn named(&self, name: &str) -> Option<&Setting> {
+        self.by_key.get(name)
+    }
+
+    /// All settings, by key.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &Setting)> {
+        self.by_key.iter().map(|(key, setting)| (key.as_str(), setting))
+    }
+
+    /// Adds a sentence to be logged.
+    pub(crate) fn warn(&mut self, warning: String) {
+        self.warnings.push(warning);
+    }
+
+    /// Drops the warnings about the value of the key called `name`, before a better one is added.
+    pub(crate) fn forget_warnings_about(&mut self, name: &str) {
+        let Some(setting) = self.by_key.get(name) else { return };
+        let beginning = format!("{}: {name}:", setting.place);
+        self.warnings.retain(|warning| !warning.starts_with(&beginning));
     }
 
     fn add_file(&mut self, file: &Path, content: &[u8]) -> Result<(), Error> {
@@ -136,7 +158,9 @@ impl Settings {
             if !name.starts_with("ZAB_") || is_of_another_kind || value.trim().is_empty() {
                 continue;
             }
-            let Some(key) = key_of_variable(name) else {
+            let Some(key) =
+                key_of_variable(name).or_else(|| self.doubled_prefix(name, environment))
+            else {
                 if !is_service_link(name, value) {
                     self.warnings.push(format!("environment variable {name}: no such setting"));
                 }
@@ -157,6 +181,22 @@ impl Settings {
             self.by_key.insert(key, Setting { value: value.trim().to_owned(), place });
         }
         Ok(())
+    }
+
+    /// The key of a variable such as `ZAB_ZAB_IO_SHARDS`, which the first release accepted. The
+    /// usual name wins when both are set.
+    fn doubled_prefix(
+        &mut self,
+        name: &str,
+        environment: &BTreeMap<String, String>,
+    ) -> Option<String> {
+        let usual = name.strip_prefix("ZAB_ZOOKEEPER_").or(name.strip_prefix("ZAB_"))?;
+        let key = key_of_variable(usual).filter(|key| key.starts_with("zab."))?;
+        if environment.keys().any(|other| key_of_variable(other).as_ref() == Some(&key)) {
+            return None;
+        }
+        self.warn(format!("environment variable {name} is deprecated. Rename it to {usual}"));
+        Some(key)
     }
 
     /// Refuses what must not be ignored, and warns of what is, or means something unexpected.

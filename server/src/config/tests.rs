@@ -38,10 +38,6 @@ const BAD_FILES: &[(&str, &str)] = &[
              found \"fast\"",
     ),
     (
-        "dataDir=/d\nclientPortAddress=::1",
-        "zoo.cfg:2: clientPortAddress: expected clientPort beside it",
-    ),
-    (
         "dataDir=/d\nclientPort=70000",
         "zoo.cfg:2: clientPort: expected a whole number from 1 to 65535 (a port), found \
              \"70000\"",
@@ -360,20 +356,6 @@ fn a_dynamic_file_brings_members_and_their_version() {
     fs::write(&file, format!("{head}/no/such/file\n")).unwrap();
     let error = Config::load(&file, &environment(&[])).unwrap_err().to_string();
     assert!(error.contains("zoo.cfg:4: dynamicConfigFile: expected a readable file"), "{error}");
-    fs::write(&file, format!("{head}{}\nserver.4=d:1:2;3\n", dynamic.display())).unwrap();
-    let error = Config::load(&file, &environment(&[])).unwrap_err().to_string();
-    let sentence = "zoo.cfg:5: server.4: expected in the file that dynamicConfigFile names, found \
-                    beside that key";
-    assert!(error.ends_with(sentence), "{error}");
-    fs::write(&dynamic, "server.1=a:1:2;3\ntickTime=7\n").unwrap();
-    fs::write(&file, format!("{head}{}\n", dynamic.display())).unwrap();
-    let error = Config::load(&file, &environment(&[])).unwrap_err().to_string();
-    assert!(
-        error.ends_with(
-            "dynamic.100000002:2: tickTime: expected server.N, group.N and weight.N keys alone"
-        ),
-        "{error}"
-    );
 }
 
 /// The highest version counts, whoever wrote it.

@@ -82,6 +82,7 @@ fn edited(file: &[u8], dynamic: &Path, has_client: bool) -> io::Result<Vec<u8>> 
     let path = path.ok_or_else(|| unfit("its path cannot be written as a property"))?;
     let properties = properties::parse(file).map_err(|error| unfit(&error.what))?;
     let moved = |key: &str| {
+        let key = key.strip_prefix("zookeeper.").unwrap_or(key);
         let moved = ["server.", "group", "weight", keys::DYNAMIC_CONFIG_FILE.name, "peerType"];
         moved.iter().any(|start| key.starts_with(start))
             || (has_client && key.starts_with(keys::CLIENT_PORT.name))

@@ -1,0 +1,270 @@
+//! Keeps the meaning of configurations that were written for the first release (`eb5989e`).
+//!
+//! Each file is read twice: as ZooKeeper reads it, and as that release did. Where ZooKeeper's
+//! reading has no usable value for a key, the first release's value applies, with a deprecation
+//! warning. Where both have one, existing data decides for paths, and ZooKeeper's holds otherwise.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use membership::{Member, properties};
+use store::contents::{Contents, has_accepted_epoch};
+
+use super::error::{Error, Place};
+use super::keys::{self, Key, Takes};
+use super::legacy_syntax::deprecate;
+use super::settings::{Setting, Settings};
+use super::{legacy_paths, legacy_syntax};
+
+/// What to do with keys that only the first release recognised, such as `zookeeper.tickTime`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LegacyKeys {
+    /// They have their effect.
+    Apply,
+    /// They are ignored, as release `5455eba` did. Directories are still chosen by their data.
+    Ignore,
+}
+
+/// Both readings of a configuration.
+#[derive(Debug)]
+pub(super) struct Readings {
+    current: Settings,
+    legacy: BTreeMap<String, Setting>,
+    legacy_keys: LegacyKeys,
+}
+
+impl Readings {
+    /// Reads what `file` holds.
+    pub(super) fn parse(
+        file: &Path,
+        content: &[u8],
+        legacy_keys: LegacyKeys,
+    ) -> Result<Self, Error> {
+        let legacy = legacy_syntax::parse(file, content);
+        let (mut content, mut warnings) = (content.to_vec(), Vec::new());
+        while let Err(malformed) = properties::parse(&content)
+            && let Some(escaped) = legacy_syntax::escape_backslashes(&content, malformed.line)
+        {
+            content = escaped;
+            warnings.push(format!(
+                "{}: a backslash before u that is no escape is deprecated and taken literally. \
+                 Write two backslashes",
+                Place::Line(file.to_owned(), malformed.line)
+            ));
+        }
+        let mut current = Settings::parse(file, &content)?;
+        warnings.into_iter().for_each(|warning| current.warn(warning));
+        Ok(Self { current, legacy, legacy_keys })
+    }
+
+    /// Lays the environment over both readings.
+    pub(super) fn overlay(&mut self, environment: &BTreeMap<String, String>) -> Result<(), Error> {
+        self.current.overlay(environment)?;
+        let is_variable = |it: &Setting| matches!(it.place, Place::Variable(_));
+        self.legacy.retain(|key, _| !self.current.named(key).is_some_and(is_variable));
+        Ok(())
+    }
+
+    /// Decides which file `dynamicConfigFile` names, if any.
+    pub(super) fn dynamic_file(&mut self) -> Option<Setting> {
+        let key = &keys::DYNAMIC_CONFIG_FILE;
+        if let Some(legacy) = self.legacy.remove(key.name) {
+            if self.current.get(key).is_some() {
+                legacy_paths::choose_dynamic_file(&mut self.current, &legacy);
+            } else if self.legacy_keys == LegacyKeys::Apply && !self.lists_ensemble() {
+                deprecate(&mut self.current, key.name, legacy);
+            }
+        }
+        self.current.get(key).cloned()
+    }
+
+    /// Adds the file that `dynamicConfigFile` names. Its lines win over those of the first file.
+    pub(super) fn add_dynamic_file(&mut self, file: &Path, content: &[u8]) -> Result<(), Error> {
+        let is_line = |it: &Setting| matches!(it.place, Place::Line(..));
+        let beside = self.current.members().find(|(_, _, setting)| is_line(setting));
+        if let Some((key, _, Setting { place, .. })) = beside {
+            self.current.warn(format!(
+                "{place}: {key} beside dynamicConfigFile is deprecated. Move the line to {}",
+                file.display()
+            ));
+        }
+        let mut dynamic = Self::parse(file, content, LegacyKeys::Apply)?;
+        dynamic.legacy.remove(keys::DYNAMIC_CONFIG_FILE.name);
+        dynamic.current.remove(keys::DYNAMIC_CONFIG_FILE.name);
+        // Only the first release accepted the prefix here, so there is no second reading to prefer.
+        for (key, setting) in &dynamic.legacy {
+            if dynamic.current.named(key).is_none() {
+                deprecate(&mut dynamic.current, key, setting.clone());
+            }
+        }
+        let is_misplaced = |key: &str| !keys::is_of_members(key) && key != keys::VERSION.name;
+        let main_file = self.current.file().display().to_string();
+        for (key, Setting { place, .. }) in dynamic.current.iter().filter(|it| is_misplaced(it.0)) {
+            self.current.warn(format!(
+                "{place}: {key} in a dynamicConfigFile is deprecated. Move the line to {main_file}"
+            ));
+        }
+        let has_own_settings = dynamic.legacy.keys().any(|key| is_misplaced(key));
+        self.current.append(dynamic.current);
+        self.legacy.append(&mut dynamic.legacy);
+        // The first release ignored the key. A reconfiguration would replace the file and drop its
+        // other settings, which may include dataDir.
+        if has_own_settings
+            && self.current.flag(&keys::RECONFIG_ENABLED) == Ok(true)
+            && let Some(Setting { place, .. }) = self.current.remove(keys::RECONFIG_ENABLED.name)
+        {
+            self.current.warn(format!(
+                "{place}: reconfigEnabled is ignored until {} holds only members",
+                file.display()
+            ));
+        }
+        Ok(())
+    }
+
+    /// Merges the readings into settings in today's forms.
+    pub(super) fn merge(mut self) -> Result<Settings, Error> {
+        let data = self.legacy.remove(keys::DATA_DIR.name);
+        let log = self.legacy.remove(keys::DATA_LOG_DIR.name);
+        legacy_paths::choose_directories(&mut self.current, data.as_ref(), log.as_ref())?;
+        let lists_ensemble = self.lists_ensemble();
+        let has_client_port = |line: &Setting| line.value.trim_end_matches(';').contains(';');
+        let members = || self.current.members().map(|(_, _, line)| line);
+        let members_name_client_port = members().next().is_some() && members().all(has_client_port);
+        for (name, legacy) in std::mem::take(&mut self.legacy) {
+            // These would contradict the server.N lines that both readings have.
+            let is_overruled = (lists_ensemble && keys::is_of_members(&name))
+                || (members_name_client_port && name.starts_with(keys::CLIENT_PORT.name));
+            match self.current.named(&name) {
+                None if self.legacy_keys == LegacyKeys::Ignore || is_overruled => {}
+                None => deprecate(&mut self.current, &name, legacy),
+                Some(current) if current.value == legacy.value => {}
+                Some(_) if !is_usable(&name, &legacy.value) => {}
+                Some(current) if !is_usable(&name, &current.value) => {
+                    self.current.forget_warnings_about(&name);
+                    deprecate(&mut self.current, &name, legacy);
+                }
+                Some(current) => self.current.warn(format!(
+                    "{}: {name}: ZooKeeper's reading of this line applies. Release eb5989e read \
+                     another value at {}. Keep one line, in ASCII and without backslashes",
+                    current.place, legacy.place
+                )),
+            }
+        }
+        for key in keys::ALL {
+            convert_value(&mut self.current, key);
+        }
+        allow_standalone(&mut self.current);
+        Ok(self.current)
+    }
+
+    fn lists_ensemble(&self) -> bool {
+        self.current.members().nth(1).is_some()
+    }
+}
+
+/// Whether `data_dir` holds transactions of a standalone server.
+pub(super) fn has_standalone_history(data_dir: &Path, log_dir: &Path) -> bool {
+    let contents = Contents::of_data(data_dir).max(Contents::of_log(log_dir));
+    contents == Contents::History && !has_accepted_epoch(data_dir)
+}
+
+/// Whether the server can use `value` for the key called `name`.
+fn is_usable(name: &str, value: &str) -> bool {
+    if keys::server_number(name).is_some() {
+        return Member::parse(value).is_ok();
+    }
+    match keys::find(name).map(|key| key.takes) {
+        Some(Takes::Number(takes)) => takes.parse(value).is_some(),
+        Some(Takes::Flag(_)) => {
+            ["true", "false", "yes", "no"].iter().any(|word| word.eq_ignore_ascii_case(value))
+        }
+        Some(Takes::Secret(_)) => value.contains(':'),
+        _ => !value.is_empty() && value.bytes().all(|byte| byte.is_ascii() && byte != b'\\'),
+    }
+}
+
+/// Rewrites a value that only the first release understood.
+fn convert_value(settings: &mut Settings, key: &Key) {
+    let Some(setting) = settings.get(key).cloned() else { return };
+    let is_refused = match key.takes {
+        Takes::Number(_) => settings.number_given(key).is_err(),
+        Takes::Flag(_) => settings.flag(key).is_err(),
+        Takes::Text(_) | Takes::Secret(_) => return,
+    };
+    if !legacy_syntax::had_effect(key.name) {
+        // The first release knew these two as keys of ZooKeeper, and ignored any value.
+        let was_ignored = [keys::RECONFIG_ENABLED.name, keys::SNAP_SIZE_LIMIT.name];
+        if is_refused && was_ignored.contains(&key.name) && !setting.value.is_empty() {
+            settings.remove(key.name);
+            settings.warn(format!(
+                "{}; the line is ignored, which is deprecated",
+                setting.unexpected(key)
+            ));
+        }
+        return;
+    }
+    let decimal = setting.value.parse::<i64>().ok();
+    let value = match (key.takes, setting.value.to_ascii_lowercase().as_str(), decimal) {
+        (Takes::Flag(_), "yes", _) => "true".to_owned(),
+        (Takes::Flag(_), "no", _) => "false".to_owned(),
+        (Takes::Number(takes), _, Some(decimal)) if is_refused => {
+            let legacy_most = match key.name {
+                "snapCount" => 1 << 40,
+                "preAllocSize" => 1 << 36,
+                _ => takes.most,
+            };
+            if !(takes.least..=legacy_most).contains(&decimal) {
+                return;
+            }
+            decimal.min(takes.most).to_string()
+        }
+        (Takes::Number(takes), text, Some(decimal)) => {
+            if let Some(octal) = takes.parse(text).filter(|octal| *octal != decimal) {
+                settings.warn(format!(
+                    "{}: {}: {text} is octal and means {octal}, as in ZooKeeper. Release eb5989e \
+                     read {decimal}. Remove the leading zero",
+                    setting.place, key.name
+                ));
+            }
+            return;
+        }
+        _ => return,
+    };
+    deprecate(settings, key.name, Setting { value, ..setting });
+}
+
+/// Lets a server run standalone with the settings that the first release overlooked there.
+fn allow_standalone(settings: &mut Settings) {
+    let Some(data_dir) = settings.get(&keys::DATA_DIR).map(|it| it.value.clone()) else { return };
+    let log_dir = settings.get(&keys::DATA_LOG_DIR).map_or(&data_dir, |it| &it.value);
+    let data_dir = Path::new(&data_dir);
+    // A member that has lost its server.N lines must not start alone.
+    let is_member = !has_standalone_history(data_dir, Path::new(log_dir))
+        && (has_accepted_epoch(data_dir)
+            || data_dir.join("myid").exists()
+            || settings.get(&keys::DYNAMIC_CONFIG_FILE).is_some());
+    let members =
+        Vec::from_iter(settings.members().map(|(key, _, it)| (key.to_owned(), it.clone())));
+    match (&members[..], settings.flag(&keys::STANDALONE_ENABLED)) {
+        ([], Ok(false)) if !is_member => {
+            let removed = settings.remove(keys::STANDALONE_ENABLED.name);
+            let place = removed.expect("the default is true").place;
+            settings.warn(format!(
+                "{place}: standaloneEnabled=false without server.N lines is deprecated. The server \
+                 runs standalone. Remove the line"
+            ));
+        }
+        // A standalone server opens neither port of its line, so they could be equal.
+        ([(key, line)], Ok(true)) if Member::parse(&line.value).is_err() => {
+            let fields = Vec::from_iter(line.value.split([':', ';']));
+            let Some(pair) = fields.windows(2).rfind(|it| it[0] == it[1]) else { return };
+            let Ok(port) = pair[0].parse::<u16>() else { return };
+            let other = port.checked_add(1).unwrap_or(1);
+            let value = line.value.replace(&format!(":{port}:{port}"), &format!(":{port}:{other}"));
+            if Member::parse(&value).is_ok() {
+                deprecate(settings, key, Setting { value, place: line.place.clone() });
+            }
+        }
+        _ => {}
+    }
+}
