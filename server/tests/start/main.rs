@@ -4,6 +4,11 @@
 
 mod stage;
 
+mod releases;
+
 mod damage;
+mod legacy_config;
 mod limits;
 mod ports;
+mod released_data;
+mod released_interfaces;

@@ -30,8 +30,9 @@ pub(crate) fn is_within_a_network_of_its_own(prepare: &str) -> bool {
     if fs::metadata("/proc/self").unwrap().uid() != 0 {
         command.args(["--user", "--map-root-user"]);
     }
-    let script =
-        format!("set -e\nip link set lo up\n{prepare}\nexec \"$0\" --exact {name} --nocapture");
+    let script = format!(
+        "set -e\nip link set lo up\n{prepare}\nexec \"$0\" --exact {name} --include-ignored --nocapture"
+    );
     command.args(["--net", "--mount", "sh", "-c", &script]).arg(env::current_exe().unwrap());
     let output = command.env(INSIDE, "yes").output().expect("unshare (util-linux) runs");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -61,6 +62,15 @@ impl Server {
         let mut command = Command::new(env!("CARGO_BIN_EXE_zab-server"));
         command.arg(file).stdin(Stdio::null()).stdout(Stdio::null()).env_remove(INSIDE);
         command.stderr(fs::File::create(&log).unwrap());
+        Self { process: command.spawn().unwrap(), log }
+    }
+
+    /// Starts `binary` in `directory`, with the `zoo.cfg` that is there.
+    pub(crate) fn start_in(binary: &Path, directory: &Path, variables: &[(&str, &str)]) -> Self {
+        let log = directory.join("server.log");
+        let mut command = Command::new(binary);
+        command.arg("zoo.cfg").current_dir(directory).env_clear().envs(variables.iter().copied());
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(fs::File::create(&log).unwrap());
         Self { process: command.spawn().unwrap(), log }
     }
 

@@ -1,0 +1,43 @@
+//! Where the recordings of earlier releases are: see `testdata/releases/README.md`.
+
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+/// The server that is being tested.
+pub(crate) fn current_binary() -> &'static Path {
+    Path::new(env!("CARGO_BIN_EXE_zab-server"))
+}
+
+fn testdata() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/releases")
+}
+
+/// The directory of each recorded release.
+pub(crate) fn recorded() -> Vec<PathBuf> {
+    let releases = subdirectories(&testdata());
+    for commit in ["eb5989e", "5455eba"] {
+        assert!(releases.contains(&testdata().join(commit)), "release {commit} is not recorded");
+    }
+    releases
+}
+
+/// The binary that the script `record` was given, and the directory for its recordings.
+pub(crate) fn to_record() -> (PathBuf, PathBuf) {
+    let variable = |name| env::var_os(name).expect("run server/testdata/releases/record");
+    let directory = testdata().join(variable("RELEASE_COMMIT"));
+    fs::create_dir_all(&directory).unwrap();
+    (variable("RELEASE_BINARY").into(), directory)
+}
+
+pub(crate) fn subdirectories(directory: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    let mut paths = Vec::from_iter(paths.filter(|path| path.is_dir()));
+    paths.sort();
+    paths
+}
+
+/// Writes a file, and creates the directories above it.
+pub(crate) fn write(file: &Path, content: impl AsRef<[u8]>) {
+    fs::create_dir_all(file.parent().unwrap()).unwrap();
+    fs::write(file, content).unwrap();
+}
