@@ -1,0 +1,166 @@
+//! Upgrades and rollbacks between released servers and this one, as local processes under a writing
+//! client. `ZAB_RELEASES` names the directory that holds `<commit>/zab-server`.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use client::Watch;
+use e2e::background::Background;
+use e2e::clients::Clients;
+use e2e::ensemble::Ensemble;
+use e2e::scratch::{Scratch, free_port};
+use e2e::server::{self, Kind, PATIENCE, Program, Server, Setup};
+use e2e::wait::wait_briefly_for;
+use e2e::workload::{self, Outcome, Plan};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+const FIRST: &str = "eb5989e";
+const PREVIOUS: &str = "5455eba";
+
+/// Short log files and frequent snapshots, so that every release writes and purges both.
+const COMMON_LINES: &str =
+    "tickTime=2000\ninitLimit=10\nsyncLimit=5\npreAllocSize=16\nsnapCount=100\n";
+const ALL: [u8; 3] = [1, 2, 3];
+
+#[test]
+fn an_ensemble_upgrades_from_the_previous_release_and_rolls_back() -> Result<()> {
+    ensemble_goes_up_and_back(PREVIOUS)
+}
+
+#[test]
+fn an_ensemble_upgrades_from_the_first_release_and_is_downgraded() -> Result<()> {
+    ensemble_goes_up_and_back(FIRST)
+}
+
+#[test]
+fn a_standalone_server_upgrades_from_the_previous_release_and_rolls_back() -> Result<()> {
+    standalone_goes_up_and_back(PREVIOUS)
+}
+
+#[test]
+fn a_standalone_server_upgrades_from_the_first_release_and_is_downgraded() -> Result<()> {
+    standalone_goes_up_and_back(FIRST)
+}
+
+/// The release, this server, the release again, and this server again.
+fn steps(commit: &str) -> Result<[Step; 4]> {
+    let releases = std::env::var_os("ZAB_RELEASES").context("ZAB_RELEASES is not set")?;
+    let release = PathBuf::from(releases).join(commit).join("zab-server");
+    ensure!(release.is_file(), "{} is missing: run `lab release {commit}`", release.display());
+    let step = |binary, converts| Step { program: Program::Zab(binary), converts };
+    Ok([
+        step(release.clone(), false),
+        step(server::binary()?, false),
+        step(release, commit == FIRST),
+        step(server::binary()?, false),
+    ])
+}
+
+struct Step {
+    program: Program,
+    /// Whether the data are converted first, as docs/downgrading.md says.
+    converts: bool,
+}
+
+impl Step {
+    fn prepare(&self, directory: &Path) -> Result<()> {
+        if self.converts {
+            let mut command = Command::new(server::binary()?);
+            let output = command.arg("--downgrade-data").arg(directory.join("zoo.cfg")).output()?;
+            ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        }
+        Ok(())
+    }
+}
+
+fn ensemble_goes_up_and_back(commit: &str) -> Result<()> {
+    let [first, later @ ..] = steps(commit)?;
+    let mut ensemble =
+        Ensemble::configured(&format!("upgrade-{commit}"), &[Kind::Zab; 3], COMMON_LINES)?;
+    ALL.into_iter().try_for_each(|id| ensemble.start_program(id, &first.program))?;
+    ensemble.wait_until_whole(&ALL, PATIENCE)?;
+    let writer = Writer::start(ensemble.addresses(&ALL))?;
+    writer.wait_for_writes(&ensemble.address(1))?;
+    for step in later {
+        // The leader goes second, so each release both leads and follows the other.
+        let leader = ensemble.wait_until_whole(&ALL, PATIENCE)?;
+        let mut order = Vec::from_iter(ALL.into_iter().filter(|id| *id != leader));
+        order.insert(1, leader);
+        for (nth, id) in order.into_iter().enumerate() {
+            // One follower crashes, so its log is not closed.
+            if nth == 0 { ensemble.kill(id) } else { ensemble.terminate(id) }?;
+            step.prepare(&ensemble.folder().join(id.to_string()))?;
+            ensemble.start_program(id, &step.program)?;
+            ensemble.wait_until_serving(&[id])?;
+            ensemble.wait_until_whole(&ALL, PATIENCE)?;
+            writer.wait_for_writes(&ensemble.address(id))?;
+        }
+    }
+    writer.finish()?;
+    ensemble.ensure_same_tree(&Clients::new()?, &ALL)
+}
+
+fn standalone_goes_up_and_back(commit: &str) -> Result<()> {
+    let [first, later @ ..] = steps(commit)?;
+    let scratch = Scratch::new(&format!("upgrade-standalone-{commit}"))?;
+    let directory = scratch.path();
+    let zoo_cfg = &format!("{COMMON_LINES}dataLogDir={}\n", directory.join("log").display());
+    let setup =
+        Setup { directory, client_port: free_port(), server_id: None, zoo_cfg, prefix: &[] };
+    let mut server = Server::start(&first.program, &setup)?;
+    server.wait_until_serving()?;
+    let address = server.client_address().to_string();
+    let writer = Writer::start(address.clone())?;
+    writer.wait_for_writes(&address)?;
+    for step in later {
+        server.kill()?;
+        step.prepare(directory)?;
+        server = Server::start(&step.program, &setup)?;
+        server.wait_until_serving()?;
+        writer.wait_for_writes(&address)?;
+    }
+    writer.finish()
+}
+
+/// A client that writes until it is finished, and remembers what was acknowledged.
+struct Writer {
+    background: Background,
+    stop: watch::Sender<bool>,
+    outcome: JoinHandle<Result<Outcome>>,
+}
+
+impl Writer {
+    fn start(servers: String) -> Result<Self> {
+        let root = "/upgrade".to_owned();
+        let plan =
+            Plan { servers, root, sessions: 2, writes_per_second: 50, session_timeout_ms: 40_000 };
+        let (background, (stop, stopped)) = (Background::new()?, watch::channel(false));
+        let outcome = background.runtime().spawn(workload::run(plan, stopped));
+        Ok(Self { background, stop, outcome })
+    }
+
+    /// Waits until the server at `address` has applied 60 more writes of the first session.
+    fn wait_for_writes(&self, address: &str) -> Result<()> {
+        let clients = Clients::new()?;
+        let (client, _events) = clients.connect(address)?;
+        let mut before = None;
+        wait_briefly_for(PATIENCE, "more writes", || {
+            ensure!(!self.outcome.is_finished(), "the writing client has ended");
+            let stat = clients.wait(client.exists("/upgrade/0", Watch::No))?;
+            let count = stat.map_or(0, |stat| stat.num_children);
+            Ok((count >= *before.get_or_insert(count) + 60).then_some(()))
+        })?;
+        clients.wait(client.close())
+    }
+
+    fn finish(self) -> Result<()> {
+        self.stop.send(true)?;
+        let outcome = self.background.runtime().block_on(self.outcome)??;
+        println!("{outcome:?}");
+        let harm = (outcome.lost, outcome.refused, outcome.sessions_lost);
+        ensure!(outcome.acknowledged > 0 && harm == (0, 0, 0), "{outcome:?}");
+        Ok(())
+    }
+}
