@@ -42,6 +42,8 @@ pub enum Fault {
     Late,
     /// Nothing is answered.
     Away,
+    /// Evictions name another UID, as if the pod had been replaced since the operator saw it.
+    PodReplaced,
 }
 
 /// The kinds of [`Fault::Refusals`]; without a status the write is done and not answered.
@@ -52,7 +54,7 @@ const REFUSALS: [Option<(u16, &str)>; 5] = [
     Some((429, "TooManyRequests")),
     Some((422, "Invalid")),
 ];
-/// Delays of [`Fault::Late`], in turn; the operator gives a request up after 5 s.
+/// Delays of [`Fault::Late`], in turn; the operator gives a read up after 5 s.
 const DELAYS_MS: [u64; 4] = [2500, 0, 1000, 4000];
 
 /// What happened at the proxy.
@@ -213,6 +215,10 @@ impl Inner {
                 }
             }
         }
+        let body = match fault == Fault::PodReplaced && head.uri.path().ends_with("/eviction") {
+            true => String::from_utf8_lossy(&body).replace(r#""uid":""#, r#""uid":"old-"#).into(),
+            false => body,
+        };
         let needed = self.is_needed(&head).await?;
         let response = self.forward(head, body).await?;
         let (mut head, body) = response.into_parts();

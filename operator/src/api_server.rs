@@ -15,6 +15,9 @@ use tokio::time::timeout;
 
 /// Time for one answer. An API server that is well takes milliseconds.
 pub const ANSWER_MAX: Duration = Duration::from_secs(5);
+/// Time for the answer to a write. A dead admission webhook with `failurePolicy: Ignore`
+/// delays each write by its timeout, 10 s by default.
+pub const WRITE_MAX: Duration = Duration::from_secs(13);
 /// Time to connect.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 
@@ -25,8 +28,8 @@ pub enum RequestError {
     #[error("{}", with_causes(.0))]
     Failed(#[from] kube::Error),
     /// There was no answer in time. A write may have been carried out nevertheless.
-    #[error("the API server did not answer within {} s", ANSWER_MAX.as_secs())]
-    Late,
+    #[error("the API server did not answer within {} s", .0.as_secs())]
+    Late(Duration),
 }
 
 impl RequestError {
@@ -34,7 +37,7 @@ impl RequestError {
     pub fn answer(&self) -> Option<&Status> {
         match self {
             Self::Failed(kube::Error::Api(status)) => Some(status),
-            Self::Failed(_) | Self::Late => None,
+            Self::Failed(_) | Self::Late(_) => None,
         }
     }
 
@@ -84,8 +87,19 @@ pub fn client(mut config: Config) -> anyhow::Result<Client> {
 /// # Errors
 /// When it was refused, did not get through, or was not answered in time.
 pub async fn in_time<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, RequestError> {
-    match timeout(ANSWER_MAX, request).await {
+    within(ANSWER_MAX, request).await
+}
+
+/// The answer to `request`, if it comes within `limit`.
+///
+/// # Errors
+/// As [`in_time`].
+pub async fn within<T>(
+    limit: Duration,
+    request: impl Future<Output = kube::Result<T>>,
+) -> Result<T, RequestError> {
+    match timeout(limit, request).await {
         Ok(answer) => answer.map_err(RequestError::Failed),
-        Err(_) => Err(RequestError::Late),
+        Err(_) => Err(RequestError::Late(limit)),
     }
 }

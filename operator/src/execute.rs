@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{
-    DeleteParams, DynamicObject, EvictParams, Patch, PatchParams, PostParams, Preconditions,
+    DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions,
 };
 use kube::{Api, Client};
 use planner::inventory::Kind;
@@ -13,9 +13,10 @@ use planner::names::{self, FIELD_MANAGER, PASSWORD_KEY, USERNAME_KEY};
 use planner::objects::Object;
 use planner::outcome::{Failure, FailureKind, Outcome};
 use planner::plan::step::{Restart, Step};
+use serde_json::{Value, json};
 use tracing::info;
 
-use crate::api_server::{RequestError, in_time};
+use crate::api_server::{RequestError, WRITE_MAX, in_time, within};
 use crate::collect::api;
 use crate::lease::Guard;
 use crate::members;
@@ -25,6 +26,9 @@ use crate::password;
 /// How old what was seen may be when it is acted upon. A pass takes a second or two; one that hung
 /// may decide about servers that are no longer as they were.
 const SIGHT_MAX: Duration = Duration::from_secs(15);
+/// How old the observations may become while a write is in flight. A write that starts late gets
+/// less than [`WRITE_MAX`], so that a slow webhook cannot delay its effect beyond this age.
+const IN_FLIGHT_SIGHT_MAX: Duration = Duration::from_secs(20);
 
 /// What writes need.
 pub struct Writer<'a> {
@@ -94,7 +98,21 @@ impl Writer<'_> {
                 members::hand_over(leader, &login, succession).await
             }
             Step::Write(leader) => members::write(members::address(leader)?).await,
-            _ => in_time(self.write(step)).await.map_err(|error| classify(&error)),
+            _ => self.write_while_allowed(step).await,
+        }
+    }
+
+    /// Writes to the API server, and cancels the request when the lease or the observations expire.
+    async fn write_while_allowed(&self, step: &Step) -> Result<(), (String, FailureKind)> {
+        let cancelled = |why: &str| Err((format!("cancelled: {why}"), FailureKind::NotNow));
+        let time_left = IN_FLIGHT_SIGHT_MAX.saturating_sub(self.looked.elapsed());
+        tokio::select! {
+            biased;
+            answer = within(WRITE_MAX, self.write(step)) => answer.map_err(|it| classify(&it)),
+            () = self.guard.lost() => cancelled("the lease was lost"),
+            () = tokio::time::sleep(time_left) => {
+                cancelled("the API server did not answer before the observations were too old")
+            }
         }
     }
 
@@ -137,17 +155,26 @@ impl Writer<'_> {
                 self.objects(key.kind).patch(&key.name, &params, &patch).await.map(drop)
             }
             Step::Evict(Restart { pod, uid, .. }) => {
-                let evict = EvictParams {
-                    delete_options: Some(preconditions(uid, None)),
-                    ..EvictParams::default()
-                };
-                self.pods().evict(pod, &evict).await.map(drop)
+                self.evict(pod, uid).await
             }
             Step::ReplaceIdle { restart: Restart { pod, uid, .. }, resource_version } => {
                 let only = preconditions(uid, Some(resource_version));
                 self.pods().delete(pod, &only).await.map(drop)
             }
         }
+    }
+
+    /// Evicts the pod, if it still has this UID. `Api::evict` of kube 5.0.0 writes the key
+    /// `delete_options`, which the API server ignores together with the precondition in it.
+    async fn evict(&self, pod: &str, uid: &str) -> kube::Result<()> {
+        let eviction = json!({
+            "apiVersion": "policy/v1",
+            "kind": "Eviction",
+            "metadata": { "name": pod },
+            "deleteOptions": { "preconditions": { "uid": uid } },
+        });
+        let (pods, params) = (self.pods(), PostParams::default());
+        pods.create_subresource("eviction", pod, &params, &eviction).await.map(drop::<Value>)
     }
 
     /// Creates by POST, which fails if the object exists. What is created so is never applied

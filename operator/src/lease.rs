@@ -27,6 +27,9 @@ const DURATION: Duration = Duration::from_secs(15);
 const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 /// How often to renew, or to look.
 const PERIOD: Duration = Duration::from_secs(2);
+/// How often a write in flight checks the guard: a small part of the 5 s between
+/// [`RENEW_DEADLINE`] and [`DURATION`].
+const GUARD_POLL: Duration = Duration::from_millis(100);
 
 /// Tells whether the lease was renewed recently enough to act.
 #[derive(Clone)]
@@ -62,6 +65,13 @@ impl Guard {
         }
         let renewed = Duration::from_millis(self.renewed_ms.load(Ordering::Acquire));
         self.start.elapsed().saturating_sub(renewed) < RENEW_DEADLINE
+    }
+
+    /// Returns when this process may no longer act, seconds before a contender can take over.
+    pub async fn lost(&self) {
+        while self.is_held() {
+            sleep(GUARD_POLL).await;
+        }
     }
 }
 

@@ -16,7 +16,7 @@ use planner::outcome::Outcome;
 use serde_json::json;
 use tracing::warn;
 
-use crate::api_server::in_time;
+use crate::api_server::{WRITE_MAX, in_time, within};
 use crate::execute::{Writer, execute};
 use crate::kept::Key;
 use crate::telling::Teller;
@@ -86,7 +86,7 @@ async fn publish(
     });
     let (name, patch) = (pool.name_any(), Patch::Apply(&patch));
     let params = PatchParams::apply(FIELD_MANAGER).force();
-    if let Err(error) = in_time(api.patch_status(&name, &params, &patch)).await {
+    if let Err(error) = within(WRITE_MAX, api.patch_status(&name, &params, &patch)).await {
         warn!(%error, name, "the status of a pool could not be written");
     }
 }

@@ -26,7 +26,7 @@ use planner::unreadable::unreadable;
 use serde_json::json;
 use tracing::info;
 
-use crate::api_server::{RequestError, in_time};
+use crate::api_server::{RequestError, WRITE_MAX, in_time, within};
 use crate::collect::{ask, collect};
 use crate::error::Error;
 use crate::execute::{Writer, execute};
@@ -332,7 +332,7 @@ async fn replace_status(
         })
     };
     let read = Patch::Apply(patch(cluster.resource_version()));
-    match in_time(api.patch_status(&name, &params, &read)).await {
+    match within(WRITE_MAX, api.patch_status(&name, &params, &read)).await {
         Err(error) if error.answer().is_some_and(Status::is_conflict) => {
             // That the spec was edited meanwhile does not matter: the status says which generation
             // it answers. That somebody else wrote the status does.
@@ -341,7 +341,7 @@ async fn replace_status(
                 return Err(error);
             }
             let again = Patch::Apply(patch(current.resource_version()));
-            in_time(api.patch_status(&name, &params, &again)).await
+            within(WRITE_MAX, api.patch_status(&name, &params, &again)).await
         }
         written => written,
     }
@@ -362,7 +362,7 @@ pub async fn report_unreadable(ctx: &Context, key: &Key, error: &str) -> Result<
     };
     ctx.teller.tell(&resource.object_ref(&kind), &notice).await;
     let params = PatchParams { field_manager: Some(FIELD_MANAGER.into()), ..Default::default() };
-    let patched = in_time(api.patch_status(&key.1, &params, &Patch::Merge(patch))).await;
+    let patched = within(WRITE_MAX, api.patch_status(&key.1, &params, &Patch::Merge(patch))).await;
     patched.map(drop).map_err(Error::Status)
 }
 

@@ -12,9 +12,10 @@ use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
+use k8s_openapi::api::policy::v1::Eviction;
 use k8s_openapi::apimachinery::pkg::version::Info;
 use kube::{Client, Config};
-use planner::outcome::FailureKind;
+use planner::outcome::{FailureKind, Outcome};
 use planner::plan::step::{Restart, Step};
 use planner::quorum::ServerId;
 use serde_json::{Value, json};
@@ -33,6 +34,8 @@ struct Fake {
     then: Then,
     url: String,
     requests: Arc<Mutex<Vec<String>>>,
+    /// The bodies of the requests that [`Then::AcceptAfter`] accepts.
+    bodies: Arc<Mutex<Vec<Value>>>,
 }
 
 #[derive(Clone, Copy)]
@@ -41,13 +44,16 @@ enum Then {
     TooMany,
     /// Never answered.
     Silence,
+    /// Accepted after this time.
+    AcceptAfter(Duration),
 }
 
 impl Fake {
     async fn start(word: &'static str, then: Then) -> (Self, Client) {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let fake = Self { word, then, url: url.clone(), requests: Arc::default() };
+        let fake =
+            Self { word, then, url: url.clone(), requests: Arc::default(), bodies: Arc::default() };
         let router = Router::new().fallback(answer).with_state(fake.clone());
         tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
         let client = api_server::client(Config::new(url.parse().unwrap())).unwrap();
@@ -66,6 +72,12 @@ async fn answer(State(fake): State<Fake>, request: Request) -> Response {
         return match fake.then {
             Then::TooMany => status(StatusCode::TOO_MANY_REQUESTS, "the budget says no"),
             Then::Silence => std::future::pending().await,
+            Then::AcceptAfter(delay) => {
+                let body = to_bytes(request.into_body(), 1 << 20).await.unwrap();
+                fake.bodies.lock().unwrap().push(serde_json::from_slice(&body).unwrap());
+                tokio::time::sleep(delay).await;
+                Response::new(Body::from(r#"{"kind": "Status", "status": "Success"}"#))
+            }
         };
     }
     if path == "/version" {
@@ -93,8 +105,21 @@ fn status(code: StatusCode, message: &str) -> Response {
     response
 }
 
+/// Takes the Lease and keeps renewing it.
 async fn guard(client: &Client) -> Guard {
-    Election::new(client.clone(), "ns", "lease", "me".to_owned()).acquire().await.0
+    let election = Election::new(client.clone(), "ns", "lease", "me".to_owned());
+    let (guard, lease) = election.acquire().await;
+    let renewed = guard.clone();
+    tokio::spawn(async move { election.keep(&renewed, lease).await });
+    guard
+}
+
+/// Carries out steps that were planned from observations of this `age`.
+async fn carry_out(client: &Client, guard: &Guard, age: Duration, steps: Vec<Step>) -> Outcome {
+    let looked = Instant::now().checked_sub(age).unwrap();
+    let metrics = Metrics::new();
+    execute(&Writer { client, guard, metrics: &metrics, name: "x", namespace: "ns", looked }, steps)
+        .await
 }
 
 fn eviction() -> Step {
@@ -144,6 +169,51 @@ async fn a_write_that_is_not_answered_ends_and_is_not_taken_for_done() {
     assert_eq!(outcome.done, vec![]);
     assert_eq!(outcome.failed[0].kind, FailureKind::Unanswered);
     assert_eq!(fake.seen("/eviction"), 1);
+}
+
+#[tokio::test]
+async fn eviction_names_the_uid_of_the_pod() {
+    let (fake, client) = Fake::start("/eviction", Then::AcceptAfter(Duration::ZERO)).await;
+    let outcome = carry_out(&client, &guard(&client).await, Duration::ZERO, vec![eviction()]).await;
+    assert_eq!(outcome.failed, vec![]);
+    assert_eq!(fake.seen("POST /api/v1/namespaces/ns/pods/x-a-0/eviction"), 1);
+    // Kubernetes' own type drops unknown keys, as the API server does.
+    let body: Eviction = serde_json::from_value(fake.bodies.lock().unwrap()[0].clone()).unwrap();
+    assert_eq!(body.metadata.name.as_deref(), Some("x-a-0"));
+    assert_eq!(body.delete_options.unwrap().preconditions.unwrap().uid.as_deref(), Some("u"));
+}
+
+#[tokio::test]
+async fn write_outlasts_the_default_timeout_of_a_dead_webhook() {
+    let (_fake, client) =
+        Fake::start("/eviction", Then::AcceptAfter(Duration::from_secs(10))).await;
+    let outcome = carry_out(&client, &guard(&client).await, Duration::ZERO, vec![eviction()]).await;
+    assert_eq!(outcome, Outcome { done: vec![eviction()], failed: vec![] });
+}
+
+#[tokio::test]
+async fn write_is_cancelled_when_its_observations_become_too_old() {
+    let (fake, client) = Fake::start("/eviction", Then::AcceptAfter(Duration::from_secs(10))).await;
+    let (guard, age) = (guard(&client).await, Duration::from_secs(13));
+    let outcome = carry_out(&client, &guard, age, vec![eviction(), eviction()]).await;
+    assert_eq!(outcome.done, vec![]);
+    assert!(outcome.failed[0].message.contains("too old"), "{outcome:?}");
+    assert_eq!(fake.seen("/eviction"), 1);
+}
+
+#[tokio::test]
+async fn write_is_cancelled_when_the_lease_is_lost() {
+    let (fake, client) = Fake::start("/eviction", Then::Silence).await;
+    let guard = guard(&client).await;
+    let lose_lease = async {
+        while fake.seen("/eviction") == 0 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        guard.give_up();
+    };
+    let write = carry_out(&client, &guard, Duration::ZERO, vec![eviction()]);
+    let (outcome, ()) = tokio::join!(write, lose_lease);
+    assert_eq!(outcome.failed[0].message, "cancelled: the lease was lost");
 }
 
 #[tokio::test]

@@ -74,7 +74,7 @@ fn ensure_struck(scene: &Scene<'_>, fault: Fault) -> anyhow::Result<()> {
         let has_struck = match fault {
             Fault::Crash(writes) => 2 * writes * lives > seen.written(),
             Fault::Refusals => seen.refused > 0,
-            Fault::None | Fault::Late | Fault::Away => true,
+            Fault::None | Fault::Late | Fault::Away | Fault::PodReplaced => true,
         };
         ensure!(has_struck, "{fault:?} did not strike: {lives} lives, {seen:?}");
     }

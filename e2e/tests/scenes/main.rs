@@ -8,6 +8,7 @@
 mod ensemble;
 
 mod disturbed;
+mod eviction;
 mod faults;
 mod founding;
 mod leading;
