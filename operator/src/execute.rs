@@ -4,9 +4,7 @@
 use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::api::{
-    DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions,
-};
+use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions};
 use kube::{Api, Client};
 use planner::inventory::Kind;
 use planner::names::{self, FIELD_MANAGER, PASSWORD_KEY, USERNAME_KEY};
@@ -89,8 +87,7 @@ impl Writer<'_> {
             }
             Step::ChangeObservers(change) => {
                 let login = self.login().await?;
-                members::change_observers(members::address(&change.leader)?, &login, change)
-                    .await
+                members::change_observers(members::address(&change.leader)?, &login, change).await
             }
             Step::HandOver(succession) => {
                 let login = self.login().await?;
@@ -154,9 +151,7 @@ impl Writer<'_> {
                 let patch = Patch::Strategic(patch);
                 self.objects(key.kind).patch(&key.name, &params, &patch).await.map(drop)
             }
-            Step::Evict(Restart { pod, uid, .. }) => {
-                self.evict(pod, uid).await
-            }
+            Step::Evict(Restart { pod, uid, .. }) => self.evict(pod, uid).await,
             Step::ReplaceIdle { restart: Restart { pod, uid, .. }, resource_version } => {
                 let only = preconditions(uid, Some(resource_version));
                 self.pods().delete(pod, &only).await.map(drop)
@@ -192,11 +187,11 @@ impl Writer<'_> {
         self.objects(object.key.kind).replace(&object.key.name, &params, &dynamic).await.map(drop)
     }
 
-    /// Applies. An object that was read is named by UID and version, and fields that others set are
-    /// taken over; where none was seen, one that others made since is left to them.
+    /// Applies, and takes over the fields that others have set: whoever restored an object from a
+    /// backup owns all of them. The version in `object` keeps the write from hitting an object that
+    /// was not seen. Only the ConfigMap of a revision names none, as its name tells its content.
     async fn apply(&self, object: &Object) -> kube::Result<()> {
-        let params = PatchParams::apply(FIELD_MANAGER);
-        let params = if object.names_live() { params.force() } else { params };
+        let params = PatchParams::apply(FIELD_MANAGER).force();
         let patch = Patch::Apply(&object.value);
         self.objects(object.key.kind).patch(&object.key.name, &params, &patch).await.map(drop)
     }

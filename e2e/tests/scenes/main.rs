@@ -15,4 +15,5 @@ mod leading;
 mod maintenance;
 mod observers;
 mod recovery;
+mod restored;
 mod scaling;

@@ -1,0 +1,46 @@
+//! The operator adopts objects that were restored from a backup of their manifests.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use e2e::commands::run_with_input;
+use serde_json::{Value, json};
+
+use crate::ensemble::{NAME, is_kept, spec, tell, write};
+
+const KINDS: &str = "configmaps,secrets,services,statefulsets,poddisruptionbudgets";
+
+/// The lab enforces `OwnerReferencesPermissionEnforcement`, with the chart's operator rights.
+#[test]
+fn objects_restored_with_kubectl_create_are_adopted_and_scaled() {
+    tell("restored", |scene| {
+        let kubectl = scene.kubectl;
+        let objects = || kubectl.get(&[KINDS, &format!("--selector=zab.dev/ensemble={NAME}")]);
+        scene.apply(NAME, &spec(1, json!({})))?;
+        scene.wait_until_done(NAME)?;
+        write(kubectl)?;
+        let mut backup = objects()?;
+        scene.delete(NAME)?;
+
+        for object in backup["items"].as_array_mut().context("no list of objects")? {
+            let metadata = object["metadata"].as_object_mut().context("no metadata")?;
+            // The garbage collector would delete an object whose owner is gone.
+            for field in ["ownerReferences", "resourceVersion", "uid"] {
+                metadata.remove(field);
+            }
+        }
+        let create = ["create", "--namespace", kubectl.namespace(), "--filename=-"];
+        run_with_input(Duration::from_secs(60), "kubectl", &create, &backup.to_string())?;
+        scene.apply(NAME, &spec(3, json!({})))?;
+        scene.wait_until_done(NAME)?;
+
+        let zab = kubectl.get(&["zab", NAME])?;
+        ensure!(zab["status"]["replicas"] == 3, "{zab}");
+        ensure!(is_kept(kubectl)?, "the data is lost");
+        for object in objects()?["items"].as_array().context("no list of objects")? {
+            let owner: &Value = &object["metadata"]["ownerReferences"][0]["uid"];
+            ensure!(*owner == zab["metadata"]["uid"], "{} is not adopted", object["metadata"]);
+        }
+        Ok(())
+    });
+}
