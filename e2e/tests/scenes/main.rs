@@ -17,3 +17,4 @@ mod observers;
 mod recovery;
 mod restored;
 mod scaling;
+mod superuser;

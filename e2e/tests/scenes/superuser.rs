@@ -1,0 +1,43 @@
+//! An ensemble with a superuser from `spec.config`, in a zone named `observer`: the first release
+//! accepted both.
+
+use anyhow::ensure;
+use client::{Acl, CreateMode, permission};
+use e2e::clients::Clients;
+use serde_json::json;
+
+use crate::ensemble::{NAME, servers, spec, tell, waits_for_a_person};
+
+/// The digest of `admin:secret`.
+const DIGEST: &str = "admin:fvr2cB/fjGeAiX8g1aGhUm3ZICk=";
+
+#[test]
+fn own_superuser_logs_in_and_the_operator_scales_with_its_credentials() {
+    tell("superuser", |scene| {
+        let kubectl = scene.kubectl;
+        let fields = json!({
+            "config": { "DigestAuthenticationProvider.superDigest": DIGEST },
+            "zones": [{ "name": "observer", "topologyValue": "zone-a" }],
+            "zoneFailurePolicy": "BestEffort",
+        });
+        scene.apply(NAME, &spec(1, fields.clone()))?;
+        scene.wait_until_done(NAME)?;
+
+        let clients = Clients::new()?;
+        let (client, _events) = clients.connect(&servers(kubectl)?)?;
+        let create =
+            |path, acl| clients.wait(client.create(path, b"", acl, CreateMode::Persistent));
+        create("/locked", &[Acl { perms: permission::READ, ..Acl::OPEN }])?;
+        ensure!(create("/locked/child", &[Acl::OPEN]).is_err(), "the ACL is not enforced");
+        clients.wait(client.add_auth("digest", b"admin:secret"))?;
+        create("/locked/child", &[Acl::OPEN])?;
+        clients.wait(client.close())?;
+
+        scene.apply(NAME, &spec(3, fields))?;
+        let advice = waits_for_a_person(kubectl, "StepFailed")?;
+        ensure!(advice.contains("username and password"), "{advice}");
+        let patch = json!({ "stringData": { "username": "admin", "password": "secret" } });
+        kubectl.run(&["patch", "secret", &format!("{NAME}-super"), &format!("--patch={patch}")])?;
+        scene.wait_until_done(NAME)
+    });
+}
