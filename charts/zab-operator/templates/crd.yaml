@@ -282,8 +282,8 @@ spec:
                     type: array
                   topologySpreadConstraints:
                     description: |-
-                      How the pods are spread, as in a pod. Default: no host gets a second server while another
-                      one could take it.
+                      How the pods are spread, as in a pod. Default: voters prefer different hosts and zones, and
+                      share one where they must.
                     items:
                       type: object
                       x-kubernetes-preserve-unknown-fields: true

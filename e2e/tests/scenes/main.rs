@@ -17,4 +17,5 @@ mod observers;
 mod recovery;
 mod restored;
 mod scaling;
+mod spread;
 mod superuser;

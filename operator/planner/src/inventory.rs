@@ -486,6 +486,8 @@ pub struct Pod {
     pub is_orphan: bool,
     /// The pool that it was made for, if it is an observer's.
     pub pool: Option<String>,
+    /// The node that it is scheduled on.
+    pub node: Option<String>,
     /// Its address.
     pub ip: Option<String>,
     /// Whether its server passes the readiness probe, and since when it does or does not.

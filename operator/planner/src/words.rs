@@ -54,6 +54,8 @@ words! {
         Stalled,
         /// Is a majority lost that does not come back by itself?
         RecoveryRequired,
+        /// Does each voter run on a node of its own?
+        VotersOnSeparateNodes,
     }
 }
 
@@ -174,10 +176,14 @@ words! {
         RolloutInProgress,
         /// The spec forbids restarts.
         RolloutPaused,
+        /// No node has two voters.
+        SeparateNodes,
         /// Clients are served.
         Serving,
         /// A restarted server must stay up for a while before the next one goes.
         Settling,
+        /// Voters share a node.
+        SharedNode,
         /// The size in the spec is no quantity.
         SizeUnknown,
         /// The servers start.

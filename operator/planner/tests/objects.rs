@@ -78,7 +78,7 @@ fn each_zone_has_a_set_bound_to_it_that_the_operator_restarts() {
 }
 
 #[test]
-fn no_host_gets_two_servers_and_without_zones_they_are_spread_as_a_wish() {
+fn voters_prefer_other_hosts_and_zones_and_require_neither() {
     let sets = sets(&desired(json!({ "replicas": 3 })));
     let [set] = sets.as_slice() else { panic!("{sets:?}") };
     assert_eq!(set["metadata"]["name"], "x");
@@ -92,11 +92,31 @@ fn no_host_gets_two_servers_and_without_zones_they_are_spread_as_a_wish() {
     assert_eq!(
         wishes,
         [
-            ("kubernetes.io/hostname", "DoNotSchedule"),
+            ("kubernetes.io/hostname", "ScheduleAnyway"),
             ("topology.kubernetes.io/zone", "ScheduleAnyway")
         ]
     );
     assert_eq!(set["spec"]["template"]["spec"]["nodeSelector"], json!({}));
+}
+
+/// The scheduler ignores preferred spread constraints on nodes without a zone label.
+#[test]
+fn voters_prefer_other_hosts_by_anti_affinity_unless_the_user_spreads_them() {
+    let affinity = |given: Value| {
+        pods::revision(&desired(json!({ "pods": given }))).pods["spec"]["affinity"].clone()
+    };
+    let default = affinity(json!({}))["podAntiAffinity"].clone();
+    assert_eq!(default.as_object().unwrap().len(), 1, "{default}");
+    let rule = &default["preferredDuringSchedulingIgnoredDuringExecution"][0]["podAffinityTerm"];
+    assert_eq!(rule["topologyKey"], "kubernetes.io/hostname");
+    assert_eq!(rule["labelSelector"]["matchLabels"]["zab.dev/role"], "voter");
+
+    let both = json!({ "nodeAffinity": {}, "podAntiAffinity": default });
+    assert_eq!(affinity(json!({ "affinity": { "nodeAffinity": {} } })), both);
+    let own = json!({ "podAntiAffinity": {} });
+    assert_eq!(affinity(json!({ "affinity": own })), own);
+    assert_eq!(affinity(json!({ "template": { "spec": { "affinity": own } } })), own);
+    assert_eq!(affinity(json!({ "topologySpreadConstraints": [] })), Value::Null);
 }
 
 #[test]
@@ -195,7 +215,7 @@ fn containers_have_no_hooks_and_are_asked_whether_they_serve_and_make_progress()
 fn every_knob_of_the_spec_reaches_what_it_names() {
     let pods = |field: &str, value: Value| json!({ "pods": { field: value } });
     let template = |pod: Value| json!({ "pods": { "template": { "spec": pod } } });
-    let affinity = json!({ "nodeAffinity": { "x": 1 } });
+    let affinity = json!({ "nodeAffinity": { "x": 1 }, "podAntiAffinity": {} });
     let spread = json!([{ "maxSkew": 2 }]);
     let (log, init) = (json!({ "name": "log" }), json!({ "name": "init" }));
     let variable = json!({ "name": "server", "env": [{ "name": "A", "value": "b" }] });
@@ -424,6 +444,7 @@ fn what_selects_voters_selects_no_observer() {
     assert_eq!(template["spec"]["nodeSelector"]["topology.kubernetes.io/zone"], "eu-9");
     assert_eq!(template["spec"]["containers"][0]["resources"]["requests"]["cpu"], "2");
     assert_eq!(set["metadata"]["ownerReferences"][0]["kind"], "ZabObserverPool");
+    assert_eq!(template["spec"]["affinity"]["podAntiAffinity"], Value::Null);
 
     let selects = |selector: &Value, pods: &Value| {
         let labels = &pods["metadata"]["labels"];

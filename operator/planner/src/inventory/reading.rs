@@ -177,6 +177,7 @@ pub fn pod(pod: core::Pod) -> (String, Pod) {
         terminating: pod.metadata.deletion_timestamp.is_some(),
         is_orphan: pod.metadata.owner_references.iter().flatten().next().is_none(),
         pool: pod.labels().get(names::POOL_LABEL).cloned(),
+        node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
         ip: status.pod_ip.clone().filter(|ip| !ip.is_empty()),
         ready,
         fails_probe: container(&status).is_some_and(|container| !container.ready),

@@ -100,6 +100,14 @@ fn pods(cluster: &str, settings: &ServerSettings) -> Value {
     if let Some(over) = &asked.template {
         lay_over(&mut pods, over);
     }
+    let is_spread_by_user = asked.topology_spread_constraints.is_some()
+        || !pods["spec"]["affinity"]["podAntiAffinity"].is_null();
+    // A template that is no pod template may have left anything here; `checked` reports it.
+    let spec = pods["spec"].as_object_mut().filter(|_| !is_spread_by_user);
+    let affinity = spec.map(|spec| spec.entry("affinity").or_insert(json!({})));
+    if let Some(Value::Object(affinity)) = affinity {
+        affinity.insert("podAntiAffinity".to_owned(), apart_from_voters(cluster));
+    }
     for (label, value) in names::labels(cluster) {
         pods["metadata"]["labels"][label] = json!(value);
     }
@@ -380,19 +388,32 @@ fn probe(path: &str, period_seconds: i32, failure_threshold: i32) -> Probe {
     }
 }
 
-/// No host gets a second server while another one could take it. To spread over zones is a wish
-/// here: where the spec names them, each pod is bound to its own.
+/// Voters prefer different hosts and zones. Neither is required: a voter whose local volume is on
+/// the host of another voter could never be scheduled again. Where the spec names zones, each pod
+/// is bound to its own.
 ///
-/// Observers are not counted: a voter would find no host because of them.
+/// Observers are not counted.
 fn spread(cluster: &str, settings: &ServerSettings) -> Vec<TopologySpreadConstraint> {
     let voters = names::voter_selector(cluster);
     let zones = constraint(&settings.placement.topology_key, "ScheduleAnyway", &voters);
     // A host that takes no voter is not one that has none yet.
     let hosts = TopologySpreadConstraint {
         node_taints_policy: Some("Honor".to_owned()),
-        ..constraint(HOST_KEY, "DoNotSchedule", &voters)
+        ..constraint(HOST_KEY, "ScheduleAnyway", &voters)
     };
     vec![hosts, zones]
+}
+
+/// The preference for different hosts, as pod anti-affinity. [`spread`] alone is not enough: the
+/// scheduler scores it only on nodes that have all its topology keys, and some have no zone label.
+fn apart_from_voters(cluster: &str) -> Value {
+    json!({ "preferredDuringSchedulingIgnoredDuringExecution": [{
+        "weight": 100,
+        "podAffinityTerm": {
+            "topologyKey": HOST_KEY,
+            "labelSelector": { "matchLabels": names::voter_selector(cluster) },
+        },
+    }]})
 }
 
 fn constraint(
@@ -424,6 +445,10 @@ pub fn of_pool(voters: &Revision, cluster: &str, pool: &DesiredPool) -> Revision
         constraint(HOST_KEY, "ScheduleAnyway", &all),
         constraint(&pool.placement.topology_key, "ScheduleAnyway", &all),
     ]);
+    // Observers may share a host with a voter.
+    if let Some(Value::Object(affinity)) = pods["spec"].get_mut("affinity") {
+        affinity.retain(|_, rules| *rules != apart_from_voters(cluster));
+    }
     // They never begin with an empty database. And a kubelet keeps the record as it was for as long
     // as a pod refers to it: of an ensemble that is made anew, too.
     if let Some(env) = pods["spec"]["containers"][0]["env"].as_array_mut() {

@@ -2,6 +2,7 @@
 
 pub(super) mod finding;
 
+mod nodes;
 mod progress;
 mod quorum;
 mod spec;
@@ -44,6 +45,7 @@ pub(super) fn findings(
         spec::update_available(&found.desired),
         stalled,
         recovery,
+        nodes::separate(found),
     ]
 }
 

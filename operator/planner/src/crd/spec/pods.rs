@@ -26,8 +26,8 @@ pub struct Pods {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "as_in_pods")]
     pub affinity: Option<Value>,
-    /// How the pods are spread, as in a pod. Default: no host gets a second server while another
-    /// one could take it.
+    /// How the pods are spread, as in a pod. Default: voters prefer different hosts and zones, and
+    /// share one where they must.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "list_as_in_pods")]
     pub topology_spread_constraints: Option<Vec<Value>>,

@@ -136,6 +136,7 @@ impl World {
             terminating: pod.gone_at.is_some(),
             is_orphan: !self.objects.contains_key(&key(Kind::StatefulSet, set)),
             pool: name.rsplit_once("-observer-").map(|(pool, _)| pool.to_owned()),
+            node: Some(format!("node-of-{name}")),
             ip: Some("10.0.0.1".to_owned()),
             ready: match pod.ready {
                 Some(true) => Ready::Since(since),
