@@ -7,11 +7,11 @@ this first. It prints nothing, and a second call changes nothing.
 
 {{- /*
 `helm upgrade --reuse-values` renders with the defaults of the installed chart, so values added since are missing.
-A value set to null is missing too, and must stay so. The first chart's defaults are recognized by `watchNamespace`
-together with the lack of a later value whose default is empty, which gives no reason to set it to null.
+A value set to null is missing too, and must stay so. Four later values have empty defaults, so users rarely set them to
+null. The defaults are the first chart's if three of the four are missing, or if one is and `watchNamespace` is present.
 */ -}}
-{{- $hasLaterValues := and (hasKey $values "extraArgs") (hasKey $values "extraEnv") (hasKey $values "commonLabels") -}}
-{{- if and (hasKey $values "watchNamespace") (not $hasLaterValues) -}}
+{{- $missing := sub 4 (len (pick $values "extraArgs" "extraEnv" "commonLabels" "topologySpreadConstraints")) -}}
+{{- if ge $missing (hasKey $values "watchNamespace" | ternary 1 3) -}}
 {{- include "zab-operator.addMissing" (list $values (include "zab-operator.laterDefaults" . | fromYaml)) -}}
 {{- end -}}
 
