@@ -6,6 +6,7 @@ pub mod shutdown;
 pub mod telemetry;
 
 pub mod newcomers;
+pub mod resolver;
 
 pub mod listening;
 

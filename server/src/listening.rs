@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use rustix::io::Errno;
 use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
-use tokio::net::{TcpListener, TcpStream, lookup_host};
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::config::HostPort;
-use crate::newcomers;
+use crate::{newcomers, resolver};
 
 /// Pause after a connection that could not be accepted: out of file descriptors, for instance,
 /// trying again at once would only spin.
@@ -137,7 +137,7 @@ async fn resolve(address: &HostPort) -> io::Result<Vec<SocketAddr>> {
         let everywhere: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
         return Ok(everywhere.map(|ip| SocketAddr::new(ip, port)).into());
     }
-    Ok(lookup_host((address.host.as_str(), port)).await?.collect())
+    resolver::system().resolve(address).await
 }
 
 fn socket(address: SocketAddr, backlog: u32) -> io::Result<TcpListener> {

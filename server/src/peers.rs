@@ -32,10 +32,15 @@ use crate::peers::election_links::ElectionLinks;
 use crate::peers::identity::Identity;
 use crate::peers::net::Backoff;
 use crate::peers::quorum_links::{Limits, QuorumLinks};
+use crate::resolver;
 
 /// The longest field of a packet besides transactions: a PING names every session heard of, 12
 /// bytes each, and this is room for five million of them.
 const PACKET_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// How often the names of all members are looked up, so that their addresses are known when DNS
+/// fails. Connections last for months and would not cause a lookup.
+const REFRESH_NAMES_EVERY: Duration = Duration::from_secs(30);
 
 /// Bytes that a field of a packet may have: a transaction is longer than the request it is made of.
 #[must_use]
@@ -54,6 +59,8 @@ pub struct Peers<S> {
     /// All voters but this server.
     voters: Rc<RefCell<Vec<ServerId>>>,
     ports: Rc<Ports>,
+    /// The task that looks up the names of the members.
+    refreshing: Rc<RefCell<Option<AbortHandle>>>,
 }
 
 /// Where other servers are listened to.
@@ -124,9 +131,25 @@ impl<S: CoreSink> Peers<S> {
             sink,
             voters: Rc::default(),
             ports,
+            refreshing: Rc::default(),
         };
         peers.count(&known.configurations);
+        peers.refresh_names(&reachable(&known.configurations));
         Ok(peers)
+    }
+
+    /// Looks up the names of these members now and at intervals, instead of the previous ones.
+    fn refresh_names(&self, members: &BTreeMap<ServerId, Member>) {
+        let names: Vec<_> = members.values().flat_map(Member::election_addresses).collect();
+        let task = spawn_local(async move {
+            loop {
+                names.iter().for_each(|name| resolver::system().refresh(name));
+                sleep(REFRESH_NAMES_EVERY).await;
+            }
+        });
+        if let Some(previous) = self.refreshing.replace(Some(task.abort_handle())) {
+            previous.abort();
+        }
     }
 
     fn count(&self, configurations: &Configurations) {
@@ -138,6 +161,7 @@ impl<S: CoreSink> Peers<S> {
     fn reach(&self, configurations: &Configurations) {
         let members = reachable(configurations);
         self.count(configurations);
+        self.refresh_names(&members);
         self.election.reach(&members, &self.sink);
         self.quorum.reach(members);
         let Ok(in_force) = Members::read(&configurations.in_force.text) else { return };

@@ -24,7 +24,7 @@ use crate::clients::listener::{Acceptor, Door, Entrance, Slots};
 use crate::clients::shard_loop::{ShardCounters, ShardLoop, TURN};
 use crate::clients::shard_thread::ShardThread;
 use crate::config::identity::{self, Hold, Initialize};
-use crate::config::{Config, Demand, Known, ProcessConfig};
+use crate::config::{Config, Demand, HostPort, Known, ProcessConfig};
 use crate::core_loop::{Carriers, CoreHandle, ShardPort, wall_ms};
 use crate::core_sink::CoreSink;
 use crate::four_letter;
@@ -51,6 +51,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 const QUIET: Duration = Duration::from_secs(1);
 /// How long that may take. Clients that know no better server come again and again.
 const QUIET_TIMEOUT: Duration = Duration::from_secs(5);
+/// For the log. Binding a port may wait for a name lookup, and a signal must not wait with it.
+const BINDING: &str = "ports are waited for";
 
 /// Runs a server until it is asked to stop. Call within a `LocalSet` of a single-threaded runtime.
 ///
@@ -71,7 +73,9 @@ async fn hold_still(config: Rc<Config>, id: ServerId, hold: Hold) -> anyhow::Res
     let core = CoreHandle::new();
     let monitor = Monitor::new(config.clone(), id, core.clone());
     tokio::task::spawn_local(beat(monitor.heartbeat(), core));
-    serve_pages(&config, move || monitor.held(hold)).await?;
+    let pages = serve_pages(&config, move || monitor.held(hold));
+    let Some(pages) = unless_stopped(&mut shutdown, BINDING, pages).await else { return Ok(()) };
+    pages?;
     tracing::warn!(server = %id, "this server takes no part and leaves its data alone: {hold}");
     let signal = shutdown.requested().await;
     tracing::info!(signal, "stopped");
@@ -96,7 +100,9 @@ async fn take_part(
     let monitor = Monitor::new(config.clone(), id, core.clone());
     tokio::task::spawn_local(beat(monitor.heartbeat(), core.clone()));
     let shown = monitor.clone();
-    serve_pages(&config, move || shown.status()).await?;
+    let pages = serve_pages(&config, move || shown.status());
+    let Some(pages) = unless_stopped(&mut shutdown, BINDING, pages).await else { return Ok(()) };
+    pages?;
     let recovering = recover(&config, id, initialize);
     let recovered = unless_stopped(&mut shutdown, "the data are read", recovering).await;
     let Some(recovered) = recovered else { return Ok(()) };
@@ -121,16 +127,15 @@ async fn take_part(
         Some(known) => {
             let start = Peers::start(&config, known, identity.clone(), core.clone());
             // It may wait for a port as long as it is told to.
-            let peers = unless_stopped(&mut shutdown, "ports are waited for", start).await;
+            let peers = unless_stopped(&mut shutdown, BINDING, start).await;
             let Some(peers) = peers else { return Ok(()) };
             Some(peers?)
         }
     };
-    let client = known.as_ref().and_then(|known| known.own.client.clone());
-    let client = client.unwrap_or_else(|| config.process.client.clone());
-    let listener = Listener::bind(slice::from_ref(&client), config.process.client_backlog)
-        .await
-        .context("clientPort")?;
+    let client = client_address(&config, known.as_ref());
+    let bind = Listener::bind(slice::from_ref(&client), config.process.client_backlog);
+    let Some(bound) = unless_stopped(&mut shutdown, BINDING, bind).await else { return Ok(()) };
+    let listener = bound.context("clientPort")?;
 
     // Files were synced on this thread, while there was no core to hold up.
     rounds::count_from_now().await;
@@ -156,6 +161,12 @@ async fn take_part(
     tokio::task::spawn_local(reconfigured::follow(configured, id, file, entry));
     stop_when_asked(shutdown, &core, &door, &slots).await;
     Ok(())
+}
+
+/// The client address in this server's `server.N` line, or else the one from `clientPort`.
+fn client_address(config: &Config, known: Option<&Known>) -> HostPort {
+    let own = known.and_then(|known| known.own.client.as_ref());
+    own.unwrap_or(&config.process.client).clone()
 }
 
 /// Leaves at the first signal, and waits for nothing more at the second.

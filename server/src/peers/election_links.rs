@@ -38,6 +38,7 @@ use crate::listening::Listener;
 use crate::newcomers::Newcomers;
 use crate::peers::identity::Identity;
 use crate::peers::net::{self, Backoff};
+use crate::resolver;
 
 /// Connections that may be saying hello at a time, of one address and in all: more than an ensemble
 /// has members that could start at once, few enough not to use up the file descriptors.
@@ -337,14 +338,14 @@ async fn welcome(
     if id > shared.settings.me {
         let standing = peer.connection.borrow().as_ref().and_then(|it| it.address);
         if let Some(standing) = standing
-            && is_from_elsewhere(&peer, standing, from, limit).await
+            && is_from_elsewhere(&peer, standing, from).await
         {
             let why = format!("server {id} has a connection from its own address {standing}");
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
         }
         let homes = shared.homes_of(&peer);
         let is_at_home = net::is_at(&homes, from, FIRST_LOOK).await;
-        connect(&peer, stream, sink.clone(), Origin::Accepted { from, homes, is_at_home });
+        connect(&peer, stream, sink.clone(), Origin { from, homes, is_at_home });
     } else {
         // It has no connection, or lost the one we still believe in: we are the one to dial.
         let settled = |it: &Connection| it.since.elapsed() >= SETTLED_AFTER;
@@ -359,9 +360,9 @@ async fn welcome(
     Ok(())
 }
 
-async fn is_from_elsewhere(peer: &Peer, standing: IpAddr, from: IpAddr, limit: Duration) -> bool {
+async fn is_from_elsewhere(peer: &Peer, standing: IpAddr, from: IpAddr) -> bool {
     let addresses = peer.addresses.borrow().clone();
-    net::is_from_elsewhere(&addresses, standing, from, limit).await
+    net::is_from_elsewhere(&addresses, standing, from).await
 }
 
 /// The bytes of one hello and not one more, in however many pieces they come.
@@ -429,6 +430,9 @@ async fn reach(shared: &Shared, peer: &Rc<Peer>, sink: &impl CoreSink) -> io::Re
     let addresses = peer.addresses.borrow().clone();
     let mut stream = net::dial(&addresses, limit).await?;
     net::prepare(&stream, limit)?;
+    // The last good address of a name that no longer resolves may belong to another server by now.
+    let is_at_home = !addresses.iter().any(|it| resolver::system().is_failing(it));
+    let origin = Origin { from: stream.peer_addr()?.ip(), homes: addresses, is_at_home };
     if peer.is_connected() {
         return Ok(());
     }
@@ -436,7 +440,7 @@ async fn reach(shared: &Shared, peer: &Rc<Peer>, sink: &impl CoreSink) -> io::Re
     let hello = shared.hello.borrow().clone();
     timeout(limit, stream.write_all(&hello)).await??;
     if shared.settings.me > peer.id && !peer.is_connected() {
-        connect(peer, stream, sink.clone(), Origin::Dialed);
+        connect(peer, stream, sink.clone(), origin);
     }
     Ok(())
 }
@@ -446,17 +450,16 @@ async fn reach(shared: &Shared, peer: &Rc<Peer>, sink: &impl CoreSink) -> io::Re
 const FIRST_LOOK: Duration = Duration::from_millis(200);
 const NEXT_LOOK: Duration = Duration::from_secs(1);
 
-/// How a connection came about.
-enum Origin {
-    /// We dialed a server where it should be.
-    Dialed,
-    /// It came from there.
-    Accepted { from: IpAddr, homes: Vec<HostPort>, is_at_home: bool },
+/// Where the other end of a connection is, and where that server should be.
+struct Origin {
+    from: IpAddr,
+    homes: Vec<HostPort>,
+    is_at_home: bool,
 }
 
 /// Makes `stream` the connection to `peer`, in place of any older one.
 fn connect(peer: &Rc<Peer>, stream: TcpStream, sink: impl CoreSink, origin: Origin) {
-    peer.is_at_home.set(!matches!(origin, Origin::Accepted { is_at_home: false, .. }));
+    peer.is_at_home.set(origin.is_at_home);
     let served = Rc::clone(peer);
     let address = stream.peer_addr().ok().map(|address| address.ip());
     let task = spawn_local(async move {
@@ -477,7 +480,7 @@ fn connect(peer: &Rc<Peer>, stream: TcpStream, sink: impl CoreSink, origin: Orig
 
 /// Notices when the other end of a connection turns out to be at home. Never ends.
 async fn look_for_home(peer: &Peer, origin: Origin) {
-    if let Origin::Accepted { from, homes, is_at_home: false } = origin {
+    if let Origin { from, homes, is_at_home: false } = origin {
         while !net::is_at(&homes, from, NEXT_LOOK).await {
             sleep(NEXT_LOOK).await;
         }

@@ -1,17 +1,18 @@
-//! What all connections between servers have in common: names resolved for every dial, options,
-//! listeners.
+//! What all connections between servers have in common: dialing, checking where a peer connects
+//! from, options, listeners.
 
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use membership::write_place;
 use socket2::{SockRef, TcpKeepalive};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::config::{HostPort, QuorumListen};
 use crate::listening::Listener;
+use crate::resolver;
 
 /// Servers that may wait to be accepted, more than an ensemble has.
 const BACKLOG: u32 = 1024;
@@ -28,48 +29,74 @@ const LOOK_PAUSE: Duration = Duration::from_millis(100);
 /// The longest silence that Linux waits for before it asks.
 const KEEPALIVE_MAX: Duration = Duration::from_secs(32_767);
 
-/// Connects to a server whose names are looked up now: one that moved is found under its new
-/// address. Tries all addresses of all names, in order, and gives each an equal share of what is
-/// left of `limit`: one that is silent does not keep the next from being tried.
+/// Connects to a server under one of its names. Tries all addresses of all names, in order, and
+/// gives each an equal share of what is left of `limit`: one that is silent does not keep the next
+/// from being tried.
 ///
 /// # Errors
 /// Why no connection came about; names the addresses.
-pub async fn dial(addresses: &[HostPort], limit: Duration) -> io::Result<TcpStream> {
+pub async fn dial(names: &[HostPort], limit: Duration) -> io::Result<TcpStream> {
     let deadline = Instant::now() + limit;
-    let names = write_place(addresses);
-    let named = |error: io::Error| io::Error::new(error.kind(), format!("{names}: {error}"));
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-    let mut resolved = Vec::new();
-    for HostPort { host, port } in addresses {
-        match timeout_at(deadline, lookup_host((host.as_str(), *port))).await {
-            Ok(Ok(found)) => resolved.extend(found),
-            Ok(Err(error)) => failure = error,
-            Err(_) => failure = silent(),
+    let mut failure = no_address();
+    for (index, name) in names.iter().enumerate() {
+        match dial_name(name, share(deadline, names.len() - index)).await {
+            Ok(stream) => return Ok(stream),
+            Err(error) => failure = error,
         }
     }
-    for (index, address) in resolved.iter().enumerate() {
-        let left = deadline.saturating_duration_since(Instant::now());
-        let share = left / u32::try_from(resolved.len() - index).unwrap_or(u32::MAX);
-        match timeout(share, TcpStream::connect(address)).await {
-            Ok(Ok(stream)) => return Ok(stream),
-            Ok(Err(error)) => failure = error,
-            Err(_) => failure = silent(),
-        }
-    }
-    Err(named(failure))
+    Err(io::Error::new(failure.kind(), format!("{}: {failure}", write_place(names))))
 }
 
-fn silent() -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, "no answer in time")
+async fn dial_name(name: &HostPort, deadline: Instant) -> io::Result<TcpStream> {
+    let resolver = resolver::system();
+    loop {
+        let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the name lookup has not finished");
+        let addresses = timeout_at(deadline, resolver.resolve(name)).await.map_err(late)??;
+        // The last good address may be silent because the server has moved.
+        tokio::select! {
+            outcome = connect(&addresses, deadline) => return outcome,
+            () = resolver.moved(name, &addresses) => {}
+        }
+    }
+}
+
+async fn connect(addresses: &[SocketAddr], deadline: Instant) -> io::Result<TcpStream> {
+    let mut failure = no_address();
+    for (index, address) in addresses.iter().enumerate() {
+        let until = share(deadline, addresses.len() - index);
+        match timeout_at(until, TcpStream::connect(address)).await {
+            Ok(Ok(stream)) => return Ok(stream),
+            Ok(Err(error)) => failure = error,
+            Err(_) => failure = io::Error::new(io::ErrorKind::TimedOut, "no answer in time"),
+        }
+    }
+    Err(failure)
+}
+
+/// The deadline of the first of `tries` that share the time until `deadline` equally.
+fn share(deadline: Instant, tries: usize) -> Instant {
+    let now = Instant::now();
+    now + deadline.saturating_duration_since(now) / u32::try_from(tries).unwrap_or(u32::MAX)
+}
+
+fn no_address() -> io::Error {
+    io::Error::new(io::ErrorKind::NotFound, "the name has no address")
+}
+
+/// The addresses of a name, unless its lookups fail or it has no address by `deadline`. A last good
+/// address is worth dialing, but does not prove who is there.
+async fn confirmed_addresses(name: &HostPort, deadline: Instant) -> Option<Vec<IpAddr>> {
+    let resolver = resolver::system();
+    let found = timeout_at(deadline, resolver.resolve(name)).await.ok()?.ok()?;
+    (!resolver.is_failing(name)).then(|| found.iter().map(|it| it.ip().to_canonical()).collect())
 }
 
 /// Whether `from` is one of the addresses of these names, as far as is found out within `limit`.
 pub async fn is_at(names: &[HostPort], from: IpAddr, limit: Duration) -> bool {
     let deadline = Instant::now() + limit;
-    for HostPort { host, port } in names {
-        if let Ok(Ok(mut found)) = timeout_at(deadline, lookup_host((host.as_str(), *port))).await
-            && found.any(|it| it.ip().to_canonical() == from.to_canonical())
-        {
+    for name in names {
+        let found = confirmed_addresses(name, deadline).await;
+        if found.is_some_and(|found| found.contains(&from.to_canonical())) {
             return true;
         }
     }
@@ -79,25 +106,29 @@ pub async fn is_at(names: &[HostPort], from: IpAddr, limit: Duration) -> bool {
 /// Whether a connection of a member comes from where its names point, and one that would take its
 /// place does not. Nothing is held against a name that has no address right now, or against a
 /// member whose connections never come from there (behind an address translation).
-pub async fn is_from_elsewhere(
-    member: &[HostPort],
-    standing: IpAddr,
-    newcomer: IpAddr,
-    limit: Duration,
-) -> bool {
+pub async fn is_from_elsewhere(member: &[HostPort], standing: IpAddr, newcomer: IpAddr) -> bool {
     let (standing, newcomer) = (standing.to_canonical(), newcomer.to_canonical());
     if standing == newcomer {
         return false;
     }
-    let deadline = Instant::now() + limit;
+    let deadline = Instant::now() + LOOK;
     let mut found = Vec::new();
-    for HostPort { host, port } in member {
-        match timeout_at(deadline, lookup_host((host.as_str(), *port))).await {
-            Ok(Ok(addresses)) => found.extend(addresses.map(|it| it.ip().to_canonical())),
-            _ => return false,
-        }
+    for name in member {
+        let Some(addresses) = confirmed_addresses(name, deadline).await else { return false };
+        found.extend(addresses);
     }
     found.contains(&standing) && !found.contains(&newcomer)
+}
+
+/// Whether none of these names resolves at the moment.
+pub async fn is_unresolved(names: &[HostPort]) -> bool {
+    let deadline = Instant::now() + LOOK;
+    for name in names {
+        if confirmed_addresses(name, deadline).await.is_some() {
+            return false;
+        }
+    }
+    true
 }
 
 /// Whether a connection `from` there may be that of a member, as far as is found out within
@@ -195,8 +226,6 @@ impl Default for Backoff {
 
 #[cfg(test)]
 mod tests {
-    use std::net::SocketAddr;
-
     use socket2::{Domain, Socket, Type};
 
     use super::*;

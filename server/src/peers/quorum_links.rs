@@ -198,7 +198,12 @@ impl QuorumLinks {
 
 impl Shared {
     /// Whether a connection from `from` may be that of learner `id`: the reason why not.
-    async fn may_be(&self, id: ServerId, from: SocketAddr) -> Result<(), String> {
+    async fn may_be(
+        &self,
+        id: ServerId,
+        ensemble: Option<EnsembleId>,
+        from: SocketAddr,
+    ) -> Result<(), String> {
         let member = self.members.borrow().get(&id).cloned();
         let quorum = match (&member, self.settings.joiners) {
             (Some(member), _) => member.quorum_addresses(),
@@ -226,16 +231,20 @@ impl Shared {
         if standing.len() >= LINKS_PER_MEMBER_MAX {
             return Err(format!("server {id} has {LINKS_PER_MEMBER_MAX} links already"));
         }
-        let limit = self.settings.connect_timeout;
         for standing in standing {
-            if net::is_from_elsewhere(&quorum, standing, from.ip(), limit).await {
+            if net::is_from_elsewhere(&quorum, standing, from.ip()).await {
                 return Err(format!("server {id} has a link from its own address {standing}"));
             }
         }
         let Some(elections) = member.map(|member| member.election_addresses()) else {
             return Ok(());
         };
-        if !net::is_present(&quorum, &elections, from.ip(), limit).await {
+        // Without DNS the address of a member cannot be checked, so its ensemble id has to do.
+        let is_ours = ensemble.is_some() && ensemble == self.settings.identity.id();
+        if is_ours && net::is_unresolved(&quorum).await {
+            return Ok(());
+        }
+        if !net::is_present(&quorum, &elections, from.ip(), self.settings.connect_timeout).await {
             let place = write_place(&quorum);
             return Err(format!("{from} is not {place}, where server {id} does not answer"));
         }
@@ -301,7 +310,7 @@ async fn welcome(
     if let Some(why) = shared.settings.identity.belonging().refusal(ensemble) {
         return refuse(from, &format!("server {id}: {why}"));
     }
-    if let Err(why) = shared.may_be(id, from).await {
+    if let Err(why) = shared.may_be(id, ensemble, from).await {
         return refuse(from, &why);
     }
     drop(newcomer);

@@ -457,3 +457,22 @@ fn a_link_from_a_members_own_address_is_not_superseded_from_elsewhere() {
         accepted(&heard).await;
     });
 }
+
+#[test]
+fn a_member_whose_name_does_not_resolve_is_admitted_by_its_ensemble_id() {
+    run(async {
+        let ours = Identity::default();
+        ours.follow(EnsembleId(1));
+        let (port_of_leader, port) = listener().await;
+        let (leader, by_leader) = start_of(ours.clone(), port_of_leader, port, limits());
+        let mut unresolved = member(1, 1);
+        // The lookup of a name with a NUL fails before any query is sent.
+        unresolved.addresses[0].host = "learner\0".to_owned();
+        leader.reach([(LEARNER, unresolved)].into());
+        let (learner, heard) = start_of(ours, listener().await.0, port, limits());
+        learner.dial(DIALED, LEADER, Vec::new());
+        assert!(matches!(heard.next().await, Input::LinkDialed { link: DIALED }));
+        learner.send(DIALED, &info(LEARNER));
+        accepted(&by_leader).await;
+    });
+}

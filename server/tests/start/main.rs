@@ -7,6 +7,7 @@ mod stage;
 mod releases;
 
 mod damage;
+mod dns;
 mod legacy_config;
 mod limits;
 mod ports;
