@@ -4,6 +4,8 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
+use client::{Acl, CreateMode, Watch};
+use e2e::clients::Clients;
 use e2e::commands::Kubectl;
 use e2e::promtool;
 use e2e::rolling::{is_done, rolling_restart};
@@ -126,4 +128,87 @@ fn bad_image(kubectl: &Kubectl) -> anyhow::Result<Outcome> {
     story::patch(kubectl, &json!({"spec": {"image": image}}))?;
     wait_for(PATIENCE, "the mended spec to be carried out", complete)?;
     story::stop_writing(kubectl)
+}
+
+/// Running servers elect a new leader from the addresses that they resolved before DNS failed.
+#[test]
+fn an_ensemble_fails_over_while_cluster_dns_is_down() {
+    story::install_operator().unwrap();
+    in_namespace("story-dns", fail_over_without_dns).unwrap();
+}
+
+fn fail_over_without_dns(kubectl: &Kubectl) -> anyhow::Result<()> {
+    story::three_zones(kubectl)?;
+    let leader = wait_for(Duration::from_secs(180), "the start to be complete", || {
+        let zab = kubectl.get(&["zab", "three-zones"])?;
+        let leader = zab["status"]["membership"]["leader"].as_str().map(str::to_owned);
+        Ok(leader.filter(|_| is_done(&zab)))
+    })?;
+    // The test connects by address, because its own client must not depend on DNS.
+    let followers = pods(kubectl)?.into_iter().filter(|pod| pod.name != leader);
+    let followers: Vec<_> = followers.filter_map(|pod| Some(pod.address? + ":2181")).collect();
+    anyhow::ensure!(followers.len() == 2, "followers of {leader}: {followers:?}");
+    let clients = Clients::new()?;
+    let first_epoch = epoch_of_a_write(&clients, &followers[0])?;
+
+    let outage = DnsOutage::begin()?;
+    kubectl.run(&["delete", "pod", &leader, "--grace-period=0", "--force"])?;
+    for address in &followers {
+        wait_for(
+            Duration::from_secs(60),
+            &format!("{address} to write under a new leader"),
+            || Ok((epoch_of_a_write(&clients, address)? > first_epoch).then_some(())),
+        )?;
+    }
+    drop(outage);
+
+    wait_for(Duration::from_secs(180), "the old leader to serve again", || {
+        let pod = pods(kubectl)?.into_iter().find(|pod| pod.name == leader);
+        let address = pod.and_then(|pod| pod.address).context("its pod has no address")?;
+        epoch_of_a_write(&clients, &format!("{address}:2181")).map(Some)
+    })?;
+    Ok(())
+}
+
+/// Creates a znode through one server. Returns the epoch of the leader that committed it.
+fn epoch_of_a_write(clients: &Clients, address: &str) -> anyhow::Result<i64> {
+    let (client, _events) = clients.connect(address)?;
+    let mode = CreateMode::PersistentSequential;
+    let path = clients.wait(client.create("/story-dns-", b"", &[Acl::OPEN], mode))?;
+    let stat = clients.wait(client.exists(&path, Watch::No))?.context("the new znode")?;
+    clients.wait(client.close())?;
+    Ok(stat.czxid >> 32)
+}
+
+/// Stops CoreDNS on every node. Dropping it restores DNS, also after an error or a panic.
+struct DnsOutage(Kubectl);
+
+impl DnsOutage {
+    fn begin() -> anyhow::Result<Self> {
+        let outage = Self(Kubectl::new("kube-system"));
+        outage.select_nodes(&json!({"dns-outage": "no-node-has-this-label"}))?;
+        wait_for(Duration::from_secs(90), "all CoreDNS pods to be gone", || {
+            let pods = outage.0.get(&["pods", "--selector=k8s-app=kube-dns"])?;
+            Ok(pods["items"].as_array().is_some_and(Vec::is_empty).then_some(()))
+        })?;
+        Ok(outage)
+    }
+
+    fn select_nodes(&self, selector: &serde_json::Value) -> anyhow::Result<()> {
+        let patch = json!({"spec": {"template": {"spec": {"nodeSelector": selector}}}}).to_string();
+        self.0.run(&["patch", "daemonset/coredns", "--type=merge", "--patch", &patch]).map(drop)
+    }
+}
+
+impl Drop for DnsOutage {
+    fn drop(&mut self) {
+        let ready = ["rollout", "status", "daemonset/coredns", "--timeout=120s"];
+        let restored = self
+            .select_nodes(&serde_json::Value::Null)
+            .and_then(|()| self.0.run_for(Duration::from_secs(130), &ready));
+        if let Err(error) = restored {
+            eprintln!("DNS is still down; remove the nodeSelector of daemonset/coredns: {error:#}");
+            assert!(std::thread::panicking(), "cluster DNS was not restored");
+        }
+    }
 }
