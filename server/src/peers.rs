@@ -22,8 +22,8 @@ use std::time::Duration;
 use membership::{HostPort, Member, Members, read_place, write_place};
 use replica::PeerTask;
 use tokio::task::{AbortHandle, spawn_local};
-use tokio::time::sleep;
-use zab::{Configurations, ServerId, Standing, Status};
+use tokio::time::{Instant, sleep};
+use zab::{Configurations, Phase, ServerId, Standing, Status};
 
 use crate::config::{Config, Known, ProcessConfig, QuorumListen};
 use crate::core_sink::CoreSink;
@@ -42,6 +42,10 @@ const PACKET_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// fails. Connections last for months and would not cause a lookup.
 const REFRESH_NAMES_EVERY: Duration = Duration::from_secs(30);
 
+/// How often a server checks whether it has a leader, and how often it repeats the warning.
+const CHECK_LEADER_EVERY: Duration = Duration::from_secs(1);
+const WARN_AGAIN_AFTER: Duration = Duration::from_secs(60);
+
 /// Bytes that a field of a packet may have: a transaction is longer than the request it is made of.
 #[must_use]
 pub fn packet_bytes_max(process: &ProcessConfig) -> usize {
@@ -59,6 +63,8 @@ pub struct Peers<S> {
     /// All voters but this server.
     voters: Rc<RefCell<Vec<ServerId>>>,
     ports: Rc<Ports>,
+    /// `initLimit`: a healthy server has found its leader by then.
+    init_limit: Duration,
     /// The task that looks up the names of the members.
     refreshing: Rc<RefCell<Option<AbortHandle>>>,
 }
@@ -131,6 +137,7 @@ impl<S: CoreSink> Peers<S> {
             sink,
             voters: Rc::default(),
             ports,
+            init_limit: ticks(ensemble.init_limit_ticks),
             refreshing: Rc::default(),
         };
         peers.count(&known.configurations);
@@ -207,6 +214,38 @@ impl<S: CoreSink> Peers<S> {
             }
             Standing::Leading { .. } | Standing::Looking => {}
         }
+    }
+
+    /// Logs a warning while this server has had no leader for longer than `initLimit`. Never ends.
+    pub async fn warn_while_leaderless(&self, status: impl Fn() -> Option<Status>) {
+        let (mut since, mut warn_after) = (Instant::now(), self.init_limit);
+        loop {
+            sleep(CHECK_LEADER_EVERY).await;
+            let Some(status) = status() else { continue };
+            if status.standing != Standing::Looking {
+                (since, warn_after) = (Instant::now(), self.init_limit);
+            } else if status.phase != Phase::Synchronization && since.elapsed() >= warn_after {
+                // A synchronization is progress, however long a large tree takes.
+                warn_after = since.elapsed() + WARN_AGAIN_AFTER;
+                tracing::warn!("no leader for {} s: {}", since.elapsed().as_secs(), self.advice());
+            }
+        }
+    }
+
+    /// What to check when this server finds no leader.
+    fn advice(&self) -> String {
+        let missing: Vec<_> = self.election.unconnected().iter().map(ServerId::to_string).collect();
+        if missing.is_empty() {
+            return "all known members are connected; check their logs, and that a majority of the \
+                    voters has its data"
+                .to_owned();
+        }
+        format!(
+            "no election connection with servers {}; check that they run, that this server can \
+             reach them, and that they can reach this server at {}",
+            missing.join(", "),
+            write_place(&self.ports.election.borrow())
+        )
     }
 
     /// See [`QuorumLinks::overflowed`].

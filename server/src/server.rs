@@ -208,6 +208,10 @@ fn keep_going(
     tokio::task::spawn_local(async move { timer.keep_time().await });
     tokio::task::spawn_local(async move { ear.listen(reported).await });
     if let Some(peers) = peers {
+        let (watcher, watched) = (peers.clone(), core.clone());
+        tokio::task::spawn_local(async move {
+            watcher.warn_while_leaderless(|| watched.inspect(replica::Replica::status)).await;
+        });
         tokio::task::spawn_local(identify(core.clone(), peers, identity));
     }
 }

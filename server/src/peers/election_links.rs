@@ -9,8 +9,8 @@
 //! - Who the members are is believed from where the configuration, or a file, says that the server
 //!   is: anybody may say that he is one that is away.
 //! - Servers that are not in the configuration are refused. Where servers may join, some are let in
-//!   to learn here who the members are: they are dialed back where they come from and nowhere else,
-//!   and forgotten when their connection ends.
+//!   to learn here who the members are: they are dialed back at the address in their hello, and
+//!   forgotten when their connection ends.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -178,6 +178,14 @@ impl ElectionLinks {
         }
     }
 
+    /// The members that this server has no election connection with.
+    #[must_use]
+    pub fn unconnected(&self) -> Vec<ServerId> {
+        let peers = self.shared.peers.borrow();
+        let missing = peers.values().filter(|peer| peer.is_member.get() && !peer.is_connected());
+        missing.map(|peer| peer.id).collect()
+    }
+
     /// Sends `notification` to `to`, in place of any that was not sent yet. Nothing happens for
     /// unknown servers.
     pub fn notify(&self, to: ServerId, notification: &Notification) {
@@ -240,11 +248,7 @@ impl Shared {
         let strangers = self.peers.borrow().values().filter(|it| !it.is_member.get()).count();
         let is_welcome = self.settings.joiners == Joiners::Welcome && hello.server_id >= 0;
         if is_welcome && strangers < STRANGERS_MAX {
-            // Where it is reached by its own account, but nowhere else than here.
-            let port = |address: &&str| address.rsplit_once(':')?.1.parse().ok();
-            let address = |port| HostPort { host: from.to_string(), port };
-            let ports = hello.addresses.iter().filter_map(port);
-            return Ok(Some(self.meet(id, ports.take(1).map(address).collect())));
+            return Ok(Some(self.meet(id, net::callback_addresses(&hello.addresses, from))));
         }
         let mut named = self.named.borrow_mut();
         if named.len() < STRANGERS_NAMED_MAX && named.insert(hello.server_id) {

@@ -5,7 +5,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use membership::write_place;
+use membership::{read_place, write_place};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -25,6 +25,9 @@ const LOOK: Duration = Duration::from_millis(500);
 
 /// Pause between two of them.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
+
+/// Addresses of one hello that are dialed: more than a server has networks.
+const CALLBACK_ADDRESSES_MAX: usize = 4;
 
 /// The longest silence that Linux waits for before it asks.
 const KEEPALIVE_MAX: Duration = Duration::from_secs(32_767);
@@ -81,6 +84,19 @@ fn share(deadline: Instant, tries: usize) -> Instant {
 
 fn no_address() -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, "the name has no address")
+}
+
+/// Where to dial a server that no configuration names. The addresses in its hello come first, as in
+/// ZooKeeper, because `source` may be a proxy. `source` comes last, for a server that announces a
+/// wildcard address or a name that does not resolve here.
+#[must_use]
+pub fn callback_addresses(announced: &[&str], source: IpAddr) -> Vec<HostPort> {
+    let announced = announced.iter().filter_map(|address| read_place(address)).flatten();
+    let mut addresses: Vec<_> = announced.take(CALLBACK_ADDRESSES_MAX).collect();
+    let last = addresses.first().map(|it| HostPort { host: source.to_string(), port: it.port });
+    addresses.retain(|address| !address.is_everywhere() && Some(address) != last.as_ref());
+    addresses.extend(last);
+    addresses
 }
 
 /// The addresses of a name, unless its lookups fail or it has no address by `deadline`. A last good
@@ -229,6 +245,21 @@ mod tests {
     use socket2::{Domain, Socket, Type};
 
     use super::*;
+
+    #[test]
+    fn a_joiner_is_dialed_at_its_announced_addresses_and_then_at_its_source() {
+        let cases: [(&[&str], &str); 5] = [
+            (&["zk4:3888"], "zk4:3888|127.0.0.1:3888"),
+            (&["[::2]:1", "zk4:2"], "[0:0:0:0:0:0:0:2]:1|zk4:2|127.0.0.1:1"),
+            (&["0.0.0.0:3888"], "127.0.0.1:3888"),
+            (&["127.0.0.1:3888"], "127.0.0.1:3888"),
+            (&["no port"], ""),
+        ];
+        for (announced, expected) in cases {
+            let addresses = callback_addresses(announced, [127, 0, 0, 1].into());
+            assert_eq!(write_place(&addresses), expected, "{announced:?}");
+        }
+    }
 
     #[tokio::test(flavor = "current_thread")]
     async fn a_silence_of_years_is_no_reason_to_refuse_a_connection() {

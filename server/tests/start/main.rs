@@ -8,6 +8,7 @@ mod releases;
 
 mod damage;
 mod dns;
+mod joining;
 mod legacy_config;
 mod limits;
 mod ports;
