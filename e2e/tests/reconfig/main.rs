@@ -11,6 +11,7 @@ mod growing;
 mod leaving;
 mod moving;
 mod quorums;
+mod returning;
 mod rights;
 mod splits;
 mod versions;

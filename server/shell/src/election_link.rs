@@ -8,7 +8,7 @@ use jute::codec::DecodeError;
 use jute::frame::{self, ELECTION_FRAME_LIMIT, FrameError};
 use replica::Input;
 use store::EnsembleId;
-use zab::{Notification, ServerId};
+use zab::{Affiliation, Notification, ServerId};
 
 use crate::Belonging;
 use crate::wire;
@@ -50,8 +50,8 @@ impl ElectionQueue {
 pub struct Speaker {
     /// The server that it says to be.
     pub id: ServerId,
-    /// Whether it speaks from where that server should be. Who the members are, and where a leader
-    /// is, is believed from there only: anybody may say that he is one that is away.
+    /// Whether it speaks from where that server should be. Unless it has our ensemble id, its
+    /// configuration and its leader's address are believed only from there.
     pub is_at_home: bool,
 }
 
@@ -82,15 +82,53 @@ impl Speaker {
     ) -> Result<(), Unheard> {
         while let Some(body) = frame::take(buffer, ELECTION_FRAME_LIMIT)? {
             let mut notification = wire::decode_notification(&body)?;
-            if !self.is_at_home {
+            let theirs = wire::ensemble_of_notification(&body);
+            if let Some(why) = ours.refusal(theirs) {
+                return Err(Unheard::Foreign(why));
+            }
+            if theirs.is_some() && theirs == ours.id() {
+                notification.affiliation = Affiliation::SameEnsemble;
+            } else if !self.is_at_home {
                 notification.configuration = Bytes::new();
                 notification.place = None;
-            }
-            if let Some(why) = ours.refusal(wire::ensemble_of_notification(&body)) {
-                return Err(Unheard::Foreign(why));
             }
             inputs.push(Input::Notification { from: self.id, notification });
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zab::{Epoch, ServerState, Vote, Zxid};
+
+    use super::*;
+
+    /// What the core is given of a notification from an address that no member has.
+    fn hear(ours: Option<u128>, theirs: Option<u128>) -> Result<(Affiliation, Bytes), Unheard> {
+        let mut queue = ElectionQueue::default();
+        queue.say(Notification {
+            state: ServerState::Looking,
+            vote: Vote { epoch: Epoch(1), zxid: Zxid(7), leader: ServerId(4) },
+            round: 1,
+            configuration: "version=7".into(),
+            place: None,
+            // The sender's own claim must not reach the receiver.
+            affiliation: Affiliation::SameEnsemble,
+        });
+        let mut sent = queue.take_next(theirs.map(EnsembleId)).unwrap().into();
+        let (speaker, mut inputs) = (Speaker { id: ServerId(4), is_at_home: false }, Vec::new());
+        speaker.take_in(Belonging::new(ours.map(EnsembleId)), &mut sent, &mut inputs)?;
+        let Some(Input::Notification { notification, .. }) = inputs.pop() else { panic!() };
+        Ok((notification.affiliation, notification.configuration))
+    }
+
+    #[test]
+    fn a_configuration_from_an_unknown_address_needs_the_same_ensemble_id() {
+        assert_eq!(hear(Some(1), Some(1)), Ok((Affiliation::SameEnsemble, "version=7".into())));
+        for (ours, theirs) in [(Some(1), None), (None, Some(1)), (None, None)] {
+            assert_eq!(hear(ours, theirs), Ok((Affiliation::Unknown, Bytes::new())));
+        }
+        assert!(matches!(hear(Some(1), Some(2)), Err(Unheard::Foreign(_))));
     }
 }

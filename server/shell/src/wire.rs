@@ -430,6 +430,7 @@ pub fn decode_notification(body: &[u8]) -> Result<Notification, DecodeError> {
         round: u64::try_from(wire.election_epoch).unwrap_or(0),
         configuration: configuration(text),
         place: place.map(|place| Bytes::copy_from_slice(place.as_bytes())),
+        affiliation: zab::Affiliation::Unknown,
     })
 }
 

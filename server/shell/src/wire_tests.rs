@@ -241,6 +241,7 @@ fn a_notification_has_the_bytes_of_java_and_comes_back_the_same() {
         round: 4,
         configuration: Bytes::from_static(b"version=0"),
         place: None,
+        affiliation: zab::Affiliation::Unknown,
     };
     let framed = encode_notification(&notification, "version=0");
     let bytes = bytes_of(
@@ -302,7 +303,14 @@ fn a_notification_names_the_ensemble_in_a_comment() {
     let vote = Vote { epoch: Epoch(1), zxid: Zxid(7), leader: ServerId(2) };
     let configuration = Bytes::from_static(b"version=0");
     let state = ServerState::Looking;
-    let mut notification = Notification { state, vote, round: 4, configuration, place: None };
+    let mut notification = Notification {
+        state,
+        vote,
+        round: 4,
+        configuration,
+        place: None,
+        affiliation: zab::Affiliation::Unknown,
+    };
     let text = config_text_of(Some(EnsembleId(0xe5)), "version=0");
     assert_eq!(text, "version=0\n#ensemble=000000000000000000000000000000e5");
     let framed = encode_notification(&notification, &text);

@@ -123,8 +123,14 @@ impl Server {
         let links = [LinkId(2), LinkId(3)];
         for (id, link) in [ServerId(2), ServerId(3)].into_iter().zip(links) {
             let state = ServerState::Looking;
-            let notification =
-                Notification { state, vote, round: 1, configuration: Bytes::new(), place: None };
+            let notification = Notification {
+                state,
+                vote,
+                round: 1,
+                configuration: Bytes::new(),
+                place: None,
+                affiliation: zab::Affiliation::Unknown,
+            };
             server.give(Input::Notification { from: id, notification });
             server.give(Input::LinkAccepted { link });
         }
@@ -171,8 +177,14 @@ impl Server {
                     state
                 };
                 let configuration = Bytes::new();
-                let notification =
-                    Notification { state, vote, round: 1 << 20, configuration, place: None };
+                let notification = Notification {
+                    state,
+                    vote,
+                    round: 1 << 20,
+                    configuration,
+                    place: None,
+                    affiliation: zab::Affiliation::Unknown,
+                };
                 self.give(Input::Notification { from: ServerId(id), notification });
             }
         }

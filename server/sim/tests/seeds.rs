@@ -96,7 +96,7 @@ const FOUND: [(u64, &str); 52] = [
     (710_039_341, "an epoch ended while sessions were to expire (the check was wrong)"),
     (710_042_226, "a stranger's request, kept without its body, was read when it had joined"),
     (2_500_025_780, "an administrator asked only for what cannot be done (the world was wrong)"),
-    (26_120_034, "a disk went while only strangers knew of a change (the world was wrong)"),
+    (26_120_034, "a change that only non-members knew to be committed was not believed"),
 ];
 
 fn number(name: &str, default: u64) -> u64 {

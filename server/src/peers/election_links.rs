@@ -6,8 +6,8 @@
 //! - Only the newest message to a server matters: see [`ElectionQueue`].
 //! - A pair that has no connection keeps trying: soon at first, then every two seconds, and at once
 //!   when there is something to say. Names are resolved for every dial.
-//! - Who the members are is believed from where the configuration, or a file, says that the server
-//!   is: anybody may say that he is one that is away.
+//! - A configuration is believed from a server with our ensemble id. A server without an id must
+//!   connect from where the configuration, or a file, says that it is.
 //! - Servers that are not in the configuration are refused. Where servers may join, some are let in
 //!   to learn here who the members are: they are dialed back at the address in their hello, and
 //!   forgotten when their connection ends.

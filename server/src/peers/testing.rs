@@ -106,7 +106,14 @@ pub(super) fn member(quorum_port: u16, election_port: u16) -> Member {
 pub(super) fn notification(round: u64) -> Notification {
     let vote = Vote { epoch: Epoch(1), zxid: Zxid(7), leader: ServerId(2) };
     let configuration = Bytes::from_static(b"version=0");
-    Notification { state: ServerState::Looking, vote, round, configuration, place: None }
+    Notification {
+        state: ServerState::Looking,
+        vote,
+        round,
+        configuration,
+        place: None,
+        affiliation: zab::Affiliation::Unknown,
+    }
 }
 
 /// A COMMIT, told apart by its zxid.

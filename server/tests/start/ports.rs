@@ -279,7 +279,14 @@ fn a_round_far_ahead_is_told_of_at_a_bounded_rate_and_a_leader_is_elected() {
     first.wait_for_line(&["started", "clients"]);
     let vote = Vote { epoch: Epoch(0), zxid: Zxid::ZERO, leader: ServerId(1) };
     let (state, configuration) = (ServerState::Looking, bytes::Bytes::new());
-    let far = Notification { state, vote, round: 1 << 62, configuration, place: None };
+    let far = Notification {
+        state,
+        vote,
+        round: 1 << 62,
+        configuration,
+        place: None,
+        affiliation: zab::Affiliation::Unknown,
+    };
     // The version of the protocol, who it says to be, and where.
     let greeting =
         [&(-65_536_i64).to_be_bytes()[..], &3_i64.to_be_bytes(), b"\0\0\0\x0e127.0.0.1:2383"];

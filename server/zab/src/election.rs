@@ -204,7 +204,7 @@ impl Looking {
         if from == server.id() {
             return None;
         }
-        if server.learn_configuration(from, &notification.configuration, outputs) {
+        if server.learn_configuration(from, &notification, outputs) {
             // Other voters, other quorums: everything begins anew.
             return Some(Transition::Look);
         }
@@ -505,6 +505,7 @@ mod tests {
     use crate::config::Config;
     use crate::ensemble::Ensemble;
     use crate::io::Recovered;
+    use crate::message::Affiliation;
     use crate::zxid::Epoch;
 
     /// One after the other they get a connection, each with another id.
@@ -526,6 +527,7 @@ mod tests {
                     round: 1,
                     configuration: Bytes::new(),
                     place: None,
+                    affiliation: Affiliation::Unknown,
                 };
                 looking.on_notification(&mut server, Millis(id), ServerId(id), said, outputs);
             }

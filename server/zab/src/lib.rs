@@ -132,6 +132,6 @@ pub use configuration::{Configuration, Configurations, Fixed, Notation};
 pub use ensemble::{Ensemble, Group, Membership, ServerId};
 pub use io::{AppendId, Input, LearnerStatus, LinkId, Output, Phase, Recovered, Standing, Status};
 pub use member::Member;
-pub use message::{Message, Notification, ServerState};
+pub use message::{Affiliation, Message, Notification, ServerState};
 pub use vote::Vote;
 pub use zxid::{Epoch, Epochs, Millis, Zxid};

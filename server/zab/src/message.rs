@@ -22,6 +22,15 @@ pub enum ServerState {
     Observing,
 }
 
+/// Whether the sender of a notification is known to belong to the receiver's ensemble.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Affiliation {
+    /// The sender or the receiver has no ensemble id.
+    Unknown,
+    /// Both have the same ensemble id.
+    SameEnsemble,
+}
+
 /// One election message. Only the newest one to each peer matters; links may drop older ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notification {
@@ -37,6 +46,8 @@ pub struct Notification {
     /// Where the server that is voted for accepts learners, opaque, if that configuration does not
     /// say so: who has not heard of a change could not find a leader that has its vote by it.
     pub place: Option<Bytes>,
+    /// Set by the receiver's shell, which compares the ensemble ids. Ignored when sending.
+    pub affiliation: Affiliation,
 }
 
 /// A packet of the leader/learner stream.

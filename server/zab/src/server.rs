@@ -11,7 +11,7 @@ use crate::durable::Durable;
 use crate::ensemble::{Membership, ServerId};
 use crate::io::{LinkId, Output, Recovered, Standing};
 use crate::log_view::LogView;
-use crate::message::{Message, Notification, ServerState};
+use crate::message::{Affiliation, Message, Notification, ServerState};
 use crate::vote::Vote;
 use crate::zxid::{EPOCH_MAX, Epoch, Epochs, Millis, Zxid};
 
@@ -344,7 +344,8 @@ impl Server {
         let in_force = &self.configurations.in_force;
         let is_known = in_force.ensemble.is_member(vote.leader);
         let place = if is_known { None } else { self.place_of(vote.leader) };
-        Notification { state, vote, round, configuration: in_force.text.clone(), place }
+        let (configuration, affiliation) = (in_force.text.clone(), Affiliation::Unknown);
+        Notification { state, vote, round, configuration, place, affiliation }
     }
 
     /// Where a server accepts learners that the configuration in force does not name.
@@ -365,18 +366,23 @@ impl Server {
         }
     }
 
-    /// Adopts the configuration that another server has, if it is newer; true when it is. Members
-    /// know, and whom our files name: a stranger may say anything.
+    /// Adopts the configuration that another server has, if it is newer; true when it is.
+    ///
+    /// The sender must have our ensemble id, be a member, or be named in our files. Any other
+    /// sender may belong to another ensemble, such as a restored copy with a higher version.
     pub(crate) fn learn_configuration(
         &mut self,
         from: ServerId,
-        text: &Bytes,
+        notification: &Notification,
         outputs: &mut Vec<Output>,
     ) -> bool {
-        if !self.configurations.is_member(from) && !self.config.named.contains(&from) {
+        let is_believed = notification.affiliation == Affiliation::SameEnsemble
+            || self.configurations.is_member(from)
+            || self.config.named.contains(&from);
+        if !is_believed {
             return false;
         }
-        let newer = self.configurations.newer(self.config.notation, text);
+        let newer = self.configurations.newer(self.config.notation, &notification.configuration);
         newer.is_some_and(|newer| self.configure(|it| it.adopt(newer), outputs))
     }
 

@@ -66,17 +66,13 @@ impl Check {
         self.members_of(self.servers[host].disk.floor).voters().any(|voter| voter == host)
     }
 
-    /// What was in force before the newest change that is committed, as long as no member that is
-    /// fit has that on its disk: to them it is still in force after the next power cut, whatever a
-    /// stranger tells them.
+    /// What was in force before the newest change that is committed, as long as none of those that
+    /// are fit has that on its disk: to them it is still in force after the next power cut.
     pub(crate) fn still_in_force(&self, is_fit: impl Fn(usize) -> bool) -> Option<&Members> {
         let is_committed = |node| self.histories.contains(self.committed(), node);
         let mut changes = self.changes.iter().rev();
         let (version, newest) = changes.find(|(_, change)| is_committed(change.node))?;
-        let is_member = |host| newest.before.part(host).or(newest.after.part(host)).is_some();
-        let knows = |host| {
-            is_member(host) && is_fit(host) && self.servers[host].disk.configured >= *version
-        };
+        let knows = |host| is_fit(host) && self.servers[host].disk.configured >= *version;
         (!(0..self.servers.len()).any(knows)).then_some(&newest.before)
     }
 

@@ -2,6 +2,7 @@
 
 use replica::{Input, PeerMessage};
 use shell::{Belonging, ElectionQueue, Speaker};
+use store::EnsembleId;
 use zab::{LinkId, Notification, ServerId};
 
 use super::servers::End as Stop;
@@ -380,11 +381,18 @@ impl World {
         }
     }
 
+    /// The ensemble id of a host. A joiner or a host that lost its disk has none until a leader has
+    /// synchronized it.
+    fn ensemble_id(&self, host: usize) -> Option<EnsembleId> {
+        (!self.check.servers[host].is_untrusted).then_some(EnsembleId(1))
+    }
+
     /// Sends what one host of a pair has to say to the other.
     fn write_election(&mut self, key: (usize, usize), side: usize) {
+        let ensemble = self.ensemble_id([key.0, key.1][1 - side]);
         let Some(pair) = self.network.pairs.get_mut(&key) else { return };
         let (generation, way) = (pair.generation, &mut pair.ways[side]);
-        if let Some(message) = way.queue.take_next(None) {
+        if let Some(message) = way.queue.take_next(ensemble) {
             way.under_way.push_back(message);
             let at = way.arrival(self.now, self.random.within(self.profile.delay_us));
             self.schedule(at, Event::Election { pair: key, side, generation });
@@ -408,7 +416,8 @@ impl World {
         self.write_election(key, side);
         let speaker = Speaker { id: self.hosts[from].config.zab.id, is_at_home: true };
         let mut inputs = Vec::new();
-        let taken = speaker.take_in(Belonging::default(), &mut message.into(), &mut inputs);
+        let ours = Belonging::new(self.ensemble_id(to));
+        let taken = speaker.take_in(ours, &mut message.into(), &mut inputs);
         if let Err(why) = taken {
             self.check.fail("Wire", format!("{} hears {why}", name(to)));
         }

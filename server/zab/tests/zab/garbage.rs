@@ -71,6 +71,7 @@ fn any_notification(random: &mut Random) -> Notification {
         round: if random.one_in(20) { u64::MAX } else { random.below(5) },
         configuration: Bytes::new(),
         place: None,
+        affiliation: zab::Affiliation::Unknown,
     }
 }
 
@@ -131,6 +132,7 @@ fn run(seed: u64) -> usize {
                     round,
                     configuration: Bytes::new(),
                     place: None,
+                    affiliation: zab::Affiliation::Unknown,
                 };
                 for from in [ServerId(2), ServerId(3)] {
                     let notification = notification.clone();

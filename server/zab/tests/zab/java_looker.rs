@@ -57,6 +57,7 @@ impl Looker {
             round: self.round,
             configuration: Bytes::new(),
             place: None,
+            affiliation: zab::Affiliation::Unknown,
         };
         self.last_word = Some(notification.clone());
         if !cluster.is_cut(self.id, to) {

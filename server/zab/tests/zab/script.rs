@@ -12,8 +12,8 @@ use std::path::Path;
 use bytes::Bytes;
 use goldenscript::{Argument, Command, Context};
 use zab::{
-    Configurations, EPOCH_LENGTH_MAX, Epoch, Epochs, Fixed, Input, Joiners, Membership, Message,
-    Notation, Notification, ServerId, ServerState, Vote, Zxid,
+    Affiliation, Configurations, EPOCH_LENGTH_MAX, Epoch, Epochs, Fixed, Input, Joiners,
+    Membership, Message, Notation, Notification, ServerId, ServerState, Vote, Zxid,
 };
 
 use crate::cluster::Cluster;
@@ -331,7 +331,11 @@ fn notification(arguments: &Arguments) -> Result<Notification, Box<dyn Error>> {
     };
     let configuration = enclosed(arguments)?;
     let round = arguments.number("round", 1)?;
-    Ok(Notification { state, vote, round, configuration, place: None })
+    let affiliation = match arguments.key("ensemble") {
+        Some("same") => Affiliation::SameEnsemble,
+        _ => Affiliation::Unknown,
+    };
+    Ok(Notification { state, vote, round, configuration, place: None, affiliation })
 }
 
 impl goldenscript::Runner for Runner {
