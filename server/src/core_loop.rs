@@ -340,6 +340,11 @@ impl Core {
                     for_ms,
                     "elected, but not able to lead within initLimit: others may try without this server"
                 ),
+                Report::DiscardsCommitted { after, committed } => tracing::warn!(
+                    "the ensemble was recovered from a server with older data: discarding the \
+                     committed transactions after {after} up to {committed}, and loading the \
+                     leader's snapshot"
+                ),
                 Report::Configured { configurations } => {
                     self.configured.send_replace(Some(*configurations));
                 }

@@ -489,6 +489,13 @@ pub enum Report {
         /// Milliseconds.
         for_ms: u64,
     },
+    /// After a forced recovery, the leader's snapshot replaces committed transactions.
+    DiscardsCommitted {
+        /// The last transaction that is kept.
+        after: Zxid,
+        /// The last one that was committed here.
+        committed: Zxid,
+    },
     /// The leader closes a session that was silent for longer than its timeout.
     SessionExpired {
         /// The session.

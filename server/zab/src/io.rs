@@ -238,6 +238,13 @@ pub enum Output {
         /// Milliseconds.
         for_ms: u64,
     },
+    /// For the log: after a forced recovery, the leader's snapshot replaces committed transactions.
+    DiscardsCommitted {
+        /// The last transaction that is kept.
+        after: Zxid,
+        /// The last one that was committed here.
+        committed: Zxid,
+    },
     /// `Input::HandOff` is done: another server leads, or there was nothing to hand over, or it
     /// took too long.
     HandedOff,

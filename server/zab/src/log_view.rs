@@ -5,7 +5,7 @@
 //! - entries are contiguous (a gap in one log poisons every Java log it reaches);
 //! - delivered ≤ durable ≤ last (nothing is applied ahead of the disk, ZOOKEEPER-4882);
 //! - each entry is delivered once and in order;
-//! - what was served to clients is never cut away.
+//! - what was served to clients is never cut away, except after a forced recovery.
 
 use std::collections::VecDeque;
 
@@ -218,6 +218,11 @@ impl LogView {
     pub(crate) fn commit(&mut self, zxid: Zxid) {
         assert!(zxid <= self.last, "commit of {zxid} beyond the log's end {}", self.last);
         self.committed = self.committed.max(zxid);
+    }
+
+    /// Forgets how far the log is committed, as a restart does.
+    pub(crate) fn forget_committed(&mut self) {
+        self.committed = Zxid::ZERO;
     }
 
     /// Delivers what is durable, up to `limit`, unless the state machine is being rebuilt.

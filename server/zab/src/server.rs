@@ -68,6 +68,8 @@ pub(crate) struct Server {
     pub(crate) elections: u64,
     pub(crate) election_ms: u64,
     standing: Standing,
+    /// The version of the configuration that was in force when we last began or stopped serving.
+    served_under: Zxid,
     saves_pending: VecDeque<Epochs>,
     saves_asked: u64,
     links_dialed: u64,
@@ -113,6 +115,7 @@ impl Server {
             elections: 0,
             election_ms: 0,
             standing: Standing::Looking,
+            served_under: Zxid::ZERO,
             saves_pending: VecDeque::new(),
             saves_asked: 0,
             links_dialed: 0,
@@ -182,6 +185,16 @@ impl Server {
         self.log.install(zxid, outputs);
     }
 
+    /// Whether a leader may replace transactions that we know to be committed.
+    ///
+    /// A regular change of members keeps all that was committed. So if a leader lacks some of that
+    /// and the configuration is newer than the one we served under, an administrator has chosen to
+    /// go on from the leader's history. Under the same configuration the leader has lost data by
+    /// accident, and we may hold the last copy.
+    pub(crate) fn may_discard_committed(&self) -> bool {
+        self.configurations.in_force.version > self.served_under
+    }
+
     /// Changes what is known of the ensemble and has it written down if that is news; true when it
     /// is.
     pub(crate) fn configure(
@@ -207,6 +220,7 @@ impl Server {
             self.is_outdated = false;
         }
         if self.standing != standing {
+            self.served_under = self.configurations.in_force.version;
             self.standing = standing;
             outputs.push(Output::Became(standing));
         }

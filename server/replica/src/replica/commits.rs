@@ -99,6 +99,9 @@ impl Replica {
                 Output::Report(Report::Became(standing))
             }
             zab::Output::Abstains { for_ms } => Output::Report(Report::Abstains { for_ms }),
+            zab::Output::DiscardsCommitted { after, committed } => {
+                Output::Report(Report::DiscardsCommitted { after, committed })
+            }
             zab::Output::HandedOff => Output::Report(Report::HandedOff),
         };
         outputs.push(output);
@@ -358,6 +361,7 @@ fn is_behind_deliveries(output: &zab::Output) -> bool {
         | zab::Output::ReadLog { .. }
         | zab::Output::Close { .. }
         | zab::Output::SaveEpochs { .. }
+        | zab::Output::DiscardsCommitted { .. }
         | zab::Output::Abstains { .. } => false,
     }
 }

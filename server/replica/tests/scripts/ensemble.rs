@@ -204,6 +204,7 @@ impl Ensemble {
                 }
                 Report::Abstains { for_ms } => format!("abstains for {for_ms} ms"),
                 Report::CannotFollowChange { version } => format!("cannot follow {version}"),
+                Report::DiscardsCommitted { after, .. } => format!("discards after {after}"),
                 Report::HandedOff => "handed off".to_owned(),
                 Report::Configured { configurations } => {
                     let Configurations { in_force, next } = &*configurations;

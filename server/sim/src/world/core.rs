@@ -139,6 +139,11 @@ impl World {
                     let timeout_ms = self.profile.session_timeout_ms.unsigned_abs().into();
                     check.on_expired(host, now, *session, timeout_ms);
                 }
+                // No simulated administrator forces a recovery.
+                Output::Report(Report::DiscardsCommitted { after, .. }) => {
+                    let what = format!("{} discards what is committed after {after}", name(host));
+                    check.fail("CommittedLogDurability", what);
+                }
                 Output::Report(
                     Report::Abstains { .. }
                     | Report::Configured { .. }

@@ -27,15 +27,19 @@ impl Following {
     ) -> Step {
         self.on_plan()?;
         let (last, committed) = (server.log.last(), server.log.committed());
-        if to > last || to < committed || to < Zxid::ZERO {
+        if to > last || to < Zxid::ZERO {
             return Err(format!(
                 "TRUNC to {to} while our log is committed to {committed} and ends at {last}"
             ));
         }
+        if to < committed && !server.may_discard_committed() {
+            return Err(format!("TRUNC to {to} {}", lacks_committed(committed)));
+        }
         if to == last {
             return Ok(());
         }
-        if server.log.newest_up_to(to) != Some(to) {
+        // The store may have kept no snapshot from before a committed transaction.
+        if to < committed || server.log.newest_up_to(to) != Some(to) {
             if self.needs_snapshot.is_some() {
                 return Err("TRUNC in answer to a learner that needs a snapshot".to_string());
             }
@@ -60,8 +64,11 @@ impl Following {
     ) -> Step {
         self.on_plan()?;
         let committed = server.log.committed();
-        if to < committed || to.epoch() > self.epoch || to < Zxid::ZERO {
+        if to.epoch() > self.epoch || to < Zxid::ZERO {
             return Err(format!("SNAP of {to} while our log is committed to {committed}"));
+        }
+        if to < committed && !server.may_discard_committed() {
+            return Err(format!("SNAP of {to} {}", lacks_committed(committed)));
         }
         if let Some(kept) = self.needs_snapshot
             && to < kept
@@ -69,7 +76,20 @@ impl Following {
             // What we have up to there may be committed because we have it.
             return Err(format!("SNAP of {to} in place of a log that was to be kept to {kept}"));
         }
+        let common = self.needs_snapshot.unwrap_or(to);
+        if common < committed {
+            outputs.push(Output::DiscardsCommitted { after: common, committed });
+            server.log.forget_committed();
+        }
         server.install(to, configuration, outputs);
         Ok(())
     }
+}
+
+/// Why a leader that lacks committed transactions is refused, and what an administrator can do.
+fn lacks_committed(committed: Zxid) -> String {
+    format!(
+        "would discard transactions committed up to {committed}, which the leader has lost; to \
+         follow it anyway, back up this server's data and restart it"
+    )
 }

@@ -280,7 +280,7 @@ impl Cluster {
                 }
                 Output::Deliver { zxid, payload } => self.deliver(id, zxid, payload),
                 Output::Became(standing) => self.became(id, standing),
-                Output::Abstains { .. } | Output::HandedOff => {}
+                Output::Abstains { .. } | Output::DiscardsCommitted { .. } | Output::HandedOff => {}
             }
         }
     }

@@ -36,6 +36,9 @@ pub(crate) fn line(id: ServerId, output: &Output, other: Option<ServerId>) -> St
         Output::Deliver { zxid, .. } => format!("s{id} deliver {zxid}"),
         Output::Became(standing) => format!("s{id} ⇨ {}", standing_text(*standing)),
         Output::Abstains { for_ms } => format!("s{id} abstains for {for_ms} ms"),
+        Output::DiscardsCommitted { after, committed } => {
+            format!("s{id} discards after={after} committed={committed}")
+        }
         Output::HandedOff => format!("s{id} handed off"),
     }
 }
