@@ -148,6 +148,8 @@ pub(crate) struct Host {
     /// What it finds at a start in place of that: in part or whole another one's.
     pub(crate) misplaced: Option<CrashDisk>,
     pub(crate) process: Option<Process>,
+    /// Its process was started without `reconfigEnabled` in an ensemble whose members change.
+    pub(crate) lacks_reconfig_key: bool,
     /// Counts processes: events for an old one are dropped.
     pub(crate) incarnation: u32,
     pub(crate) is_paused: bool,

@@ -24,6 +24,9 @@ struct Arguments {
     /// Without `reconfigEnabled`, which is another way through the code.
     #[arg(long)]
     fixed_members: bool,
+    /// Start some servers without `reconfigEnabled` while the members change.
+    #[arg(long)]
+    mixed_reconfig: bool,
     /// Put this fault in, to find the seeds that show it.
     #[arg(long, value_parser = planted)]
     planted: Option<Planted>,
@@ -41,7 +44,8 @@ fn planted(name: &str) -> Result<Planted, String> {
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let without = arguments.fixed_members.then_some(Ability::Reconfigure);
-    let options = Options { planted: arguments.planted, without, ..Options::default() };
+    let (planted, mixes_reconfig) = (arguments.planted, arguments.mixed_reconfig);
+    let options = Options { planted, without, mixes_reconfig, ..Options::default() };
     match arguments.seed {
         Some(seed) => run_one(seed, options),
         None if arguments.refresh => refresh(arguments.planted),

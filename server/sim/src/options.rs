@@ -16,6 +16,8 @@ pub struct Options {
     pub without: Option<Ability>,
     /// What does not happen to hosts, disks and links.
     pub without_faults: &'static [Fault],
+    /// Whether some servers run without `reconfigEnabled` while the members change.
+    pub mixes_reconfig: bool,
 }
 
 impl Options {
@@ -24,13 +26,20 @@ impl Options {
     pub fn replay(&self, seed: u64) -> String {
         let is_fixed = self.without == Some(Ability::Reconfigure);
         let fixed = if is_fixed { " --fixed-members" } else { "" };
+        let mixed = if self.mixes_reconfig { " --mixed-reconfig" } else { "" };
         let planted = self.planted.map(|it| format!(" --planted {it:?}")).unwrap_or_default();
-        format!("make sim SEED='{seed}{fixed}{planted}'")
+        format!("make sim SEED='{seed}{fixed}{mixed}{planted}'")
     }
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { show: Show::Nothing, planted: None, without: None, without_faults: &[] }
+        Self {
+            show: Show::Nothing,
+            planted: None,
+            without: None,
+            without_faults: &[],
+            mixes_reconfig: false,
+        }
     }
 }

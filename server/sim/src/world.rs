@@ -4,6 +4,7 @@
 //! Nothing here knows the protocol. Production code decides; the world carries its outputs out as
 //! the server's own shell does, only later, in another order, or not at all.
 
+mod mixed;
 mod sabotage;
 
 mod servers;
@@ -156,6 +157,8 @@ pub(crate) struct World {
     planted: Option<Planted>,
     /// What nobody does.
     without: Option<Ability>,
+    /// Whether some servers run without `reconfigEnabled`.
+    mixes_reconfig: bool,
     pub(crate) trace: Trace,
     network: Network,
     pub(crate) hosts: Vec<Host>,
@@ -176,7 +179,7 @@ pub(crate) struct World {
 impl World {
     /// `random` says what kind of world it is, and `luck` what happens in it.
     pub(crate) fn new(mut random: Random, luck: Random, options: Options) -> Self {
-        let Options { planted, without, without_faults, show } = options;
+        let Options { planted, without, without_faults, mixes_reconfig, show } = options;
         let mut shard_luck = Random::new(random.clone().number() ^ SHARD_LUCK);
         let mut shards = Shards::draw(&mut shard_luck, without);
         let mut profile = Profile::draw(&mut random);
@@ -232,6 +235,7 @@ impl World {
             shard_luck,
             planted,
             without,
+            mixes_reconfig,
             trace: Trace::new(show),
             hosts,
             clients,
@@ -243,6 +247,7 @@ impl World {
             untold: 0,
         };
         world.trace.line(0, || format!("{:?} {:?}", world.profile, world.shards));
+        world.check.model.mixes_reconfig = mixes_reconfig;
         world.begin();
         world
     }
@@ -393,6 +398,7 @@ fn new_host(
         is_founded: members.part(id.0 as usize - 1).is_none(),
         is_held_down: false,
         is_troubled: false,
+        lacks_reconfig_key: false,
         harm: None,
         lost_unsynced: false,
         slow_until: 0,

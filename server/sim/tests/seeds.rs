@@ -178,6 +178,13 @@ fn so_do_ensembles_whose_members_are_fixed() {
 }
 
 #[test]
+fn ensembles_stay_correct_while_some_servers_lack_reconfig_enabled() {
+    let options = Options { mixes_reconfig: true, ..Options::default() };
+    let (failures, _) = run_all(number("SIM_FROM", 0), number("SIM_SEEDS", SEEDS) / 10, options);
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
 fn every_seed_that_ever_failed_stays_fixed() {
     for (seed, found) in FOUND {
         if let Err(violation) = sim::run(seed, Options::default()) {

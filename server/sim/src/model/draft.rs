@@ -19,7 +19,7 @@ pub(super) struct Moment {
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Draft<'a> {
-    model: &'a Model,
+    pub(super) model: &'a Model,
     pub(super) moment: Moment,
     znodes: BTreeMap<Arc<str>, Option<Znode>>,
     sessions: BTreeMap<i64, Option<i32>>,

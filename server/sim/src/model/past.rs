@@ -82,6 +82,8 @@ pub(crate) struct Model {
     pub(super) changes: Vec<Change>,
     pub(super) digest: u64,
     pub(super) last: i64,
+    /// Whether a leader may lack `reconfigEnabled` and refuse changes for that reason.
+    pub(crate) mixes_reconfig: bool,
 }
 
 /// The digests of a tree: of its znodes, of its sessions.
@@ -113,6 +115,7 @@ impl Model {
             changes: Vec::new(),
             digest: 0,
             last: 0,
+            mixes_reconfig: false,
         };
         let originals: [(&str, &[&str]); 4] = [
             ("/", &["zookeeper"]),
@@ -212,6 +215,15 @@ impl Model {
         self.sessions.iter().map(|(id, timeout_ms)| (*id, *timeout_ms))
     }
 
+    /// Compares two values of `/zookeeper/config`. A server without `reconfigEnabled` writes its
+    /// own file there, so only the voters must agree if there are such servers.
+    fn is_same_configuration(&self, expected: Option<&[u8]>, found: Option<&[u8]>) -> bool {
+        let voters = |text: Option<&[u8]>| {
+            Some(Vec::from_iter(Members::read(str::from_utf8(text?).ok()?)?.voters()))
+        };
+        expected == found || (self.mixes_reconfig && voters(expected) == voters(found))
+    }
+
     /// What a tree has that the model does not have as of the tree's last transaction, or the other
     /// way round: a sentence.
     pub(crate) fn difference(&self, tree: &DataTree) -> Option<String> {
@@ -225,7 +237,7 @@ impl Model {
                 let (expected, found) =
                     (expected.filter(|it| it.modified_zxid > 0), tree.get(path));
                 if let (Some(expected), Some(found)) = (expected, found)
-                    && data(expected).as_deref() != found.data()
+                    && !self.is_same_configuration(data(expected).as_deref(), found.data())
                 {
                     return Some(format!("members {:?}, not {:?}", found.data(), data(expected)));
                 }

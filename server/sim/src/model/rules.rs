@@ -236,6 +236,7 @@ pub(super) fn may_refuse(draft: &Draft<'_>, asked: &Asked, right: &Verdict, code
         && match ErrorCode::from_code(code) {
             Some(ErrorCode::ReconfigInProgress) => was_changed,
             Some(ErrorCode::NewConfigNoQuorum) => is_in_order,
+            Some(ErrorCode::ReconfigDisabled) => draft.model.mixes_reconfig,
             _ => false,
         }
 }

@@ -214,6 +214,9 @@ impl World {
             if looks && self.check.servers[host].is_untrusted {
                 // It may know nobody who is still there.
                 self.stop(host, End::Killed);
+            } else if self.runs(host) && self.hosts[host].lacks_reconfig_key {
+                // It restarts with the key.
+                self.stop(host, End::Killed);
             }
         }
     }

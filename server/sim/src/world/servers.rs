@@ -143,7 +143,7 @@ impl World {
 
     /// What a server is started with: it knows who belongs to the ensemble by its files and by its
     /// history.
-    fn configured(&self, host: usize, recovered: &Recovered) -> replica::Config {
+    fn configured(&mut self, host: usize, recovered: &Recovered) -> replica::Config {
         let (mut config, in_files) = (self.hosts[host].config.clone(), self.files(host));
         config.zab.named = in_files.ensemble.members().map(|(id, _)| id).collect();
         if config.zab.joiners == Joiners::Welcome {
@@ -154,6 +154,7 @@ impl World {
                 _ => known,
             };
         }
+        self.draw_reconfig_key(host, &mut config, recovered);
         config
     }
 
