@@ -37,10 +37,19 @@ pub fn known_members(file: Configuration, recovered: &Recovered) -> Configuratio
     }
     // What is in the log may be committed or not: both are asked until that is known.
     let next = saved.and_then(|it| read(it.next.as_ref()?));
+    let next = next.filter(|it| !was_never_logged(it.version, recovered));
     let known_too = [saved_in_force, logged, next].into_iter().flatten();
     let newest = known_too.max_by_key(|it| it.version);
     known.next = newest.filter(|it| it.version > known.in_force.version);
     known
+}
+
+/// Whether the log has passed the zxid of a change without containing it. A proposed change is
+/// saved before it is logged. If the server crashes in between and then runs without
+/// `reconfigEnabled`, nothing removes the saved change.
+fn was_never_logged(change: Zxid, recovered: &Recovered) -> bool {
+    let node = recovered.tree.get(tree::path::CONFIG);
+    change <= recovered.last && node.is_some_and(|it| it.stat().mzxid < change.0)
 }
 
 /// Other voters that the data tell of, and that a server would overlook which goes by `file` alone.

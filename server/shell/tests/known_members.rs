@@ -70,6 +70,26 @@ fn a_log_with_two_changes_says_who_is_in_force_when_that_is_written_nowhere_else
 }
 
 #[test]
+fn a_saved_change_that_the_log_has_passed_without_containing_it_is_dropped() {
+    let directory = tempfile::tempdir().unwrap();
+    let open = || {
+        let disk = OsDisk::open(directory.path(), directory.path()).unwrap();
+        Store::open(Arc::new(disk), Options::default()).unwrap()
+    };
+    let in_force = Bytes::from("server.1=s1:1:2\nversion=100000000");
+    let next = Some(Bytes::from("server.1=s1:3:4\nversion=100000001"));
+    let file = AsText.in_text(&in_force).unwrap();
+    let (mut store, zxid) = (open().0, Zxid::new(Epoch(2), 1));
+    store.save_members(&SavedMembers { in_force, next }).unwrap();
+    store.save_epochs(Epochs { accepted: Epoch(2), current: Epoch(2) }).unwrap();
+    let header = TxnHeader { client_id: 1, cxid: 1, zxid: zxid.0, time_ms: 1, op: OpCode::SetData };
+    let txn = Txn::SetData(SetDataTxn { path: "/", data: None, version: 1 });
+    store.append(zxid, &LogPayload { header, txn, digest: None }.to_bytes()).unwrap();
+    store.close().unwrap();
+    assert_eq!(known_members(file, &open().1).next, None);
+}
+
+#[test]
 fn what_a_server_wrote_down_is_newer_than_its_file() {
     let known = started(Empty::IsNew);
     assert!(known.in_force.ensemble.is_voter(ServerId(1)));

@@ -182,6 +182,8 @@ fn ensembles_stay_correct_while_some_servers_lack_reconfig_enabled() {
     let options = Options { mixes_reconfig: true, ..Options::default() };
     let (failures, _) = run_all(number("SIM_FROM", 0), number("SIM_SEEDS", SEEDS) / 10, options);
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+    // This seed found that a change which was saved but never logged came into force later.
+    sim::run(279, options).unwrap();
 }
 
 #[test]
