@@ -33,7 +33,7 @@ use crate::lease::{Election, Guard};
 use crate::metrics::Metrics;
 use crate::pacing::Pacing;
 use crate::pools::report_missing_ensemble;
-use crate::reconcile::{Context, Passes, forget, reconcile, report_unreadable};
+use crate::reconcile::{Context, Passes, forget, note_result, reconcile, report_unreadable};
 use crate::telling::Teller;
 
 /// The library is to hold no pass back: it would do so for as long as others hang. See [`Pacing`].
@@ -166,6 +166,7 @@ async fn control(
         contentions: Mutex::new(HashMap::new()),
         start: Instant::now(),
         failures: Mutex::new(HashMap::new()),
+        failing_since: Mutex::new(HashMap::new()),
     });
     // A dropped sender means the same: stop.
     let stopped = stopped.map(drop).shared();
@@ -201,6 +202,9 @@ async fn watch(
         .graceful_shutdown_on(stopped)
         .run(pass_in_turn, on_error, ctx)
         .for_each(|result| async {
+            if let Err(controller::Error::QueueError(error)) = &result {
+                note_watch_error(&forgetful.metrics, &forgetful.kept, error);
+            }
             // Its objects are deleted after it, and each of those leads back to it.
             if let Err(controller::Error::ObjectNotFound(gone)) = result {
                 let key = (gone.namespace.unwrap_or_default(), gone.name);
@@ -211,6 +215,18 @@ async fn watch(
             }
         })
         .await;
+}
+
+/// Logs and counts a watch that failed. The library starts it again.
+fn note_watch_error(metrics: &Metrics, kept: &Kept, error: &watcher::Error) {
+    // The API server routinely ends a watch whose version is too old.
+    if matches!(error, watcher::Error::WatchError(status) if status.code == 410) {
+        return;
+    }
+    warn!(%error, "a watch failed; check the API server and the operator's RBAC rules");
+    metrics.watch_failed();
+    // Changes may go unreported now, so passes must read again.
+    kept.all_changed();
 }
 
 /// The API server within one namespace, or all.
@@ -285,6 +301,7 @@ async fn pass(cluster: Arc<Guarded>, ctx: Arc<Context>) -> Result<Action, Error>
     let result = tokio::time::timeout(PASS_MAX, pass).await;
     let result = result.unwrap_or(Err(Error::Late(PASS_MAX.as_secs())));
     drop(under_way);
+    note_result(&ctx, seen, &result).instrument(span.clone()).await;
     let _entered = span.enter();
     ctx.metrics.reconciled(start.elapsed(), result.as_ref().err().map(Error::stage));
     match &result {
@@ -313,4 +330,25 @@ fn on_error(cluster: Arc<Guarded>, error: &Error, ctx: Arc<Context>) -> Action {
     (key, *failed).hash(&mut hasher);
     let jitter = f64::from(u32::try_from(hasher.finish() % 1000).unwrap_or(0)) / 5000.0;
     Action::requeue(pause.mul_f64(1.0 + jitter))
+}
+
+#[cfg(test)]
+mod tests {
+    use kube::core::Status;
+
+    use super::*;
+
+    #[test]
+    fn a_failing_watch_is_counted_and_an_expired_one_is_not() {
+        let (metrics, kept) = (Metrics::new(), Kept::default());
+        let key = ("ns".to_owned(), "x".to_owned());
+        let mark = kept.mark(&key);
+        let error =
+            |code| watcher::Error::WatchError(Box::new(Status { code, ..Status::default() }));
+        note_watch_error(&metrics, &kept, &error(410));
+        assert_eq!(kept.mark(&key), mark);
+        note_watch_error(&metrics, &kept, &error(403));
+        assert_ne!(kept.mark(&key), mark);
+        assert!(metrics.page().unwrap().contains("\nzab_operator_watch_errors_total 1\n"));
+    }
 }

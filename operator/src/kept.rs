@@ -34,6 +34,14 @@ impl Kept {
         entry.read = None;
     }
 
+    /// Notes that anything may have changed.
+    pub fn all_changed(&self) {
+        for entry in self.0.lock().expect("no holder panics").values_mut() {
+            entry.changes += 1;
+            entry.read = None;
+        }
+    }
+
     /// To be taken before a look whose result is to be kept.
     pub fn mark(&self, key: &Key) -> Mark {
         Mark(self.0.lock().expect("no holder panics").entry(key.clone()).or_default().changes)

@@ -6,8 +6,8 @@ use planner::crd::ZabClusterStatus;
 use planner::crd::status::{RolloutPhase, RolloutStatus};
 use planner::words::ConditionType;
 use prometheus::{
-    Gauge, GaugeVec, HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts,
-    Registry, TextEncoder,
+    Gauge, GaugeVec, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
+    Opts, Registry, TextEncoder,
 };
 
 /// Rollout phases as label values.
@@ -25,6 +25,7 @@ pub struct Metrics {
     reconciles: HistogramVec,
     reconcile_errors: IntCounterVec,
     steps: IntCounterVec,
+    watch_errors: IntCounter,
     lease_held: IntGauge,
     clusters: ClusterMetrics,
 }
@@ -38,6 +39,7 @@ struct ClusterMetrics {
     voters_up: IntGaugeVec,
     quorum_healthy: GaugeVec,
     zone_failure_tolerant: GaugeVec,
+    stalled: GaugeVec,
     rollout: IntGaugeVec,
 }
 
@@ -82,6 +84,10 @@ impl ClusterMetrics {
                 "zab_operator_cluster_zone_failure_tolerant",
                 "Whether any one zone may be lost now: 1, 0, or NaN when not known.",
             ),
+            stalled: truth(
+                "zab_operator_cluster_stalled",
+                "Whether a wait or an error has made no progress past its deadline: 1 or 0.",
+            ),
             rollout: gauge(
                 registry,
                 "zab_operator_cluster_rollout",
@@ -122,6 +128,10 @@ impl Metrics {
                 "Writes to the API server, by kind and result.",
                 &["step", "result"],
             ),
+            watch_errors: registered(
+                &registry,
+                IntCounter::new("zab_operator_watch_errors_total", "Watches that failed."),
+            ),
             lease_held: registered(
                 &registry,
                 IntGauge::new("zab_operator_lease_held", "Whether this process holds the lease."),
@@ -158,6 +168,16 @@ impl Metrics {
         self.clusters.scrape_failures.with_label_values(&[namespace, name]).inc();
     }
 
+    /// Counts a watch that failed.
+    pub fn watch_failed(&self) {
+        self.watch_errors.inc();
+    }
+
+    /// Shows a resource as stalled until its status is shown again.
+    pub fn stalled(&self, namespace: &str, name: &str) {
+        self.clusters.stalled.with_label_values(&[namespace, name]).set(1.0);
+    }
+
     /// Notes whether the lease is held.
     pub fn lease_held(&self, held: bool) {
         self.lease_held.set(i64::from(held));
@@ -191,6 +211,7 @@ impl Metrics {
             .zone_failure_tolerant
             .with_label_values(labels)
             .set(known(ConditionType::ZoneFailureTolerant));
+        self.clusters.stalled.with_label_values(labels).set(known(ConditionType::Stalled));
         if let Some(rollout) = &after.rollout {
             for (phase, label) in PHASES {
                 let series = self.clusters.rollout.with_label_values(&[namespace, name, label]);
@@ -212,6 +233,7 @@ impl Metrics {
         let _ = self.clusters.voters_up.remove_label_values(labels);
         let _ = self.clusters.quorum_healthy.remove_label_values(labels);
         let _ = self.clusters.zone_failure_tolerant.remove_label_values(labels);
+        let _ = self.clusters.stalled.remove_label_values(labels);
         let _ = self.clusters.elections.remove_label_values(labels);
         let _ = self.clusters.scrape_failures.remove_label_values(labels);
         for (_, phase) in PHASES {

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::ObjectReference;
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams};
 use kube::core::Status;
 use kube::runtime::controller::Action;
@@ -13,7 +14,7 @@ use kube::{Api, Client, Resource, ResourceExt};
 use planner::charge::{Charge, Contention, charge};
 use planner::crd::{ZabCluster, ZabClusterStatus};
 use planner::desired::{Desired, Settings};
-use planner::events::{notices, other_operator};
+use planner::events::{Notice, notices, other_operator};
 use planner::inventory::Inventory;
 use planner::memory::Memory;
 use planner::names::FIELD_MANAGER;
@@ -21,10 +22,11 @@ use planner::observers;
 use planner::outcome::Outcome;
 use planner::plan::step::Step;
 use planner::plan::{Clock, Plan, plan};
+use planner::stalls::memory_after;
 use planner::status::{own, status};
-use planner::unreadable::unreadable;
-use serde_json::json;
-use tracing::info;
+use planner::unreadable::{self, unreadable};
+use serde_json::{Value, json};
+use tracing::{info, warn};
 
 use crate::api_server::{RequestError, WRITE_MAX, in_time, within};
 use crate::collect::{ask, collect};
@@ -95,6 +97,8 @@ pub struct Context {
     pub start: Instant,
     /// By namespace and name: passes that failed in a row.
     pub failures: Mutex<HashMap<Key, u32>>,
+    /// By namespace and name: since when passes have failed without writing the status.
+    pub failing_since: Mutex<HashMap<Key, Duration>>,
 }
 
 impl Context {
@@ -159,7 +163,8 @@ async fn stay_at_rest(ctx: &Context, cluster: &ZabCluster, key: &Key) -> Option<
     {
         return None;
     }
-    ctx.memories.lock().expect("no holder panics").insert(key.clone(), plan.memory);
+    let memory = memory_after(&plan, &Outcome::default(), &look.inventory.recorded);
+    ctx.memories.lock().expect("no holder panics").insert(key.clone(), memory);
     Some(Action::requeue(plan.wake))
 }
 
@@ -205,6 +210,8 @@ pub async fn reconcile(ctx: &Context, seen: &ZabCluster) -> Result<Action, Error
     let status = status(&inventory, &plan, &outcome, Timestamp::now());
     let before = &inventory.recorded;
     publish(ctx, &api, &cluster, before, &status, &outcome).await?;
+    ctx.failing_since.lock().expect("no holder panics").remove(&key);
+    let memory = memory_after(&plan, &outcome, before);
     let mut wake = plan.wake;
     let mut is_at_rest = plan.steps.is_empty() && status == *before;
     // Volumes may be refused to grow for ever.
@@ -220,7 +227,7 @@ pub async fn reconcile(ctx: &Context, seen: &ZabCluster) -> Result<Action, Error
         ctx.kept.keep(&key, mark, version, inventory);
     }
     // Only now: what the status does not say yet is to be noticed again.
-    ctx.memories.lock().expect("no holder panics").insert(key, plan.memory);
+    ctx.memories.lock().expect("no holder panics").insert(key, memory);
 
     let worst = outcome.failed.into_iter().max_by_key(|failure| failure.kind.is_error());
     match worst {
@@ -357,12 +364,52 @@ pub async fn report_unreadable(ctx: &Context, key: &Key, error: &str) -> Result<
     let resource = in_time(api.get_opt(&key.1)).await.map_err(Error::Read)?;
     let Some(resource) = resource else { return Ok(()) };
     let value = serde_json::to_value(&resource).expect("what was read is plain data");
-    let Some((notice, patch)) = unreadable(&value, &ctx.operator, error, Timestamp::now()) else {
-        return Ok(());
+    let change = unreadable(&value, &ctx.operator, error, Timestamp::now());
+    report(ctx, key, &resource.object_ref(&kind), change).await
+}
+
+/// Takes note of how a pass over `seen` has ended. When passes have failed past their deadline
+/// without writing the status, it sets `Stalled` from the watch's copy, which needs no read.
+pub async fn note_result(ctx: &Context, seen: &ZabCluster, result: &Result<Action, Error>) {
+    let key = (seen.namespace().unwrap_or_default(), seen.name_any());
+    let error = match result {
+        Err(error @ (Error::Read(_) | Error::Status(_) | Error::Late(_))) => error,
+        Err(Error::LeaseLost) => return,
+        // The status tells of these.
+        Ok(_) | Err(Error::Execute { .. } | Error::Malformed(_)) => {
+            ctx.failing_since.lock().expect("no holder panics").remove(&key);
+            return;
+        }
     };
-    ctx.teller.tell(&resource.object_ref(&kind), &notice).await;
+    let uptime = ctx.start.elapsed();
+    let since =
+        *ctx.failing_since.lock().expect("no holder panics").entry(key.clone()).or_insert(uptime);
+    if !unreadable::is_overdue(uptime.saturating_sub(since)) || !ctx.guard.is_held() {
+        return;
+    }
+    // The metric shows it even when the API server takes no write.
+    ctx.metrics.stalled(&key.0, &key.1);
+    let value = serde_json::to_value(seen).expect("what was read is plain data");
+    let change = unreadable::failing(&value, &ctx.operator, &error.to_string(), Timestamp::now());
+    if let Err(error) = report(ctx, &key, &seen.object_ref(&()), change).await {
+        warn!(%error, "the condition Stalled could not be set");
+    }
+}
+
+/// Records the event and merges the patch into the status, if there is a change.
+async fn report(
+    ctx: &Context,
+    (namespace, name): &Key,
+    about: &ObjectReference,
+    change: Option<(Notice, Value)>,
+) -> Result<(), Error> {
+    let Some((notice, patch)) = change else { return Ok(()) };
+    ctx.metrics.stalled(namespace, name);
+    ctx.teller.tell(about, &notice).await;
+    let kind = ApiResource::erase::<ZabCluster>(&());
+    let api: Api<DynamicObject> = Api::namespaced_with(ctx.client.clone(), namespace, &kind);
     let params = PatchParams { field_manager: Some(FIELD_MANAGER.into()), ..Default::default() };
-    let patched = within(WRITE_MAX, api.patch_status(&key.1, &params, &Patch::Merge(patch))).await;
+    let patched = within(WRITE_MAX, api.patch_status(name, &params, &Patch::Merge(patch))).await;
     patched.map(drop).map_err(Error::Status)
 }
 
@@ -372,5 +419,6 @@ pub fn forget(ctx: &Context, key: &Key) {
     ctx.contentions.lock().expect("no holder panics").remove(key);
     ctx.kept.forget(key);
     ctx.failures.lock().expect("no holder panics").remove(key);
+    ctx.failing_since.lock().expect("no holder panics").remove(key);
     ctx.metrics.forget(&key.0, &key.1);
 }

@@ -18,4 +18,5 @@ mod recovery;
 mod restored;
 mod scaling;
 mod spread;
+mod stalled;
 mod superuser;

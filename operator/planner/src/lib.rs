@@ -14,6 +14,9 @@ pub mod live;
 pub mod quorum;
 pub mod words;
 
+pub mod deadlines;
+pub mod timers;
+
 pub mod crd;
 
 pub mod ensemble;
@@ -39,6 +42,8 @@ pub mod memory;
 pub mod plan;
 
 pub mod outcome;
+
+pub mod stalls;
 
 pub mod status;
 

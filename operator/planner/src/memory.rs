@@ -14,6 +14,7 @@ use crate::inventory::Ready;
 use crate::quorum::{ServerId, majority};
 use crate::quorum_view::{self, Led};
 use crate::server::Server;
+use crate::timers::Timers;
 use crate::troubles::Troubles;
 
 /// How long samples may disagree before those that come and go are left out of account.
@@ -36,6 +37,8 @@ pub struct Memory {
     seen: BTreeMap<ServerId, Seen>,
     /// What is the matter with pods, of members or not.
     pub(crate) troubles: Troubles,
+    /// How long each wait and error has made no progress.
+    pub(crate) timers: Timers,
 }
 
 /// A server as it was seen last.
@@ -114,7 +117,6 @@ impl Memory {
         let agreed_for = if steady.is_some() { desired.agreement() } else { agreed_for };
         let past = Past { agreed_for, steady, committed: self.committed, ages };
         let next = Self {
-            of: self.of.clone(),
             settled_at,
             in_step,
             agreed: Some((led.clone(), since)),
@@ -123,7 +125,7 @@ impl Memory {
                 false => self.committed,
             },
             seen,
-            troubles: self.troubles.clone(),
+            ..self.clone()
         };
         (past, next)
     }

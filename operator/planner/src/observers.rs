@@ -92,7 +92,7 @@ pub fn plan(voters: &Report, inventory: &Inventory) -> Plan {
             remove_old_revisions(used, theirs, &mut draft);
         }
     }
-    if let Some(Wait { reason, sentence }) = voters.wait(&Reason::STANDSTILL) {
+    if let Some(Wait { reason, sentence, .. }) = voters.wait(&Reason::STANDSTILL) {
         for found in &mut pools {
             found.wait(*reason, format!("In ZabCluster {name}, {sentence}"));
         }

@@ -90,8 +90,10 @@ pub struct Plan {
     pub report: Report,
     /// When to look again, should nothing happen before.
     pub wake: Duration,
-    /// What to remember for the next pass, once the status tells of this one.
-    pub memory: Memory,
+    /// What to remember for the next pass. `stalls::memory_after` adds the outcome of the steps.
+    pub(crate) memory: Memory,
+    /// The time of the pass.
+    pub(crate) uptime: Duration,
 }
 
 impl Plan {
@@ -109,11 +111,8 @@ impl Plan {
         if let Some(end) = self.steps.iter().position(is_new) {
             self.steps.truncate(end);
             self.wake = LOOK_AGAIN_MIN;
-            self.report.waits.push(Wait {
-                reason: Reason::Confirming,
-                sentence: "What is to be done next has just changed, so it is looked at again."
-                    .to_owned(),
-            });
+            let sentence = "What is to be done next has just changed, so it is looked at again.";
+            self.report.waits.push(Wait::new(Reason::Confirming, sentence));
         }
         self
     }
@@ -162,7 +161,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
         founding::plan(desired, inventory, &mut draft).filter(|it| is_or_may_be || it.formed)
     else {
         let (_, memory) = memory.take_in(desired, &[], None, clock.uptime);
-        return not_founded(desired, inventory, draft, memory);
+        return not_founded(desired, inventory, draft, memory, clock);
     };
     let ensemble = &founded.ensemble;
     let desired =
@@ -183,7 +182,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
     founding::complete(desired, &founded, view.led(), good, inventory, &mut draft);
     let desired = &last_good.with_its_defaults(desired);
     let Some(target) = &last_good.or_rendered(desired, ensemble, inventory, &servers) else {
-        return not_founded(desired, inventory, draft, memory);
+        return not_founded(desired, inventory, draft, memory, clock);
     };
     let last_good = last_good.for_zones_of(target);
     last_good.recognize(target, &mut servers, inventory);
@@ -226,6 +225,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
             waits: draft.waits,
         },
         memory,
+        uptime: clock.uptime,
     }
 }
 
@@ -297,7 +297,13 @@ fn wake(draft: &Draft, view: &QuorumView, servers: &[Server]) -> Duration {
 
 /// The plan without a record of the ensemble, and without permission to make one; or with nothing
 /// that lives, and a spec that cannot be carried out.
-fn not_founded(desired: &Desired, inventory: &Inventory, mut draft: Draft, memory: Memory) -> Plan {
+fn not_founded(
+    desired: &Desired,
+    inventory: &Inventory,
+    mut draft: Draft,
+    memory: Memory,
+    clock: Clock,
+) -> Plan {
     if desired.mode == Mode::Paused {
         maintenance::hold_back(&mut draft);
     }
@@ -318,5 +324,6 @@ fn not_founded(desired: &Desired, inventory: &Inventory, mut draft: Draft, memor
         },
         wake: LOOK_SOON,
         memory,
+        uptime: clock.uptime,
     }
 }

@@ -3,6 +3,7 @@
 
 use crate::crd::status::Position;
 use crate::ensemble::{Member, ZoneName};
+use crate::inventory::reading::OUT_OF_MEMORY;
 use crate::inventory::{Inventory, Kind, ObjectKey, Pod, Process, Ready, Volume};
 use crate::live;
 use crate::names;
@@ -27,6 +28,9 @@ const STUCK: [&str; 8] = [
 
 /// The scheduler has found no node for a pod.
 const UNSCHEDULABLE: &str = "Unschedulable";
+
+/// How the operating system words `ENOSPC` and `EDQUOT`, in glibc and in musl.
+const VOLUME_FULL: [&str; 3] = ["No space left on device", "Disk quota exceeded", "Quota exceeded"];
 
 /// A member with what is known of it.
 #[derive(Clone, Debug, PartialEq)]
@@ -280,6 +284,35 @@ impl Server {
     pub fn has_no_node(&self) -> bool {
         let stopped = self.living_pod().map(|pod| &pod.process);
         matches!(stopped, Some(Process::Stopped { reason, .. }) if reason == UNSCHEDULABLE)
+    }
+
+    /// Whether its pod waits for a node that an autoscaler could add. No new node helps a pod whose
+    /// volume claim is unbound or missing.
+    pub fn may_get_a_new_node(&self) -> bool {
+        let is_about_claim = |message: &str| message.to_lowercase().contains("volumeclaim");
+        self.has_no_node() && !self.stop_message().is_some_and(is_about_claim)
+    }
+
+    /// What a person should do, if the state of its pod tells.
+    pub fn remedy(&self) -> Option<&'static str> {
+        if self.state == ServerState::Missing {
+            return Some("check the events of the StatefulSet, quotas and admission policies");
+        }
+        let Process::Stopped { reason, message } = &self.living_pod()?.process else { return None };
+        if reason == OUT_OF_MEMORY || message.contains(OUT_OF_MEMORY) {
+            return Some("raise spec.pods.resources.limits.memory");
+        }
+        if VOLUME_FULL.iter().any(|error| message.contains(error)) {
+            return Some("a volume is full, so raise its size in spec.storage");
+        }
+        self.may_get_a_new_node().then_some("add a node that fits the pod, or change spec.pods")
+    }
+
+    fn stop_message(&self) -> Option<&str> {
+        match &self.living_pod()?.process {
+            Process::Stopped { message, .. } => Some(message),
+            Process::Running => None,
+        }
     }
 
     /// Whether it has no pod, and is to get one of the revision `hash`.

@@ -1,10 +1,14 @@
 //! What to say of a resource that the API server has and this operator cannot read: its definition
 //! is of another version, or the resource is older than the rules of its definition.
+//! The same conditions report passes that keep failing before they can write the status.
+
+use std::time::Duration;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use serde_json::{Value, json};
 
+use crate::deadlines::{self, CHECK_API_SERVER, RETRIES};
 use crate::events::{Notice, Worry};
 use crate::words::{ConditionType, EventReason, Reason, Truth};
 
@@ -17,14 +21,42 @@ pub fn unreadable(
     error: &str,
     now: Timestamp,
 ) -> Option<(Notice, Value)> {
-    let (metadata, status) = (&resource["metadata"], &resource["status"]);
-    if status["operator"].as_str().is_some_and(|operator| operator != own) {
-        return None;
-    }
     let sentence = format!(
         "This operator cannot read the resource, so it leaves the ensemble as it is: {error}. \
          Correct the resource, or run the operator that its definition belongs to."
     );
+    stall(resource, own, (Reason::Unreadable, EventReason::Unreadable), sentence, now)
+}
+
+/// Whether passes that have failed for so long set `Stalled`.
+pub fn is_overdue(failing_for: Duration) -> bool {
+    failing_for >= RETRIES
+}
+
+/// Like [`unreadable`], for passes that keep failing with `error`.
+pub fn failing(
+    resource: &Value,
+    own: &str,
+    error: &str,
+    now: Timestamp,
+) -> Option<(Notice, Value)> {
+    let cause = format!("Reconciling fails, so the rest of this status is out of date: {error}");
+    let reason = Reason::ReconcileFailed;
+    let sentence = deadlines::message(&cause, RETRIES, CHECK_API_SERVER);
+    stall(resource, own, (reason, EventReason::ReconcileFailed), sentence, now)
+}
+
+fn stall(
+    resource: &Value,
+    own: &str,
+    (reason, event): (Reason, EventReason),
+    sentence: String,
+    now: Timestamp,
+) -> Option<(Notice, Value)> {
+    let (metadata, status) = (&resource["metadata"], &resource["status"]);
+    if status["operator"].as_str().is_some_and(|operator| operator != own) {
+        return None;
+    }
     let mut conditions: Vec<Value> = status["conditions"].as_array().cloned().unwrap_or_default();
     let before = conditions.clone();
     for (type_, truth) in
@@ -37,7 +69,7 @@ pub fn unreadable(
         let condition = Condition {
             type_: type_.as_str().to_owned(),
             status: truth.as_str().to_owned(),
-            reason: Reason::Unreadable.to_string(),
+            reason: reason.to_string(),
             message: sentence.clone(),
             last_transition_time: Time(since.unwrap_or(now)),
             observed_generation: metadata["generation"].as_i64(),
@@ -54,7 +86,7 @@ pub fn unreadable(
     });
     let notice = Notice {
         worry: Worry::Warning,
-        reason: EventReason::Unreadable,
+        reason: event,
         action: "Observe",
         note: sentence,
         pod: None,

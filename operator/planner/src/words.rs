@@ -50,7 +50,7 @@ words! {
         StorageResized,
         /// Would this operator choose another image?
         UpdateAvailable,
-        /// Is a person needed?
+        /// Has a wait or an error made no progress past its deadline?
         Stalled,
         /// Is a majority lost that does not come back by itself?
         RecoveryRequired,
@@ -158,6 +158,8 @@ words! {
         QuorumUnknown,
         /// All is well.
         Ready,
+        /// Passes fail before they can write the status.
+        ReconcileFailed,
         /// What is on record of the ensemble cannot be used.
         RecordDamaged,
         /// The record of the ensemble could not be read.
@@ -188,7 +190,7 @@ words! {
         SizeUnknown,
         /// The servers start.
         Starting,
-        /// A write was refused.
+        /// A step was refused, or keeps failing.
         StepFailed,
         /// No server runs, as the spec asks.
         Stopped,
@@ -220,28 +222,6 @@ impl Reason {
     pub const STOP: [Self; 2] = [Self::Stopping, Self::Stopped];
     /// Why nothing else of the spec is carried out.
     pub const STANDSTILL: [Self; 3] = [Self::Paused, Self::Stopping, Self::Stopped];
-
-    /// Whether only a person can move on what waits for this reason.
-    pub fn needs_a_person(self) -> bool {
-        matches!(
-            self,
-            Self::CannotStart
-                | Self::DataLost
-                | Self::FenceInTheWay
-                | Self::ForeignVoters
-                | Self::InvalidSpec
-                | Self::MisplacedVolume
-                | Self::NameTaken
-                | Self::OtherEnsembleVolumes
-                | Self::PoolMissing
-                | Self::RecordDamaged
-                | Self::RecoveryRefused
-                | Self::StorageElsewhere
-                | Self::UnmarkedVolumes
-                | Self::Unreachable
-                | Self::Unreadable
-        )
-    }
 }
 
 /// What an event tells.
@@ -269,6 +249,8 @@ pub enum EventReason {
     RolloutComplete,
     /// Another operator looks after the resource.
     OtherOperator,
+    /// Passes fail before they can write the status.
+    ReconcileFailed,
     /// A majority is lost for good.
     RecoveryRequired,
     /// The ensemble goes on from one survivor.
@@ -311,6 +293,7 @@ impl EventReason {
             Self::MembersJoining,
             Self::MembersRemoved,
             Self::OtherOperator,
+            Self::ReconcileFailed,
             Self::RecoveryRequired,
             Self::RecoveryStarted,
             Self::RolloutComplete,

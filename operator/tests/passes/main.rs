@@ -17,7 +17,7 @@ use zab_operator::kept::Kept;
 use zab_operator::lease::{Election, Guard};
 use zab_operator::metrics::Metrics;
 use zab_operator::pacing::Pacing;
-use zab_operator::reconcile::{Context, Passes, reconcile, report_unreadable};
+use zab_operator::reconcile::{Context, Passes, note_result, reconcile, report_unreadable};
 use zab_operator::telling::Teller;
 
 use stand_in::{NAMESPACE, StandIn};
@@ -46,6 +46,7 @@ fn operator(client: &Client, guard: &Guard) -> Context {
         pacing: Pacing::default(),
         start: Instant::now(),
         failures: Mutex::new(HashMap::new()),
+        failing_since: Mutex::new(HashMap::new()),
     }
 }
 
@@ -157,6 +158,29 @@ async fn a_resource_that_cannot_be_read_gets_a_condition_and_an_event() {
     assert_eq!(api_server.told(), ["Unreadable"]);
     let writes = api_server.requests().into_iter().filter(|it| !it.starts_with("GET "));
     assert_eq!(writes.count(), 2, "it is said once");
+}
+
+#[tokio::test]
+async fn passes_that_fail_before_they_plan_set_stalled_until_one_succeeds() {
+    let (api_server, client, guard) = scene(json!({ "replicas": 3 })).await;
+    let mut operator = operator(&client, &guard);
+    let mut stalled = Vec::new();
+    api_server.forbid(Some(format!("GET {RESOURCE}")));
+    for _ in 0..3 {
+        operator.start -= Duration::from_secs(40);
+        let seen: ZabCluster = serde_json::from_value(api_server.get(RESOURCE)).unwrap();
+        let result = reconcile(&operator, &seen).await;
+        note_result(&operator, &seen, &result).await;
+        stalled.push(condition(&api_server, "Stalled")["reason"].clone());
+    }
+    assert_eq!(stalled, [Value::Null, Value::Null, json!("ReconcileFailed")]);
+    assert_eq!(api_server.told(), ["ReconcileFailed"]);
+    let series = "zab_operator_cluster_stalled{name=\"x\",namespace=\"ns\"}";
+    assert!(operator.metrics.page().unwrap().contains(&format!("{series} 1")));
+    api_server.forbid(None);
+    pass(&mut operator, &api_server).await;
+    assert_eq!(condition(&api_server, "Stalled")["status"], "False");
+    assert!(operator.metrics.page().unwrap().contains(&format!("{series} 0")));
 }
 
 /// Issue 9, A4.

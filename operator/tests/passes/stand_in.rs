@@ -43,6 +43,8 @@ struct Store {
     requests: Vec<String>,
     /// Requests for paths with this in them are not answered.
     hangs: Option<&'static str>,
+    /// The method and the path of a request that is refused.
+    forbidden: Option<String>,
 }
 
 impl StandIn {
@@ -77,6 +79,11 @@ impl StandIn {
     /// Answers no request any more for a path with this in it.
     pub(crate) fn hang(&self, part: &'static str) {
         self.state().hangs = Some(part);
+    }
+
+    /// Refuses the request with this method and path from now on.
+    pub(crate) fn forbid(&self, request: Option<String>) {
+        self.state().forbidden = request;
     }
 
     /// The requests since this was asked last, apart from those for Leases.
@@ -151,6 +158,9 @@ impl Store {
     /// What the API server answers to a request without faults.
     fn answer(&mut self, method: &str, uri: &Uri, kind: &str, body: Value) -> (u16, Value) {
         let (path, query) = (uri.path(), uri.query().unwrap_or_default());
+        if self.forbidden == Some(format!("{method} {path}")) {
+            return (403, Value::Null);
+        }
         let parts: Vec<&str> = path.split('/').collect();
         let place =
             parts.iter().position(|part| *part == "namespaces").map_or(0, |at| parts.len() - at);

@@ -16,6 +16,9 @@ use crate::crd::spec::WhenScaled;
 use crate::names::{self, ENSEMBLE_KEY, INITIALIZE_KEY, MEMBERS_KEY, REVISION_KEY, STORAGE_KEY};
 use crate::revision::Revision;
 
+/// The kubelet's reason for a container that the kernel killed for lack of memory.
+pub const OUT_OF_MEMORY: &str = "OOMKilled";
+
 /// The record of the ensemble in `map`, if it belongs to the cluster `name` with this `uid`.
 ///
 /// # Errors
@@ -122,8 +125,9 @@ pub fn volume(claim: PersistentVolumeClaim) -> (String, Volume) {
     let status = claim.status.as_ref();
     let problem = status.and_then(|status| status.conditions.as_ref()).and_then(|conditions| {
         let resizing = ["ControllerResizeError", "NodeResizeError"];
-        let found = conditions.iter().find(|c| resizing.contains(&c.type_.as_str()))?;
-        found.message.clone()
+        let error = conditions.iter().find(|c| resizing.contains(&c.type_.as_str()));
+        let pending = conditions.iter().find(|c| c.type_ == "FileSystemResizePending");
+        error.and_then(|error| error.message.clone()).or_else(|| Some(pending?.type_.clone()))
     });
     let may_hold_data = claim.spec.as_ref().is_some_and(|spec| {
         spec.volume_name.is_some() || spec.data_source.is_some() || spec.data_source_ref.is_some()
@@ -181,7 +185,7 @@ pub fn pod(pod: core::Pod) -> (String, Pod) {
         ip: status.pod_ip.clone().filter(|ip| !ip.is_empty()),
         ready,
         fails_probe: container(&status).is_some_and(|container| !container.ready),
-        process: process(&status, unscheduled),
+        process: with_memory_limit(process(&status, unscheduled), &pod),
         unready: unready.map(|it| (it.name.clone(), process_of(it))),
         crashes: container(&status).map_or(0, |container| container.restart_count),
     };
@@ -197,6 +201,23 @@ fn process(status: &core::PodStatus, unscheduled: Option<&core::PodCondition>) -
         }
         (None, None) => stopped(status.reason.as_ref(), status.message.as_ref(), "Pending"),
     }
+}
+
+/// Keeps `OOMKilled` in the message while the kubelet backs off, and adds the memory limit.
+fn with_memory_limit(process: Process, pod: &core::Pod) -> Process {
+    let Process::Stopped { reason, message } = process else { return process };
+    let status = pod.status.as_ref().and_then(container);
+    let states = status.into_iter().flat_map(|it| [&it.state, &it.last_state]).flatten();
+    let ended = states.filter_map(|state| state.terminated.as_ref()).next();
+    if ended.is_none_or(|ended| ended.reason.as_deref() != Some(OUT_OF_MEMORY)) {
+        return Process::Stopped { reason, message };
+    }
+    let mut containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    let server = containers.find(|it| it.name == names::CONTAINER);
+    let limit = server.and_then(|it| it.resources.as_ref()?.limits.as_ref()?.get("memory"));
+    let limit = limit.map_or("no memory limit".to_owned(), |it| format!("memory limit {}", it.0));
+    let killed = if reason == OUT_OF_MEMORY { String::new() } else { format!("{OUT_OF_MEMORY}, ") };
+    Process::Stopped { reason, message: format!("{killed}{limit}, {message}") }
 }
 
 fn stopped(reason: Option<&String>, message: Option<&String>, or: &str) -> Process {
@@ -327,6 +348,33 @@ mod tests {
         ]}));
         assert_eq!(unscheduled.process, stopped("Unschedulable", "0/3 nodes are available"));
         assert_eq!(read(json!({})).process, stopped("Pending", ""));
+    }
+
+    #[test]
+    fn a_pod_in_back_off_after_running_out_of_memory_names_the_kill_and_the_limit() {
+        let value = json!({
+            "metadata": { "name": "x-0" },
+            "spec": { "containers": [
+                { "name": "server", "resources": { "limits": { "memory": "64Mi" } } },
+            ]},
+            "status": { "containerStatuses": [{
+                "name": "server", "image": "", "imageID": "", "ready": false, "restartCount": 3,
+                "state": { "waiting": { "reason": "CrashLoopBackOff" } },
+                "lastState": { "terminated": { "exitCode": 137, "reason": "OOMKilled" } },
+            }]},
+        });
+        assert_eq!(
+            pod(serde_json::from_value(value).unwrap()).1.process,
+            stopped("CrashLoopBackOff", "OOMKilled, memory limit 64Mi, exit code 137")
+        );
+    }
+
+    #[test]
+    fn a_claim_passes_on_that_its_file_system_is_still_to_be_resized() {
+        let condition = json!({ "type": "FileSystemResizePending", "status": "True" });
+        let claim = json!({ "metadata": {}, "status": { "conditions": [condition] } });
+        let (_, found) = volume(serde_json::from_value(claim).unwrap());
+        assert_eq!(found.resize_problem.as_deref(), Some("FileSystemResizePending"));
     }
 
     #[test]

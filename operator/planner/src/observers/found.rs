@@ -24,7 +24,7 @@ pub struct Found {
 impl Found {
     /// Adds a reason for waiting.
     pub fn wait(&mut self, reason: Reason, sentence: impl Into<String>) {
-        self.waits.push(Wait { reason, sentence: sentence.into() });
+        self.waits.push(Wait::new(reason, sentence));
     }
 
     /// Whether a step that was taken or tried is about the pool.

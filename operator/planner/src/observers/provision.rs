@@ -215,7 +215,9 @@ fn look_after_volumes(voters: &Report, theirs: &Inventory, found: &mut Found, dr
     let ensemble = &Ensemble { members, ..ensemble.clone() };
     let desired = &voters.desired.on_volumes(&found.pool.storage);
     draft.steps.extend(marking::mark(desired, ensemble, marking::Marks::default(), theirs));
-    if let volumes::Resize::UnderWay(sentence) = volumes::plan(desired, ensemble, theirs, draft) {
+    if let volumes::Resize::UnderWay { sentence, .. } =
+        volumes::plan(desired, ensemble, theirs, draft)
+    {
         found.wait(Reason::Resizing, sentence);
     }
 }

@@ -23,7 +23,7 @@ pub fn tell(scene: &Scene<'_>, troubles: &Troubles, draft: &mut Draft) {
         // A process that has just started has not seen for how long.
         let recorded = &scene.inventory.recorded;
         let mut told = recorded.plan.iter().chain(recorded.conditions.iter().map(|it| &it.message));
-        if age.as_secs() > seconds.unsigned_abs() || told.any(|it| it.ends_with(&wait.sentence)) {
+        if age.as_secs() > seconds.unsigned_abs() || told.any(|it| it.contains(&wait.sentence)) {
             draft.waits.push(wait);
         }
     }
@@ -59,5 +59,5 @@ fn advice(scene: &Scene<'_>, pod: &str, trouble: Trouble) -> Wait {
             ),
         ),
     };
-    Wait { reason, sentence }
+    Wait::new(reason, sentence)
 }

@@ -27,7 +27,7 @@ pub fn hold_back(draft: &mut Draft) {
     draft.steps.clear();
     let sentence =
         "spec.maintenance.paused is true: the operator reports, and carries nothing out.";
-    draft.waits.insert(0, Wait { reason: Reason::Paused, sentence: sentence.to_owned() });
+    draft.waits.insert(0, Wait::new(Reason::Paused, sentence));
 }
 
 /// Plans a pass of a paused operator.
@@ -94,7 +94,7 @@ fn how_far_stopped(scene: &Scene<'_>) -> Wait {
         Some(0) | None => (Reason::Stopping, "it is not known yet that no server runs".to_owned()),
         Some(pods) => (Reason::Stopping, format!("{} still to end", counted(pods, "pod"))),
     };
-    Wait { reason, sentence: format!("spec.maintenance.stopped is true: {what}.") }
+    Wait::new(reason, format!("spec.maintenance.stopped is true: {what}."))
 }
 
 fn makes_no_pods(seen: &Seen) -> bool {

@@ -9,6 +9,7 @@ use super::scene::Scene;
 use super::step::{Draft, Step};
 use super::templates;
 use super::wording::{counted, listed};
+use crate::deadlines::NEW_NODE;
 use crate::inventory::Kind;
 use crate::live;
 use crate::objects;
@@ -222,15 +223,18 @@ fn unobserved_set(scene: &Scene<'_>) -> Option<String> {
 
 /// Whether only a person can bring a server up again: what keeps it from starting has lasted.
 fn why_down(scene: &Scene<'_>, server: &Server) -> Reason {
-    let has_lasted = || {
-        // A process that has just started has not seen for how long, but the status may say it.
-        let told = scene.inventory.recorded.conditions.iter().any(|told| {
-            told.reason == Reason::CannotStart.as_str()
-                && told.message.starts_with(&patience::named(server))
-        });
-        told || patience::stage_seconds(scene, server) >= STUCK_SECONDS
+    // A process that has just started has not seen for how long, but the status may say it.
+    let was_told = scene.inventory.recorded.conditions.iter().any(|told| {
+        told.reason == Reason::CannotStart.as_str()
+            && told.message.starts_with(&patience::named(server))
+    });
+    let allowed_seconds = match server.may_get_a_new_node() {
+        true => NEW_NODE.as_secs(),
+        false => STUCK_SECONDS.unsigned_abs(),
     };
-    // One that runs may read its data for as long as it wants.
+    let has_lasted =
+        was_told || patience::stage_seconds(scene, server).unsigned_abs() >= allowed_seconds;
+    // One that loads its data has the deadline of `MemberDown`, which progress extends.
     let recovers = server.report.as_ref().is_some_and(|said| said.recovery().is_some());
     // Without a leader none serves, and those are to blame that are missing.
     let has_others =
@@ -240,7 +244,8 @@ fn why_down(scene: &Scene<'_>, server: &Server) -> Reason {
         && (server.is_stopped() || has_others());
     let has_been_down_for_long =
         || is_down && patience::not_ready_seconds(scene, server) >= Some(LONG_SECONDS);
-    let is_stuck = server.is_stuck() && has_lasted();
+    // A server in a crash loop runs between two back-offs, and is no better for it.
+    let is_stuck = (server.is_stuck() && has_lasted) || (was_told && patience::is_flapping(server));
     match is_stuck || has_been_down_for_long() || patience::is_late_to_go(scene, server) {
         true => Reason::CannotStart,
         false => Reason::MemberDown,
@@ -257,8 +262,9 @@ pub fn tell_of_those_away(scene: &Scene<'_>, draft: &mut Draft) {
 /// Tells of a server that is not up, if it is not.
 fn tell_if_away(scene: &Scene<'_>, server: &Server, draft: &mut Draft) -> bool {
     // Of these more has been told.
-    if server.other_ensemble.is_none() && server.hold.is_none() {
-        draft.wait_for(why_down(scene, server), sentence(scene, server));
+    let is_told = server.other_ensemble.is_some() || server.hold.is_some();
+    if let Some(sentence) = sentence(scene, server).filter(|_| !is_told) {
+        draft.wait_for_server(server, why_down(scene, server), sentence);
     }
     !server.is_up()
 }

@@ -246,6 +246,14 @@ impl Step {
         }
     }
 
+    /// Whether the leader carries it out, and not the API server.
+    pub fn is_for_leader(&self) -> bool {
+        matches!(
+            self,
+            Self::Reconfigure(_) | Self::ChangeObservers(_) | Self::HandOver(_) | Self::Write(_)
+        )
+    }
+
     /// Whether it changes a volume claim.
     pub fn is_for_volume(&self) -> bool {
         matches!(self, Self::Patch { key, .. } if key.kind == Kind::PersistentVolumeClaim)
@@ -303,13 +311,22 @@ impl fmt::Display for Step {
     }
 }
 
-/// Why something is not done now.
+/// Why something is not done now. Its reason gives it a deadline: see [`Reason::rule`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wait {
     /// One word.
     pub reason: Reason,
     /// A sentence.
     pub sentence: String,
+    /// The server that it is about, if it is about one. Each server has its own deadline.
+    pub server: Option<ServerId>,
+}
+
+impl Wait {
+    /// A wait that is not about a single server.
+    pub fn new(reason: Reason, sentence: impl Into<String>) -> Self {
+        Self { reason, sentence: sentence.into(), server: None }
+    }
 }
 
 /// A plan being written: steps in order, and reasons for not doing more.
@@ -337,11 +354,16 @@ impl Draft {
 
     /// Adds a reason for waiting, if there is one.
     pub fn wait_for(&mut self, reason: Reason, sentence: Option<String>) {
-        self.waits.extend(sentence.map(|sentence| Wait { reason, sentence }));
+        self.waits.extend(sentence.map(|sentence| Wait::new(reason, sentence)));
     }
 
     /// Adds a reason for waiting.
     pub fn wait(&mut self, reason: Reason, sentence: impl Into<String>) {
-        self.waits.push(Wait { reason, sentence: sentence.into() });
+        self.waits.push(Wait::new(reason, sentence));
+    }
+
+    /// Adds a reason for waiting for one server.
+    pub fn wait_for_server(&mut self, server: &Server, reason: Reason, sentence: String) {
+        self.waits.push(Wait { reason, sentence, server: Some(server.member.id) });
     }
 }

@@ -21,8 +21,13 @@ pub enum Resize {
     Unknown,
     /// All have it.
     Done,
-    /// These do not have it yet; the sentence says why, when that is known.
-    UnderWay(String),
+    /// Some do not have it yet.
+    UnderWay {
+        /// Names them, and says why when that is known.
+        sentence: String,
+        /// How many have it.
+        resized: usize,
+    },
 }
 
 /// Plans to grow the volumes that ask for less than the spec.
@@ -37,6 +42,7 @@ pub fn plan(
     };
     let is_valid = desired.problem.is_none();
     let mut pending = Vec::new();
+    let mut resized = 0;
     let mut sizes = BTreeSet::new();
     let claims = ensemble.members.iter().flat_map(|member| desired.storage.claims(&member.pod));
     for (name, Claim { size, .. }) in claims {
@@ -58,16 +64,19 @@ pub fn plan(
             let why = volume.resize_problem.as_ref().map(|why| format!(": {why}"));
             pending.push(format!("{name}{}", why.unwrap_or_default()));
             sizes.insert(size.as_str());
+        } else {
+            resized += 1;
         }
     }
     if pending.is_empty() {
         return Resize::Done;
     }
-    Resize::UnderWay(format!(
+    let sentence = format!(
         "Volumes that do not have {} yet: {}.",
         Vec::from_iter(sizes).join(" or "),
         pending.join(", ")
-    ))
+    );
+    Resize::UnderWay { sentence, resized }
 }
 
 /// Marks the volumes of those that left with what is to become of them, and sees to it once their

@@ -28,7 +28,7 @@ pub(super) fn findings(
     let progressing = progress::progressing(plan, outcome, status);
     let degraded = progress::degraded(found, outcome);
     let membership = spec::membership(found);
-    let stalled = progress::stalled(found, outcome);
+    let stalled = progress::stalled(plan, outcome, &inventory.recorded);
     let storage = spec::storage(inventory, found, outcome);
     let carried_out = [&membership, &storage];
     let ready = ready(found, &quorum, &stalled, [&progressing, &degraded], carried_out, status);
@@ -65,6 +65,10 @@ fn ready(
         let in_the_way = found.wait(&[Reason::CannotStart, Reason::PoolMissing]);
         let in_the_way = in_the_way.or_else(|| found.wait(&[Reason::NameTaken]));
         let wait = in_the_way.filter(|_| wait.reason == Reason::Stopping).unwrap_or(wait);
+        return Finding::because(ConditionType::Ready, Truth::False, wait);
+    }
+    // The column STATUS shows this reason. `NoLeader` would look like an election.
+    if let Some(wait) = found.wait(&[Reason::DataLost]) {
         return Finding::because(ConditionType::Ready, Truth::False, wait);
     }
     if matches!(found.rolling.phase, Phase::Halted(_)) {

@@ -17,3 +17,4 @@ mod properties;
 mod scripts;
 
 mod found;
+mod stalls;

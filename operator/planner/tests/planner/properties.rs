@@ -30,14 +30,14 @@ const QUIET_LOOKS: u32 = 5;
 const PAUSE_SECONDS_MAX: i64 = 30;
 
 /// A world in which things happen.
-struct Story {
-    world: World,
+pub(crate) struct Story {
+    pub(crate) world: World,
     old_look: Option<(Inventory, Memory)>,
     has_lost_table: bool,
 }
 
 impl Story {
-    fn new(voters: i32) -> Self {
+    pub(crate) fn new(voters: i32) -> Self {
         let zones = json!([{ "name": "a" }, { "name": "b" }, { "name": "c" }]);
         let zones = if voters == 1 { json!([]) } else { zones };
         // Some have their logs on volumes of their own.
@@ -47,7 +47,7 @@ impl Story {
         Self { world, old_look: None, has_lost_table: false }
     }
 
-    fn happens(&mut self, happening: &Happening) {
+    pub(crate) fn happens(&mut self, happening: &Happening) {
         let world = &mut self.world;
         match happening {
             Happening::Pass(seconds) => world.pass(*seconds),
@@ -205,7 +205,7 @@ impl Story {
     }
 
     /// The operator looks every five seconds.
-    fn look_for(&mut self, seconds: i64) {
+    pub(crate) fn look_for(&mut self, seconds: i64) {
         let end = self.world.now + seconds;
         while self.world.now < end {
             self.world.reconcile(usize::MAX);
@@ -261,6 +261,7 @@ impl Story {
             let are_pools_well = observed.pools.iter().all(|found| found.waits.is_empty());
             let same = same && observed.steps.is_empty();
             let is_quiet = same && plan.report.waits.is_empty() && are_pools_well;
+            let is_quiet = is_quiet && self.world.stall().is_none();
             quiet = if is_quiet { quiet + 1 } else { 0 };
             // Nothing is lost by looking seldom while nothing changes.
             pause = if same { PAUSE_SECONDS_MAX.min(pause * 2) } else { 5 };
@@ -385,7 +386,7 @@ pub(crate) fn try_bad_image(voters: i32, image: u8, mishaps: &[Happening]) {
     assert!(story.has_quorum(), "the quorum does not come back");
 }
 
-fn voters() -> impl Strategy<Value = i32> {
+pub(crate) fn voters() -> impl Strategy<Value = i32> {
     prop_oneof![1 => Just(1), 4 => Just(3), 2 => Just(5)]
 }
 

@@ -2,6 +2,7 @@
 //!
 //! - `cluster [voters=N] [zones="a,b,c"] [policy=BestEffort]`: a new resource.
 //! - `run SECONDS`: the operator looks every 5 seconds; prints each step and each new reason.
+//! - `watch SECONDS`: the same, but prints only the changes of the condition `Stalled`.
 //! - `pass SECONDS`: time passes without the operator.
 //! - `reconcile [limit=N]`: one pass, of whose steps only N are carried out.
 //! - `set [image=TAG] [nonce=TEXT] [paused=true] [voters=N] [size=SIZE] [whenScaled=POLICY]
@@ -35,6 +36,10 @@
 //! - `change KIND NAME FIELD VALUE`: somebody changes an object of ours, such as `/spec/replicas`.
 //! - `edit-and-back KIND NAME`: somebody sets a field of its pods, and sets it back to its default.
 //! - `blind on|off`: the operator cannot reach the servers.
+//! - `close-client-port on|off`: it cannot reach port 2181, but still reads their metrics.
+//! - `conflict [TEXT]`: steps whose description contains the text fail from now on.
+//! - `stop-cause POD REASON MESSAGE`: what Kubernetes says while the pod's process does not run.
+//! - `loaded PERCENT`: how far servers have come that still read their data.
 //! - `hide [record] [objects] [revisions] [pods] [volumes]`: only these reads fail from now on.
 //! - `restart-operator`: it forgets all it remembers.
 //! - `upgrade-operator VERSION`: another operator goes on.
@@ -100,6 +105,7 @@ impl Runner for Script {
         let mut output = String::new();
         match command.name.as_str() {
             "run" => run(world, pos(&mut args)?.parse()?, &mut output)?,
+            "watch" => watch(world, pos(&mut args)?.parse()?, &mut output)?,
             "pass" => world.pass(pos(&mut args)?.parse()?),
             "reconcile" => {
                 let limit = args.take_key("limit").map(str::parse).transpose()?;
@@ -248,6 +254,13 @@ fn trouble(
             world.hidden = hidden.collect::<Result<_, _>>()?;
         }
         "blind" => world.blind = pos(args)? == "on",
+        "close-client-port" => world.is_client_port_closed = pos(args)? == "on",
+        "conflict" => world.conflicting = args.next_pos().map(str::to_owned),
+        "stop-cause" => {
+            let (pod, reason, message) = (pos(args)?, pos(args)?, pos(args)?);
+            world.stop_causes.insert(pod.to_owned(), (reason.to_owned(), message.to_owned()));
+        }
+        "loaded" => world.loaded = Some(pos(args)?.parse::<f64>()? / 100.0),
         "restart-operator" => world.memory = Memory::default(),
         "mortal-operator" => world.is_mortal = true,
         "upgrade-operator" => {
@@ -432,6 +445,25 @@ fn run(world: &mut World, seconds: i64, output: &mut String) -> Result<(), Box<d
                 }
                 told.insert(line);
             }
+        }
+        world.pass(5);
+    }
+    Ok(())
+}
+
+/// The operator looks every five seconds; prints each change of `Stalled` or of its reason.
+fn watch(world: &mut World, seconds: i64, output: &mut String) -> Result<(), Box<dyn Error>> {
+    let reason = |world: &World| world.stall().map(|it| it.reason.clone());
+    let end = world.now + seconds;
+    while world.now < end {
+        let before = reason(world);
+        world.reconcile(usize::MAX);
+        match world.stall() {
+            _ if reason(world) == before => {}
+            Some(it) => {
+                writeln!(output, "{:>4}s stalled {}: {}", world.now, it.reason, it.message)?
+            }
+            None => writeln!(output, "{:>4}s not stalled", world.now)?,
         }
         world.pass(5);
     }

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use planner::crd::{ZabCluster, ZabClusterStatus, ZabObserverPool};
 use planner::desired::{Desired, Settings};
 use planner::events::{Worry, notices};
@@ -26,6 +27,7 @@ use planner::outcome::Outcome;
 use planner::plan::step::Step;
 use planner::plan::{Clock, Plan, plan};
 use planner::revision::Revision;
+use planner::stalls::memory_after;
 use planner::status::status;
 use serde_json::{Value, json};
 
@@ -123,6 +125,14 @@ pub(crate) struct World {
     pub(crate) has_default_class: bool,
     /// This image is in no registry any more.
     pub(crate) lost_image: Option<String>,
+    /// The operator cannot reach the client port of the servers.
+    pub(crate) is_client_port_closed: bool,
+    /// Steps whose description contains this text fail with a conflict.
+    pub(crate) conflicting: Option<String>,
+    /// The reason and the message that the kubelet gives for a pod whose process does not run.
+    pub(crate) stop_causes: BTreeMap<String, (String, String)>,
+    /// How far servers that load their data have come, from 0 to 1.
+    pub(crate) loaded: Option<f64>,
     pub(crate) read: Read,
 }
 
@@ -162,6 +172,10 @@ impl World {
             has_all_classes: false,
             has_default_class: true,
             lost_image: None,
+            is_client_port_closed: false,
+            conflicting: None,
+            stop_causes: BTreeMap::new(),
+            loaded: None,
             read: Read::default(),
         }
     }
@@ -268,7 +282,7 @@ impl World {
             self.proven = good.or(self.proven.take());
             self.writes += u32::from(after != *before);
             self.cluster.status = Some(after);
-            self.memory = plan.memory.clone();
+            self.memory = memory_after(&plan, &outcome, before);
         }
         (plan, outcome)
     }
@@ -339,6 +353,16 @@ impl World {
     fn can_pull(&self, image: &str) -> bool {
         let is_lost = self.lost_image.as_ref().is_some_and(|tag| image.ends_with(tag.as_str()));
         can_be_pulled(image) && !is_lost
+    }
+
+    /// The condition of this type, once the status has it.
+    pub(crate) fn condition(&self, type_: &str) -> Option<&Condition> {
+        self.cluster.status.as_ref()?.conditions.iter().find(|it| it.type_ == type_)
+    }
+
+    /// The condition `Stalled`, if it is true.
+    pub(crate) fn stall(&self) -> Option<&Condition> {
+        self.condition("Stalled").filter(|it| it.status == "True")
     }
 
     pub(crate) fn status(&self) -> ZabClusterStatus {

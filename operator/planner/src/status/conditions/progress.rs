@@ -2,12 +2,13 @@
 
 use super::finding::{Finding, all, not_known};
 use crate::crd::ZabClusterStatus;
-use crate::outcome::{FailureKind, Outcome};
+use crate::outcome::Outcome;
 use crate::plan::membership::Membership;
 use crate::plan::phase::Phase;
 use crate::plan::wording::counted;
 use crate::plan::{Plan, Report};
 use crate::server::Server;
+use crate::stalls;
 use crate::words::{ConditionType, Reason, Truth};
 
 pub(super) fn progressing(plan: &Plan, outcome: &Outcome, status: &ZabClusterStatus) -> Finding {
@@ -141,19 +142,11 @@ fn down<'a>(servers: impl Iterator<Item = &'a Server>) -> Option<String> {
     (!down.is_empty()).then(|| format!("Servers that are not up: {}.", down.join("; ")))
 }
 
-/// What only a person can move on.
-pub(super) fn stalled(found: &Report, outcome: &Outcome) -> Finding {
-    let finding =
-        |status, reason, sentence| Finding::new(ConditionType::Stalled, status, reason, sentence);
-    if let Phase::Halted(halt) = &found.rolling.phase {
-        return finding(Truth::True, halt.reason(), halt.sentence());
+/// Whether a wait or an error has made no progress past its deadline: see [`stalls`].
+pub(super) fn stalled(plan: &Plan, outcome: &Outcome, recorded: &ZabClusterStatus) -> Finding {
+    let type_ = ConditionType::Stalled;
+    match stalls::memory_after(plan, outcome, recorded).timers.overdue() {
+        Some(cause) => Finding::new(type_, Truth::True, cause.reason, &cause.message),
+        None => Finding::new(type_, Truth::False, Reason::NotStalled, "Nothing needs a person."),
     }
-    if let Some(wait) = found.waits.iter().find(|wait| wait.reason.needs_a_person()) {
-        return finding(Truth::True, wait.reason, wait.sentence.clone());
-    }
-    if let Some(failure) = outcome.failed.iter().find(|f| f.kind == FailureKind::Refused) {
-        let sentence = format!("Could not {}: {}", failure.step, failure.message);
-        return finding(Truth::True, Reason::StepFailed, sentence);
-    }
-    finding(Truth::False, Reason::NotStalled, "Nothing needs a person.".to_owned())
 }

@@ -52,7 +52,7 @@ pub(super) fn storage(inventory: &Inventory, found: &Report, outcome: &Outcome) 
             Reason::AsSpecified,
             "No volume is smaller than the spec asks.".to_owned(),
         ),
-        (Resize::UnderWay(sentence), _) => {
+        (Resize::UnderWay { sentence, .. }, _) => {
             match outcome.failed.iter().find(|failure| failure.step.is_for_volume()) {
                 Some(failure) => finding(
                     Truth::False,

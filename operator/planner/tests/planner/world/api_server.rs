@@ -43,6 +43,9 @@ impl World {
 
     /// One step, as the API server treats it.
     pub(super) fn execute(&mut self, step: &Step) -> Result<(), String> {
+        if self.conflicting.as_ref().is_some_and(|text| step.to_string().contains(text)) {
+            return Err("conflict with another field manager".to_owned());
+        }
         match step {
             Step::Create(object) => {
                 if self.objects.contains_key(&object.key) {
@@ -195,7 +198,7 @@ impl World {
     /// Whether the operator can talk to that leader.
     fn reach(&self, leader: &Leader) -> Result<(), String> {
         let leads = self.servers.leader.as_ref() == Some(&leader.pod);
-        if self.blind || !leads {
+        if self.blind || self.is_client_port_closed || !leads {
             return Err("no connection".to_owned());
         }
         Ok(())

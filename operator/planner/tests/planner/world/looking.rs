@@ -120,6 +120,10 @@ impl World {
 
     pub(super) fn report(&self, pod: &str) -> Result<ServerReport, String> {
         let report = self.servers.report(pod, self.now).filter(|_| !self.blind);
+        let report = report.map(|said| match self.loaded.filter(|_| said.recovery().is_some()) {
+            Some(recovery_progress) => ServerReport { recovery_progress, ..said },
+            None => said,
+        });
         report.ok_or_else(|| "no connection".to_owned())
     }
 
@@ -149,6 +153,8 @@ impl World {
             }),
             process: if self.servers.has_process(name) {
                 Process::Running
+            } else if let Some((reason, message)) = self.stop_causes.get(name).cloned() {
+                Process::Stopped { reason, message }
             } else {
                 let reason = match self.has_volumes(pod) {
                     false => "Unschedulable",
@@ -156,7 +162,9 @@ impl World {
                     true if !self.is_whole(name, pod) => "CrashLoopBackOff",
                     true => "Waiting",
                 };
-                Process::Stopped { reason: reason.to_owned(), message: String::new() }
+                let message =
+                    if self.has_volumes(pod) { "" } else { "unbound PersistentVolumeClaims" };
+                Process::Stopped { reason: reason.to_owned(), message: message.to_owned() }
             },
         };
         (name.to_owned(), found)

@@ -1,0 +1,149 @@
+//! The deadline and the next action of everything that the operator can wait for.
+//!
+//! Every wait has a [`Reason`], and [`Reason::rule`] matches all of them without a wildcard. So a
+//! new reason does not compile until it has a deadline and a next action.
+
+use std::time::Duration;
+
+use crate::words::Reason;
+
+/// When a wait sets `Stalled`, and what a person should do then. A next action is an instruction in
+/// lower case, without a full stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rule {
+    /// Only a person can end the wait, and its own sentence says how. It stalls at once.
+    NeedsPerson,
+    /// The wait stalls after this time without progress, with this next action.
+    After(Duration, &'static str),
+    /// The same, plus the time that the spec gives one server to restart.
+    AfterRestart(Duration, &'static str),
+    /// The spec asks for the wait, so it never stalls.
+    Requested,
+}
+
+/// A failed request is retried at least twice in this time.
+pub const RETRIES: Duration = Duration::from_mins(1);
+/// An election takes seconds, and Kubernetes marks a dead node within this time.
+pub const SHORT: Duration = Duration::from_mins(5);
+/// A node autoscaler adds a node within this time.
+pub const NEW_NODE: Duration = Duration::from_mins(10);
+/// This covers a new node, the image pull and the attachment of the volume.
+pub const START: Duration = Duration::from_mins(15);
+
+/// What to do about a step that keeps failing, unless the step suggests more.
+pub const CHECK_STEP: &str = "fix the error in this message; check the operator's RBAC rules, \
+                              admission webhooks, quotas, and other controllers that write the object";
+/// What to do about a step that succeeds and has to be repeated.
+pub const CHECK_WRITERS: &str = "find the controller or the webhook that keeps changing the object";
+/// What to do about a request or a stored object that cannot be read.
+pub const CHECK_API_SERVER: &str = "fix the error in this message; if a request failed, check the API \
+                                server and the operator's RBAC rules";
+const CHECK_POD: &str =
+    "check the events of the pod, its log (kubectl logs --previous) and its node";
+const CHECK_SERVERS: &str = "check status.plan, status.members and the logs of the servers";
+
+impl Reason {
+    /// The rule for a wait with this reason.
+    pub fn rule(self) -> Rule {
+        use Rule::{After, AfterRestart, NeedsPerson, Requested};
+        match self {
+            // A preferred leader zone is retried on a schedule, and clients are served meanwhile.
+            Self::Fenced
+            | Self::LeaderElsewhere
+            | Self::Paused
+            | Self::RolloutPaused
+            | Self::Stopped => Requested,
+
+            Self::CommittedWentBack
+            | Self::DataLost
+            | Self::ElectionStorm
+            | Self::FenceInTheWay
+            | Self::ForeignVoters
+            | Self::MisplacedVolume
+            | Self::NameTaken
+            | Self::NoEnsemble
+            | Self::OtherEnsembleVolumes
+            | Self::PoolMissing
+            | Self::RecordDamaged
+            | Self::RolloutHalted
+            | Self::StorageElsewhere
+            | Self::UnmarkedVolumes
+            | Self::Unreachable
+            | Self::Unreadable => NeedsPerson,
+            // A wait gets this reason only after its own deadline: see `restarting::why_down`.
+            Self::CannotStart => After(Duration::ZERO, CHECK_POD),
+            Self::InvalidSpec | Self::SizeUnknown => After(Duration::ZERO, "correct the spec"),
+            Self::RecoveryRefused => {
+                After(Duration::ZERO, "bring the servers back, or change spec.recovery")
+            }
+
+            Self::ObjectsUnknown
+            | Self::PodsUnknown
+            | Self::ReconcileFailed
+            | Self::RecordUnknown
+            | Self::VolumesUnknown => After(RETRIES, CHECK_API_SERVER),
+            Self::StepFailed => After(RETRIES, CHECK_STEP),
+            Self::Applying => After(SHORT, CHECK_WRITERS),
+            Self::TemplatePending => After(SHORT, "check that kube-controller-manager runs"),
+            Self::NoLeader | Self::NoQuorum => After(
+                SHORT,
+                "bring a majority of the servers back, and check that they reach each other on \
+                 ports 2888 and 3888; if a majority is lost for good, use spec.recovery",
+            ),
+            // Longer than `Unreachable` takes, which names the more exact cause.
+            Self::QuorumUnknown | Self::TooFewSeen => After(
+                NEW_NODE,
+                "check the nodes of the servers, and that the operator reaches port 7000",
+            ),
+            Self::ResizeRefused | Self::Resizing => After(
+                START,
+                "check the events of the volume claims; if one reports FileSystemResizePending, \
+                 restart the servers with a new spec.rollout.restartNonce",
+            ),
+            Self::Founding | Self::Starting => After(START, CHECK_SERVERS),
+            Self::Stopping => AfterRestart(SHORT, "check why the pods do not terminate"),
+            Self::Confirming => AfterRestart(
+                SHORT,
+                "check the logs of the servers for repeated elections and lost connections",
+            ),
+            Self::MemberDown | Self::MembersDown | Self::Settling => AfterRestart(START, CHECK_POD),
+            Self::Fencing
+            | Self::MajorityAtRisk
+            | Self::MembersChange
+            | Self::NoServerReady
+            | Self::NotFounded
+            | Self::RollingRestart
+            | Self::RolloutInProgress => AfterRestart(START, CHECK_SERVERS),
+
+            // These describe states, and nothing waits with them. A wait that did would stall too.
+            Self::AllUp
+            | Self::AnyZoneMayFail
+            | Self::AsSpecified
+            | Self::Complete
+            | Self::NoZones
+            | Self::NotStalled
+            | Self::OtherDefault
+            | Self::QuorumServes
+            | Self::Ready
+            | Self::SeparateNodes
+            | Self::Serving
+            | Self::SharedNode
+            | Self::UpToDate
+            | Self::ZoneTooBig => After(SHORT, CHECK_SERVERS),
+        }
+    }
+
+    /// Whether a wait with this reason stalls at once.
+    pub fn needs_a_person(self) -> bool {
+        matches!(self.rule(), Rule::NeedsPerson | Rule::After(Duration::ZERO, _))
+    }
+}
+
+/// The message of `Stalled`: the cause, the deadline that has passed, and the next action.
+pub fn message(cause: &str, deadline: Duration, next_action: &str) -> String {
+    let cause = cause.trim_end_matches('.');
+    match deadline.as_secs() / 60 {
+        0 => format!("{cause}. Next: {next_action}."),
+        minutes => format!("{cause}. No progress for {minutes} min. Next: {next_action}."),
+    }
+}

@@ -1,0 +1,105 @@
+//! Properties of the condition `Stalled`: it misses no standstill, and raises no false alarm.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use planner::crd::spec::Mode;
+use planner::deadlines::Rule;
+use planner::words::Reason;
+use proptest::prelude::*;
+
+use crate::happenings::{Happening, happening};
+use crate::properties::{Story, voters};
+use crate::world::World;
+
+/// Longer than the longest deadline with the default spec.
+const DEADLINE_SECONDS_MAX: i64 = 28 * 60;
+/// `Stalled` must keep its value for this long once nothing changes any more.
+const STEADY_SECONDS: i64 = 5 * 60;
+/// The reasons of `Ready` with which the spec itself asks for a standstill.
+const REQUESTED: [&str; 4] = ["Paused", "Stopped", "Fenced", "RolloutPaused"];
+
+/// The progress that a user could see, without the planner's own measure of it.
+fn visible_state(world: &World) -> impl PartialEq + use<> {
+    let pods = world.pods.values().map(|pod| (pod.uid.clone(), pod.ready));
+    (pods.collect::<Vec<_>>(), world.servers.voting.clone())
+}
+
+fn has_next_action(stall: &Condition) -> bool {
+    let reason = Reason::ALL.iter().find(|reason| reason.as_str() == stall.reason).unwrap();
+    reason.rule() == Rule::NeedsPerson || stall.message.contains(" Next: ")
+}
+
+/// Steps that a lasting fault may block. The empty text blocks all of them.
+fn conflict() -> impl Strategy<Value = Option<&'static str>> {
+    prop::option::of(prop::sample::select(vec!["", "apply", "restart", "ConfigMap", "Claim"]))
+}
+
+/// Edits that the operator can carry out without help.
+fn harmless_edit() -> impl Strategy<Value = Happening> {
+    prop_oneof![
+        (0..3_u8).prop_map(Happening::Nonce),
+        prop::sample::select(vec![3, 5, 7]).prop_map(Happening::Voters),
+        (10..30_u16).prop_map(Happening::Grow),
+        any::<bool>().prop_map(Happening::Paused),
+        prop::sample::select(vec![Mode::Running, Mode::Paused, Mode::Stopped])
+            .prop_map(Happening::Maintain),
+        Just(Happening::RestartOperator),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 16, ..ProptestConfig::default() })]
+
+    /// Nobody repairs anything after the history. The ensemble must end up ready, as the spec asks,
+    /// or steadily stalled with a next action.
+    #[test]
+    fn an_ensemble_that_makes_no_progress_is_stalled_with_a_next_action(
+        voters in voters(),
+        happenings in prop::collection::vec(happening(), 1..60),
+        conflict in conflict(),
+        is_client_port_closed in any::<bool>(),
+    ) {
+        let mut story = Story::new(voters);
+        for happening in &happenings {
+            story.happens(happening);
+        }
+        let world = &mut story.world;
+        world.conflicting = conflict.map(str::to_owned);
+        world.is_client_port_closed = is_client_port_closed;
+        let (mut state, mut changed) = (visible_state(world), world.now);
+        let end = world.now + 10 * DEADLINE_SECONDS_MAX;
+        while world.now < changed + DEADLINE_SECONDS_MAX + STEADY_SECONDS {
+            prop_assert!(world.now < end, "the pods never settle: {:?}", world.status());
+            let (_, outcome) = world.reconcile(usize::MAX);
+            if world.now >= changed + DEADLINE_SECONDS_MAX {
+                let ready = world.condition("Ready").unwrap();
+                let is_fine = ready.status == "True" || REQUESTED.contains(&ready.reason.as_str());
+                match world.stall() {
+                    Some(stall) => prop_assert!(has_next_action(stall), "{stall:?}"),
+                    None => prop_assert!(is_fine, "{:?}", world.status()),
+                }
+            }
+            world.pass(if outcome.done.is_empty() { 30 } else { 5 });
+            if visible_state(world) != state {
+                (state, changed) = (visible_state(world), world.now);
+            }
+        }
+    }
+
+    #[test]
+    fn an_ensemble_without_faults_is_never_stalled(
+        min_ready_seconds in prop::sample::select(vec![10, 1800]),
+        edits in prop::collection::vec((harmless_edit(), 0..60_i64), 1..6),
+    ) {
+        let mut story = Story::new(3);
+        story.world.edit(|spec| spec.rollout.min_ready_seconds = min_ready_seconds);
+        story.look_for(60);
+        for (edit, looks) in &edits {
+            story.happens(edit);
+            for _ in 0..*looks {
+                let (_, outcome) = story.world.reconcile(usize::MAX);
+                prop_assert_eq!(story.world.stall(), None);
+                story.world.pass(if outcome.done.is_empty() { 30 } else { 5 });
+            }
+        }
+    }
+}
