@@ -25,6 +25,7 @@ use planner::server_page::ServerReport;
 use serde_json::Value;
 
 use crate::api_server::in_time;
+use crate::password;
 use crate::scrape::scrape;
 
 /// Reads everything that concerns `desired`.
@@ -234,8 +235,7 @@ async fn read_objects(
         if let Some((key, object)) = read? {
             let mut object = serde_json::to_value(object).map_err(|error| error.to_string())?;
             if key.kind == Kind::Secret {
-                // That it is there is all that a plan needs to know.
-                object["data"].take();
+                password::digests(&object).replace_data(&mut object);
             }
             objects.insert(key, Arc::new(object));
         }

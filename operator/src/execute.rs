@@ -136,7 +136,10 @@ impl Writer<'_> {
                 let fresh =
                     password::fresh().map_err(|error| kube::Error::Service(error.into()))?;
                 object.value["stringData"] = fresh;
-                self.create(&object).await
+                match object.names_live() {
+                    true => self.apply(&object).await,
+                    false => self.create(&object).await,
+                }
             }
             Step::Create(object) => self.create(object).await,
             Step::Apply(object) => self.apply(object).await,

@@ -3,8 +3,12 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use planner::inventory::Inventory;
+
+/// How often the Secret of an ensemble at rest is read, because no watch reports its changes.
+const SECRET_CHECK: Duration = Duration::from_mins(5);
 
 /// Namespace and name of a resource.
 pub type Key = (String, String);
@@ -19,6 +23,8 @@ struct Entry {
     changes: u64,
     /// The version of the resource, and what was read with it.
     read: Option<(String, Inventory)>,
+    /// When the Secret was last checked, by the uptime of this process.
+    secret_checked: Option<Duration>,
 }
 
 /// How many changes had been told when a look began.
@@ -67,6 +73,17 @@ impl Kept {
         let entries = self.0.lock().expect("no holder panics");
         let (read, inventory) = entries.get(key)?.read.as_ref()?;
         (read == version).then(|| inventory.clone())
+    }
+
+    /// Whether it is time to read the Secret again. The next check is counted from now.
+    pub fn is_secret_check_due(&self, key: &Key, uptime: Duration) -> bool {
+        let mut entries = self.0.lock().expect("no holder panics");
+        let checked = entries.entry(key.clone()).or_default().secret_checked.get_or_insert(uptime);
+        let is_due = uptime.saturating_sub(*checked) >= SECRET_CHECK;
+        if is_due {
+            *checked = uptime;
+        }
+        is_due
     }
 
     /// Forgets a resource that is gone.

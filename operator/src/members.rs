@@ -142,12 +142,8 @@ async fn connect(address: SocketAddr) -> Result<Client, Refusal> {
 fn refusal(error: Error) -> Refusal {
     match error {
         Error::Zookeeper(ErrorCode::NoAuth | ErrorCode::AuthFailed) => (
-            "the servers do not take the password in the Secret, which they read when they start: \
-             restart them by another spec.rollout.restartNonce. If spec.config sets \
-             DigestAuthenticationProvider.superDigest, put that user's username and password into \
-             the Secret instead"
-                .to_owned(),
-            FailureKind::Refused,
+            "the leader rejects the credentials in the Secret".to_owned(),
+            FailureKind::WrongPassword,
         ),
         Error::Zookeeper(ErrorCode::ReconfigDisabled | ErrorCode::BadArguments) => {
             (error.to_string(), FailureKind::Refused)

@@ -6,7 +6,8 @@ use std::io::{self, Read as _};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use planner::names::{DIGEST_KEY, PASSWORD_KEY};
+use planner::names::{DIGEST_KEY, PASSWORD_KEY, USERNAME_KEY};
+use planner::objects::secret::Digests;
 use serde_json::{Value, json};
 use sha1::{Digest as _, Sha1};
 
@@ -30,8 +31,23 @@ pub fn fresh() -> io::Result<Value> {
 
 /// What servers know the password by: `DigestAuthenticationProvider.superDigest`.
 pub fn digest(password: &str) -> String {
-    let hash = Sha1::digest(format!("super:{password}").as_bytes());
-    format!("super:{}", STANDARD.encode(hash))
+    digest_of("super", password)
+}
+
+fn digest_of(user: &str, password: &str) -> String {
+    let hash = Sha1::digest(format!("{user}:{password}").as_bytes());
+    format!("{user}:{}", STANDARD.encode(hash))
+}
+
+/// The digests of a Secret as the API server returns it.
+pub fn digests(secret: &Value) -> Digests {
+    let text = |key: &str| {
+        let bytes = STANDARD.decode(secret["data"][key].as_str()?).ok()?;
+        String::from_utf8(bytes).ok().filter(|text| !text.is_empty())
+    };
+    let user = text(USERNAME_KEY).unwrap_or_else(|| "super".to_owned());
+    let expected = text(PASSWORD_KEY).map(|password| digest_of(&user, &password));
+    Digests { expected, stored: text(DIGEST_KEY) }
 }
 
 #[cfg(test)]
@@ -41,6 +57,21 @@ mod tests {
     #[test]
     fn servers_know_a_password_by_what_apache_zookeeper_makes_of_it() {
         assert_eq!(digest("secret"), "super:lK75jTNcA+U9vtVEw5vB51mj/w4=");
+    }
+
+    #[test]
+    fn a_password_that_is_missing_empty_or_not_text_has_no_digest() {
+        let expected = |data: Value| digests(&json!({ "data": data })).expected;
+        assert_eq!(expected(json!({ "password": "c2VjcmV0" })), Some(digest("secret")));
+        for data in [Value::Null, json!({ "password": "" }), json!({ "password": "/w==" })] {
+            assert_eq!(expected(data), None);
+        }
+    }
+
+    #[test]
+    fn the_digest_is_that_of_the_user_in_the_secret() {
+        let secret = json!({ "data": { "username": "YWRtaW4=", "password": "c2VjcmV0" } });
+        assert_eq!(digests(&secret).expected.unwrap(), "admin:fvr2cB/fjGeAiX8g1aGhUm3ZICk=");
     }
 
     #[test]

@@ -30,20 +30,26 @@ pub fn are_at_rest(plan: &Plan, inventory: &Inventory, cluster: &str) -> bool {
 }
 
 /// Carries out `plan` and says what came of it.
-pub async fn look_after(writer: &Writer<'_>, teller: &Teller, plan: &Plan, inventory: &Inventory) {
+pub async fn look_after(
+    writer: &Writer<'_>,
+    teller: &Teller,
+    plan: &Plan,
+    inventory: &Inventory,
+) -> Outcome {
     let outcome = execute(writer, plan.steps.clone()).await;
     for failure in outcome.failed.iter().filter(|failure| failure.kind.is_error()) {
         warn!(%failure, "a pool of observers is not as it should be");
     }
     for (pool, found) in inventory.pools.asked.iter().flatten().zip(&plan.pools) {
         if !writer.guard.is_held() {
-            return;
+            break;
         }
         let after = status(found, writer.name, &outcome, Timestamp::now());
         let done = outcome.done.iter().filter(|step| found.is_about(step));
         let told = notices(&own(pool), &after, done);
         publish(writer.client, teller, pool, &after, &told).await;
     }
+    outcome
 }
 
 /// Says of pools that their ensemble is not there, if it is not.

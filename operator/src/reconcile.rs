@@ -15,9 +15,9 @@ use planner::charge::{Charge, Contention, charge};
 use planner::crd::{ZabCluster, ZabClusterStatus};
 use planner::desired::{Desired, Settings};
 use planner::events::{Notice, notices, other_operator};
-use planner::inventory::Inventory;
+use planner::inventory::{Inventory, Kind, ObjectKey};
 use planner::memory::Memory;
-use planner::names::FIELD_MANAGER;
+use planner::names::{FIELD_MANAGER, super_secret};
 use planner::observers;
 use planner::outcome::Outcome;
 use planner::plan::step::Step;
@@ -29,7 +29,7 @@ use serde_json::{Value, json};
 use tracing::{info, warn};
 
 use crate::api_server::{RequestError, WRITE_MAX, in_time, within};
-use crate::collect::{ask, collect};
+use crate::collect::{api, ask, collect};
 use crate::error::Error;
 use crate::execute::{Writer, execute};
 use crate::kept::{Kept, Key};
@@ -149,6 +149,12 @@ impl Look {
 async fn stay_at_rest(ctx: &Context, cluster: &ZabCluster, key: &Key) -> Option<Action> {
     let at = Instant::now();
     let mut inventory = ctx.kept.get(key, &cluster.resource_version()?)?;
+    if ctx.kept.is_secret_check_due(key, ctx.start.elapsed())
+        && !is_secret_unchanged(ctx, key, &inventory).await
+    {
+        ctx.kept.changed(key);
+        return None;
+    }
     let observers = inventory.pools.seen.pods.as_ref().ok()?;
     let asked = futures::join!(ask(inventory.seen.pods.as_ref().ok()?), ask(observers));
     (inventory.seen.reports, inventory.pools.seen.reports) = asked;
@@ -166,6 +172,19 @@ async fn stay_at_rest(ctx: &Context, cluster: &ZabCluster, key: &Key) -> Option<
     let memory = memory_after(&plan, &Outcome::default(), &look.inventory.recorded);
     ctx.memories.lock().expect("no holder panics").insert(key.clone(), memory);
     Some(Action::requeue(plan.wake))
+}
+
+/// Whether the Secret is still as `inventory` has it. The operator may not watch Secrets.
+async fn is_secret_unchanged(
+    ctx: &Context,
+    (namespace, name): &Key,
+    inventory: &Inventory,
+) -> bool {
+    let key = ObjectKey { kind: Kind::Secret, name: super_secret(name) };
+    let kept = inventory.seen.objects.iter().find_map(|objects| objects.get(&key));
+    let kept = kept.and_then(|kept| kept["metadata"]["resourceVersion"].as_str());
+    let live = in_time(api(&ctx.client, namespace, key.kind).get_opt(&key.name)).await;
+    live.is_ok_and(|live| live.and_then(|live| live.resource_version()).as_deref() == kept)
 }
 
 /// A pass over `seen`, a resource as the watch has it.
@@ -211,14 +230,15 @@ pub async fn reconcile(ctx: &Context, seen: &ZabCluster) -> Result<Action, Error
     let before = &inventory.recorded;
     publish(ctx, &api, &cluster, before, &status, &outcome).await?;
     ctx.failing_since.lock().expect("no holder panics").remove(&key);
-    let memory = memory_after(&plan, &outcome, before);
+    let mut memory = memory_after(&plan, &outcome, before);
     let mut wake = plan.wake;
     let mut is_at_rest = plan.steps.is_empty() && status == *before;
     // Volumes may be refused to grow for ever.
     if plan.steps.iter().all(Step::is_for_volume) {
         let pools = observers::plan(&plan.report, &inventory);
         if !pools::are_at_rest(&pools, &inventory, name) {
-            pools::look_after(&writer, &ctx.teller, &pools, &inventory).await;
+            let outcome = pools::look_after(&writer, &ctx.teller, &pools, &inventory).await;
+            outcome.note_leader_refusal(&mut memory);
             (wake, is_at_rest) = (wake.min(POOLS_AGAIN), false);
         }
     }

@@ -14,6 +14,7 @@ mod founding;
 mod leading;
 mod maintenance;
 mod observers;
+mod password;
 mod recovery;
 mod restored;
 mod scaling;

@@ -39,6 +39,20 @@ pub struct Memory {
     pub(crate) troubles: Troubles,
     /// How long each wait and error has made no progress.
     pub(crate) timers: Timers,
+    /// How the leader failed the latest request, if it did.
+    pub(crate) leader_refusal: LeaderRefusal,
+}
+
+/// How the leader failed a request of the operator.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LeaderRefusal {
+    /// It did not.
+    #[default]
+    None,
+    /// It rejected the password of `super`.
+    Password,
+    /// It refused for another reason, or did not answer.
+    Other,
 }
 
 /// A server as it was seen last.

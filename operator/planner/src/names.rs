@@ -39,6 +39,8 @@ pub const VOTERS_ANNOTATION: &str = "zab.dev/voters";
 
 /// Annotation of a volume claim: `<UID of the resource>/<revision that was good last>`.
 pub const LAST_GOOD_ANNOTATION: &str = "zab.dev/last-good";
+/// Annotation of the Secret: the pods that started before its password changed, as JSON.
+pub const PASSWORD_CHANGE_ANNOTATION: &str = "zab.dev/password-change";
 
 /// Name of the volume in pods, and of the claim template.
 pub const DATA_VOLUME: &str = "data";

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::inventory::Kind;
+use crate::memory::{LeaderRefusal, Memory};
 use crate::plan::step::Step;
 
 /// What became of the steps of a plan.
@@ -14,6 +16,26 @@ pub struct Outcome {
 }
 
 impl Outcome {
+    /// Remembers how the leader answered, so that the next plan can cure a refusal.
+    pub fn note_leader_refusal(&self, memory: &mut Memory) {
+        let changes_secret = |step: &Step| match step {
+            Step::MakePassword(_) => true,
+            Step::Patch { key, .. } => key.kind == Kind::Secret,
+            _ => false,
+        };
+        let failed = self.failed.iter().find(|failure| failure.step.is_for_leader());
+        memory.leader_refusal = match failed.map(|failure| failure.kind) {
+            // The cure has begun.
+            _ if self.done.iter().any(changes_secret) => LeaderRefusal::None,
+            Some(FailureKind::WrongPassword) => LeaderRefusal::Password,
+            Some(_) => LeaderRefusal::Other,
+            None if self.done.iter().any(Step::is_for_leader) => LeaderRefusal::None,
+            // A rejection counts for one pass: the leader may have been restarted since.
+            None if memory.leader_refusal == LeaderRefusal::Password => LeaderRefusal::Other,
+            None => memory.leader_refusal,
+        };
+    }
+
     /// Whether `step` may still be done after what failed. One object that cannot be mended does
     /// not keep the others from it; but nothing is built on what could not be made, and no server
     /// goes while something is amiss that it needs to come back.
@@ -48,7 +70,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let word = match self.kind {
             FailureKind::NotNow => "not now",
-            FailureKind::Refused | FailureKind::Unanswered => "failed",
+            FailureKind::Refused | FailureKind::Unanswered | FailureKind::WrongPassword => "failed",
         };
         write!(f, "{word}: {}: {}", self.step, self.message)
     }
@@ -63,6 +85,8 @@ pub enum FailureKind {
     Refused,
     /// It did not get through, or the API server is in trouble.
     Unanswered,
+    /// The leader rejected the password of `super`.
+    WrongPassword,
 }
 
 impl FailureKind {
@@ -70,7 +94,7 @@ impl FailureKind {
     pub fn is_error(self) -> bool {
         match self {
             Self::NotNow => false,
-            Self::Refused | Self::Unanswered => true,
+            Self::Refused | Self::Unanswered | Self::WrongPassword => true,
         }
     }
 }

@@ -31,6 +31,7 @@ pub mod recovery;
 
 pub mod rolling;
 
+pub mod password;
 pub mod volumes;
 
 pub mod scaling;
@@ -52,7 +53,7 @@ use crate::crd::spec::Mode;
 use crate::desired::{Desired, Problem};
 use crate::ensemble::Ensemble;
 use crate::inventory::Inventory;
-use crate::memory::{Age, Memory};
+use crate::memory::{Age, LeaderRefusal, Memory};
 use crate::objects::pods;
 use crate::quorum::ServerId;
 use crate::quorum_view::{self, QuorumView};
@@ -201,6 +202,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
         committed_before: past.committed,
         agreed_for: past.agreed_for,
         ages: &past.ages,
+        leader_refusal: memory.leader_refusal,
         now: clock.now,
     };
     let rolling = rolling::assess(&scene);
@@ -244,6 +246,8 @@ fn next_steps(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) -> volume
         }
         Mode::Running => {
             let provisioned = provision::plan(scene, rolling, draft);
+            // Planned apart from the changes of servers, so that its failure blocks none of them.
+            draft.steps.extend(password::repair(scene));
             change_servers(scene, rolling, provisioned, draft);
             provision::clean_up(scene, rolling, draft);
             let volumes = volumes::plan(desired, ensemble, inventory, draft);
@@ -271,15 +275,46 @@ fn change_servers(
         draft.steps.extend(orders::restart(scene, rolling));
     }
     // Of a spec that cannot be carried out it is not known whom it asks for.
-    let entries = match is_free(draft) && scene.desired.problem.is_none() {
+    let may_scale = scene.desired.problem.is_none() && !restart_comes_first(scene, rolling);
+    let entries = match is_free(draft) && may_scale {
         true => scaling::plan(scene, rolling, draft),
         false => scaling::Entries::default(),
     };
     let may_restart = is_free(draft) && entries.is_empty();
     notes::plan(scene, rolling, notes::Decided { entries, recovery, orders }, draft);
     if may_restart {
-        restarting::plan(scene, rolling, draft);
+        plan_restart(scene, rolling, draft);
     }
+}
+
+/// Plans at most one restart: for a rollout, or else for a changed password.
+fn plan_restart(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) {
+    let before = draft.steps.len();
+    restarting::plan(scene, rolling, draft);
+    if draft.steps.len() == before {
+        password::restart(scene, rolling, draft);
+    }
+}
+
+/// Whether restarts go on while the leader fails requests. They may be the cure, so the failing
+/// request waits for them. It gets its turn again when they are blocked or halted.
+fn restart_comes_first(scene: &Scene<'_>, rolling: &Rolling) -> bool {
+    if scene.leader_refusal == LeaderRefusal::None {
+        return false;
+    }
+    let mut trial = Draft::default();
+    plan_restart(scene, rolling, &mut trial);
+    let is_restarted = |id: ServerId| {
+        rolling.updated.contains(&id)
+            || patience::restarting(scene).is_some_and(|server| server.member.id == id)
+    };
+    let ends_soon = |wait: &Wait| match wait.reason {
+        Reason::Settling | Reason::TemplatePending => true,
+        Reason::MemberDown => wait.server.is_some_and(is_restarted),
+        _ => false,
+    };
+    !trial.steps.is_empty()
+        || (rolling.phase == phase::Phase::Rolling && trial.waits.iter().any(ends_soon))
 }
 
 /// When to look again.

@@ -11,6 +11,7 @@ use crate::deadlines::{self, CHECK_STEP, CHECK_WRITERS, NEW_NODE, RETRIES, Rule,
 use crate::memory::Memory;
 use crate::outcome::{Failure, FailureKind, Outcome};
 use crate::plan::membership::Membership;
+use crate::plan::password;
 use crate::plan::patience;
 use crate::plan::phase::Phase;
 use crate::plan::step::{Step, Wait};
@@ -37,6 +38,7 @@ pub fn memory_after(plan: &Plan, outcome: &Outcome, recorded: &ZabClusterStatus)
     };
     let mut memory = plan.memory.clone();
     memory.timers = memory.timers.observe(&seen);
+    outcome.note_leader_refusal(&mut memory);
     memory
 }
 
@@ -56,7 +58,7 @@ fn causes(found: &Report, outcome: &Outcome) -> Vec<Cause> {
     let others = [unexplained(found), resize(found)];
     let waits = halt.iter().chain(&found.waits).chain(others.iter().flatten());
     let mut causes: Vec<Cause> = waits.filter_map(|wait| of_wait(found, wait)).collect();
-    causes.extend(outcome.failed.iter().map(of_failure));
+    causes.extend(outcome.failed.iter().map(|failure| of_failure(found, failure)));
     causes.extend(outcome.done.iter().map(|step| of_repeated_step(found, step)));
     causes.sort_by_key(|cause| match cause.reason {
         reason if reason.needs_a_person() => 0,
@@ -157,9 +159,12 @@ fn deadline(found: &Report, reason: Reason) -> Option<(Duration, Option<&'static
 }
 
 /// Only success is progress for a failing step.
-fn of_failure(Failure { step, message, kind }: &Failure) -> Cause {
+fn of_failure(found: &Report, Failure { step, message, kind }: &Failure) -> Cause {
     let reason = Reason::StepFailed;
+    let mut pods = found.servers.iter().filter_map(Server::living_pod);
+    let may_restarts_help = pods.any(|pod| password::refers_to_secret(&found.desired, pod));
     let deadline = match (kind, step) {
+        (FailureKind::WrongPassword, _) if !may_restarts_help => Duration::ZERO,
         (FailureKind::Refused, _) => Duration::ZERO,
         // The disruption budget refuses it until a drained pod has started on another node.
         (FailureKind::NotNow, Step::Evict(_)) => NEW_NODE,
@@ -167,6 +172,13 @@ fn of_failure(Failure { step, message, kind }: &Failure) -> Cause {
     };
     let next_action = match step {
         Step::Evict(_) => "check the PodDisruptionBudgets that select the pod, and their pods",
+        _ if *kind == FailureKind::WrongPassword && may_restarts_help => {
+            "bring all voters up, so that the operator can restart them; if it has done so, change \
+             spec.rollout.restartNonce"
+        }
+        _ if *kind == FailureKind::WrongPassword => {
+            "put the username and password of the superuser in spec.config into the Secret"
+        }
         _ if step.is_for_leader() => {
             "check that the operator reaches port 2181 of the servers, and read the leader's log"
         }

@@ -17,6 +17,7 @@ use zab_operator::kept::Kept;
 use zab_operator::lease::{Election, Guard};
 use zab_operator::metrics::Metrics;
 use zab_operator::pacing::Pacing;
+use zab_operator::password;
 use zab_operator::reconcile::{Context, Passes, note_result, reconcile, report_unreadable};
 use zab_operator::telling::Teller;
 
@@ -108,6 +109,25 @@ async fn at_rest_nothing_is_read_and_nothing_written() {
     pass(&mut operator, &api_server).await;
     let asked = api_server.requests();
     assert!(!asked.is_empty() && asked.iter().all(|it| it.starts_with("GET ")), "{asked:?}");
+}
+
+#[tokio::test]
+async fn a_password_that_changes_at_rest_gets_its_digest_without_a_watch() {
+    const SECRET: &str = "/api/v1/namespaces/ns/secrets/x-super";
+    let (api_server, client, guard) = scene(json!({ "replicas": 3 })).await;
+    let mut operator = operator(&client, &guard);
+    for _ in 0..10 {
+        pass(&mut operator, &api_server).await;
+    }
+    let mut secret = api_server.get(SECRET);
+    secret["stringData"] = json!({ "password": "changed" });
+    api_server.create(SECRET, secret);
+    let stored = || password::digests(&api_server.get(SECRET)).stored;
+    pass(&mut operator, &api_server).await;
+    assert_ne!(stored(), Some(password::digest("changed")), "the operator is not at rest");
+    operator.start -= Duration::from_secs(300);
+    pass(&mut operator, &api_server).await;
+    assert_eq!(stored(), Some(password::digest("changed")));
 }
 
 /// Lets an operator live until it has written something, or has nothing to write.

@@ -12,6 +12,8 @@ use axum::extract::{Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use kube::{Client, Config};
 use planner::names::ports;
 use serde_json::{Value, json};
@@ -119,6 +121,11 @@ impl Store {
         metadata["uid"] = uid;
         metadata["resourceVersion"] = json!(self.version.to_string());
         metadata["generation"] = json!(generation + u64::from(changed));
+        if let Some(Value::Object(texts)) = object.as_object_mut().unwrap().remove("stringData") {
+            for (key, text) in texts {
+                object["data"][key] = json!(STANDARD.encode(text.as_str().unwrap()));
+            }
+        }
         if path.contains("/statefulsets/") {
             object["status"]["observedGeneration"] = object["metadata"]["generation"].clone();
         }

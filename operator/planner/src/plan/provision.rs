@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::marking;
+use super::password;
 use super::patience::{self, STUCK_SECONDS};
 use super::rolling::Rolling;
 use super::scene::Scene;
@@ -68,7 +69,9 @@ pub fn plan(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) -> Provisio
     let taken: Vec<(ObjectKey, String)> = taken.collect();
     for object in wanted {
         match objects.get(&object.key) {
-            None if object.key.kind == Kind::Secret => draft.step(Step::MakePassword(object)),
+            None if object.key.kind == Kind::Secret => {
+                draft.steps.extend(password::generate(scene, None))
+            }
             None => draft.step(Step::Apply(object.if_absent())),
             Some(live) if !objects::is_ours(live, desired) => {}
             Some(live) => draft.steps.extend(mend(object, live)),

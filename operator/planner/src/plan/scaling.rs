@@ -13,6 +13,7 @@
 use std::collections::BTreeSet;
 
 use super::membership::{Change, Membership};
+use super::password;
 use super::patience;
 use super::phase::Phase;
 use super::rolling::Rolling;
@@ -105,6 +106,10 @@ pub fn plan(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) -> Entries 
             Ok(entering) => return Entries { entering, ..none },
             Err(sentence) => wait(sentence),
         }
+        return none;
+    }
+    if password::is_awaited(scene) {
+        wait("It waits until the leader is restarted with the changed password.".to_owned());
         return none;
     }
     if let Some(reconfiguration) = forget_observers(scene, led, change) {

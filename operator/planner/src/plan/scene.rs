@@ -12,7 +12,7 @@ use crate::crd::status::{Position, RolloutStatus};
 use crate::desired::Desired;
 use crate::ensemble::Ensemble;
 use crate::inventory::{Inventory, Orders};
-use crate::memory::Age;
+use crate::memory::{Age, LeaderRefusal};
 use crate::quorum::ServerId;
 use crate::quorum_view::{Led, QuorumView};
 use crate::revision::Revision;
@@ -49,6 +49,8 @@ pub struct Scene<'a> {
     pub agreed_for: Duration,
     /// How long each server has been seen as it is.
     pub ages: &'a BTreeMap<ServerId, Age>,
+    /// How the leader failed the latest request, if it did.
+    pub leader_refusal: LeaderRefusal,
     /// The time.
     pub now: Timestamp,
 }

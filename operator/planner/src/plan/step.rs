@@ -46,7 +46,7 @@ pub enum Step {
         /// What it is for.
         purpose: &'static str,
     },
-    /// Make a Secret that must not exist yet, with a password that nobody has thought of.
+    /// Generate a password for the Secret, if that is still missing or as it was read.
     MakePassword(Object),
     /// Change who votes, if the configuration is still the one that was seen.
     Reconfigure(Reconfiguration),

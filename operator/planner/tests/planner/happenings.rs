@@ -57,6 +57,8 @@ pub(crate) enum Happening {
     ForgetRecord,
     /// A part of the status is lost.
     Wipe(&'static str),
+    /// The password of `super` is changed or removed, with its digest or without.
+    Password(Option<&'static str>, bool),
     Blind(bool),
     /// A read fails, or works again.
     Hide(Hidden, bool),
@@ -124,6 +126,8 @@ pub(crate) fn happening() -> impl Strategy<Value = Happening> {
         3 => mixed_look(),
         4 => maintenance(),
         1 => (0..4_usize).prop_map(Happening::ExchangeVolumes),
+        1 => (prop::sample::select(vec![None, Some("one"), Some("two")]), any::<bool>())
+            .prop_map(|(password, with_digest)| Happening::Password(password, with_digest)),
     ]
 }
 

@@ -93,6 +93,7 @@ impl Story {
                 world.objects.remove(&key(Kind::ConfigMap, "x-bootstrap"));
             }
             Happening::Wipe(part) => world.wipe_status(part),
+            Happening::Password(text, with_digest) => world.set_password(*text, *with_digest),
             Happening::Blind(blind) => world.blind = *blind,
             Happening::Hide(read, true) => {
                 world.hidden.insert(*read);

@@ -7,8 +7,8 @@
 //! - `reconcile [limit=N]`: one pass, of whose steps only N are carried out.
 //! - `set [image=TAG] [nonce=TEXT] [paused=true] [voters=N] [size=SIZE] [whenScaled=POLICY]
 //!   [leader="a,b"] [class=NAME] [tick=MS] [topology=ZONE:VALUE] [zones="c,b,a"] [drain=ZONE]
-//!   [template=JSON] [claim=ANNOTATION] [recovery=JSON] [maintenance=JSON] [layout=JSON]`:
-//!   edit the spec.
+//!   [template=JSON] [claim=ANNOTATION] [recovery=JSON] [maintenance=JSON] [layout=JSON]
+//!   [superuser=DIGEST]`: edit the spec.
 //!   Classes whose names begin with "no-" have no volumes, those that begin with "rigid" have some
 //!   that do not grow; images that begin with "bad" cannot be
 //!   pulled, and servers of those that begin with "deaf" run and never get in step.
@@ -39,6 +39,8 @@
 //! - `close-client-port on|off`: it cannot reach port 2181, but still reads their metrics.
 //! - `conflict [TEXT]`: steps whose description contains the text fail from now on.
 //! - `stop-cause POD REASON MESSAGE`: what Kubernetes says while the pod's process does not run.
+//! - `password [TEXT] [digest=true]`: a user changes or removes the password, and perhaps the
+//!   digest with it. `lock-image TAG`: servers of this image reject every password.
 //! - `loaded PERCENT`: how far servers have come that still read their data.
 //! - `hide [record] [objects] [revisions] [pods] [volumes]`: only these reads fail from now on.
 //! - `restart-operator`: it forgets all it remembers.
@@ -205,6 +207,10 @@ fn edit(world: &mut World, key: &str, value: &str) -> Result<(), Box<dyn Error>>
         }),
         "maintenance" => world.edit(|spec| spec.maintenance = serde_json::from_str(value).unwrap()),
         "layout" => world.edit(|spec| spec.zones = serde_json::from_str(value).unwrap()),
+        "superuser" => world.edit(|spec| {
+            let key = "DigestAuthenticationProvider.superDigest".to_owned();
+            spec.config.insert(key, ConfigValue(text));
+        }),
         "tick" => world.edit(|spec| {
             spec.config.insert("tickTime".to_owned(), ConfigValue(text));
         }),
@@ -260,6 +266,11 @@ fn trouble(
             let (pod, reason, message) = (pos(args)?, pos(args)?, pos(args)?);
             world.stop_causes.insert(pod.to_owned(), (reason.to_owned(), message.to_owned()));
         }
+        "password" => {
+            let with_digest = args.take_key("digest").is_some();
+            world.set_password(args.next_pos(), with_digest);
+        }
+        "lock-image" => world.locked_image = Some(pos(args)?.to_owned()),
         "loaded" => world.loaded = Some(pos(args)?.parse::<f64>()? / 100.0),
         "restart-operator" => world.memory = Memory::default(),
         "mortal-operator" => world.is_mortal = true,
@@ -375,7 +386,13 @@ fn trouble_of_one(world: &mut World, name: &str, pod: &str) -> Result<(), Box<dy
 }
 
 fn kind(name: &str) -> Result<Kind, Box<dyn Error>> {
-    let kinds = [Kind::Service, Kind::ConfigMap, Kind::StatefulSet, Kind::PodDisruptionBudget];
+    let kinds = [
+        Kind::Service,
+        Kind::ConfigMap,
+        Kind::StatefulSet,
+        Kind::PodDisruptionBudget,
+        Kind::Secret,
+    ];
     let kind = kinds.into_iter().find(|kind| kind.to_string() == name);
     kind.ok_or_else(|| format!("{name} is no kind").into())
 }

@@ -1,6 +1,8 @@
 //! A model of the world: the API server, the controllers and kubelets of Kubernetes, the servers,
 //! and the operator's loop. It can fail between any two steps.
 
+mod password;
+
 mod api_server;
 mod checks;
 mod looking;
@@ -55,6 +57,8 @@ pub(crate) struct WorldPod {
     pub(crate) crashes: i32,
     /// The container beside the server whose image cannot be pulled. The pod is never ready.
     pub(crate) unready: Option<String>,
+    /// The digest that its server read from the Secret when it started.
+    pub(crate) digest: Option<String>,
 }
 
 /// A read that fails.
@@ -127,6 +131,8 @@ pub(crate) struct World {
     pub(crate) lost_image: Option<String>,
     /// The operator cannot reach the client port of the servers.
     pub(crate) is_client_port_closed: bool,
+    /// Servers of this image reject every password.
+    pub(crate) locked_image: Option<String>,
     /// Steps whose description contains this text fail with a conflict.
     pub(crate) conflicting: Option<String>,
     /// The reason and the message that the kubelet gives for a pod whose process does not run.
@@ -173,6 +179,7 @@ impl World {
             has_default_class: true,
             lost_image: None,
             is_client_port_closed: false,
+            locked_image: None,
             conflicting: None,
             stop_causes: BTreeMap::new(),
             loaded: None,

@@ -66,6 +66,9 @@ fn under_way(found: &Report, outcome: &Outcome, status: &ZabClusterStatus) -> Fi
             Reason::Founding,
             "The servers start and elect their first leader.".to_owned(),
         ),
+        Phase::Complete if let Some(wait) = found.wait(&[Reason::RollingRestart]) => {
+            Finding::because(ConditionType::Progressing, Truth::True, wait)
+        }
         Phase::Founding | Phase::Complete if !outcome.done.is_empty() => finding(
             Truth::True,
             Reason::Applying,

@@ -12,6 +12,7 @@ use planner::plan::step::{Leader, Reconfiguration, Restart, Step};
 use planner::quorum::{ServerId, majority};
 use serde_json::{Value, json};
 
+use super::password::REJECTED;
 use super::{World, key};
 use crate::ensemble::is_observer;
 
@@ -33,7 +34,10 @@ impl World {
             match self.execute(step) {
                 Ok(()) => outcome.done.push(step.clone()),
                 Err(message) => {
-                    let kind = FailureKind::NotNow;
+                    let kind = match message == REJECTED {
+                        true => FailureKind::WrongPassword,
+                        false => FailureKind::NotNow,
+                    };
                     outcome.failed.push(Failure { step: step.clone(), message, kind });
                 }
             }
@@ -84,14 +88,10 @@ impl World {
             }
             Step::Patch { key, patch, .. } => match key.kind {
                 Kind::PersistentVolumeClaim => self.patch_volume(&key.name, patch),
+                Kind::Secret => self.patch_secret(patch),
                 _ => self.adopt(key, patch),
             },
-            Step::MakePassword(object) => {
-                if self.objects.contains_key(&object.key) {
-                    return Err(format!("{} already exists", object.key));
-                }
-                self.store(&object.key, &object.value)
-            }
+            Step::MakePassword(object) => self.make_password(object),
             Step::Reconfigure(_)
             | Step::ChangeObservers(_)
             | Step::HandOver(_)
@@ -137,11 +137,13 @@ impl World {
             Step::Reconfigure(change) => self.reconfigure(change),
             Step::ChangeObservers(change) => {
                 self.reach(&change.leader)?;
+                self.authenticate(&change.leader)?;
                 let joining = change.joining.iter().map(|line| id(line)).collect();
                 self.servers.observe(change.version, joining, &change.leaving)
             }
             Step::HandOver(succession) => {
                 self.reach(&succession.leader)?;
+                self.authenticate(&succession.leader)?;
                 self.check_succession();
                 self.servers.hand_over(self.now, succession.version, succession.next)
             }
@@ -174,11 +176,15 @@ impl World {
         if is_other && names_version || live.is_none() && object.names_live() {
             return Err(format!("{} has been modified", object.key));
         }
+        if object.key.kind == Kind::Secret {
+            return self.apply_secret(object);
+        }
         self.store(&object.key, &object.value)
     }
 
     fn reconfigure(&mut self, change: &Reconfiguration) -> Result<(), String> {
         self.reach(&change.leader)?;
+        self.authenticate(&change.leader)?;
         let (observers, next): (Vec<&String>, Vec<&String>) =
             change.members.iter().partition(|line| line.contains(":observer;"));
         let ids =

@@ -181,6 +181,7 @@ impl World {
             ready_changed: self.now,
             crashed_until: 0,
             crashes: 0,
+            digest: None,
             unready: unready.and_then(|it| it["name"].as_str()).map(str::to_owned),
         };
         self.pods.insert(name, pod);
@@ -344,8 +345,9 @@ impl World {
         if !empty && known.0 > self.servers.voting.0 && known.1 == [id].into() {
             self.servers.go_on_from(name);
         }
-        let version = self.unique();
+        let (version, digest) = (self.unique(), self.digests().stored);
         let pod = self.pods.get_mut(name).unwrap();
+        pod.digest = digest;
         self.servers.written.extend(pod.claims.iter().cloned());
         pod.version = version;
         let server = Server::start(id, votes, is_deaf(&pod.image));

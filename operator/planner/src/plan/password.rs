@@ -1,0 +1,163 @@
+//! Keeps the servers and the Secret in agreement about the password of `super`.
+//!
+//! A server reads the password's digest when it starts. So when the Secret is deleted or its
+//! password changes, the operator repairs the Secret and records the running pods in the same
+//! write. It then restarts those pods one at a time, the leader last.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::membership::Membership;
+use super::patience;
+use super::phase::Phase;
+use super::rolling::Rolling;
+use super::scene::Scene;
+use super::step::{Draft, Step};
+use super::templates;
+use crate::desired::Desired;
+use crate::inventory::{Kind, ObjectKey, Pod, Process};
+use crate::memory::LeaderRefusal;
+use crate::names::{self, DIGEST_KEY};
+use crate::objects::secret::{self, Digests, PasswordChange};
+use crate::objects::{self, Object};
+use crate::quorum::majority;
+use crate::quorum_view::QuorumView;
+use crate::server::Server;
+use crate::words::Reason;
+
+/// A voter that has been down for this many seconds is not about to come back.
+const LOST_SECONDS: i64 = 300;
+
+/// The step that gives the Secret a new password; `live` is the Secret, if it exists.
+pub fn generate(scene: &Scene<'_>, live: Option<&Value>) -> Option<Step> {
+    let mut secret: Object = secret::password(scene.desired);
+    let change = PasswordChange { stale_pods: running_pods(scene)?, ..PasswordChange::default() };
+    change.write(&mut secret.value);
+    Some(Step::MakePassword(match live {
+        Some(live) => secret.onto(live),
+        None => secret,
+    }))
+}
+
+/// The step that repairs an existing Secret, if it needs one.
+pub fn repair(scene: &Scene<'_>) -> Option<Step> {
+    let live = live(scene)?;
+    let Digests { expected, stored } = Digests::read(live);
+    let Some(expected) = expected else { return generate(scene, Some(live)) };
+    let (before, fingerprint) = (PasswordChange::read(live), names::hash8(&expected));
+    let is_known = before.fingerprint == fingerprint;
+    let is_digest_wrong = stored.as_ref() != Some(&expected);
+    // Each password causes at most two rounds of restarts, even if the servers never accept it.
+    let was_rejected = scene.leader_refusal == LeaderRefusal::Password
+        && !(is_known && before.was_rejected)
+        && stale(scene).next().is_none();
+    if !is_digest_wrong && !was_rejected {
+        return None;
+    }
+    let metadata = objects::version(live).metadata();
+    let mut patch = json!({ "metadata": metadata, "stringData": { DIGEST_KEY: expected } });
+    if was_rejected || !is_known {
+        let stale_pods = running_pods(scene)?;
+        PasswordChange { fingerprint, stale_pods, was_rejected }.write(&mut patch);
+    }
+    Some(Step::Patch { key: key(scene), patch, purpose: "record the changed password in" })
+}
+
+/// Whether requests as `super` should wait, because the leader is about to be restarted with the
+/// new password. While a lost voter blocks those restarts, the leader is asked anyway: its
+/// container may have restarted since.
+pub fn is_awaited(scene: &Scene<'_>) -> bool {
+    let leader = scene.view.led().map(|led| led.leader);
+    let is_lost = |server: &Server| {
+        server.has_vote && !server.is_up() && patience::stage_seconds(scene, server) > LOST_SECONDS
+    };
+    stale(scene).any(|server| Some(server.member.id) == leader)
+        && !scene.servers.iter().any(is_lost)
+}
+
+/// Plans the restart of one server that has the old password, or says what that waits for.
+pub fn restart(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) {
+    let leader = scene.view.led().map(|led| led.leader);
+    let up = stale(scene).filter(|server| server.is_up());
+    let Some(next) = up.min_by_key(|server| Some(server.member.id) == leader) else { return };
+    // A rollout restarts the servers anyway, and the other cases have been reported.
+    if rolling.phase != Phase::Complete
+        || scene.desired.problem.is_some()
+        || scene.fenced().is_some()
+        || matches!(scene.membership, Membership::Foreign(_))
+    {
+        return;
+    }
+    let secret = key(scene);
+    let due = format!("{} is to be restarted to read the changed {secret}", patience::named(next));
+    if scene.desired.rollout.paused {
+        return draft
+            .wait(Reason::RolloutPaused, format!("{due}, but spec.rollout.paused is true."));
+    }
+    match blocker(scene, rolling, next) {
+        Some((left, why)) => {
+            draft.wait_until(left, Reason::RollingRestart, format!("{due}; {why}."))
+        }
+        None => draft.steps.extend(next.pod.as_ref().map(|pod| {
+            Step::take_away(&next.member, pod, &format!("the password in {secret} has changed"))
+        })),
+    }
+}
+
+/// What keeps `next` from being restarted now, and for how long at least.
+fn blocker(scene: &Scene<'_>, rolling: &Rolling, next: &Server) -> Option<(Duration, String)> {
+    let unknown = |why: &str| Some((Duration::MAX, why.to_owned()));
+    let voters = || scene.servers.iter().filter(|server| server.has_vote);
+    if let Some(down) = voters().find(|server| !server.is_up()) {
+        return unknown(&format!("server {} must be up first", down.member.id));
+    }
+    let QuorumView::Healthy(led) = scene.view else {
+        return unknown("the quorum must be confirmed first");
+    };
+    let remaining = led.synced.iter().filter(|id| **id != next.member.id).count();
+    if led.voters.len() > 1 && remaining < majority(led.voters.len()) {
+        return unknown("the other voters would not be a majority");
+    }
+    if !templates::is_in_place(scene, &rolling.templates, &next.member.zone) {
+        return unknown("Kubernetes must observe the template of its StatefulSet first");
+    }
+    let seconds = scene.desired.rollout.min_ready_seconds;
+    let left = voters().map(|server| seconds - patience::stage_seconds(scene, server)).max()?;
+    let why = format!("all voters must have been up for {seconds} s first");
+    (left > 0).then(|| (Duration::from_secs(left.unsigned_abs()), why))
+}
+
+/// The servers whose pods were running when the password changed.
+fn stale<'a>(scene: &Scene<'a>) -> impl Iterator<Item = &'a Server> + use<'a> {
+    let pods = live(scene).map(PasswordChange::read).unwrap_or_default().stale_pods;
+    let is_stale = move |it: &&Server| it.living_pod().is_some_and(|pod| pods.contains(&pod.uid));
+    scene.servers.iter().filter(is_stale)
+}
+
+/// Whether `pod` takes its digest from the Secret. Pods with a superuser from `spec.config` do not,
+/// nor do those of the first release, so a restart would change nothing for them.
+pub fn refers_to_secret(desired: &Desired, pod: &Pod) -> bool {
+    let name = format!("\"{}\"", names::super_secret(&desired.name));
+    pod.content.as_ref().is_some_and(|revision| revision.contains(&name))
+}
+
+/// The UIDs of the pods that have read the Secret, if the pods are known.
+fn running_pods(scene: &Scene<'_>) -> Option<BTreeSet<String>> {
+    let has_read = |pod: &&Pod| {
+        refers_to_secret(scene.desired, pod) && pod.process == Process::Running && !pod.terminating
+    };
+    let pods = scene.inventory.seen.pods.as_ref().ok()?;
+    Some(pods.values().filter(has_read).map(|pod| pod.uid.clone()).collect())
+}
+
+fn key(scene: &Scene<'_>) -> ObjectKey {
+    ObjectKey { kind: Kind::Secret, name: names::super_secret(&scene.desired.name) }
+}
+
+/// The Secret, if it exists and belongs to this ensemble.
+fn live<'a>(scene: &Scene<'a>) -> Option<&'a Value> {
+    let live = scene.inventory.seen.objects.as_ref().ok()?.get(&key(scene))?;
+    objects::is_ours(live, scene.desired).then_some(live)
+}
