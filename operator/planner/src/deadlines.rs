@@ -44,6 +44,7 @@ const CHECK_SERVERS: &str = "check status.plan, status.members and the logs of t
 
 impl Reason {
     /// The rule for a wait with this reason.
+    #[expect(clippy::too_many_lines, reason = "it is one table")]
     pub fn rule(self) -> Rule {
         use Rule::{After, AfterRestart, NeedsPerson, Requested};
         match self {

@@ -174,9 +174,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
     let led = past.steady.clone().or(led);
     let view = QuorumView::new(&servers, led, past.agreed_for, desired.agreement());
     let membership = membership::compare(desired, ensemble, &view.voters(&servers));
-    membership.problem().into_iter().for_each(|(reason, why)| draft.wait(reason, why));
-
-    draft.wait_for(Reason::InvalidSpec, desired.problem.as_ref().map(Problem::sentence));
+    report_problems(desired, &membership, &mut draft);
 
     let last_good = LastGood::find(desired, inventory, &servers);
     let good = last_good.name.as_deref();
@@ -229,6 +227,12 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
         memory,
         uptime: clock.uptime,
     }
+}
+
+/// Reports voters that the operator does not know, and a spec that cannot be carried out.
+fn report_problems(desired: &Desired, membership: &Membership, draft: &mut Draft) {
+    membership.problem().into_iter().for_each(|(reason, why)| draft.wait(reason, why));
+    draft.wait_for(Reason::InvalidSpec, desired.problem.as_ref().map(Problem::sentence));
 }
 
 /// Plans what is done to an ensemble that is on record; says how large its volumes are.

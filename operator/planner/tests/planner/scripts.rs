@@ -260,18 +260,6 @@ fn trouble(
             world.hidden = hidden.collect::<Result<_, _>>()?;
         }
         "blind" => world.blind = pos(args)? == "on",
-        "close-client-port" => world.is_client_port_closed = pos(args)? == "on",
-        "conflict" => world.conflicting = args.next_pos().map(str::to_owned),
-        "stop-cause" => {
-            let (pod, reason, message) = (pos(args)?, pos(args)?, pos(args)?);
-            world.stop_causes.insert(pod.to_owned(), (reason.to_owned(), message.to_owned()));
-        }
-        "password" => {
-            let with_digest = args.take_key("digest").is_some();
-            world.set_password(args.next_pos(), with_digest);
-        }
-        "lock-image" => world.locked_image = Some(pos(args)?.to_owned()),
-        "loaded" => world.loaded = Some(pos(args)?.parse::<f64>()? / 100.0),
         "restart-operator" => world.memory = Memory::default(),
         "mortal-operator" => world.is_mortal = true,
         "upgrade-operator" => {
@@ -294,6 +282,30 @@ fn trouble(
                 world.change(&key, |object| object["metadata"]["ownerReferences"] = json!([]));
             }
         }
+        _ => lasting_fault(world, name, args)?,
+    }
+    Ok(())
+}
+
+/// Faults that stay until the script or the operator ends them.
+fn lasting_fault(
+    world: &mut World,
+    name: &str,
+    args: &mut ArgumentConsumer<'_>,
+) -> Result<(), Box<dyn Error>> {
+    match name {
+        "close-client-port" => world.is_client_port_closed = pos(args)? == "on",
+        "conflict" => world.conflicting = args.next_pos().map(str::to_owned),
+        "stop-cause" => {
+            let (pod, reason, message) = (pos(args)?, pos(args)?, pos(args)?);
+            world.stop_causes.insert(pod.to_owned(), (reason.to_owned(), message.to_owned()));
+        }
+        "password" => {
+            let with_digest = args.take_key("digest").is_some();
+            world.set_password(args.next_pos(), with_digest);
+        }
+        "lock-image" => world.locked_image = Some(pos(args)?.to_owned()),
+        "loaded" => world.loaded = Some(pos(args)?.parse::<f64>()? / 100.0),
         _ => trouble_of_one(world, name, pos(args)?)?,
     }
     Ok(())
