@@ -16,12 +16,12 @@ pub type ZoneName = Option<String>;
 
 /// How the zones are found among the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
 pub struct Placement {
     /// The node label that names zones.
+    #[serde(rename = "topologyKey")]
     pub topology_key: String,
     /// Its value on the nodes of each zone, by the name of the zone.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(rename = "values", default, skip_serializing_if = "BTreeMap::is_empty")]
     pub values: BTreeMap<String, String>,
 }
 
@@ -56,11 +56,12 @@ pub fn places(cluster: &str, counts: &[ZoneVoters]) -> Vec<Place> {
 
 /// A configuration that the servers had committed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
 pub struct Configuration {
     /// Its version: the zxid by which it was committed.
+    #[serde(rename = "version")]
     pub version: i64,
     /// Who votes by it.
+    #[serde(rename = "voters")]
     pub voters: BTreeSet<ServerId>,
 }
 
@@ -79,14 +80,15 @@ impl Configuration {
 
 /// A member of an ensemble. Its id and its pod belong together for ever.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
 pub struct Member {
     /// Server id.
+    #[serde(rename = "id")]
     pub id: ServerId,
     /// Name of its pod.
+    #[serde(rename = "pod")]
     pub pod: String,
     /// Name of its zone.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "zone", default, skip_serializing_if = "Option::is_none")]
     pub zone: ZoneName,
     /// UID of the volume claim on which it was last seen synchronized: its incarnation. Another one
     /// holds nothing until the leader has synchronized it.
@@ -96,12 +98,12 @@ pub struct Member {
 
 /// An observer: a member without a vote, that belongs to a pool.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
 pub struct Observer {
     /// The member.
     #[serde(flatten)]
     pub member: Member,
     /// Name of its pool.
+    #[serde(rename = "pool")]
     pub pool: String,
 }
 
@@ -110,10 +112,13 @@ pub struct Observer {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ensemble {
     /// Its identity: the UID of the resource that founded it.
+    #[serde(rename = "id")]
     pub id: String,
     /// Where its zones were when it was founded.
+    #[serde(rename = "placement")]
     pub placement: Placement,
     /// Its members, by id.
+    #[serde(rename = "members")]
     pub members: Vec<Member>,
 }
 

@@ -20,6 +20,7 @@ pub mod timers;
 pub mod crd;
 
 pub mod ensemble;
+pub mod members_json;
 pub mod revision;
 
 pub mod desired;

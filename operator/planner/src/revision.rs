@@ -17,27 +17,30 @@ const IMAGE: &str = "/spec/containers/0/image";
 
 /// What a spec asks of its servers. A change restarts them.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-#[serde(rename_all = "camelCase")]
 pub struct ServerSettings {
     /// Image with tag or digest.
+    #[serde(rename = "image")]
     pub image: String,
     /// When it is pulled.
+    #[serde(rename = "pullPolicy")]
     pub pull_policy: PullPolicy,
     /// Secrets to pull it with.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(rename = "pullSecrets", skip_serializing_if = "Vec::is_empty")]
     pub pull_secrets: Vec<String>,
     /// The user's part of `zoo.cfg`.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(rename = "config", skip_serializing_if = "BTreeMap::is_empty")]
     pub config: BTreeMap<String, String>,
     /// How the zones are found among the nodes.
+    #[serde(rename = "placement")]
     pub placement: Placement,
     /// Whether the log has a volume of its own.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(rename = "hasLogVolume", skip_serializing_if = "std::ops::Not::not")]
     pub has_log_volume: bool,
     /// Pod settings.
+    #[serde(rename = "pods")]
     pub pods: Pods,
     /// The user's word for "again".
-    #[serde(skip_serializing_if = "String::is_empty")]
+    #[serde(rename = "restartNonce", skip_serializing_if = "String::is_empty")]
     pub restart_nonce: String,
 }
 
@@ -69,21 +72,25 @@ pub struct Revision {
 
 /// What was rendered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
 pub struct Rendered {
     /// Hash of the settings that it was made of.
+    #[serde(rename = "settings")]
     pub settings: String,
     /// The user's word for "again".
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(rename = "restartNonce", default, skip_serializing_if = "String::is_empty")]
     pub restart_nonce: String,
     /// What was filled in where the spec leaves the image open. It stays, so that an update of the
     /// operator restarts no server.
+    #[serde(rename = "imageDefaults")]
     pub image_defaults: ImageDefaults,
     /// How the zones are found among the nodes.
+    #[serde(rename = "placement")]
     pub placement: Placement,
     /// The configuration file of the servers.
+    #[serde(rename = "zooCfg")]
     pub zoo_cfg: String,
     /// The pods, but for what [`Revision::pod_template`] adds.
+    #[serde(rename = "pods")]
     pub pods: Value,
 }
 
