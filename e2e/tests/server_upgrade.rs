@@ -44,6 +44,25 @@ fn a_standalone_server_upgrades_from_the_first_release_and_is_downgraded() -> Re
     standalone_goes_up_and_back(FIRST)
 }
 
+/// With `reconfigEnabled`, the first upgraded leader gives the member list a version. The first
+/// release keeps version 0, and refuses learners that report a higher one.
+#[test]
+fn the_first_release_can_lead_again_halfway_through_an_upgrade() -> Result<()> {
+    let [old, new, ..] = steps(FIRST)?;
+    let lines = format!("{COMMON_LINES}reconfigEnabled=true\n");
+    let mut ensemble = Ensemble::configured("upgrade-halfway", &[Kind::Zab; 3], &lines)?;
+    [1, 2].into_iter().try_for_each(|id| ensemble.start_program(id, &new.program))?;
+    ensemble.wait_until_whole(&[1, 2], PATIENCE)?;
+    ensemble.start_program(3, &old.program)?;
+    ensemble.wait_until_whole(&ALL, PATIENCE)?;
+    [1, 2].into_iter().try_for_each(|id| ensemble.kill(id))?;
+    // All logs are equal, so the highest id wins.
+    ensemble.start_program(1, &new.program)?;
+    ensure!(ensemble.wait_until_whole(&[1, 3], PATIENCE)? == 3, "server 3 does not lead");
+    ensemble.start_program(2, &new.program)?;
+    ensemble.wait_until_whole(&ALL, PATIENCE).map(drop)
+}
+
 /// The release, this server, the release again, and this server again.
 fn steps(commit: &str) -> Result<[Step; 4]> {
     let releases = std::env::var_os("ZAB_RELEASES").context("ZAB_RELEASES is not set")?;

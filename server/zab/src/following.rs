@@ -6,6 +6,7 @@
 //! kept aside, out of the log, until UPTODATE (ZOOKEEPER-4394); their ACKs come after those of
 //! NEWLEADER and UPTODATE (ZOOKEEPER-4685).
 
+mod greeting;
 mod history;
 mod place;
 
@@ -222,7 +223,7 @@ impl Following {
             id: server.id(),
             membership: self.greeted_as,
             accepted: server.epochs.accepted,
-            config_version: server.configurations.in_force.version.0,
+            config_version: greeting::version(server, self.leader, self.dials).0,
         };
         send(link, info, outputs);
     }

@@ -54,6 +54,8 @@ pub(crate) struct Server {
     pub(crate) config: Config,
     pub(crate) log: LogView,
     pub(crate) configurations: Configurations,
+    /// The configuration in each member's latest election message.
+    pub(crate) peer_configurations: BTreeMap<ServerId, Bytes>,
     /// As they were last given to the store.
     pub(crate) epochs: Epochs,
     /// As they are on stable storage.
@@ -107,6 +109,7 @@ impl Server {
             config,
             log,
             configurations,
+            peer_configurations: BTreeMap::new(),
             epochs,
             saved: Durable::reported(epochs),
             trusted,
@@ -396,6 +399,8 @@ impl Server {
         if !is_believed {
             return false;
         }
+        self.peer_configurations.insert(from, notification.configuration.clone());
+        self.peer_configurations.retain(|id, _| self.configurations.is_member(*id));
         let newer = self.configurations.newer(self.config.notation, &notification.configuration);
         newer.is_some_and(|newer| self.configure(|it| it.adopt(newer), outputs))
     }
