@@ -4,9 +4,12 @@
 FROM rust:1.95 AS build
 WORKDIR /source
 COPY . .
+# The commit that the binary reports. Without this argument it is read from the clone.
+ARG REVISION
 # The C library is linked in, so that the program needs nothing of the image that it runs in.
 RUN target="$(uname -m)-unknown-linux-gnu" \
-    && RUSTFLAGS="-C target-feature=+crt-static" CARGO_PROFILE_RELEASE_LTO=false CARGO_PROFILE_RELEASE_OPT_LEVEL=1 \
+    && revision="${REVISION:-$(mkdir -p .git/objects .git/refs && git rev-parse HEAD | cut -c1-10)}" \
+    && ZAB_REVISION="${revision:-unknown}" RUSTFLAGS="-C target-feature=+crt-static" CARGO_PROFILE_RELEASE_LTO=false CARGO_PROFILE_RELEASE_OPT_LEVEL=1 \
         CARGO_PROFILE_RELEASE_CODEGEN_UNITS=4 cargo build --locked --release --target "$target" --package zab-operator \
     && mkdir /image \
     && strip --strip-debug -o /image/zab-operator "target/$target/release/zab-operator"

@@ -4,9 +4,12 @@
 FROM rust:1.95 AS build
 WORKDIR /source
 COPY . .
+# The commit that the binary reports. Without this argument it is read from the clone.
+ARG REVISION
 # The C library is linked in, so that the program needs nothing of the image that it runs in.
 RUN target="$(uname -m)-unknown-linux-gnu" \
-    && RUSTFLAGS="-C target-feature=+crt-static" \
+    && revision="${REVISION:-$(mkdir -p .git/objects .git/refs && git rev-parse HEAD | cut -c1-10)}" \
+    && ZAB_REVISION="${revision:-unknown}" RUSTFLAGS="-C target-feature=+crt-static" \
         cargo build --locked --release --target "$target" --package zab-server \
     && mkdir /image \
     && strip --strip-debug -o /image/zab-server "target/$target/release/zab-server"

@@ -8,6 +8,7 @@
 //! Modules are declared bottom-up: each uses only those above it.
 
 pub mod api_server;
+pub mod build_info;
 pub mod definition;
 pub mod kept;
 pub mod members;

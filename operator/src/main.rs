@@ -17,7 +17,7 @@ const LOG_FILTER: &str = "info,kube_runtime=warn";
 
 /// Runs ZooKeeper-compatible ensembles on Kubernetes.
 #[derive(Parser)]
-#[command(version, args_override_self = true)]
+#[command(version = zab_operator::build_info::DESCRIPTION.as_str(), args_override_self = true)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,

@@ -102,8 +102,9 @@ impl Metrics {
     /// Registers all series.
     pub fn new() -> Self {
         let registry = Registry::new();
-        let build = Opts::new("zab_operator_build_info", "Version of the operator.")
-            .const_label("version", env!("CARGO_PKG_VERSION"));
+        let build = Opts::new("zab_operator_build_info", "Version and commit of the operator.")
+            .const_label("version", crate::build_info::VERSION)
+            .const_label("revision", crate::build_info::REVISION);
         registered(&registry, Gauge::with_opts(build)).set(1.0);
         Self {
             reconciles: registered(

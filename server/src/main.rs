@@ -5,18 +5,23 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::sync::LazyLock;
 
 use anyhow::Context as _;
 use clap::Parser;
 use zab_server::config::{self, Config};
+use zab_server::status::build;
 use zab_server::{rounds, server, sweeper, telemetry};
 
 #[global_allocator]
 static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
+static VERSION: LazyLock<String> =
+    LazyLock::new(|| format!("{} (commit {})", build::VERSION, build::REVISION));
+
 /// A ZooKeeper-compatible coordination server.
 #[derive(Debug, Parser)]
-#[command(version)]
+#[command(version = VERSION.as_str())]
 struct Arguments {
     /// The configuration file, as for Apache ZooKeeper.
     #[arg(required_unless_present = "keys")]

@@ -6,7 +6,8 @@ product_images=("zab-server zab-server zab-server" "zab-operator zab-operator za
 
 # Static programs: their images hold nothing else. The C library that Rust links by default can be linked in.
 build_product_images() {
-  local target_dir=${CARGO_TARGET_DIR:-$cache_dir/target} triple image package program archive stripped profile
+  local target_dir=${CARGO_TARGET_DIR:-$cache_dir/target} triple image package program archive stripped profile revision
+  revision=$(git -C "$repository_dir" rev-parse HEAD 2> /dev/null | cut -c1-10) || true
   triple=$(uname -m)-unknown-linux-gnu
   require_toolchain cargo "Install Rust 1.95 or later with rustup."
   build_all
@@ -18,7 +19,7 @@ build_product_images() {
     [[ $package == zab-server ]] || profile=(CARGO_PROFILE_RELEASE_{LTO=false,OPT_LEVEL=1,CODEGEN_UNITS=4})
     with_progress "cargo build of $package" "$cache_dir/log/cargo-$package.log" \
       env -C "$repository_dir" CARGO_TARGET_DIR="$target_dir" RUSTFLAGS="-C target-feature=+crt-static" \
-      "${profile[@]}" \
+      ZAB_REVISION="${revision:-unknown}" "${profile[@]}" \
       cargo build --locked --release --target "$triple" --package "$package"
   done
   mkdir -p "$cache_dir/product-images"
