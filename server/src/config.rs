@@ -31,6 +31,8 @@ mod known;
 
 pub(crate) mod in_force;
 
+mod restore;
+
 pub mod identity;
 
 #[cfg(test)]

@@ -409,6 +409,7 @@ fn summary(name: &str, help: &str, timing: &Timing) -> MetricFamily {
 fn held(hold: Hold) -> MetricFamily {
     let labels = match hold {
         Hold::Fenced => vec![("reason", "fenced".to_owned())],
+        Hold::Restored => vec![("reason", "restored".to_owned())],
         Hold::Misplaced(owner) => {
             vec![("owner", owner.to_string()), ("reason", "misplaced".to_owned())]
         }

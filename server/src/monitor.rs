@@ -10,7 +10,8 @@ use std::time::Instant;
 
 use membership::Members;
 use replica::Replica;
-use store::volume::{self, Incarnation};
+use store::provenance::Provenance;
+use store::volume::Incarnation;
 use zab::{Epochs, Phase, ServerId, Standing, Zxid};
 
 use self::recovery::Recovery;
@@ -101,10 +102,14 @@ impl Monitor {
     /// A server that does not read its data.
     #[must_use]
     pub fn held(&self, hold: Hold) -> ServerStatus {
+        let found = Provenance::read(&self.config.process.data_dir);
+        // The operator picks the first epoch of a restored copy above those that the volumes have.
+        let epoch = if hold == Hold::Restored { found.epoch } else { zab::Epoch(0) };
         ServerStatus {
             hold: Some(hold),
             serving: Serving::No(hold.to_string()),
-            ensemble: volume::ensemble(&self.config.process.data_dir),
+            ensemble: found.ensemble,
+            epochs: zab::Epochs { accepted: epoch, current: epoch },
             recovery_progress: 0.0,
             ..self.recovering()
         }

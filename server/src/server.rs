@@ -17,6 +17,7 @@ use shell::{CoreDriver, Housekeeper, LogWorker, ShardDriver, report_every_ms};
 use store::volume::{self, Incarnation};
 use store::{OsDisk, Store};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::task::LocalSet;
 use tree::SharedTree;
 use zab::{Configuration, Configurations, Ensemble, Membership, ServerId, Standing};
 
@@ -53,33 +54,59 @@ const QUIET: Duration = Duration::from_secs(1);
 const QUIET_TIMEOUT: Duration = Duration::from_secs(5);
 /// For the log. Binding a port may wait for a name lookup, and a signal must not wait with it.
 const BINDING: &str = "ports are waited for";
+/// How often a server on restored data checks whether the operator has assigned an ensemble id.
+const RELOAD_EVERY: Duration = Duration::from_secs(1);
 
 /// Runs a server until it is asked to stop. Call within a `LocalSet` of a single-threaded runtime.
 ///
 /// # Errors
 /// When it cannot start: the configuration, the data directory or a port is not usable.
-pub async fn run(config: Config, environment: BTreeMap<String, String>) -> anyhow::Result<()> {
+pub async fn run(mut config: Config, environment: BTreeMap<String, String>) -> anyhow::Result<()> {
     process_stats::raise_open_files_max();
     process_stats::make_room_for_descriptors();
-    match identity::obey(&config, &environment)? {
-        Some((id, hold)) => hold_still(Rc::new(config), id, hold).await,
-        None => take_part(config, environment).await,
+    while let Some((id, hold)) = identity::obey(&config, &environment)? {
+        let held = hold_still(Rc::new(config), &environment, id, hold);
+        // Dropping this set ends its tasks, which frees the HTTP port for the real start.
+        let Some(reloaded) = LocalSet::new().run_until(held).await? else { return Ok(()) };
+        config = reloaded;
     }
+    take_part(config, environment).await
 }
 
-/// Shows its pages and does nothing else, so that its pod and its volume stay as they are.
-async fn hold_still(config: Rc<Config>, id: ServerId, hold: Hold) -> anyhow::Result<()> {
+/// Shows its pages and does nothing else, so that its pod and its volume stay as they are. Returns
+/// the new configuration if the operator changes the one that a restored server waits on.
+async fn hold_still(
+    config: Rc<Config>,
+    environment: &BTreeMap<String, String>,
+    id: ServerId,
+    hold: Hold,
+) -> anyhow::Result<Option<Config>> {
     let mut shutdown = Shutdown::listen().context("listen for signals")?;
     let core = CoreHandle::new();
     let monitor = Monitor::new(config.clone(), id, core.clone());
     tokio::task::spawn_local(beat(monitor.heartbeat(), core));
     let pages = serve_pages(&config, move || monitor.held(hold));
-    let Some(pages) = unless_stopped(&mut shutdown, BINDING, pages).await else { return Ok(()) };
+    let Some(pages) = unless_stopped(&mut shutdown, BINDING, pages).await else { return Ok(None) };
     pages?;
     tracing::warn!(server = %id, "this server takes no part and leaves its data alone: {hold}");
-    let signal = shutdown.requested().await;
-    tracing::info!(signal, "stopped");
-    Ok(())
+    tokio::select! {
+        reloaded = changed(&config, environment), if hold == Hold::Restored => Ok(Some(reloaded?)),
+        signal = shutdown.requested() => {
+            tracing::info!(signal, "stopped");
+            Ok(None)
+        }
+    }
+}
+
+/// Waits until the operator has changed the member list or its directives.
+async fn changed(old: &Config, environment: &BTreeMap<String, String>) -> anyhow::Result<Config> {
+    loop {
+        tokio::time::sleep(RELOAD_EVERY).await;
+        let new = Config::load(&old.process.file, environment)?;
+        if new.orders != old.orders || new.ensemble.members != old.ensemble.members {
+            return Ok(new);
+        }
+    }
 }
 
 async fn take_part(

@@ -17,6 +17,7 @@ use zab::ServerId;
 use super::complete::Config;
 use super::error::{Error, Place};
 use super::process::{EmptyDatabase, ProcessConfig};
+use super::restore;
 
 /// Why a server runs without touching its data, and takes no part in its ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +26,8 @@ pub enum Hold {
     Fenced,
     /// The data are those of this other server.
     Misplaced(ServerId),
+    /// The data or the member list was restored from another `ZabCluster`.
+    Restored,
 }
 
 impl std::fmt::Display for Hold {
@@ -32,6 +35,11 @@ impl std::fmt::Display for Hold {
         match self {
             Self::Fenced => write!(f, "it is fenced"),
             Self::Misplaced(owner) => write!(f, "it has found files of server {owner}"),
+            Self::Restored => write!(
+                f,
+                "its data or its member list was restored from another ZabCluster; it waits for \
+                 the operator to assign a new ensemble id"
+            ),
         }
     }
 }
@@ -46,10 +54,11 @@ pub fn obey(
     environment: &BTreeMap<String, String>,
 ) -> anyhow::Result<Option<(ServerId, Hold)>> {
     let Some(orders) = config.orders else { return Ok(None) };
-    let Some((id, _)) = given_id(config, environment)? else {
-        let stored = read_id(&config.process.data_dir.join("myid"))?;
-        return Ok(stored.filter(|id| orders.fenced == Some(*id)).map(|id| (id, Hold::Fenced)));
+    let id = match given_id(config, environment)? {
+        Some((id, _)) => Some(id),
+        None => read_id(&config.process.data_dir.join("myid"))?,
     };
+    let Some(id) = id else { return Ok(None) };
     if orders.fenced == Some(id) {
         return Ok(Some((id, Hold::Fenced)));
     }
@@ -58,7 +67,7 @@ pub fn obey(
     // A malformed id is nobody's, and no reason to set anything aside.
     read_id(&file)?;
     let Some(owner) = store::volume::other_owner_of(data_dir, data_log_dir, id) else {
-        return Ok(None);
+        return Ok(restore::must_wait(config, environment)?.then_some((id, Hold::Restored)));
     };
     // Who may vote with nothing would do so in the place of one that has acknowledged writes.
     if orders.anew != Some(id) || initialize(&config.process, environment).is_trusted() {
@@ -72,7 +81,7 @@ pub fn obey(
     }
     // In this order a crash leaves nothing, or something that is still known to be another one's.
     write_id(&file, id)?;
-    Ok(None)
+    Ok(restore::must_wait(config, environment)?.then_some((id, Hold::Restored)))
 }
 
 /// The id of this server; writes `myid` when the environment named it first.

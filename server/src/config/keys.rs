@@ -392,6 +392,7 @@ pub(crate) const OTHER_VARIABLES: &[&str] = &[
     "ZAB_LOG_FORMAT",
     "ZAB_MYID",
     "ZAB_SERVER_NAME",
+    "ZAB_SERVER_NAMESPACE",
     "ZAB_REVISION",
     "ZAB_BUILD_DATE",
 ];

@@ -6,7 +6,8 @@
 use std::path::Path;
 
 use membership::{EXPECTED_ID, parse_id};
-use zab::ServerId;
+use store::EnsembleId;
+use zab::{Epoch, ServerId};
 
 use super::error::{Error, Place};
 
@@ -20,6 +21,28 @@ pub struct Orders {
     pub fenced: Option<ServerId>,
     /// This server begins empty, if the data that it finds are another one's.
     pub anew: Option<ServerId>,
+    /// Data that was restored from another `ZabCluster` gets a new ensemble id.
+    pub restore: Option<Restore>,
+}
+
+/// `restore=<old id>:<new id>:<epoch>`. The old id is empty if the data had none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Restore {
+    /// The id of the original ensemble.
+    pub from: Option<EnsembleId>,
+    /// The id of the copy.
+    pub to: EnsembleId,
+    /// The first epoch of the copy.
+    pub epoch: Epoch,
+}
+
+impl Restore {
+    fn parse(text: &str) -> Option<Self> {
+        let (from, rest) = text.split_once(':')?;
+        let (to, epoch) = rest.split_once(':')?;
+        let from = if from.is_empty() { None } else { Some(from.parse().ok()?) };
+        Some(Self { from, to: to.parse().ok()?, epoch: Epoch(epoch.parse().ok()?) })
+    }
 }
 
 impl Orders {
@@ -30,14 +53,21 @@ impl Orders {
             return Ok(None);
         };
         // What a newer operator adds must keep no server from starting.
-        let order = |key: &str| {
-            let value = line.split_whitespace().find_map(|word| word.strip_prefix(key))?;
-            Some(parse_id(value).ok_or_else(|| {
-                let problem = format!("{BEGINNING} {key}: expected {EXPECTED_ID}, found {value:?}");
-                Error::new(Place::File(path.to_owned()), problem)
-            }))
+        let value = |key: &str| line.split_whitespace().find_map(|word| word.strip_prefix(key));
+        let malformed = |key: &str, expected: &str, value: &str| {
+            let problem = format!("{BEGINNING} {key}: expected {expected}, found {value:?}");
+            Error::new(Place::File(path.to_owned()), problem)
         };
-        Ok(Some(Self { fenced: order("fenced=").transpose()?, anew: order("anew=").transpose()? }))
+        let server = |key: &str| {
+            let parse = |value| parse_id(value).ok_or_else(|| malformed(key, EXPECTED_ID, value));
+            value(key).map(parse).transpose()
+        };
+        let restore = value("restore=").map(|value| {
+            let expected = "<old ensemble id>:<new ensemble id>:<epoch>";
+            Restore::parse(value).ok_or_else(|| malformed("restore=", expected, value))
+        });
+        let (fenced, anew) = (server("fenced=")?, server("anew=")?);
+        Ok(Some(Self { fenced, anew, restore: restore.transpose()? }))
     }
 }
 
@@ -49,9 +79,13 @@ mod tests {
     fn orders_that_are_not_known_are_passed_over_and_those_that_name_nobody_refused() {
         let find = |text: &str| Orders::find(Path::new("members"), text.as_bytes());
         assert_eq!(find("# fenced=2\n").unwrap(), None);
-        let fenced = Orders { fenced: Some(ServerId(2)), anew: None };
+        let fenced = Orders { fenced: Some(ServerId(2)), ..Orders::default() };
         assert_eq!(find("version=1\n# operator: later=x fenced=2\n").unwrap(), Some(fenced));
         let refused = find("# operator: anew=two").unwrap_err().to_string();
         assert!(refused.contains("anew=: expected a server id"), "{refused}");
+        let restore = Restore { from: None, to: EnsembleId(0xb2), epoch: Epoch(7) };
+        assert_eq!(find("# operator: restore=:b2:7").unwrap().unwrap().restore, Some(restore));
+        let refused = find("# operator: restore=b2").unwrap_err().to_string();
+        assert!(refused.contains("restore=: expected <old ensemble id>"), "{refused}");
     }
 }

@@ -80,6 +80,8 @@ mod aside;
 
 mod os_disk;
 
+pub mod provenance;
+
 mod recovery;
 mod retention;
 

@@ -53,7 +53,7 @@ fn contents(members: &SavedMembers) -> Vec<u8> {
     all
 }
 
-fn parse(bytes: &[u8]) -> Option<SavedMembers> {
+pub(crate) fn parse(bytes: &[u8]) -> Option<SavedMembers> {
     let line_end = bytes.iter().position(|byte| *byte == b'\n')?;
     let line = std::str::from_utf8(&bytes[..line_end]).ok()?;
     let (in_force_len, next_len) = line.split_once(' ')?;

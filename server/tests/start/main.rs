@@ -14,3 +14,4 @@ mod limits;
 mod ports;
 mod released_data;
 mod released_interfaces;
+mod restore;

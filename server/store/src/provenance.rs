@@ -1,0 +1,63 @@
+//! Which ensemble a data directory comes from, and how a restored copy is given to another one.
+
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use zab::Epoch;
+
+use crate::ensemble_file::{self, EnsembleId};
+use crate::epoch_file;
+use crate::error::Result;
+use crate::files::Files;
+use crate::members_file::{self, SavedMembers};
+use crate::os_disk::OsDisk;
+use crate::placement::VERSION_DIR;
+use crate::volume;
+
+/// What the small files of a data directory say about its ensemble.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Provenance {
+    /// The ensemble id.
+    pub ensemble: Option<EnsembleId>,
+    /// The text of the last committed configuration.
+    pub members: Option<Bytes>,
+    /// `acceptedEpoch`, or 0.
+    pub epoch: Epoch,
+}
+
+impl Provenance {
+    /// Reads `data_dir` without opening the store, so nothing is written. A damaged file counts as
+    /// missing here; opening the store reports it.
+    #[must_use]
+    pub fn read(data_dir: &Path) -> Self {
+        let file = |name: &str| fs::read(data_dir.join(VERSION_DIR).join(name)).ok();
+        let members = file(members_file::NAME).and_then(|bytes| members_file::parse(&bytes));
+        let epoch = file(epoch_file::ACCEPTED)
+            .and_then(|bytes| String::from_utf8_lossy(&bytes).lines().next()?.trim().parse().ok());
+        Self {
+            ensemble: volume::ensemble(data_dir),
+            members: members.map(|saved| saved.in_force),
+            epoch: Epoch(epoch.unwrap_or(0)),
+        }
+    }
+}
+
+/// Makes the data that of `ensemble`, with the configuration `members`. Snapshots and logs stay as
+/// they are.
+///
+/// # Errors
+/// When the directories are in use, or a file cannot be written.
+pub fn reassign(
+    data_dir: &Path,
+    log_dir: &Path,
+    ensemble: EnsembleId,
+    members: Bytes,
+) -> Result<()> {
+    let files = Files::new(Arc::new(OsDisk::open(data_dir, log_dir)?));
+    // The id comes first. After a crash between the two writes, the old members still show that
+    // the data is a copy, and the next start repeats both.
+    ensemble_file::write(&files, ensemble)?;
+    members_file::write(&files, &SavedMembers { in_force: members, next: None })
+}
