@@ -56,7 +56,7 @@ pub async fn collect(client: &Client, desired: &Desired, recorded: ZabClusterSta
     let refusals = refusals(client, desired, &voters.pods, &objects).await;
     let seen = Seen {
         objects,
-        revisions: revisions(&maps, desired, &desired.uid),
+        revisions: maps.map(|maps| reading::revisions(&maps, desired, ensemble, &recorded)),
         pods: voters.pods,
         refusals,
         volumes,
@@ -65,7 +65,7 @@ pub async fn collect(client: &Client, desired: &Desired, recorded: ZabClusterSta
     Inventory { recorded, record, table, seen, pools }
 }
 
-/// The revisions that belong to the resource with this `uid`.
+/// The revisions that belong to the pool with this `uid`.
 fn revisions(
     maps: &Fact<Vec<ConfigMap>>,
     desired: &Desired,

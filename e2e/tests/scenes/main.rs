@@ -14,6 +14,7 @@ mod founding;
 mod leading;
 mod maintenance;
 mod observers;
+mod other_namespace;
 mod password;
 mod recovery;
 mod restored;

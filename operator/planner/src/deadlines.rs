@@ -86,6 +86,9 @@ impl Reason {
             Self::StepFailed => After(RETRIES, CHECK_STEP),
             Self::Applying => After(SHORT, CHECK_WRITERS),
             Self::TemplatePending => After(SHORT, "check that kube-controller-manager runs"),
+            Self::Restoring => {
+                After(SHORT, "delete the pod, so that it starts with the current ConfigMap")
+            }
             Self::NoLeader | Self::NoQuorum => After(
                 SHORT,
                 "bring a majority of the servers back, and check that they reach each other on \

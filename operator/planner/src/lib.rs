@@ -26,6 +26,7 @@ pub mod revision;
 pub mod desired;
 pub mod server_page;
 
+pub mod format1;
 pub mod pool;
 
 pub mod inventory;

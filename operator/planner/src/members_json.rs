@@ -45,6 +45,9 @@ pub struct Table {
     /// The latest time that leadership was given to a zone that the spec prefers.
     #[serde(rename = "leaderMoved", default, skip_serializing_if = "Option::is_none")]
     pub leader_moved: Option<LeaderMoved>,
+    /// The ensemble id that restored volumes get. It stays, for servers that start late.
+    #[serde(rename = "restored", default, skip_serializing_if = "Option::is_none")]
+    pub restored: Option<Restored>,
     /// What single servers are told when they start.
     #[serde(flatten)]
     pub orders: Orders,
@@ -100,6 +103,7 @@ impl Table {
             halted: None,
             recovered: None,
             leader_moved: None,
+            restored: None,
             orders: Orders::default(),
         }
     }
@@ -159,4 +163,21 @@ pub struct LeaderMoved {
     /// Seconds from then until it may be given there again, should it not have stayed.
     #[serde(rename = "pauseSeconds")]
     pub pause_seconds: i64,
+}
+
+/// The change of ensemble id for volumes that were restored from another `ZabCluster`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Restored {
+    /// The namespace that they were restored into. This ConfigMap may be restored into another.
+    #[serde(rename = "namespace")]
+    pub namespace: String,
+    /// The id that the original's servers use; none if the data had none.
+    #[serde(rename = "from", default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    /// The id of the copy.
+    #[serde(rename = "to")]
+    pub to: String,
+    /// The first epoch of the copy.
+    #[serde(rename = "epoch")]
+    pub epoch: i64,
 }

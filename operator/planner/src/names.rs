@@ -193,7 +193,16 @@ pub fn pool_selector(cluster: &str, pool: &str) -> BTreeMap<String, String> {
 
 /// Eight hexadecimal digits that name `value` by its content.
 pub fn hash8(value: &impl Serialize) -> String {
+    hash(value, 4)
+}
+
+/// Thirty-two hexadecimal digits that name `value` by its content.
+pub fn hash32(value: &impl Serialize) -> String {
+    hash(value, 16)
+}
+
+fn hash(value: &impl Serialize, length_bytes: usize) -> String {
     let bytes = serde_json::to_vec(value).expect("hashed values are plain data");
     let digest = Sha1::digest(&bytes);
-    digest.iter().take(4).map(|byte| format!("{byte:02x}")).collect()
+    digest.iter().take(length_bytes).map(|byte| format!("{byte:02x}")).collect()
 }

@@ -29,6 +29,8 @@ pub mod turn;
 
 pub mod recovery;
 
+pub mod restore;
+
 pub mod rolling;
 
 pub mod password;
@@ -179,7 +181,8 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
     let last_good = LastGood::find(desired, inventory, &servers);
     let good = last_good.name.as_deref();
     founding::complete(desired, &founded, view.led(), good, inventory, &mut draft);
-    let desired = &last_good.with_its_defaults(desired);
+    let desired = &last_good.with_its_defaults(desired, inventory);
+    let inventory = &*revisions::with_asked(inventory, desired);
     let Some(target) = &last_good.or_rendered(desired, ensemble, inventory, &servers) else {
         return not_founded(desired, inventory, draft, memory, clock);
     };
@@ -272,6 +275,7 @@ fn change_servers(
 ) {
     let before = draft.steps.len();
     let recovery = recovery::plan(scene, &rolling.templates, draft);
+    let restore = restore::plan(scene, draft);
     let orders = orders::plan(scene, rolling, draft);
     let is_prepared = provisioned == Provisioned::Yes && orders == scene.orders();
     let is_free = |draft: &Draft| is_prepared && draft.steps.len() == before;
@@ -285,7 +289,7 @@ fn change_servers(
         false => scaling::Entries::default(),
     };
     let may_restart = is_free(draft) && entries.is_empty();
-    notes::plan(scene, rolling, notes::Decided { entries, recovery, orders }, draft);
+    notes::plan(scene, rolling, notes::Decided { entries, recovery, restore, orders }, draft);
     if may_restart {
         plan_restart(scene, rolling, draft);
     }

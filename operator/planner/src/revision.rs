@@ -68,6 +68,16 @@ pub struct Revision {
     name: String,
     text: Arc<str>,
     rendered: Arc<Rendered>,
+    format: Format,
+}
+
+/// How a revision is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Format {
+    /// As release `eb5989e` wrote it. Only its ConfigMap holds it; pods carry just its name.
+    One,
+    /// As [`Rendered`], in JSON.
+    Two,
 }
 
 /// What was rendered.
@@ -98,7 +108,18 @@ impl Revision {
     /// The revision that was rendered now.
     pub fn new(rendered: Rendered) -> Self {
         let text = serde_json::to_string(&rendered).expect("what is rendered is plain data");
-        Self { name: names::hash8(&text), text: text.into(), rendered: Arc::new(rendered) }
+        let name = names::hash8(&text);
+        Self { name, text: text.into(), rendered: Arc::new(rendered), format: Format::Two }
+    }
+
+    /// A revision of format 1. It keeps the name that its pods and its ConfigMap have.
+    pub fn of_format_1(name: &str, rendered: Rendered) -> Self {
+        Self { name: name.to_owned(), format: Format::One, ..Self::new(rendered) }
+    }
+
+    /// Whether its `zoo.cfg` lists the members, so that its servers never read `<name>-members`.
+    pub fn has_fixed_members(&self) -> bool {
+        !self.config().iter().any(|(key, _)| *key == "dynamicConfigFile")
     }
 
     /// A revision that was stored as `text`.
@@ -107,7 +128,7 @@ impl Revision {
     /// When it is none.
     pub fn read(text: &str) -> Result<Self, serde_json::Error> {
         let rendered = Arc::new(serde_json::from_str(text)?);
-        Ok(Self { name: names::hash8(&text), text: text.into(), rendered })
+        Ok(Self { name: names::hash8(&text), text: text.into(), rendered, format: Format::Two })
     }
 
     /// Its name, which tells its content.
@@ -157,14 +178,29 @@ impl Revision {
         let metadata = &mut template["metadata"];
         metadata["labels"][names::ZONE_LABEL] = json!(zone.as_deref().unwrap_or_default());
         metadata["annotations"][names::REVISION_ANNOTATION] = json!(self.name);
-        metadata["annotations"][names::REVISION_CONTENT_ANNOTATION] = json!(self.text());
-        let spec = &mut template["spec"];
-        if let Some(value) = zone.as_ref().and_then(|zone| self.placement.values.get(zone)) {
-            spec["nodeSelector"][&self.placement.topology_key] = json!(value);
+        if self.format == Format::Two {
+            metadata["annotations"][names::REVISION_CONTENT_ANNOTATION] = json!(self.text());
         }
+        let spec = &mut template["spec"];
         // The first volume holds the configuration, and this is the part that has `zoo.cfg`.
-        spec["volumes"][0]["projected"]["sources"][0]["configMap"]["name"] =
-            json!(names::revision_config_map(cluster, &self.name));
+        let source = &mut spec["volumes"][0]["projected"]["sources"][0]["configMap"];
+        source["name"] = json!(names::revision_config_map(cluster, &self.name));
+        if self.format == Format::One {
+            spec["volumes"][0] = json!({ "name": "config", "configMap": source.take() });
+        }
+        let key = &self.placement.topology_key;
+        match (zone.as_ref().and_then(|zone| self.placement.values.get(zone)), self.format) {
+            (None, _) => {}
+            (Some(value), Format::Two) => spec["nodeSelector"][key] = json!(value),
+            (Some(value), Format::One) => {
+                let in_zone = json!({ "key": key, "operator": "In", "values": [value] });
+                spec["affinity"]["nodeAffinity"] = json!({
+                    "requiredDuringSchedulingIgnoredDuringExecution": {
+                        "nodeSelectorTerms": [{ "matchExpressions": [in_zone] }],
+                    },
+                });
+            }
+        }
         template
     }
 

@@ -1,13 +1,13 @@
 //! The join of all that is known of a server: its place in the ensemble, its pod, what it reports,
 //! and what these add up to. It is made once in a pass; all else iterates over it.
 
-use crate::crd::status::Position;
+use crate::crd::status::{Position, Role};
 use crate::ensemble::{Member, ZoneName};
 use crate::inventory::reading::OUT_OF_MEMORY;
-use crate::inventory::{Inventory, Kind, ObjectKey, Pod, Process, Ready, Volume};
+use crate::inventory::{self, Inventory, Kind, ObjectKey, Pod, Process, Ready, Volume};
 use crate::live;
 use crate::names;
-use crate::quorum::majority;
+use crate::quorum::{ServerId, majority};
 use crate::revision::template_revision;
 use crate::server_page::{Hold, ServerReport};
 
@@ -75,9 +75,11 @@ impl Server {
     pub(crate) fn join(member: &Member, inventory: &Inventory) -> Self {
         let pod = inventory.seen.pods.as_ref().ok().and_then(|pods| pods.get(&member.pod)).cloned();
         let said = inventory.seen.reports.get(&member.pod).and_then(|said| said.as_ref().ok());
-        let said = said.filter(|report| report.id == member.id && pod.is_some());
+        let is_member = |it: &&ServerReport| it.id == member.id || is_only_voter(it, inventory);
+        let said = said.filter(is_member).filter(|_| pod.is_some());
         let own = inventory.members().and_then(|it| it.table.server_ensemble_id.as_ref());
         let other_ensemble = said
+            .filter(|it| it.hold != Some(Hold::Restored))
             .and_then(|it| it.ensemble_id.clone())
             .filter(|id| own.is_some_and(|own| own != id));
         let hold = said.and_then(|said| said.hold);
@@ -200,6 +202,10 @@ impl Server {
         match (self.hold, inventory.seen.reports.get(&self.member.pod)) {
             (Some(Hold::Fenced), _) => "it is fenced".to_owned(),
             (Some(Hold::Misplaced(owner)), _) => format!("its volume is that of server {owner}"),
+            (Some(Hold::Restored), _) => {
+                "its data was restored from another ZabCluster and has no new ensemble id yet"
+                    .to_owned()
+            }
             (None, Some(Err(why))) => format!("it does not answer: {why}"),
             (None, Some(Ok(said))) => format!("it says that it is server {}", said.id),
             (None, None) => "it does not answer".to_owned(),
@@ -362,6 +368,15 @@ impl Server {
     pub fn living_pod(&self) -> Option<&Pod> {
         self.pod.as_ref().filter(|pod| !pod.terminating)
     }
+}
+
+/// Whether `said` comes from the single voter of release `eb5989e`, which ran as a standalone
+/// server and so reports id 0.
+fn is_only_voter(said: &ServerReport, inventory: &Inventory) -> bool {
+    let ensemble = || inventory::ensemble(&inventory.record, &inventory.table);
+    said.role == Role::Standalone
+        && said.id == ServerId(0)
+        && ensemble().is_some_and(|ensemble| ensemble.members.len() == 1)
 }
 
 fn not_running(container: &str, reason: &str, message: &str) -> String {

@@ -50,6 +50,8 @@ pub enum Hold {
     Fenced,
     /// Its volume is that of this other server.
     Misplaced(ServerId),
+    /// Its volume or its member list was restored from another `ZabCluster`.
+    Restored,
 }
 
 impl Hold {
@@ -57,6 +59,7 @@ impl Hold {
         let owner = sample.label("owner").and_then(server_id);
         match (sample.label("reason").as_deref(), owner) {
             (Some("fenced"), _) => Ok(Self::Fenced),
+            (Some("restored"), _) => Ok(Self::Restored),
             (Some("misplaced"), Some(owner)) => Ok(Self::Misplaced(owner)),
             _ => Err(format!("it takes no part: {}", sample.labels)),
         }

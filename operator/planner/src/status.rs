@@ -47,7 +47,10 @@ pub fn status(
         bootstrapped: recorded.bootstrapped || found.formed,
         storage_refused: found.waits.iter().any(|it| it.reason == Reason::StorageElsewhere),
         ensemble_id: recorded.ensemble_id.clone(),
-        image_defaults: Some(desired.image_defaults.clone()),
+        // Without the ensemble the planner has not looked up the defaults that it runs with.
+        image_defaults: (recorded.image_defaults.clone())
+            .filter(|_| found.ensemble.is_none() && recorded.bootstrapped)
+            .or_else(|| Some(desired.image_defaults.clone())),
         version: recorded.version.clone(),
         membership: None,
         members: recorded.members.clone(),
@@ -124,7 +127,8 @@ fn members(found: &Report, inventory: &Inventory) -> Vec<Member> {
         role: match server.hold {
             Some(Hold::Fenced) => Role::Fenced,
             Some(Hold::Misplaced(_)) => Role::Misplaced,
-            None => match &server.report {
+            // Older operators cannot read a status with a role that they do not know.
+            Some(Hold::Restored) | None => match &server.report {
                 Some(said) => said.role,
                 None if fence == Some(Fence::standing(server.member.id)) => Role::Fenced,
                 None => Role::Unknown,

@@ -170,6 +170,8 @@ words! {
         ResizeRefused,
         /// Volumes grow.
         Resizing,
+        /// A server on restored data is about to start with a new ensemble id.
+        Restoring,
         /// Servers are restarted, one at a time.
         RollingRestart,
         /// A restarted server did not come back.

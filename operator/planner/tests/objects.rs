@@ -132,7 +132,7 @@ fn the_permission_to_start_empty_comes_from_the_record_and_not_from_the_template
     assert_eq!(closed["immutable"], true);
     let env = &sets(&desired)[0]["spec"]["template"]["spec"]["containers"][0]["env"];
     assert_eq!(
-        env[2],
+        env[3],
         json!({ "name": "ZAB_DB_AUTOCREATE", "valueFrom": { "configMapKeyRef": {
             "name": "x-bootstrap", "key": "initialize", "optional": true,
         }}})
@@ -250,7 +250,7 @@ fn every_knob_of_the_spec_reaches_what_it_names() {
         (template(json!({ "volumes": [&log] })), format!("{pod}/volumes/1"), log),
         (
             template(json!({ "containers": [&variable] })),
-            format!("{pod}/containers/0/env/3"),
+            format!("{pod}/containers/0/env/4"),
             variable["env"][0].clone(),
         ),
         (

@@ -12,7 +12,11 @@ use serde::de::DeserializeOwned;
 use super::{
     Permission, Pod, Process, Ready, Record, StoredRevision, StoredTable, Unread, Version, Volume,
 };
+use crate::crd::ZabClusterStatus;
 use crate::crd::spec::WhenScaled;
+use crate::desired::Desired;
+use crate::ensemble::Ensemble;
+use crate::format1;
 use crate::names::{self, ENSEMBLE_KEY, INITIALIZE_KEY, MEMBERS_KEY, REVISION_KEY, STORAGE_KEY};
 use crate::revision::Revision;
 
@@ -24,7 +28,11 @@ pub const OUT_OF_MEMORY: &str = "OOMKilled";
 /// # Errors
 /// In words: it belongs to another, or cannot be understood.
 pub fn record(map: ConfigMap, name: &str, uid: &str) -> Result<Record, Unread> {
-    let ensemble = parsed(&map, ENSEMBLE_KEY, name, uid)?;
+    let text = map.data.as_ref().and_then(|data| data.get(ENSEMBLE_KEY));
+    let ensemble = parsed(&map, ENSEMBLE_KEY, name, uid).or_else(|unread| match unread {
+        Unread::Unknown(_) => text.and_then(|text| format1::ensemble(text)).ok_or(unread),
+        Unread::Foreign(_) | Unread::Damaged(_) => Err(unread),
+    })?;
     let storage = map.data.as_ref().and_then(|data| data.get(STORAGE_KEY));
     let open = map.data.as_ref().is_some_and(|data| data.contains_key(INITIALIZE_KEY));
     Ok(Record {
@@ -104,13 +112,42 @@ fn parsed<T: DeserializeOwned>(
     parsed.map_err(|error| format!("{key} of ConfigMap {map_name}: {error}").into())
 }
 
-/// A revision by its hash, if `map` is one of the cluster `name` with this `uid`.
+/// The revisions of the voters among `maps`, in any format, by name.
+pub fn revisions(
+    maps: &[ConfigMap],
+    desired: &Desired,
+    ensemble: Option<&Ensemble>,
+    recorded: &ZabClusterStatus,
+) -> BTreeMap<String, StoredRevision> {
+    let context = format1::Context {
+        desired,
+        placement: ensemble.map_or(&desired.servers.placement, |it| &it.placement),
+        image_defaults: recorded.image_defaults.as_ref(),
+    };
+    let read = |map: &ConfigMap| {
+        stored_revision(map.clone(), &desired.name, &desired.uid, |hash, text| {
+            let zoo_cfg = map.data.as_ref()?.get(names::ZOO_CFG_KEY);
+            Revision::read(text).ok().or_else(|| format1::revision(hash, text, zoo_cfg?, context))
+        })
+    };
+    maps.iter().filter_map(read).collect()
+}
+
+/// A revision of format 2 by its hash, if `map` is one of the cluster `name` with this `uid`.
 pub fn revision(map: ConfigMap, name: &str, uid: &str) -> Option<(String, StoredRevision)> {
+    stored_revision(map, name, uid, |_, text| Revision::read(text).ok())
+}
+
+fn stored_revision(
+    map: ConfigMap,
+    name: &str,
+    uid: &str,
+    parse: impl FnOnce(&str, &str) -> Option<Revision>,
+) -> Option<(String, StoredRevision)> {
     let map_name = map.name_any();
     let hash = map_name.strip_prefix(&names::revision_config_map(name, ""))?.to_owned();
     let text = map.data.as_ref()?.get(REVISION_KEY)?;
-    let revision =
-        Revision::read(text).ok().filter(|_| owner(&map).is_some_and(|owner| owner.uid == uid))?;
+    let revision = parse(&hash, text).filter(|_| owner(&map).is_some_and(|it| it.uid == uid))?;
     let stored = StoredRevision { revision, name: map_name, version: version(map) };
     Some((hash, stored))
 }

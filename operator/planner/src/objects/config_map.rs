@@ -12,6 +12,7 @@ use crate::crd::spec::Storage;
 use crate::desired::Desired;
 use crate::ensemble::{Ensemble, Member};
 use crate::inventory::{Kind, Permission, Table};
+use crate::members_json::Restored;
 use crate::names::{
     self, DYNAMIC_CFG_KEY, ENSEMBLE_KEY, INITIALIZE_KEY, MEMBERS_KEY, REVISION_KEY, STORAGE_KEY,
     ZOO_CFG_KEY, ports,
@@ -108,7 +109,10 @@ fn known_to_servers(desired: &Desired, table: &Table) -> String {
     // Without orders too: a server that finds the line waits for them, where another would end.
     let orders = [("fenced", table.orders.fenced()), ("anew", table.orders.anew)];
     let orders = orders.iter().filter_map(|(order, id)| Some(format!(" {order}={}", (*id)?)));
-    let _ = writeln!(text, "# operator:{}", orders.collect::<String>());
+    let restore = table.restored.iter().map(|Restored { from, to, epoch, .. }| {
+        format!(" restore={}:{to}:{epoch}", from.as_deref().unwrap_or_default())
+    });
+    let _ = writeln!(text, "# operator:{}", orders.chain(restore).collect::<String>());
     text
 }
 

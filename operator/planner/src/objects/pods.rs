@@ -333,18 +333,21 @@ fn has_own_superuser(settings: &ServerSettings) -> bool {
 /// They are looked up when a container starts, so pods and their template are the same before and
 /// after.
 fn environment(cluster: &str) -> Vec<EnvVar> {
-    vec![
-        EnvVar {
-            name: "ZAB_SERVER_NAME".to_owned(),
-            value_from: Some(EnvVarSource {
-                field_ref: Some(ObjectFieldSelector {
-                    api_version: Some("v1".to_owned()),
-                    field_path: "metadata.name".to_owned(),
-                }),
-                ..EnvVarSource::default()
+    let pod_field = |name: &str, path: &str| EnvVar {
+        name: name.to_owned(),
+        value_from: Some(EnvVarSource {
+            field_ref: Some(ObjectFieldSelector {
+                api_version: Some("v1".to_owned()),
+                field_path: path.to_owned(),
             }),
-            value: None,
-        },
+            ..EnvVarSource::default()
+        }),
+        value: None,
+    };
+    vec![
+        pod_field("ZAB_SERVER_NAME", "metadata.name"),
+        // A pod that was restored with its ConfigMaps must not dial the namespace that they name.
+        pod_field("ZAB_SERVER_NAMESPACE", "metadata.namespace"),
         EnvVar {
             name: SUPER_DIGEST_VARIABLE.to_owned(),
             value_from: Some(EnvVarSource {

@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::Object;
 use crate::crd::spec::{Claim, Mode, Storage, WhenScaled};
@@ -49,7 +49,32 @@ pub fn stateful_set(
         min_ready_seconds: None,
         when_gone: "Retain",
     };
-    set(desired, shape, &zone.name, revision, storage)
+    let mut set = set(desired, shape, &zone.name, revision, storage);
+    relax_host_spread(desired, &mut set.value["spec"]["template"]["spec"]);
+    set
+}
+
+/// Turns the default host spread of release `5455eba` from a requirement into a preference.
+///
+/// Stored revisions keep the requirement, which leaves voters Pending whose volumes are on one
+/// node. The change affects only scheduling, so it needs no new revision and restarts no server.
+fn relax_host_spread(desired: &Desired, pod_spec: &mut Value) {
+    let asked = &desired.servers.pods;
+    let in_template = asked.template.as_ref().map(|it| &it["spec"]["topologySpreadConstraints"]);
+    if asked.topology_spread_constraints.is_some() || in_template.is_some_and(|it| !it.is_null()) {
+        return;
+    }
+    let required = json!({
+        "labelSelector": { "matchLabels": names::voter_selector(&desired.name) },
+        "maxSkew": 1,
+        "nodeTaintsPolicy": "Honor",
+        "topologyKey": "kubernetes.io/hostname",
+        "whenUnsatisfiable": "DoNotSchedule",
+    });
+    let first = pod_spec.pointer_mut("/topologySpreadConstraints/0");
+    if let Some(hosts) = first.filter(|first| **first == required) {
+        hosts["whenUnsatisfiable"] = json!("ScheduleAnyway");
+    }
 }
 
 /// The StatefulSet of a pool in `zone`. No majority depends on it, so Kubernetes restarts its pods,

@@ -8,6 +8,7 @@ use serde_json::json;
 use super::halting::Halt;
 use super::phase::Phase;
 use super::recovery::{self, Recovery};
+use super::restore::Restore;
 use super::rolling::Rolling;
 use super::scaling::Entries;
 use super::scene::Scene;
@@ -28,6 +29,8 @@ pub struct Decided {
     pub entries: Entries,
     /// The answer to a recovery that was asked for.
     pub recovery: Option<Recovery>,
+    /// The new ensemble id for restored volumes.
+    pub restore: Option<Restore>,
     /// All orders that are to hold.
     pub orders: Orders,
 }
@@ -52,6 +55,13 @@ pub fn plan(scene: &Scene<'_>, rolling: &Rolling, decided: Decided, draft: &mut 
             table.recovered = Some(Recovered { nonce, ..earlier });
         }
         None => {}
+    }
+    if let Some(Restore { restored, configuration }) = decided.restore {
+        purposes.push(format!("assign ensemble id {} to the restored volumes", restored.to));
+        table.restored = Some(restored);
+        table.configuration = Some(configuration);
+        // It is noted again when the servers agree on the new one.
+        table.server_ensemble_id = None;
     }
     if let Some(led) = led {
         if withdraw_recovery(&mut table, led) {

@@ -138,11 +138,16 @@ pub fn is_under_way(scene: &Scene<'_>) -> bool {
 /// The configuration by which `survivor` votes alone. Its version is that of no transaction: it is
 /// the end of all epochs that there were, and the survivor begins a later one.
 pub fn alone(scene: &Scene<'_>, survivor: ServerId) -> Configuration {
+    Configuration { version: unused_epoch(scene, []) << 32, voters: [survivor].into() }
+}
+
+/// An epoch that no server can have used, even one that cannot be seen. `others` are epochs that
+/// are known besides those in the servers' reports.
+pub fn unused_epoch(scene: &Scene<'_>, others: impl IntoIterator<Item = i64>) -> i64 {
     let reports = scene.servers.iter().filter_map(|server| server.report.as_ref());
     let known = scene.inventory.members().and_then(|stored| stored.table.configuration.as_ref());
     let epochs = reports.map(|said| said.epoch.max(said.configuration >> 32));
-    let last = epochs.chain(known.map(Configuration::epoch)).max().unwrap_or(0);
-    Configuration { version: (last + EPOCHS_MISSED) << 32, voters: [survivor].into() }
+    epochs.chain(known.map(Configuration::epoch)).chain(others).max().unwrap_or(0) + EPOCHS_MISSED
 }
 
 fn reach(server: &Server) -> Option<Reach> {
@@ -182,6 +187,12 @@ fn survivor<'a>(scene: &Scene<'a>) -> Result<(&'a Server, Reach), String> {
         return Err(format!(
             "{pod} is fenced, and may have all. Take spec.maintenance.fenced away"
         ));
+    }
+    if scene.has_fixed_members() {
+        return Err("the pods were created by the first release, and their member list is fixed. \
+                    Delete this ZabCluster, which keeps its PVCs, create it again with a current \
+                    server image, and then change spec.recovery.nonce"
+            .to_owned());
     }
     let asked = &scene.desired.recovery;
     let survivors = || scene.servers.iter().filter_map(|server| Some((server, reach(server)?)));

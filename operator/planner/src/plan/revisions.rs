@@ -1,5 +1,7 @@
 //! Which revision the spec asks for, and which one was good last.
 
+use std::borrow::Cow;
+
 use super::marking;
 use crate::desired::Desired;
 use crate::ensemble::{Ensemble, Placement, ZoneName};
@@ -32,11 +34,11 @@ impl LastGood {
 
     /// `desired` with what was filled in for the image then, and not what this operator would
     /// choose.
-    pub fn with_its_defaults(&self, desired: &Desired) -> Desired {
-        match &self.revision {
-            Some(good) => desired.defaulting_to(&good.image_defaults),
-            None => desired.clone(),
-        }
+    pub fn with_its_defaults(&self, desired: &Desired, inventory: &Inventory) -> Desired {
+        let stored = self.revision.as_ref().map(|good| &good.image_defaults);
+        // The status repeats them, in case the revision is lost or cannot be read right now.
+        let recorded = || self.name.as_ref().and(inventory.recorded.image_defaults.as_ref());
+        stored.or_else(recorded).map_or_else(|| desired.clone(), |it| desired.defaulting_to(it))
     }
 
     /// The revision that the spec asks for. What was good is used as it is for as long as the spec
@@ -58,8 +60,11 @@ impl LastGood {
             let revision = self.revision.clone().or_else(living)?;
             return Some(revision.with_placement(self.placement(desired, ensemble, inventory)));
         }
-        let is_asked = |good: &&Revision| good.settings == desired.servers.hash();
-        let revision = self.revision.as_ref().filter(is_asked).cloned().unwrap_or_else(|| {
+        let is_asked = |known: &Revision| known.settings == desired.servers.hash();
+        // A rollout that an earlier operator began continues to the revision that it rendered.
+        let begun = || inventory.revision(&inventory.recorded.rollout.as_ref()?.target);
+        let known = self.revision.clone().filter(is_asked).or_else(|| begun().filter(is_asked));
+        let revision = known.unwrap_or_else(|| {
             let rendered = pods::revision(desired);
             let good = self.revision.clone();
             good.filter(|good| good.makes_the_same(&rendered)).unwrap_or(rendered)
@@ -136,6 +141,20 @@ pub fn written_down(desired: &Desired, inventory: &Inventory) -> Option<String> 
     let noted = || inventory.members()?.table.last_good.as_deref();
     let marked = || most_frequent(marking::good_revisions(desired, inventory));
     recorded.or_else(noted).or_else(marked).map(str::to_owned)
+}
+
+/// `inventory` with `status.rollout.asked` filled in, which format 1 lacks. Without it the operator
+/// would take the recorded rollout for that of another spec, and forget why it was halted.
+pub fn with_asked<'a>(inventory: &'a Inventory, desired: &Desired) -> Cow<'a, Inventory> {
+    let recorded = &inventory.recorded;
+    let mut inventory = Cow::Borrowed(inventory);
+    if recorded.observed_generation == Some(desired.generation)
+        && recorded.rollout.as_ref().is_some_and(|rollout| rollout.asked.is_empty())
+        && let Some(rollout) = &mut inventory.to_mut().recorded.rollout
+    {
+        rollout.asked = desired.servers.asked();
+    }
+    inventory
 }
 
 /// Where the StatefulSet of `zone` makes its pods. A record that was made anew has only the zones

@@ -80,10 +80,10 @@ pub fn plan(scene: &Scene<'_>, rolling: &Rolling, draft: &mut Draft) -> Entries 
         wait("It waits until samples agree that a quorum serves.".to_owned());
         return none;
     };
-    if led.version == 0 {
+    if led.version == 0 || scene.has_fixed_members() {
         wait(
-            "Its servers were started without the right to change members, by an older operator: \
-             restart them by another spec.rollout.restartNonce."
+            "The servers of the first release cannot change their members. Upgrade them first: \
+             set spec.version or spec.image to 0.2.0 or later."
                 .to_owned(),
         );
         return none;

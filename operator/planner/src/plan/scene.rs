@@ -79,6 +79,11 @@ impl<'a> Scene<'a> {
         recorded.filter(|recorded| is_for_same_servers(&recorded.asked, self.asked))
     }
 
+    /// Whether a lost pod comes back with a member list that the operator cannot change.
+    pub fn has_fixed_members(&self) -> bool {
+        self.last_good.revision.as_ref().is_some_and(Revision::has_fixed_members)
+    }
+
     /// The epoch that began with the latest recovery. What was committed before it, a person has
     /// given up.
     pub fn recovered_epoch(&self) -> i64 {

@@ -68,7 +68,7 @@ fn ready(
         return Finding::because(ConditionType::Ready, Truth::False, wait);
     }
     // The column STATUS shows this reason. `NoLeader` would look like an election.
-    if let Some(wait) = found.wait(&[Reason::DataLost]) {
+    if let Some(wait) = found.wait(&[Reason::DataLost, Reason::Restoring]) {
         return Finding::because(ConditionType::Ready, Truth::False, wait);
     }
     if matches!(found.rolling.phase, Phase::Halted(_)) {

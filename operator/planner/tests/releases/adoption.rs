@@ -1,0 +1,174 @@
+//! A new operator takes over a running ensemble as it is.
+
+use planner::crd::status::{HaltCause, ImageDefaults, RolloutPhase};
+use planner::inventory::Kind;
+use planner::live;
+use planner::names;
+use planner::plan::step::Step;
+use serde_json::{Value, json};
+
+use crate::fixture::{Fixture, RELEASES};
+
+fn healthy_fixtures() -> impl Iterator<Item = Fixture> {
+    RELEASES.into_iter().flat_map(|it| ["zoned", "single"].map(|name| Fixture::load(it, name)))
+}
+
+fn running_revision(fixture: &Fixture) -> String {
+    let (_, pod) = fixture.inventory().seen.pods.unwrap().pop_first().unwrap();
+    pod.revision.unwrap()
+}
+
+fn templates(fixture: &Fixture) -> Vec<Value> {
+    fixture.of_kind(Kind::StatefulSet).map(|set| set["spec"]["template"].clone()).collect()
+}
+
+#[test]
+fn adoption_restarts_no_server_and_keeps_the_revision_and_the_image_defaults() {
+    for mut fixture in healthy_fixtures() {
+        let (before, running) = (fixture.status(), running_revision(&fixture));
+        let last = fixture.settle();
+        assert_eq!(fixture.disruptions(), [""; 0]);
+        assert_eq!(last.steps, []);
+        let after = fixture.status();
+        let ready = after.conditions.iter().find(|it| it.type_ == "Ready").unwrap();
+        assert_eq!(ready.status, "True", "{ready:?}");
+        assert_eq!(after.ensemble_id, before.ensemble_id);
+        assert_eq!(after.image_defaults, before.image_defaults);
+        let rollout = after.rollout.unwrap();
+        assert_eq!((&rollout.target, &rollout.last_good.unwrap()), (&running, &running));
+    }
+}
+
+#[test]
+fn revision_of_format_1_renders_the_pod_template_that_its_release_wrote() {
+    for name in ["zoned", "single"] {
+        let fixture = Fixture::load("eb5989e", name);
+        let revision = fixture.inventory().revision(&running_revision(&fixture)).unwrap();
+        for written in templates(&fixture) {
+            let zone = written["metadata"]["labels"][names::ZONE_LABEL].as_str().unwrap();
+            let zone = Some(zone.to_owned()).filter(|zone| !zone.is_empty());
+            let mut rendered = revision.pod_template(name, &zone);
+            assert!(live::covers(&written, &rendered), "{written:#}\n{rendered:#}");
+            // Nothing is missing either, except what the API server fills in.
+            for field in ["dnsPolicy", "restartPolicy", "schedulerName"] {
+                rendered["spec"][field] = written["spec"][field].clone();
+            }
+            let container = &mut rendered["spec"]["containers"][0];
+            container["terminationMessagePath"] = json!("/dev/termination-log");
+            container["terminationMessagePolicy"] = json!("File");
+            for probe in ["startupProbe", "livenessProbe", "readinessProbe"] {
+                container[probe]["successThreshold"] = json!(1);
+            }
+            rendered["spec"]["volumes"][0]["configMap"]["defaultMode"] = json!(0o644);
+            assert!(live::covers(&rendered, &written), "{written:#}\n{rendered:#}");
+        }
+    }
+}
+
+/// Release 5455eba did this to every ensemble of the release before it.
+#[test]
+fn image_defaults_that_were_overwritten_are_recovered_from_the_revision() {
+    let mut fixture = Fixture::load("eb5989e", "zoned");
+    let overwritten = ImageDefaults { repository: "other".to_owned(), version: "0.1.0".to_owned() };
+    let before = fixture.cluster.status.as_mut().unwrap().image_defaults.replace(overwritten);
+    fixture.settle();
+    assert_eq!(fixture.disruptions(), [""; 0]);
+    assert_eq!(fixture.status().image_defaults, before);
+}
+
+#[test]
+fn image_defaults_stay_while_a_config_map_is_unreadable() {
+    for key in [names::ENSEMBLE_KEY, names::REVISION_KEY] {
+        let mut fixture = Fixture::load("eb5989e", "zoned");
+        let before = fixture.status().image_defaults;
+        let map = fixture.objects.iter_mut().find(|map| map["data"][key].is_string()).unwrap();
+        map["data"][key] = json!("{}");
+        fixture.settle();
+        assert_eq!(fixture.status().image_defaults, before, "{key}");
+    }
+}
+
+#[test]
+fn adoption_without_a_status_restarts_no_server() {
+    for mut fixture in healthy_fixtures() {
+        let before = fixture.cluster.status.take().unwrap();
+        fixture.settle();
+        assert_eq!(fixture.disruptions(), [""; 0]);
+        assert_eq!(fixture.status().image_defaults, before.image_defaults);
+    }
+}
+
+#[test]
+fn halted_rollout_stays_halted_and_keeps_its_last_good_revision() {
+    for release in RELEASES {
+        for cause in [HaltCause::ServerNotBack, HaltCause::CommittedWentBack] {
+            let mut fixture = Fixture::load(release, "halted");
+            let members = names::members_config_map("zoned");
+            fixture.objects.retain(|object| object["metadata"]["name"] != members);
+            let before = fixture.cluster.status.as_mut().unwrap().rollout.as_mut().unwrap();
+            before.halted_cause = Some(cause);
+            let before = before.clone();
+            fixture.settle();
+            assert_eq!(fixture.disruptions(), [""; 0]);
+            let after = fixture.status().rollout.unwrap();
+            assert_eq!((after.phase, after.halted_cause), (RolloutPhase::Halted, Some(cause)));
+            assert_eq!((after.target, after.last_good), (before.target, before.last_good));
+        }
+    }
+}
+
+#[test]
+fn spec_change_after_adoption_restarts_a_server_with_the_old_image() {
+    for release in RELEASES {
+        let mut fixture = Fixture::load(release, "zoned");
+        fixture.settle();
+        "second".clone_into(&mut fixture.cluster.spec.rollout.restart_nonce);
+        fixture.cluster.metadata.generation = Some(2);
+        fixture.settle();
+        assert!(fixture.done.iter().any(|step| step.restart().is_some()));
+        for template in templates(&fixture) {
+            let image = &template["spec"]["containers"][0]["image"];
+            assert_eq!(*image, format!("lab.local/zab-server:{release}"));
+        }
+    }
+}
+
+#[test]
+fn scaling_waits_while_the_pods_have_a_fixed_member_list() {
+    let mut fixture = Fixture::load("eb5989e", "zoned");
+    fixture.cluster.spec.replicas = 5;
+    // In a half-finished rollout a new leader reports a configuration version.
+    for page in fixture.metrics.values_mut() {
+        page.insert_str(0, "zab_config_version 4294967296\n");
+    }
+    let last = fixture.settle();
+    assert_eq!(fixture.inventory().members().unwrap().table.members.len(), 3);
+    assert!(!fixture.done.iter().any(|step| matches!(step, Step::Reconfigure(_))));
+    assert!(format!("{:?}", last.report.waits).contains("spec.version"), "{:?}", last.report.waits);
+}
+
+/// With the required spread of release 5455eba, voters whose volumes are on one node stay Pending.
+#[test]
+fn host_spread_of_an_adopted_ensemble_becomes_a_preference_without_a_restart() {
+    let mut fixture = Fixture::load("5455eba", "zoned");
+    let is_required = |template: &Value| {
+        template["spec"]["topologySpreadConstraints"][0]["whenUnsatisfiable"] == "DoNotSchedule"
+    };
+    assert!(templates(&fixture).iter().all(is_required));
+    fixture.settle();
+    assert!(!templates(&fixture).iter().any(is_required));
+    assert_eq!(fixture.disruptions(), [""; 0]);
+}
+
+#[test]
+fn stored_members_and_revisions_are_written_back_byte_for_byte() {
+    let fixture = Fixture::load("5455eba", "halted");
+    let inventory = fixture.inventory();
+    let stored =
+        |key: &'static str| fixture.objects.iter().filter_map(move |it| it["data"][key].as_str());
+    let table = serde_json::to_string_pretty(&inventory.members().unwrap().table).unwrap();
+    assert_eq!(stored(names::MEMBERS_KEY).collect::<Vec<_>>(), [table]);
+    let revisions = inventory.seen.revisions.unwrap();
+    let written = revisions.values().map(|it| serde_json::to_string(&*it.revision).unwrap());
+    assert_eq!(stored(names::REVISION_KEY).collect::<Vec<_>>(), written.collect::<Vec<_>>());
+}

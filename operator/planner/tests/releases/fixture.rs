@@ -1,0 +1,159 @@
+//! A recorded ensemble, read as the operator reads a live one.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::ConfigMap;
+use planner::crd::{ZabCluster, ZabClusterStatus};
+use planner::desired::{Desired, Settings};
+use planner::inventory::{Inventory, Kind, ObjectKey, Pools, Seen, ensemble, reading};
+use planner::memory::Memory;
+use planner::names;
+use planner::objects::secret::Digests;
+use planner::outcome::Outcome;
+use planner::plan::step::Step;
+use planner::plan::{Clock, Plan, plan};
+use planner::server_page::ServerReport;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+/// The releases that have fixtures.
+pub(crate) const RELEASES: [&str; 2] = ["eb5989e", "5455eba"];
+
+#[derive(Deserialize)]
+pub(crate) struct Fixture {
+    pub(crate) cluster: ZabCluster,
+    pub(crate) objects: Vec<Value>,
+    /// `/metrics` by pod.
+    pub(crate) metrics: BTreeMap<String, String>,
+    /// The steps that [`Self::settle`] has carried out.
+    #[serde(skip)]
+    pub(crate) done: Vec<Step>,
+}
+
+impl Fixture {
+    pub(crate) fn load(release: &str, name: &str) -> Self {
+        let path =
+            format!("{}/testdata/releases/{release}/{name}.json", env!("CARGO_MANIFEST_DIR"));
+        serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap()
+    }
+
+    /// The spec as an operator reads it whose default image differs from the recorded one.
+    pub(crate) fn desired(&self) -> Desired {
+        let settings = Settings {
+            server_image_repository: "elsewhere/zab-server".to_owned(),
+            server_version: "later".to_owned(),
+        };
+        Desired::read(&self.cluster, &settings)
+    }
+
+    pub(crate) fn status(&self) -> ZabClusterStatus {
+        self.cluster.status.clone().unwrap_or_default()
+    }
+
+    pub(crate) fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &Value> {
+        self.objects.iter().filter(move |object| object["kind"] == kind.to_string())
+    }
+
+    fn typed<T: DeserializeOwned>(&self, kind: Kind) -> impl Iterator<Item = T> {
+        self.of_kind(kind).map(|object| T::deserialize(object).unwrap())
+    }
+
+    pub(crate) fn inventory(&self) -> Inventory {
+        let (desired, recorded) = (self.desired(), self.status());
+        let (name, uid) = (&desired.name, &desired.uid);
+        let maps: Vec<ConfigMap> = self.typed(Kind::ConfigMap).collect();
+        let map = |name: String| maps.iter().find(|it| it.metadata.name == Some(name.clone()));
+        let record = map(names::bootstrap_config_map(name)).cloned();
+        let record = record.map(|map| reading::record(map, name, uid)).transpose();
+        let table = map(names::members_config_map(name)).cloned();
+        let table = table.map(|map| reading::table(map, name, uid)).transpose();
+        let kinds = [Kind::Service, Kind::PodDisruptionBudget, Kind::Secret, Kind::StatefulSet];
+        let objects = kinds.into_iter().flat_map(|kind| {
+            self.of_kind(kind).map(move |object| {
+                let name = object["metadata"]["name"].as_str().unwrap().to_owned();
+                let mut object = object.clone();
+                if kind == Kind::Secret {
+                    // The fixtures hold no password.
+                    let digest = Some("super:digest".to_owned());
+                    Digests { expected: digest.clone(), stored: digest }.replace_data(&mut object);
+                }
+                (ObjectKey { kind, name }, Arc::new(object))
+            })
+        });
+        let ensemble = ensemble(&record, &table);
+        let reports = self.metrics.iter();
+        let seen = Seen {
+            objects: Ok(objects.collect()),
+            revisions: Ok(reading::revisions(&maps, &desired, ensemble.as_ref(), &recorded)),
+            pods: Ok(self.typed(Kind::Pod).map(reading::pod).collect()),
+            volumes: Ok(self.typed(Kind::PersistentVolumeClaim).map(reading::volume).collect()),
+            reports: reports.map(|(pod, page)| (pod.clone(), ServerReport::parse(page))).collect(),
+            ..Seen::default()
+        };
+        Inventory { recorded, record, table, seen, pools: Pools::default() }
+    }
+
+    /// Reconciles for a minute, long enough for any restart to be ordered, and returns the last
+    /// plan. Writes are stored; pods and servers stay as recorded.
+    pub(crate) fn settle(&mut self) -> Plan {
+        let pods = self.inventory().seen.pods.unwrap();
+        let start = pods.values().filter_map(|pod| pod.created).max().unwrap();
+        let mut memory = Memory::default();
+        let passes = (0..12).map(|pass| {
+            let uptime = Duration::from_secs(30 + 5 * pass);
+            let clock = Clock { now: start + uptime, uptime };
+            let inventory = self.inventory();
+            let plan = plan(&self.desired(), &inventory, &memory, clock);
+            plan.steps.iter().for_each(|step| self.store(step));
+            let outcome = Outcome { done: plan.steps.clone(), ..Outcome::default() };
+            let status = planner::status::status(&inventory, &plan, &outcome, clock.now);
+            self.cluster.status = Some(status);
+            memory = planner::stalls::memory_after(&plan, &outcome, &inventory.recorded);
+            plan
+        });
+        passes.reduce(|_, later| later).unwrap()
+    }
+
+    fn store(&mut self, step: &Step) {
+        self.done.push(step.clone());
+        let (key, change) = match step {
+            Step::Create(object)
+            | Step::Apply(object)
+            | Step::MakePassword(object)
+            | Step::Replace { object, .. } => (&object.key, &object.value),
+            Step::Patch { key, patch, .. } => (key, patch),
+            _ => return,
+        };
+        let is_it = |it: &&mut Value| {
+            it["kind"] == key.kind.to_string() && it["metadata"]["name"] == key.name
+        };
+        match self.objects.iter_mut().find(is_it) {
+            Some(stored) if matches!(step, Step::Replace { .. }) => stored.clone_from(change),
+            Some(stored) => merge(stored, change),
+            None => self.objects.push(change.clone()),
+        }
+    }
+
+    /// The steps so far that stop a server or delete an object.
+    pub(crate) fn disruptions(&self) -> Vec<String> {
+        let disrupts = |it: &&Step| it.restart().is_some() || matches!(it, Step::Delete { .. });
+        self.done.iter().filter(disrupts).map(ToString::to_string).collect()
+    }
+}
+
+/// A JSON merge patch.
+fn merge(stored: &mut Value, change: &Value) {
+    let (Value::Object(stored), Value::Object(change)) = (&mut *stored, change) else {
+        return stored.clone_from(change);
+    };
+    for (field, value) in change {
+        if value.is_null() {
+            stored.remove(field);
+        } else {
+            merge(stored.entry(field).or_insert(Value::Null), value);
+        }
+    }
+}
