@@ -80,6 +80,14 @@ e2e-faults: ## the operator between a real API server and every fault of the way
 e2e: ## all stories on the lab's Kubernetes, the short ones and those of e2e-faults (an hour)
 	@e2e/check lab stories faults
 
+.PHONY: upgrade-test
+upgrade-test: ## upgrade from each earlier release under a writing client, and roll back (root; 20 minutes)
+	@e2e/check lab upgrade
+
+.PHONY: operator-fixtures
+operator-fixtures: ## record the Kubernetes objects that release RELEASE=commit writes, as test fixtures (root)
+	@RELEASE=$(RELEASE) e2e/check lab fixtures
+
 FLEET ?= 1,100,1000
 
 .PHONY: fleet

@@ -1,0 +1,149 @@
+//! Upgrades from earlier releases on the lab, and rollbacks. `make upgrade-test` runs them.
+//!
+//! Each test replaces the CRDs and the operator of the whole lab, so they run one at a time.
+
+#![allow(clippy::unwrap_used, reason = "a test stops where it fails")]
+
+mod release;
+
+mod fixtures;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use e2e::commands::Kubectl;
+use e2e::story::{self, pods};
+use e2e::wait::wait_for;
+use serde_json::{Value, json};
+
+use crate::release::{CURRENT, ENSEMBLES, PATIENCE, SINGLE, ZONED, change, helm};
+
+#[test]
+fn upgrade_from_eb5989e_restarts_no_server_and_loses_no_write() {
+    under_load("eb5989e", |kubectl| {
+        without_restarts(kubectl, release::upgrade)?;
+        lost_pod_comes_back_unchanged(kubectl, "eb5989e")?;
+        // This operator's pods and configuration must also work with the old image.
+        change(kubectl, &ENSEMBLES, &json!({ "config": { "snapCount": "50000" } }))?;
+        run_version(kubectl, "eb5989e")?;
+        upgrade_servers(kubectl, CURRENT)?;
+        go_back_by_resync(kubectl)?;
+        upgrade_servers(kubectl, CURRENT)?;
+        // The first release could not change its members.
+        change(kubectl, &[ZONED], &json!({ "replicas": 5 }))?;
+        change(kubectl, &[SINGLE], &json!({ "replicas": 3 }))
+    });
+}
+
+#[test]
+fn upgrade_from_5455eba_and_rollback_restart_no_server_and_lose_no_write() {
+    under_load("5455eba", |kubectl| {
+        without_restarts(kubectl, release::upgrade)?;
+        lost_pod_comes_back_unchanged(kubectl, "5455eba")?;
+        upgrade_servers(kubectl, CURRENT)?;
+        change(kubectl, &[ZONED], &json!({ "replicas": 5 }))?;
+        without_restarts(kubectl, || helm(&["rollback", "zab-operator"]))?;
+        upgrade_servers(kubectl, "5455eba")?;
+        change(kubectl, &[ZONED], &json!({ "replicas": 3 }))
+    });
+}
+
+/// Installs `commit` with its ensembles, and runs `steps` while a client writes.
+fn under_load(commit: &str, steps: impl FnOnce(&Kubectl) -> Result<()>) {
+    let outcome = release::installed(commit, || {
+        let kubectl = &Kubectl::new(release::NAMESPACE);
+        release::create_ensembles(kubectl)?;
+        release::write_marker(kubectl, SINGLE)?;
+        story::start_writing_to(kubectl, ZONED, "/upgrade")?;
+        steps(kubectl)?;
+        release::check_marker(kubectl, SINGLE)?;
+        story::stop_writing(kubectl)
+    })
+    .unwrap();
+    eprintln!("{commit}: {outcome:?}");
+    assert_eq!(outcome.lost, 0);
+    assert!(outcome.acknowledged > 1000, "the client hardly wrote");
+}
+
+/// Replaces the operator, and checks that the new one takes the ensembles over as they are.
+fn without_restarts(kubectl: &Kubectl, replace: impl FnOnce() -> Result<()>) -> Result<()> {
+    let before = identity(kubectl)?;
+    replace()?;
+    release::wait_for_one_operator()?;
+    // An edit that restarts nothing. Only the new operator is left to answer it.
+    let timeout = &kubectl.get(&["zab", ZONED])?["spec"]["rollout"]["memberTimeoutSeconds"];
+    let timeout = timeout.as_i64().unwrap_or(300) + 1;
+    change(kubectl, &ENSEMBLES, &json!({ "rollout": { "memberTimeoutSeconds": timeout } }))?;
+    // A restart would be ordered once the quorum has been stable for five seconds.
+    std::thread::sleep(Duration::from_secs(15));
+    let mut after = identity(kubectl)?;
+    after.retain(|name, _| before.contains_key(name));
+    ensure!(before == after, "before: {before:#?}\nafter: {after:#?}");
+    Ok(())
+}
+
+/// What must stay the same when only the operator is replaced.
+fn identity(kubectl: &Kubectl) -> Result<BTreeMap<String, Value>> {
+    let mut found = BTreeMap::new();
+    for pod in pods(kubectl)? {
+        let container = &kubectl.get(&["pod", &pod.name])?["status"]["containerStatuses"][0];
+        found.insert(pod.name, json!([pod.uid, container["containerID"]]));
+    }
+    for name in ENSEMBLES {
+        let status = &kubectl.get(&["zab", name])?["status"];
+        for path in ["/ensembleId", "/imageDefaults", "/rollout/lastGood", "/rollout/target"] {
+            found
+                .extend(status.pointer(path).map(|value| (format!("{name}{path}"), value.clone())));
+        }
+    }
+    Ok(found)
+}
+
+fn lost_pod_comes_back_unchanged(kubectl: &Kubectl, version: &str) -> Result<()> {
+    let pod = format!("{ZONED}-a-0");
+    let revision = || -> Result<Value> {
+        Ok(kubectl.get(&["pod", &pod])?["metadata"]["annotations"]["zab.dev/revision"].clone())
+    };
+    let before = revision()?;
+    kubectl.run_for(Duration::from_secs(100), &["delete", "pod", &pod])?;
+    wait_for(PATIENCE, "the pod to be ready again", || {
+        Ok(pods(kubectl)?.iter().any(|it| it.name == pod && it.is_ready).then_some(()))
+    })?;
+    ensure!(revision()? == before, "{pod} came back on another revision");
+    run_version(kubectl, version)
+}
+
+fn upgrade_servers(kubectl: &Kubectl, version: &str) -> Result<()> {
+    change(kubectl, &ENSEMBLES, &json!({ "version": version }))?;
+    run_version(kubectl, version)
+}
+
+/// The way back to `eb5989e` in `docs/downgrading.md`: each server exits on the newer files, and
+/// resyncs onto an empty volume.
+fn go_back_by_resync(kubectl: &Kubectl) -> Result<()> {
+    release::patch(kubectl, &[ZONED], &json!({ "version": "eb5989e" }))?;
+    let mut emptied = Vec::new();
+    for _ in 0..3 {
+        let pod = wait_for(PATIENCE, "the next server to exit on its data", || {
+            let mut restarted =
+                pods(kubectl)?.into_iter().filter(|it| it.image.ends_with(":eb5989e"));
+            let Some(pod) = restarted.find(|it| !emptied.contains(&it.name)) else {
+                return Ok(None);
+            };
+            Ok(kubectl.run(&["logs", &pod.name])?.contains("is damaged").then_some(pod.name))
+        })?;
+        kubectl.run(&["delete", "pvc", &format!("data-{pod}"), "--wait=false"])?;
+        kubectl.run_for(PATIENCE, &["delete", "pod", &pod])?;
+        emptied.push(pod);
+    }
+    change(kubectl, &[ZONED], &json!({}))
+}
+
+/// Checks that all servers run the image with this tag.
+fn run_version(kubectl: &Kubectl, version: &str) -> Result<()> {
+    for pod in pods(kubectl)? {
+        ensure!(pod.image == format!("lab.local/zab-server:{version}"), "{pod:?}");
+    }
+    Ok(())
+}
