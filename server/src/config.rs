@@ -25,6 +25,7 @@ mod process;
 
 mod complete;
 
+pub mod downgrade;
 pub mod written;
 
 mod known;

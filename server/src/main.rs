@@ -80,7 +80,9 @@ fn start(file: &Path, environment: BTreeMap<String, String>) -> anyhow::Result<(
 }
 
 fn downgrade_data(file: &Path, environment: BTreeMap<String, String>) -> anyhow::Result<()> {
-    let process = Config::load(file, &environment)?.process;
+    let config = Config::load(file, &environment)?;
+    config::downgrade::check_directories(&config, &environment)?;
+    let process = config.process;
     let disk = store::OsDisk::open(&process.data_dir, &process.data_log_dir)?;
     let last = store::downgrade(Arc::new(disk))?;
     println!(

@@ -16,6 +16,9 @@ use super::orders::Orders;
 use super::process::ProcessConfig;
 use super::settings::Settings;
 
+/// The keys by which a file for release `eb5989e` may name its members, and `5455eba` saw none.
+const PREFIXED_MEMBER_KEYS: [&str; 2] = ["zookeeper.server.", "zookeeper.dynamicConfigFile"];
+
 /// All that a server is told.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -52,7 +55,15 @@ impl Config {
                 Ok(ignoring().filter(|it| it.ensemble.is_standalone()).unwrap_or(config))
             }
             Ok(config) => Ok(config),
-            Err(error) => ignoring().ok_or(error),
+            Err(error) => {
+                // A mistake in prefixed member lines must not turn a member into a standalone server.
+                let text = String::from_utf8_lossy(&content);
+                let names_members = PREFIXED_MEMBER_KEYS.iter().any(|key| text.contains(key));
+                let keeps_role = |it: &Self| {
+                    !names_members || !it.ensemble.is_standalone() || it.has_standalone_history()
+                };
+                ignoring().filter(keeps_role).ok_or(error)
+            }
         }
     }
 

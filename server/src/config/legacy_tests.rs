@@ -124,6 +124,33 @@ fn existing_data_decides_whether_a_server_is_standalone() {
 }
 
 #[test]
+fn a_mistake_in_prefixed_members_never_starts_a_member_standalone() {
+    let home = tempfile::tempdir().unwrap();
+    for files in [&[][..], &["data/version-2/log.1", "data/version-2/acceptedEpoch"]] {
+        create(home.path(), files);
+        for mistake in ["zookeeper.server.3=c:x:2", "zookeeper.dynamicConfigFile=@/missing"] {
+            assert!(load(home.path(), &format!("{BASE}{TWO}{mistake}\n")).is_err(), "{mistake}");
+        }
+    }
+}
+
+#[test]
+fn a_downgrade_is_refused_if_the_first_release_would_read_another_directory() {
+    let home = tempfile::tempdir().unwrap();
+    create(home.path(), &["old-ä/version-2/log.1"]);
+    let check = |lines: &str| {
+        let config = load(home.path(), &format!("clientPort=2181\n{lines}\n")).unwrap();
+        super::downgrade::check_directories(&config, &BTreeMap::new())
+    };
+    for lines in ["dataDir=@/new-ä", "dataDir=@/old-\\u00e4", "dataDir=@/d\ndataLogDir=@/new-ä"] {
+        let refused = check(lines).unwrap_err().to_string();
+        assert!(refused.contains("would start empty"), "{refused}");
+    }
+    check("dataDir=@/data").unwrap();
+    check("dataDir=@/old-ä").unwrap();
+}
+
+#[test]
 fn a_dynamic_file_with_other_settings_is_never_replaced() {
     let home = tempfile::tempdir().unwrap();
     fs::write(home.path().join("members"), format!("{TWO}tickTime=7\n")).unwrap();
