@@ -1151,6 +1151,12 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              lastProgressTime:
+                description: >-
+                  When a pool that waits last made progress. The deadlines of `Stalled` count
+                  from it.
+                format: date-time
+                type: string
               observedGeneration:
                 description: The generation of the spec that this status answers.
                 format: int64

@@ -91,7 +91,16 @@ pub fn notices(
     notices.extend(leadership(before, after));
     notices.extend(rollout(before, after));
     notices.extend(conditions(before, after));
+    notices.extend(stalled(before, after));
     notices
+}
+
+/// A warning when `Stalled` becomes true, or gets another reason.
+fn stalled(before: &ZabClusterStatus, after: &ZabClusterStatus) -> Option<Notice> {
+    let is_stalled = |it: &&Condition| is(it, ConditionType::Stalled, Truth::True);
+    let new = after.conditions.iter().find(is_stalled)?;
+    let is_known = before.conditions.iter().filter(is_stalled).any(|old| old.reason == new.reason);
+    (!is_known).then(|| warning(EventReason::Stalled, "Observe", new.message.clone()))
 }
 
 /// What an operator tells that leaves a resource to another one.

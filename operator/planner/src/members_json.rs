@@ -45,7 +45,7 @@ pub struct Table {
     /// The latest time that leadership was given to a zone that the spec prefers.
     #[serde(rename = "leaderMoved", default, skip_serializing_if = "Option::is_none")]
     pub leader_moved: Option<LeaderMoved>,
-    /// The ensemble id that restored volumes get. It stays, for servers that start late.
+    /// The ensemble id that restored volumes get, until all servers have taken it.
     #[serde(rename = "restored", default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<Restored>,
     /// What single servers are told when they start.

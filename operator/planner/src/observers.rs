@@ -13,6 +13,8 @@ pub mod found;
 
 pub mod members;
 pub mod provision;
+mod stalled;
+
 pub mod status;
 
 use std::collections::BTreeSet;

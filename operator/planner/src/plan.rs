@@ -179,8 +179,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
     report_problems(desired, &membership, &mut draft);
 
     let last_good = LastGood::find(desired, inventory, &servers);
-    let good = last_good.name.as_deref();
-    founding::complete(desired, &founded, view.led(), good, inventory, &mut draft);
+    founding::complete(desired, &founded, view.led(), &last_good, inventory, &mut draft);
     let desired = &last_good.with_its_defaults(desired, inventory);
     let inventory = &*revisions::with_asked(inventory, desired);
     let Some(target) = &last_good.or_rendered(desired, ensemble, inventory, &servers) else {

@@ -174,7 +174,8 @@ fn of_failure(found: &Report, Failure { step, message, kind }: &Failure) -> Caus
         Step::Evict(_) => "check the PodDisruptionBudgets that select the pod, and their pods",
         _ if *kind == FailureKind::WrongPassword && may_restarts_help => {
             "bring all voters up, so that the operator can restart them; if it has done so, change \
-             spec.rollout.restartNonce"
+             spec.rollout.restartNonce; if a voter is lost for good, delete the other pods one at \
+             a time while a majority stays up"
         }
         _ if *kind == FailureKind::WrongPassword => {
             "put the username and password of the superuser in spec.config into the Secret"

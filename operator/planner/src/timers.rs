@@ -221,16 +221,40 @@ impl Timer {
     /// The timer of a cause that this pass did not report, unless it is forgotten now.
     fn miss(self, seen: &Observation) -> Option<Self> {
         let is_step = self.cause.reason == Reason::StepFailed;
-        let is_hidden = seen.is_incomplete || (is_step && seen.is_unsettled);
+        let is_inherited = self.cause.subject == Subject::Inherited;
+        let is_hidden = seen.is_incomplete || ((is_step || is_inherited) && seen.is_unsettled);
         let presence = match self.presence {
             Presence::Absent(since) if seen.uptime.saturating_sub(since) >= FORGET_AFTER => {
                 return None;
             }
             Presence::Absent(since) => Presence::Absent(since),
             Presence::Present | Presence::Unknown if is_hidden => Presence::Unknown,
-            _ if self.cause.subject == Subject::Inherited => return None,
+            _ if is_inherited => return None,
             Presence::Present | Presence::Unknown => Presence::Absent(seen.uptime),
         };
         Some(Self { presence, ..self })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A new operator process reports most waits only after it has confirmed the quorum.
+    #[test]
+    fn inherited_stall_stays_until_the_quorum_is_confirmed() {
+        let mut seen = Observation {
+            causes: Vec::new(),
+            done: Vec::new(),
+            generation: 1,
+            is_incomplete: false,
+            is_unsettled: true,
+            recorded: Some((Reason::MajorityAtRisk, "stalled".to_owned())),
+            uptime: Duration::ZERO,
+        };
+        let timers = Timers::default().observe(&seen);
+        assert_eq!(timers.overdue().map(|cause| cause.reason), Some(Reason::MajorityAtRisk));
+        seen.is_unsettled = false;
+        assert_eq!(timers.observe(&seen).overdue(), None);
     }
 }

@@ -253,6 +253,8 @@ pub enum EventReason {
     OtherOperator,
     /// Passes fail before they can write the status.
     ReconcileFailed,
+    /// A wait or an error has passed its deadline.
+    Stalled,
     /// A majority is lost for good.
     RecoveryRequired,
     /// The ensemble goes on from one survivor.
@@ -298,6 +300,7 @@ impl EventReason {
             Self::ReconcileFailed,
             Self::RecoveryRequired,
             Self::RecoveryStarted,
+            Self::Stalled,
             Self::RolloutComplete,
             Self::RolloutHalted,
             Self::RolloutPaused,

@@ -444,7 +444,8 @@ fn what_selects_voters_selects_no_observer() {
     assert_eq!(template["spec"]["nodeSelector"]["topology.kubernetes.io/zone"], "eu-9");
     assert_eq!(template["spec"]["containers"][0]["resources"]["requests"]["cpu"], "2");
     assert_eq!(set["metadata"]["ownerReferences"][0]["kind"], "ZabObserverPool");
-    assert_eq!(template["spec"]["affinity"]["podAntiAffinity"], Value::Null);
+    // The previous release copies it too. A difference would restart the observers on a rollback.
+    assert_eq!(template["spec"]["affinity"], voters.pods["spec"]["affinity"]);
 
     let selects = |selector: &Value, pods: &Value| {
         let labels = &pods["metadata"]["labels"];

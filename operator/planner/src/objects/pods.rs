@@ -448,10 +448,6 @@ pub fn of_pool(voters: &Revision, cluster: &str, pool: &DesiredPool) -> Revision
         constraint(HOST_KEY, "ScheduleAnyway", &all),
         constraint(&pool.placement.topology_key, "ScheduleAnyway", &all),
     ]);
-    // Observers may share a host with a voter.
-    if let Some(Value::Object(affinity)) = pods["spec"].get_mut("affinity") {
-        affinity.retain(|_, rules| *rules != apart_from_voters(cluster));
-    }
     // They never begin with an empty database. And a kubelet keeps the record as it was for as long
     // as a pod refers to it: of an ensemble that is made anew, too.
     if let Some(env) = pods["spec"]["containers"][0]["env"].as_array_mut() {

@@ -13,11 +13,13 @@ use crate::status::{Finding, PLAN_LINES_MAX, merge};
 use crate::words::{ConditionType, EventReason, Reason, Truth};
 
 use super::found::Found;
+use super::stalled::{cause, last_progress, stalled};
 
 /// The recorded status of `pool`, without the conditions that others have put there.
 pub fn own(pool: &ZabObserverPool) -> ZabObserverPoolStatus {
     let mut status = pool.status.clone().unwrap_or_default();
-    status.conditions.retain(|condition| condition.type_ == ConditionType::Ready.as_str());
+    let types = [ConditionType::Ready, ConditionType::Stalled].map(ConditionType::as_str);
+    status.conditions.retain(|condition| types.contains(&condition.type_.as_str()));
     status
 }
 
@@ -48,13 +50,16 @@ pub fn status(
             ready(Truth::True, Reason::Ready, sentence)
         }
     };
+    let waiting = cause(found, &failed).map(|it| (it, last_progress(found, count(up), now)));
+    let stalled = stalled(waiting.as_ref(), now);
     ZabObserverPoolStatus {
         observed_generation: Some(pool.generation),
         replicas: count(found.servers.len()),
         ready_replicas: count(up),
         selector: Some(names::selector(&names::pool_selector(cluster, &pool.name))),
         plan: lines.chain(waits).take(PLAN_LINES_MAX).collect(),
-        conditions: merge(&found.recorded.conditions, vec![finding], pool.generation, now),
+        last_progress_time: waiting.map(|(_, since)| since),
+        conditions: merge(&found.recorded.conditions, vec![finding, stalled], pool.generation, now),
     }
 }
 
@@ -67,8 +72,8 @@ pub fn without_ensemble(pool: &ZabObserverPool, now: Timestamp) -> ZabObserverPo
          delete the pool.",
         pool.spec.cluster
     );
-    let finding =
-        Finding::new(ConditionType::Ready, Truth::False, Reason::NoEnsemble, sentence.clone());
+    let findings = [(ConditionType::Ready, Truth::False), (ConditionType::Stalled, Truth::True)]
+        .map(|(type_, truth)| Finding::new(type_, truth, Reason::NoEnsemble, sentence.clone()));
     ZabObserverPoolStatus {
         observed_generation: Some(generation),
         ready_replicas: 0,
@@ -77,7 +82,7 @@ pub fn without_ensemble(pool: &ZabObserverPool, now: Timestamp) -> ZabObserverPo
             &pool.name_any(),
         ))),
         plan: vec![format!("waiting: {sentence}")],
-        conditions: merge(&recorded.conditions, vec![finding], generation, now),
+        conditions: merge(&recorded.conditions, findings.into(), generation, now),
         ..recorded
     }
 }

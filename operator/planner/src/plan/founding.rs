@@ -26,6 +26,7 @@ use serde_json::json;
 
 use super::marking::{Marks, mark};
 use super::membership::{self, Membership};
+use super::revisions::LastGood;
 use super::step::{Draft, Step};
 use super::wording::counted;
 use super::{found_volumes, remembered, revisions};
@@ -372,7 +373,7 @@ pub fn complete(
     desired: &Desired,
     founded: &Founded,
     led: Option<&Led>,
-    last_good: Option<&str>,
+    last_good: &LastGood,
     inventory: &Inventory,
     draft: &mut Draft,
 ) {
@@ -415,7 +416,8 @@ pub fn complete(
         let voting = Some(voting).filter(|it| it.version > 0);
         // The status may be older than the table, and marks would go to and fro.
         let noted = inventory.members().and_then(|stored| stored.table.last_good.as_deref());
-        let marks = Marks { voting: voting.as_ref(), last_good: noted.or(last_good) };
+        let marks =
+            Marks { voting: voting.as_ref(), last_good: noted.or(last_good.name.as_deref()) };
         draft.steps.extend(mark(desired, ensemble, marks, inventory));
     }
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::halting::Halt;
 use super::phase::Phase;
 use super::recovery::{self, Recovery};
-use super::restore::Restore;
+use super::restore::{self, Restore};
 use super::rolling::Rolling;
 use super::scaling::Entries;
 use super::scene::Scene;
@@ -64,19 +64,7 @@ pub fn plan(scene: &Scene<'_>, rolling: &Rolling, decided: Decided, draft: &mut 
         table.server_ensemble_id = None;
     }
     if let Some(led) = led {
-        if withdraw_recovery(&mut table, led) {
-            purposes.push("withdraw the recovery, because a quorum serves without it".to_owned());
-        }
-        if note_configuration(&mut table, led) {
-            purposes.push("note who votes".to_owned());
-        }
-        let volumes = note_volumes(&mut table, led, inventory);
-        if !volumes.is_empty() {
-            purposes.push(format!("note the volume of {}", listed(&volumes)));
-        }
-        if table.server_ensemble_id.is_none() {
-            table.server_ensemble_id = agreed_id(scene.servers, led);
-        }
+        purposes.extend(note_quorum(scene, &mut table, led));
     }
     // Without these it is not known what the spec asks for.
     if inventory.seen.objects.is_ok()
@@ -109,6 +97,29 @@ pub fn plan(scene: &Scene<'_>, rolling: &Rolling, decided: Decided, draft: &mut 
         purposes.push("note the id that the servers agree on".to_owned());
     }
     draft.step(replace(scene.desired, stored, &table, purposes.join(", ")));
+}
+
+/// Notes what a serving quorum shows, and returns the purposes of the changes.
+fn note_quorum(scene: &Scene<'_>, table: &mut Table, led: &Led) -> Vec<String> {
+    let mut purposes = Vec::new();
+    if withdraw_recovery(table, led) {
+        purposes.push("withdraw the recovery, because a quorum serves without it".to_owned());
+    }
+    if note_configuration(table, led) {
+        purposes.push("note who votes".to_owned());
+    }
+    let volumes = note_volumes(table, led, scene.inventory);
+    if !volumes.is_empty() {
+        purposes.push(format!("note the volume of {}", listed(&volumes)));
+    }
+    if restore::is_complete(scene, table) {
+        purposes.push("record that the restore is complete".to_owned());
+        table.restored = None;
+    }
+    if table.server_ensemble_id.is_none() {
+        table.server_ensemble_id = agreed_id(scene.servers, led);
+    }
+    purposes
 }
 
 /// Makes the table what it is to be, if it is still as it was read.

@@ -180,8 +180,8 @@ fn observer<'a>(scene: &Scene<'a>) -> Option<(&'a String, Reach)> {
     reaches.max_by_key(|(_, reach)| *reach)
 }
 
-/// The server to go on from, or why none may be taken.
-fn survivor<'a>(scene: &Scene<'a>) -> Result<(&'a Server, Reach), String> {
+/// Says why no recovery is possible from any server, if so.
+fn check_possible(scene: &Scene<'_>) -> Result<(), String> {
     if let Some(fenced) = scene.fenced() {
         let pod = &fenced.member.pod;
         return Err(format!(
@@ -194,6 +194,12 @@ fn survivor<'a>(scene: &Scene<'a>) -> Result<(&'a Server, Reach), String> {
                     server image, and then change spec.recovery.nonce"
             .to_owned());
     }
+    Ok(())
+}
+
+/// The server to go on from, or why none may be taken.
+fn survivor<'a>(scene: &Scene<'a>) -> Result<(&'a Server, Reach), String> {
+    check_possible(scene)?;
     let asked = &scene.desired.recovery;
     let survivors = || scene.servers.iter().filter_map(|server| Some((server, reach(server)?)));
     let (best, most) = survivors()

@@ -63,6 +63,18 @@ pub fn plan(scene: &Scene<'_>, draft: &mut Draft) -> Option<Restore> {
     restore
 }
 
+/// Whether all servers have taken the new id. The directive is removed then: volumes that are
+/// restored later need another id and epoch, or they would reuse the zxids of this copy.
+pub fn is_complete(scene: &Scene<'_>, table: &Table) -> bool {
+    let Some(restored) = &table.restored else { return false };
+    let has_id = |said: &ServerReport| said.ensemble_id.as_ref() == Some(&restored.to);
+    let observers = &scene.inventory.pools.seen.reports;
+    let mut observers = table.observers.iter().map(|it| observers.get(&it.member.pod));
+    table.server_ensemble_id.as_ref() == Some(&restored.to)
+        && scene.servers.iter().all(|server| server.report.as_ref().is_some_and(has_id))
+        && observers.all(|said| said.is_some_and(|said| said.as_ref().is_ok_and(has_id)))
+}
+
 /// Whether the server that sent `said` accepts `restored`. The server applies the same rule.
 fn covers(restored: &Restored, said: &ServerReport) -> bool {
     let is_named = |id: &String| Some(id) == restored.from.as_ref() || *id == restored.to;
@@ -94,8 +106,10 @@ fn decide(
     // the original, and the copy must never reuse their zxids.
     let epoch = recovery::unused_epoch(scene, waiting.iter().map(|(_, said)| said.epoch));
     let (uid, namespace) = (&scene.desired.uid, scene.desired.namespace.clone());
+    // A second restore into this resource must not get the id of the first.
+    let replaced = table.server_ensemble_id.as_ref().filter(|id| Some(*id) != from.as_ref());
     // The id is derived, so that it is the same if the ConfigMap is lost halfway.
-    let to = names::hash32(&(uid, &namespace, &from));
+    let to = names::hash32(&(uid, &namespace, &from, replaced));
     Some(Restore {
         restored: Restored { namespace, from, to, epoch },
         configuration: Configuration { version: epoch << 32, voters },

@@ -507,6 +507,9 @@ fn print_pools(world: &World, output: &mut String) -> Result<(), Box<dyn Error>>
         writeln!(output, "{name}: {there} of {asked}, ready {}", status.ready_replicas)?;
         let said = ready.map(|it| format!("{} {}: {}", it.status, it.reason, it.message));
         writeln!(output, "  {}", said.unwrap_or_default())?;
+        for stalled in status.conditions.iter().skip(1).filter(|it| it.status == "True") {
+            writeln!(output, "  stalled {}: {}", stalled.reason, stalled.message)?;
+        }
     }
     for (name, pod) in world.pods.iter().filter(|(name, _)| is_observer(name)) {
         let ready = if world.servers.serves(name, world.now) { "ready" } else { "not ready" };

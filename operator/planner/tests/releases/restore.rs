@@ -89,3 +89,24 @@ fn one_restored_volume_does_not_change_the_id_of_an_ensemble_with_its_own_data()
         assert!(last.report.wait(&[Reason::OtherEnsembleVolumes]).is_some());
     }
 }
+
+#[test]
+fn second_restore_into_the_same_resource_gets_another_id_and_a_later_epoch() {
+    let mut fixture = restored_from_pvcs();
+    let serving = fixture.metrics.clone();
+    let mut restore = || {
+        (1..=3).for_each(|id| set_restored(&mut fixture, id, 7));
+        fixture.settle();
+        let restored = fixture.inventory().members().unwrap().table.restored.clone().unwrap();
+        // The first series of a name counts.
+        let id = format!("zab_ensemble_info{{id=\"{}\"}} 1\n", restored.to);
+        let pages = serving.iter().map(|(pod, page)| (pod.clone(), format!("{id}{page}")));
+        fixture.metrics = pages.collect();
+        fixture.settle();
+        assert!(!member_list(&fixture).contains(" restore="));
+        restored
+    };
+    let (first, second) = (restore(), restore());
+    assert_ne!(first.to, second.to);
+    assert!(second.epoch >= first.epoch + 10_000, "{first:?}, then {second:?}");
+}
