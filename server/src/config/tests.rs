@@ -462,7 +462,7 @@ fn a_server_is_fenced_also_when_only_myid_says_who_it_is() {
     let directory = tempfile::tempdir().unwrap();
     let mut config = parse(THREE).unwrap();
     config.process.data_dir = directory.path().to_owned();
-    config.orders = Some(Orders { fenced: Some(ServerId(1)), anew: None });
+    config.orders = Some(Orders { fenced: Some(ServerId(1)), ..Orders::default() });
     for (id, held) in [("1", Some((ServerId(1), identity::Hold::Fenced))), ("2", None)] {
         fs::write(directory.path().join("myid"), id).unwrap();
         assert_eq!(identity::obey(&config, &environment(&[])).unwrap(), held);
