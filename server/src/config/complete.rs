@@ -56,7 +56,7 @@ impl Config {
             }
             Ok(config) => Ok(config),
             Err(error) => {
-                // A mistake in prefixed member lines must not turn a member into a standalone server.
+                // A mistake in prefixed member lines must not make a member run standalone.
                 let text = String::from_utf8_lossy(&content);
                 let names_members = PREFIXED_MEMBER_KEYS.iter().any(|key| text.contains(key));
                 let keeps_role = |it: &Self| {
