@@ -137,7 +137,13 @@ fn go_back_by_resync(kubectl: &Kubectl) -> Result<()> {
         kubectl.run_for(PATIENCE, &["delete", "pod", &pod])?;
         emptied.push(pod);
     }
-    change(kubectl, &[ZONED], &json!({}))
+    change(kubectl, &[ZONED], &json!({}))?;
+    // It records the ensemble id, which was lost with the volumes.
+    let members = format!("{ZONED}-members");
+    kubectl.run(&["delete", "configmap", &members])?;
+    wait_for(PATIENCE, "the operator to rebuild the ConfigMap", || {
+        kubectl.run(&["get", "configmap", &members]).map(|_| Some(()))
+    })
 }
 
 /// Checks that all servers run the image with this tag.
