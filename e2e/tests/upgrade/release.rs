@@ -111,8 +111,10 @@ pub(crate) fn create_ensembles(kubectl: &Kubectl) -> Result<()> {
     }
     wait_until_done(kubectl, &[ZONED])?;
     // The first release never calls a single voter Ready, although that server has clients.
-    let pod = format!("pod/{SINGLE}-0");
-    kubectl.run_for(PATIENCE, &["wait", &pod, "--for=condition=Ready", "--timeout=180s"]).map(drop)
+    wait_for(PATIENCE, "the single voter to be ready", || {
+        let pods = story::pods(kubectl)?;
+        Ok(pods.iter().any(|pod| pod.name.starts_with(SINGLE) && pod.is_ready).then_some(()))
+    })
 }
 
 /// Merges `spec` into these ensembles, without waiting.
