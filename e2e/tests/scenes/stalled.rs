@@ -1,4 +1,4 @@
-//! A step that keeps failing sets `Stalled`, although the API server refuses nothing for good.
+//! A step that keeps failing sets `Stalled`, although each single failure looks temporary.
 
 use anyhow::ensure;
 use serde_json::json;

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use crate::words::Reason;
 
-/// When a wait sets `Stalled`, and what a person should do then. A next action is an instruction in
+/// When a wait sets `Stalled`, and what the user should do then. A next action is an instruction in
 /// lower case, without a full stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
-    /// Only a person can end the wait, and its own sentence says how. It stalls at once.
+    /// Only an administrator can end the wait, and its message says how. It stalls at once.
     NeedsPerson,
     /// The wait stalls after this time without progress, with this next action.
     After(Duration, &'static str),

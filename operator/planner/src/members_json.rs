@@ -18,10 +18,10 @@ pub struct Table {
     /// The ensemble.
     #[serde(rename = "ensembleId")]
     pub ensemble_id: String,
-    /// Its members, by id: whoever votes, is to vote, or has not gone yet.
+    /// The current voters, and the servers that are joining or leaving, by id.
     #[serde(rename = "members")]
     pub members: Vec<Member>,
-    /// Its observers: whoever stands here, the servers' configuration names.
+    /// The observers. The servers' configuration lists each of them.
     #[serde(rename = "observers", default, skip_serializing_if = "Vec::is_empty")]
     pub observers: Vec<Observer>,
     /// Those that left. Their ids stay theirs.
@@ -76,7 +76,7 @@ pub struct Fence {
 }
 
 impl Fence {
-    /// One that is obeyed: a person may rely on it.
+    /// A fence that the server has been seen to obey.
     pub fn standing(server: ServerId) -> Self {
         Self { server, unaware_pod: None }
     }
@@ -137,7 +137,7 @@ pub struct Halted {
     pub epoch: i64,
 }
 
-/// The latest recovery that a person asked for, and the latest that was one.
+/// The latest recovery request, and the latest recovery that was carried out.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recovered {
     /// As the spec had it.

@@ -299,7 +299,7 @@ impl Server {
         self.has_no_node() && !self.stop_message().is_some_and(is_about_claim)
     }
 
-    /// What a person should do, if the state of its pod tells.
+    /// What an administrator should do, if the state of the pod shows the cause.
     pub fn remedy(&self) -> Option<&'static str> {
         if self.state == ServerState::Missing {
             return Some("check the events of the StatefulSet, quotas and admission policies");

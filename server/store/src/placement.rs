@@ -204,7 +204,7 @@ pub(crate) fn set_copied_logs_aside(data_dir: &Path, log_dir: &Path) -> Result<O
                 sync(&path)?;
             }
         }
-        // Whoever copied only log.* left behind the files that describe the log.
+        // A copy of only log.* leaves behind the files that describe the log.
         if !log.join(log_marker::MARK).exists() {
             for name in &notes {
                 let temporary = log.join(format!("{name}{TEMPORARY}"));
