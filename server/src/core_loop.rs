@@ -31,12 +31,13 @@ use replica::{Input, Now, Replica, Report, ShardOutput};
 use shell::{CoreDriver, RoutedOutputs};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use tokio::sync::{Notify, watch};
-use zab::{Configurations, MemberStatus, Millis};
+use zab::{Configurations, Millis};
 
 use crate::clients::shard_loop::{ShardLoop, ShardStats, TIME_SLICE};
 use crate::core_sink::CoreSink;
 use crate::log_thread::LogThread;
 use crate::peers::Peers;
+use crate::report_log::log_report;
 
 /// The core's connection to one shard.
 pub enum ShardPort {
@@ -365,51 +366,12 @@ impl Core {
         }
         for report in reports.drain(..) {
             match report {
-                Report::StatusChanged(member_status) => log_role(member_status),
-                Report::SessionExpired { session } => tracing::info!(%session, "session expired"),
-                Report::ElectionBackoffStarted { for_ms } => tracing::warn!(
-                    for_ms,
-                    "failed to establish leadership within initLimit after being elected; staying \
-                     out of elections so that another server can lead"
-                ),
-                Report::DiscardsCommitted { after, committed } => tracing::warn!(
-                    "the ensemble was recovered from a server with older data: discarding the \
-                     committed transactions after {after} up to {committed}, and loading the \
-                     leader's snapshot"
-                ),
                 Report::ConfigurationsChanged { configurations } => {
                     self.configured.send_replace(Some(*configurations));
                 }
-                Report::ReconfigRefused { session, reason } => {
-                    let reason = truncate_for_log(&reason);
-                    tracing::warn!(%session, why = reason, "refused a reconfig request");
-                }
-                Report::CannotFollowChange { version } => tracing::error!(
-                    "the ensemble was reconfigured (version {:x}), but reconfiguration is \
-                     disabled on this server, so it does not serve clients; set \
-                     reconfigEnabled=true and restart it",
-                    version.0
-                ),
                 Report::HandedOff => self.handed_off.notify_one(),
+                report => log_report(report),
             }
         }
     }
 }
-
-fn log_role(member_status: MemberStatus) {
-    match member_status {
-        MemberStatus::Looking => tracing::info!("looking for a leader"),
-        MemberStatus::Leading { epoch } => tracing::info!(%epoch, "leading"),
-        MemberStatus::Following { leader, epoch, membership } => {
-            tracing::info!(%leader, %epoch, ?membership, "following");
-        }
-    }
-}
-
-/// Truncates text that may quote client input to a length suitable for the log.
-fn truncate_for_log(text: &str) -> &str {
-    let end = text.char_indices().nth(LOGGED_CHARACTERS_MAX).map_or(text.len(), |(at, _)| at);
-    &text[..end]
-}
-
-const LOGGED_CHARACTERS_MAX: usize = 300;

@@ -43,9 +43,13 @@ pub mod log_thread;
 
 pub mod clients;
 pub mod core_loop;
+mod report_log;
 
 pub mod monitor;
 pub mod reconfigured;
 mod recovery;
 
+mod endpoints;
+mod replica_setup;
 pub mod server;
+mod shards;

@@ -7,44 +7,37 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::slice;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use replica::{Mode, ShardId};
-use shell::{CoreDriver, Housekeeper, LogWorker, ShardDriver, shard_timer_interval_ms};
+use shell::{CoreDriver, Housekeeper, LogWorker};
 use store::volume;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::LocalSet;
 use tree::SharedTree;
-use zab::{Configuration, Configurations, Ensemble, MemberStatus, Membership, ServerId};
+use zab::{MemberStatus, ServerId};
 
-use crate::client_scheduler::Cost;
-use crate::client_share;
 use crate::clients::listener::{AcceptGate, Acceptor, ConnectionSlots, ShardInbox};
-use crate::clients::shard_loop::{ShardLoop, ShardStats, TIME_SLICE};
-use crate::clients::shard_thread::ShardThread;
 use crate::config::identity::{self, HoldReason};
-use crate::config::{Config, HostPort, PortSource, StartupMembers};
-use crate::core_loop::{CoreHandle, OutputSinks, ShardPort};
-use crate::core_sink::CoreSink;
+use crate::config::{Config, HostPort, StartupMembers};
+use crate::core_loop::{CoreHandle, OutputSinks};
 use crate::descriptors;
-use crate::four_letter;
+use crate::endpoints::{four_letter_handler, serve_http};
 use crate::housekeeping::Housekeeping;
-use crate::http;
-use crate::limits::{self, MemoryBudget};
+use crate::limits::MemoryBudget;
 use crate::listening::Listener;
 use crate::liveness::Heartbeat;
 use crate::log_thread::LogThread;
 use crate::monitor::Monitor;
+use crate::peers::Peers;
 use crate::peers::identity::EnsembleIdentity;
-use crate::peers::{self, Peers};
 use crate::process_stats::ProcessStats;
 use crate::reconfigured::{self, ClientPort};
 use crate::recovery::{incarnation, recover};
+use crate::replica_setup::replica_config;
+use crate::shards::start_shards;
 use crate::shutdown::Shutdown;
 use crate::stall_meter;
-use crate::status::ServerStatus;
 
 /// The time that clients have to get their last responses during shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -299,117 +292,6 @@ fn acceptor(
     Acceptor { gate, slots, inboxes, four_letter, rejected }
 }
 
-fn replica_config(
-    config: &Config,
-    id: ServerId,
-    members: Option<StartupMembers>,
-) -> replica::Config {
-    let ensemble = &config.ensemble;
-    let (configurations, mode) = match members {
-        Some(members) => (members.configurations, Mode::Ensemble),
-        // A standalone server runs the protocol as an ensemble of one.
-        None => {
-            let ensemble_of_one = Ensemble::new([(id, Membership::Voter)]);
-            (Configurations::new(Configuration::fixed(ensemble_of_one)), Mode::Standalone)
-        }
-    };
-    replica::Config {
-        zab: config.zab_config(id, configurations),
-        mode,
-        reconfig: ensemble.reconfig,
-        session_timeout_ms_min: ensemble.min_session_timeout_ms,
-        session_timeout_ms_max: ensemble.max_session_timeout_ms,
-        superuser: config.process.superuser.clone(),
-        sessions_max: limits::SESSIONS_MAX,
-        request_bytes_max: peers::packet_bytes_max(&config.process) / 2,
-        chunk_operations: limits::CHUNK_OPERATIONS,
-        proposed_bytes_max: limits::proposed_bytes_max(&config.process),
-        snapshot_txns: u32::try_from(config.process.snap_count).unwrap_or(u32::MAX),
-        snapshot_bytes: limits::snapshot_bytes(&config.process),
-        snapshot_gap_ms_min: limits::SNAPSHOT_GAP_MS_MIN,
-    }
-}
-
-/// The handles of all shards, for the core, the acceptor and the monitor.
-struct Shards {
-    ports: Vec<ShardPort>,
-    inboxes: Vec<ShardInbox<CoreHandle>>,
-    stats: Vec<Arc<ShardStats>>,
-}
-
-fn start_shards(config: &Config, core: &CoreHandle, tree: &SharedTree) -> Shards {
-    let limits = limits::shard_limits(config);
-    let timer_interval = Duration::from_millis(shard_timer_interval_ms(config.ensemble.tick_ms));
-    let superuser = &config.process.superuser;
-    let driver = |id| ShardDriver::new(id, limits, superuser.clone(), tree.clone());
-    let first = ShardLoop::new(driver(ShardId(0)), core.clone());
-    tokio::task::spawn_local(first.clone().run_timer(timer_interval));
-    tokio::task::spawn_local(first.clone().run_backlog());
-    let mut shards = Shards {
-        stats: vec![first.stats()],
-        ports: vec![ShardPort::Local(first.clone())],
-        inboxes: vec![ShardInbox::Local(first)],
-    };
-    for shard in 1..config.process.io_shards {
-        let id = ShardId(shard);
-        let (thread, inputs) = ShardThread::start(id, driver(id), timer_interval);
-        tokio::task::spawn_local(forward(inputs, core.clone()));
-        shards.stats.push(thread.stats.clone());
-        shards.ports.push(ShardPort::Remote(thread.outputs, thread.stats));
-        shards.inboxes.push(ShardInbox::Remote(thread.handovers));
-    }
-    shards
-}
-
-/// Forwards the inputs of a shard on another thread to the core.
-async fn forward(mut batches: UnboundedReceiver<Vec<replica::Input>>, core: CoreHandle) {
-    while let Some(mut batch) = batches.recv().await {
-        client_share::wait_for_client_slice(|| Cost::Low).await;
-        let start = Instant::now();
-        core.inputs(&mut batch);
-        // One time slice serves all clients of the shard, so fill it.
-        while start.elapsed() < TIME_SLICE
-            && let Ok(mut batch) = batches.try_recv()
-        {
-            core.inputs(&mut batch);
-        }
-        client_share::charge_clients(start.elapsed());
-    }
-}
-
-/// The listen backlog of the HTTP port. It has few clients.
-const HTTP_BACKLOG: u32 = 128;
-
-async fn serve_http(
-    config: &Config,
-    status: impl Fn() -> ServerStatus + 'static,
-) -> anyhow::Result<()> {
-    let Some(port) = &config.process.http else { return Ok(()) };
-    let listener = match Listener::bind(slice::from_ref(&port.address), HTTP_BACKLOG).await {
-        Ok(listener) => listener,
-        // Several servers on one host share the default port.
-        Err(error) if port.source == PortSource::Default => {
-            tracing::warn!(
-                %error,
-                "failed to bind the default metricsProvider.httpPort, so /metrics and the other \
-                 HTTP endpoints are disabled; set it to a free port, or to 0 to disable them"
-            );
-            return Ok(());
-        }
-        Err(error) => return Err(error).context("metricsProvider.httpPort"),
-    };
-    let timeout = Duration::from_millis(config.process.liveness_timeout_ms);
-    tokio::task::spawn_local(async move {
-        if let Err(error) = http::serve(listener, timeout, status).await {
-            tracing::error!(
-                %error,
-                "the HTTP server failed, so /metrics and the other endpoints are unavailable"
-            );
-        }
-    });
-    Ok(())
-}
-
 /// Updates the heartbeat of the core's event loop, and pings the shards to check theirs.
 async fn run_heartbeat(heartbeat: Heartbeat, core: CoreHandle) {
     let mut timer = tokio::time::interval(Duration::from_millis(250));
@@ -418,16 +300,6 @@ async fn run_heartbeat(heartbeat: Heartbeat, core: CoreHandle) {
         core.ping_shards();
         heartbeat.beat();
     }
-}
-
-fn four_letter_handler(
-    config: Rc<Config>,
-    monitor: Rc<Monitor>,
-) -> crate::clients::listener::FourLetterHandler {
-    Rc::new(move |first| {
-        let word = four_letter::recognise(first)?;
-        Some(four_letter::respond(word, &config, &monitor.status()))
-    })
 }
 
 /// Stops accepting clients, transfers leadership and lets clients get their last responses. If
