@@ -105,6 +105,8 @@ pub mod configuration;
 
 pub mod config;
 
+pub mod confirmation;
+
 pub mod io;
 
 mod durable;
@@ -133,6 +135,7 @@ pub mod quorum_peer;
 
 pub use config::{Config, EPOCH_LENGTH_MAX, Joiners};
 pub use configuration::{Configuration, ConfigurationCodec, Configurations, FixedMembership};
+pub use confirmation::ConfirmationRound;
 pub use ensemble::{Ensemble, Group, Membership, ServerId};
 pub use io::{
     AppendId, Input, LearnerStatus, LinkId, MemberStatus, Output, Phase, Recovered, Status,

@@ -151,7 +151,8 @@ pub enum Message {
     UpToDate,
     /// PING, in both directions.
     Ping {
-        /// The last zxid that the leader proposed. A learner echoes it.
+        /// The last zxid that the leader proposed, or a negative number that identifies a
+        /// leadership confirmation round. A learner echoes it.
         zxid: Zxid,
         /// The sessions that were active on a learner, opaque to this crate. It is empty in a
         /// leader's ping.

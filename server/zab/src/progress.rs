@@ -1,5 +1,6 @@
 //! The leader's view of one learner.
 
+use crate::confirmation::ConfirmationRound;
 use crate::ensemble::{Membership, ServerId};
 use crate::io::LinkId;
 use crate::zxid::{Epoch, Millis, Zxid};
@@ -50,6 +51,10 @@ pub(crate) struct Progress {
     pub(crate) probe_pending: bool,
     /// Whether the learner was sent a snapshot, which it writes to disk before it responds.
     pub(crate) was_sent_snapshot: bool,
+    /// The last leadership confirmation round that was sent on this link.
+    pub(crate) round_sent: ConfirmationRound,
+    /// The last leadership confirmation round to which the learner responded.
+    pub(crate) round_answered: ConfirmationRound,
 }
 
 /// The result of checking the ACK of a proposal.
@@ -84,6 +89,8 @@ impl Progress {
             last_received_at: now,
             probe_pending: false,
             was_sent_snapshot: false,
+            round_sent: ConfirmationRound::default(),
+            round_answered: ConfirmationRound::default(),
         }
     }
 

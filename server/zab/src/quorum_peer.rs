@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::config::Config;
 use crate::configuration::Configurations;
+use crate::confirmation::ConfirmationRound;
 use crate::election::Looking;
 use crate::ensemble::{Ensemble, ServerId};
 use crate::following::Following;
@@ -222,6 +223,39 @@ impl QuorumPeer {
         leading.awaits_probe_responses(&self.server, now)
     }
 
+    /// Asks a quorum to confirm that this server still leads, and returns the round to wait for.
+    /// Returns `None` if it does not lead. The round has no meaning after the next
+    /// `Output::StatusChanged`.
+    pub fn confirm_leadership(&mut self, outputs: &mut Vec<Output>) -> Option<ConfirmationRound> {
+        match &mut self.role {
+            Role::Standalone => Some(ConfirmationRound::default()),
+            Role::Leading(leading) => leading.confirm_leadership(&self.server, outputs),
+            Role::Looking(_) | Role::Following(_) => None,
+        }
+    }
+
+    /// Whether a quorum has confirmed `round`. If so, this server's log held every committed
+    /// transaction when [`Self::confirm_leadership`] returned that round.
+    #[must_use]
+    pub fn is_confirmed(&self, round: ConfirmationRound) -> bool {
+        match &self.role {
+            Role::Standalone => true,
+            Role::Leading(leading) => leading.is_confirmed(round),
+            Role::Looking(_) | Role::Following(_) => false,
+        }
+    }
+
+    /// Returns the protocol phase.
+    #[must_use]
+    pub fn phase(&self) -> Phase {
+        match &self.role {
+            Role::Standalone => Phase::Broadcast,
+            Role::Looking(_) => Phase::Election,
+            Role::Following(following) => following.phase(),
+            Role::Leading(leading) => leading.phase(),
+        }
+    }
+
     /// Whether `id` could take over as leader, which requires it to be a live follower that is in
     /// sync. Returns false if this server does not lead.
     #[must_use]
@@ -283,17 +317,15 @@ impl QuorumPeer {
     #[must_use]
     pub fn status(&self) -> Status {
         let server = &self.server;
-        let (phase, leader, learners) = match &self.role {
-            Role::Standalone => (Phase::Broadcast, Some(server.id()), Vec::new()),
-            Role::Looking(_) => (Phase::Election, None, Vec::new()),
-            Role::Following(following) => (following.phase(), Some(following.leader()), Vec::new()),
-            Role::Leading(leading) => {
-                (leading.phase(), Some(server.id()), leading.learner_status())
-            }
+        let (leader, learners) = match &self.role {
+            Role::Standalone => (Some(server.id()), Vec::new()),
+            Role::Looking(_) => (None, Vec::new()),
+            Role::Following(following) => (Some(following.leader()), Vec::new()),
+            Role::Leading(leading) => (Some(server.id()), leading.learner_status()),
         };
         Status {
             id: server.id(),
-            phase,
+            phase: self.phase(),
             member_status: server.member_status(),
             leader,
             epochs: server.durable_epochs(),

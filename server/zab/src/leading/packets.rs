@@ -113,7 +113,10 @@ impl Leading {
                     return Ok(None);
                 }
             }
-            Message::Ping { .. } => return Ok(None),
+            Message::Ping { zxid, .. } => {
+                self.on_ping(server, link, zxid, outputs);
+                return Ok(None);
+            }
             Message::LearnerInfo { .. } => {
                 return Err(format!("learner {id} sent FOLLOWERINFO or OBSERVERINFO twice"));
             }

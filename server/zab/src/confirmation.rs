@@ -1,0 +1,23 @@
+//! The rounds in which a leader confirms that a quorum still follows it.
+//!
+//! A round is a PING with the round's number in the zxid field. Every learner copies that field
+//! into its response, including Apache ZooKeeper and all earlier releases. Counting responses would
+//! not work, because a learner ignores the pings that arrive during its synchronization.
+
+use crate::zxid::Zxid;
+
+/// The number of a leadership confirmation round. Each leadership term counts from 1.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ConfirmationRound(pub u64);
+
+impl ConfirmationRound {
+    pub(crate) fn next(self) -> Self {
+        Self(self.0 + 1)
+    }
+
+    /// Returns the zxid field of this round's PING. It is negative, so the response to a heartbeat
+    /// cannot be mistaken for it.
+    pub(crate) fn ping_zxid(self) -> Zxid {
+        Zxid(i64::MIN.wrapping_add_unsigned(self.0))
+    }
+}

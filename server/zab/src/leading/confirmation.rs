@@ -1,0 +1,101 @@
+//! Confirms that a quorum still follows this leader, which makes `sync` linearizable.
+//!
+//! A voter responds to a ping only while it follows this leader, and never follows it again after
+//! promising a later epoch. If a quorum responds to a ping that was sent after a request arrived,
+//! no later leader had committed anything at that arrival. The argument needs no clock.
+//!
+//! One round is in flight at a time. All requests that arrive meanwhile share the next round.
+
+use bytes::Bytes;
+
+use super::{Leading, Stage};
+use crate::confirmation::ConfirmationRound;
+use crate::io::{LinkId, Output};
+use crate::learners::counts_toward_quorum;
+use crate::message::Message;
+use crate::progress;
+use crate::server::{Server, send};
+use crate::zxid::Zxid;
+
+/// The newest round in each state. `confirmed <= started <= requested` always holds.
+#[derive(Debug, Default)]
+pub(super) struct Rounds {
+    requested: ConfirmationRound,
+    started: ConfirmationRound,
+    confirmed: ConfirmationRound,
+}
+
+impl Leading {
+    /// Returns the first round that starts after this call, or `None` before leadership is
+    /// established.
+    pub(crate) fn confirm_leadership(
+        &mut self,
+        server: &Server,
+        outputs: &mut Vec<Output>,
+    ) -> Option<ConfirmationRound> {
+        if self.stage != Stage::Broadcast {
+            return None;
+        }
+        let round = self.rounds.started.next();
+        if self.rounds.requested < round {
+            self.rounds.requested = round;
+            self.advance_rounds(server, outputs);
+        }
+        Some(round)
+    }
+
+    pub(crate) fn is_confirmed(&self, round: ConfirmationRound) -> bool {
+        round <= self.rounds.confirmed
+    }
+
+    /// Handles a learner's response to a ping.
+    pub(super) fn on_ping(
+        &mut self,
+        server: &Server,
+        link: LinkId,
+        zxid: Zxid,
+        outputs: &mut Vec<Output>,
+    ) {
+        if let Some(progress) = self.learners.at_link(link)
+            && zxid == progress.round_sent.ping_zxid()
+        {
+            progress.round_answered = progress.round_sent;
+            self.advance_rounds(server, outputs);
+        }
+    }
+
+    /// Completes the round in flight if a quorum has responded, and starts the requested one.
+    pub(super) fn advance_rounds(&mut self, server: &Server, outputs: &mut Vec<Output>) {
+        while self.rounds.confirmed < self.rounds.requested {
+            self.rounds.started = self.rounds.confirmed.next();
+            if !self.has_quorum_responded(server) {
+                return self.send_round(server, outputs);
+            }
+            self.rounds.confirmed = self.rounds.started;
+        }
+    }
+
+    fn has_quorum_responded(&self, server: &Server) -> bool {
+        let responded = self.learners.iter().filter(|progress| {
+            progress.round_answered == self.rounds.started && counts_toward_quorum(server, progress)
+        });
+        let ids: Vec<_> = responded.map(|progress| progress.id).chain([server.id()]).collect();
+        server.configurations.is_quorum(&ids)
+    }
+
+    /// Sends the round in flight to the voters that have not been sent it.
+    fn send_round(&mut self, server: &Server, outputs: &mut Vec<Output>) {
+        let round = self.rounds.started;
+        for progress in self.learners.iter_mut() {
+            // Apache ZooKeeper ignores a ping before UPTODATE. A voter that owes a response gets no
+            // further round, so that pings do not pile up on a slow link.
+            let is_ready = progress.stage == progress::Stage::UpToDate
+                && progress.round_answered == progress.round_sent;
+            if is_ready && progress.round_sent < round && counts_toward_quorum(server, progress) {
+                progress.round_sent = round;
+                let ping = Message::Ping { zxid: round.ping_zxid(), sessions: Bytes::new() };
+                send(progress.link, ping, outputs);
+            }
+        }
+    }
+}
