@@ -1,6 +1,7 @@
 //! An ensemble in one thread. Links are FIFO queues, time is virtual, and the test chooses every
 //! step.
 
+mod confirmations;
 mod fake_peers;
 mod faults;
 
@@ -81,6 +82,7 @@ pub(crate) struct Cluster {
     /// The packet types that were sent.
     pub(crate) kinds_sent: BTreeSet<String>,
     notifications: BTreeMap<(ServerId, ServerId), VecDeque<Notification>>,
+    confirmations: Vec<confirmations::Awaited>,
     dials: Vec<(End, ServerId)>,
     /// The opposite end of each connection end.
     far_ends: BTreeMap<End, End>,
@@ -114,6 +116,7 @@ impl Cluster {
             checks_history: true,
             kinds_sent: BTreeSet::new(),
             notifications: BTreeMap::new(),
+            confirmations: Vec::new(),
             dials: Vec::new(),
             far_ends: BTreeMap::new(),
             packets: BTreeMap::new(),
@@ -290,6 +293,7 @@ impl Cluster {
                 | Output::HandedOff => {}
             }
         }
+        self.check_confirmations();
     }
 
     fn trace_output(&mut self, id: ServerId, output: &Output) {

@@ -85,6 +85,9 @@ impl Run {
         self.proposed += 1;
         let payload = Bytes::from(format!("s{id} number {}", self.proposed));
         self.cluster.propose(id, payload);
+        if self.proposed.is_multiple_of(3) {
+            self.cluster.confirm(id);
+        }
     }
 
     /// Proposes a random configuration as an administrator would: one change at a time, and only if

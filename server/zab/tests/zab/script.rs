@@ -152,6 +152,7 @@ impl Runner {
                     cluster.propose(id, payload).ok_or("does not accept proposals")?;
                 }
             }
+            "confirm" => drop(cluster.confirm(arguments.id(0)?).ok_or("does not lead")?),
             "join" | "configure" => self.change_members(arguments)?,
             "stabilize" => cluster.stabilize(),
             "run" => cluster.run(arguments.at(0)?.parse()?),

@@ -93,6 +93,9 @@ pub(crate) fn message_text(message: &Message) -> String {
             _ => format!("NewLeader {}", epoch.start()),
         },
         Message::UpToDate => "UpToDate".to_string(),
+        Message::Ping { zxid, .. } if *zxid < Zxid::ZERO => {
+            format!("Ping round={}", zxid.0.abs_diff(i64::MIN))
+        }
         Message::Ping { zxid, .. } => format!("Ping {zxid}"),
     }
 }
