@@ -64,6 +64,15 @@ impl Ensemble {
         Self::prepare(name, kinds, zoo_cfg, PeerRouting::Direct)
     }
 
+    /// Prepares members with `lines` in addition to the default settings. [`Setup::zoo_cfg`]
+    /// describes the lines.
+    ///
+    /// # Errors
+    /// Fails if the scratch directory cannot be created.
+    pub fn with_lines(name: &str, kinds: &[Kind], lines: &str) -> Result<Self> {
+        Self::configured(name, kinds, &format!("{COMMON_CONFIG}{lines}"))
+    }
+
     /// Prepares members that connect to each other through [`Links`].
     ///
     /// # Errors
@@ -121,6 +130,11 @@ impl Ensemble {
 
     fn member_mut(&mut self, id: u8) -> &mut Member {
         &mut self.members[usize::from(id) - 1]
+    }
+
+    /// Adds `lines` to the settings of one member, from its next start on.
+    pub fn add_lines(&mut self, id: u8, lines: &str) {
+        self.member_mut(id).zoo_cfg.push_str(lines);
     }
 
     /// Returns the ids of all members.

@@ -1,6 +1,7 @@
 //! Downloads and caches the jars of Apache ZooKeeper, the reference implementation.
 
 use std::fs;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -13,6 +14,10 @@ pub const VERSION: &str = "3.9.5";
 
 /// The main class of the server.
 pub const MAIN_CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
+
+/// The `zoo.cfg` line that makes a server export Prometheus metrics on its HTTP port.
+pub const PROMETHEUS_PROVIDER: &str =
+    "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n";
 
 /// The Maven goal that copies jars. The version is pinned to keep its options stable.
 const COPY_GOAL: &str = "org.apache.maven.plugins:maven-dependency-plugin:2.8:copy-dependencies";
@@ -34,13 +39,15 @@ pub fn jars() -> Result<PathBuf> {
     jars_of(&format!("zookeeper-{VERSION}"), include_str!("../../java/pom.xml"))
 }
 
-/// Returns the cache directory `name` with the dependencies of `pom`, downloading them on first
-/// use.
+/// Returns a cache directory with the dependencies of `pom`, downloading them on first use. Its
+/// name is `name` and a hash of `pom`, so that a changed POM is downloaded again.
 ///
 /// # Errors
 /// As [`jars`].
 pub fn jars_of(name: &str, pom: &str) -> Result<PathBuf> {
-    let (jars, _lock) = lock_cache_entry(name)?;
+    let mut hasher = DefaultHasher::new();
+    pom.hash(&mut hasher);
+    let (jars, _lock) = lock_cache_entry(&format!("{name}-{:016x}", hasher.finish()))?;
     if !jars.is_dir() {
         ensure_runs("java", "-version", "install Java 11 or later")?;
         fetch(&jars, pom)?;

@@ -22,6 +22,12 @@ pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// The name of the configuration file in a server's directory.
 const CONFIGURATION: &str = "zoo.cfg";
 
+/// The name of the file with the system properties of a server, as arguments for `java`.
+const PROPERTIES: &str = "java.properties";
+
+/// The `zoo.cfg` line that turns the AdminServer on. It then listens on a free loopback port.
+pub const ADMIN_SERVER: &str = "admin.enableServer=true\n";
+
 /// The settings of a standalone server. Log preallocation is small because tests write little.
 const STANDALONE: &str = "tickTime=1000\npreAllocSize=1024\n";
 
@@ -79,6 +85,8 @@ impl Program {
                 let path = format!("{}/*:{}", jars.display(), directory.display());
                 let mut arguments = vec!["java".into()];
                 arguments.extend(options.iter().map(OsString::from));
+                let properties = fs::read_to_string(directory.join(PROPERTIES));
+                arguments.extend(properties.unwrap_or_default().lines().map(OsString::from));
                 arguments.extend(["-cp".into(), path.into(), java::MAIN_CLASS.into()]);
                 Ok(arguments)
             }
@@ -116,7 +124,11 @@ pub struct Setup<'a> {
     /// The server id, or `None` for a standalone server.
     pub server_id: Option<u8>,
     /// Configuration lines, including the member list. The harness adds the data directory, client
-    /// port, HTTP port and four-letter-word whitelist.
+    /// port, HTTP port and four-letter-word whitelist. The AdminServer is off unless the lines
+    /// include [`ADMIN_SERVER`].
+    ///
+    /// A line `-Dname=value` is a Java system property. Apache ZooKeeper gets it as a JVM option,
+    /// and zab-server gets `name=value` in its `zoo.cfg`.
     pub zoo_cfg: &'a str,
     /// A command that wraps the server, such as `taskset -c 0`.
     pub prefix: &'a [&'a str],
@@ -129,6 +141,7 @@ pub struct Server {
     directory: PathBuf,
     client_port: u16,
     http_port: u16,
+    admin_port: Option<u16>,
 }
 
 impl Server {
@@ -146,13 +159,27 @@ impl Server {
             fs::write(data.join("myid"), server_id.to_string())?;
         }
         let http_port = free_port();
-        let own_lines = format!(
+        let admin_lines = if setup.zoo_cfg.lines().any(|line| line == ADMIN_SERVER.trim_end()) {
+            format!("admin.serverAddress=127.0.0.1\nadmin.serverPort={}\n", free_port())
+        } else {
+            "admin.enableServer=false\n".to_owned()
+        };
+        let mut lines = format!(
             "dataDir={}\nclientPort={client_port}\nclientPortAddress=127.0.0.1\n\
-             admin.enableServer=false\n4lw.commands.whitelist=*\n\
+             {admin_lines}4lw.commands.whitelist=*\n\
              metricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpPort={http_port}\n",
             data.display()
         );
-        fs::write(directory.join(CONFIGURATION), own_lines + setup.zoo_cfg)?;
+        let mut properties = String::new();
+        for line in setup.zoo_cfg.split_inclusive('\n') {
+            let property = line.strip_prefix("-D");
+            lines.push_str(property.unwrap_or(line));
+            if property.is_some() {
+                properties.push_str(line);
+            }
+        }
+        fs::write(directory.join(CONFIGURATION), lines)?;
+        fs::write(directory.join(PROPERTIES), properties)?;
         Self::restart(program, &directory, client_port, setup.prefix)
     }
 
@@ -170,9 +197,10 @@ impl Server {
         let directory = directory.canonicalize()?;
         let configuration = directory.join(CONFIGURATION);
         let text = fs::read_to_string(&configuration)?;
-        let http_port =
-            text.lines().find_map(|line| line.strip_prefix("metricsProvider.httpPort="));
+        let value = |key: &str| text.lines().find_map(|line| line.strip_prefix(key));
+        let http_port = value("metricsProvider.httpPort=");
         let http_port = http_port.context("zoo.cfg has no metricsProvider.httpPort")?.parse()?;
+        let admin_port = value("admin.serverPort=").map(str::parse).transpose()?;
         fs::write(directory.join("logback.xml"), java::LOGBACK)?;
         let mut arguments: Vec<OsString> = prefix.iter().map(OsString::from).collect();
         arguments.extend(program.command_line(&directory)?);
@@ -180,7 +208,7 @@ impl Server {
         // zab-server would read `ZAB_SERVER` as an unknown setting.
         command.args(&arguments[1..]).arg(&configuration).env_remove("ZAB_SERVER");
         let process = Process::start(command, &directory.join("server.log"))?;
-        Ok(Self { process, directory, client_port, http_port })
+        Ok(Self { process, directory, client_port, http_port, admin_port })
     }
 
     /// Starts a standalone server with its files in `directory`.
@@ -193,6 +221,20 @@ impl Server {
         Self::start(&Program::of(kind)?, &setup)
     }
 
+    /// Starts a standalone server with additional `lines` on a free port, and waits until it
+    /// serves. [`Setup::zoo_cfg`] describes the lines.
+    ///
+    /// # Errors
+    /// As [`start`](Self::start) and [`wait_until_serving`](Self::wait_until_serving).
+    pub fn serve_standalone(kind: Kind, directory: &Path, lines: &str) -> Result<Self> {
+        let zoo_cfg = &format!("{STANDALONE}{lines}");
+        let setup =
+            Setup { directory, client_port: free_port(), server_id: None, zoo_cfg, prefix: &[] };
+        let mut server = Self::start(&Program::of(kind)?, &setup)?;
+        server.wait_until_serving()?;
+        Ok(server)
+    }
+
     /// Records that a reconfiguration moves the server's client port to `port`.
     pub fn move_client_port(&mut self, port: u16) {
         self.client_port = port;
@@ -202,6 +244,15 @@ impl Server {
     #[must_use]
     pub fn http_address(&self) -> SocketAddr {
         SocketAddr::from((Ipv4Addr::LOCALHOST, self.http_port))
+    }
+
+    /// Returns the address of the AdminServer.
+    ///
+    /// # Errors
+    /// Fails if the server was started without [`ADMIN_SERVER`].
+    pub fn admin_address(&self) -> Result<SocketAddr> {
+        let port = self.admin_port.context("the server was started without an AdminServer")?;
+        Ok(SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
     }
 
     /// Returns the client address.
@@ -228,7 +279,7 @@ impl Server {
         self.process.log()
     }
 
-    /// Sends a GET request to a zab-server and returns the status code and body.
+    /// Sends a GET request to the HTTP port and returns the status code and body.
     ///
     /// # Errors
     /// Fails if no response arrives within a few seconds.
