@@ -34,5 +34,6 @@ pub(crate) fn replica_config(
         snapshot_txns: u32::try_from(config.process.snap_count).unwrap_or(u32::MAX),
         snapshot_bytes: limits::snapshot_bytes(&config.process),
         snapshot_gap_ms_min: limits::SNAPSHOT_GAP_MS_MIN,
+        features: replica::Features::default(),
     }
 }

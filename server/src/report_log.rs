@@ -27,7 +27,23 @@ pub(crate) fn log_report(report: Report) {
              reconfigEnabled=true and restart it",
             version.0
         ),
-        Report::ConfigurationsChanged { .. } | Report::HandedOff => {}
+        Report::ReadOnlyStarted => tracing::warn!(
+            "no leader was found; serving possibly stale reads to clients that allow read-only mode"
+        ),
+        Report::ReadOnlyEnded => tracing::info!("left read-only mode"),
+        Report::LocalSessionExpired { session } => {
+            tracing::info!(%session, "local session expired");
+        }
+        Report::QuotaExceeded(text) => {
+            tracing::warn!(quota = truncate_for_log(&text), "a write exceeded a quota");
+        }
+        Report::TreeFull { bytes, bytes_max } => tracing::error!(
+            bytes,
+            bytes_max,
+            "refused a write with QuotaExceeded because the data tree has used up its memory \
+             budget; delete znodes, give the servers more memory, or raise zab.treeBytes"
+        ),
+        Report::Audit(_) | Report::ConfigurationsChanged { .. } | Report::HandedOff => {}
     }
 }
 

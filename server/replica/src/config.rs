@@ -41,6 +41,57 @@ pub struct Config {
     /// fast disk reaches `snapshot_txns` several times per second, and writing the tree that often
     /// would cost more than it saves at the next startup.
     pub snapshot_gap_ms_min: u64,
+    /// The optional behavior.
+    pub features: Features,
+}
+
+/// The optional behavior of a replica. The default turns everything off.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Features {
+    /// How the leader deletes empty containers and expired TTL znodes, or `None` if it does not.
+    pub reaper: Option<ReaperConfig>,
+    /// Whether clients may create TTL znodes (`extendedTypesEnabled`).
+    pub extended_types: bool,
+    /// Whether the leader checks writes against quotas (`enforceQuota`).
+    pub enforce_quota: bool,
+    /// The size of the tree, in bytes, above which the leader refuses writes that grow it.
+    pub tree_bytes_max: Option<usize>,
+    /// Whether new sessions are local to their server.
+    pub local_sessions: LocalSessions,
+    /// Whether a server without a leader serves reads to clients that allow it
+    /// (`readonlymode.enabled`).
+    pub read_only_mode: bool,
+    /// Whether the replica reports audit events (`audit.enable`).
+    pub audit: bool,
+    /// Whether a server that starts to lead takes a snapshot, as Apache ZooKeeper does. A
+    /// standalone server starts to lead at startup.
+    pub snapshot_on_leading: bool,
+}
+
+/// The schedule for deleting empty containers and expired TTL znodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReaperConfig {
+    /// The interval between two checks, in milliseconds (`znode.container.checkIntervalMs`).
+    pub check_interval_ms: u64,
+    /// The maximum number of deletions per minute (`znode.container.maxPerMinute`).
+    pub deletions_per_minute_max: u64,
+    /// How long a container that never had a child is kept, in milliseconds, or 0 to keep it
+    /// (`znode.container.maxNeverUsedIntervalMs`).
+    pub never_used_ms_max: u64,
+}
+
+/// Whether sessions are local. A local session is known only to the server that created it, needs
+/// no transaction, and cannot own ephemeral znodes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LocalSessions {
+    /// All sessions are global.
+    #[default]
+    Disabled,
+    /// New sessions are local and stay local (`localSessionsEnabled`).
+    Enabled,
+    /// New sessions are local until they create an ephemeral znode
+    /// (`localSessionsUpgradingEnabled`).
+    Upgradable,
 }
 
 /// Whether a server runs standalone or in an ensemble.

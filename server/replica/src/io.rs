@@ -15,6 +15,7 @@ use zab::{
     AppendId, Configurations, Epochs, LinkId, Message, Millis, Notification, ServerId, Zxid,
 };
 
+use crate::audit::AuditEvent;
 use crate::reads::{PipelinedReads, ReadResponses};
 use crate::request::{Client, Connect, Order, Request, SessionId, ShardId};
 
@@ -174,6 +175,9 @@ pub enum Input {
     /// Send this after `HandOff`: a leader change makes all clients reconnect, and they should have
     /// to do so only once.
     Drain,
+    /// An administrator asks for a snapshot. It is ignored unless the server leads or follows,
+    /// because the tree may otherwise contain uncommitted transactions.
+    TakeSnapshot,
 }
 
 /// An action that a replica requests, grouped by the component that executes it. Each component
@@ -235,7 +239,7 @@ pub enum LogTask {
         /// The zxid after which to start reading.
         after: Zxid,
     },
-    /// Starts a periodic snapshot in the background. Everything in the tree is committed, and
+    /// Starts a snapshot in the background. Everything in the tree is committed, and
     /// nothing waits for the snapshot.
     TakeSnapshot {
         /// The tree to write.
@@ -533,4 +537,24 @@ pub enum Report {
     },
     /// `Input::HandOff` is complete, and the server may stop.
     HandedOff,
+    /// The server has no leader and now serves reads to clients that allow read-only mode.
+    ReadOnlyStarted,
+    /// The server left read-only mode.
+    ReadOnlyEnded,
+    /// This server closed a local session that was idle for longer than its timeout.
+    LocalSessionExpired {
+        /// The expired session.
+        session: SessionId,
+    },
+    /// A write exceeded a quota. The text names the quota and the usage.
+    QuotaExceeded(String),
+    /// The leader refused a write because the tree has reached `tree_bytes_max`.
+    TreeFull {
+        /// The estimated size of the tree, in bytes.
+        bytes: usize,
+        /// The limit, in bytes.
+        bytes_max: usize,
+    },
+    /// An event for the audit log.
+    Audit(Box<AuditEvent>),
 }

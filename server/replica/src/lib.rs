@@ -16,6 +16,8 @@
 pub mod config;
 pub mod request;
 
+mod audit;
+
 mod cost;
 mod deferred_drop;
 
@@ -29,6 +31,8 @@ pub mod io;
 
 pub mod session_tracker;
 
+mod snapshot_schedule;
+
 pub mod proposal_queue;
 
 pub mod leader_state;
@@ -38,7 +42,8 @@ pub mod replica;
 
 pub mod shard;
 
-pub use config::{Config, Mode};
+pub use audit::AuditEvent;
+pub use config::{Config, Features, LocalSessions, Mode, ReaperConfig};
 pub use deferred_drop::DeferredDrop;
 pub use io::{
     Changes, Input, Lag, LogTask, Now, Outcome, Output, PeerMessage, PeerTask, Rebuild, Report,

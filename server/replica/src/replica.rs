@@ -50,6 +50,7 @@ use crate::leader_state::LeaderState;
 use crate::learner_state::LearnerState;
 use crate::request::{Client, Origin, Request, SessionId, ShardId};
 use crate::session_tracker::SessionIds;
+use crate::snapshot_schedule::SnapshotSchedule;
 
 /// The current role and its state.
 #[derive(Debug)]
@@ -136,14 +137,9 @@ pub struct Replica {
     /// may break while one is being written, and the leader then sends a newer one.
     installing: VecDeque<Box<DataTree>>,
     session_ids: SessionIds,
-    /// The number of transactions applied since the last snapshot. The next snapshot is due when it
-    /// reaches `snapshot_due`.
-    applied_since_snapshot: u32,
-    logged_since_snapshot: u64,
-    last_snapshot: zab::Millis,
+    snapshots: SnapshotSchedule,
     /// The time of the last `Input::Tick`.
     last_tick: zab::Millis,
-    snapshot_due: u32,
     counters: Counters,
 }
 
@@ -159,7 +155,8 @@ impl Replica {
             }
         };
         let session_ids = SessionIds::new(config.zab.id.0, started_ms);
-        let snapshot_due = snapshot_interval(config.snapshot_txns, config.zab.id.0);
+        let snapshots =
+            SnapshotSchedule::new(&config, now.monotonic, replayed_txns, replayed_bytes);
         let prep = Prep::new();
         let mut replica = Self {
             budget: Budget::new(config.chunk_operations),
@@ -183,11 +180,8 @@ impl Replica {
             received: None,
             installing: VecDeque::new(),
             session_ids,
-            applied_since_snapshot: u32::try_from(replayed_txns).unwrap_or(u32::MAX),
-            logged_since_snapshot: replayed_bytes,
-            last_snapshot: now.monotonic,
+            snapshots,
             last_tick: now.monotonic,
-            snapshot_due,
             counters: Counters::default(),
         };
         replica.process_zab_outputs(now, outputs);
@@ -223,8 +217,7 @@ impl Replica {
                     .pop_front()
                     .expect("an installed snapshot was queued in `installing`");
                 self.replace_tree(*tree);
-                self.applied_since_snapshot = 0;
-                self.logged_since_snapshot = 0;
+                self.snapshots.reset_counts();
                 self.step_zab(now, zab::Input::SnapshotInstalled { zxid }, outputs);
             }
             Input::Connect { client, connect } => self.connect(now, client, connect, outputs),
@@ -260,6 +253,7 @@ impl Replica {
                 self.step_zab(now, zab::Input::EpochsSaved { epochs }, outputs);
             }
             Input::Drain => outputs.push(Output::Shard(ShardOutput::Draining)),
+            Input::TakeSnapshot => self.request_snapshot(now, outputs),
             Input::HandOff => self.step_zab(now, zab::Input::HandOff, outputs),
         }
     }
@@ -388,13 +382,4 @@ fn close_session_request(session: SessionId) -> Request {
 fn established(client: Client, session: SessionId, timeout_ms: i32) -> ShardOutput {
     let password = jute::password::session_password(session.0);
     ShardOutput::Established { client, session, timeout_ms, password }
-}
-
-/// Returns the number of transactions until the next snapshot. `salt` selects a value between half
-/// of `snapshot_txns` and all of it.
-fn snapshot_interval(snapshot_txns: u32, salt: u64) -> u32 {
-    let half = (snapshot_txns / 2).max(1);
-    // Fibonacci hashing spreads consecutive server ids far apart.
-    let spread = (salt.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32) as u32;
-    half + spread % half
 }

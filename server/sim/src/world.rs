@@ -401,6 +401,7 @@ fn new_host(
             snapshot_txns: profile.snapshot_txns,
             snapshot_bytes: 20_000,
             snapshot_gap_ms_min: 0,
+            features: replica::Features::default(),
         },
         disk: empty_disk(id),
         misplaced: None,

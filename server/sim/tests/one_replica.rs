@@ -80,6 +80,7 @@ impl Server {
             snapshot_txns: 1000,
             snapshot_bytes: u64::MAX,
             snapshot_gap_ms_min: 0,
+            features: replica::Features::default(),
         };
         let tree = SharedTree::new(DataTree::new(0));
         let history = zab::Recovered { trusted: true, ..zab::Recovered::default() };

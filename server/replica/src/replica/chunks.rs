@@ -138,7 +138,7 @@ impl Replica {
 
     /// Applies a transaction, or its first chunk.
     fn apply(&mut self, now: Now, zxid: Zxid, payload: Bytes, outputs: &mut Vec<Output>) {
-        self.logged_since_snapshot += payload.len() as u64;
+        self.snapshots.count_bytes(payload.len());
         self.budget.spend(payload.len());
         // Before it serves, a server may receive transactions that a fuzzy snapshot already
         // contains.

@@ -6,7 +6,7 @@ use jute::txn::TxnHeader;
 use tree::TxnResult;
 use zab::{Configurations, LinkId, MemberStatus, Message, Zxid};
 
-use super::{Replica, Role, snapshot_interval};
+use super::{Replica, Role};
 use crate::config::Mode;
 use crate::io::{
     Changes, LogTask, Now, Outcome, Output, PeerMessage, PeerTask, Rebuild, Report, ShardOutput,
@@ -157,6 +157,12 @@ impl Replica {
                 outputs.push(Output::Shard(ShardOutput::Serving { generation: self.generation }));
             }
         }
+        if self.config.features.snapshot_on_leading
+            && matches!(self.role, Role::Leader(_))
+            && self.snapshots.has_new_transactions()
+        {
+            self.request_snapshot(now, outputs);
+        }
     }
 
     /// Finishes an applied transaction: fires watches, responds to its request, and answers the
@@ -181,7 +187,9 @@ impl Replica {
         self.answer_syncs(zxid, outputs);
         self.refuse_clients(zxid, outputs);
         self.answer_learner_syncs(outputs);
-        self.count_for_snapshot(now, zxid, outputs);
+        self.counters.applied += 1;
+        self.snapshots.count_transaction();
+        self.take_snapshot_if_due(now, outputs);
     }
 
     /// Serves the reads attached to the write that is about to be applied.
@@ -311,24 +319,25 @@ impl Replica {
         }
     }
 
-    /// Counts an applied transaction and starts a snapshot if one is due. Snapshots are taken only
-    /// while serving, because only then is everything in the tree known to be committed.
-    fn count_for_snapshot(&mut self, now: Now, zxid: Zxid, outputs: &mut Vec<Output>) {
-        self.counters.applied += 1;
-        self.applied_since_snapshot = self.applied_since_snapshot.saturating_add(1);
-        let is_due = self.applied_since_snapshot >= self.snapshot_due
-            && now.monotonic.since(self.last_snapshot) >= self.config.snapshot_gap_ms_min;
-        let is_log_full = self.logged_since_snapshot >= self.config.snapshot_bytes;
-        if matches!(self.role, Role::Looking) || !is_due && !is_log_full {
+    /// Takes a snapshot now, or after the transaction that is partly applied.
+    pub(super) fn request_snapshot(&mut self, now: Now, outputs: &mut Vec<Output>) {
+        if !matches!(self.role, Role::Looking) {
+            self.snapshots.request();
+            if !self.is_mid_transaction() {
+                self.take_snapshot_if_due(now, outputs);
+            }
+        }
+    }
+
+    /// Starts a snapshot if one is due. Snapshots are taken only while the server leads or follows,
+    /// because only then is everything in the tree known to be committed.
+    fn take_snapshot_if_due(&mut self, now: Now, outputs: &mut Vec<Output>) {
+        if !self.snapshots.is_due(&self.config, now.monotonic) || matches!(self.role, Role::Looking)
+        {
             return;
         }
-        self.applied_since_snapshot = 0;
-        self.logged_since_snapshot = 0;
-        self.last_snapshot = now.monotonic;
-        // Mix in the zxid, so that the servers' snapshot schedules do not align over time.
-        let salt = self.config.zab.id.0 ^ zxid.0.unsigned_abs();
-        self.snapshot_due = snapshot_interval(self.config.snapshot_txns, salt);
         let tree = Box::new(self.tree.read().freeze());
+        self.snapshots.restart(&self.config, now.monotonic, Zxid(tree.last_zxid()));
         let retain_after = self.zab.oldest_catch_up_zxid();
         outputs.push(LogTask::TakeSnapshot { tree, retain_after }.into());
     }

@@ -36,6 +36,7 @@ pub(crate) fn config(members: &[(ServerId, Membership)], mode: Mode) -> Config {
         snapshot_txns: 1000,
         snapshot_bytes: u64::MAX,
         snapshot_gap_ms_min: 0,
+        features: replica::Features::default(),
     }
 }
 

@@ -108,6 +108,7 @@ impl Ensemble {
                 snapshot_txns: setup.snapshot_txns,
                 snapshot_bytes: setup.snapshot_bytes,
                 snapshot_gap_ms_min: 0,
+                features: replica::Features::default(),
             };
             (id, Server::new(config, setup.shards))
         };
@@ -213,6 +214,14 @@ impl Ensemble {
                 Report::DiscardsCommitted { after, .. } => {
                     format!("discards committed transactions after {after}")
                 }
+                Report::ReadOnlyStarted => "⇨ read-only".to_owned(),
+                Report::ReadOnlyEnded => "leaves read-only mode".to_owned(),
+                Report::LocalSessionExpired { session } => {
+                    format!("expires local session {}", wire::session(session.0))
+                }
+                Report::QuotaExceeded(text) => format!("warns: {text}"),
+                Report::TreeFull { .. } => "warns: the tree is full".to_owned(),
+                Report::Audit(event) => format!("audits {event:?}"),
                 Report::HandedOff => "finished the leadership transfer".to_owned(),
                 Report::ConfigurationsChanged { configurations } => {
                     let Configurations { current, next } = &*configurations;

@@ -154,7 +154,13 @@ impl World {
                     | Report::ConfigurationsChanged { .. }
                     | Report::CannotFollowChange { .. }
                     | Report::ReconfigRefused { .. }
-                    | Report::HandedOff,
+                    | Report::HandedOff
+                    | Report::ReadOnlyStarted
+                    | Report::ReadOnlyEnded
+                    | Report::LocalSessionExpired { .. }
+                    | Report::QuotaExceeded(_)
+                    | Report::TreeFull { .. }
+                    | Report::Audit(_),
                 ) => {}
             }
         }
