@@ -28,6 +28,7 @@ use sha1::{Digest as _, Sha1};
 
 use crate::address::{self, Address, Network};
 use crate::cost::{FIX_UP_ENTRY_COST, ID_BYTES_PER_COST, SORTED_ID_COST};
+use crate::memory;
 
 /// One entry of an ACL list.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -138,6 +139,15 @@ impl AclList {
         }
     }
 
+    /// Returns the memory that the list takes in a tree.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        self.0.as_ref().map_or(0, |entries| {
+            let texts = entries.iter().flat_map(|entry| [entry.scheme.len(), entry.id.len()]);
+            let texts = texts.map(memory::allocated).sum::<u64>();
+            memory::ACL_LIST_BYTES + memory::shared(size_of_val(&**entries)) + texts
+        })
+    }
+
     /// Returns the memory address of the entries, which all clones of this list share.
     pub(crate) fn address(&self) -> usize {
         self.0.as_ref().map_or(0, |entries| entries.as_ptr().addr())
@@ -224,18 +234,14 @@ fn matches(entry: &AclEntry, id: &OwnedId) -> bool {
     }
 }
 
-/// The maximum encoded size of an ACL after `auth` is expanded, which allows about 1,500 digest
-/// entries. The ACL is replicated with each create, in addition to up to a frame of data, and is
-/// scanned on each access.
-pub const ACL_BYTES_MAX: usize = 64 * 1024;
+/// The maximum encoded size of the entries that `auth` expands to in one ACL. They make the
+/// transaction larger than its request, and Apache ZooKeeper accepts records of up to twice
+/// `jute.maxbuffer` from its peers and from its own log.
+pub(crate) const EXPANSION_BYTES_MAX: usize = 512 * 1024;
 
 /// Returns the encoded size of an entry: the permissions and two length-prefixed strings.
 fn size_of_entry(scheme: &str, id: &str) -> usize {
     12 + scheme.len() + id.len()
-}
-
-fn size_of_given(entry: &GivenAcl<'_>) -> usize {
-    size_of_entry(entry.id.scheme.or_empty(), entry.id.id.or_empty())
 }
 
 /// Returns an upper bound on the cost of [`fix_up`], in ACL cost units.
@@ -250,7 +256,7 @@ pub(crate) fn fix_up_cost(acl: &[GivenAcl<'_>], ids: &[OwnedId]) -> usize {
 ///
 /// # Errors
 /// `InvalidAcl` if:
-/// - the list is null, empty or larger than [`ACL_BYTES_MAX`];
+/// - the list is null or empty, or `auth` expands to more than a transaction can hold;
 /// - a scheme is null or unknown, or an id is malformed for its scheme; or
 /// - the list uses `auth` and the client has no authenticated identity.
 ///
@@ -262,8 +268,7 @@ pub fn fix_up(acl: Option<&[GivenAcl<'_>]>, ids: &[OwnedId]) -> Result<AclList, 
     {
         return Ok(AclList::OPEN);
     }
-    let bytes = given.iter().map(size_of_given).sum::<usize>();
-    if given.is_empty() || bytes > ACL_BYTES_MAX {
+    if given.is_empty() {
         return Err(ErrorCode::InvalidAcl);
     }
     let (mut entries, mut bytes) = (Vec::with_capacity(given.len()), 0);
@@ -277,7 +282,7 @@ pub fn fix_up(acl: Option<&[GivenAcl<'_>]>, ids: &[OwnedId]) -> Result<AclList, 
             let before = entries.len();
             for id in ids.iter().filter(|id| is_authenticated(id)) {
                 bytes += size_of_entry(&id.scheme, &id.id);
-                if bytes > ACL_BYTES_MAX {
+                if bytes > EXPANSION_BYTES_MAX {
                     return Err(ErrorCode::InvalidAcl);
                 }
                 entries.push(AclEntry::new(entry.perms, &id.scheme, &id.id));
@@ -462,18 +467,17 @@ mod tests {
     }
 
     #[test]
-    fn acl_size_is_limited_before_and_after_expansion() {
+    fn acl_size_is_limited_only_in_its_expansion() {
         let digests: Vec<String> = (0..40_000).map(|n| format!("u{n}:hash")).collect();
         let digest = |id| GivenAcl { perms: 1, id: GivenId { scheme: "digest".into(), id } };
         let many: Vec<_> = digests.iter().map(|id| digest(id.into())).collect();
-        assert_eq!(fix_up(Some(&many), &[]), Err(ErrorCode::InvalidAcl));
-        assert_eq!(fix_up(Some(&many[..2000]), &[]).unwrap().to_wire().len(), 2000);
+        assert_eq!(fix_up(Some(&many), &[]).unwrap().to_wire().len(), 40_000);
         // Each `auth` entry expands to all authenticated identities.
         let authenticated: Vec<_> = (0..100).map(|n| id("digest", &format!("u{n}:hash"))).collect();
         let auth = |perms| given(perms, "auth", "");
         let few: Vec<_> = (1..11).map(auth).collect();
         assert_eq!(fix_up(Some(&few), &authenticated).unwrap().to_wire().len(), 1000);
-        let more: Vec<_> = (1..101).map(auth).collect();
+        let more: Vec<_> = (1..301).map(auth).collect();
         assert_eq!(fix_up(Some(&more), &authenticated), Err(ErrorCode::InvalidAcl));
     }
 

@@ -28,6 +28,8 @@ pub(crate) struct AclTable {
     lists: OrdMap<i64, Entry>,
     numbers: HashMap<AclList, i64, FixedState>,
     last: i64,
+    /// The memory of all lists.
+    pub(crate) memory_bytes: u64,
 }
 
 /// The ACL lists of a frozen tree.
@@ -44,7 +46,7 @@ fn list_of(lists: &OrdMap<i64, Entry>, number: i64) -> &AclList {
 impl AclTable {
     pub(crate) fn new(seed: u64) -> Self {
         let numbers = HashMap::with_hasher(FixedState::with_seed(seed));
-        Self { lists: OrdMap::new(), numbers, last: 0 }
+        Self { lists: OrdMap::new(), numbers, last: 0, memory_bytes: 0 }
     }
 
     /// Returns the list with this number.
@@ -54,6 +56,11 @@ impl AclTable {
 
     pub(crate) fn contains(&self, number: i64) -> bool {
         number == OPEN || self.lists.contains_key(&number)
+    }
+
+    /// Whether a znode already uses this list, so that another use takes no memory.
+    pub(crate) fn is_interned(&self, list: &AclList) -> bool {
+        list.is_open() || self.numbers.contains_key(list)
     }
 
     /// Interns a list, increments its reference count, and returns its number.
@@ -99,6 +106,7 @@ impl AclTable {
             return false;
         }
         self.last = self.last.max(number);
+        self.memory_bytes += list.memory_bytes();
         self.numbers.insert(list.clone(), number);
         self.lists.insert(number, Entry { list, uses: 0 });
         true
@@ -113,6 +121,7 @@ impl AclTable {
 
     fn forget(&mut self, number: i64) {
         let entry = self.lists.remove(&number).expect("the caller passes an existing number");
+        self.memory_bytes -= entry.list.memory_bytes();
         // A snapshot may hold the same list under two numbers. `numbers` maps it to the one
         // registered last.
         if self.numbers.get(&entry.list) == Some(&number) {

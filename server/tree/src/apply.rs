@@ -25,7 +25,7 @@ use jute::{Encode, ErrorCode, OpCode};
 
 use crate::acl::AclList;
 use crate::change::{Change, ChangeKind};
-use crate::node::Owner;
+use crate::node::{self, Owner};
 use crate::path;
 use crate::tree::{DataTree, NewNode};
 
@@ -185,7 +185,7 @@ impl DataTree {
             Txn::Multi(members) => self.apply_multi(header, members, mode, changes),
             txn => self.apply_one(header, header.op, txn, mode, changes),
         };
-        self.last_zxid = self.last_zxid.max(header.zxid);
+        self.finish_txn(header.zxid);
         result
     }
 
@@ -325,6 +325,7 @@ impl DataTree {
         let new = NewNode { path: create.path, data: create.data, acl: number, stat };
         let node = self.insert_node(&new);
         let (path, stat) = (node.path.clone(), node.stat());
+        self.count_created(&path, node::data_bytes(create.data));
         changes.push(Change {
             zxid: header.zxid,
             kind: ChangeKind::Created,
@@ -361,17 +362,24 @@ impl DataTree {
         }
         let (acl, _) = found.ok_or(ErrorCode::NoNode)?;
         let node = self.remove_node(path).ok_or(ErrorCode::NoNode)?;
+        self.count_deleted(path, node.data_bytes());
         let path = node.path.clone();
         changes.push(Change { zxid, kind: ChangeKind::Deleted, path, acl, parent_acl });
         Ok(TxnResult::Delete)
     }
 
-    /// Removes all descendants of `path`, children before their parents.
+    /// Removes all descendants of `path`, children before their parents. It does not recurse,
+    /// because a tree can be deeper than the stack allows.
     fn remove_below(&mut self, path: &str) {
-        while let Some(child) = self.get(path).and_then(|node| node.next_child_after(None)) {
-            let child = child.clone();
-            self.remove_below(&child);
-            self.remove_node(&child);
+        let mut stack: Vec<Arc<str>> = Vec::new();
+        loop {
+            let deepest = self.get(stack.last().map_or(path, |it| it));
+            if let Some(child) = deepest.and_then(|node| node.next_child_after(None)) {
+                stack.push(child.clone());
+                continue;
+            }
+            let Some(node) = stack.pop().and_then(|leaf| self.remove_node(&leaf)) else { return };
+            self.count_deleted(&node.path, node.data_bytes());
         }
     }
 
@@ -385,8 +393,9 @@ impl DataTree {
     ) -> Result<Stat, ErrorCode> {
         let path = if path.is_empty() { path::ROOT } else { path };
         let node = self.replace_data(path, data, version, header.zxid, header.time_ms);
-        let node = node.ok_or(ErrorCode::NoNode)?;
+        let (node, added_bytes) = node.ok_or(ErrorCode::NoNode)?;
         let (path, stat, acl) = (node.path.clone(), node.stat(), node.acl);
+        self.add_usage(&path, 0, added_bytes);
         changes.push(Change {
             zxid: header.zxid,
             kind: ChangeKind::DataChanged,

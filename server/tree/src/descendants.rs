@@ -1,8 +1,8 @@
-//! Maintains the number of descendants of each znode, so that getAllChildrenNumber needs no
-//! traversal.
+//! Maintains the number of descendants of each znode and the size of their data, so that
+//! getAllChildrenNumber and a new quota need no traversal.
 //!
-//! Every znode with children has a slot that links to its parent's slot. Creating or deleting a
-//! znode updates the slots of all its ancestors by following those links, without hashing any path.
+//! Every znode with children has a slot that links to its parent's slot. A change to a znode
+//! updates the slots of all its ancestors by following those links, without hashing any path.
 //! The counts are not part of a frozen tree.
 
 /// The index of the counter of a znode that has children.
@@ -13,6 +13,7 @@ pub(crate) struct Slot(u32);
 struct Count {
     parent: Option<Slot>,
     below: usize,
+    data_bytes: i64,
 }
 
 #[derive(Debug, Default)]
@@ -25,7 +26,7 @@ impl Descendants {
     /// Allocates a slot for a znode that gets its first child. `parent` is the slot of the znode's
     /// parent, or `None` for the root.
     pub(crate) fn add(&mut self, parent: Option<Slot>) -> Slot {
-        let count = Count { parent, below: 0 };
+        let count = Count { parent, below: 0, data_bytes: 0 };
         if let Some(slot) = self.free.pop() {
             self.counts[slot.0 as usize] = count;
             return slot;
@@ -42,14 +43,35 @@ impl Descendants {
         self.free.push(slot);
     }
 
-    /// Counts a new child of the znode that owns `slot`.
-    pub(crate) fn child_added(&mut self, slot: Slot) {
-        self.update_ancestors(slot, |count| count.below += 1);
+    /// Counts a new child, with `data_bytes` of data, of the znode that owns `slot`.
+    pub(crate) fn child_added(&mut self, slot: Slot, data_bytes: i64) {
+        self.update_ancestors(slot, |count| {
+            count.below += 1;
+            count.data_bytes += data_bytes;
+        });
     }
 
-    /// Counts the removal of a child of the znode that owns `slot`.
-    pub(crate) fn child_removed(&mut self, slot: Slot) {
-        self.update_ancestors(slot, |count| count.below -= 1);
+    /// Counts the removal of a child, with `data_bytes` of data, of the znode that owns `slot`.
+    pub(crate) fn child_removed(&mut self, slot: Slot, data_bytes: i64) {
+        self.update_ancestors(slot, |count| {
+            count.below -= 1;
+            count.data_bytes -= data_bytes;
+        });
+    }
+
+    /// Counts a change in the size of the data of a child of the znode that owns `slot`.
+    pub(crate) fn child_resized(&mut self, slot: Slot, added_bytes: i64) {
+        self.update_ancestors(slot, |count| count.data_bytes += added_bytes);
+    }
+
+    /// Returns the number of znodes that have children.
+    pub(crate) fn parents(&self) -> usize {
+        self.counts.len() - self.free.len()
+    }
+
+    /// Returns the size of the data of all descendants of the znode that owns `slot`.
+    pub(crate) fn data_bytes_below(&self, slot: Slot) -> i64 {
+        self.counts[slot.0 as usize].data_bytes
     }
 
     /// Returns the number of descendants of the znode that owns `slot`.
@@ -75,13 +97,15 @@ mod tests {
     fn child_changes_are_counted_in_all_ancestors() {
         let mut descendants = Descendants::default();
         let root = descendants.add(None);
-        descendants.child_added(root);
+        descendants.child_added(root, 1);
         let child = descendants.add(Some(root));
-        descendants.child_added(child);
-        descendants.child_added(child);
+        descendants.child_added(child, 10);
+        descendants.child_added(child, 20);
+        descendants.child_resized(child, -5);
+        assert_eq!([root, child].map(|slot| descendants.data_bytes_below(slot)), [26, 25]);
         assert_eq!((descendants.below(root), descendants.below(child)), (3, 2));
-        descendants.child_removed(child);
-        descendants.child_removed(child);
+        descendants.child_removed(child, 10);
+        descendants.child_removed(child, 15);
         descendants.remove(child);
         assert_eq!(descendants.below(root), 1);
         assert_eq!(descendants.add(Some(root)), child, "the freed slot is reused");

@@ -95,7 +95,8 @@ impl IncrementalApply {
                 TxnResult::CloseSession
             }
         };
-        (tree.last_zxid, tree.is_consistent) = (zxid, true);
+        tree.finish_txn(zxid);
+        tree.is_consistent = true;
         Ok(Some(result))
     }
 

@@ -18,6 +18,8 @@
 
 mod address;
 mod cost;
+mod memory;
+mod quota_text;
 
 pub mod acl;
 mod acl_table;
@@ -35,6 +37,8 @@ mod change;
 mod budget;
 
 mod tree;
+
+mod quota;
 
 mod apply;
 mod incremental_apply;
@@ -55,7 +59,8 @@ pub use change::{Change, ChangeKind};
 pub use digest::VERSION as DIGEST_VERSION;
 pub use incremental_apply::IncrementalApply;
 pub use node::{ChildNames, NameList, Owner, Znode};
-pub use prep::{Prep, PrepRequest};
+pub use prep::{ExceededQuota, Prep, PrepOptions, PrepRequest, RefusedWrites};
+pub use quota::{Allowance, Quota, QuotaTotals};
 pub use read::EphemeralList;
 pub use snapshot::{TreeReader, TreeWriter};
 pub use tree::{DataTree, FrozenTree, SharedTree};

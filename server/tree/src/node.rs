@@ -30,7 +30,8 @@ pub enum Owner {
 }
 
 const TTL_TAG: i64 = 0xff << 56;
-const TTL_MAX_MS: i64 = (1 << 40) - 1;
+/// The longest TTL, which is about 34 years.
+pub(crate) const TTL_MAX_MS: i64 = (1 << 40) - 1;
 
 impl Owner {
     /// Decodes the persisted form. The session ids of server 255 have the same first byte as the
@@ -67,6 +68,8 @@ pub struct Znode {
     pub(crate) data: Option<Arc<[u8]>>,
     /// The children, or `None` if there are none. Boxed, because most znodes are leaves.
     pub(crate) child_index: Option<Box<ChildIndex>>,
+    /// The descendant counter of the parent, or `None` for the root.
+    pub(crate) parent_slot: Option<Slot>,
     pub(crate) acl: i64,
     pub(crate) stat: StatPersisted,
     /// The CRC32 of the path and data. It is cached so that a change to the Stat need not hash them
@@ -87,6 +90,11 @@ impl Znode {
     #[must_use]
     pub fn data(&self) -> Option<&[u8]> {
         self.data.as_deref()
+    }
+
+    /// Returns the size of the data in bytes.
+    pub(crate) fn data_bytes(&self) -> i64 {
+        data_bytes(self.data())
     }
 
     /// Returns the Stat in the form that snapshots store.
@@ -233,6 +241,11 @@ struct ChildrenVersion {
     czxid: i64,
     deletions: i32,
     replaced_bytes: u64,
+}
+
+/// Returns the size of `data` in bytes, as a number that can be subtracted.
+pub(crate) fn data_bytes(data: Option<&[u8]>) -> i64 {
+    length_i32(data.unwrap_or_default().len()).into()
 }
 
 /// Converts a length or count to the i32 of the wire format. A znode with 2³¹ children would not

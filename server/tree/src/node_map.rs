@@ -199,6 +199,7 @@ mod tests {
             path: path.into(),
             data: None,
             child_index: None,
+            parent_slot: None,
             acl: -1,
             stat,
             content_crc: 0,

@@ -12,12 +12,6 @@ pub const ROOT: &str = "/";
 pub const ZOOKEEPER: &str = "/zookeeper";
 /// The root of the quota znodes.
 pub const QUOTA: &str = "/zookeeper/quota";
-
-/// Whether `path` is a quota limit znode, as Apache ZooKeeper's tools create them.
-#[must_use]
-pub fn is_quota(path: &str) -> bool {
-    path.starts_with(QUOTA) && path.ends_with("/zookeeper_limits")
-}
 /// The znode that holds the committed ensemble configuration.
 pub const CONFIG: &str = "/zookeeper/config";
 
@@ -73,6 +67,12 @@ pub fn parent(path: &str) -> Option<&str> {
 /// Iterates over the proper ancestors of `path`, from its parent to the root.
 pub fn ancestors(path: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(parent(path), |path| parent(path))
+}
+
+/// Returns the first name in `path`, by which metrics are grouped. It is empty for the root.
+#[must_use]
+pub fn namespace(path: &str) -> &str {
+    path.split('/').nth(1).unwrap_or_default()
 }
 
 /// Returns the offset at which a child's name starts in its full path, for the children of `path`.

@@ -11,8 +11,11 @@
 //!
 //! A sequential znode is numbered by its parent's internal `cversion`, which counts only creations.
 
+mod options;
 mod outstanding;
 mod request;
+
+mod limits;
 
 mod txn_builder;
 
@@ -27,12 +30,15 @@ use jute::{Encode, ErrorCode, OpCode, OwnedId};
 use crate::budget::Budget;
 use crate::cost::PRUNED_PER_OPERATION;
 use crate::tree::DataTree;
-use crate::{acl, digest, path};
+use crate::{digest, path};
 use close_session::CloseSessionPrep;
+use limits::Limits;
 use multi::MultiPrep;
 use outstanding::Outstanding;
 use txn_builder::TxnBuilder;
 
+pub use limits::{ExceededQuota, RefusedWrites};
+pub use options::PrepOptions;
 pub use request::PrepRequest;
 
 /// The size of the buffer that consecutive transactions share, to avoid an allocation per
@@ -54,6 +60,7 @@ enum PartialPrep {
 #[derive(Debug, Default)]
 pub struct Prep {
     outstanding: Outstanding,
+    limits: Limits,
     /// The buffer for the next transactions.
     chunk: BytesMut,
     /// The partly prepared request and its transaction so far. No outstanding change is pruned
@@ -66,6 +73,20 @@ impl Prep {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Creates a `Prep` with no outstanding changes and with the given settings.
+    #[must_use]
+    pub fn with_options(options: PrepOptions) -> Self {
+        let mut prep = Self::default();
+        prep.limits.options = options;
+        prep
+    }
+
+    /// Says whether the following requests come from a local session. Such a session is not in the
+    /// tree. It may write, but it cannot create ephemeral znodes.
+    pub const fn set_local_session(&mut self, is_local: bool) {
+        self.outstanding.is_local_session = is_local;
     }
 
     /// Prepares a request and returns its log payload: the header, the transaction and, unless the
@@ -119,9 +140,11 @@ impl Prep {
                 false => (PartialPrep::CloseSession(CloseSessionPrep::new(&mut out)), out),
             }
         });
-        let outstanding = &mut self.outstanding;
+        let (outstanding, limits) = (&mut self.outstanding, &mut self.limits);
         let result = match &mut progress {
-            PartialPrep::Multi(it) => it.resume(outstanding, tree, request, budget, &mut out),
+            PartialPrep::Multi(it) => {
+                it.resume(outstanding, limits, tree, request, budget, &mut out)
+            }
             PartialPrep::CloseSession(it) => {
                 it.resume(outstanding, tree, request, budget, &mut out).map(Ok)
             }
@@ -171,14 +194,20 @@ impl Prep {
         self.outstanding.is_alive(tree, session)
     }
 
+    /// Whether `path` is a container or a TTL znode that is due for deletion at `wall_ms`, once all
+    /// outstanding changes are applied. Preparing its DeleteContainer checks this again.
+    #[must_use]
+    pub fn is_reapable(&self, tree: &DataTree, path: &str, wall_ms: i64) -> bool {
+        let node = self.outstanding.lookup(tree, path).node;
+        node.is_some_and(|it| it.num_children == 0 && self.limits.options.is_due(&it.stat, wall_ms))
+    }
+
     /// Whether these identities may reconfigure the ensemble once all outstanding changes are
     /// applied.
     #[must_use]
     pub fn may_reconfigure(&self, tree: &DataTree, auth: &[OwnedId]) -> bool {
-        self.outstanding.lookup(tree, path::CONFIG).node.is_some_and(|node| {
-            node.acl.cost(auth) <= acl::REQUEST_COST_MAX
-                && node.acl.check(permission::WRITE, auth).is_ok()
-        })
+        let node = self.outstanding.lookup(tree, path::CONFIG).node;
+        node.is_some_and(|node| node.acl.check(permission::WRITE, auth).is_ok())
     }
 
     /// Like [`prepare`](Prep::prepare), for a reconfiguration that the caller has already
@@ -193,7 +222,8 @@ impl Prep {
         let mut out = self.take_buffer(text.len() + EXTRA_BYTES);
         request.header(request.op).encode(&mut out);
         let (outstanding, budget) = (&mut self.outstanding, &mut Budget::new(usize::MAX));
-        let mut builder = TxnBuilder { outstanding, tree, request, acl_cost: 0, budget };
+        let mut builder =
+            TxnBuilder { outstanding, limits: &mut self.limits, tree, request, budget };
         let result = builder.reconfigure(text, &mut out);
         self.finish(tree, request, result, out)
     }
@@ -221,6 +251,7 @@ impl Prep {
     /// changes.
     pub fn applied(&mut self, zxid: i64) {
         self.outstanding.applied = zxid;
+        self.limits.release(zxid);
         if self.unfinished.is_none() {
             self.outstanding.prune(PRUNED_PER_OPERATION);
         }
@@ -237,7 +268,8 @@ impl Prep {
 
     /// Discards all outstanding changes. Call it when the server gains or loses leadership.
     pub fn clear(&mut self) {
-        self.outstanding.creates_refused = std::mem::take(&mut self.outstanding).creates_refused;
+        self.outstanding = Outstanding::default();
+        self.limits.release(i64::MAX);
         self.unfinished = None;
     }
 
@@ -247,11 +279,21 @@ impl Prep {
         std::mem::take(&mut self.outstanding.path_operations)
     }
 
-    /// Returns the number of creates that were rejected because the path was too long or the
-    /// session had reached its ephemeral limit.
+    /// Returns 0, because no limit on paths or on ephemeral znodes refuses a create.
     #[must_use]
     pub fn creates_refused(&self) -> u64 {
-        self.outstanding.creates_refused
+        0
+    }
+
+    /// Returns the numbers of writes that the memory limit and the quotas have refused.
+    #[must_use]
+    pub const fn refused_writes(&self) -> &RefusedWrites {
+        &self.limits.refused
+    }
+
+    /// Returns the last write that exceeded a quota since the previous call.
+    pub const fn take_exceeded_quota(&mut self) -> Option<ExceededQuota> {
+        self.limits.exceeded.take()
     }
 
     /// Returns the number of outstanding changes that have not been pruned.
@@ -268,12 +310,18 @@ impl Prep {
         out: &mut BytesMut,
     ) -> Result<(), ErrorCode> {
         let outstanding = &mut self.outstanding;
-        let mut builder = TxnBuilder { outstanding, tree, request, acl_cost: 0, budget };
+        let mut builder =
+            TxnBuilder { outstanding, limits: &mut self.limits, tree, request, budget };
         match request.op {
             OpCode::Create | OpCode::Create2 | OpCode::CreateContainer => {
                 builder.create(request.op, &builder.body()?, out)
             }
-            OpCode::CreateTtl => builder.create_ttl(&builder.body()?),
+            OpCode::CreateTtl => builder.create_ttl(&builder.body()?, out),
+            // Apache ZooKeeper accepts this from clients too, which lets them delete any persistent
+            // znode without permission.
+            OpCode::DeleteContainer if request.session == 0 => {
+                builder.delete_container(builder.body()?, out)
+            }
             OpCode::Delete => builder.delete(&builder.body()?, out),
             OpCode::SetData => builder.set_data(&builder.body()?, out),
             OpCode::SetAcl => builder.set_acl(&builder.body()?, out),

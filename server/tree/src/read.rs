@@ -87,6 +87,25 @@ impl DataTree {
 }
 
 impl FrozenTree {
+    /// Like [`DataTree::get_data`], for one operation of a multiRead. Adds the
+    /// [cost](AclList::cost) of the ACL check to `acl_cost`.
+    ///
+    /// # Errors
+    /// Those of [`DataTree::get_data`].
+    pub fn get_data(
+        &self,
+        path: &str,
+        ids: &[OwnedId],
+        acl_cost: &mut usize,
+    ) -> Result<&Znode, ErrorCode> {
+        let node = self.nodes.get(if path.is_empty() { path::ROOT } else { path });
+        let node = node.ok_or(ErrorCode::NoNode)?;
+        let acl = self.acls.get(node.acl);
+        *acl_cost += acl.cost(ids);
+        acl.check(permission::READ, ids)?;
+        Ok(node)
+    }
+
     /// Like [`DataTree::get_data`], for one operation of a multiRead. Deducts the cost of the ACL
     /// check from `acl_cost_left`, which all operations of the request share.
     ///

@@ -3,7 +3,7 @@
 //! Every change to a znode's data or Stat goes through `insert_node`, `remove_node`, `change_stat`
 //! or `replace_data`. These update the digest incrementally, so it is never computed from scratch.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 
@@ -15,9 +15,10 @@ use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use crate::acl::AclList;
 use crate::acl_table::{self, AclTable, FrozenAcls};
 use crate::children::Children;
-use crate::descendants::Descendants;
+use crate::descendants::{Descendants, Slot};
 use crate::digest;
-use crate::node::{Owner, Znode};
+use crate::memory;
+use crate::node::{self, Owner, Znode};
 use crate::node_map::NodeMap;
 use crate::path;
 
@@ -31,21 +32,27 @@ pub struct DataTree {
     /// The timeout of each session in milliseconds, by session id.
     pub(crate) sessions: OrdMap<i64, i32>,
     /// The ephemeral znodes of each session that owns any.
-    ephemerals: BTreeMap<i64, Ephemerals>,
+    ephemerals: BTreeMap<i64, Children>,
+    /// The paths of all containers and TTL znodes.
+    reaper_candidates: Children,
+    /// The roots of the subtrees that have a quota.
+    pub(crate) quota_paths: BTreeSet<Arc<str>>,
     descendants: Descendants,
     digest: u64,
+    /// See [`digest_log`](Self::digest_log).
+    digest_log: VecDeque<(i64, i64)>,
     pub(crate) last_zxid: i64,
     data_size: u64,
+    /// The memory of all znodes and of their entries in sets.
+    znode_memory_bytes: u64,
     generation: u64,
     pub(crate) is_consistent: bool,
 }
 
-/// The ephemeral znodes of one session.
-#[derive(Default)]
-struct Ephemerals {
-    paths: Children,
-    path_bytes: usize,
-}
+/// The distance between the zxids whose digests are kept, and the number of digests. Both match
+/// Apache ZooKeeper, so that servers of either kind can be compared.
+const DIGEST_LOG_INTERVAL: i64 = 128;
+const DIGEST_LOG_MAX: usize = 1024;
 
 /// The fields of a new znode, from a create transaction or a snapshot.
 pub(crate) struct NewNode<'a> {
@@ -99,7 +106,11 @@ impl DataTree {
             acls: AclTable::new(hash_seed),
             sessions: OrdMap::new(),
             ephemerals: BTreeMap::new(),
+            reaper_candidates: Children::new(),
+            quota_paths: BTreeSet::new(),
             descendants: Descendants::default(),
+            digest_log: VecDeque::new(),
+            znode_memory_bytes: 0,
             digest: 0,
             last_zxid: 0,
             data_size: 0,
@@ -178,6 +189,40 @@ impl DataTree {
         self.digest.cast_signed()
     }
 
+    /// Iterates over the zxid and the digest after every 128th transaction, oldest first. It covers
+    /// the last 1,024 of them since the tree was loaded.
+    pub fn digest_log(&self) -> impl ExactSizeIterator<Item = (i64, i64)> + '_ {
+        self.digest_log.iter().copied()
+    }
+
+    /// Records that the transaction `zxid` is applied completely.
+    pub(crate) fn finish_txn(&mut self, zxid: i64) {
+        if zxid % DIGEST_LOG_INTERVAL == 0 && zxid > self.last_zxid {
+            if self.digest_log.len() == DIGEST_LOG_MAX {
+                self.digest_log.pop_front();
+            }
+            self.digest_log.push_back((zxid, self.digest()));
+        }
+        self.last_zxid = self.last_zxid.max(zxid);
+    }
+
+    /// Returns an estimate of the memory that the znodes, ACLs and sessions take. It excludes the
+    /// old versions that a [`FrozenTree`] retains.
+    #[must_use]
+    pub fn memory_bytes(&self) -> u64 {
+        self.znode_memory_bytes
+            + self.acls.memory_bytes
+            + self.descendants.parents() as u64 * memory::PARENT_BYTES
+            + self.ephemerals.len() as u64 * memory::OWNER_BYTES
+            + self.sessions.len() as u64 * memory::SESSION_BYTES
+    }
+
+    /// Iterates in order over the paths of the containers and TTL znodes after `after`, or over all
+    /// of them for `None`. [`Prep::is_reapable`](crate::Prep::is_reapable) says which are due.
+    pub fn reaper_candidates(&self, after: Option<&str>) -> impl Iterator<Item = &Arc<str>> {
+        self.reaper_candidates.after(after)
+    }
+
     /// Returns the number of znodes. The root counts once.
     #[must_use]
     pub fn node_count(&self) -> usize {
@@ -193,7 +238,7 @@ impl DataTree {
     /// Returns the number of ephemeral znodes.
     #[must_use]
     pub fn ephemeral_count(&self) -> usize {
-        self.ephemerals.values().map(|it| it.paths.len()).sum()
+        self.ephemerals.values().map(Children::len).sum()
     }
 
     /// Iterates over the sessions that own ephemeral znodes, with their paths, ordered by session
@@ -201,33 +246,29 @@ impl DataTree {
     pub fn ephemerals(
         &self,
     ) -> impl Iterator<Item = (i64, impl ExactSizeIterator<Item = &str> + '_)> + '_ {
-        self.ephemerals.iter().map(|(id, it)| (*id, it.paths.iter().map(|path| &**path)))
-    }
-
-    /// Returns the number of a session's ephemeral znodes and the total size of their paths.
-    pub(crate) fn ephemeral_size_of(&self, session: i64) -> (usize, usize) {
-        self.ephemerals.get(&session).map_or((0, 0), |it| (it.paths.len(), it.path_bytes))
+        self.ephemerals.iter().map(|(id, it)| (*id, it.iter().map(|path| &**path)))
     }
 
     /// Iterates over the paths of a session's ephemeral znodes, in order.
     pub fn ephemerals_of(&self, session: i64) -> impl Iterator<Item = &Arc<str>> + '_ {
-        self.ephemerals.get(&session).into_iter().flat_map(|it| it.paths.iter())
+        self.ephemerals.get(&session).into_iter().flat_map(Children::iter)
     }
 
     /// Removes and returns a session's whole set of ephemeral paths. The caller must delete the
     /// znodes.
     pub(crate) fn take_ephemerals(&mut self, session: i64) -> Children {
-        self.ephemerals.remove(&session).unwrap_or_default().paths
+        self.ephemerals.remove(&session).unwrap_or_default()
     }
 
     /// Returns a session's first ephemeral path after `after`.
-    pub(crate) fn next_ephemeral(&self, session: i64, after: &str) -> Option<&Arc<str>> {
-        self.ephemerals.get(&session)?.paths.next_after(Some(after))
+    #[must_use]
+    pub fn next_ephemeral(&self, session: i64, after: &str) -> Option<&Arc<str>> {
+        self.ephemerals.get(&session)?.next_after(Some(after))
     }
 
     /// Returns an immutable view of a session's ephemeral paths.
     pub(crate) fn freeze_ephemerals(&self, session: i64) -> Children {
-        self.ephemerals.get(&session).map(|it| it.paths.clone()).unwrap_or_default()
+        self.ephemerals.get(&session).cloned().unwrap_or_default()
     }
 
     /// Returns the timeout of a session in milliseconds, or `None` if the session does not exist.
@@ -263,7 +304,10 @@ impl DataTree {
     pub(crate) fn insert_node(&mut self, new: &NewNode<'_>) -> &Znode {
         let path: Arc<str> = new.path.into();
         let content_crc = digest::content_crc(new.path, new.data);
+        let data_bytes = node::data_bytes(new.data);
+        let add = |parent| self.add_child(parent, path.clone(), data_bytes);
         let node = Znode {
+            parent_slot: path::parent(new.path).map(add),
             path: path.clone(),
             data: new.data.map(Arc::from),
             child_index: None,
@@ -274,13 +318,11 @@ impl DataTree {
         };
         self.digest = digest::exchange(self.digest, 0, node.term);
         self.data_size += size_of_content(new.path, new.data);
-        if let Owner::Session(session) = node.owner() {
-            let owned = self.ephemerals.entry(session).or_default();
-            owned.paths.insert(path.clone());
-            owned.path_bytes += path.len();
-        }
-        if let Some(parent) = path::parent(new.path) {
-            self.add_child(parent, path);
+        self.znode_memory_bytes += memory_of(&node);
+        match node.owner() {
+            Owner::Persistent => {}
+            Owner::Session(session) => _ = self.ephemerals.entry(session).or_default().insert(path),
+            Owner::Container | Owner::Ttl { .. } => _ = self.reaper_candidates.insert(path),
         }
         self.nodes.insert_new(node);
         self.nodes.get(new.path).expect("the znode was just inserted")
@@ -293,19 +335,23 @@ impl DataTree {
         self.digest = digest::exchange(self.digest, node.term, 0);
         self.data_size -= size_of_content(&node.path, node.data());
         self.acls.drop_use(node.acl);
-        if let Owner::Session(session) = node.owner()
-            && let Some(Ephemerals { paths, path_bytes }) = self.ephemerals.get_mut(&session)
-        {
-            paths.remove(path);
-            *path_bytes -= path.len();
-            if paths.len() == 0 {
-                self.ephemerals.remove(&session);
+        self.znode_memory_bytes -= memory_of(&node);
+        match node.owner() {
+            Owner::Persistent => {}
+            Owner::Session(session) => {
+                if let Some(paths) = self.ephemerals.get_mut(&session) {
+                    paths.remove(path);
+                    if paths.len() == 0 {
+                        self.ephemerals.remove(&session);
+                    }
+                }
             }
+            Owner::Container | Owner::Ttl { .. } => _ = self.reaper_candidates.remove(path),
         }
         if let Some(parent) = path::parent(path).and_then(|path| self.nodes.get_mut(path))
             && let Some(slot) = parent.child_index.as_ref().map(|index| index.slot)
         {
-            self.descendants.child_removed(slot);
+            self.descendants.child_removed(slot, node.data_bytes());
             if let Some(slot) = parent.remove_child(path) {
                 self.descendants.remove(slot);
             }
@@ -313,28 +359,25 @@ impl DataTree {
         Some(node)
     }
 
-    fn add_child(&mut self, parent_path: &str, path: Arc<str>) {
+    /// Adds a child to its parent, and returns the parent's descendant counter.
+    fn add_child(&mut self, parent_path: &str, path: Arc<str>, data_bytes: i64) -> Slot {
         let parent =
             self.nodes.get_mut(parent_path).expect("the caller checked that the parent exists");
         let slot = match &parent.child_index {
-            Some(index) => {
-                let slot = index.slot;
-                parent.add_child(path, slot);
-                slot
-            }
-            None => {
-                let grandparent =
-                    path::parent(parent_path).and_then(|grandparent| self.nodes.get(grandparent));
-                let grandparent = grandparent
-                    .and_then(|grandparent| grandparent.child_index.as_ref())
-                    .map(|it| it.slot);
-                let slot = self.descendants.add(grandparent);
-                let parent = self.nodes.get_mut(parent_path);
-                parent.expect("the parent was just found").add_child(path, slot);
-                slot
-            }
+            Some(index) => index.slot,
+            None => self.descendants.add(parent.parent_slot),
         };
-        self.descendants.child_added(slot);
+        parent.add_child(path, slot);
+        self.descendants.child_added(slot, data_bytes);
+        slot
+    }
+
+    /// Returns the number of znodes in the subtree of `node`, and the size of their data.
+    pub(crate) fn subtree_size(&self, node: &Znode) -> (i64, i64) {
+        let count = i64::try_from(self.descendants(node)).expect("a count fits in an i64");
+        let slot = node.child_index.as_ref().map(|index| index.slot);
+        let bytes = slot.map_or(0, |slot| self.descendants.data_bytes_below(slot));
+        (count + 1, bytes + node.data_bytes())
     }
 
     /// Returns the number of descendants of a znode.
@@ -355,7 +398,7 @@ impl DataTree {
         Some(node)
     }
 
-    /// Replaces the data of a znode and returns the znode.
+    /// Replaces the data of a znode. Returns the znode and the change in the size of its data.
     pub(crate) fn replace_data(
         &mut self,
         path: &str,
@@ -363,8 +406,14 @@ impl DataTree {
         version: i32,
         mzxid: i64,
         mtime_ms: i64,
-    ) -> Option<&Znode> {
+    ) -> Option<(&Znode, i64)> {
         let node = self.nodes.get_mut(path)?;
+        let added_bytes = node::data_bytes(data) - node.data_bytes();
+        if let Some(slot) = node.parent_slot.filter(|_| added_bytes != 0) {
+            self.descendants.child_resized(slot, added_bytes);
+        }
+        self.znode_memory_bytes -= memory::of_data(node.data());
+        self.znode_memory_bytes += memory::of_data(data);
         self.data_size -= size_of_content(path, node.data());
         self.data_size += size_of_content(path, data);
         node.data = data.map(Arc::from);
@@ -374,7 +423,14 @@ impl DataTree {
         node.stat.mtime_ms = mtime_ms;
         let (before, after) = node.update_term();
         self.digest = digest::exchange(self.digest, before, after);
-        Some(node)
+        Some((node, added_bytes))
+    }
+
+    /// Replaces the data of a znode that each server writes itself, and keeps its Stat.
+    pub(crate) fn replace_local_data(&mut self, path: &str, data: &[u8]) {
+        if let Some(stat) = self.get(path).map(|node| node.stat) {
+            self.replace_data(path, Some(data), stat.version, stat.mzxid, stat.mtime_ms);
+        }
     }
 
     /// Replaces the ACL of a znode. The caller must update the ACL version.
@@ -392,6 +448,11 @@ impl DataTree {
             }
         }
     }
+}
+
+fn memory_of(node: &Znode) -> u64 {
+    let is_in_set = node.owner() != Owner::Persistent;
+    memory::of_znode(&node.path, node.data()) + u64::from(is_in_set) * memory::SET_ENTRY_BYTES
 }
 
 fn size_of_content(path: &str, data: Option<&[u8]>) -> u64 {

@@ -7,11 +7,10 @@ mod support;
 
 use jute::data::{CreateMode, permission};
 use jute::multi::{MultiOp, MultiRequest};
-use jute::request::{CheckVersionRequest, CreateRequest, DeleteRequest, GivenAcl, GivenId};
+use jute::request::{CheckVersionRequest, CreateRequest, GivenAcl, GivenId};
 use jute::txn::{Txn, decode_log_payload};
-use jute::{Encode, ErrorCode, OpCode, OwnedId};
+use jute::{Encode, OpCode, OwnedId};
 use support::Server;
-use tree::acl::REQUEST_COST_MAX;
 
 const SESSION: i64 = 7;
 
@@ -62,53 +61,32 @@ fn repeated_close_session_lists_no_ephemerals() {
     }
 }
 
-/// All ephemerals of a session are deleted in one transaction, which blocks other work.
 #[test]
-fn ephemerals_per_session_are_limited() {
-    let mut server = with_ephemerals(100_000);
-    let refused = ErrorCode::QuotaExceeded.code();
-    assert_eq!(create(&mut server, "/another", CreateMode::Ephemeral), refused);
-    assert_eq!(create(&mut server, "/another", CreateMode::Persistent), 0);
+fn session_can_own_120_000_ephemerals() {
+    let mut server = with_ephemerals(120_000);
+    assert_eq!(create(&mut server, "/another", CreateMode::Ephemeral), 0);
+    server.apply_all();
+    assert_eq!(server.tree.ephemeral_count(), 120_001);
+    server.prepare(SESSION, OpCode::CloseSession, &[]);
+    server.apply_all();
+    assert_eq!(server.tree.node_count(), 4);
 }
 
-/// An ACL with thousands of entries is scanned for each znode in a request, and a 1 MB request can
-/// name tens of thousands of znodes.
 #[test]
-fn acl_cost_per_request_is_limited() {
-    let mut server = Server::default();
-    server.prepare(SESSION, OpCode::CreateSession, &4000_i32.to_be_bytes());
-    let owners: Vec<String> = (0..2000).map(|number| format!("owner{number}:x")).collect();
-    let ids =
-        owners.iter().map(|owner| GivenId { scheme: "digest".into(), id: owner.as_str().into() });
+fn acl_of_1_500_users_is_accepted_and_can_be_checked_by_a_large_multi() {
+    let mut server = with_ephemerals(0);
+    let users: Vec<_> = (0..1500).map(|it| tree::acl::digest_id(&format!("user-{it}:x"))).collect();
+    let ids = users.iter().map(|user| GivenId { scheme: "digest".into(), id: user.into() });
     let acl = Some(ids.map(|id| GivenAcl { perms: permission::ALL, id }).collect());
     let create = CreateRequest { path: "/a".into(), data: None, acl, flags: 0 };
     server.prepare(SESSION, OpCode::Create, &create.to_bytes());
-    server.apply_all();
+    assert_eq!(server.apply_all(), "0x1 session created\n0x2 created /a\n");
 
-    let digest_id = |name: String| OwnedId { scheme: "digest".to_owned(), id: name };
-    let mut ids: Vec<OwnedId> = (0..349).map(|number| digest_id(format!("me{number}:x"))).collect();
-    ids.push(digest_id(owners[1999].clone()));
-    server.ids.insert(SESSION, ids.clone());
-    let mut code_of = |checks: usize| {
-        let check = || MultiOp::Check(CheckVersionRequest { path: "/a".into(), version: -1 });
-        let multi = MultiRequest { ops: (0..checks).map(|_| check()).collect() };
-        let payload = server.prepare(SESSION, OpCode::Multi, &multi.to_bytes());
-        let Txn::Multi(members) = decode_log_payload(&payload).unwrap().txn else { panic!() };
-        match members.last().unwrap().txn {
-            Txn::Error { code } => code,
-            _ => 0,
-        }
-    };
-    // The limit is one million. Each check costs 2,000 for the entries, plus 4 for each of the 350
-    // identities.
-    assert_eq!(code_of(294), 0);
-    assert_eq!(code_of(295), ErrorCode::BadArguments.code());
-
-    let mut acl_cost_left = REQUEST_COST_MAX;
-    let frozen = server.tree.freeze();
-    let mut read = || frozen.get_data_within(&mut acl_cost_left, "/a", &ids).map(drop);
-    assert_eq!([(); 294].map(|()| read()), [Ok(()); 294]);
-    assert_eq!(read(), Err(ErrorCode::MarshallingError));
+    server.ids.insert(SESSION, vec![OwnedId { scheme: "digest".into(), id: users[1499].clone() }]);
+    let check = || MultiOp::Check(CheckVersionRequest { path: "/a".into(), version: -1 });
+    let multi = MultiRequest { ops: (0..1000).map(|_| check()).collect() };
+    server.prepare(SESSION, OpCode::Multi, &multi.to_bytes());
+    assert_eq!(server.apply_all().matches("checked").count(), 1000);
 }
 
 /// Prepares a create and returns its error code, or 0 on success.
@@ -139,24 +117,12 @@ fn close_session_records_no_pending_change_per_ephemeral() {
 }
 
 #[test]
-fn path_bytes_are_limited_per_znode_and_per_session() {
+fn path_of_70_000_bytes_is_accepted() {
     let mut server = with_ephemerals(0);
-    let path = |number: usize| format!("/{number:03}{}", "x".repeat((64 << 10) - 4));
-    assert_eq!(
-        create(&mut server, &path(1000), CreateMode::Persistent),
-        ErrorCode::BadArguments.code()
-    );
-    for number in 0..256 {
-        assert_eq!(create(&mut server, &path(number), CreateMode::Ephemeral), 0);
-    }
+    let path = format!("/{}", "x".repeat(69_999));
+    assert_eq!(create(&mut server, &path, CreateMode::Ephemeral), 0);
     server.apply_all();
-    assert_eq!(create(&mut server, "/a", CreateMode::Ephemeral), ErrorCode::QuotaExceeded.code());
-    let delete = DeleteRequest { path: path(0).as_str().into(), version: -1 }.to_bytes();
-    server.prepare(SESSION, OpCode::Delete, &delete);
-    server.apply_all();
-    assert_eq!(create(&mut server, "/a", CreateMode::Ephemeral), 0);
-    server.prep.clear();
-    assert_eq!(server.prep.creates_refused(), 2);
+    assert!(server.tree.get(&path).is_some());
 }
 
 #[test]

@@ -15,6 +15,7 @@ use jute::request::{CreateRequest, CreateTtlRequest};
 use jute::txn::{MultiMember, Txn, TxnHeader};
 use jute::{Encode, ErrorCode, OpCode, Reader};
 
+use super::limits::Limits;
 use super::outstanding::Outstanding;
 use super::request::{GROWTH_BYTES_MAX, PrepRequest, set_count, set_length};
 use super::txn_builder::TxnBuilder;
@@ -27,8 +28,6 @@ pub(super) struct MultiPrep {
     /// The offset of the next member in the request. `count` is the number of members before it.
     offset: usize,
     count: usize,
-    /// The value of [`TxnBuilder::acl_cost`], carried over between steps.
-    acl_cost: usize,
     /// The index and error of the member that failed.
     failed: Option<(usize, ErrorCode)>,
 }
@@ -46,16 +45,15 @@ impl MultiPrep {
     pub(super) fn resume(
         &mut self,
         outstanding: &mut Outstanding,
+        limits: &mut Limits,
         tree: &DataTree,
         request: &PrepRequest<'_>,
         budget: &mut Budget,
         out: &mut BytesMut,
     ) -> Option<Result<(), ErrorCode>> {
-        let mut builder =
-            TxnBuilder { outstanding, tree, request, acl_cost: self.acl_cost, budget };
+        let mut builder = TxnBuilder { outstanding, tree, limits, request, budget };
         while let Some((op, bytes)) = self.next(request.body) {
             if builder.budget.is_spent() {
-                self.acl_cost = builder.acl_cost;
                 return None;
             }
             builder.budget.spend(bytes);
@@ -64,6 +62,9 @@ impl MultiPrep {
             }
             self.offset += bytes;
             self.count += 1;
+        }
+        if self.failed.is_some() {
+            limits.cancel(request.zxid);
         }
         match self.failed {
             None => outstanding.commit(),
@@ -147,7 +148,7 @@ impl<'a> TxnBuilder<'a> {
             MultiOp::Create(create)
             | MultiOp::Create2(create)
             | MultiOp::CreateContainer(create) => self.create(effective, create, out)?,
-            MultiOp::CreateTtl(create) => self.create_ttl(create)?,
+            MultiOp::CreateTtl(create) => self.create_ttl(create, out)?,
             MultiOp::Delete(delete) => self.delete(delete, out)?,
             MultiOp::SetData(set) => self.set_data(set, out)?,
             MultiOp::Check(check) => self.check(check, out)?,

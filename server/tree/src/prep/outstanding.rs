@@ -35,6 +35,7 @@ pub(super) struct PendingNode {
     pub(super) num_children: i32,
     pub(super) acl: AclList,
     pub(super) content_crc: u32,
+    pub(super) data_bytes: i64,
 }
 
 impl PendingNode {
@@ -113,10 +114,10 @@ pub(super) struct Outstanding {
     pub(super) applied: i64,
     /// The undo log of the open group, from `begin` until `commit` or `roll_back`.
     group: Option<Vec<Undo>>,
+    /// See [`Prep::set_local_session`](super::Prep::set_local_session).
+    pub(super) is_local_session: bool,
     /// See [`Prep::take_path_operations`](super::Prep::take_path_operations).
     pub(super) path_operations: usize,
-    /// See [`Prep::creates_refused`](super::Prep::creates_refused).
-    pub(super) creates_refused: u64,
 }
 
 impl Outstanding {
@@ -141,6 +142,7 @@ impl Outstanding {
                     num_children: node.num_children(),
                     acl: tree.acl(node).clone(),
                     content_crc: node.content_crc,
+                    data_bytes: node.data_bytes(),
                 };
                 let shared = Some(node.path.clone());
                 PathEntry { path, hash, shared, term: node.term, node: Some(pending) }

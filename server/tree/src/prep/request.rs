@@ -3,22 +3,24 @@
 use jute::txn::TxnHeader;
 use jute::{OpCode, OwnedId};
 
-/// The maximum number of bytes by which a transaction may exceed its request, through ACL expansion
-/// or a list of ephemerals. Apache ZooKeeper accepts records of up to twice `jute.maxbuffer` from
-/// its peers and from its own log.
-pub(super) const GROWTH_BYTES_MAX: usize = 512 * 1024;
+use crate::acl;
 
-/// A write request from a client, or from the server itself (createSession and closeSession).
+/// The maximum number of bytes by which a transaction may exceed its request, through ACL expansion
+/// or a list of ephemerals.
+pub(super) const GROWTH_BYTES_MAX: usize = acl::EXPANSION_BYTES_MAX;
+
+/// A write request from a client, or from the server itself (createSession, closeSession and
+/// deleteContainer).
 #[derive(Clone, Copy, Debug)]
 pub struct PrepRequest<'a> {
-    /// The session that sent the request.
+    /// The session that sent the request. It is 0 for the server's own DeleteContainer.
     pub session: i64,
     /// The client's xid for the request.
     pub cxid: i32,
     /// The operation.
     pub op: OpCode,
     /// The encoded record that follows the request header. For CreateSession, it is the granted
-    /// timeout as an int32.
+    /// timeout as an int32. For DeleteContainer, it is the path as a string.
     pub body: &'a [u8],
     /// The identities of the client's connection.
     pub auth: &'a [OwnedId],

@@ -11,41 +11,36 @@ use jute::request::{
     SetDataRequest,
 };
 use jute::txn::{
-    CheckVersionTxn, CreateContainerTxn, CreateSessionTxn, CreateTxn, DeleteTxn, SetAclTxn,
-    SetDataTxn,
+    CheckVersionTxn, CreateContainerTxn, CreateSessionTxn, CreateTtlTxn, CreateTxn, DeleteTxn,
+    SetAclTxn, SetDataTxn,
 };
 use jute::{Decode, Encode, ErrorCode, OpCode, Reader, Text};
 
+use super::limits::Limits;
 use super::outstanding::{Outstanding, PathEntry, PendingNode};
 use super::request::PrepRequest;
 use crate::acl::{self, AclList};
 use crate::budget::Budget;
-use crate::digest;
-use crate::node::Owner;
-use crate::path;
+use crate::node::{self, Owner, TTL_MAX_MS};
 use crate::tree::{CONFIG_VERSION, DataTree};
+use crate::{digest, memory, path};
 
-/// The maximum number of ephemeral znodes per session. They are all deleted in the transaction that
-/// closes the session, which blocks all clients for some tens of milliseconds at this size.
-const EPHEMERALS_MAX: usize = 100_000;
-
-/// The maximum total size of the paths of a session's ephemeral znodes. With its default record
-/// size limit, Apache ZooKeeper already fails to close a session with an eighth of this
-/// (ZOOKEEPER-4306).
-const EPHEMERAL_BYTES_MAX: usize = 16 << 20;
-
-/// The maximum size of a new znode's path. Every change and every event scans the path several
-/// times. Service registries that put whole URLs in znode names need a few thousand bytes.
-const PATH_BYTES_MAX: usize = 64 << 10;
+/// The fields that all kinds of create requests share.
+struct Create<'r> {
+    path: &'r Text<'r>,
+    data: Option<&'r [u8]>,
+    acl: Option<&'r [GivenAcl<'r>]>,
+    mode: CreateMode,
+    owner: Owner,
+}
 
 /// The context for preparing one request. On success, a method has encoded the transaction and
 /// recorded its outstanding changes. On failure, it has done neither.
 pub(super) struct TxnBuilder<'a> {
     pub(super) outstanding: &'a mut Outstanding,
+    pub(super) limits: &'a mut Limits,
     pub(super) tree: &'a DataTree,
     pub(super) request: &'a PrepRequest<'a>,
-    /// The ACL cost of the request so far, which is limited to [`acl::REQUEST_COST_MAX`].
-    pub(super) acl_cost: usize,
     /// The budget of the current step.
     pub(super) budget: &'a mut Budget,
 }
@@ -67,12 +62,7 @@ impl<'a> TxnBuilder<'a> {
 
     /// Checks that `acl` grants the client one of `perms`, and charges the cost of the check.
     fn check_acl(&mut self, acl: &AclList, perms: i32) -> Result<(), ErrorCode> {
-        let cost = acl.cost(self.request.auth);
-        self.acl_cost += cost;
-        self.budget.spend_acl_cost(cost);
-        if self.acl_cost > acl::REQUEST_COST_MAX {
-            return Err(ErrorCode::BadArguments);
-        }
+        self.budget.spend_acl_cost(acl.cost(self.request.auth));
         acl.check(perms, self.request.auth)
     }
 
@@ -84,9 +74,25 @@ impl<'a> TxnBuilder<'a> {
     }
 
     fn check_session(&self) -> Result<(), ErrorCode> {
-        match self.outstanding.is_alive(self.tree, self.request.session) {
+        let outstanding = &self.outstanding;
+        match outstanding.is_local_session || outstanding.is_alive(self.tree, self.request.session)
+        {
             true => Ok(()),
             false => Err(ErrorCode::SessionExpired),
+        }
+    }
+
+    /// Reserves the memory that the transaction adds to the tree.
+    fn reserve(&mut self, bytes: u64) -> Result<(), ErrorCode> {
+        self.limits.reserve(self.tree, self.request.zxid, bytes)
+    }
+
+    /// Decodes the flags of a create. A mode with a TTL needs extended types.
+    fn mode(&self, flags: i32) -> Result<CreateMode, ErrorCode> {
+        let mode = CreateMode::from_code(flags).ok_or(ErrorCode::BadArguments)?;
+        match mode.is_ttl() && !self.limits.options.extended_types {
+            true => Err(ErrorCode::Unimplemented),
+            false => Ok(mode),
         }
     }
 
@@ -96,24 +102,45 @@ impl<'a> TxnBuilder<'a> {
         create: &CreateRequest<'_>,
         out: &mut BytesMut,
     ) -> Result<(), ErrorCode> {
-        let mode = CreateMode::from_code(create.flags).ok_or(ErrorCode::BadArguments)?;
+        let mode = self.mode(create.flags)?;
         let owner = match (op, mode) {
-            // TTL znodes are an extended type, which is disabled, as it is by default in Apache
-            // ZooKeeper.
-            (_, mode) if mode.is_ttl() => return Err(ErrorCode::Unimplemented),
+            // The request has no field for the TTL.
+            (_, mode) if mode.is_ttl() => return Err(ErrorCode::BadArguments),
             (OpCode::CreateContainer, _) => Owner::Container,
             (_, mode) if mode.is_ephemeral() => Owner::Session(self.request.session),
             // As in Apache ZooKeeper, a plain create never makes a container, regardless of its
             // flags.
             (_, _) => Owner::Persistent,
         };
-        self.check_session()?;
-        let given = create.path.as_str().ok_or(ErrorCode::MarshallingError)?;
-        if given.len() > PATH_BYTES_MAX || !given.contains('/') || given.contains('\0') {
-            self.outstanding.creates_refused += u64::from(given.len() > PATH_BYTES_MAX);
+        let (path, data, acl) = (&create.path, create.data, create.acl.as_deref());
+        self.create_znode(&Create { path, data, acl, mode, owner }, out)
+    }
+
+    pub(super) fn create_ttl(
+        &mut self,
+        create: &CreateTtlRequest<'_>,
+        out: &mut BytesMut,
+    ) -> Result<(), ErrorCode> {
+        let mode = self.mode(create.flags)?;
+        if !mode.is_ttl() || !(1..=TTL_MAX_MS).contains(&create.ttl_ms) {
             return Err(ErrorCode::BadArguments);
         }
-        let acl = self.fix_up(create.acl.as_deref())?;
+        let owner = Owner::Ttl { ttl_ms: create.ttl_ms };
+        let (path, data, acl) = (&create.path, create.data, create.acl.as_deref());
+        self.create_znode(&Create { path, data, acl, mode, owner }, out)
+    }
+
+    fn create_znode(&mut self, create: &Create<'_>, out: &mut BytesMut) -> Result<(), ErrorCode> {
+        let Create { mode, owner, .. } = *create;
+        if mode.is_ephemeral() && self.outstanding.is_local_session {
+            return Err(ErrorCode::EphemeralOnLocalSession);
+        }
+        self.check_session()?;
+        let given = create.path.as_str().ok_or(ErrorCode::MarshallingError)?;
+        if !given.contains('/') || given.contains('\0') {
+            return Err(ErrorCode::BadArguments);
+        }
+        let acl = self.fix_up(create.acl)?;
         let parent_path = path::parent(given).unwrap_or(path::ROOT);
         let mut parent_entry = self.lookup(parent_path);
         let parent = parent_entry.node.as_mut().ok_or(ErrorCode::NoNode)?;
@@ -124,10 +151,6 @@ impl<'a> TxnBuilder<'a> {
             written.expect("writing to a String cannot fail");
         }
         path::check(&path)?;
-        if path::is_quota(&path) {
-            // Quotas are not enforced, so reject the limit instead of ignoring it.
-            return Err(ErrorCode::Unimplemented);
-        }
         let mut entry = self.lookup(&path);
         if entry.node.is_some() {
             return Err(ErrorCode::NodeExists);
@@ -135,13 +158,9 @@ impl<'a> TxnBuilder<'a> {
         if let Owner::Session(_) = Owner::from_persisted(parent.stat.ephemeral_owner) {
             return Err(ErrorCode::NoChildrenForEphemerals);
         }
-        if let Owner::Session(session) = owner
-            && let (count, bytes) = self.tree.ephemeral_size_of(session)
-            && (count >= EPHEMERALS_MAX || bytes >= EPHEMERAL_BYTES_MAX)
-        {
-            self.outstanding.creates_refused += 1;
-            return Err(ErrorCode::QuotaExceeded);
-        }
+        self.limits.check_quota(self.tree, &path, 1, node::data_bytes(create.data))?;
+        // The ACL counts even if the tree has it already, which saves a lookup.
+        self.reserve(memory::of_znode(&path, create.data) + acl.memory_bytes())?;
 
         let parent_cversion = parent.stat.cversion.wrapping_add(1);
         parent.stat.cversion = parent_cversion;
@@ -169,15 +188,7 @@ impl<'a> TxnBuilder<'a> {
             pzxid: zxid,
         };
         let content_crc = digest::content_crc(path, data);
-        PendingNode { stat, num_children: 0, acl, content_crc }
-    }
-
-    /// Rejects a CreateTtl request, because TTL znodes are disabled.
-    pub(super) fn create_ttl(&self, create: &CreateTtlRequest<'_>) -> Result<(), ErrorCode> {
-        match CreateMode::from_code(create.flags) {
-            Some(mode) if mode.is_ttl() => Err(ErrorCode::Unimplemented),
-            _ => Err(ErrorCode::BadArguments),
-        }
+        PendingNode { stat, num_children: 0, acl, content_crc, data_bytes: node::data_bytes(data) }
     }
 
     pub(super) fn delete(
@@ -187,26 +198,50 @@ impl<'a> TxnBuilder<'a> {
     ) -> Result<(), ErrorCode> {
         self.check_session()?;
         let path = delete.path.as_str().ok_or(ErrorCode::MarshallingError)?;
-        let parent_path = match path::parent(path) {
-            Some(parent) if !path.contains('\0') && !path::is_special(path) => parent,
-            _ => return Err(ErrorCode::BadArguments),
-        };
-        let mut parent_entry = self.lookup(parent_path);
-        let parent = parent_entry.node.as_mut().ok_or(ErrorCode::NoNode)?;
+        let parent_entry = self.lookup(parent_of_deleted(path)?);
+        let parent = parent_entry.node.as_ref().ok_or(ErrorCode::NoNode)?;
         self.check_acl(&parent.acl, permission::DELETE)?;
-        let mut entry = self.lookup(path);
-        let node = entry.node.take().ok_or(ErrorCode::NoNode)?;
+        let entry = self.lookup(path);
+        let node = entry.node.as_ref().ok_or(ErrorCode::NoNode)?;
         next_version(node.stat.version, delete.version)?;
         if node.num_children > 0 {
             return Err(ErrorCode::NotEmpty);
         }
 
+        DeleteTxn { path }.encode(out);
+        self.put_deleted(parent_entry, entry);
+        Ok(())
+    }
+
+    /// Prepares deleting a container or a TTL znode. A client may have changed or recreated the
+    /// znode since the reaper chose it, so this fails with `BadVersion` unless it is still due.
+    pub(super) fn delete_container(
+        &mut self,
+        path: &str,
+        out: &mut BytesMut,
+    ) -> Result<(), ErrorCode> {
+        let parent_entry = self.lookup(parent_of_deleted(path)?);
+        let entry = self.lookup(path);
+        let node = entry.node.as_ref().ok_or(ErrorCode::NoNode)?;
+        if node.num_children > 0 {
+            return Err(ErrorCode::NotEmpty);
+        }
+        if !self.limits.options.is_due(&node.stat, self.request.time_ms) {
+            return Err(ErrorCode::BadVersion);
+        }
+
+        DeleteTxn { path }.encode(out);
+        self.put_deleted(parent_entry, entry);
+        Ok(())
+    }
+
+    fn put_deleted(&mut self, mut parent_entry: PathEntry<'_>, mut entry: PathEntry<'_>) {
+        let parent = parent_entry.node.as_mut().expect("a znode has a parent");
         parent.stat.pzxid = self.request.zxid;
         parent.num_children -= 1;
-        DeleteTxn { path }.encode(out);
+        entry.node = None;
         self.put(parent_entry);
         self.put(entry);
-        Ok(())
     }
 
     pub(super) fn set_data(
@@ -219,8 +254,12 @@ impl<'a> TxnBuilder<'a> {
         let mut entry = self.lookup(path);
         let node = entry.node.as_mut().ok_or(ErrorCode::NoNode)?;
         self.check_acl(&node.acl, permission::WRITE)?;
+        let added_bytes = node::data_bytes(data) - node.data_bytes;
+        self.limits.check_quota(self.tree, path, 0, added_bytes)?;
         let version = next_version(node.stat.version, set.version)?;
+        self.reserve(u64::try_from(added_bytes).unwrap_or(0))?;
 
+        node.data_bytes += added_bytes;
         node.stat.version = version;
         node.stat.mtime_ms = self.request.time_ms;
         node.stat.mzxid = self.request.zxid;
@@ -258,6 +297,9 @@ impl<'a> TxnBuilder<'a> {
         let node = entry.node.as_mut().ok_or(ErrorCode::NoNode)?;
         self.check_acl(&node.acl, permission::ADMIN)?;
         let version = next_version(node.stat.aversion, set.version)?;
+        if !self.tree.acls.is_interned(&acl) {
+            self.reserve(acl.memory_bytes())?;
+        }
 
         node.stat.aversion = version;
         node.acl = acl;
@@ -299,6 +341,12 @@ fn checked<'a>(path: &'a Text<'_>) -> Result<&'a str, ErrorCode> {
     Ok(path)
 }
 
+/// Returns the parent of a znode that may be deleted.
+fn parent_of_deleted(path: &str) -> Result<&str, ErrorCode> {
+    let is_allowed = !path.contains('\0') && !path::is_special(path);
+    path::parent(path).filter(|_| is_allowed).ok_or(ErrorCode::BadArguments)
+}
+
 fn encode_create(
     path: &str,
     data: Option<&[u8]>,
@@ -310,7 +358,10 @@ fn encode_create(
     let acl = acl.to_vec();
     match owner {
         Owner::Container => CreateContainerTxn { path, data, acl, parent_cversion }.encode(out),
-        _ => {
+        Owner::Ttl { ttl_ms } => {
+            CreateTtlTxn { path, data, acl, parent_cversion, ttl_ms }.encode(out)
+        }
+        Owner::Persistent | Owner::Session(_) => {
             let ephemeral = matches!(owner, Owner::Session(_));
             CreateTxn { path, data, acl, ephemeral, parent_cversion }.encode(out);
         }

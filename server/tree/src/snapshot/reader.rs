@@ -106,6 +106,7 @@ impl TreeReader {
         }
         self.tree.acls.drop_unused();
         self.tree.ensure_config_node();
+        self.tree.recount_quotas();
         self.tree.last_zxid = last_zxid;
         Ok(self.tree)
     }
@@ -184,6 +185,7 @@ impl TreeReader {
         self.tree.acls.count_use(acl);
         let path = if path.is_empty() { path::ROOT } else { path };
         self.tree.insert_node(&NewNode { path, data, acl, stat });
+        self.tree.register_quota(path);
         Ok(State::Node)
     }
 }
