@@ -161,6 +161,7 @@ const PURE_STD: &[&str] = &[
     "slice",
     "str",
     "sync::Arc",
+    "sync::atomic",
     "sync::Weak",
     "time::Duration",
 ];
