@@ -1,18 +1,21 @@
 //! Rewrites a stopped server's files in Apache ZooKeeper's plain format, for release `eb5989e`.
 //!
 //! That release rejects the checksums that later releases add after the records of a log file and
-//! in the epoch files. The conversion keeps every transaction, snapshot and epoch. The current
-//! release can open the directory after each step, so an interrupted conversion can simply be run
-//! again.
+//! in the epoch files. Neither it nor release `5455eba` reads compressed snapshots. The conversion
+//! keeps every transaction, snapshot and epoch. The current release can open the directory after
+//! each step, so an interrupted conversion can simply be run again.
 
 use std::sync::Arc;
 
 use zab::Zxid;
 
+use crate::compression::Compression;
 use crate::disk::{Dir, Disk};
 use crate::error::{Error, Result};
 use crate::files::Files;
 use crate::reader::{Reader, Tail, logs};
+use crate::snapshot_file::{PacedFile, SnapshotName, Source};
+use crate::snapshot_reader::{ReadError, SnapshotReader};
 use crate::store::{EmptyDir, Options, Store};
 use crate::{epoch_file, log_marker, segment, snapshot_file, txn_log};
 
@@ -37,6 +40,11 @@ pub fn downgrade(disk: Arc<dyn Disk>) -> Result<Zxid> {
             "the history is quarantined because it was damaged, so nothing was converted. Start \
              the server and let it resync from the leader first",
         ));
+    }
+    for snapshot in snapshot_file::list(&files)? {
+        if snapshot.compression != Compression::None {
+            decompress(&files, &snapshot)?;
+        }
     }
     for first in logs(&files)? {
         let name = segment::name(first);
@@ -63,4 +71,28 @@ pub fn downgrade(disk: Arc<dyn Disk>) -> Result<Zxid> {
     files.replace(Dir::Data, epoch_file::ACCEPTED, epochs.accepted.to_string().as_bytes())?;
     files.replace(Dir::Data, epoch_file::CURRENT, epochs.current.to_string().as_bytes())?;
     Ok(recovered.last)
+}
+
+/// Replaces a compressed snapshot with an uncompressed one.
+fn decompress(files: &Files, snapshot: &SnapshotName) -> Result<()> {
+    let temporary = Source::Own.temporary_name(snapshot.zxid);
+    let mut plain = PacedFile::new(files.create(Dir::Data, &temporary)?);
+    match SnapshotReader::open(files, snapshot)?.verify(|bytes| plain.append(bytes)) {
+        Ok(()) => {
+            plain.sync()?;
+            let name = snapshot_file::name(snapshot.zxid, Compression::None);
+            snapshot_file::publish(files, &temporary, &name)?;
+            files.remove(Dir::Data, &snapshot.name)?;
+        }
+        // Recovery did not need this snapshot, but its name would stop release `eb5989e`.
+        Err(ReadError::Damaged(_)) => {
+            files.remove(Dir::Data, &temporary)?;
+            files.rename(Dir::Data, &snapshot.name, &format!("damaged.{}", snapshot.name))?;
+        }
+        Err(ReadError::Disk(error)) => {
+            files.discard(Dir::Data, &temporary);
+            return Err(error);
+        }
+    }
+    files.sync_dir(Dir::Data)
 }

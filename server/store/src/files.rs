@@ -134,6 +134,10 @@ impl fmt::Debug for OpenFile {
 }
 
 impl OpenFile {
+    pub(crate) fn new(file: Box<dyn File>, path: PathBuf) -> Self {
+        Self { file, path }
+    }
+
     fn io_error(&self, op: &'static str) -> impl Fn(io::Error) -> Error {
         let path = self.path.clone();
         move |source| Error::Io { op, path: path.clone(), source }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! dataDir/myid                           the server id
-//! dataDir/version-2/snapshot.<zxid>      the tree as of that transaction
+//! dataDir/version-2/snapshot.<zxid>      the tree as of that transaction, also .gz or .snappy
 //! dataDir/version-2/acceptedEpoch        the last epoch that the server accepted
 //! dataDir/version-2/currentEpoch         the last epoch whose history the server adopted
 //! dataDir/version-2/zab-ensemble         the ensemble id, once there is one
@@ -55,6 +55,7 @@ mod disk;
 mod files;
 
 mod checksummed_line;
+mod compression;
 mod segment;
 
 mod slot_file;
@@ -65,6 +66,8 @@ mod ensemble_file;
 mod epoch_file;
 mod members_file;
 mod snapshot_file;
+
+mod snapshot_reader;
 
 mod epoch_boundary;
 
@@ -86,6 +89,7 @@ mod quarantine;
 mod os_disk;
 
 pub mod provenance;
+mod snapshot_export;
 
 mod recovery;
 mod retention;
@@ -100,6 +104,7 @@ mod store;
 
 mod downgrade;
 
+pub use compression::Compression;
 pub use disk::{Dir, Disk, File};
 pub use downgrade::downgrade;
 pub use ensemble_file::EnsembleId;
@@ -108,6 +113,7 @@ pub use maintenance::{Maintenance, Removed, SnapshotOutcome, SnapshotProgress, S
 pub use members_file::SavedMembers;
 pub use os_disk::{OsDisk, volume_bytes};
 pub use quarantine::quarantine_history;
-pub use recovery::{Report, TornTail};
+pub use recovery::{LoadTimes, Report, TornTail};
 pub use retention::SNAPSHOTS_MIN;
+pub use snapshot_export::{check_snapshot, newest_snapshot};
 pub use store::{EmptyDir, Options, Recovered, Store};

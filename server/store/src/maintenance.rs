@@ -5,11 +5,13 @@
 //! held while the set of snapshots changes. A snapshot that was started before a truncation must
 //! not be published after it, because it would restore the truncated transactions (ZOOKEEPER-4837).
 
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tree::FrozenTree;
 use zab::Zxid;
 
+use crate::compression::Compression;
 use crate::disk::Dir;
 use crate::ensemble_file::{self, EnsembleId};
 use crate::error::Result;
@@ -17,6 +19,7 @@ use crate::files::Files;
 use crate::reader::logs;
 use crate::retention::SNAPSHOTS_MIN;
 use crate::snapshot_file::{PendingSnapshot, Source};
+use crate::snapshot_reader::SnapshotReader;
 use crate::{retention, segment, snapshot_file, txn_log};
 
 /// The number of times that the history was truncated or replaced, behind a lock.
@@ -47,6 +50,7 @@ pub struct SnapshotWriter {
     pub(crate) history_generation: HistoryGeneration,
     pub(crate) generation: u64,
     pub(crate) tree: FrozenTree,
+    pub(crate) compression: Compression,
     pub(crate) writing: Option<Box<PendingSnapshot>>,
 }
 
@@ -70,6 +74,16 @@ impl SnapshotWriter {
     #[must_use]
     pub fn zxid(&self) -> Zxid {
         Zxid(self.tree.last_zxid())
+    }
+
+    /// Returns the path that the snapshot has once it is published.
+    #[must_use]
+    pub fn path(&self) -> PathBuf {
+        self.files.path(Dir::Data, &self.name())
+    }
+
+    fn name(&self) -> String {
+        snapshot_file::name(self.zxid(), self.compression)
     }
 
     /// Writes and publishes the whole snapshot. Calls `throttle` after about every MiB with the
@@ -101,7 +115,7 @@ impl SnapshotWriter {
     }
 
     fn try_step(&mut self, bytes: usize) -> Result<SnapshotProgress> {
-        let zxid = self.zxid();
+        let (zxid, name) = (self.zxid(), self.name());
         let writing = match &mut self.writing {
             Some(writing) => writing,
             None => {
@@ -109,7 +123,8 @@ impl SnapshotWriter {
                 purge_if_low_on_space(&self.files)?;
                 drop(guard);
                 let tree = self.tree.clone();
-                let writing = PendingSnapshot::begin(&self.files, Source::Own, zxid, tree)?;
+                let writing =
+                    PendingSnapshot::begin(&self.files, Source::Own, zxid, tree, self.compression)?;
                 self.writing.insert(Box::new(writing))
             }
         };
@@ -123,7 +138,7 @@ impl SnapshotWriter {
             self.files.remove(Dir::Data, &writing.name)?;
             return Ok(SnapshotProgress::Done(SnapshotOutcome::Outdated));
         }
-        snapshot_file::publish(&self.files, &writing.name, zxid)?;
+        snapshot_file::publish(&self.files, &writing.name, &name)?;
         Ok(SnapshotProgress::Done(SnapshotOutcome::Durable))
     }
 }
@@ -227,10 +242,13 @@ fn remove_old(files: &Files, keep: usize, retain_after: Option<Zxid>) -> Result<
     for snapshot in &snapshots {
         all.push(snapshot.zxid);
         // Treat an unreadable snapshot as damaged, so that it does not block the purge.
-        if snapshot_file::looks_complete(files, &snapshot.name).unwrap_or(false) {
+        let reader = SnapshotReader::open(files, snapshot);
+        if reader.is_ok_and(|reader| reader.looks_complete().unwrap_or(false)) {
             complete.push(snapshot.zxid);
         }
     }
+    // Files of one zxid with different compressions count as one snapshot.
+    complete.dedup();
     let purge = retention::choose(&all, &complete, &logs(files)?, keep, retain_after);
     for snapshot in snapshots {
         if purge.snapshots.contains(&snapshot.zxid) {

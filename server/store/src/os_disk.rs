@@ -213,7 +213,7 @@ fn fill_direct(path: &Path, head: &[u8], bytes: u64) -> io::Result<()> {
 }
 
 #[derive(Debug)]
-struct OsFile(fs::File);
+pub(crate) struct OsFile(pub(crate) fs::File);
 
 impl File for OsFile {
     fn size(&self) -> io::Result<u64> {

@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use jute::OpCode;
@@ -17,9 +18,9 @@ use crate::disk::Dir;
 use crate::error::{Error, Result};
 use crate::files::Files;
 use crate::reader::{Reader, Record, Tail, logs};
-use crate::snapshot_file::{self, Form};
+use crate::snapshot_reader::{ReadError, SnapshotReader};
 use crate::txn_log::may_follow;
-use crate::{epoch_boundary, segment};
+use crate::{epoch_boundary, segment, snapshot_file};
 
 /// What recovery found and did, for the server's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,6 +47,15 @@ pub struct Report {
     /// Which files are quarantined and why. Set on every startup until the server has resynced from
     /// a leader.
     pub quarantined: Option<String>,
+}
+
+/// The durations of the two phases of recovery, for metrics. No decision depends on them.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LoadTimes {
+    /// The time to load the snapshot.
+    pub snapshot: Duration,
+    /// The time to replay the log.
+    pub replay: Duration,
 }
 
 /// The remains of a write that a crash interrupted, and that was never reported durable.
@@ -94,6 +104,7 @@ pub(crate) struct RecoveredHistory {
     pub(crate) members_before: Option<Bytes>,
     pub(crate) report: Report,
     pub(crate) repair: Repair,
+    pub(crate) times: LoadTimes,
 }
 
 /// Loads the newest intact snapshot and replays the log. Returns `None` if there is neither a
@@ -103,19 +114,9 @@ pub(crate) fn recover(
     history_bytes: usize,
     hash_seed: u64,
 ) -> Result<Option<RecoveredHistory>> {
-    let logs = logs(files)?;
+    let (logs, began) = (logs(files)?, Instant::now());
     let Some((tree, base, snapshots_skipped)) = newest_snapshot(files, hash_seed)? else {
-        return match logs.first() {
-            None => Ok(None),
-            Some(first) => Err(Error::Refused {
-                path: files.path(Dir::Log, &segment::name(*first)),
-                what: format!(
-                    "found a log, but no snapshot in {} to replay it on. Either dataDir is wrong \
-                     or the snapshots were lost. Check dataDir, and see docs/server/repair.md",
-                    files.path(Dir::Data, "").display()
-                ),
-            }),
-        };
+        return logs.first().map_or(Ok(None), |first| Err(log_without_snapshot(files, *first)));
     };
     let newest_seen = snapshots_skipped.first().cloned();
     let skipped = snapshots_skipped.iter().map(|(zxid, ..)| *zxid).collect();
@@ -130,6 +131,7 @@ pub(crate) fn recover(
             members_before: None,
             report: Report { snapshot: base, snapshots_skipped: unreadable, ..Report::default() },
             repair: Repair::default(),
+            times: LoadTimes { snapshot: began.elapsed(), replay: Duration::ZERO },
         },
         skipped,
         previous: None,
@@ -146,6 +148,7 @@ pub(crate) fn recover(
         some => some,
     };
     let mut history = replay.finish();
+    history.times.replay = began.elapsed().saturating_sub(history.times.snapshot);
     if let Some((zxid, path, what)) = newest_seen
         && history.last < zxid
     {
@@ -173,6 +176,17 @@ pub(crate) fn recover(
     Ok(Some(history))
 }
 
+fn log_without_snapshot(files: &Files, first: Zxid) -> Error {
+    Error::Refused {
+        path: files.path(Dir::Log, &segment::name(first)),
+        what: format!(
+            "found a log, but no snapshot in {} to replay it on. Either dataDir is wrong or the \
+             snapshots were lost. Check dataDir, and see docs/server/repair.md",
+            files.path(Dir::Data, "").display()
+        ),
+    }
+}
+
 /// Returns the zxid of the last record in the given log files.
 fn last_record(files: &Files, logs: &[Zxid]) -> Result<Option<Zxid>> {
     for first in logs.iter().rev() {
@@ -188,10 +202,6 @@ fn last_record(files: &Files, logs: &[Zxid]) -> Result<Option<Zxid>> {
     Ok(None)
 }
 
-/// The reason reported for skipping a gzip or snappy snapshot.
-const COMPRESSED: &str = "compressed snapshots are not supported; have Apache ZooKeeper write one without \
-     zookeeper.snapshot.compression.method";
-
 /// The tree and zxid of the newest intact snapshot, and the unreadable newer ones, newest first.
 type NewestSnapshot = (DataTree, Zxid, Vec<(Zxid, PathBuf, String)>);
 
@@ -201,14 +211,10 @@ fn newest_snapshot(files: &Files, hash_seed: u64) -> Result<Option<NewestSnapsho
     let mut skipped: Vec<(Zxid, PathBuf, String)> = Vec::new();
     for snapshot in snapshots {
         let path = files.path(Dir::Data, &snapshot.name);
-        let loaded = match snapshot.form {
-            Form::Plain => snapshot_file::load(files, &snapshot.name, snapshot.zxid, hash_seed)?,
-            // Skip it like a damaged snapshot, because the log may cover its transactions.
-            Form::Compressed => Err(COMPRESSED.to_owned()),
-        };
-        match loaded {
+        match SnapshotReader::open(files, &snapshot)?.load(Some(snapshot.zxid), hash_seed) {
             Ok(tree) => return Ok(Some((tree, snapshot.zxid, skipped))),
-            Err(what) => skipped.push((snapshot.zxid, path, what)),
+            Err(ReadError::Damaged(what)) => skipped.push((snapshot.zxid, path, what)),
+            Err(ReadError::Disk(error)) => return Err(error),
         }
     }
     match skipped.into_iter().next() {

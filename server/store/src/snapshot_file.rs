@@ -13,33 +13,31 @@
 //!
 //! Apache ZooKeeper 3.9 writes all three seals. Older releases stop after the first or second. No
 //! data from a snapshot is used until all of its seals have been verified.
+//!
+//! A compressed snapshot holds the same bytes, and its name has an extension.
 
 use std::fmt;
 
 use bytes::BytesMut;
 use simd_adler32::Adler32;
-use tree::snapshot::{FeedStatus, Progress, TreeReader, TreeWriter};
-use tree::{DataTree, FrozenTree};
+use tree::FrozenTree;
+use tree::snapshot::{Progress, TreeWriter};
 use zab::Zxid;
 
+use crate::compression::{Compression, Encoder};
 use crate::disk::Dir;
 use crate::error::Result;
 use crate::files::{Files, OpenFile};
 
 pub(crate) const MAGIC: &[u8; 4] = b"ZKSN";
-const VERSION: i32 = 2;
+pub(crate) const VERSION: i32 = 2;
 const DBID: i64 = -1;
-const HEADER_BYTES: usize = 16;
 
 /// The last five bytes of a seal, which encode the string "/".
-const SEAL_END: [u8; 5] = [0, 0, 0, 1, b'/'];
-const SEAL_BYTES: usize = 13;
-const DIGEST_BYTES: usize = 20;
-const LAST_ZXID_BYTES: usize = 8;
-/// The maximum size of the data after the tree.
-const SEALS_BYTES_MAX: usize = SEAL_BYTES * 3 + DIGEST_BYTES + LAST_ZXID_BYTES;
+pub(crate) const SEAL_END: [u8; 5] = [0, 0, 0, 1, b'/'];
+pub(crate) const DIGEST_BYTES: usize = 20;
 
-/// The read and write size in bytes.
+/// The write size in bytes.
 const CHUNK_BYTES: usize = 1024 * 1024;
 
 /// The number of bytes written between two syncs. Without intermediate syncs, the final one could
@@ -47,24 +45,18 @@ const CHUNK_BYTES: usize = 1024 * 1024;
 const SYNC_BYTES: usize = 4 * 1024 * 1024;
 
 /// Returns the file name of the snapshot as of `zxid`.
-pub(crate) fn name(zxid: Zxid) -> String {
-    format!("snapshot.{:x}", zxid.0)
-}
-
-/// The encoding of a snapshot file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Form {
-    /// Uncompressed.
-    Plain,
-    /// Compressed with gzip or snappy, which this release cannot read.
-    Compressed,
+pub(crate) fn name(zxid: Zxid, compression: Compression) -> String {
+    match compression {
+        Compression::None => format!("snapshot.{:x}", zxid.0),
+        _ => format!("snapshot.{:x}.{}", zxid.0, compression.name()),
+    }
 }
 
 /// The parsed name of a snapshot file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SnapshotName {
     pub(crate) zxid: Zxid,
-    pub(crate) form: Form,
+    pub(crate) compression: Compression,
     pub(crate) name: String,
 }
 
@@ -91,20 +83,21 @@ pub(crate) fn zxid_of(name: &str) -> Option<Zxid> {
 
 /// Whether this is the name of an uncompressed snapshot.
 pub(crate) fn is_plain(name: &str) -> bool {
-    parse_name(name.to_owned()).is_some_and(|named| named.form == Form::Plain)
+    parse_name(name.to_owned()).is_some_and(|named| named.compression == Compression::None)
 }
 
-fn parse_name(name: String) -> Option<SnapshotName> {
+pub(crate) fn parse_name(name: String) -> Option<SnapshotName> {
     let rest = name.strip_prefix("snapshot.")?;
-    let (digits, form) = match rest.split_once('.') {
-        None => (rest, Form::Plain),
-        Some((digits, "gz" | "snappy")) => (digits, Form::Compressed),
+    let (digits, compression) = match rest.split_once('.') {
+        None => (rest, Compression::None),
+        Some((digits, "gz")) => (digits, Compression::Gzip),
+        Some((digits, "snappy")) => (digits, Compression::Snappy),
         Some(_) => return None,
     };
     let zxid = i64::from_str_radix(digits, 16)
         .ok()
         .filter(|zxid| *zxid >= 0 && !digits.starts_with('+'))?;
-    Some(SnapshotName { zxid: Zxid(zxid), form, name })
+    Some(SnapshotName { zxid: Zxid(zxid), compression, name })
 }
 
 /// The origin of a snapshot's tree.
@@ -121,10 +114,10 @@ pub(crate) enum Source {
 
 impl Source {
     /// The name must not start with `snapshot.`, or Apache ZooKeeper would load the file.
-    fn temporary_name(self, zxid: Zxid) -> String {
+    pub(crate) fn temporary_name(self, zxid: Zxid) -> String {
         match self {
-            Self::Own => format!("new-{}.tmp", name(zxid)),
-            Self::Leader => format!("received-{}.tmp", name(zxid)),
+            Self::Own => format!("new-{}.tmp", name(zxid, Compression::None)),
+            Self::Leader => format!("received-{}.tmp", name(zxid, Compression::None)),
         }
     }
 }
@@ -135,8 +128,9 @@ pub(crate) fn write_temporary(
     source: Source,
     zxid: Zxid,
     tree: &FrozenTree,
+    compression: Compression,
 ) -> Result<String> {
-    let mut writing = PendingSnapshot::begin(files, source, zxid, tree.clone())?;
+    let mut writing = PendingSnapshot::begin(files, source, zxid, tree.clone(), compression)?;
     while writing.advance(CHUNK_BYTES)? == Progress::More {}
     Ok(writing.name)
 }
@@ -158,6 +152,7 @@ impl PendingSnapshot {
         source: Source,
         zxid: Zxid,
         tree: FrozenTree,
+        compression: Compression,
     ) -> Result<Self> {
         let name = source.temporary_name(zxid);
         let file = files.create(Dir::Data, &name)?;
@@ -166,13 +161,18 @@ impl PendingSnapshot {
         buffer.extend_from_slice(&VERSION.to_be_bytes());
         buffer.extend_from_slice(&DBID.to_be_bytes());
         let writer = TreeWriter::new(tree.clone());
-        let sink = ChecksumWriter { file, offset: 0, unsynced: 0, adler: Adler32::new() };
+        let sink = ChecksumWriter {
+            file: PacedFile::new(file),
+            encoder: Encoder::new(compression),
+            encoded: Vec::new(),
+            adler: Adler32::new(),
+        };
         Ok(Self { name, zxid, tree, writer, buffer, sink, is_written: false })
     }
 
     /// Returns the number of bytes written so far.
     pub(crate) fn offset(&self) -> u64 {
-        self.sink.offset
+        self.sink.file.offset
     }
 
     /// Whether the whole snapshot is written and synced.
@@ -203,6 +203,7 @@ impl PendingSnapshot {
         sink.seal()?;
         sink.put(&zxid)?;
         sink.seal()?;
+        sink.file.append(&sink.encoder.finish())?;
         sink.file.sync()
     }
 }
@@ -214,30 +215,51 @@ impl fmt::Debug for PendingSnapshot {
 }
 
 /// Durably renames a fully written snapshot to its final name.
-pub(crate) fn publish(files: &Files, temporary: &str, zxid: Zxid) -> Result<()> {
-    files.rename(Dir::Data, temporary, &name(zxid))?;
+pub(crate) fn publish(files: &Files, temporary: &str, name: &str) -> Result<()> {
+    files.rename(Dir::Data, temporary, name)?;
     files.sync_dir(Dir::Data)
 }
 
-/// A file writer that keeps a running checksum of everything written.
-struct ChecksumWriter {
+/// A file that is written from start to end, and synced every `SYNC_BYTES`.
+pub(crate) struct PacedFile {
     file: OpenFile,
     offset: u64,
     unsynced: usize,
+}
+
+impl PacedFile {
+    pub(crate) fn new(file: OpenFile) -> Self {
+        Self { file, offset: 0, unsynced: 0 }
+    }
+
+    pub(crate) fn append(&mut self, bytes: &[u8]) -> Result<()> {
+        if bytes.is_empty() {
+            return Ok(());
+        }
+        self.file.write_at(self.offset, bytes)?;
+        self.offset += bytes.len() as u64;
+        self.unsynced += bytes.len();
+        if self.unsynced >= SYNC_BYTES { self.sync() } else { Ok(()) }
+    }
+
+    pub(crate) fn sync(&mut self) -> Result<()> {
+        self.unsynced = 0;
+        self.file.sync()
+    }
+}
+
+/// A compressing file writer that keeps a running checksum of the uncompressed bytes.
+struct ChecksumWriter {
+    file: PacedFile,
+    encoder: Encoder,
+    encoded: Vec<u8>,
     adler: Adler32,
 }
 
 impl ChecksumWriter {
     fn put(&mut self, bytes: &[u8]) -> Result<()> {
         self.adler.write(bytes);
-        self.file.write_at(self.offset, bytes)?;
-        self.offset += bytes.len() as u64;
-        self.unsynced += bytes.len();
-        if self.unsynced >= SYNC_BYTES {
-            self.file.sync()?;
-            self.unsynced = 0;
-        }
-        Ok(())
+        self.file.append(self.encoder.encode(bytes, &mut self.encoded))
     }
 
     fn seal(&mut self) -> Result<()> {
@@ -246,147 +268,17 @@ impl ChecksumWriter {
     }
 }
 
-/// Whether a snapshot ends like a seal. This is a cheap test that verifies no checksum.
-pub(crate) fn looks_complete(files: &Files, name: &str) -> Result<bool> {
-    let file = files.open(Dir::Data, name)?;
-    let Some(offset) = file.size()?.checked_sub(SEAL_END.len() as u64) else {
-        return Ok(false);
-    };
-    let mut end = [0; SEAL_END.len()];
-    Ok(file.read_at(offset, &mut end)? == end.len() && end == SEAL_END)
-}
-
-/// Loads a snapshot. The inner error describes the damage and its location.
-pub(crate) fn load(
-    files: &Files,
-    name: &str,
-    zxid: Zxid,
-    hash_seed: u64,
-) -> Result<std::result::Result<DataTree, String>> {
-    let file = files.open(Dir::Data, name)?;
-    let mut adler = Adler32::new();
-    let mut header = [0; HEADER_BYTES];
-    let read = file.read_at(0, &mut header)?;
-    if read < HEADER_BYTES || header[..4] != *MAGIC || header[4..8] != VERSION.to_be_bytes() {
-        return Ok(Err(format!(
-            "the file starts with {:02x?}, expected \"ZKSN\" and version 2",
-            &header[..read.min(8)]
-        )));
-    }
-    let mut chunk = file.chunk_buffer(CHUNK_BYTES)?;
-    if let Err(what) = check_last_seal(&file, &mut chunk)? {
-        return Ok(Err(what));
-    }
-    adler.write(&header);
-    let mut reader = TreeReader::new(hash_seed);
-    let mut offset = HEADER_BYTES as u64;
-    let body_end = loop {
-        let read = file.read_at(offset, &mut chunk)?;
-        if read == 0 {
-            return Ok(Err(format!("the file ends at offset {offset}, inside the tree")));
-        }
-        let input = &chunk[..read];
-        match reader.feed(input) {
-            Ok(FeedStatus::NeedMore) => {
-                adler.write(input);
-                offset += read as u64;
-            }
-            Ok(FeedStatus::Done { consumed }) => {
-                adler.write(&input[..consumed]);
-                break offset + consumed as u64;
-            }
-            Err(error) => {
-                return Ok(Err(format!(
-                    "at offset {}: {}",
-                    error.offset + HEADER_BYTES as u64,
-                    error.what
-                )));
-            }
-        }
-    };
-    let mut seals = vec![0; SEALS_BYTES_MAX + 1];
-    let read = file.read_at(body_end, &mut seals)?;
-    if let Err(what) = check_seals(&seals[..read], &mut adler) {
-        return Ok(Err(format!("after the tree, at offset {body_end}: {what}")));
-    }
-    Ok(reader.finish(zxid.0).map_err(|error| format!("at offset {}: {}", error.offset, error.what)))
-}
-
-/// Verifies the last seal, which covers the whole file. The extra pass over the file is cheap
-/// compared with building the tree, and it ensures that the parser never sees damaged bytes.
-fn check_last_seal(file: &OpenFile, chunk: &mut [u8]) -> Result<std::result::Result<(), String>> {
-    let size = file.size()?;
-    let Some(seal_offset) = size.checked_sub(SEAL_BYTES as u64) else {
-        return Ok(Err(format!("the file has only {size} bytes, too few for a checksum")));
-    };
-    let mut adler = Adler32::new();
-    let mut offset = 0;
-    while offset < seal_offset {
-        let length = (seal_offset - offset).min(chunk.len() as u64) as usize;
-        let read = file.read_at(offset, &mut chunk[..length])?;
-        if read == 0 {
-            break;
-        }
-        adler.write(&chunk[..read]);
-        offset += read as u64;
-    }
-    let mut seal = [0; SEAL_BYTES];
-    let read = file.read_at(seal_offset, &mut seal)?;
-    Ok(check_seal(&seal[..read], &mut adler, "last").map(drop))
-}
-
-/// Verifies the one to three seals that follow the tree.
-fn check_seals(bytes: &[u8], adler: &mut Adler32) -> std::result::Result<(), String> {
-    let mut rest = check_seal(bytes, adler, "first")?;
-    for (content, which) in [(DIGEST_BYTES, "second"), (LAST_ZXID_BYTES, "third")] {
-        if rest.is_empty() {
-            return Ok(());
-        }
-        let Some((sealed, seal)) = rest.split_at_checked(content) else {
-            return Err(format!("the file ends before its {which} checksum"));
-        };
-        adler.write(sealed);
-        rest = check_seal(seal, adler, which)?;
-    }
-    if rest.is_empty() {
-        Ok(())
-    } else {
-        Err("data follows the third checksum, expected the end of the file".into())
-    }
-}
-
-fn check_seal<'a>(
-    bytes: &'a [u8],
-    adler: &mut Adler32,
-    which: &str,
-) -> std::result::Result<&'a [u8], String> {
-    let Some((seal, rest)) = bytes.split_at_checked(SEAL_BYTES) else {
-        return Err(format!("the file ends inside its {which} checksum"));
-    };
-    let computed = i64::from(adler.finish());
-    let (stored, end) = seal.split_at(8);
-    if stored != computed.to_be_bytes() {
-        return Err(format!(
-            "the {which} checksum is {stored:02x?}, but the contents have checksum {computed:#x}"
-        ));
-    }
-    if end != SEAL_END {
-        return Err(format!("the {which} checksum is followed by {end:02x?}, expected \"/\""));
-    }
-    adler.write(seal);
-    Ok(rest)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn snapshot_names_are_recognized() {
-        let parse = |name: &str| parse_name(name.into()).map(|named| (named.zxid.0, named.form));
-        assert_eq!(parse("snapshot.1f"), Some((0x1f, Form::Plain)));
-        assert_eq!(parse("snapshot.1f.gz"), Some((0x1f, Form::Compressed)));
-        assert_eq!(parse("snapshot.1f.snappy"), Some((0x1f, Form::Compressed)));
+        let parse =
+            |name: &str| parse_name(name.into()).map(|named| (named.zxid.0, named.compression));
+        assert_eq!(parse("snapshot.1f"), Some((0x1f, Compression::None)));
+        assert_eq!(parse("snapshot.1f.gz"), Some((0x1f, Compression::Gzip)));
+        assert_eq!(parse("snapshot.1f.snappy"), Some((0x1f, Compression::Snappy)));
         for other in ["snapshot.1f.tmp", "snapshot.", "snapshot.-1", "new-snapshot.1f.tmp"] {
             assert_eq!(parse(other), None, "{other}");
         }

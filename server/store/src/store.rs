@@ -6,6 +6,7 @@ use bytes::Bytes;
 use tree::{DataTree, FrozenTree};
 use zab::{Epoch, Epochs, Zxid};
 
+use crate::compression::Compression;
 use crate::disk::{Dir, Disk};
 use crate::error::{Error, Result};
 use crate::files::Files;
@@ -14,7 +15,7 @@ use crate::maintenance::{HistoryGeneration, Maintenance, SnapshotWriter};
 use crate::members_file::{self, SavedMembers};
 use crate::placement::{QUARANTINED, UNTRUSTED, is_store_file, is_temporary};
 use crate::reader::logs;
-use crate::recovery::{self, RecoveredHistory, Report};
+use crate::recovery::{self, LoadTimes, RecoveredHistory, Report};
 use crate::snapshot_file::Source;
 use crate::txn_log::TxnLog;
 use crate::{
@@ -92,6 +93,8 @@ pub struct Recovered {
     pub started_ms: i64,
     /// What recovery found and did.
     pub report: Report,
+    /// How long recovery took.
+    pub times: LoadTimes,
 }
 
 /// The log, snapshots and epochs of one server, owned by one thread.
@@ -107,6 +110,7 @@ pub struct Store {
     epochs: Epochs,
     trusted: bool,
     options: Options,
+    compression: Compression,
     failed: Option<String>,
 }
 
@@ -152,6 +156,7 @@ impl Store {
             epochs,
             trusted,
             options,
+            compression: Compression::None,
             failed: None,
         };
         let recovered = Recovered {
@@ -164,8 +169,15 @@ impl Store {
             members_before: history.members_before,
             started_ms,
             report: Report { quarantined: quarantined.filter(|_| !trusted), ..history.report },
+            times: history.times,
         };
         Ok((store, recovered))
+    }
+
+    /// Sets the compression of the snapshots that are written from now on. Snapshots of every
+    /// compression are always read.
+    pub fn set_compression(&mut self, compression: Compression) {
+        self.compression = compression;
     }
 
     /// Returns the zxid of the last appended transaction.
@@ -348,16 +360,18 @@ impl Store {
             log_repair::truncate_log(&store.files, zxid)?;
             // The old files are removed below anyway, and the new snapshot may need their space.
             maintenance::purge_all_but_newest(&store.files)?;
+            let (files, compression) = (&store.files, store.compression);
             let temporary =
-                snapshot_file::write_temporary(&store.files, Source::Leader, zxid, tree)?;
+                snapshot_file::write_temporary(files, Source::Leader, zxid, tree, compression)?;
+            let name = snapshot_file::name(zxid, compression);
             // Clear the marker before the snapshot is published. Recovery accepts a snapshot that
             // is newer than the log only if the marker names no file.
             log_marker::record_newest_up_to(&store.files, Zxid::ZERO)?;
-            snapshot_file::publish(&store.files, &temporary, zxid)?;
+            snapshot_file::publish(&store.files, &temporary, &name)?;
             // Remove the old history, because it may hold transactions that the leader's history
             // lacks.
             for snapshot in snapshot_file::list(&store.files)?.iter().rev() {
-                if snapshot.zxid != zxid || snapshot.name != snapshot_file::name(zxid) {
+                if snapshot.name != name {
                     store.files.remove(Dir::Data, &snapshot.name)?;
                 }
             }
@@ -400,6 +414,7 @@ impl Store {
                 history_generation: store.history_generation.clone(),
                 generation,
                 tree,
+                compression: store.compression,
                 writing: None,
             })
         })
@@ -476,9 +491,9 @@ fn initialize(files: &Files, options: &Options) -> Result<RecoveredHistory> {
         files.create(Dir::Data, UNTRUSTED)?.sync()?;
         files.sync_dir(Dir::Data)?;
     }
-    let tree = DataTree::new(options.hash_seed).freeze();
-    let temporary = snapshot_file::write_temporary(files, Source::Own, Zxid::ZERO, &tree)?;
-    snapshot_file::publish(files, &temporary, Zxid::ZERO)?;
+    let (tree, plain) = (DataTree::new(options.hash_seed).freeze(), Compression::None);
+    let temporary = snapshot_file::write_temporary(files, Source::Own, Zxid::ZERO, &tree, plain)?;
+    snapshot_file::publish(files, &temporary, &snapshot_file::name(Zxid::ZERO, plain))?;
     let mut history =
         recovery::recover(files, 0, options.hash_seed)?.expect("a snapshot was just published");
     history.report.initialized = true;

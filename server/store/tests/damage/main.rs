@@ -5,6 +5,7 @@
 mod fixture;
 
 mod apache_zookeeper_log;
+mod compressed;
 mod epoch_gap;
 mod log;
 mod missing;

@@ -136,12 +136,12 @@ fn damaged_snapshot_whose_transactions_are_in_no_log_is_refused() {
 }
 
 #[test]
-fn compressed_snapshot_is_refused_unless_the_log_covers_it() {
+fn damaged_compressed_snapshot_is_refused_unless_the_log_covers_it() {
     let disk = intact();
     disk.put(Dir::Data, "snapshot.100000012.gz", b"whatever");
     assert!(open(&disk).is_ok());
     disk.put(Dir::Data, "snapshot.100000fff.snappy", b"whatever");
-    refused(&disk, &["snapshot.100000fff.snappy", "not supported", "lost"]);
+    refused(&disk, &["snapshot.100000fff.snappy", "header of snappy-java", "lost"]);
 }
 
 #[test]

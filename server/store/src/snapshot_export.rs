@@ -1,0 +1,47 @@
+//! Finds and verifies single snapshot files without opening the store, for backup and restore.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use zab::Zxid;
+
+use crate::compression::Compression;
+use crate::error::{Error, Result};
+use crate::files::OpenFile;
+use crate::os_disk::OsFile;
+use crate::placement::VERSION_DIR;
+use crate::snapshot_file;
+use crate::snapshot_reader::{ReadError, SnapshotReader};
+use crate::stray_logs::names;
+
+/// Returns the zxid and the path of the newest snapshot in a `dataDir`, without reading it.
+///
+/// # Errors
+/// `Io` if the directory cannot be listed.
+pub fn newest_snapshot(data_dir: &Path) -> Result<Option<(Zxid, PathBuf)>> {
+    let directory = data_dir.join(VERSION_DIR);
+    let snapshots = names(&directory)?.into_iter().filter_map(snapshot_file::parse_name);
+    Ok(snapshots.map(|it| (it.zxid, directory.join(it.name))).max())
+}
+
+/// Verifies a snapshot file of any name and compression by loading its tree. Returns its last zxid
+/// and the name that it must have in `version-2`.
+///
+/// # Errors
+/// `Refused` if the file is damaged or does not record its last zxid. `Io` if it cannot be read.
+pub fn check_snapshot(path: &Path) -> Result<(Zxid, String)> {
+    let fail = |source| Error::Io { op: "open", path: path.to_owned(), source };
+    let file = OsFile(fs::File::open(path).map_err(fail)?);
+    let file = OpenFile::new(Box::new(file), path.to_owned());
+    let mut start = [0; 8];
+    file.read_at(0, &mut start)?;
+    let compression = Compression::of_file_start(&start);
+    match (SnapshotReader { file, compression }).load(None, 0) {
+        Ok(tree) => {
+            let zxid = Zxid(tree.last_zxid());
+            Ok((zxid, snapshot_file::name(zxid, compression)))
+        }
+        Err(ReadError::Damaged(what)) => Err(Error::Refused { path: path.to_owned(), what }),
+        Err(ReadError::Disk(error)) => Err(error),
+    }
+}

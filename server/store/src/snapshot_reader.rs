@@ -1,0 +1,253 @@
+//! Reads and verifies snapshot files. [`snapshot_file`](crate::snapshot_file) describes the format.
+//!
+//! Offsets in messages count uncompressed bytes.
+
+use std::io::{self, Read};
+
+use simd_adler32::Adler32;
+use tree::DataTree;
+use tree::snapshot::{FeedStatus, TreeReader};
+use zab::Zxid;
+
+use crate::compression::{self, Compression};
+use crate::disk::Dir;
+use crate::error::Error;
+use crate::files::{Files, OpenFile};
+use crate::snapshot_file::{DIGEST_BYTES, MAGIC, SEAL_END, SnapshotName, VERSION};
+
+const HEADER_BYTES: usize = 16;
+const SEAL_BYTES: usize = 13;
+const LAST_ZXID_BYTES: usize = 8;
+/// The maximum size of the data after the tree.
+const SEALS_BYTES_MAX: usize = SEAL_BYTES * 3 + DIGEST_BYTES + LAST_ZXID_BYTES;
+
+/// The read size in bytes.
+const CHUNK_BYTES: usize = 1024 * 1024;
+
+/// The reason why a snapshot cannot be read.
+#[derive(Debug)]
+pub(crate) enum ReadError {
+    /// The file is damaged. The text describes the damage and its location.
+    Damaged(String),
+    /// The disk failed.
+    Disk(Error),
+}
+
+impl From<String> for ReadError {
+    fn from(what: String) -> Self {
+        Self::Damaged(what)
+    }
+}
+
+impl From<Error> for ReadError {
+    fn from(error: Error) -> Self {
+        Self::Disk(error)
+    }
+}
+
+/// A snapshot file and its compression.
+pub(crate) struct SnapshotReader {
+    pub(crate) file: OpenFile,
+    pub(crate) compression: Compression,
+}
+
+impl SnapshotReader {
+    pub(crate) fn open(files: &Files, snapshot: &SnapshotName) -> Result<Self, Error> {
+        Ok(Self { file: files.open(Dir::Data, &snapshot.name)?, compression: snapshot.compression })
+    }
+
+    /// Whether the snapshot ends like a seal. This verifies no checksum. It is cheap, except for a
+    /// compressed file that Apache ZooKeeper wrote.
+    pub(crate) fn looks_complete(&self) -> Result<bool, ReadError> {
+        let mut end = [0; 16];
+        let offset = self.file.size()?.saturating_sub(end.len() as u64);
+        let read = self.file.read_at(offset, &mut end)?;
+        let has_own_end = match self.compression {
+            Compression::Gzip => compression::is_own_gzip_end(&end[..read]),
+            Compression::None | Compression::Snappy => end[..read].ends_with(&SEAL_END),
+        };
+        if has_own_end || self.compression == Compression::None {
+            return Ok(has_own_end);
+        }
+        Ok(self.scan(|_| Ok(()))?.ends_with(&SEAL_END))
+    }
+
+    /// Verifies the last seal, which covers the whole file, and passes the uncompressed contents to
+    /// `sink` on the way.
+    pub(crate) fn verify(
+        &self,
+        mut sink: impl FnMut(&[u8]) -> Result<(), Error>,
+    ) -> Result<(), ReadError> {
+        let mut adler = Adler32::new();
+        let seal = self.scan(|bytes| {
+            adler.write(bytes);
+            sink(bytes)
+        })?;
+        check_seal(&seal, &mut adler, "last")?;
+        Ok(sink(&seal)?)
+    }
+
+    /// Loads the tree as of `zxid`. With `None`, the snapshot itself must record its last zxid.
+    pub(crate) fn load(&self, zxid: Option<Zxid>, hash_seed: u64) -> Result<DataTree, ReadError> {
+        let mut contents = self.contents();
+        let mut header = [0; HEADER_BYTES];
+        let read = contents.fill(&mut header)?;
+        if read < HEADER_BYTES || header[..4] != *MAGIC || header[4..8] != VERSION.to_be_bytes() {
+            let start = &header[..read.min(8)];
+            let what =
+                format!("the file starts with {start:02x?}, expected \"ZKSN\" and version 2");
+            return Err(what.into());
+        }
+        // The extra pass is cheap compared with building the tree, and it ensures that the parser
+        // never sees damaged bytes.
+        self.verify(|_| Ok(()))?;
+        let mut adler = Adler32::new();
+        adler.write(&header);
+        let (mut reader, mut chunk) = (TreeReader::new(hash_seed), self.chunk_buffer()?);
+        let mut seals = loop {
+            let read = contents.fill(&mut chunk)?;
+            if read == 0 {
+                let offset = contents.offset;
+                return Err(format!("the file ends at offset {offset}, inside the tree").into());
+            }
+            let status = reader.feed(&chunk[..read]).map_err(|error| {
+                format!("at offset {}: {}", error.offset + HEADER_BYTES as u64, error.what)
+            })?;
+            match status {
+                FeedStatus::NeedMore => adler.write(&chunk[..read]),
+                FeedStatus::Done { consumed } => {
+                    adler.write(&chunk[..consumed]);
+                    break chunk[consumed..read].to_vec();
+                }
+            }
+        };
+        let tree_end = contents.offset - seals.len() as u64;
+        let mut rest = [0; SEALS_BYTES_MAX + 1];
+        let read = contents.fill(&mut rest)?;
+        seals.extend(&rest[..read]);
+        let recorded = check_seals(&seals, &mut adler)
+            .map_err(|what| format!("after the tree, at offset {tree_end}: {what}"))?;
+        let Some(zxid) = zxid.or(recorded) else {
+            let what = "the snapshot does not record its last zxid, expected one from Apache \
+                        ZooKeeper 3.9 with serializeLastProcessedZxid.enabled";
+            return Err(what.to_owned().into());
+        };
+        let tree = reader.finish(zxid.0);
+        Ok(tree.map_err(|error| format!("at offset {}: {}", error.offset, error.what))?)
+    }
+
+    /// Passes the uncompressed contents to `sink`, except for the last `SEAL_BYTES`, which it
+    /// returns.
+    fn scan(&self, mut sink: impl FnMut(&[u8]) -> Result<(), Error>) -> Result<Vec<u8>, ReadError> {
+        let (mut contents, mut chunk) = (self.contents(), self.chunk_buffer()?);
+        let mut kept = 0;
+        loop {
+            let end = kept + contents.fill(&mut chunk[kept..])?;
+            if end == kept {
+                return Ok(chunk[..kept].to_vec());
+            }
+            kept = end.min(SEAL_BYTES);
+            sink(&chunk[..end - kept])?;
+            chunk.copy_within(end - kept..end, 0);
+        }
+    }
+
+    /// Returns a read buffer that is larger than a seal.
+    fn chunk_buffer(&self) -> Result<Vec<u8>, Error> {
+        Ok(vec![0; self.file.size()?.clamp(4096, CHUNK_BYTES as u64) as usize])
+    }
+
+    fn contents(&self) -> Contents<'_> {
+        let decoder = self.compression.decoder(FileStream { file: &self.file, offset: 0 });
+        Contents { decoder, offset: 0 }
+    }
+}
+
+/// The bytes of a file, in order. Its errors wrap an [`Error`].
+struct FileStream<'a> {
+    file: &'a OpenFile,
+    offset: u64,
+}
+
+impl Read for FileStream<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = self.file.read_at(self.offset, buffer).map_err(io::Error::other)?;
+        self.offset += read as u64;
+        Ok(read)
+    }
+}
+
+/// The uncompressed bytes of a snapshot, in order.
+struct Contents<'a> {
+    decoder: Box<dyn Read + 'a>,
+    offset: u64,
+}
+
+impl Contents<'_> {
+    /// Reads until `buffer` is full or the contents end. Returns the number of bytes read.
+    fn fill(&mut self, buffer: &mut [u8]) -> Result<usize, ReadError> {
+        let mut filled = 0;
+        while filled < buffer.len() {
+            let read = match self.decoder.read(&mut buffer[filled..]).map_err(io::Error::downcast) {
+                Ok(0) => break,
+                Ok(read) => read,
+                Err(Ok(error)) => return Err(ReadError::Disk(error)),
+                Err(Err(error)) => {
+                    let offset = self.offset;
+                    let what = format!("the compressed data fails after {offset} bytes: {error}");
+                    return Err(what.into());
+                }
+            };
+            filled += read;
+            self.offset += read as u64;
+        }
+        Ok(filled)
+    }
+}
+
+/// Verifies the one to three seals that follow the tree. Returns the last zxid, if it is recorded.
+fn check_seals(bytes: &[u8], adler: &mut Adler32) -> Result<Option<Zxid>, String> {
+    let mut rest = check_seal(bytes, adler, "first")?;
+    // Apache ZooKeeper omits the digest with `digest.enabled=false`.
+    if !rest.is_empty() && rest.len() != LAST_ZXID_BYTES + SEAL_BYTES {
+        (_, rest) = check_section::<DIGEST_BYTES>(rest, adler, "second")?;
+    }
+    if rest.is_empty() {
+        return Ok(None);
+    }
+    match check_section::<LAST_ZXID_BYTES>(rest, adler, "third")? {
+        (zxid, []) => Ok(Some(Zxid(i64::from_be_bytes(zxid))).filter(|it| *it >= Zxid::ZERO)),
+        _ => Err("data follows the third checksum, expected the end of the file".into()),
+    }
+}
+
+/// Verifies `N` bytes and the seal after them. Returns those bytes, and the bytes after the seal.
+fn check_section<'a, const N: usize>(
+    bytes: &'a [u8],
+    adler: &mut Adler32,
+    which: &str,
+) -> Result<([u8; N], &'a [u8]), String> {
+    let Some((section, seal)) = bytes.split_first_chunk::<N>() else {
+        return Err(format!("the file ends before its {which} checksum"));
+    };
+    adler.write(section);
+    Ok((*section, check_seal(seal, adler, which)?))
+}
+
+fn check_seal<'a>(bytes: &'a [u8], adler: &mut Adler32, which: &str) -> Result<&'a [u8], String> {
+    let Some((seal, rest)) = bytes.split_at_checked(SEAL_BYTES) else {
+        return Err(format!("the file ends inside its {which} checksum"));
+    };
+    let computed = i64::from(adler.finish());
+    let (stored, end) = seal.split_at(8);
+    if stored != computed.to_be_bytes() {
+        return Err(format!(
+            "the {which} checksum is {stored:02x?}, but the contents have checksum {computed:#x}"
+        ));
+    }
+    if end != SEAL_END {
+        return Err(format!("the {which} checksum is followed by {end:02x?}, expected \"/\""));
+    }
+    adler.write(seal);
+    Ok(rest)
+}
