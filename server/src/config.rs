@@ -6,6 +6,8 @@
 //! adds the forms that only the first release accepted.
 
 mod error;
+mod host;
+mod key;
 
 pub(crate) mod keys;
 mod unsupported_keys;
@@ -19,8 +21,12 @@ mod legacy_paths;
 
 mod legacy;
 
+mod admin_server;
 mod directives;
 mod ensemble;
+mod features;
+mod memory;
+
 mod process;
 
 mod load;
@@ -43,13 +49,18 @@ mod legacy_tests;
 #[cfg(test)]
 mod tests;
 
+pub use admin_server::AdminServer;
 pub use directives::StartupDirectives;
 pub use ensemble::EnsembleConfig;
 pub use error::Error;
+pub use features::Features;
+pub use host::{MemoryLimit, MemorySource};
 pub use key_docs::key_table;
 pub use load::Config;
 pub use membership::{Address, HostPort, Member};
+pub use memory::MemoryBudgets;
 pub use process::{
     EmptyDatabase, FourLetterWords, HttpPort, PortSource, ProcessConfig, QuorumListen,
+    SnapshotCompression,
 };
 pub use startup_members::StartupMembers;

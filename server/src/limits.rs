@@ -6,7 +6,7 @@
 
 use replica::shard::{Limits, Load};
 
-use crate::config::{Config, ProcessConfig};
+use crate::config::{Config, MemoryLimit, ProcessConfig};
 use crate::random::random_u64;
 
 /// The minimum time between snapshots. Five seconds of writes at full speed are replayed in about
@@ -51,7 +51,11 @@ pub(crate) fn shard_limits(config: &Config) -> Limits {
             .unsent_bytes_per_shard
             .div_ceil(shards)
             .max(UNSENT_BYTES_PER_SHARD_MIN),
-        watch_bytes_per_shard: process.watch_bytes_max.div_ceil(shards),
+        watch_bytes_per_shard: process
+            .memory
+            .watch_bytes
+            .unwrap_or(process.memory.connection_bytes)
+            .div_ceil(shards),
         // This budget is not divided, because it represents time and each shard has its own thread.
         stall_cost_max: Limits::stall_cost_of_tick(config.ensemble.tick_ms),
         ..default
@@ -63,20 +67,25 @@ pub(crate) fn proposed_bytes_max(process: &ProcessConfig) -> usize {
     shell::proposed_bytes_max(process.outstanding_bytes_max, process.link_queue_bytes_max)
 }
 
-/// The memory, in bytes, that the limits allow a leader to use if all are reached at once.
+/// Returns the most sessions per ensemble. Each server stores about 300 bytes per session until it
+/// expires, so they fit into a third of the memory.
+#[allow(dead_code)]
+pub(crate) fn sessions_max(process: &ProcessConfig) -> usize {
+    process.memory.limit.bytes / 1024
+}
+
+/// The memory, in bytes, that the budgets allow a leader to use if all are reached at once.
 ///
 /// This is a sum of limits, not a measurement. It does not include:
-/// - the tree, the frozen copies of it that snapshots and large reads hold, and the sessions;
+/// - the frozen copies of the tree that snapshots and large reads hold;
 /// - the minimum that each connection gets regardless of the shared limits;
-/// - the single request or response by which a limit may be exceeded;
-/// - on a learner, up to 256 MiB of history that waits for the disk. A learner has only one link
-///   queue and no proposals.
+/// - the single request or response by which a limit may be exceeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MemoryBudget {
+    limit: MemoryLimit,
+    tree: usize,
+    connections: usize,
     pending_requests: usize,
-    large_requests: usize,
-    unsent_output: usize,
-    watches: usize,
     proposals: usize,
     history: usize,
     link_queues: usize,
@@ -85,48 +94,57 @@ pub(crate) struct MemoryBudget {
 impl MemoryBudget {
     /// Returns the budget of a server in an ensemble of `members`, which is 1 if standalone.
     pub(crate) fn new(config: &Config, members: usize) -> Self {
-        let (process, shard) = (&config.process, shard_limits(config));
-        let all_shards = |bytes: usize| bytes.saturating_mul(usize::from(process.io_shards));
+        let (process, memory) = (&config.process, config.process.memory);
         let link_queue = process.link_queue_bytes_max;
         Self {
-            pending_requests: all_shards(shard.pending_per_shard.bytes),
-            large_requests: all_shards(shard.permit_pool_bytes()),
-            unsent_output: all_shards(shard.unsent_bytes_per_shard),
-            watches: all_shards(shard.watch_bytes_per_shard),
+            limit: memory.limit,
+            tree: memory.tree_bytes,
+            connections: memory.connection_bytes + memory.watch_bytes.unwrap_or(0),
+            pending_requests: process.outstanding_bytes_max,
             proposals: proposed_bytes_max(process),
             history: shell::history_bytes_max(process.history_bytes_max, link_queue),
             link_queues: link_queue.saturating_mul(members.saturating_sub(1)),
         }
     }
 
+    /// Returns the name and the size of each budget.
+    pub(crate) fn parts(&self) -> [(&'static str, usize); 6] {
+        [
+            ("tree", self.tree),
+            ("connections", self.connections),
+            ("pending_requests", self.pending_requests),
+            ("proposals", self.proposals),
+            ("history", self.history),
+            ("link_queues", self.link_queues),
+        ]
+    }
+
     fn total(&self) -> usize {
-        let Self {
-            pending_requests,
-            large_requests,
-            unsent_output,
-            watches,
-            proposals,
-            history,
-            link_queues,
-        } = *self;
-        [pending_requests, large_requests, unsent_output, watches, proposals, history, link_queues]
-            .into_iter()
-            .fold(0, usize::saturating_add)
+        self.parts().into_iter().map(|(_, bytes)| bytes).fold(0, usize::saturating_add)
     }
 
     /// Logs the total and its parts, so that an administrator can size the server's memory.
     pub(crate) fn log(&self) {
+        let (memory_mib, total_mib) = (mib(self.limit.bytes), mib(self.total()));
         tracing::info!(
-            total_mib = mib(self.total()),
+            memory_mib,
+            source = %self.limit.source,
+            total_mib,
+            tree_mib = mib(self.tree),
+            connections_mib = mib(self.connections),
             pending_requests_mib = mib(self.pending_requests),
-            large_requests_mib = mib(self.large_requests),
-            unsent_output_mib = mib(self.unsent_output),
-            watches_mib = mib(self.watches),
             proposals_mib = mib(self.proposals),
             history_mib = mib(self.history),
             link_queues_mib = mib(self.link_queues),
-            "memory allowed by the configured limits, excluding the data tree and connections"
+            "memory budgets"
         );
+        if total_mib > memory_mib {
+            tracing::warn!(
+                "the memory budgets add up to {total_mib} MiB, but the server may use only \
+                 {memory_mib} MiB. It may run out of memory under overload. Lower the zab.*Bytes \
+                 keys, or give the server more memory"
+            );
+        }
     }
 }
 
@@ -138,44 +156,50 @@ fn mib(bytes: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
+    use std::fmt::Write as _;
 
     use super::*;
 
-    fn budget(settings: &str, members: usize) -> MemoryBudget {
+    fn budget(memory_mib: usize, settings: &str, members: usize) -> MemoryBudget {
+        let mut text = format!(
+            "dataDir=/nowhere\nclientPort=2181\ninitLimit=5\nsyncLimit=2\nzab.memoryBytes={}\n\
+             {settings}\n",
+            memory_mib << 20
+        );
+        (1..=members).for_each(|id| writeln!(text, "server.{id}=host{id}:1:2").unwrap());
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("zoo.cfg");
-        std::fs::write(&file, format!("dataDir=/nowhere\nclientPort=2181\n{settings}")).unwrap();
+        std::fs::write(&file, text).unwrap();
         MemoryBudget::new(&Config::load(&file, &BTreeMap::new()).unwrap(), members)
+    }
+
+    fn sizes_mib(budget: MemoryBudget) -> [usize; 6] {
+        budget.parts().map(|(_, bytes)| mib(bytes))
+    }
+
+    #[test]
+    fn default_budgets_leave_an_eighth_of_the_memory_free() {
+        for memory_mib in [16, 100, 1024, 4096, 65_536] {
+            for members in 1..=5 {
+                let total = budget(memory_mib, "zab.ioShards=31", members).total();
+                assert!(total <= (memory_mib << 20) / 8 * 7, "{memory_mib} MiB, {members} members");
+            }
+        }
     }
 
     /// `docs/sizing.md` quotes these numbers.
     #[test]
-    fn default_memory_total_grows_by_one_link_queue_per_member() {
-        let total = |members| mib(budget("zab.ioShards=1", members).total());
-        assert_eq!([1, 3, 5].map(total), [768, 1280, 1792]);
+    fn default_budgets_are_fractions_of_the_memory() {
+        assert_eq!(sizes_mib(budget(1024, "", 3)), [683, 64, 8, 8, 16, 85]);
+        assert_eq!(sizes_mib(budget(12_288, "", 3)), [8192, 768, 32, 32, 64, 512]);
     }
 
     #[test]
-    fn memory_total_grows_with_the_shards_only_beyond_eight() {
-        let total = |shards| mib(budget(&format!("zab.ioShards={shards}"), 3).total());
-        assert_eq!([3, 8, 16].map(total), [1280, 1280, 1536]);
-    }
-
-    #[test]
-    fn memory_budget_follows_the_configured_limits() {
-        let settings = "zab.ioShards=2\nzab.outstandingBytes=8388608\nzab.watchBytes=16777216\n\
-                        zab.linkQueueBytes=12582912";
-        let expected = MemoryBudget {
-            pending_requests: 8 << 20,
-            large_requests: 32 << 20,
-            unsent_output: 256 << 20,
-            watches: 16 << 20,
-            // The link queue caps both of these.
-            proposals: 6 << 20,
-            history: 12 << 20,
-            link_queues: 24 << 20,
-        };
-        assert_eq!(budget(settings, 3), expected);
-        assert_eq!(mib(expected.total()), 354);
+    fn each_key_overrides_its_budget() {
+        let settings = "zab.treeBytes=104857600\nzab.connectionBytes=1048576\n\
+                        zab.watchBytes=16777216\nzab.outstandingBytes=8388608\n\
+                        zab.historyBytes=33554432\nzab.linkQueueBytes=12582912";
+        // The link queue caps the proposals and the history.
+        assert_eq!(sizes_mib(budget(1024, settings, 3)), [100, 17, 8, 6, 12, 24]);
     }
 }

@@ -4,9 +4,9 @@ use membership::HostPort;
 
 use tree::acl::Superuser;
 
-use super::keys::Key;
+use super::key::Key;
 use super::load::Config;
-use super::process::{EmptyDatabase, FourLetterWords, QuorumListen};
+use super::process::{EmptyDatabase, FourLetterWords, QuorumListen, SnapshotCompression};
 
 /// Returns the effective value of `key` as it would be written in `zoo.cfg`. Returns `None` if the
 /// key is unset, or only affects how other keys are read.
@@ -61,7 +61,10 @@ pub(crate) fn effective_value(config: &Config, key: &Key) -> Option<String> {
         },
         "zab.ioShards" => process.io_shards.to_string(),
         "zab.outstandingBytes" => process.outstanding_bytes_max.to_string(),
-        "zab.watchBytes" => process.watch_bytes_max.to_string(),
+        "zab.memoryBytes" => process.memory.limit.bytes.to_string(),
+        "zab.treeBytes" => process.memory.tree_bytes.to_string(),
+        "zab.connectionBytes" => process.memory.connection_bytes.to_string(),
+        "zab.watchBytes" => process.memory.watch_bytes?.to_string(),
         "zab.historyBytes" => process.history_bytes_max.to_string(),
         "zab.linkQueueBytes" => process.link_queue_bytes_max.to_string(),
         "zab.electionFinalizeWaitMs" => process.finalize_wait_ms.to_string(),
@@ -70,6 +73,37 @@ pub(crate) fn effective_value(config: &Config, key: &Key) -> Option<String> {
         | "standaloneEnabled"
         | "multiAddress.enabled"
         | "metricsProvider.className" => return None,
+        _ => return feature_value(config, key),
+    })
+}
+
+/// Returns the effective value of a key of an optional feature.
+fn feature_value(config: &Config, key: &Key) -> Option<String> {
+    let (features, admin) = (config.process.features, config.process.admin.as_ref());
+    Some(match key.name {
+        "snapshot.compression.method" => match config.process.snapshot_compression? {
+            SnapshotCompression::Gzip => "gz".to_owned(),
+            SnapshotCompression::Snappy => "snappy".to_owned(),
+        },
+        "admin.enableServer" => admin.is_some().to_string(),
+        "admin.serverAddress" => admin?.address.host.clone(),
+        "admin.serverPort" => admin?.address.port.to_string(),
+        "admin.commandURL" => admin?.command_url.clone(),
+        "admin.idleTimeout" => admin?.idle_timeout_ms.to_string(),
+        "admin.snapshot.enabled" => admin?.snapshot_enabled.to_string(),
+        "admin.restore.enabled" => admin?.restore_enabled.to_string(),
+        "admin.rateLimiterIntervalInMS" => admin?.rate_limit_interval_ms.to_string(),
+        "audit.enable" => features.audit.to_string(),
+        "enforceQuota" => features.enforce_quota.to_string(),
+        "extendedTypesEnabled" => features.extended_types.to_string(),
+        "znode.container.checkIntervalMs" => features.container_check_interval_ms.to_string(),
+        "znode.container.maxPerMinute" => features.container_deletes_per_minute_max.to_string(),
+        "znode.container.maxNeverUsedIntervalMs" => {
+            features.container_never_used_ms_max.to_string()
+        }
+        "readonlymode.enabled" => features.read_only_mode.to_string(),
+        "localSessionsEnabled" => features.local_sessions.to_string(),
+        "localSessionsUpgradingEnabled" => features.local_sessions_upgrading.to_string(),
         other => panic!("{other} does not have a single value"),
     })
 }

@@ -13,6 +13,8 @@ use super::{Config, Error};
 /// The cases that Apache ZooKeeper refuses and zab-server accepts, each with the reason.
 const ACCEPTED_HERE: &[(&str, &str)] = &[
     ("tickTime=2147483647", "a timeout of 20 ticks is capped instead of overflowing"),
+    ("cnxTimeout=0x1388", USES_DEFAULT),
+    ("cnxTimeout=junk", USES_DEFAULT),
     ("a line with a blank at its end", BLANKS),
     ("a line with blanks within", BLANKS),
     ("a blank before the port for clients", BLANKS),
@@ -33,6 +35,7 @@ const ACCEPTED_HERE: &[(&str, &str)] = &[
     ("a dynamic file beside server lines", FIRST_RELEASE),
 ];
 
+const USES_DEFAULT: &str = "an invalid system property always means the default";
 const FIRST_RELEASE: &str = "release eb5989e started with it";
 const BLANKS: &str = "the whitespace is invisible and unambiguous";
 const SEVERAL: &str =
@@ -43,11 +46,6 @@ const REFUSED_HERE: &[(&str, &str)] = &[
     ("tickTime=\\u0661000", "only ASCII digits are accepted"),
     ("initLimit=-1", "with a negative limit, every learner would time out"),
     ("syncLimit=-1", "with a negative limit, every link would time out"),
-    ("snapCount=junk", NOT_A_NUMBER),
-    ("preAllocSize=0x10", NOT_A_NUMBER),
-    ("preAllocSize=junk", NOT_A_NUMBER),
-    ("globalOutstandingLimit=junk", NOT_A_NUMBER),
-    ("maxCnxns=junk", NOT_A_NUMBER),
     ("no port for clients", NO_CLIENTS),
     ("no port for the clients of a member", NO_CLIENTS),
     ("clientPort=0", ANY_PORT),
@@ -61,7 +59,6 @@ const REFUSED_HERE: &[(&str, &str)] = &[
     ("the same server twice", "one of the lines is wrong, and Apache ZooKeeper picks either"),
 ];
 
-const NOT_A_NUMBER: &str = "Apache ZooKeeper silently uses the default";
 const NO_CLIENTS: &str = "a server without a client port is a mistake";
 const ANY_PORT: &str = "a port that changes at every start is a mistake";
 

@@ -1,256 +1,16 @@
 //! The table of supported keys: value type, Java property, default and description. Parsing, error
 //! messages and `zab-server --keys` all use this table.
 
-use std::fmt;
+pub(crate) use super::key::Key;
+use super::key::{Default, INT_MAX, OnInvalidBool, OnUnderflow, ValueType};
 
-/// Apache ZooKeeper reads most numbers in `zoo.cfg` as 32-bit integers.
-const INT_MAX: i64 = i32::MAX as i64;
 /// The upper limit for sizes in bytes. It leaves room for arithmetic in an `i64`.
 const BYTES_MAX: i64 = 1 << 46;
 
-/// A supported configuration key.
-#[derive(Debug)]
-pub(crate) struct Key {
-    /// The name in `zoo.cfg`.
-    pub(crate) name: &'static str,
-    /// The Java system property from which Apache ZooKeeper reads the setting, if any.
-    pub(crate) property: Option<&'static str>,
-    /// The values that the key accepts.
-    pub(crate) value_type: ValueType,
-    /// The value that applies if the key is not set.
-    pub(crate) default: Default,
-    /// The description for `zab-server --keys`, in Markdown. It must be clear without the other
-    /// rows.
-    pub(crate) description: &'static str,
-}
-
-/// The values that a key accepts.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum ValueType {
-    /// An integer in a range.
-    Number(Number),
-    /// `true` or `false`.
-    Flag(OnInvalidBool),
-    /// Text, with a description of the valid values that can follow "expected".
-    Text(&'static str),
-    /// Text that error messages must not quote, with a description of the valid values.
-    Secret(&'static str),
-}
-
-/// The handling of a flag value that is neither `true` nor `false`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OnInvalidBool {
-    /// The value is an error.
-    Refused,
-    /// The value means `false`, as for a Java system property.
-    False,
-}
-
-/// The range and syntax of an integer value.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Number {
-    /// The minimum value.
-    pub(crate) min: i64,
-    /// The maximum value.
-    pub(crate) max: i64,
-    /// The unit, for messages.
-    pub(crate) unit: &'static str,
-    /// The accepted syntax.
-    pub(crate) syntax: NumberSyntax,
-    /// The handling of a value below `min`.
-    pub(crate) on_underflow: OnUnderflow,
-}
-
-/// The syntax of an integer value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NumberSyntax {
-    /// Decimal, like Java's `Integer.parseInt`.
-    Decimal,
-    /// Decimal, hexadecimal (`0x…`, `#…`) or octal (`0…`), like Java's `Integer.decode`. Used for
-    /// system properties.
-    Decoded,
-}
-
-/// The handling of a number below the minimum. All variants but `Refused` mirror Apache ZooKeeper.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OnUnderflow {
-    /// The value is an error.
-    Refused,
-    /// The minimum is used.
-    UseMin,
-    /// The default is used.
-    UseDefault,
-    /// The default is used for -1, and the minimum for any other value.
-    UseMinOrDefaultForMinusOne,
-}
-
-/// The default of a key.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Default {
-    /// A fixed number.
-    Number(i64),
-    /// A fixed flag value.
-    Flag(bool),
-    /// A fixed text.
-    Text(&'static str),
-    /// A default that depends on other settings or on the host, described for `zab-server --keys`.
-    Described(&'static str),
-    /// No default: the key is required.
-    Required,
-    /// No default: the key is optional.
-    Unset,
-}
-
-impl Key {
-    const fn new(
-        name: &'static str,
-        value_type: ValueType,
-        default: Default,
-        description: &'static str,
-    ) -> Self {
-        Self { name, property: None, value_type, default, description }
-    }
-
-    const fn number(
-        name: &'static str,
-        (min, max, unit): (i64, i64, &'static str),
-        default: Default,
-        description: &'static str,
-    ) -> Self {
-        let (syntax, on_underflow) = (NumberSyntax::Decimal, OnUnderflow::Refused);
-        let number = Number { min, max, unit, syntax, on_underflow };
-        Self::new(name, ValueType::Number(number), default, description)
-    }
-
-    /// Sets the handling of a number below the minimum, which is refused by default.
-    const fn on_underflow(mut self, on_underflow: OnUnderflow) -> Self {
-        if let ValueType::Number(number) = &mut self.value_type {
-            number.on_underflow = on_underflow;
-        }
-        self
-    }
-
-    /// Sets the Java system property of the key.
-    const fn property(mut self, property: &'static str) -> Self {
-        self.property = Some(property);
-        self
-    }
-
-    /// Sets the Java system property of the key, and accepts the number syntax of
-    /// `Integer.getInteger`.
-    const fn decoded(mut self, property: &'static str) -> Self {
-        if let ValueType::Number(number) = &mut self.value_type {
-            number.syntax = NumberSyntax::Decoded;
-        }
-        self.property(property)
-    }
-
-    /// Returns the environment variable for the key. For example, `dataLogDir` is
-    /// `ZAB_DATA_LOG_DIR`.
-    ///
-    /// An underscore replaces each dot, and precedes each upper-case letter that follows a
-    /// lower-case letter or a digit. A leading `zab.` is dropped.
-    pub(crate) fn variable(&self) -> String {
-        variable(self.name)
-    }
-
-    /// Returns a description of the valid values, for error messages.
-    pub(crate) fn expected(&self) -> String {
-        match self.value_type {
-            ValueType::Number(Number { min, max, unit, .. }) => {
-                format!("an integer from {min} to {max} ({unit})")
-            }
-            ValueType::Flag(_) => "true or false".to_owned(),
-            ValueType::Text(expected) | ValueType::Secret(expected) => expected.to_owned(),
-        }
-    }
-}
-
-/// Returns the environment variable for the key named `key`. See [`Key::variable`].
-pub(crate) fn variable(key: &str) -> String {
-    let mut name = "ZAB_".to_owned();
-    let mut is_after_lowercase = false;
-    for letter in key.strip_prefix("zab.").unwrap_or(key).chars() {
-        if letter == '.' {
-            name.push('_');
-        } else {
-            if letter.is_ascii_uppercase() && is_after_lowercase {
-                name.push('_');
-            }
-            name.push(letter.to_ascii_uppercase());
-        }
-        is_after_lowercase = letter.is_ascii_lowercase() || letter.is_ascii_digit();
-    }
-    name
-}
-
-impl Number {
-    /// Parses `text`. Returns `None` if it is not a number or exceeds `max`. The caller handles
-    /// values below `min`.
-    pub(crate) fn parse(&self, text: &str) -> Option<i64> {
-        let (is_negative, digits) = match text.as_bytes().first()? {
-            b'-' => (true, &text[1..]),
-            b'+' => (false, &text[1..]),
-            _ => (false, text),
-        };
-        let (digits, radix) = match self.syntax {
-            NumberSyntax::Decimal => (digits, 10),
-            NumberSyntax::Decoded => radix(digits),
-        };
-        // `from_str_radix` would accept a second sign.
-        if !digits.starts_with(|digit: char| digit.is_digit(radix)) {
-            return None;
-        }
-        let number = i64::from_str_radix(digits, radix).ok()?;
-        let number = if is_negative { -number } else { number };
-        (number <= self.max).then_some(number)
-    }
-}
-
-fn radix(digits: &str) -> (&str, u32) {
-    for prefix in ["0x", "0X", "#"] {
-        if let Some(digits) = digits.strip_prefix(prefix) {
-            return (digits, 16);
-        }
-    }
-    match digits.strip_prefix('0') {
-        Some(digits) if !digits.is_empty() => (digits, 8),
-        _ => (digits, 10),
-    }
-}
-
-/// Formats the value type for `zab-server --keys`.
-impl fmt::Display for ValueType {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Number(Number { min, max: INT_MAX, unit, .. }) => {
-                write!(f, "{min} or more ({unit})")
-            }
-            Self::Number(Number { min, max, unit, .. }) => {
-                write!(f, "{min} to {max} ({unit})")
-            }
-            Self::Flag(_) => f.write_str("true or false"),
-            Self::Text(expected) | Self::Secret(expected) => f.write_str(expected),
-        }
-    }
-}
-
-/// Formats the default for `zab-server --keys`.
-impl fmt::Display for Default {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Number(number) => write!(f, "{number}"),
-            Self::Flag(flag) => write!(f, "{flag}"),
-            Self::Text(text) => write!(f, "`{text}`"),
-            Self::Described(text) => f.write_str(text),
-            Self::Required => f.write_str("required"),
-            Self::Unset => Ok(()),
-        }
-    }
-}
-
 /// A flag of `zoo.cfg`, for which Apache ZooKeeper accepts only `true` and `false`.
 const FLAG: ValueType = ValueType::Flag(OnInvalidBool::Refused);
+/// A flag that is `false` unless it is `true`, as with Java's `Boolean.getBoolean`.
+const OPT_IN: ValueType = ValueType::Flag(OnInvalidBool::False);
 const DIRECTORY: &str = "a directory";
 const HOST: &str = "a host name or an IP address";
 const PORT: (i64, i64, &str) = (1, 65_535, "port");
@@ -364,7 +124,8 @@ keys! {
         .decoded("jute.maxbuffer");
     SNAP_COUNT = Key::number("snapCount", (2, INT_MAX, "transactions"), Default::Number(100_000),
         "The number of transactions between snapshots. Each server picks a threshold between \
-         half of this value and all of it.")
+         half of this value and all of it. If the key is not set, snapshots are also at least 5 s \
+         apart.")
         .on_underflow(OnUnderflow::UseMin).decoded("zookeeper.snapCount");
     SNAP_SIZE_LIMIT = Key::number("snapSizeLimitInKb", (1, i64::MAX >> 10, "KiB"),
         Default::Number(4_194_304),
@@ -381,15 +142,19 @@ keys! {
         "The number of snapshots to keep, with the log files they need. Older files are purged \
          after each snapshot. Values below 3 mean 3.")
         .on_underflow(OnUnderflow::UseMin);
-    DB_AUTOCREATE = Key::new("db.autocreate", ValueType::Flag(OnInvalidBool::False),
-        Default::Flag(true),
+    SNAPSHOT_COMPRESSION = Key::new("snapshot.compression.method",
+        ValueType::Text("gz or snappy"), Default::Unset,
+        "The compression of new snapshot files. All formats are read regardless of this key.")
+        .property("zookeeper.snapshot.compression.method");
+    DB_AUTOCREATE = Key::new("db.autocreate", OPT_IN, Default::Flag(true),
         "Whether a server with an empty data directory may vote. If `false`, it votes only after \
          it has synchronized with a leader, unless `<dataDir>/initialize` or the file in \
          `ZAB_INITIALIZE_FILE` exists.")
         .property("zookeeper.db.autocreate");
     FOUR_LETTER_WORDS = Key::new("4lw.commands.whitelist",
         ValueType::Text("comma-separated commands, or `*`"), Default::Text("srvr"),
-        "The enabled four-letter commands. `srvr` is always enabled.")
+        "The enabled four-letter commands. `srvr` is always enabled, and `isro` is enabled by \
+         `readonlymode.enabled`.")
         .property("zookeeper.4lw.commands.whitelist");
     HTTP_PORT = Key::number("metricsProvider.httpPort", (0, 65_535, "port, 0 = disabled"),
         Default::Number(7000),
@@ -401,6 +166,35 @@ keys! {
         Default::Unset,
         "If this names Apache ZooKeeper's `PrometheusMetricsProvider`, the server refuses to \
          start when it cannot bind the HTTP port. No class is loaded.");
+    ADMIN_ENABLED = Key::new("admin.enableServer", ValueType::Flag(OnInvalidBool::True),
+        Default::Flag(true),
+        "Whether the AdminServer runs. The server also starts if it cannot bind that port.")
+        .property("zookeeper.admin.enableServer");
+    ADMIN_HOST = Key::new("admin.serverAddress", ValueType::Text(HOST),
+        Default::Described("all addresses"),
+        "The address on which the AdminServer listens.")
+        .property("zookeeper.admin.serverAddress");
+    ADMIN_PORT = Key::number("admin.serverPort", (0, 65_535, "port, 0 = any free port"),
+        Default::Number(8080),
+        "The port of the AdminServer.")
+        .decoded("zookeeper.admin.serverPort");
+    ADMIN_COMMAND_URL = Key::new("admin.commandURL", ValueType::Text("a URL path"),
+        Default::Text("/commands"),
+        "The path below which the AdminServer serves its commands.")
+        .property("zookeeper.admin.commandURL");
+    ADMIN_IDLE_TIMEOUT = Key::number("admin.idleTimeout", MS, Default::Number(30_000),
+        "How long a connection to the AdminServer may be idle. 0 or less means the default.")
+        .on_underflow(OnUnderflow::UseDefault).decoded("zookeeper.admin.idleTimeout");
+    ADMIN_SNAPSHOT = Key::new("admin.snapshot.enabled", OPT_IN, Default::Flag(true),
+        "Whether authorized users may run the AdminServer's `snapshot` command.")
+        .property("zookeeper.admin.snapshot.enabled");
+    ADMIN_RESTORE = Key::new("admin.restore.enabled", OPT_IN, Default::Flag(true),
+        "Whether authorized users may run the AdminServer's `restore` command.")
+        .property("zookeeper.admin.restore.enabled");
+    ADMIN_RATE_LIMIT = Key::number("admin.rateLimiterIntervalInMS", (0, INT_MAX, "milliseconds"),
+        Default::Number(300_000),
+        "The minimum time between two `snapshot` commands, and between two `restore` commands.")
+        .on_underflow(OnUnderflow::UseMin).property("zookeeper.admin.rateLimiterIntervalInMS");
     SUPER_DIGEST = Key::new("DigestAuthenticationProvider.superDigest",
         ValueType::Secret("user:base64(sha1(user:password))"), Default::Unset,
         "The digest credentials of the superuser, which bypass all ACLs.")
@@ -409,20 +203,67 @@ keys! {
         "Whether to skip ACL checks. Applies to reads on this server, and to all writes and \
          reconfigurations while this server is the leader.")
         .property("zookeeper.skipACL");
+    AUDIT = Key::new("audit.enable", OPT_IN, Default::Flag(false),
+        "Whether the server logs an audit event for each write of its clients.")
+        .property("zookeeper.audit.enable");
+    ENFORCE_QUOTA = Key::new("enforceQuota", OPT_IN, Default::Flag(false),
+        "Whether the leader checks writes against quotas. It refuses a write above a hard quota, \
+         and logs one above a soft quota.")
+        .property("zookeeper.enforceQuota");
+    EXTENDED_TYPES = Key::new("extendedTypesEnabled", OPT_IN, Default::Flag(false),
+        "Whether clients may create TTL znodes. Requires server ids of at most 254.")
+        .property("zookeeper.extendedTypesEnabled");
+    CONTAINER_CHECK_INTERVAL = Key::number("znode.container.checkIntervalMs", MS,
+        Default::Number(60_000),
+        "The time between the leader's checks for empty containers and expired TTL znodes. 0 or \
+         less means the default.")
+        .on_underflow(OnUnderflow::UseDefault).decoded("znode.container.checkIntervalMs");
+    CONTAINER_MAX_PER_MINUTE = Key::number("znode.container.maxPerMinute", (1, INT_MAX, "znodes"),
+        Default::Number(10_000),
+        "The maximum number of containers and TTL znodes that the leader deletes per minute. 0 or \
+         less means the default.")
+        .on_underflow(OnUnderflow::UseDefault).decoded("znode.container.maxPerMinute");
+    CONTAINER_NEVER_USED = Key::number("znode.container.maxNeverUsedIntervalMs",
+        (0, i64::MAX >> 1, "milliseconds, 0 = forever"), Default::Number(0),
+        "How long a container that never had a child is kept.")
+        .on_underflow(OnUnderflow::UseMin).decoded("znode.container.maxNeverUsedIntervalMs");
+    READ_ONLY_MODE = Key::new("readonlymode.enabled", OPT_IN, Default::Flag(false),
+        "Whether a server without a leader serves reads to clients that accept read-only mode.")
+        .property("readonlymode.enabled");
+    LOCAL_SESSIONS = Key::new("localSessionsEnabled", OPT_IN, Default::Flag(false),
+        "Whether a new session is known only to its own server. A local session cannot move to \
+         another server or own ephemeral znodes. Has no effect on a standalone server.");
+    LOCAL_SESSIONS_UPGRADING = Key::new("localSessionsUpgradingEnabled", OPT_IN,
+        Default::Flag(false),
+        "Whether a local session becomes global when it creates an ephemeral znode.");
     IO_SHARDS = Key::number("zab.ioShards", (1, 1024, "threads"),
         Default::Described("CPUs − 1, from 1 to 64"),
         "The number of threads that serve clients, including the core thread.");
-    OUTSTANDING_BYTES = Key::number("zab.outstandingBytes", BYTES, Default::Number(32 << 20),
+    MEMORY_BYTES = Key::number("zab.memoryBytes", (16 << 20, BYTES_MAX, "bytes"),
+        Default::Described("the cgroup's limit, or else the RAM"),
+        "The memory that the server may use. The defaults of the other `zab.*Bytes` keys are \
+         fractions of it.");
+    TREE_BYTES = Key::number("zab.treeBytes", BYTES, Default::Described("2/3 of the memory"),
+        "The memory limit for the tree. At the limit, the leader refuses writes that would make \
+         the tree larger.");
+    CONNECTION_BYTES = Key::number("zab.connectionBytes", BYTES,
+        Default::Described("1/16 of the memory"),
+        "The memory for the watches and the unsent output of all clients. They may also use the \
+         part of `zab.treeBytes` that is free. At the limit, the largest connection is closed.");
+    WATCH_BYTES = Key::number("zab.watchBytes", BYTES, Default::Unset,
+        "More memory for the watches of all clients, at about 250 bytes per watch. It is added to \
+         `zab.connectionBytes`.");
+    OUTSTANDING_BYTES = Key::number("zab.outstandingBytes", BYTES,
+        Default::Described("1/128 of the memory, at most 32 MiB"),
         "The maximum total size of the client requests in flight on this server, and of the \
-         leader's proposals in flight. Requests over 16 KiB also reserve memory in three pools \
-         that total four times this value.");
-    WATCH_BYTES = Key::number("zab.watchBytes", BYTES, Default::Number(256 << 20),
-        "The memory limit for the watches of all clients, at about 250 bytes per watch. At the \
-         limit, each connection may still have about 300 watches.");
-    HISTORY_BYTES = Key::number("zab.historyBytes", BYTES, Default::Number(64 << 20),
+         leader's proposals in flight.");
+    HISTORY_BYTES = Key::number("zab.historyBytes", BYTES,
+        Default::Described("1/64 of the memory, at most 64 MiB"),
         "The size of the recent transactions kept in memory for learners that catch up. Capped \
          at `zab.linkQueueBytes`.");
-    LINK_QUEUE_BYTES = Key::number("zab.linkQueueBytes", BYTES, Default::Number(256 << 20),
+    LINK_QUEUE_BYTES = Key::number("zab.linkQueueBytes", BYTES,
+        Default::Described("1/24 of the memory for three members and 1/48 for five or more, \
+                            at most 256 MiB"),
         "The maximum amount of unsent data on a link between the leader and a learner. A peer \
          that falls further behind is disconnected.");
     FINALIZE_WAIT = Key::number("zab.electionFinalizeWaitMs", (0, 60_000, "milliseconds"),

@@ -12,10 +12,10 @@ use membership::{Member, properties};
 use store::contents::{Contents, has_accepted_epoch};
 
 use super::error::{Error, Location};
-use super::keys::{self, Key, ValueType};
+use super::key::{Key, ValueType};
 use super::legacy_syntax::deprecate;
 use super::settings::{Setting, Settings};
-use super::{legacy_paths, legacy_syntax};
+use super::{keys, legacy_paths, legacy_syntax};
 
 /// What to do with keys that only the first release recognised, such as `zookeeper.tickTime`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -198,14 +198,13 @@ fn is_usable(name: &str, value: &str) -> bool {
 fn convert_value(settings: &mut Settings, key: &Key) {
     let Some(setting) = settings.get(key).cloned() else { return };
     let is_refused = match key.value_type {
-        ValueType::Number(_) => settings.number_given(key).is_err(),
+        ValueType::Number(number) => !number.accepts(&setting.value),
         ValueType::Flag(_) => settings.flag(key).is_err(),
         ValueType::Text(_) | ValueType::Secret(_) => return,
     };
     if !legacy_syntax::had_effect(key.name) {
-        // The first release knew these two as keys of ZooKeeper, and ignored any value.
-        let was_ignored = [keys::RECONFIG_ENABLED.name, keys::SNAP_SIZE_LIMIT.name];
-        if is_refused && was_ignored.contains(&key.name) && !setting.value.is_empty() {
+        // The first release knew this as a key of ZooKeeper, and ignored any value.
+        if is_refused && key.name == keys::RECONFIG_ENABLED.name && !setting.value.is_empty() {
             settings.remove(key.name);
             settings.warn(format!(
                 "{}; the line is ignored. Invalid values are deprecated, so correct or remove it",

@@ -7,7 +7,8 @@ use std::path::Path;
 use store::contents::Contents;
 
 use super::error::Error;
-use super::keys::{self, Key};
+use super::key::Key;
+use super::keys;
 use super::legacy_syntax::{deprecate, in_java_syntax};
 use super::settings::{Setting, Settings};
 

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::error::Location;
-use super::keys::{self, ValueType};
+use super::key::{ValueType, variable};
+use super::keys;
 use super::settings::{Setting, Settings};
 
 /// The keys that had an effect in the first release, besides `server.N`.
@@ -123,8 +124,7 @@ pub(super) fn in_java_syntax(value: &str) -> String {
 pub(super) fn deprecate(settings: &mut Settings, key: &str, setting: Setting) {
     let is_secret = keys::find(key).is_some_and(|it| matches!(it.value_type, ValueType::Secret(_)));
     let value = if is_secret { "<digest>".to_owned() } else { in_java_syntax(&setting.value) };
-    let name =
-        if matches!(setting.location, Location::Variable(_)) { &keys::variable(key) } else { key };
+    let name = if matches!(setting.location, Location::Variable(_)) { &variable(key) } else { key };
     let location = &setting.location;
     settings.warn(format!("{location}: this form of {key} is deprecated. Write {name}={value}"));
     settings.replace(key, setting);

@@ -42,7 +42,7 @@ fn legacy_value_is_applied_with_one_warning() {
         ("snapCount=1099511627776", "snapCount", "2147483647", "deprecated"),
         ("preAllocSize=4194304", "preAllocSize", "2097151", "deprecated"),
         ("reconfigEnabled=yes", "reconfigEnabled", "false", "deprecated"),
-        ("snapSizeLimitInKb=4G", "snapSizeLimitInKb", "4194304", "deprecated"),
+        ("snapSizeLimitInKb=4G", "snapSizeLimitInKb", "4194304", "using 4194304"),
         // Both releases have a value for these, or the legacy one is unusable.
         ("snapCount=010", "snapCount", "8", "octal"),
         ("zookeeper.tickTime=junk", "tickTime", "3000", "ignored"),

@@ -12,6 +12,7 @@ use zab::ServerId;
 use super::directives::StartupDirectives;
 use super::ensemble::EnsembleConfig;
 use super::error::{Error, Location};
+use super::host::Host;
 use super::keys;
 use super::legacy::{self, LegacyKeys, Readings};
 use super::process::ProcessConfig;
@@ -100,8 +101,7 @@ impl Config {
             // The environment overrides the dynamic file too.
             readings.overlay(environment)?;
         }
-        let cpus = std::thread::available_parallelism().map_or(1, usize::from);
-        let mut config = Self::interpret(readings.merge()?, version, cpus)?;
+        let mut config = Self::interpret(readings.merge()?, version, Host::detect())?;
         config.warnings.extend(name_warning);
         // Normally a `myid` that differs from the only `server.N` line is an error, because it
         // marks a member that has left its ensemble. The first release did not read `myid` on a
@@ -125,12 +125,13 @@ impl Config {
     pub(super) fn interpret(
         mut settings: Settings,
         version: Option<i64>,
-        cpus: usize,
+        host: Host,
     ) -> Result<Self, Error> {
         settings.check()?;
         let mut warnings = settings.take_warnings();
         let mut ensemble = EnsembleConfig::interpret(&settings, version)?;
-        let mut process = ProcessConfig::interpret(&settings, cpus, &mut warnings)?;
+        let members = ensemble.members.as_ref().map_or(1, |it| it.servers().len());
+        let mut process = ProcessConfig::interpret(&settings, host, members, &mut warnings)?;
         let standalone_allowed = settings.flag(&keys::STANDALONE_ENABLED)?;
         if ensemble.is_standalone() && !standalone_allowed {
             let expected = format!(
@@ -149,6 +150,8 @@ impl Config {
                 process.client = client;
             }
         }
+        let ids = ensemble.members.iter().flat_map(|it| it.servers().keys().copied());
+        warnings.extend(process.features.require_small_ids(&settings, ids));
         warnings.extend(ensemble.warnings());
         warnings.dedup();
         let dynamic_file =

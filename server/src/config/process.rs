@@ -3,12 +3,17 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use membership::{HostPort, WILDCARD_HOST};
+use membership::HostPort;
 use tree::acl::Superuser;
 use zab::Membership;
 
+use super::admin_server::AdminServer;
 use super::error::Error;
-use super::keys::{self, Key};
+use super::features::Features;
+use super::host::Host;
+use super::key::Key;
+use super::keys;
+use super::memory::MemoryBudgets;
 use super::settings::Settings;
 
 /// The settings of this process. Each field names its key, which `zab-server --keys` describes.
@@ -16,6 +21,9 @@ use super::settings::Settings;
 pub struct ProcessConfig {
     /// The path of the main configuration file.
     pub file: PathBuf,
+    /// Every key in the files and the environment with its text, in key order. This includes
+    /// secrets.
+    pub entries: Vec<(String, String)>,
     /// `peerType`: the expected role of this server. The `server.N` line overrides it.
     pub peer_type: Option<Membership>,
     /// `dataDir`: the directory for snapshots, epoch files and `myid`.
@@ -37,8 +45,8 @@ pub struct ProcessConfig {
     /// `zab.outstandingBytes`: the maximum total size of the client requests in flight, and of the
     /// leader's proposals in flight.
     pub outstanding_bytes_max: usize,
-    /// `zab.watchBytes`: the memory limit for all watches, in bytes.
-    pub watch_bytes_max: usize,
+    /// `zab.memoryBytes`, and the budgets for the tree and the connections.
+    pub memory: MemoryBudgets,
     /// `jute.maxbuffer`: the maximum size of a client frame, in bytes.
     pub frame_bytes_max: usize,
     /// `quorumListenOnAllIPs`: the addresses on which the quorum and election ports listen.
@@ -50,12 +58,20 @@ pub struct ProcessConfig {
     pub connect_timeout_ms: u64,
     /// `snapCount`: the number of transactions between snapshots.
     pub snap_count: u64,
+    /// Whether `snapCount` is set. Only the default leaves a minimum time between snapshots.
+    pub snap_count_is_set: bool,
     /// `snapSizeLimitInKb`, converted to bytes: the amount of log between snapshots.
     pub snap_bytes_max: u64,
     /// `preAllocSize`, converted to bytes: the size of a preallocated log file.
     pub segment_bytes: u64,
     /// `autopurge.snapRetainCount`: the number of snapshots to keep, at least 3.
     pub snap_retain_count: usize,
+    /// `snapshot.compression.method`: the compression of new snapshot files, if any.
+    pub snapshot_compression: Option<SnapshotCompression>,
+    /// The optional features of Apache ZooKeeper.
+    pub features: Features,
+    /// The `admin.*` keys, or `None` if the AdminServer is disabled.
+    pub admin: Option<AdminServer>,
     /// `4lw.commands.whitelist`: the enabled four-letter commands.
     pub four_letter_words: FourLetterWords,
     /// `metricsProvider.httpHost` and `metricsProvider.httpPort`, or `None` if the port is 0.
@@ -77,6 +93,15 @@ pub struct ProcessConfig {
     pub link_queue_bytes_max: usize,
     /// `zab.livenessTimeoutMs`: how long a thread may make no progress before `/livez` fails.
     pub liveness_timeout_ms: u64,
+}
+
+/// The compression of a snapshot file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SnapshotCompression {
+    /// `gz`.
+    Gzip,
+    /// `snappy`.
+    Snappy,
 }
 
 /// The port of the HTTP endpoints.
@@ -137,20 +162,40 @@ impl FourLetterWords {
 }
 
 impl ProcessConfig {
-    /// Builds the process settings for a host with `cpus` CPUs. Appends any warnings to `warnings`.
+    /// Returns the `entries` that are Java system properties in Apache ZooKeeper, under those
+    /// names. This includes secrets.
+    #[must_use]
+    pub fn system_properties(&self) -> Vec<(String, String)> {
+        let property = |name: &str| match keys::find(name) {
+            Some(key) => key.property.map(str::to_owned),
+            None if keys::is_membership_key(name) => None,
+            None => Some(format!("zookeeper.{}", name.strip_prefix("zookeeper.").unwrap_or(name))),
+        };
+        self.entries.iter().filter_map(|(key, it)| Some((property(key)?, it.clone()))).collect()
+    }
+
+    /// Builds the process settings for one of `members` servers. Appends any warnings to
+    /// `warnings`.
     pub(super) fn interpret(
         settings: &Settings,
-        cpus: usize,
+        host: Host,
+        members: usize,
         warnings: &mut Vec<String>,
     ) -> Result<Self, Error> {
         let size = |key: &Key| Ok::<_, Error>(settings.number(key)? as usize);
-        let shards = cpus.saturating_sub(1).clamp(1, 64) as u64;
+        let shards = host.cpus.saturating_sub(1).clamp(1, 64) as u64;
+        let memory = MemoryBudgets::interpret(settings, host, warnings)?;
+        let budget = |key: &Key, default: usize| {
+            Ok::<_, Error>(settings.number_given(key)?.map_or(default, |bytes| bytes as usize))
+        };
+        let features = Features::interpret(settings)?;
         let Some(data_dir) = directory(settings, &keys::DATA_DIR)? else {
             return Err(settings.missing(keys::DATA_DIR.name, &keys::DATA_DIR.expected()));
         };
         let data_log_dir = directory(settings, &keys::DATA_LOG_DIR)?;
         Ok(Self {
             file: settings.file().to_owned(),
+            entries: settings.iter().map(|(key, it)| (key.to_owned(), it.value.clone())).collect(),
             peer_type: peer_type(settings)?,
             data_log_dir: data_log_dir.unwrap_or_else(|| data_dir.clone()),
             data_dir,
@@ -159,8 +204,8 @@ impl ProcessConfig {
             client_connections_per_address_max: size(&keys::MAX_CLIENT_CNXNS)?,
             client_connections_max: size(&keys::MAX_CNXNS)?,
             outstanding_max: size(&keys::OUTSTANDING)?,
-            outstanding_bytes_max: size(&keys::OUTSTANDING_BYTES)?,
-            watch_bytes_max: size(&keys::WATCH_BYTES)?,
+            outstanding_bytes_max: budget(&keys::OUTSTANDING_BYTES, memory.outstanding_default())?,
+            memory,
             frame_bytes_max: size(&keys::JUTE_MAXBUFFER)?,
             quorum_listen: match settings.flag(&keys::QUORUM_LISTEN)? {
                 true => QuorumListen::All,
@@ -169,20 +214,24 @@ impl ProcessConfig {
             bind_tries_max: settings.number(&keys::BIND_RETRY)? as u32,
             connect_timeout_ms: settings.number(&keys::CNX_TIMEOUT)?,
             snap_count: settings.number(&keys::SNAP_COUNT)?,
+            snap_count_is_set: settings.number_given(&keys::SNAP_COUNT)?.is_some(),
             snap_bytes_max: settings.number(&keys::SNAP_SIZE_LIMIT)? * 1024,
             segment_bytes: 1024 * settings.number(&keys::PRE_ALLOC_SIZE)?,
             snap_retain_count: size(&keys::SNAP_RETAIN_COUNT)?,
-            four_letter_words: four_letter_words(settings, warnings),
+            snapshot_compression: snapshot_compression(settings, warnings),
+            features,
+            admin: AdminServer::interpret(settings, warnings)?,
+            four_letter_words: four_letter_words(settings, features, warnings),
             http: http_port(settings, warnings)?,
-            superuser: superuser(settings, warnings)?,
+            superuser: superuser(settings, warnings),
             empty_database: match settings.flag(&keys::DB_AUTOCREATE)? {
                 true => EmptyDatabase::Trusted,
                 false => EmptyDatabase::TrustedWhenInitialized,
             },
             io_shards: settings.number_given(&keys::IO_SHARDS)?.unwrap_or(shards) as u16,
             finalize_wait_ms: settings.number(&keys::FINALIZE_WAIT)?,
-            history_bytes_max: size(&keys::HISTORY_BYTES)?,
-            link_queue_bytes_max: size(&keys::LINK_QUEUE_BYTES)?,
+            history_bytes_max: budget(&keys::HISTORY_BYTES, memory.history_default())?,
+            link_queue_bytes_max: budget(&keys::LINK_QUEUE_BYTES, memory.link_default(members))?,
             liveness_timeout_ms: settings.number(&keys::LIVENESS_TIMEOUT)?,
         })
     }
@@ -205,13 +254,13 @@ fn client(settings: &Settings, warnings: &mut Vec<String>) -> Result<HostPort, E
             address.location
         ));
     }
-    let host = host(settings, &keys::CLIENT_PORT_ADDRESS, warnings);
+    let host = settings.host(&keys::CLIENT_PORT_ADDRESS, warnings);
     Ok(HostPort { host, port: port.unwrap_or(0) as u16 })
 }
 
 fn http_port(settings: &Settings, warnings: &mut Vec<String>) -> Result<Option<HttpPort>, Error> {
     let port = settings.number(&keys::HTTP_PORT)? as u16;
-    let host = host(settings, &keys::HTTP_HOST, warnings);
+    let host = settings.host(&keys::HTTP_HOST, warnings);
     let address = HostPort { host, port };
     // Apache ZooKeeper serves metrics only if a provider is configured.
     let provider = settings.get(&keys::METRICS_PROVIDER);
@@ -223,23 +272,6 @@ fn http_port(settings: &Settings, warnings: &mut Vec<String>) -> Result<Option<H
     Ok((port != 0).then_some(HttpPort { address, source }))
 }
 
-/// Returns the host in `key`, or the wildcard address if it is unset. Strips the brackets from an
-/// IPv6 address.
-fn host(settings: &Settings, key: &Key, warnings: &mut Vec<String>) -> String {
-    let Some(setting) = settings.get(key) else { return WILDCARD_HOST.to_owned() };
-    if setting.value.is_empty() {
-        let location = &setting.location;
-        warnings.push(format!(
-            "{location}: {}: an empty value means localhost, as in Apache ZooKeeper. Remove the \
-             line to listen on all addresses",
-            key.name
-        ));
-        return "localhost".to_owned();
-    }
-    let bare = setting.value.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
-    bare.unwrap_or(&setting.value).to_owned()
-}
-
 fn peer_type(settings: &Settings) -> Result<Option<Membership>, Error> {
     let Some(setting) = settings.get(&keys::PEER_TYPE) else { return Ok(None) };
     match setting.value.to_ascii_lowercase().as_str() {
@@ -249,9 +281,38 @@ fn peer_type(settings: &Settings) -> Result<Option<Membership>, Error> {
     }
 }
 
-fn four_letter_words(settings: &Settings, warnings: &mut Vec<String>) -> FourLetterWords {
+fn snapshot_compression(
+    settings: &Settings,
+    warnings: &mut Vec<String>,
+) -> Option<SnapshotCompression> {
+    let setting = settings.get(&keys::SNAPSHOT_COMPRESSION)?;
+    match setting.value.to_ascii_lowercase().as_str() {
+        "gz" => Some(SnapshotCompression::Gzip),
+        "snappy" => Some(SnapshotCompression::Snappy),
+        "" => None,
+        _ => {
+            let problem = setting.unexpected(&keys::SNAPSHOT_COMPRESSION);
+            warnings.push(format!("{problem}; snapshots are not compressed"));
+            None
+        }
+    }
+}
+
+/// The four-letter commands of Apache ZooKeeper 3.9.
+const FOUR_LETTER_WORDS: [&str; 18] = [
+    "conf", "cons", "crst", "dirs", "dump", "envi", "gtmk", "hash", "isro", "mntr", "ruok", "srst",
+    "srvr", "stat", "stmk", "wchc", "wchp", "wchs",
+];
+
+fn four_letter_words(
+    settings: &Settings,
+    features: Features,
+    warnings: &mut Vec<String>,
+) -> FourLetterWords {
     // `srvr` is always enabled, because Apache ZooKeeper's own scripts use it.
     let mut words = BTreeSet::from(["srvr".to_owned()]);
+    // A read-only client sends `isro` to find a server that accepts writes.
+    words.extend(features.read_only_mode.then(|| "isro".to_owned()));
     let Some(setting) = settings.get(&keys::FOUR_LETTER_WORDS) else {
         return FourLetterWords::Only(words);
     };
@@ -260,39 +321,41 @@ fn four_letter_words(settings: &Settings, warnings: &mut Vec<String>) -> FourLet
     if words.contains("*") {
         return FourLetterWords::All;
     }
-    for word in words.iter().filter(|word| word.len() != 4) {
+    for word in words.iter().filter(|word| !FOUR_LETTER_WORDS.contains(&word.as_str())) {
         let (location, key) = (&setting.location, keys::FOUR_LETTER_WORDS.name);
         warnings.push(format!("{location}: {key}: {word:?} is not a four-letter command"));
     }
     FourLetterWords::Only(words)
 }
 
-fn superuser(settings: &Settings, warnings: &mut Vec<String>) -> Result<Option<Superuser>, Error> {
-    let digest = super_digest(settings)?;
+fn superuser(settings: &Settings, warnings: &mut Vec<String>) -> Option<Superuser> {
+    let digest = super_digest(settings, warnings);
     match settings.get(&keys::SKIP_ACL) {
         Some(setting) if setting.value == "yes" => {
             warnings.push(
                 "skipACL=yes: ACL checks are disabled, so every client has full access".to_owned(),
             );
-            Ok(Some(Superuser::Everyone))
+            Some(Superuser::Everyone)
         }
-        // Refuse other values. Apache ZooKeeper reads `true` as "no", which the user cannot have
-        // meant.
+        // Apache ZooKeeper reads every other value as "no", even `true`.
         Some(setting)
             if !["no", "false"].contains(&setting.value.to_ascii_lowercase().as_str()) =>
         {
-            Err(setting.unexpected(&keys::SKIP_ACL))
+            let problem = setting.unexpected(&keys::SKIP_ACL);
+            warnings.push(format!("{problem}; ACLs are checked, as in Apache ZooKeeper"));
+            digest.map(Superuser::Digest)
         }
-        Some(_) | None => Ok(digest.map(Superuser::Digest)),
+        Some(_) | None => digest.map(Superuser::Digest),
     }
 }
 
-fn super_digest(settings: &Settings) -> Result<Option<String>, Error> {
-    match settings.get(&keys::SUPER_DIGEST) {
-        Some(setting) if setting.value.contains(':') => Ok(Some(setting.value.clone())),
-        // An empty value means no superuser, as in Apache ZooKeeper.
-        Some(setting) if setting.value.is_empty() => Ok(None),
-        Some(setting) => Err(setting.unexpected(&keys::SUPER_DIGEST)),
-        None => Ok(None),
+fn super_digest(settings: &Settings, warnings: &mut Vec<String>) -> Option<String> {
+    // An empty value means no superuser, as in Apache ZooKeeper.
+    let setting = settings.get(&keys::SUPER_DIGEST).filter(|it| !it.value.is_empty())?;
+    if !setting.value.contains(':') {
+        let problem = setting.unexpected(&keys::SUPER_DIGEST);
+        warnings.push(format!("{problem}; there is no superuser"));
+        return None;
     }
+    Some(setting.value.clone())
 }

@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use membership::properties;
+use membership::{WILDCARD_HOST, properties};
 
 use super::error::{Error, Location};
-use super::keys::{self, Default, Key, OnInvalidBool, OnUnderflow, ValueType};
-use super::unsupported_keys;
+use super::key::{Default, Key, OnInvalidBool, OnUnderflow, ValueType, variable};
+use super::{keys, unsupported_keys};
 
 /// The value of one key, as written.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -275,7 +275,7 @@ impl Settings {
     /// minimum is handled as the key's [`OnUnderflow`] specifies.
     ///
     /// # Errors
-    /// If the value is not a number in the key's range.
+    /// If the value is not a number in the key's range, unless the key is a Java system property.
     ///
     /// # Panics
     /// If `key` is not numeric.
@@ -284,9 +284,8 @@ impl Settings {
             panic!("{} is not a numeric key", key.name)
         };
         let Some(setting) = self.get(key) else { return Ok(None) };
-        // An empty system property is treated as unset.
-        if setting.value.is_empty() && key.property.is_some() {
-            return Ok(None);
+        if !range.accepts(&setting.value) && !key.refuses_invalid_number() {
+            return Ok(range.capped(&setting.value).map(i64::unsigned_abs));
         }
         let number = range.parse(&setting.value).ok_or_else(|| setting.unexpected(key))?;
         let number = match range.on_underflow {
@@ -314,10 +313,27 @@ impl Settings {
         Ok(self.number_given(key)?.unwrap_or(default))
     }
 
+    /// Returns the host in `key`, or the wildcard address if it is unset. Strips the brackets from an
+    /// IPv6 address.
+    pub(crate) fn host(&self, key: &Key, warnings: &mut Vec<String>) -> String {
+        let Some(setting) = self.get(key) else { return WILDCARD_HOST.to_owned() };
+        if setting.value.is_empty() {
+            let location = &setting.location;
+            warnings.push(format!(
+                "{location}: {}: an empty value means localhost, as in Apache ZooKeeper. Remove the \
+                 line to listen on all addresses",
+                key.name
+            ));
+            return "localhost".to_owned();
+        }
+        let bare = setting.value.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+        bare.unwrap_or(&setting.value).to_owned()
+    }
+
     /// Returns the value of a flag, or its default.
     ///
     /// # Errors
-    /// If the value is neither `true` nor `false`, unless the key reads other values as `false`.
+    /// If the value is neither `true` nor `false`, unless the key gives other values a meaning.
     ///
     /// # Panics
     /// If `key` is not a flag.
@@ -330,6 +346,7 @@ impl Settings {
         match (setting.value.to_ascii_lowercase().as_str(), on_invalid) {
             ("true", _) => Ok(true),
             ("false", _) | (_, OnInvalidBool::False) => Ok(false),
+            (_, OnInvalidBool::True) => Ok(true),
             (_, OnInvalidBool::Refused) => Err(setting.unexpected(key)),
         }
     }
@@ -352,12 +369,19 @@ fn unknown_key_warning(key: &str) -> String {
 /// Returns a warning if an invalid value is replaced with a valid one instead of being refused.
 fn coercion_warning(key: &Key, setting: &Setting) -> Option<String> {
     let counts_as = match key.value_type {
-        ValueType::Flag(OnInvalidBool::False) => {
+        ValueType::Flag(on_invalid @ (OnInvalidBool::False | OnInvalidBool::True)) => {
             let is_either = |it: &&str| setting.value.eq_ignore_ascii_case(it);
             if ["true", "false"].iter().any(is_either) {
                 return None;
             }
-            "false".to_owned()
+            (on_invalid == OnInvalidBool::True).to_string()
+        }
+        // An empty system property is a usual way to leave it unset.
+        ValueType::Number(range) if !range.accepts(&setting.value) => {
+            if key.refuses_invalid_number() || setting.value.is_empty() {
+                return None;
+            }
+            range.capped(&setting.value).map_or(key.default.to_string(), |max| max.to_string())
         }
         // If the minimum is 0, a negative value is a usual way to write 0 and needs no warning.
         ValueType::Number(range) if range.on_underflow == OnUnderflow::UseMin && range.min > 0 => {
@@ -366,7 +390,7 @@ fn coercion_warning(key: &Key, setting: &Setting) -> Option<String> {
         }
         _ => return None,
     };
-    Some(format!("{}; using {counts_as}, as Apache ZooKeeper does", setting.unexpected(key)))
+    Some(format!("{}; using {counts_as}", setting.unexpected(key)))
 }
 
 /// Trims like Java's `String.trim`.
@@ -385,7 +409,7 @@ fn key_of_variable(name: &str) -> Option<String> {
     let with_effect = keys::ALL.iter().map(|key| key.name);
     let mut names = with_effect.chain(unsupported_keys::exact_keys());
     let without_property = name.replacen("ZAB_ZOOKEEPER_", "ZAB_", 1);
-    let key = names.find(|key| without_property == keys::variable(key));
+    let key = names.find(|key| without_property == variable(key));
     key.map(str::to_owned)
 }
 

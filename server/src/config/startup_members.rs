@@ -241,6 +241,7 @@ mod tests {
     use bytes::Bytes;
     use store::{Options, OsDisk, SavedMembers, Store};
 
+    use super::super::host::Host;
     use super::super::settings::Settings;
     use super::*;
 
@@ -259,7 +260,7 @@ mod tests {
              server.3=c:1:2;3\n{more}"
         );
         let settings = Settings::parse(Path::new("zoo.cfg"), file.as_bytes()).unwrap();
-        let config = Config::interpret(settings, None, 2).unwrap();
+        let config = Config::interpret(settings, None, Host::EXAMPLE).unwrap();
         StartupMembers::find(&config, ServerId(1), &open().1).map(Option::unwrap)
     }
 
@@ -295,7 +296,7 @@ mod tests {
         let mut recovered = Store::open(Arc::new(disk), Options::default()).unwrap().1;
         let file = b"dataDir=/d\ninitLimit=5\nsyncLimit=2\nserver.1=a:1:2;3\n";
         let settings = Settings::parse(Path::new("zoo.cfg"), file).unwrap();
-        let config = Config::interpret(settings, None, 2).unwrap();
+        let config = Config::interpret(settings, None, Host::EXAMPLE).unwrap();
         assert!(check_standalone(&config, &recovered).is_ok());
         recovered.epochs.accepted = Epoch(1);
         assert!(check_standalone(&config, &recovered).is_err());

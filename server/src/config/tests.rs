@@ -9,8 +9,10 @@ use membership::Members;
 use zab::ServerId;
 
 use super::effective::effective_value;
+use super::host::Host;
 use super::identity::{self, Initialize};
-use super::keys::{self, Default, Key, OnUnderflow, ValueType};
+use super::key::{Default, Key, OnUnderflow, ValueType};
+use super::keys;
 use super::settings::Settings;
 use super::*;
 
@@ -20,7 +22,7 @@ const THREE: &str = "tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir=/data\n\
 
 fn parse(text: &str) -> Result<Config, Error> {
     let settings = Settings::parse(Path::new("zoo.cfg"), text.as_bytes())?;
-    Config::interpret(settings, None, 2)
+    Config::interpret(settings, None, Host::EXAMPLE)
 }
 
 fn environment(variables: &[(&str, &str)]) -> BTreeMap<String, String> {
@@ -89,11 +91,6 @@ const BAD_FILES: &[(&str, &str)] = &[
     (
         "dataDir=/d\nsecureClientPort=2182",
         "zoo.cfg:2: secureClientPort: TLS is not supported; remove the line",
-    ),
-    (
-        "dataDir=/d\nDigestAuthenticationProvider.superDigest=secret",
-        "zoo.cfg:2: DigestAuthenticationProvider.superDigest: expected \
-             user:base64(sha1(user:password))",
     ),
 ];
 
@@ -191,7 +188,7 @@ fn only_unknown_keys_cause_a_warning() {
 #[test]
 fn unsupported_key_is_reported_with_an_explanation() {
     let text = "dataDir=/d\nautopurge.purgeInterval=24\nforceSync=no\nleaderServes=yes\n\
-                zookeeper.admin.serverPort=8081\nssl.keyStore.location=/k\nenforceQuota=false\n";
+                zookeeper.admin.httpVersion=10\nssl.keyStore.location=/k\nenforceQuota=false\n";
     assert_eq!(
         parse(text).unwrap().warnings,
         [
@@ -200,12 +197,10 @@ fn unsupported_key_is_reported_with_an_explanation() {
             "zoo.cfg:3: forceSync has no effect: every write is synced to disk before it is \
              acknowledged",
             "zoo.cfg:6: ssl.keyStore.location has no effect: TLS is not supported",
-            "zoo.cfg:5: zookeeper.admin.serverPort has no effect: there is no AdminServer; the \
-             HTTP endpoints are served on metricsProvider.httpPort",
+            "zoo.cfg:5: zookeeper.admin.httpVersion has no effect: the AdminServer serves only \
+             plain HTTP/1.1",
         ]
     );
-    let error = parse("dataDir=/d\nenforceQuota=true").unwrap_err().to_string();
-    assert_eq!(error, "zoo.cfg:2: enforceQuota: quotas are not enforced; remove the line");
 }
 
 #[test]
@@ -250,6 +245,8 @@ fn another_value(key: &Key) -> String {
         (ValueType::Flag(_), Default::Flag(default)) => (!default).to_string(),
         _ => match key.name {
             "dataDir" | "dataLogDir" => "/elsewhere".to_owned(),
+            "snapshot.compression.method" => "snappy".to_owned(),
+            "admin.commandURL" => "/other".to_owned(),
             "skipACL" => "yes".to_owned(),
             "peerType" => "observer".to_owned(),
             "4lw.commands.whitelist" => "conf,srvr".to_owned(),
@@ -284,7 +281,7 @@ fn every_key_sets_its_effective_value() {
         let file = file.split_once('\n').unwrap().1;
         let mut settings = Settings::parse(Path::new("zoo.cfg"), file.as_bytes()).unwrap();
         settings.overlay(&environment(&[(&key.variable(), &value)])).unwrap();
-        let config = Config::interpret(settings, None, 2).unwrap();
+        let config = Config::interpret(settings, None, Host::EXAMPLE).unwrap();
         assert_eq!(effective_value(&config, key), Some(value), "{}", key.variable());
     }
 }
@@ -304,6 +301,18 @@ fn defaults_match_the_key_table() {
     }
 }
 
+/// Returns the error for an invalid number. For a Java system property, returns the start of the
+/// warning instead.
+fn problem(key: &Key, value: &str) -> String {
+    let outcome = parse(&file_with(key, value));
+    if key.property.is_none() {
+        return outcome.unwrap_err().to_string();
+    }
+    let config = outcome.unwrap();
+    let used = effective_value(&config, key).unwrap();
+    config.warnings[0].strip_suffix(&format!("; using {used}")).unwrap().to_owned()
+}
+
 #[test]
 fn every_number_is_checked_against_its_range() {
     for key in keys_with_value() {
@@ -316,13 +325,12 @@ fn every_number_is_checked_against_its_range() {
             )
         };
         for value in ["many", "1 2", "0x", "--1", &(range.max + 1).to_string()] {
-            let error = parse(&file_with(key, value)).unwrap_err().to_string();
-            assert_eq!(error, message(value));
+            assert_eq!(problem(key, value), message(value));
         }
         let value = (range.min - 1).to_string();
         let outcome = parse(&file_with(key, &value));
         match range.on_underflow {
-            OnUnderflow::Refused => assert_eq!(outcome.unwrap_err().to_string(), message(&value)),
+            OnUnderflow::Refused => assert_eq!(problem(key, &value), message(&value)),
             // A maximum timeout of 0 is below the minimum timeout.
             _ if key.name == "maxSessionTimeout" => {}
             _ => drop(outcome.unwrap()),
@@ -334,7 +342,7 @@ fn every_number_is_checked_against_its_range() {
 fn default_shard_count_is_one_less_than_the_cpu_count() {
     for (cpus, shards) in [(1, 1), (2, 1), (4, 3), (128, 64)] {
         let settings = Settings::parse(Path::new("zoo.cfg"), b"dataDir=/d").unwrap();
-        let config = Config::interpret(settings, None, cpus).unwrap();
+        let config = Config::interpret(settings, None, Host { cpus, ..Host::EXAMPLE }).unwrap();
         assert_eq!(config.process.io_shards, shards);
     }
 }

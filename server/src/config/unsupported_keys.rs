@@ -81,7 +81,6 @@ const REFUSED: &[UnsupportedKey] = &[
         &["false"],
         "enforced authentication is not supported; remove the line",
     ),
-    unsupported("enforceQuota", &["false"], "quotas are not enforced; remove the line"),
     unsupported("oraclePath", &[], "the quorum oracle is not supported; remove the line"),
     unsupported("portUnification", &["false"], NO_TLS),
     unsupported("quorum.auth.enableSasl", &["false"], NO_QUORUM_SASL),
@@ -95,18 +94,13 @@ const REFUSED: &[UnsupportedKey] = &[
 
 const ZOOKEEPER_INTERNAL: &str =
     "it tunes a component of Apache ZooKeeper that zab-server does not have";
-const NO_ADMIN_SERVER: &str =
-    "there is no AdminServer; the HTTP endpoints are served on metricsProvider.httpPort";
 const NO_THROTTLE: &str =
     "use globalOutstandingLimit, maxClientCnxns and maxCnxns to limit requests and connections";
 const NO_JVM: &str = "zab-server does not run on a JVM";
 const NO_RESPONSE_CACHE: &str = "responses are not cached";
-const GLOBAL_SESSIONS: &str = "all sessions are global";
 const GROUP_COMMIT: &str = "each log sync covers all writes that arrived during the previous sync";
 const TLS_IS_OFF: &str = "TLS is not supported";
 const SASL_IS_OFF: &str = "SASL is not supported";
-const NEVER_REAPED: &str = "empty container znodes are never removed";
-const NO_TTL: &str = "TTL znodes are not supported";
 
 /// The keys that are ignored with a warning.
 const IGNORED: &[UnsupportedKey] = &[
@@ -116,10 +110,12 @@ const IGNORED: &[UnsupportedKey] = &[
         "the ip scheme always uses the source address of the connection",
     ),
     unsupported("X509AuthenticationProvider.", &[], TLS_IS_OFF),
-    unsupported("admin.", &["false"], NO_ADMIN_SERVER),
+    unsupported("admin.", &["false"], "the AdminServer serves only plain HTTP/1.1"),
+    unsupported("admin.forceHttps", &["false"], TLS_IS_OFF),
+    unsupported("admin.needClientAuth", &["false"], TLS_IS_OFF),
     unsupported("advancedFlowControlEnabled", &[], NO_THROTTLE),
     unsupported("allowSaslFailedClients", &["false"], SASL_IS_OFF),
-    unsupported("audit.", &["false"], "there is no audit log"),
+    unsupported("audit.", &["false"], "audit events are written to the server's log"),
     unsupported(
         "autopurge.purgeInterval",
         &[],
@@ -147,10 +143,13 @@ const IGNORED: &[UnsupportedKey] = &[
     unsupported("connectionTokenFillTime", &[], NO_THROTTLE),
     unsupported("connection_throttle_weight_enabled", &["false"], NO_THROTTLE),
     unsupported("digest.enabled", &["true"], "the tree digest is always maintained"),
-    unsupported("emulate353TTLNodes", &["false"], NO_TTL),
+    unsupported(
+        "emulate353TTLNodes",
+        &["false"],
+        "TTL znodes that Apache ZooKeeper 3.5.3 created never expire",
+    ),
     unsupported("enableEagerACLCheck", &["false"], "write ACLs are always checked on the leader"),
     unsupported("enforce.auth.schemes", &[], "enforced authentication is not supported"),
-    unsupported("extendedTypesEnabled", &["false"], NO_TTL),
     unsupported("fastleader.", &[], "use zab.electionFinalizeWaitMs to tune elections"),
     unsupported("fips-mode", &[], TLS_IS_OFF),
     unsupported("flushDelay", &["0"], GROUP_COMMIT),
@@ -167,8 +166,6 @@ const IGNORED: &[UnsupportedKey] = &[
     unsupported("leaderConnectDelayDuringRetryMs", &[], ZOOKEEPER_INTERNAL),
     unsupported("leaderServes", &["yes"], "the leader always serves clients"),
     unsupported("learner.", &[], ZOOKEEPER_INTERNAL),
-    unsupported("localSessionsEnabled", &["false"], GLOBAL_SESSIONS),
-    unsupported("localSessionsUpgradingEnabled", &["false"], GLOBAL_SESSIONS),
     unsupported("maxBatchSize", &[], GROUP_COMMIT),
     unsupported("maxGetChildrenResponseCacheSize", &["0"], NO_RESPONSE_CACHE),
     unsupported("maxInProcessingDeadWatchers", &[], ZOOKEEPER_INTERNAL),
@@ -195,11 +192,6 @@ const IGNORED: &[UnsupportedKey] = &[
         &[],
         "cnxTimeout also applies to unresponsive election connections",
     ),
-    unsupported(
-        "readonlymode.enabled",
-        &["false"],
-        "read-only mode is not supported, so a server without a leader serves no clients",
-    ),
     unsupported("requestStaleConnectionCheck", &[], NO_THROTTLE),
     unsupported("requestStaleLatencyCheck", &[], NO_THROTTLE),
     unsupported("request_throttle_drop_stale", &[], NO_THROTTLE),
@@ -209,7 +201,6 @@ const IGNORED: &[UnsupportedKey] = &[
     unsupported("sasl.", &[], SASL_IS_OFF),
     unsupported("serializeLastProcessedZxid.enabled", &["true"], "this feature is always enabled"),
     unsupported("serverCnxnFactory", &[], ZOOKEEPER_INTERNAL),
-    unsupported("snapshot.compression.method", &[], "snapshots are not compressed"),
     unsupported("snapshot.trust.empty", &["false"], "a log without its snapshot is always refused"),
     unsupported(
         "snapshotSizeFactor",
@@ -226,7 +217,6 @@ const IGNORED: &[UnsupportedKey] = &[
     unsupported("watcherCleanIntervalInSeconds", &[], ZOOKEEPER_INTERNAL),
     unsupported("watcherCleanThreadsNum", &[], ZOOKEEPER_INTERNAL),
     unsupported("watcherCleanThreshold", &[], ZOOKEEPER_INTERNAL),
-    unsupported("znode.container.", &[], NEVER_REAPED),
 ];
 
 #[cfg(test)]
@@ -243,8 +233,8 @@ mod tests {
 
     #[test]
     fn prefix_matches_all_keys_below_it() {
-        assert!(ignored("admin.serverPort").is_some_and(|it| !it.is_harmless("8080")));
-        assert!(ignored("admin.enableServer").is_some_and(|it| it.is_harmless("false")));
+        assert!(ignored("admin.httpVersion").is_some_and(|it| !it.is_harmless("10")));
+        assert!(ignored("admin.forceHttps").is_some_and(|it| it.is_harmless("false")));
         assert!(ignored("administrator").is_none());
         assert!(refused("authProvider.1").is_some() && refused("authProviders").is_none());
         // A refused key takes precedence over an ignored prefix that matches it.
