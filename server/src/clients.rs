@@ -1,5 +1,6 @@
 //! Client connections: the listener, the shard tasks and the per-connection task.
 
+pub mod inspector;
 pub mod local_notify;
 
 pub mod shard_loop;

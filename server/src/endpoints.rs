@@ -5,6 +5,7 @@ use std::slice;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use tokio::io::AsyncWriteExt as _;
 
 use crate::config::{Config, PortSource};
 use crate::listening::Listener;
@@ -49,8 +50,18 @@ pub(crate) fn four_letter_handler(
     config: Rc<Config>,
     monitor: Rc<Monitor>,
 ) -> crate::clients::listener::FourLetterHandler {
-    Rc::new(move |first| {
-        let word = four_letter::recognise(first)?;
-        Some(four_letter::respond(word, &config, &monitor.status()))
-    })
+    crate::clients::listener::FourLetterHandler {
+        recognises: |first| four_letter::recognise(first).is_some(),
+        serve: Rc::new(move |mut stream, first| {
+            let word = first.first_chunk().copied().and_then(four_letter::recognise);
+            let response = word.map(|word| four_letter::respond(word, &config, &monitor.status()));
+            Box::pin(async move {
+                let send = async {
+                    stream.write_all(response.unwrap_or_default().as_bytes()).await?;
+                    stream.shutdown().await
+                };
+                let _ = tokio::time::timeout(Duration::from_secs(10), send).await;
+            })
+        }),
+    }
 }

@@ -9,6 +9,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tree::SharedTree;
 
 use crate::client_scheduler::Cost;
+use crate::clients::inspector::ShardInspector;
 use crate::clients::listener::ShardInbox;
 use crate::clients::shard_loop::{ShardLoop, ShardStats, TIME_SLICE};
 use crate::clients::shard_thread::ShardThread;
@@ -22,6 +23,7 @@ pub(crate) struct Shards {
     pub(crate) ports: Vec<ShardPort>,
     pub(crate) inboxes: Vec<ShardInbox<CoreHandle>>,
     pub(crate) stats: Vec<Arc<ShardStats>>,
+    pub(crate) inspectors: Vec<ShardInspector>,
 }
 
 pub(crate) fn start_shards(config: &Config, core: &CoreHandle, tree: &SharedTree) -> Shards {
@@ -34,6 +36,7 @@ pub(crate) fn start_shards(config: &Config, core: &CoreHandle, tree: &SharedTree
     tokio::task::spawn_local(first.clone().run_backlog());
     let mut shards = Shards {
         stats: vec![first.stats()],
+        inspectors: vec![first.inspector()],
         ports: vec![ShardPort::Local(first.clone())],
         inboxes: vec![ShardInbox::Local(first)],
     };
@@ -42,6 +45,7 @@ pub(crate) fn start_shards(config: &Config, core: &CoreHandle, tree: &SharedTree
         let (thread, inputs) = ShardThread::start(id, driver(id), timer_interval);
         tokio::task::spawn_local(forward(inputs, core.clone()));
         shards.stats.push(thread.stats.clone());
+        shards.inspectors.push(thread.inspector);
         shards.ports.push(ShardPort::Remote(thread.outputs, thread.stats));
         shards.inboxes.push(ShardInbox::Remote(thread.handovers));
     }

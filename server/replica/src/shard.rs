@@ -16,6 +16,8 @@
 //!   [`Shard::take_woken`].
 
 mod io;
+mod tally;
+
 mod stats;
 
 pub mod limits;
@@ -68,7 +70,8 @@ use crate::request::{ConnectionId, Request, SessionId, ShardId};
 pub use self::io::{ConnectionStatus, Micros, ProtocolError, Received};
 pub use self::limits::{Limits, Load, TIMER_CALLS_PER_TICK};
 pub use self::pending::is_bulk_read;
-pub use self::stats::{ConnectionCounters, Counters};
+pub use self::stats::{ConnectionCounters, ConnectionTraffic, Counters, WatchCursor, WatchPage};
+pub use self::tally::{Activity, NamespaceTallies, Tally};
 
 /// A set of client connections, with their watches and pending requests.
 #[derive(Debug)]
@@ -277,6 +280,7 @@ impl Shard {
         Counters {
             connections: self.connections.len() as u64,
             watches: self.state.watches.watch_count() as u64,
+            watch_bytes: self.state.watches.bytes() as u64,
             outstanding: self.state.admission.load().requests as u64,
             outstanding_bytes: self.state.admission.load().bytes as u64,
             ..self.state.counters
@@ -287,10 +291,24 @@ impl Shard {
     pub fn connections(&self) -> impl Iterator<Item = ConnectionCounters> + '_ {
         self.connections.values().map(|connection| ConnectionCounters {
             connection: connection.id,
-            received: connection.received,
-            sent: connection.sent,
+            session: connection.session,
             outstanding: connection.pending.load().requests as u64,
+            last_zxid: connection.last_sent_zxid,
+            last_active: connection.last_active,
+            traffic: connection.traffic,
         })
+    }
+
+    /// Resets the [`ConnectionTraffic`] of every connection.
+    pub fn reset_connection_traffic(&mut self) {
+        for connection in self.connections.values_mut() {
+            connection.traffic = ConnectionTraffic::default();
+        }
+    }
+
+    /// Returns what the clients did since the last call.
+    pub fn take_activity(&mut self) -> Activity {
+        std::mem::take(&mut self.state.activity)
     }
 
     fn close(&mut self, id: ConnectionId) {
@@ -328,7 +346,7 @@ impl ShardState {
                 return Ok(Received::All);
             };
             self.counters.received += 1;
-            connection.received += 1;
+            connection.traffic.received += 1;
             taken.add(frame.len());
             self.handle_frame(tree, connection, frame)?;
             if is_large && connection.state != ConnectionState::Closing {
@@ -386,13 +404,17 @@ impl ShardState {
             }
             _ if connection.pending.is_empty() && large_set_watches_op(&frame).is_none() => {
                 self.read(tree, connection, &frame, header, tree.last_zxid());
+                if connection.pending.is_empty() {
+                    let op = OpCode::from_code(header.op);
+                    connection.traffic.record(op, header.xid, self.now, self.now);
+                }
             }
             _ => {
                 let bytes = frame.len();
                 self.enqueue(
                     connection,
                     bytes,
-                    Pending::Read { frame, responder: Responder::Shard },
+                    Pending::Read { frame, arrived: self.now, responder: Responder::Shard },
                 );
             }
         }
@@ -412,6 +434,7 @@ impl ShardState {
     }
 
     fn touch(&mut self, connection: &mut Connection) {
+        connection.last_active = self.now;
         if connection.session.is_some() && !std::mem::replace(&mut connection.touched, true) {
             self.touched.push(connection.id);
         }

@@ -13,8 +13,8 @@ use std::net::IpAddr;
 
 use bytes::BytesMut;
 use replica::shard::{
-    ConnectionCounters, ConnectionStatus, Counters, Limits, Micros, ProtocolError, Received,
-    TIMER_CALLS_PER_TICK,
+    Activity, ConnectionCounters, ConnectionStatus, Counters, Limits, Micros, ProtocolError,
+    Received, TIMER_CALLS_PER_TICK, WatchCursor, WatchPage,
 };
 use replica::{ConnectionId, DeferredDrop, Input, Shard, ShardId, ShardOutput};
 use tree::acl::Superuser;
@@ -262,5 +262,21 @@ impl ShardDriver {
     /// Returns the statistics of each connection, oldest connection first.
     pub fn connections(&self) -> impl Iterator<Item = ConnectionCounters> + '_ {
         self.shard.connections()
+    }
+
+    /// Calls [`Shard::reset_connection_traffic`].
+    pub fn reset_connection_traffic(&mut self) {
+        self.shard.reset_connection_traffic();
+    }
+
+    /// Calls [`Shard::take_activity`].
+    pub fn take_activity(&mut self) -> Activity {
+        self.shard.take_activity()
+    }
+
+    /// Calls [`Shard::data_watches`].
+    #[must_use]
+    pub fn data_watches(&self, from: WatchCursor) -> WatchPage {
+        self.shard.data_watches(from)
     }
 }

@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::collections::HashMap;
 use std::io;
 use std::net::IpAddr;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -166,8 +167,18 @@ impl AcceptGate {
     }
 }
 
-/// Returns the response to a four-letter word, or `None` if the bytes are not one.
-pub type FourLetterHandler = Rc<dyn Fn([u8; WORD_BYTES]) -> Option<String>>;
+/// Serves a connection that starts with a four-letter word. The buffer holds all bytes that were
+/// read so far. The function enforces its own timeouts.
+pub type ServeWord = Rc<dyn Fn(TcpStream, BytesMut) -> Pin<Box<dyn Future<Output = ()>>>>;
+
+/// The handler of four-letter words.
+#[derive(Clone)]
+pub struct FourLetterHandler {
+    /// Whether the first bytes of a connection are a word.
+    pub recognises: fn([u8; WORD_BYTES]) -> bool,
+    /// Serves such a connection.
+    pub serve: ServeWord,
+}
 
 /// Accepts client connections.
 pub struct Acceptor<C> {
@@ -251,12 +262,10 @@ async fn dispatch<C: CoreSink>(
     };
     let Ok(Ok(Some(first))) = first else { return };
     if let Ok(word) = <[u8; WORD_BYTES]>::try_from(&first[..WORD_BYTES])
-        && let Some(response) = four_letter(word)
+        && (four_letter.recognises)(word)
     {
-        let _ =
-            tokio::time::timeout(FIRST_BYTES_TIMEOUT, send_four_letter_response(stream, &response))
-                .await;
-        return;
+        drop(arrival);
+        return (four_letter.serve)(stream, first).await;
     }
     arrival.first = first;
     if let Err(error) = stream.set_nodelay(true) {
@@ -291,10 +300,4 @@ async fn first_bytes(stream: &TcpStream) -> io::Result<Option<BytesMut>> {
         }
     }
     Ok(Some(first))
-}
-
-async fn send_four_letter_response(mut stream: TcpStream, response: &str) -> io::Result<()> {
-    use tokio::io::AsyncWriteExt;
-    stream.write_all(response.as_bytes()).await?;
-    stream.shutdown().await
 }

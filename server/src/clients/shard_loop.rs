@@ -16,8 +16,10 @@ use replica::shard::{ConnectionStatus, Counters, Micros, ProtocolError};
 use replica::{ConnectionId, Input, ShardOutput};
 use shell::{ShardDriver, Stream, Wait};
 use tokio::sync::Notify;
+use tokio::sync::mpsc::unbounded_channel;
 use tokio::time::MissedTickBehavior;
 
+use super::inspector::{ConnectionDetails, Query, ShardInspector};
 use super::local_notify::LocalNotify;
 use crate::client_scheduler::Cost;
 use crate::client_share;
@@ -39,6 +41,10 @@ pub struct ShardStats {
     pub bytes_sent: AtomicU64,
     /// The number of connections closed because they were idle for too long.
     pub idle_closed: AtomicU64,
+    /// The number of those idle connections that had no session.
+    pub sessionless_expired: AtomicU64,
+    /// The number of connections that the client closed or reset without closing its session.
+    pub dropped: AtomicU64,
     /// The time from the arrival of a request to its response.
     pub latency: Mutex<Timing>,
     /// The event-loop stalls of the shard's thread.
@@ -92,13 +98,55 @@ impl<C: CoreSink> ShardLoop<C> {
         self.0.stats.clone()
     }
 
+    /// Starts a task that answers the queries of the returned inspector and of its clones.
+    #[must_use]
+    pub fn inspector(&self) -> ShardInspector {
+        let (shard, (sender, mut queries)) = (self.clone(), unbounded_channel());
+        tokio::task::spawn_local(async move {
+            while let Some(query) = queries.recv().await {
+                client_share::wait_for_client_slice(|| Cost::Low).await;
+                let since = shard.now();
+                shard.answer(query);
+                client_share::charge_clients(shard.since(since));
+            }
+        });
+        ShardInspector(sender)
+    }
+
+    /// An answer is dropped if the command that asked for it has ended.
+    fn answer(&self, query: Query) {
+        match query {
+            Query::PublishStats(done) => {
+                self.publish_stats();
+                let _ = done.send(());
+            }
+            Query::Connections(answer) => drop(answer.send(self.connections())),
+            Query::ResetConnections(done) => {
+                self.0.driver.borrow_mut().reset_connection_traffic();
+                let _ = done.send(());
+            }
+            Query::DataWatches(from, answer) => {
+                drop(answer.send(self.0.driver.borrow().data_watches(from)));
+            }
+        }
+    }
+
+    fn connections(&self) -> Vec<ConnectionDetails> {
+        let (driver, sockets, now) = (self.0.driver.borrow(), self.0.sockets.borrow(), self.now());
+        let details = driver.connections().filter_map(|it| {
+            let (socket, status) = (sockets.get(&it.connection)?, driver.status(it.connection));
+            Some(ConnectionDetails::new(socket.address, &it, status, (socket.opened, now)))
+        });
+        details.collect()
+    }
+
     /// Registers a connection. The returned notification fires when the connection has output, can
     /// make progress or must close.
     #[must_use]
     pub fn open(&self, address: SocketAddr) -> (ConnectionId, Rc<LocalNotify>) {
         let connection = self.0.driver.borrow_mut().open(address.ip());
         let waker = Rc::new(LocalNotify::default());
-        let socket = Socket { address, waker: waker.clone() };
+        let socket = Socket { address, opened: self.now(), waker: waker.clone() };
         self.0.sockets.borrow_mut().insert(connection, socket);
         (connection, waker)
     }
@@ -295,8 +343,14 @@ impl<C: CoreSink> ShardLoop<C> {
     }
 
     /// Counts a connection that was closed because it was idle.
-    pub fn count_idle_closed(&self) {
-        self.0.stats.idle_closed.fetch_add(1, Ordering::Relaxed);
+    pub fn count_idle_closed(&self, status: ConnectionStatus) {
+        add(&self.0.stats.idle_closed, 1);
+        add(&self.0.stats.sessionless_expired, usize::from(status.timeout_ms.is_none()));
+    }
+
+    /// Counts a connection that the client closed or reset, unless the server was closing it.
+    pub fn count_dropped(&self, status: ConnectionStatus) {
+        add(&self.0.stats.dropped, usize::from(!status.is_closing));
     }
 
     /// Counts received bytes.
@@ -318,7 +372,7 @@ impl<C: CoreSink> ShardLoop<C> {
         clients.clear();
         clients.extend(driver.connections().filter_map(|it| {
             let address = sockets.get(&it.connection)?.address;
-            let (queued, received, sent) = (it.outstanding, it.received, it.sent);
+            let (queued, received, sent) = (it.outstanding, it.traffic.received, it.traffic.sent);
             Some(ClientStats { address, queued, received, sent })
         }));
     }
@@ -332,5 +386,6 @@ fn add(counter: &AtomicU64, bytes: usize) {
 /// What the shard knows about a socket. The connection's task owns the socket itself.
 struct Socket {
     address: SocketAddr,
+    opened: Micros,
     waker: Rc<LocalNotify>,
 }

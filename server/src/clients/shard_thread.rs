@@ -8,6 +8,7 @@ use shell::ShardDriver;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
+use super::inspector::ShardInspector;
 use super::listener::Handover;
 use super::shard_loop::{ShardLoop, ShardStats};
 use super::stream;
@@ -22,6 +23,8 @@ pub struct ShardThread {
     pub handovers: UnboundedSender<Handover>,
     /// The shard's statistics.
     pub stats: Arc<ShardStats>,
+    /// The handle for administrative commands.
+    pub inspector: ShardInspector,
 }
 
 impl ShardThread {
@@ -42,7 +45,7 @@ impl ShardThread {
                 let result = event_loop::run(async move {
                     let shard = ShardLoop::new(driver, CoreQueue(input_sender));
                     stats_sender
-                        .send(shard.stats())
+                        .send((shard.stats(), shard.inspector()))
                         .expect("the spawning thread waits for the statistics");
                     tokio::task::spawn_local(shard.clone().run_timer(timer_interval));
                     tokio::task::spawn_local(shard.clone().run_backlog());
@@ -54,8 +57,8 @@ impl ShardThread {
                 result.expect("failed to create the runtime of a shard thread");
             })
             .expect("failed to start a shard thread");
-        let stats = stats.recv().expect("the shard thread exited during startup");
-        (Self { outputs, handovers, stats }, inputs)
+        let (stats, inspector) = stats.recv().expect("the shard thread exited during startup");
+        (Self { outputs, handovers, stats, inspector }, inputs)
     }
 }
 

@@ -78,16 +78,18 @@ pub async fn serve<C: CoreSink>(stream: TcpStream, accepted: NewConnection, shar
         handshake_slot: Some(handshake_slot),
     };
     let end = client.run().await;
+    let status = client.shard.status(connection);
     // Free the shard's state for the connection before the socket is closed.
     client.shard.closed(connection).await;
     match end {
-        Ok(ClosedBy::Client) => {}
+        Ok(ClosedBy::Client) => client.shard.count_dropped(status),
         Ok(ClosedBy::Server) => client.finish().await,
         Err(ConnectionError::IdleTimeout) => {
-            client.shard.count_idle_closed();
+            client.shard.count_idle_closed(status);
             tracing::debug!(%address, "client connection closed: idle timeout");
         }
         Err(ConnectionError::Io(error)) => {
+            client.shard.count_dropped(status);
             tracing::debug!(%address, %error, "client connection ended")
         }
         Err(ConnectionError::Protocol(why)) => {

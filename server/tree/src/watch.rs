@@ -527,9 +527,22 @@ impl WatchTable {
     /// Returns the paths that a watcher watches, in order.
     #[must_use]
     pub fn paths_of(&self, watcher: WatcherId) -> BTreeSet<&str> {
-        let watches = self.watchers.get(&watcher).into_iter().flat_map(|it| &it.watches);
-        let watched = watches.filter_map(|(id, _)| self.paths.find(id.hash, |it| it.id == *id));
-        watched.map(|it| &*it.path).collect()
+        self.watches_from(watcher, 0).map(|(_, _, path)| path).collect()
+    }
+
+    /// Returns a watcher's watches from the position `first` on, each with its position. Watches
+    /// on one path have the same position, and it does not change while they are set.
+    pub fn watches_from(
+        &self,
+        watcher: WatcherId,
+        first: u64,
+    ) -> impl Iterator<Item = (u64, WatchKind, &str)> {
+        let start = (PathId { number: first, hash: 0 }, WatchKind::Data);
+        let watches = self.watchers.get(&watcher).map(|it| it.watches.range(start..));
+        watches.into_iter().flatten().filter_map(|(id, kind)| {
+            let watched = self.paths.find(id.hash, |it| it.id == *id)?;
+            Some((id.number, *kind, &*watched.path))
+        })
     }
 }
 

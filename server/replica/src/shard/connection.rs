@@ -6,13 +6,14 @@ use std::sync::Arc;
 use jute::OwnedId;
 use tree::WatcherId;
 
-use super::io::ConnectionStatus;
+use super::io::{ConnectionStatus, Micros};
 use super::limits::output::UnsentEvents;
 use super::limits::permits::Permit;
 use super::limits::watch_stall_budget::Usage;
 use super::limits::{IDENTITY_BYTES_MAX, Limits, Load};
 use super::pending::{Pending, PendingQueue, Responder};
 use super::set_watches::SetWatchesCursor;
+use super::stats::ConnectionTraffic;
 use crate::deferred_drop::DeferredDrop;
 use crate::output_buffer::OutputBuffer;
 use crate::request::{AuthIds, ConnectionId, SessionId};
@@ -80,9 +81,9 @@ pub(super) struct Connection {
     pub(super) touched: bool,
     /// Whether the connection is in the shard's list of woken connections.
     pub(super) woken: bool,
-    /// The numbers of frames received and sent, for monitoring.
-    pub(super) received: u64,
-    pub(super) sent: u64,
+    pub(super) traffic: ConnectionTraffic,
+    /// The time at which the client was last active, for monitoring.
+    pub(super) last_active: Micros,
     /// The highest zxid sent in a response. It must never decrease, because a client remembers the
     /// last zxid that it received and reconnects only to a server that has reached it.
     pub(super) last_sent_zxid: i64,
@@ -110,8 +111,8 @@ impl Connection {
             timeout_ms: None,
             touched: false,
             woken: false,
-            received: 0,
-            sent: 0,
+            traffic: ConnectionTraffic::default(),
+            last_active: Micros::default(),
             last_sent_zxid: 0,
         }
     }

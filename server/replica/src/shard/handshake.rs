@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use jute::request::{AuthPacket, ConnectRequest, SaslToken};
 use jute::response::{ConnectResponse, ReplyHeader};
-use jute::{Decode, Encode, ErrorCode, Reader, Trailing};
+use jute::{Decode, Encode, ErrorCode, OpCode, Reader, Trailing};
 use tree::DataTree;
 use tree::acl::Superuser;
 
@@ -25,6 +25,9 @@ impl ShardState {
         frame: &Bytes,
     ) -> Result<(), ProtocolError> {
         let request = ConnectRequest::decode(&mut Reader::new(frame))?;
+        self.counters.handshakes += 1;
+        self.counters.resumes += u64::from(request.session_id != 0);
+        connection.last_active = self.now;
         if !self.serving {
             // This is not a client error, and the client tries the next server. Logging each client
             // would flood the log.
@@ -145,6 +148,8 @@ impl Shard {
         };
         self.state.write_connect_response(connection, session, timeout_ms, password);
         connection.state = ConnectionState::Ready;
+        let (arrived, now) = (connection.last_active, self.state.now);
+        connection.traffic.record(Some(OpCode::CreateSession), 0, arrived, now);
         connection.session = Some(session);
         connection.timeout_ms = Some(timeout_ms);
         self.state.close_if_drained(connection);

@@ -91,8 +91,11 @@ impl ShardState {
         };
         match (read, progress) {
             (Ok(read), Ok(Progress::Partial)) => {
-                let waiting =
-                    Pending::Read { frame: frame.clone(), responder: Responder::Incremental };
+                let waiting = Pending::Read {
+                    frame: frame.clone(),
+                    arrived: self.now,
+                    responder: Responder::Incremental,
+                };
                 // Charge no bytes: the request does not go to the core, so it should not throttle
                 // other connections.
                 self.enqueue(connection, 0, waiting);

@@ -37,6 +37,8 @@ pub(super) enum Pending {
     Read {
         /// The complete request frame.
         frame: Bytes,
+        /// The time at which the request arrived.
+        arrived: Micros,
         /// The component that answers the read.
         responder: Responder,
     },
@@ -58,6 +60,15 @@ pub(super) enum Responder {
 }
 
 impl Pending {
+    /// Returns the operation, the xid and the time of arrival.
+    pub(super) fn summary(&self) -> (Option<OpCode>, i32, Micros) {
+        match self {
+            Self::Write { op, xid, arrived, .. } => (Some(*op), *xid, *arrived),
+            Self::Read { frame, arrived, .. } => RequestHeader::decode(&mut Reader::new(frame))
+                .map_or((None, -1, *arrived), |it| (OpCode::from_code(it.op), it.xid, *arrived)),
+        }
+    }
+
     /// Whether the core still owes a response to this request.
     const fn is_at_core(&self) -> bool {
         matches!(self, Self::Write { response: None, .. })
@@ -170,7 +181,7 @@ impl PendingQueue {
         let mut breaks = Vec::new();
         for (_, request) in self.requests.range_mut(first..) {
             match request {
-                Pending::Read { frame, responder } => {
+                Pending::Read { frame, responder, .. } => {
                     *responder = Responder::Core;
                     frames.push(frame.clone());
                 }

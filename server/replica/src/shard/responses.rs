@@ -102,7 +102,9 @@ impl ShardState {
                 _ => {}
             }
             match self.dequeue(connection) {
-                Some(Pending::Read { frame, responder: Responder::Done(zxid, responses) }) => {
+                Some(Pending::Read {
+                    frame, responder: Responder::Done(zxid, responses), ..
+                }) => {
                     self.forward_read_responses(tree, connection, frame, zxid, *responses);
                 }
                 Some(Pending::Read { frame, .. }) => {

@@ -17,6 +17,7 @@ use super::limits::permits::Permit;
 use super::limits::watch_delivery::WatchDelivery;
 use super::pending::Pending;
 use super::stats::Counters;
+use super::tally::Activity;
 use crate::deferred_drop::DeferredDrop;
 use crate::io::Input;
 use crate::request::{Client, ConnectionId, ShardId};
@@ -72,6 +73,7 @@ pub(super) struct ShardState {
     pub(super) touched: Vec<ConnectionId>,
     pub(super) deferred_drop: DeferredDrop,
     pub(super) counters: Counters,
+    pub(super) activity: Activity,
     /// The latencies of the writes answered since the caller last collected them, in microseconds.
     pub(super) write_latencies_us: Vec<u64>,
 }
@@ -99,6 +101,7 @@ impl ShardState {
             touched: Vec::new(),
             deferred_drop: DeferredDrop::default(),
             counters: Counters::default(),
+            activity: Activity::default(),
             write_latencies_us: Vec::new(),
         }
     }
@@ -128,7 +131,7 @@ impl ShardState {
     pub(super) fn count_sent(&mut self, connection: &mut Connection, frames: usize) {
         let frames = frames as u64;
         self.counters.sent += frames;
-        connection.sent += frames;
+        connection.traffic.sent += frames;
     }
 
     /// Schedules the connection to be flushed by the shell.
@@ -157,6 +160,8 @@ impl ShardState {
     pub(super) fn dequeue(&mut self, connection: &mut Connection) -> Option<Pending> {
         let (bytes, request) = connection.pending.pop()?;
         self.admission.remove(bytes);
+        let (op, xid, arrived) = request.summary();
+        connection.traffic.record(op, xid, arrived, self.now);
         if let Permit::Used { requests: left @ 1.., .. } = &mut connection.permit {
             *left -= 1;
         }

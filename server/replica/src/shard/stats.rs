@@ -2,7 +2,11 @@
 
 use std::ops::Add;
 
-use crate::request::ConnectionId;
+use jute::OpCode;
+
+use super::io::Micros;
+use super::tally::Tally;
+use crate::request::{ConnectionId, SessionId};
 
 /// A snapshot of the statistics of one shard, or their sum over several shards.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -13,8 +17,18 @@ pub struct Counters {
     pub sent: u64,
     /// The number of open connections.
     pub connections: u64,
+    /// The number of connect requests received.
+    pub handshakes: u64,
+    /// The number of connect requests that asked to resume a session.
+    pub resumes: u64,
     /// The number of watches that are set.
     pub watches: u64,
+    /// The approximate memory of the watches, in bytes.
+    pub watch_bytes: u64,
+    /// The memory reserved for large requests that are arriving, in bytes.
+    pub upload_bytes: u64,
+    /// The number of connections closed because all connections together held too much memory.
+    pub closed_for_memory: u64,
     /// The number of pending requests, which wait for the core or behind a request that does.
     pub outstanding: u64,
     /// The size of the pending requests in bytes.
@@ -47,7 +61,12 @@ impl Add for Counters {
             received: self.received + other.received,
             sent: self.sent + other.sent,
             connections: self.connections + other.connections,
+            handshakes: self.handshakes + other.handshakes,
+            resumes: self.resumes + other.resumes,
             watches: self.watches + other.watches,
+            watch_bytes: self.watch_bytes + other.watch_bytes,
+            upload_bytes: self.upload_bytes + other.upload_bytes,
+            closed_for_memory: self.closed_for_memory + other.closed_for_memory,
             outstanding: self.outstanding + other.outstanding,
             outstanding_bytes: self.outstanding_bytes + other.outstanding_bytes,
             unsent_bytes: self.unsent_bytes + other.unsent_bytes,
@@ -63,15 +82,60 @@ impl Add for Counters {
     }
 }
 
+/// The traffic of one connection since it opened or was reset.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ConnectionTraffic {
+    /// The number of frames received.
+    pub received: u64,
+    /// The number of frames sent.
+    pub sent: u64,
+    /// The operation that was answered last.
+    pub last_op: Option<OpCode>,
+    /// The last xid that was answered, ignoring the negative ones that the protocol reserves.
+    pub last_xid: Option<i32>,
+    /// The time of the last response.
+    pub last_response: Micros,
+    /// The times from the arrival of a request to its response, in microseconds. A read that is
+    /// answered on arrival counts as 0.
+    pub latency_us: Tally,
+}
+
+impl ConnectionTraffic {
+    /// Records the response to a request that arrived at `arrived`.
+    #[inline]
+    pub(super) fn record(&mut self, op: Option<OpCode>, xid: i32, arrived: Micros, now: Micros) {
+        (self.last_op, self.last_response) = (op, now);
+        if xid >= 0 {
+            self.last_xid = Some(xid);
+        }
+        self.latency_us.add(now.0.saturating_sub(arrived.0));
+    }
+}
+
 /// The statistics of one connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionCounters {
     /// The id of the connection.
     pub connection: ConnectionId,
-    /// The number of frames received.
-    pub received: u64,
-    /// The number of frames sent.
-    pub sent: u64,
+    /// The session, once it is established.
+    pub session: Option<SessionId>,
     /// The number of pending requests, which wait for the core or behind a request that does.
     pub outstanding: u64,
+    /// The highest zxid sent in a response.
+    pub last_zxid: i64,
+    /// The time at which the client was last active, or 0 before it has sent anything.
+    pub last_active: Micros,
+    /// The frames and latencies of the connection.
+    pub traffic: ConnectionTraffic,
 }
+
+/// A position in the watches of a shard. The default is the start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WatchCursor {
+    pub(super) connection: ConnectionId,
+    /// The first position in [`tree::WatchTable::watches_from`] that is not listed yet.
+    pub(super) position: u64,
+}
+
+/// Watched paths with their sessions, and the start of the next page unless this is the last.
+pub type WatchPage = (Vec<(SessionId, Box<str>)>, Option<WatchCursor>);

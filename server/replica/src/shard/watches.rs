@@ -13,6 +13,7 @@ use super::io::REQUEST_HEADER_BYTES;
 use super::pending::Pending;
 use super::set_watches::{SET_WATCHES_CHUNK_BYTES, SetWatchesCursor, large_set_watches_op};
 use super::state::ShardState;
+use super::stats::{WatchCursor, WatchPage};
 use crate::io::Changes;
 use crate::output_buffer::{Body, OutputBuffer};
 use crate::reads::decode_record;
@@ -31,7 +32,38 @@ const EVENT_BATCH_BYTES: usize = 16 << 10;
 /// The number of watched paths that are removed per time slice, which takes about 1 ms.
 const UNWATCH_CHUNK_PATHS: usize = 2000;
 
+/// The size of one page of watches, which takes about 1 ms to list. Each watch counts as its path
+/// plus `PAGE_ENTRY_BYTES`.
+const PAGE_BYTES: usize = 256 << 10;
+const PAGE_ENTRY_BYTES: usize = 128;
+
 impl Shard {
+    /// Lists one page of the paths that each connection watches, connection by connection. Paths
+    /// with only a child watch are left out, as in the reports of Apache ZooKeeper.
+    #[must_use]
+    pub fn data_watches(&self, from: WatchCursor) -> WatchPage {
+        let (mut page, mut bytes) = (Vec::new(), 0);
+        for (id, connection) in self.connections.range(from.connection..) {
+            let Some(session) = connection.session else { continue };
+            let first = if *id == from.connection { from.position } else { 0 };
+            let mut listed = None;
+            for (position, kind, path) in self.state.watches.watches_from(watcher(*id), first) {
+                if listed == Some(position) {
+                    continue;
+                }
+                if bytes >= PAGE_BYTES {
+                    return (page, Some(WatchCursor { connection: *id, position }));
+                }
+                bytes += PAGE_ENTRY_BYTES + path.len();
+                if kind != WatchKind::Child {
+                    page.push((session, path.into()));
+                    listed = Some(position);
+                }
+            }
+        }
+        (page, None)
+    }
+
     /// Removes one chunk of the watches of a closed connection. Returns true if more remain.
     /// [`closed`](Self::closed) removes all remaining watches at once.
     pub fn unwatch_chunk(&mut self, id: ConnectionId) -> bool {
