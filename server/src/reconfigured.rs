@@ -142,7 +142,12 @@ mod tests {
             gate: AcceptGate::open(),
             slots: ConnectionSlots::new(0, 0),
             inboxes: Rc::new(vec![ShardInbox::Remote(shard)]),
-            four_letter: Rc::new(|_| Some("imok".to_owned())),
+            four_letter: crate::clients::listener::FourLetterHandler {
+                recognises: |_| true,
+                serve: Rc::new(|mut stream, _| {
+                    Box::pin(async move { stream.write_all(b"imok").await.unwrap() })
+                }),
+            },
             rejected: Rc::default(),
         };
         let open = TcpListener::bind("127.0.0.1:0").await.unwrap();

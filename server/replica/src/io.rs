@@ -410,6 +410,11 @@ pub enum ShardOutput {
         /// The generation of the tree that shards may read. See [`DataTree::generation`].
         generation: u64,
     },
+    /// The server has no leader and starts serving clients that allow read-only mode.
+    ServingReadOnly {
+        /// The generation of the tree that shards may read. See [`DataTree::generation`].
+        generation: u64,
+    },
     /// The core has fallen a tick behind with applying or acknowledging, or has caught up.
     Lag(Lag),
     /// The server stops serving, usually because it has no leader. The shard closes all client
@@ -438,6 +443,7 @@ impl ShardOutput {
             | Self::Established { .. }
             | Self::SessionClosed { .. }
             | Self::Serving { .. }
+            | Self::ServingReadOnly { .. }
             | Self::Lag(_)
             | Self::Halted
             | Self::Draining => None,

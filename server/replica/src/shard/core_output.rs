@@ -130,7 +130,8 @@ impl Shard {
                 }
             }
             ShardOutput::SessionClosed { session } => self.close_session_connection(session),
-            ShardOutput::Serving { generation } => {
+            ShardOutput::Serving { generation } | ShardOutput::ServingReadOnly { generation } => {
+                self.state.is_read_only = matches!(output, ShardOutput::ServingReadOnly { .. });
                 self.state.serving = true;
                 self.state.generation = generation;
                 self.state.last_processed = Zxid(tree.last_zxid());

@@ -28,7 +28,10 @@ impl ShardState {
         self.counters.handshakes += 1;
         self.counters.resumes += u64::from(request.session_id != 0);
         connection.last_active = self.now;
-        if !self.serving {
+        // Only a leader knows whether a global session is still alive.
+        let needs_leader = request.read_only != Trailing(Some(true))
+            || tree.session_timeout_ms(request.session_id).is_some();
+        if !self.serving || (self.is_read_only && needs_leader) {
             // This is not a client error, and the client tries the next server. Logging each client
             // would flood the log.
             self.close(connection);
@@ -69,7 +72,9 @@ impl ShardState {
             session_id: session.0,
             password: Some(password),
             read_only: Trailing(match connection.state {
-                ConnectionState::Handshaking(_, ConnectFormat::WithReadOnly) => Some(false),
+                ConnectionState::Handshaking(_, ConnectFormat::WithReadOnly) => {
+                    Some(self.is_read_only)
+                }
                 _ => None,
             }),
         };

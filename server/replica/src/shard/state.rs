@@ -57,6 +57,8 @@ pub(super) struct ShardState {
 
     // What the shard knows about the core.
     pub(super) serving: bool,
+    /// Whether the server serves without a leader.
+    pub(super) is_read_only: bool,
     /// Whether the server is shutting down.
     pub(super) draining: bool,
     /// The tree generation that may be read while the shard is serving.
@@ -92,6 +94,7 @@ impl ShardState {
             large_reads: LargeReads::default(),
             slice_cost: 0,
             serving: false,
+            is_read_only: false,
             draining: false,
             generation: 0,
             last_processed: Zxid::ZERO,
