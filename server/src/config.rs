@@ -61,6 +61,5 @@ pub use membership::{Address, HostPort, Member};
 pub use memory::MemoryBudgets;
 pub use process::{
     EmptyDatabase, FourLetterWords, HttpPort, PortSource, ProcessConfig, QuorumListen,
-    SnapshotCompression,
 };
 pub use startup_members::StartupMembers;

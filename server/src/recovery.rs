@@ -103,7 +103,8 @@ fn open_store(
         hash_seed: random_u64(),
     };
     let file = config.ensemble.members.as_ref().map(membership::Members::configuration);
-    let opened = shell::open_store(Arc::new(disk), options, id, file.as_ref(), config.codec())?;
+    let mut opened = shell::open_store(Arc::new(disk), options, id, file.as_ref(), config.codec())?;
+    opened.0.set_compression(process.snapshot_compression);
     initialize.remove_marker().context(
         "failed to remove the marker file that allows starting with an empty data directory",
     )?;

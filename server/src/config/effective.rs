@@ -6,7 +6,7 @@ use tree::acl::Superuser;
 
 use super::key::Key;
 use super::load::Config;
-use super::process::{EmptyDatabase, FourLetterWords, QuorumListen, SnapshotCompression};
+use super::process::{EmptyDatabase, FourLetterWords, QuorumListen};
 
 /// Returns the effective value of `key` as it would be written in `zoo.cfg`. Returns `None` if the
 /// key is unset, or only affects how other keys are read.
@@ -81,10 +81,9 @@ pub(crate) fn effective_value(config: &Config, key: &Key) -> Option<String> {
 fn feature_value(config: &Config, key: &Key) -> Option<String> {
     let (features, admin) = (config.process.features, config.process.admin.as_ref());
     Some(match key.name {
-        "snapshot.compression.method" => match config.process.snapshot_compression? {
-            SnapshotCompression::Gzip => "gz".to_owned(),
-            SnapshotCompression::Snappy => "snappy".to_owned(),
-        },
+        "snapshot.compression.method" => {
+            Some(config.process.snapshot_compression.name()).filter(|it| !it.is_empty())?.to_owned()
+        }
         "admin.enableServer" => admin.is_some().to_string(),
         "admin.serverAddress" => admin?.address.host.clone(),
         "admin.serverPort" => admin?.address.port.to_string(),

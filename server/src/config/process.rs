@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use membership::HostPort;
+use store::Compression;
 use tree::acl::Superuser;
 use zab::Membership;
 
@@ -66,8 +67,8 @@ pub struct ProcessConfig {
     pub segment_bytes: u64,
     /// `autopurge.snapRetainCount`: the number of snapshots to keep, at least 3.
     pub snap_retain_count: usize,
-    /// `snapshot.compression.method`: the compression of new snapshot files, if any.
-    pub snapshot_compression: Option<SnapshotCompression>,
+    /// `snapshot.compression.method`: the compression of new snapshot files.
+    pub snapshot_compression: Compression,
     /// The optional features of Apache ZooKeeper.
     pub features: Features,
     /// The `admin.*` keys, or `None` if the AdminServer is disabled.
@@ -93,15 +94,6 @@ pub struct ProcessConfig {
     pub link_queue_bytes_max: usize,
     /// `zab.livenessTimeoutMs`: how long a thread may make no progress before `/livez` fails.
     pub liveness_timeout_ms: u64,
-}
-
-/// The compression of a snapshot file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SnapshotCompression {
-    /// `gz`.
-    Gzip,
-    /// `snappy`.
-    Snappy,
 }
 
 /// The port of the HTTP endpoints.
@@ -281,21 +273,13 @@ fn peer_type(settings: &Settings) -> Result<Option<Membership>, Error> {
     }
 }
 
-fn snapshot_compression(
-    settings: &Settings,
-    warnings: &mut Vec<String>,
-) -> Option<SnapshotCompression> {
-    let setting = settings.get(&keys::SNAPSHOT_COMPRESSION)?;
-    match setting.value.to_ascii_lowercase().as_str() {
-        "gz" => Some(SnapshotCompression::Gzip),
-        "snappy" => Some(SnapshotCompression::Snappy),
-        "" => None,
-        _ => {
-            let problem = setting.unexpected(&keys::SNAPSHOT_COMPRESSION);
-            warnings.push(format!("{problem}; snapshots are not compressed"));
-            None
-        }
-    }
+fn snapshot_compression(settings: &Settings, warnings: &mut Vec<String>) -> Compression {
+    let Some(setting) = settings.get(&keys::SNAPSHOT_COMPRESSION) else { return Compression::None };
+    Compression::from_name(&setting.value).unwrap_or_else(|| {
+        let problem = setting.unexpected(&keys::SNAPSHOT_COMPRESSION);
+        warnings.push(format!("{problem}; snapshots are not compressed"));
+        Compression::None
+    })
 }
 
 /// The four-letter commands of Apache ZooKeeper 3.9.
