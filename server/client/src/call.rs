@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicI64;
+use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -73,6 +73,7 @@ pub(crate) fn start(
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) last_zxid: AtomicI64,
+    pub(crate) is_read_only: AtomicBool,
     /// The connection state, updated on every connect and disconnect.
     pub(crate) session: watch::Sender<State>,
 }

@@ -43,6 +43,7 @@ pub(crate) struct Task {
     /// The requested timeout until the first handshake, and the granted timeout afterwards.
     pub(crate) session_timeout: Duration,
     pub(crate) session: Option<Session>,
+    pub(crate) allows_read_only: bool,
     pub(crate) calls: mpsc::UnboundedReceiver<Call>,
     pub(crate) events: mpsc::UnboundedSender<Event>,
     pub(crate) shared: Arc<Shared>,
@@ -151,7 +152,7 @@ impl Task {
             timeout_ms: i32::try_from(self.session_timeout.as_millis()).unwrap_or(i32::MAX),
             session_id: known.map_or(0, |session| session.id),
             password: known.as_ref().map(|session| &session.password[..]).or(Some(&[0; 16])),
-            read_only: Trailing(Some(false)),
+            read_only: Trailing(Some(self.allows_read_only)),
         };
         let mut output = BytesMut::new();
         frame::write(&mut output, |out| request.encode(out));
@@ -182,7 +183,12 @@ impl Task {
             ));
         };
         let session = Session { id: response.session_id, password };
-        self.session = Some(session);
+        let is_read_only = response.read_only == Trailing(Some(true));
+        self.shared.is_read_only.store(is_read_only, Ordering::Relaxed);
+        // No other server can resume a session that a read-only server created.
+        if !is_read_only {
+            self.session = Some(session);
+        }
         self.session_timeout = Duration::from_millis(u64::from(response.timeout_ms.unsigned_abs()));
         Ok((socket, session))
     }

@@ -31,14 +31,14 @@ mod call;
 mod connection;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use jute::multi::{MultiOp, MultiRequest, MultiResponse};
 use jute::request::{
-    AuthPacket, CreateRequest, DeleteRequest, GivenAcl, PathRequest, ReadRequest, ReconfigRequest,
-    SetAclRequest, SetDataRequest,
+    AuthPacket, CreateRequest, CreateTtlRequest, DeleteRequest, GivenAcl, PathRequest, ReadRequest,
+    ReconfigRequest, SetAclRequest, SetDataRequest,
 };
 use jute::response::{
     Create2Response, GetAclResponse, GetChildren2Response, GetDataResponse, ListResponse,
@@ -92,16 +92,39 @@ impl Client {
     /// # Panics
     /// If `config.servers` is empty.
     pub async fn connect(config: Config) -> Result<(Self, Events)> {
+        Self::open(config, false).await
+    }
+
+    /// Like [`connect`](Self::connect), but also accepts a server in read-only mode. Writes to such
+    /// a server fail with [`ErrorCode::NotReadOnly`].
+    ///
+    /// The client stays with a read-only server until the connection ends. A session that such a
+    /// server created is unknown to the ensemble, so the next connection creates a new one.
+    ///
+    /// # Errors
+    /// Those of [`connect`](Self::connect).
+    ///
+    /// # Panics
+    /// If `config.servers` is empty.
+    pub async fn connect_allowing_read_only(config: Config) -> Result<(Self, Events)> {
+        Self::open(config, true).await
+    }
+
+    async fn open(config: Config, allows_read_only: bool) -> Result<(Self, Events)> {
         assert!(!config.servers.is_empty(), "a client needs at least one server");
         let (calls, call_receiver) = mpsc::unbounded_channel();
         let (event_sender, events) = mpsc::unbounded_channel();
         let state = State::Connecting("the first connection attempt is still in progress".into());
-        let shared =
-            Arc::new(Shared { last_zxid: AtomicI64::new(0), session: watch::Sender::new(state) });
+        let shared = Arc::new(Shared {
+            last_zxid: AtomicI64::new(0),
+            is_read_only: AtomicBool::new(false),
+            session: watch::Sender::new(state),
+        });
         let task = Task {
             servers: config.ordered_servers(),
             session_timeout: Duration::from_millis(u64::from(config.session_timeout_ms)),
             session: config.session,
+            allows_read_only,
             calls: call_receiver,
             events: event_sender,
             shared: Arc::clone(&shared),
@@ -138,6 +161,12 @@ impl Client {
             State::Connected(session) => Some(session),
             _ => None,
         }
+    }
+
+    /// Whether the server of the latest connection is in read-only mode.
+    #[must_use]
+    pub fn is_read_only(&self) -> bool {
+        self.shared.is_read_only.load(Ordering::Relaxed)
     }
 
     /// Returns the highest zxid of any response so far. The client has seen at least this state.
@@ -185,8 +214,36 @@ impl Client {
         mode: CreateMode,
     ) -> Result<(String, Stat)> {
         let reply = self.start(OpCode::Create2, &create_request(path, data, acl, mode)).await?;
-        let response = Create2Response::decode_all(&reply.body)?;
-        Ok((response.path.to_owned(), response.stat))
+        path_and_stat(&reply.body)
+    }
+
+    /// Creates a container and returns its path and Stat. The ensemble deletes a container some
+    /// time after its last child.
+    pub async fn create_container(
+        &self,
+        path: &str,
+        data: &[u8],
+        acl: &[Acl<'_>],
+    ) -> Result<(String, Stat)> {
+        let request = create_request(path, data, acl, CreateMode::Container);
+        path_and_stat(&self.start(OpCode::CreateContainer, &request).await?.body)
+    }
+
+    /// Creates a TTL znode and returns its path and Stat. The ensemble deletes the znode if it has
+    /// no children and its data was not set for `ttl_ms`.
+    ///
+    /// `mode` must be a mode with a TTL, and the leader must have `extendedTypesEnabled`.
+    pub async fn create_with_ttl(
+        &self,
+        path: &str,
+        data: &[u8],
+        acl: &[Acl<'_>],
+        mode: CreateMode,
+        ttl_ms: i64,
+    ) -> Result<(String, Stat)> {
+        let CreateRequest { path, data, acl, flags } = create_request(path, data, acl, mode);
+        let request = CreateTtlRequest { path, data, acl, flags, ttl_ms };
+        path_and_stat(&self.start(OpCode::CreateTtl, &request).await?.body)
     }
 
     /// Deletes a znode if it has the given version. Version -1 matches any version.
@@ -284,6 +341,11 @@ fn create_request<'a>(
 ) -> CreateRequest<'a> {
     let acl = Some(acl.iter().map(GivenAcl::from).collect());
     CreateRequest { path: path.into(), data: Some(data), acl, flags: mode.code() }
+}
+
+fn path_and_stat(body: &Bytes) -> Result<(String, Stat)> {
+    let response = Create2Response::decode_all(body)?;
+    Ok((response.path.to_owned(), response.stat))
 }
 
 fn data_and_stat(body: &Bytes) -> Result<(Option<Bytes>, Stat)> {

@@ -166,6 +166,33 @@ async fn expired_session_fails_every_later_request() {
 }
 
 #[tokio::test]
+async fn session_of_a_read_only_server_is_not_resumed() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let config = Config::new(&listener.local_addr().unwrap().to_string());
+    let serve = async {
+        let mut peer = MockServer::accept(&listener).await;
+        let frame = peer.frame().await;
+        let read_only = ConnectRequest::decode_all(&frame).unwrap().read_only;
+        let (timeout_ms, password) = (6000, Some(&SESSION.password[..]));
+        let response =
+            ConnectResponse { protocol_version: 0, timeout_ms, session_id: 9, password, read_only };
+        peer.send(&[&|out| response.encode(out)]).await;
+        peer
+    };
+    let (peer, client) = tokio::join!(serve, Client::connect_allowing_read_only(config));
+    let (client, mut events) = client.unwrap();
+    assert!(matches!(events.recv().await, Some(Event::Connected { session_id: 9, .. })));
+    assert!(client.is_read_only());
+    drop(peer);
+
+    let mut peer = MockServer::accept(&listener).await;
+    assert_eq!(peer.handshake(6000).await, (0, 0));
+    assert_eq!(events.recv().await, Some(Event::Disconnected));
+    assert!(matches!(events.recv().await, Some(Event::Connected { .. })));
+    assert!(!client.is_read_only());
+}
+
+#[tokio::test]
 async fn idle_session_pings_every_third_of_its_timeout() {
     let (_listener, mut peer, client, _events) = connected().await;
     tokio::time::pause();
