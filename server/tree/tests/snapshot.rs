@@ -154,3 +154,16 @@ fn frozen_tree_is_unaffected_by_later_writes() {
         assert_eq!(copy.digest(), digest);
     }
 }
+
+#[test]
+fn unusable_acl_numbers_are_rejected() {
+    let refused = |bytes: &[u8]| TreeReader::new(5).feed(bytes).unwrap_err().what;
+    // The root is the first znode, and its ACL number is -1.
+    let mut bytes = support::snapshot(&DataTree::new(1)).to_vec();
+    let root = bytes.windows(8).position(|number| number == [0xff; 8]).unwrap();
+    bytes[root..root + 8].copy_from_slice(&9_i64.to_be_bytes());
+    assert_eq!(refused(&bytes), "znode / refers to ACL list 9, which is not in the stream");
+    // The first list's number follows the two counts.
+    bytes[8..16].copy_from_slice(&i64::MAX.to_be_bytes());
+    assert!(refused(&bytes).starts_with("ACL list number 9223372036854775807 is above"));
+}

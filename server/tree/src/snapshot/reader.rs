@@ -13,6 +13,10 @@ use crate::tree::{DataTree, NewNode};
 /// `jute.maxbuffer` in use, but low enough to reject most garbage immediately.
 const LENGTH_MAX: usize = 1 << 28;
 
+/// The highest number of an ACL list in a snapshot. Numbers count up from 1, so a higher one is
+/// garbage, and the numbers of later lists could overflow.
+const ACL_NUMBER_MAX: i64 = i64::MAX / 2;
+
 /// The result of [`TreeReader::feed`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FeedStatus {
@@ -145,6 +149,10 @@ impl TreeReader {
             State::Acl { left } => {
                 let number = i64::decode(reader)?;
                 let list = AclList::from_wire(&Vec::<Acl<'_>>::decode(reader)?);
+                if number > ACL_NUMBER_MAX {
+                    let what = format!("ACL list number {number} is above {ACL_NUMBER_MAX}");
+                    return Err(EntryError::Content(what));
+                }
                 if !self.tree.acls.register(number, list) {
                     return Err(EntryError::Content(format!("duplicate ACL list {number}")));
                 }
@@ -168,9 +176,11 @@ impl TreeReader {
         let acl = i64::decode(reader)?;
         let stat = StatPersisted::decode(reader)?;
         let parent = path::parent(path);
-        let problem = if path.is_empty() {
-            has_root.then(|| "duplicate root znode".to_owned())
-        } else if parent.is_none_or(|parent| self.tree.get(parent).is_none()) {
+        let is_root = path.is_empty();
+        let path = if is_root { path::ROOT } else { path };
+        let problem = if is_root && has_root {
+            Some("duplicate root znode".to_owned())
+        } else if !is_root && parent.is_none_or(|parent| self.tree.get(parent).is_none()) {
             Some(format!("znode {path} comes before its parent"))
         } else if self.tree.get(path).is_some() {
             Some(format!("duplicate znode {path}"))
@@ -183,7 +193,6 @@ impl TreeReader {
             return Err(EntryError::Content(problem));
         }
         self.tree.acls.count_use(acl);
-        let path = if path.is_empty() { path::ROOT } else { path };
         self.tree.insert_node(&NewNode { path, data, acl, stat });
         self.tree.register_quota(path);
         Ok(State::Node)
