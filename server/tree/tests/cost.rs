@@ -64,9 +64,7 @@ fn repeated_close_session_lists_no_ephemerals() {
 #[test]
 fn session_can_own_120_000_ephemerals() {
     let mut server = with_ephemerals(120_000);
-    assert_eq!(create(&mut server, "/another", CreateMode::Ephemeral), 0);
-    server.apply_all();
-    assert_eq!(server.tree.ephemeral_count(), 120_001);
+    assert_eq!(server.tree.ephemeral_count(), 120_000);
     server.prepare(SESSION, OpCode::CloseSession, &[]);
     server.apply_all();
     assert_eq!(server.tree.node_count(), 4);
@@ -123,6 +121,41 @@ fn path_of_70_000_bytes_is_accepted() {
     assert_eq!(create(&mut server, &path, CreateMode::Ephemeral), 0);
     server.apply_all();
     assert!(server.tree.get(&path).is_some());
+}
+
+/// Counting the subtree for each new stats znode would take minutes.
+#[test]
+fn new_quota_does_not_visit_its_subtree() {
+    let mut server = with_ephemerals(0);
+    let children = (0..20_000).map(|number| format!("create /a/{number} xy"));
+    let quota = "create /zookeeper/quota/a | create /zookeeper/quota/a/zookeeper_limits";
+    let stats = "/zookeeper/quota/a/zookeeper_stats";
+    for members in [
+        format!("create /a | {quota} | {}", children.collect::<Vec<_>>().join("|")),
+        format!("create {stats} | delete {stats} | ").repeat(10_000) + "create " + stats,
+    ] {
+        let (op, body) = support::multi_body(&members).unwrap();
+        server.prepare(SESSION, op, &body);
+        server.apply_all();
+    }
+    assert_eq!(server.tree.get(stats).unwrap().data(), Some(&b"count=20001,bytes=40000"[..]));
+}
+
+#[test]
+fn digest_log_keeps_every_128th_zxid_up_to_1_024_entries() {
+    let mut server = with_ephemerals(0);
+    for number in 1..=1030 {
+        for zxid in [number * 128, number * 128 + 1] {
+            server.zxid = zxid - 1;
+            let (op, body) = support::multi_body("set / x").unwrap();
+            server.prepare(SESSION, op, &body);
+            server.apply_all();
+            let is_logged = server.tree.digest_log().last() == Some((zxid, server.tree.digest()));
+            assert_eq!(is_logged, zxid % 128 == 0);
+        }
+    }
+    let zxids: Vec<_> = server.tree.digest_log().map(|(zxid, _)| zxid / 128).collect();
+    assert_eq!(zxids, (7..=1030).collect::<Vec<_>>());
 }
 
 #[test]

@@ -17,7 +17,7 @@ use std::fmt::Write as _;
 use goldenscript::{Command, Context};
 use jute::{ErrorCode, OwnedId};
 use support::{Server, acl_text, body, multi_body, parse_acl, show_stat};
-use tree::{Rearmed, WatchKind, WatchList, WatcherId};
+use tree::{Prep, PrepOptions, Rearmed, TreeReader, WatchKind, WatchList, WatcherId};
 
 #[test]
 fn golden_scripts_match() {
@@ -54,8 +54,9 @@ impl goldenscript::Runner for ScriptRunner {
         let words: Vec<String> = words.collect();
         for word in &words {
             match word.split_once('=') {
+                // The text of a quota is an argument, although it has the form of a key.
+                Some(("count", _)) | None => args.push(word.as_str()),
                 Some((key, value)) => drop(keys.insert(key, value)),
-                None => args.push(word.as_str()),
             }
         }
         let key = |key: &str| keys.get(key).copied();
@@ -102,12 +103,56 @@ impl goldenscript::Runner for ScriptRunner {
             "digest" => Ok(format!("{:#x}\n", self.server.tree.digest())),
             "replay" => self.server.replay_history(),
             "reload" => Ok(self.server.reload()),
+            "options" | "local" | "wait" | "due" | "recount" | "quotas" => {
+                self.limits(&name, &args, &key)
+            }
             _ => self.read(&name, session, &args, tagged("watch")),
         }
     }
 }
 
 impl ScriptRunner {
+    /// Runs the commands for the settings, the reaper and the quotas.
+    fn limits<'k>(
+        &mut self,
+        name: &str,
+        args: &[&str],
+        key: &impl Fn(&str) -> Option<&'k str>,
+    ) -> Printed {
+        let Server { tree, prep, now_ms, .. } = &mut self.server;
+        let mut out = String::new();
+        match name {
+            "options" => {
+                let free_bytes = key("free").map(str::parse::<u64>).transpose()?;
+                *prep = Prep::with_options(PrepOptions {
+                    extended_types: args.contains(&"extended"),
+                    enforce_quota: args.contains(&"enforce"),
+                    container_never_used_ms: key("never_used").unwrap_or("0").parse()?,
+                    memory_bytes_max: free_bytes.map(|free| tree.memory_bytes() + free),
+                });
+            }
+            // Unlike `reload`, this allows the usage of a quota to change.
+            "recount" => {
+                let mut reader = TreeReader::new(1);
+                reader.feed(&support::snapshot(tree))?;
+                *tree = reader.finish(tree.last_zxid())?;
+            }
+            "local" => prep.set_local_session(args[0].parse()?),
+            "wait" => *now_ms += args[0].parse::<i64>()?,
+            "due" => {
+                let candidates = tree.reaper_candidates(None);
+                out = join(candidates.filter(|path| prep.is_reapable(tree, path, *now_ms)));
+            }
+            _ => {
+                if let Some(exceeded) = prep.take_exceeded_quota() {
+                    writeln!(out, "{exceeded}")?;
+                }
+                writeln!(out, "{:?}\n{:?}", tree.quota_totals(), prep.refused_writes())?;
+            }
+        }
+        Ok(out)
+    }
+
     fn auth(&mut self, session: i64, scheme: &str, id: &str) -> Printed {
         let ids = self.server.ids.entry(session).or_default();
         match scheme {

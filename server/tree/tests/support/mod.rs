@@ -173,6 +173,7 @@ pub fn dump(tree: &DataTree) -> String {
     for (session, paths) in tree.ephemerals() {
         writeln!(out, "{session:#x} owns {:?}", paths.collect::<Vec<_>>()).unwrap();
     }
+    writeln!(out, "candidates {:?}", tree.reaper_candidates(None).collect::<Vec<_>>()).unwrap();
     // Recount the descendants, to verify the tree's incremental counts.
     let everyone = [OwnedId { scheme: "super".into(), id: String::new() }];
     for parent in &all {
@@ -181,8 +182,10 @@ pub fn dump(tree: &DataTree) -> String {
         let counted = tree.get_all_children_number(path, &everyone).unwrap();
         assert_eq!(counted, below as i32, "descendants of {path}");
     }
-    let (sessions, counts) =
-        (tree.sessions().collect::<Vec<_>>(), (tree.node_count(), tree.data_size()));
+    let (sessions, counts) = (
+        tree.sessions().collect::<Vec<_>>(),
+        (tree.node_count(), tree.data_size(), tree.memory_bytes()),
+    );
     writeln!(out, "{sessions:?} {counts:?} {:#x} {:#x}", tree.digest(), tree.last_zxid()).unwrap();
     out
 }
@@ -236,12 +239,13 @@ pub fn body<'k>(
             CreateRequest { path: path.into(), data, acl, flags }.to_bytes(),
         ),
         "ttl" => {
-            let ttl_ms = 1000;
+            let ttl_ms = key("ttl").unwrap_or("1000").parse()?;
             (
                 OpCode::CreateTtl,
                 CreateTtlRequest { path: path.into(), data, acl, flags, ttl_ms }.to_bytes(),
             )
         }
+        "reap" => (OpCode::DeleteContainer, path.to_bytes()),
         "delete" => {
             let version = version("version")?;
             (OpCode::Delete, DeleteRequest { path: path.into(), version }.to_bytes())
@@ -263,7 +267,8 @@ pub fn body<'k>(
 }
 
 /// Encodes a multi from members separated by `|`: `create /a data flags`, `create2 …`, `container
-/// …`, `delete /a version`, `set /a data version`, `check /a version` or `get /a`.
+/// …`, `ttl /a data flags ttl`, `delete /a version`, `set /a data version`, `check /a version` or
+/// `get /a`.
 pub fn multi_body(members: &str) -> Result<(OpCode, Bytes), Box<dyn Error>> {
     let mut ops = Vec::new();
     for member in members.split('|').map(str::trim).filter(|member| !member.is_empty()) {
@@ -278,6 +283,11 @@ pub fn multi_body(members: &str) -> Result<(OpCode, Bytes), Box<dyn Error>> {
             "create" => MultiOp::Create(create),
             "create2" => MultiOp::Create2(create),
             "container" => MultiOp::CreateContainer(create),
+            "ttl" => {
+                let CreateRequest { path, data, acl, flags } = create;
+                let ttl_ms = number(4)?.into();
+                MultiOp::CreateTtl(CreateTtlRequest { path, data, acl, flags, ttl_ms })
+            }
             "delete" => MultiOp::Delete(DeleteRequest { path: path.into(), version: number(2)? }),
             "set" => {
                 MultiOp::SetData(SetDataRequest { path: path.into(), data, version: number(3)? })
