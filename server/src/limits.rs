@@ -16,10 +16,6 @@ pub(crate) const SNAPSHOT_GAP_MS_MIN: u64 = 5_000;
 /// The number of tree operations between two clock checks, which takes about 0.1 ms.
 pub(crate) const CHUNK_OPERATIONS: usize = 64;
 
-/// The most sessions per ensemble. Each server stores about 300 bytes per session until it expires,
-/// even if its client is gone.
-pub(crate) const SESSIONS_MAX: usize = 1_000_000;
-
 /// Returns the log bytes between two snapshots. The volume must hold three snapshots, the log since
 /// the oldest, and a fourth snapshot that is being written.
 pub(crate) fn snapshot_bytes(process: &ProcessConfig) -> u64 {
@@ -69,7 +65,6 @@ pub(crate) fn proposed_bytes_max(process: &ProcessConfig) -> usize {
 
 /// Returns the most sessions per ensemble. Each server stores about 300 bytes per session until it
 /// expires, so they fit into a third of the memory.
-#[allow(dead_code)]
 pub(crate) fn sessions_max(process: &ProcessConfig) -> usize {
     process.memory.limit.bytes / 1024
 }

@@ -1,9 +1,9 @@
 //! Translates the server's configuration into the replica's.
 
-use replica::Mode;
+use replica::{Features, LocalSessions, Mode, ReaperConfig};
 use zab::{Configuration, Configurations, Ensemble, Membership, ServerId};
 
-use crate::config::{Config, StartupMembers};
+use crate::config::{Config, ProcessConfig, StartupMembers};
 use crate::{limits, peers};
 
 pub(crate) fn replica_config(
@@ -27,13 +27,40 @@ pub(crate) fn replica_config(
         session_timeout_ms_min: ensemble.min_session_timeout_ms,
         session_timeout_ms_max: ensemble.max_session_timeout_ms,
         superuser: config.process.superuser.clone(),
-        sessions_max: limits::SESSIONS_MAX,
+        sessions_max: limits::sessions_max(&config.process),
         request_bytes_max: peers::packet_bytes_max(&config.process) / 2,
         chunk_operations: limits::CHUNK_OPERATIONS,
         proposed_bytes_max: limits::proposed_bytes_max(&config.process),
         snapshot_txns: u32::try_from(config.process.snap_count).unwrap_or(u32::MAX),
         snapshot_bytes: limits::snapshot_bytes(&config.process),
-        snapshot_gap_ms_min: limits::SNAPSHOT_GAP_MS_MIN,
-        features: replica::Features::default(),
+        snapshot_gap_ms_min: match config.process.snap_count_is_set {
+            true => 0,
+            false => limits::SNAPSHOT_GAP_MS_MIN,
+        },
+        features: features(&config.process, mode),
+    }
+}
+
+fn features(process: &ProcessConfig, mode: Mode) -> Features {
+    let given = &process.features;
+    // As in Apache ZooKeeper, a standalone server ignores the keys for local sessions.
+    let has_local_sessions = given.local_sessions && mode == Mode::Ensemble;
+    Features {
+        reaper: Some(ReaperConfig {
+            check_interval_ms: given.container_check_interval_ms,
+            deletions_per_minute_max: given.container_deletes_per_minute_max.into(),
+            never_used_ms_max: given.container_never_used_ms_max,
+        }),
+        extended_types: given.extended_types,
+        enforce_quota: given.enforce_quota,
+        tree_bytes_max: Some(process.memory.tree_bytes),
+        local_sessions: match (has_local_sessions, given.local_sessions_upgrading) {
+            (false, _) => LocalSessions::Disabled,
+            (true, false) => LocalSessions::Enabled,
+            (true, true) => LocalSessions::Upgradable,
+        },
+        read_only_mode: given.read_only_mode,
+        audit: given.audit,
+        snapshot_on_leading: true,
     }
 }

@@ -34,9 +34,7 @@ pub(crate) fn log_report(report: Report) {
         Report::LocalSessionExpired { session } => {
             tracing::info!(%session, "local session expired");
         }
-        Report::QuotaExceeded(text) => {
-            tracing::warn!(quota = truncate_for_log(&text), "a write exceeded a quota");
-        }
+        Report::QuotaExceeded(text) => tracing::warn!("{}", truncate_for_log(&text)),
         Report::TreeFull { bytes, bytes_max } => tracing::error!(
             bytes,
             bytes_max,

@@ -1,6 +1,15 @@
 //! The events of the audit log, with Apache ZooKeeper's names and fields.
 
-use crate::request::SessionId;
+use std::fmt::Write as _;
+
+use jute::codec::Text;
+use jute::data::{CreateMode, permission};
+use jute::multi::MultiOp;
+use jute::request::{GivenAcl, SetAclRequest};
+use jute::{Decode, OpCode, Reader};
+use tree::TxnResult;
+
+use crate::request::{Request, SessionId};
 
 /// One line of the audit log. Text from a client is not escaped.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,4 +30,144 @@ pub struct AuditEvent {
     pub acl: Option<String>,
     /// Whether the operation succeeded.
     pub is_success: bool,
+}
+
+impl AuditEvent {
+    /// Formats the event as `key=value` fields that tabs separate. Backslashes and control
+    /// characters in the values are escaped, so that a client cannot forge a field or a line.
+    #[must_use]
+    pub fn line(&self, server_user: &str) -> String {
+        let fields = [
+            ("user", Some(self.user.as_deref().unwrap_or(server_user))),
+            ("ip", self.ip.as_deref()),
+            ("operation", Some(self.operation)),
+            ("znode", self.znode.as_deref()),
+            ("znode_type", self.znode_type),
+            ("acl", self.acl.as_deref()),
+            ("result", Some(if self.is_success { "success" } else { "failure" })),
+        ];
+        let mut line = format!("session={}", self.session);
+        for (key, value) in fields {
+            let Some(value) = value else { continue };
+            line.extend(["\t", key, "="]);
+            for character in value.chars() {
+                if character.is_control() || matches!(character, '\\' | '\u{2028}' | '\u{2029}') {
+                    line.extend(character.escape_default());
+                } else {
+                    line.push(character);
+                }
+            }
+        }
+        line
+    }
+
+    /// Returns the event for an ephemeral znode that was deleted because its session ended.
+    pub(crate) fn of_ephemeral(session: SessionId, path: &str) -> Self {
+        Self {
+            session,
+            user: None,
+            ip: None,
+            operation: "ephemeralZNodeDeletionOnSessionCloseOrExpire",
+            znode: Some(path.to_owned()),
+            znode_type: None,
+            acl: None,
+            is_success: true,
+        }
+    }
+
+    /// Returns the events for a client's write. A successful multi has one for each change, and a
+    /// failed multi has one in total.
+    pub(crate) fn of_write(request: &Request, result: &TxnResult) -> Vec<Self> {
+        let is_error = |result: &TxnResult| matches!(result, TxnResult::Error { .. });
+        let client = Self::of_client(request, !is_error(result));
+        let reader = &mut Reader::new(&request.body);
+        let event = match (request.op, result) {
+            (OpCode::Multi, TxnResult::Multi(results)) if !results.iter().any(is_error) => {
+                let members = request.multi_members().zip(results);
+                return members
+                    .filter_map(|(op, result)| client.with_change(&op, result))
+                    .collect();
+            }
+            (OpCode::Multi, _) => {
+                Some(Self { operation: "multiOperation", is_success: false, ..client })
+            }
+            (OpCode::SetAcl, _) => SetAclRequest::decode(reader).ok().map(|set| Self {
+                operation: "setAcl",
+                znode: set.path.as_str().map(str::to_owned),
+                acl: set.acl.as_deref().map(acl_text),
+                ..client
+            }),
+            (OpCode::Reconfig, _) => {
+                let znode = client.is_success.then(|| tree::path::CONFIG.to_owned());
+                Some(Self { operation: "reconfig", znode, ..client })
+            }
+            _ => request.single_change().and_then(|op| client.with_change(&op, result)),
+        };
+        Vec::from_iter(event)
+    }
+
+    /// Returns an event that has only the fields about the client.
+    fn of_client(request: &Request, is_success: bool) -> Self {
+        // The rest of a digest identity is the hash of a password.
+        let users = request.auth.iter().filter_map(|id| match id.scheme.as_str() {
+            "digest" => id.id.split(':').next(),
+            "super" => None,
+            _ => Some(id.id.as_str()),
+        });
+        Self {
+            session: request.session,
+            user: Some(users.collect::<Vec<_>>().join(",")),
+            ip: request.auth.iter().find(|id| id.scheme == "ip").map(|id| id.id.clone()),
+            operation: "",
+            znode: None,
+            znode_type: None,
+            acl: None,
+            is_success,
+        }
+    }
+
+    /// Completes the event with a create, a delete or a `setData`.
+    fn with_change(&self, op: &MultiOp<'_>, result: &TxnResult) -> Option<Self> {
+        let (operation, path, flags): (_, &Text<'_>, _) = match op {
+            MultiOp::Create(it) | MultiOp::Create2(it) | MultiOp::CreateContainer(it) => {
+                ("create", &it.path, Some(it.flags))
+            }
+            MultiOp::CreateTtl(it) => ("create", &it.path, Some(it.flags)),
+            MultiOp::Delete(it) => ("delete", &it.path, None),
+            MultiOp::SetData(it) => ("setData", &it.path, None),
+            MultiOp::Check(_) | MultiOp::GetChildren(_) | MultiOp::GetData(_) => return None,
+        };
+        // A created path includes its sequence number.
+        let znode = match result {
+            TxnResult::Create { path } | TxnResult::Create2 { path, .. } => Some(&**path),
+            _ => path.as_str(),
+        };
+        let znode_type = flags.and_then(CreateMode::from_code).map(mode_name);
+        Some(Self { operation, znode: znode.map(str::to_owned), znode_type, ..self.clone() })
+    }
+}
+
+fn mode_name(mode: CreateMode) -> &'static str {
+    match mode {
+        CreateMode::Persistent => "persistent",
+        CreateMode::Ephemeral => "ephemeral",
+        CreateMode::PersistentSequential => "persistent_sequential",
+        CreateMode::EphemeralSequential => "ephemeral_sequential",
+        CreateMode::Container => "container",
+        CreateMode::PersistentTtl => "persistent_with_ttl",
+        CreateMode::PersistentSequentialTtl => "persistent_sequential_with_ttl",
+    }
+}
+
+/// Formats an ACL as Apache ZooKeeper's audit log does, which puts nothing between the entries.
+fn acl_text(acl: &[GivenAcl<'_>]) -> String {
+    use permission::{ADMIN, CREATE, DELETE, READ, WRITE};
+    let mut text = String::new();
+    for GivenAcl { perms, id } in acl {
+        let written = write!(text, "{}:{}:", id.scheme.or_empty(), id.id.or_empty());
+        written.expect("writing to a String cannot fail");
+        let letters = [(CREATE, 'c'), (DELETE, 'd'), (READ, 'r'), (WRITE, 'w'), (ADMIN, 'a')];
+        text.extend(letters.iter().filter(|(bit, _)| perms & bit != 0).map(|(_, letter)| letter));
+    }
+    text
 }

@@ -552,7 +552,7 @@ pub enum Report {
         /// The expired session.
         session: SessionId,
     },
-    /// A write exceeded a quota. The text names the quota and the usage.
+    /// A write exceeded a quota. The text is a sentence for the log, with the path escaped.
     QuotaExceeded(String),
     /// The leader refused a write because the tree has reached `tree_bytes_max`.
     TreeFull {

@@ -8,9 +8,11 @@ use jute::{Decode, OpCode, Reader};
 use tree::PrepRequest;
 use zab::{LinkId, Zxid};
 
+use crate::deferred::{Barrier, Deferred};
 use crate::io::{Input, PeerMessage};
 use crate::proposal_queue::{ProposalQueue, QueuedRequest};
 use crate::reads::PipelinedReads;
+use crate::reaper::Reaper;
 use crate::request::{Client, Order, Origin, Request, SessionId};
 use crate::session_tracker::SessionTracker;
 
@@ -25,6 +27,9 @@ const OPERATIONS_MAX: usize = 10_000;
 /// be about to join and may already have clients, but each of its requests costs every server a
 /// transaction.
 const NON_MEMBER_REQUESTS_MAX: usize = 1000;
+
+/// The precision with which closed sessions are forgotten. Forgetting one late does no harm.
+const RECENTLY_CLOSED_BUCKET_MS: u64 = 1000;
 
 /// A proposal that has not been applied yet.
 #[derive(Debug)]
@@ -41,6 +46,8 @@ pub struct InFlightProposal {
     pub reads: Option<Box<PipelinedReads>>,
     /// The share of the proposal window that the proposal occupies.
     pub cost: ProposalCost,
+    /// The request of a local client, if the audit log is enabled.
+    pub audited: Option<Box<Request>>,
 }
 
 /// A request that is being turned into the next proposal.
@@ -91,22 +98,17 @@ impl ProposalCost {
     }
 }
 
-/// A message that is sent to a learner right after the COMMIT of `after`.
-///
-/// SYNC is deferred because the learner orders it relative to the session's other requests.
-/// REVALIDATE is deferred so that a client that moved to the learner does not receive the result of
-/// a request that it sent through its previous server.
-#[derive(Debug)]
-struct DeferredMessage {
-    after: Zxid,
-    message: PeerMessage,
-}
-
 /// The leader's state for one epoch. It is dropped when the server stops leading.
 #[derive(Debug)]
 pub struct LeaderState {
     /// The deadlines and owners of all sessions.
     pub tracker: SessionTracker,
+    /// The sessions that were closed a short while ago. Empty unless local sessions are enabled.
+    pub recently_closed: SessionTracker,
+    /// The search for empty containers and expired TTL znodes.
+    pub(crate) reaper: Option<Reaper>,
+    /// The responses that wait for proposals or for a confirmation of the leadership.
+    pub(crate) deferred: Deferred,
     /// The request that needs more than one chunk to prepare. Nothing else is proposed until it is
     /// done.
     pub preparing: Option<Preparing>,
@@ -121,13 +123,9 @@ pub struct LeaderState {
     /// The requests that wait for capacity in the proposal window. The request limits of the
     /// servers bound this queue.
     waiting: ProposalQueue,
-    /// The `sync`s of local clients, each with the zxid that must be applied before the response.
-    client_syncs: VecDeque<(Zxid, Client, i32)>,
     /// Local clients that tried to resume an unknown session, each with the zxid that must be
     /// applied before the refusal.
     refused: VecDeque<(Zxid, Client)>,
-    /// The deferred messages for each learner, in commit order.
-    deferred: BTreeMap<LinkId, VecDeque<DeferredMessage>>,
     /// The number of requests in flight from each learner that is not a member.
     non_member_requests: BTreeMap<LinkId, usize>,
 }
@@ -144,9 +142,10 @@ impl LeaderState {
             proposed_cost: ProposalCost::default(),
             proposed_bytes_max,
             waiting: ProposalQueue::default(),
-            client_syncs: VecDeque::new(),
+            recently_closed: SessionTracker::new(RECENTLY_CLOSED_BUCKET_MS),
+            reaper: None,
             refused: VecDeque::new(),
-            deferred: BTreeMap::new(),
+            deferred: Deferred::default(),
             non_member_requests: BTreeMap::new(),
         }
     }
@@ -233,16 +232,16 @@ impl LeaderState {
         self.waiting.put_back(next);
     }
 
-    /// Queues the `sync` of a local client behind the newest proposal. Returns true instead if no
-    /// proposal is in flight, in which case the caller responds at once.
-    pub fn queue_client_sync(&mut self, client: Client, xid: i32) -> bool {
-        match self.proposed.back() {
-            None => true,
-            Some(last) => {
-                self.client_syncs.push_back((last.zxid, client, xid));
-                false
-            }
-        }
+    /// Whether a session has requests in its own queue.
+    #[must_use]
+    pub fn has_waiting_of(&self, session: SessionId) -> bool {
+        self.waiting.has_requests_of(session)
+    }
+
+    /// Returns the zxid of the oldest proposal that has not been applied.
+    #[must_use]
+    pub fn oldest_unapplied(&self) -> Option<Zxid> {
+        self.proposed.front().map(|first| first.zxid)
     }
 
     /// Defers the refusal of a client's handshake until all proposals now in flight are applied.
@@ -253,25 +252,6 @@ impl LeaderState {
     /// Removes and returns the next client whose refusal is due now that `zxid` is applied.
     pub fn take_due_refusal(&mut self, zxid: Zxid) -> Option<Client> {
         self.refused.pop_front_if(|(after, _)| *after <= zxid).map(|(_, client)| client)
-    }
-
-    /// Defers a message to a learner until all proposals now in flight are committed. `committed`
-    /// is the newest zxid whose COMMIT was sent. Returns the message if no proposal is uncommitted,
-    /// in which case the caller sends it at once.
-    pub fn defer(
-        &mut self,
-        link: LinkId,
-        committed: Zxid,
-        message: PeerMessage,
-    ) -> Option<PeerMessage> {
-        match self.proposed.back() {
-            Some(last) if last.zxid > committed => {
-                let deferred = self.deferred.entry(link).or_default();
-                deferred.push_back(DeferredMessage { after: last.zxid, message });
-                None
-            }
-            _ => Some(self.release_message(link, message)),
-        }
     }
 
     /// Removes and returns the reads that must be answered before `zxid` is applied, with their
@@ -309,37 +289,23 @@ impl LeaderState {
         }
     }
 
-    /// Removes and returns the next local `sync` that is due now that `zxid` is applied.
-    pub fn take_due_client_sync(&mut self, zxid: Zxid) -> Option<(Client, i32)> {
-        let due = self.client_syncs.pop_front_if(|(after, ..)| *after <= zxid);
-        due.map(|(_, client, xid)| (client, xid))
-    }
-
-    /// Removes and returns the next deferred message that follows the COMMIT of `zxid` on `link`.
-    pub fn take_due_message(&mut self, link: LinkId, zxid: Zxid) -> Option<PeerMessage> {
-        if self.deferred.is_empty() {
-            return None;
-        }
-        let deferred = self.deferred.get_mut(&link)?;
-        let due = deferred.pop_front_if(|next| next.after <= zxid);
-        if deferred.is_empty() {
-            self.deferred.remove(&link);
-        }
-        due.map(|due| self.release_message(link, due.message))
-    }
-
-    /// Accounts for a message that is about to be sent. SYNC completes one of the learner's
-    /// requests.
-    fn release_message(&mut self, link: LinkId, message: PeerMessage) -> PeerMessage {
+    /// Removes and returns the next deferred message for `link` if `is_due` accepts its barrier.
+    /// SYNC completes one of the learner's requests.
+    pub(crate) fn take_message(
+        &mut self,
+        link: LinkId,
+        is_due: impl Fn(Barrier) -> bool,
+    ) -> Option<PeerMessage> {
+        let message = self.deferred.take_message(link, is_due)?;
         if matches!(message, PeerMessage::Sync) {
             self.finish_learner_request(link);
         }
-        message
+        Some(message)
     }
 
     /// Drops the deferred messages and the request count of a link that is down.
     pub fn forget_link(&mut self, link: LinkId) {
-        self.deferred.remove(&link);
+        self.deferred.forget_link(link);
         self.non_member_requests.remove(&link);
     }
 
@@ -362,7 +328,7 @@ mod tests {
 
     fn proposed(zxid: i64, cost: ProposalCost) -> InFlightProposal {
         let (zxid, origin, xid, op) = (Zxid(zxid), Origin::Server, 1, OpCode::SetData);
-        InFlightProposal { zxid, origin, xid, op, reads: None, cost }
+        InFlightProposal { zxid, origin, xid, op, reads: None, cost, audited: None }
     }
 
     /// A multi of failing checks has a small transaction, but takes as long as one that makes many
@@ -426,8 +392,9 @@ mod tests {
         assert!(!leading.admit_non_member_request(link));
         leading.propose(proposed(3, cost));
         for _ in 0..2 {
-            assert!(leading.defer(link, Zxid(0), PeerMessage::Sync).is_none());
-            assert!(leading.take_due_message(link, Zxid(3)).is_some());
+            let barrier = Barrier { after: Zxid(3), round: None };
+            leading.deferred.push_message(link, barrier, PeerMessage::Sync);
+            assert!(leading.take_message(link, |_| true).is_some());
         }
         assert!(leading.admit_non_member_request(link));
         leading.forget_link(link);
@@ -444,14 +411,15 @@ mod tests {
         for zxid in 1..=COUNT as i64 {
             leading.propose(proposed(zxid, ProposalCost { bytes: 100, operations: 1 }));
             for link in links {
-                assert!(leading.defer(link, Zxid(0), PeerMessage::Sync).is_none());
+                let barrier = Barrier { after: Zxid(zxid), round: None };
+                leading.deferred.push_message(link, barrier, PeerMessage::Sync);
             }
         }
         for zxid in 1..=COUNT as i64 {
             for link in links {
-                let due = leading.take_due_message(link, Zxid(zxid));
+                let due = leading.take_message(link, |it| it.after <= Zxid(zxid));
                 assert!(matches!(due, Some(PeerMessage::Sync)));
-                assert!(leading.take_due_message(link, Zxid(zxid)).is_none());
+                assert!(leading.take_message(link, |it| it.after <= Zxid(zxid)).is_none());
             }
         }
     }

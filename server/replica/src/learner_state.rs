@@ -7,7 +7,7 @@ use jute::{ErrorCode, OpCode};
 use zab::{LinkId, Zxid};
 
 use crate::reads::PipelinedReads;
-use crate::request::{Client, Connect, SessionId};
+use crate::request::{Client, Connect, Request, SessionId};
 
 /// A write that waits for its result, normally from the leader.
 #[derive(Debug)]
@@ -23,9 +23,36 @@ pub struct Forwarded {
     /// The last logged zxid when the request was forwarded. The request's transaction has a higher
     /// zxid.
     pub after: Zxid,
-    /// The error for a request that was refused locally and not forwarded. It is sent after the
-    /// responses to the session's earlier requests.
-    pub refusal: Option<ErrorCode>,
+    /// Where the result comes from.
+    pub handling: Handling,
+    /// The request, if the audit log is enabled.
+    pub audited: Option<Box<Request>>,
+}
+
+/// How a learner gets the result of a write. A result that needs no leader is sent after the
+/// responses to the session's earlier requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Handling {
+    /// The write was forwarded to the leader.
+    Leader,
+    /// The learner forwarded a `createSession` to make a local session global. No client waits for
+    /// the result.
+    Upgrade {
+        /// The session's timeout, in milliseconds.
+        timeout_ms: i32,
+    },
+    /// The learner refused the write.
+    Refused(ErrorCode),
+    /// The learner closed a local session.
+    LocalClose,
+}
+
+impl Handling {
+    /// Whether the learner answers the write without a transaction.
+    #[must_use]
+    pub fn is_local(self) -> bool {
+        matches!(self, Self::Refused(_) | Self::LocalClose)
+    }
 }
 
 impl Forwarded {
@@ -35,7 +62,7 @@ impl Forwarded {
     /// with the same xid is still in flight through its previous server. A transaction that was
     /// logged before this request was forwarded cannot be its result.
     fn is_answered_by(&self, xid: i32, zxid: Zxid) -> bool {
-        self.refusal.is_none() && self.xid == xid && self.after < zxid
+        !self.handling.is_local() && self.xid == xid && self.after < zxid
     }
 }
 
@@ -127,14 +154,14 @@ impl LearnerState {
         answered
     }
 
-    /// Removes and returns the oldest request of a session if it was refused locally.
-    pub fn take_refused(&mut self, session: SessionId) -> Option<(Forwarded, ErrorCode)> {
+    /// Removes and returns the oldest request of a session if it needs no transaction.
+    pub fn take_local(&mut self, session: SessionId) -> Option<Forwarded> {
         let waiting = self.forwarded.get_mut(&session)?;
-        let refused = waiting.pop_front_if(|first| first.refusal.is_some());
+        let local = waiting.pop_front_if(|first| first.handling.is_local());
         if waiting.is_empty() {
             self.forwarded.remove(&session);
         }
-        refused.and_then(|it| it.refusal.map(|code| (it, code)))
+        local
     }
 
     /// Records a forwarded `sync`.
@@ -254,21 +281,21 @@ mod tests {
     #[test]
     fn refused_request_is_answered_after_earlier_requests() {
         let client = Client { shard: ShardId(0), connection: ConnectionId(1) };
-        let forwarded = |xid, refusal| {
+        let forwarded = |xid, handling| {
             let (op, reads, after) = (OpCode::SetData, None, Zxid(7));
-            Forwarded { client, xid, op, reads, after, refusal }
+            Forwarded { client, xid, op, reads, after, handling, audited: None }
         };
         let (session, mut learning) = (SessionId(1), LearnerState::new(LinkId(1), true));
-        learning.forward(session, forwarded(1, None));
-        learning.forward(session, forwarded(2, Some(ErrorCode::MarshallingError)));
-        learning.forward(session, forwarded(2, None));
-        assert!(learning.take_refused(session).is_none());
+        learning.forward(session, forwarded(1, Handling::Leader));
+        learning.forward(session, forwarded(2, Handling::Refused(ErrorCode::MarshallingError)));
+        learning.forward(session, forwarded(2, Handling::Leader));
+        assert!(learning.take_local(session).is_none());
         assert!(learning.take_answered(session, 1, Zxid(8)).is_some());
         assert!(
             learning.take_answered(session, 2, Zxid(9)).is_none(),
             "the transaction belongs to a later request"
         );
-        assert!(learning.take_refused(session).is_some());
+        assert!(learning.take_local(session).is_some());
         assert!(learning.take_answered(session, 2, Zxid(9)).is_some());
         assert_eq!(learning.forwarded_len(), 0);
     }

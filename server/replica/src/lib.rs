@@ -31,6 +31,8 @@ pub mod io;
 
 pub mod session_tracker;
 
+mod deferred;
+mod reaper;
 mod snapshot_schedule;
 
 pub mod proposal_queue;
@@ -50,6 +52,6 @@ pub use io::{
     ShardOutput,
 };
 pub use reads::{PipelinedReads, ReadResponses};
-pub use replica::{Recovered, Replica};
+pub use replica::{Recovered, Replica, SessionDeadlines};
 pub use request::{AuthIds, Client, Connect, ConnectionId, Order, Request, SessionId, ShardId};
 pub use shard::Shard;

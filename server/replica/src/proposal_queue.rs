@@ -177,6 +177,12 @@ impl ProposalQueue {
         self.flows.contains_key(&FlowKey::Learner(link))
     }
 
+    /// Whether a session has queued requests that no Apache ZooKeeper learner forwarded.
+    #[must_use]
+    pub fn has_requests_of(&self, session: SessionId) -> bool {
+        self.flows.contains_key(&FlowKey::Session(session))
+    }
+
     /// Removes and returns all requests of a session, and any requests that precede them in a
     /// learner's flow.
     pub fn take(&mut self, session: SessionId) -> VecDeque<QueuedRequest> {

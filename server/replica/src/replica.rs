@@ -25,31 +25,40 @@
 //!    which fire watches. The server that received the write then sends [`ShardOutput::Reply`] to
 //!    the client's shard.
 //!
-//! A `sync` takes steps 1 and 2, but creates no transaction. It is answered once the writes that
-//! the leader had proposed by then are applied. Reads do not pass through the replica unless they
-//! are pipelined between two writes (see [`PipelinedReads`](crate::PipelinedReads)).
+//! A `sync` takes steps 1 and 2, but creates no transaction. It is answered once a quorum has
+//! confirmed the leader and the writes that the leader had proposed by then are applied. Reads do
+//! not pass through the replica unless they are pipelined between two writes (see
+//! [`PipelinedReads`](crate::PipelinedReads)).
 
 mod reconfig;
 
+mod local_sessions;
+
 mod chunks;
 mod commits;
+mod handshakes;
 mod peers;
+mod read_only;
 mod requests;
+mod syncs;
+mod timers;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use jute::OpCode;
-use tree::{Budget, Change, DataTree, IncrementalApply, Prep, SharedTree};
+use tree::{
+    Budget, Change, DataTree, IncrementalApply, Prep, PrepOptions, RefusedWrites, SharedTree,
+};
 use zab::{Configurations, LinkId, QuorumPeer, Zxid};
 
 use crate::config::{Config, Mode};
-use crate::io::{Input, Lag, Now, Output, Report, ShardOutput};
+use crate::io::{Input, Lag, Now, Output, ShardOutput};
 use crate::leader_state::LeaderState;
 use crate::learner_state::LearnerState;
 use crate::request::{Client, Origin, Request, SessionId, ShardId};
-use crate::session_tracker::SessionIds;
+use crate::session_tracker::{SessionIds, SessionTracker};
 use crate::snapshot_schedule::SnapshotSchedule;
 
 /// The current role and its state.
@@ -58,6 +67,24 @@ enum Role {
     Looking,
     Leader(Box<LeaderState>),
     Learner(Box<LearnerState>),
+}
+
+/// The state of read-only mode.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ReadOnly {
+    Off,
+    /// An election is running. The mode starts at this time unless the election ends first.
+    StartsAt(zab::Millis),
+    Serving,
+}
+
+/// The monotonic times at which the sessions that a server tracks expire.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SessionDeadlines {
+    /// The global sessions, or `None` if the server does not lead.
+    pub global: Option<Vec<(SessionId, zab::Millis)>>,
+    /// The local sessions, or `None` if the server creates none.
+    pub local: Option<Vec<(SessionId, zab::Millis)>>,
 }
 
 /// Counters for monitoring, since process start.
@@ -71,10 +98,16 @@ pub struct Counters {
     pub snapshots_sent: u64,
     /// The number of learners synchronized with DIFF.
     pub diffs_sent: u64,
-    /// The number of sessions expired as leader.
+    /// The number of sessions that this server expired.
     pub sessions_expired: u64,
-    /// The number of new sessions refused as leader because of `sessions_max`.
+    /// The number of new sessions refused because of `sessions_max`.
     pub sessions_refused: u64,
+    /// The number of empty containers whose deletion this leader requested.
+    pub containers_reaped: u64,
+    /// The number of expired TTL znodes whose deletion this leader requested.
+    pub ttl_znodes_reaped: u64,
+    /// The number of writes refused as leader because of `tree_bytes_max`.
+    pub writes_refused_for_memory: u64,
 }
 
 /// The state that a server recovered from disk.
@@ -123,10 +156,13 @@ pub struct Replica {
     withheld_durable: VecDeque<(zab::AppendId, zab::Millis)>,
     /// The lag last reported to the shards, based on the age of `unapplied` and `withheld_durable`.
     lag: Lag,
-    /// The sessions with a local refusal that waits until `applying` is done. Reads may be attached
-    /// to the refused write, and they need a consistent tree.
+    /// The sessions with a local response that waits until `applying` is done. Reads may be
+    /// attached to its request, and they need a consistent tree.
     deferred_refusals: BTreeSet<SessionId>,
     role: Role,
+    read_only: ReadOnly,
+    /// The sessions that only this server knows.
+    local_sessions: SessionTracker,
     /// The number of role changes, which is used as the tree's generation.
     generation: u64,
     /// The link to the most recently dialed leader.
@@ -157,7 +193,7 @@ impl Replica {
         let session_ids = SessionIds::new(config.zab.id.0, started_ms);
         let snapshots =
             SnapshotSchedule::new(&config, now.monotonic, replayed_txns, replayed_bytes);
-        let prep = Prep::new();
+        let prep = Prep::with_options(prep_options(&config));
         let mut replica = Self {
             budget: Budget::new(config.chunk_operations),
             preparing_budget: Budget::new(config.chunk_operations),
@@ -168,6 +204,8 @@ impl Replica {
             shards_behind: BTreeSet::new(),
             withheld_durable: VecDeque::new(),
             deferred_refusals: BTreeSet::new(),
+            read_only: ReadOnly::Off,
+            local_sessions: SessionTracker::new(config.zab.tick_ms),
             config,
             zab,
             from_zab,
@@ -193,6 +231,7 @@ impl Replica {
         self.dispatch(now, input, outputs);
         self.report_durable(now, outputs);
         self.report_lag(now, outputs);
+        self.release_confirmed(outputs);
         if matches!(&self.role, Role::Leader(leader) if leader.has_waiting()) {
             self.process_queue(now, outputs);
         }
@@ -207,7 +246,7 @@ impl Replica {
             }
             Input::Truncated { after, tree } => {
                 if let Some(tree) = tree {
-                    self.replace_tree(*tree);
+                    self.replace_tree(*tree, outputs);
                 }
                 self.step_zab(now, zab::Input::Truncated { after }, outputs);
             }
@@ -216,7 +255,7 @@ impl Replica {
                     .installing
                     .pop_front()
                     .expect("an installed snapshot was queued in `installing`");
-                self.replace_tree(*tree);
+                self.replace_tree(*tree, outputs);
                 self.snapshots.reset_counts();
                 self.step_zab(now, zab::Input::SnapshotInstalled { zxid }, outputs);
             }
@@ -256,21 +295,6 @@ impl Replica {
             Input::TakeSnapshot => self.request_snapshot(now, outputs),
             Input::HandOff => self.step_zab(now, zab::Input::HandOff, outputs),
         }
-    }
-
-    /// Returns the time at which the next `Input::Tick` is due.
-    #[must_use]
-    pub fn wake_at(&self) -> Option<zab::Millis> {
-        let sessions = match &self.role {
-            // Wake at least twice per tick, as Zab's leader does. A late wakeup is how `tick`
-            // detects that the process was paused, and it must do so before it expires any session.
-            Role::Leader(leader) => {
-                let next_check = self.last_tick.plus(self.config.zab.tick_ms.div_ceil(2));
-                leader.tracker.wake_at().map(|at| at.max(self.last_tick.plus(1)).min(next_check))
-            }
-            Role::Looking | Role::Learner(_) => None,
-        };
-        [self.zab.wake_at(), sessions].into_iter().flatten().min()
     }
 
     /// Returns the status of the consensus protocol.
@@ -314,6 +338,36 @@ impl Replica {
         self.prep.creates_refused()
     }
 
+    /// Returns the numbers of writes that the memory limit and the quotas have refused.
+    #[must_use]
+    pub fn refused_writes(&self) -> &RefusedWrites {
+        self.prep.refused_writes()
+    }
+
+    /// Returns the number of `sync`s that this leader has not answered yet.
+    #[must_use]
+    pub fn pending_syncs(&self) -> u64 {
+        let Role::Leader(leader) = &self.role else { return 0 };
+        leader.deferred.sync_count() as u64
+    }
+
+    /// Returns the number of local sessions.
+    #[must_use]
+    pub fn local_sessions(&self) -> u64 {
+        self.local_sessions.count() as u64
+    }
+
+    /// Returns the deadlines of the sessions that this server expires.
+    #[must_use]
+    pub fn session_deadlines(&self) -> SessionDeadlines {
+        let global = match &self.role {
+            Role::Leader(leader) => Some(leader.tracker.deadlines()),
+            Role::Looking | Role::Learner(_) => None,
+        };
+        let local = self.creates_local_sessions().then(|| self.local_sessions.deadlines());
+        SessionDeadlines { global, local }
+    }
+
     /// Returns the number of sessions that this learner has bound to a connection. Closed sessions
     /// are never included.
     #[must_use]
@@ -332,9 +386,18 @@ impl Replica {
         Zxid(self.tree.read().last_zxid())
     }
 
-    fn replace_tree(&mut self, mut tree: DataTree) {
+    fn replace_tree(&mut self, mut tree: DataTree, outputs: &mut Vec<Output>) {
+        self.end_read_only(outputs);
         tree.set_generation(self.generation);
         *self.tree.write() = tree;
+    }
+
+    /// Ends all local sessions, and stops each shard from reading the tree until it is told to
+    /// serve the new generation.
+    fn start_generation(&mut self) {
+        self.generation += 1;
+        self.tree.write().set_generation(self.generation);
+        self.local_sessions = SessionTracker::new(self.config.zab.tick_ms);
     }
 
     /// Drops the leader's state for a link that is down or being closed.
@@ -348,30 +411,24 @@ impl Replica {
         self.zab.handle(now.monotonic, input, &mut self.from_zab);
         self.process_zab_outputs(now, outputs);
     }
+}
 
-    fn tick(&mut self, now: Now, outputs: &mut Vec<Output>) {
-        let late_ms = self.wake_at().map_or(0, |at| now.monotonic.since(at));
-        self.last_tick = now.monotonic;
-        if let Role::Leader(leader) = &mut self.role {
-            if late_ms >= self.config.zab.tick_ms {
-                // The process or its machine was paused. Client traffic from that time is still
-                // unread, so every session gets a full timeout again.
-                leader.tracker.touch_all(now.monotonic);
-            }
-            let expired_max = EXPIRY_CHUNKS * self.config.chunk_operations;
-            for session in leader.tracker.expire(now.monotonic, expired_max) {
-                self.counters.sessions_expired += 1;
-                outputs.push(Output::Report(Report::SessionExpired { session }));
-                self.submit(now, Origin::Server, None, close_session_request(session), outputs);
-            }
-        }
-        self.step_zab(now, zab::Input::Tick, outputs);
+fn prep_options(config: &Config) -> PrepOptions {
+    let features = &config.features;
+    let never_used_ms = features.reaper.map_or(0, |it| it.never_used_ms_max);
+    PrepOptions {
+        extended_types: features.extended_types,
+        enforce_quota: features.enforce_quota,
+        container_never_used_ms: i64::try_from(never_used_ms).unwrap_or(i64::MAX),
+        memory_bytes_max: features.tree_bytes_max.map(|bytes| bytes as u64),
     }
 }
 
-/// The maximum number of sessions to expire per millisecond, in chunks of `chunk_operations`. A
-/// million sessions may be due at once, because a new leader starts all their timeouts together.
-const EXPIRY_CHUNKS: usize = 2;
+/// Returns the request that creates a global session.
+fn create_session_request(session: SessionId, timeout_ms: i32) -> Request {
+    let body = Bytes::copy_from_slice(&timeout_ms.to_be_bytes());
+    Request { session, xid: 0, op: OpCode::CreateSession, body, auth: Arc::from([]) }
+}
 
 /// Returns the request with which the leader closes a session on its own initiative.
 fn close_session_request(session: SessionId) -> Request {

@@ -6,6 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use jute::data::CreateMode;
 use jute::multi::MultiOp;
 use jute::request::{
     CheckVersionRequest, CreateRequest, CreateTtlRequest, DeleteRequest, ReconfigRequest,
@@ -60,7 +61,7 @@ pub enum Origin {
     Client(Client),
     /// A learner that forwarded the request over this link.
     Learner(LinkId, Order),
-    /// The leader itself, closing an expired or unknown session.
+    /// The leader itself, for example closing an expired session.
     Server,
 }
 
@@ -86,6 +87,42 @@ impl Request {
     /// Replaces the request with one that the leader refuses with `SessionMoved`.
     pub(crate) fn mark_session_moved(&mut self) {
         (self.op, self.body) = (OpCode::Error, Bytes::new());
+    }
+
+    /// Decodes a create, a delete or a `setData` into the form that it has in a multi.
+    pub(crate) fn single_change(&self) -> Option<MultiOp<'_>> {
+        let reader = &mut Reader::new(&self.body);
+        let decoded = match self.op {
+            OpCode::Create => Decode::decode(reader).map(MultiOp::Create),
+            OpCode::Create2 => Decode::decode(reader).map(MultiOp::Create2),
+            OpCode::CreateContainer => Decode::decode(reader).map(MultiOp::CreateContainer),
+            OpCode::CreateTtl => Decode::decode(reader).map(MultiOp::CreateTtl),
+            OpCode::Delete => Decode::decode(reader).map(MultiOp::Delete),
+            OpCode::SetData => Decode::decode(reader).map(MultiOp::SetData),
+            _ => return None,
+        };
+        decoded.ok()
+    }
+
+    /// Iterates over the members of a multi, up to the first one that cannot be decoded.
+    pub(crate) fn multi_members(&self) -> impl Iterator<Item = MultiOp<'_>> {
+        let mut reader = Reader::new(&self.body);
+        std::iter::from_fn(move || MultiOp::decode_next(&mut reader).ok().flatten())
+    }
+
+    /// Whether the request creates an ephemeral znode, by itself or in a multi.
+    pub(crate) fn creates_ephemeral(&self) -> bool {
+        let is_ephemeral = |op: MultiOp<'_>| match op {
+            MultiOp::Create(it) | MultiOp::Create2(it) => {
+                CreateMode::from_code(it.flags).is_some_and(CreateMode::is_ephemeral)
+            }
+            _ => false,
+        };
+        match self.op {
+            OpCode::Multi => self.multi_members().any(is_ephemeral),
+            OpCode::Create | OpCode::Create2 => self.single_change().is_some_and(is_ephemeral),
+            _ => false,
+        }
     }
 
     /// Whether the body is a valid record for the operation.

@@ -1,8 +1,9 @@
-//! Tracks session deadlines and owners on the leader, and generates session ids.
+//! Tracks session deadlines and owners, and generates session ids.
 //!
-//! Only the leader expires sessions, and a new leader gives every session a full timeout. Deadlines
-//! are rounded up to whole buckets, so a session never expires early. It expires within one bucket
-//! after its timeout, unless very many sessions expire together.
+//! Only the leader expires global sessions, and a new leader gives each of them a full timeout.
+//! Each server expires its own local sessions. Deadlines are rounded up to whole buckets, so a
+//! session never expires early. It expires within one bucket after its timeout, unless very many
+//! sessions expire together.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,6 +54,25 @@ impl SessionTracker {
     #[must_use]
     pub fn count(&self) -> usize {
         self.sessions.len()
+    }
+
+    /// Whether a session is tracked.
+    #[must_use]
+    pub fn contains(&self, session: SessionId) -> bool {
+        self.sessions.contains_key(&session)
+    }
+
+    /// Returns the timeout of a tracked session, in milliseconds.
+    #[must_use]
+    pub fn timeout_ms(&self, session: SessionId) -> Option<i32> {
+        self.sessions.get(&session).and_then(|entry| i32::try_from(entry.timeout_ms).ok())
+    }
+
+    /// Returns each session with the time at which it expires, ordered by session id.
+    #[must_use]
+    pub fn deadlines(&self) -> Vec<(SessionId, Millis)> {
+        let sessions = self.sessions.iter();
+        sessions.map(|(id, entry)| (*id, Millis(entry.bucket * self.bucket_ms))).collect()
     }
 
     /// Starts tracking a session with a full timeout and no owner.

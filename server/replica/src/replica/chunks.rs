@@ -164,12 +164,13 @@ impl Replica {
         self.budget.add(chunk);
         let Some(result) = expect_decoded(Zxid(header.zxid), result) else {
             self.applying = Some(applying);
+            self.audit_ephemerals(&header, outputs);
             let changes = Changes::take(&mut self.changes);
             return outputs.push(Output::Shard(ShardOutput::Applying { changes }));
         };
         self.after_applying(now, &header, result, outputs);
         while let Some(session) = self.deferred_refusals.pop_first() {
-            self.answer_refused(session, outputs);
+            self.answer_locally(session, outputs);
         }
     }
 }

@@ -4,21 +4,27 @@
 use jute::OpCode;
 use jute::txn::TxnHeader;
 use tree::TxnResult;
-use zab::{Configurations, LinkId, MemberStatus, Message, Zxid};
+use zab::{Configurations, MemberStatus, Message, Zxid};
 
+use super::local_sessions::correct_local_error;
 use super::{Replica, Role};
+use crate::audit::AuditEvent;
 use crate::config::Mode;
 use crate::io::{
     Changes, LogTask, Now, Outcome, Output, PeerMessage, PeerTask, Rebuild, Report, ShardOutput,
 };
 use crate::leader_state::{InFlightProposal, LeaderState};
-use crate::learner_state::LearnerState;
+use crate::learner_state::{Forwarded, Handling, LearnerState};
+use crate::reaper::Reaper;
 use crate::request::{Client, Origin, SessionId};
 use crate::session_tracker::SessionTracker;
 
 impl Replica {
     /// Processes all pending Zab outputs, in order.
     pub(super) fn process_zab_outputs(&mut self, now: Now, outputs: &mut Vec<Output>) {
+        if self.config.features.read_only_mode {
+            self.follow_election(now, outputs);
+        }
         let mut from_zab = std::mem::take(&mut self.from_zab);
         for output in from_zab.drain(..) {
             if needs_applied_tree(&output) {
@@ -58,8 +64,13 @@ impl Replica {
                     | Message::Inform { zxid, .. }
                     | Message::InformAndActivate { zxid, .. }),
             } => {
-                outputs.push(PeerTask::Send { link, message: PeerMessage::Zab(message) }.into());
-                return self.send_deferred(link, zxid, outputs);
+                let commit = PeerTask::Send { link, message: PeerMessage::Zab(message) }.into();
+                if !self.has_deferred() {
+                    return outputs.push(commit);
+                }
+                self.release_messages_before(link, zxid, outputs);
+                outputs.push(commit);
+                return self.release_messages(link, zxid, outputs);
             }
             zab::Output::Send { link, message } => {
                 self.counters.diffs_sent += u64::from(matches!(message, Message::Diff { .. }));
@@ -122,10 +133,7 @@ impl Replica {
     fn change_role(&mut self, now: Now, member_status: MemberStatus, outputs: &mut Vec<Output>) {
         let was_serving = !matches!(self.role, Role::Looking);
         self.prep.clear();
-        // A new generation stops each shard from reading the tree until it has processed this role
-        // change.
-        self.generation += 1;
-        self.tree.write().set_generation(self.generation);
+        self.start_generation();
         self.role = match member_status {
             MemberStatus::Looking => Role::Looking,
             MemberStatus::Leading { .. } => {
@@ -134,7 +142,10 @@ impl Replica {
                     tracker.add(now.monotonic, SessionId(session), timeout_ms);
                 }
                 let proposed_bytes_max = self.config.proposed_bytes_max;
-                Role::Leader(Box::new(LeaderState::new(tracker, proposed_bytes_max)))
+                let mut leader = LeaderState::new(tracker, proposed_bytes_max);
+                leader.reaper =
+                    self.config.features.reaper.map(|it| Reaper::new(it, now.monotonic));
+                Role::Leader(Box::new(leader))
             }
             MemberStatus::Following { .. } => {
                 let link = self.dialed.expect("a learner has dialed its leader");
@@ -175,16 +186,17 @@ impl Replica {
         outputs: &mut Vec<Output>,
     ) {
         let zxid = Zxid(header.zxid);
+        self.audit_ephemerals(header, outputs);
         let changes = Changes::take(&mut self.changes);
         self.prep.applied(zxid.0);
         outputs.push(Output::Shard(ShardOutput::Applied { zxid, changes }));
         self.update_session_state(now, header);
-        self.answer(header, zxid, result, outputs);
+        self.answer(now, header, result, outputs);
         if header.op == OpCode::CloseSession {
             let session = SessionId(header.client_id);
             outputs.push(Output::Shard(ShardOutput::SessionClosed { session }));
         }
-        self.answer_syncs(zxid, outputs);
+        self.release_replies(outputs);
         self.refuse_clients(zxid, outputs);
         self.answer_learner_syncs(outputs);
         self.counters.applied += 1;
@@ -200,6 +212,7 @@ impl Replica {
         outputs: &mut Vec<Output>,
     ) {
         assert_eq!(header.zxid, zxid.0, "the transaction header has the delivered zxid");
+        self.release_replies_before(zxid, outputs);
         let taken = match &mut self.role {
             Role::Looking => None,
             Role::Leader(leader) => leader.take_reads(zxid),
@@ -214,6 +227,10 @@ impl Replica {
 
     fn update_session_state(&mut self, now: Now, header: &TxnHeader) {
         let session = SessionId(header.client_id);
+        // The leader closes a local session when its client tries to resume it on another server.
+        if header.op == OpCode::CloseSession {
+            self.local_sessions.remove(session);
+        }
         match (header.op, &mut self.role) {
             // The session has been tracked since it was proposed. Restart its timeout, because its
             // client has been waiting for the response.
@@ -234,35 +251,56 @@ impl Replica {
         }
     }
 
+    /// Reports the ephemeral znodes that the latest chunk of a session close has deleted.
+    pub(super) fn audit_ephemerals(&self, header: &TxnHeader, outputs: &mut Vec<Output>) {
+        if self.config.features.audit && header.op == OpCode::CloseSession {
+            let session = SessionId(header.client_id);
+            let events = self.changes.iter().map(|it| AuditEvent::of_ephemeral(session, &it.path));
+            outputs.extend(events.map(|event| Output::Report(Report::Audit(Box::new(event)))));
+        }
+    }
+
     /// Responds to the request behind a transaction, if a client of this server sent it.
     fn answer(
         &mut self,
+        now: Now,
         header: &TxnHeader,
-        zxid: Zxid,
-        result: TxnResult,
+        mut result: TxnResult,
         outputs: &mut Vec<Output>,
     ) {
-        let session = SessionId(header.client_id);
-        let waiting = match &mut self.role {
-            Role::Looking => None,
+        let (session, zxid) = (SessionId(header.client_id), Zxid(header.zxid));
+        let (client, xid, op, audited) = match &mut self.role {
+            Role::Looking => return,
             Role::Leader(leader) => match leader.take_delivered(zxid) {
-                Some(InFlightProposal { origin: Origin::Client(client), xid, op, .. }) => {
-                    Some((client, xid, op))
-                }
-                _ => None,
+                Some(InFlightProposal {
+                    origin: Origin::Client(client), xid, op, audited, ..
+                }) => (client, xid, op, audited),
+                _ => return,
             },
-            Role::Learner(learner) => learner
-                .take_answered(session, header.cxid, zxid)
-                .map(|forwarded| (forwarded.client, forwarded.xid, forwarded.op)),
+            Role::Learner(learner) => match learner.take_answered(session, header.cxid, zxid) {
+                None => return,
+                Some(Forwarded { handling: Handling::Upgrade { timeout_ms }, .. }) => {
+                    return self.finish_upgrade(now, session, timeout_ms, &result);
+                }
+                Some(Forwarded { client, xid, op, audited, .. }) => {
+                    if self.local_sessions.contains(session)
+                        && matches!(op, OpCode::Create | OpCode::Create2 | OpCode::Multi)
+                    {
+                        correct_local_error(&mut result);
+                    }
+                    (client, xid, op, audited)
+                }
+            },
         };
-        let Some((client, xid, op)) = waiting else {
-            return;
-        };
+        if let Some(request) = audited {
+            let events = AuditEvent::of_write(&request, &result).into_iter();
+            outputs.extend(events.map(|event| Output::Report(Report::Audit(Box::new(event)))));
+        }
         if op == OpCode::CreateSession {
             self.answer_handshake(client, session, &result, outputs);
         } else {
             self.reply(client, xid, zxid, Outcome::Txn(result), outputs);
-            self.answer_refused(session, outputs);
+            self.answer_locally(session, outputs);
         }
     }
 
@@ -289,24 +327,8 @@ impl Replica {
         }));
     }
 
-    fn send_deferred(&mut self, link: LinkId, zxid: Zxid, outputs: &mut Vec<Output>) {
-        while let Role::Leader(leader) = &mut self.role
-            && let Some(message) = leader.take_due_message(link, zxid)
-        {
-            outputs.push(PeerTask::Send { link, message }.into());
-        }
-    }
-
-    fn answer_syncs(&mut self, zxid: Zxid, outputs: &mut Vec<Output>) {
-        loop {
-            let Role::Leader(leader) = &mut self.role else {
-                return;
-            };
-            let Some((client, xid)) = leader.take_due_client_sync(zxid) else {
-                return;
-            };
-            self.reply_to_sync(client, xid, outputs);
-        }
+    fn has_deferred(&self) -> bool {
+        matches!(&self.role, Role::Leader(leader) if !leader.deferred.is_empty())
     }
 
     /// Refuses the handshakes for unknown sessions that waited for `zxid`. Its commit proves that

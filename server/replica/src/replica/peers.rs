@@ -8,7 +8,8 @@ use zab::{LinkId, Message};
 
 use super::reconfig::missed_change;
 use super::{Replica, Role, established};
-use crate::io::{Input, Now, Outcome, Output, PeerMessage, PeerTask, Report, ShardOutput};
+use crate::deferred::Barrier;
+use crate::io::{Input, Now, Outcome, Output, PeerMessage, Report, ShardOutput};
 use crate::request::{Order, Origin, Request, SessionId};
 use crate::session_tracker::Owner;
 
@@ -87,7 +88,7 @@ impl Replica {
         outputs: &mut Vec<Output>,
     ) {
         self.flush_session_queue(now, session, outputs);
-        let (committed, is_member) = (self.zab.committed(), self.zab.is_member_link(link));
+        let is_member = self.zab.is_member_link(link);
         let Role::Leader(leader) = &mut self.role else { return };
         if leader.preparing.is_some() {
             let message = PeerMessage::Revalidate { session, timeout_ms };
@@ -99,14 +100,13 @@ impl Replica {
         } else {
             leader.tracker.touch(now.monotonic, session)
         };
-        let leader = if valid {
-            Some(&mut **leader)
-        } else {
-            self.close_unknown_session(now, session, outputs)
-        };
-        let message = PeerMessage::Revalidated { session, valid };
-        let due = leader.and_then(|leader| leader.defer(link, committed, message));
-        outputs.extend(due.map(|message| PeerTask::Send { link, message }.into()));
+        if !valid && self.close_unknown_session(now, session, outputs).is_none() {
+            return;
+        }
+        let Role::Leader(leader) = &mut self.role else { return };
+        let barrier = Barrier { after: self.zab.last_logged(), round: None };
+        leader.deferred.push_message(link, barrier, PeerMessage::Revalidated { session, valid });
+        self.release_messages(link, self.zab.committed(), outputs);
     }
 
     /// Passes a packet to Zab, unless it carries a membership change that this server would ignore

@@ -1,154 +1,24 @@
-//! Handles handshakes, writes and `sync`s, from local clients or forwarded by a learner. This is
-//! the write path up to the proposal.
-
-use std::sync::Arc;
+//! Handles writes and `sync`s, from local clients or forwarded by a learner. This is the write path
+//! up to the proposal.
 
 use bytes::Bytes;
 use jute::{Decode, ErrorCode, OpCode, Reader};
+use tree::TxnResult;
 use tree::acl::Superuser;
 use zab::{ServerId, Zxid};
 
 use super::reconfig::{self, Decision, Requester};
-use super::{Replica, Role, close_session_request, established};
-use crate::io::{Input, Now, Outcome, Output, PeerMessage, PeerTask, Report, ShardOutput};
-use crate::leader_state::{InFlightProposal, LeaderState, Preparing, ProposalCost};
-use crate::learner_state::Forwarded;
+use super::{Replica, Role};
+use crate::config::LocalSessions;
+use crate::io::{Now, Outcome, Output, PeerMessage, PeerTask, Report, ShardOutput};
+use crate::leader_state::{InFlightProposal, Preparing, ProposalCost};
+use crate::learner_state::{Forwarded, Handling};
 use crate::proposal_queue::QueuedRequest;
 use crate::reads::PipelinedReads;
-use crate::request::{Client, Connect, Order, Origin, Request, SessionId};
+use crate::request::{Client, Order, Origin, Request, SessionId};
 use crate::session_tracker::{Owner, SessionTracker};
 
 impl Replica {
-    /// Handles a client's handshake. A new session is a write like any other. An existing session
-    /// is revalidated by the leader, which needs no transaction if it knows the session.
-    pub(super) fn connect(
-        &mut self,
-        now: Now,
-        client: Client,
-        connect: Connect,
-        outputs: &mut Vec<Output>,
-    ) {
-        if connect.session == SessionId(0) {
-            let timeout_ms = self.config.session_timeout_ms(connect.timeout_ms);
-            let request = Request {
-                session: self.session_ids.next_id(),
-                xid: 0,
-                op: OpCode::CreateSession,
-                body: Bytes::copy_from_slice(&timeout_ms.to_be_bytes()),
-                auth: Arc::from([]),
-            };
-            self.submit(now, Origin::Client(client), None, request, outputs);
-            return;
-        }
-        // Check the password first: a wrong password must not displace the session's live
-        // connection.
-        let session = connect.session;
-        if !constant_time_eq(&connect.password, &jute::password::session_password(session.0)) {
-            outputs.push(Output::Shard(ShardOutput::Refused { client }));
-            return;
-        }
-        let timeout_ms = self.config.session_timeout_ms(connect.timeout_ms);
-        if let Role::Leader(leader) = &mut self.role {
-            // Change the owner first, so that the session's queued writes become small error
-            // transactions. A local handshake waits for no commit, so a client could otherwise
-            // exceed the proposal window by reconnecting repeatedly.
-            leader.tracker.set_owner(session, Owner::Client(client));
-        }
-        self.flush_session_queue(now, session, outputs);
-        match &mut self.role {
-            Role::Looking => {}
-            Role::Leader(leader) if leader.preparing.is_some() => {
-                leader.handshakes.push_back(Input::Connect { client, connect });
-            }
-            Role::Leader(leader) => {
-                if leader.tracker.resume(now.monotonic, session, timeout_ms) {
-                    outputs.push(Output::Shard(established(client, session, timeout_ms)));
-                } else if let Some(leader) = self.close_unknown_session(now, session, outputs) {
-                    leader.defer_refusal(client);
-                }
-            }
-            Role::Learner(learner) => {
-                learner.revalidate(client, connect);
-                let message = PeerMessage::Revalidate { session, timeout_ms };
-                outputs.push(PeerTask::Send { link: learner.link, message }.into());
-            }
-        }
-    }
-
-    /// Processes, on the leader, the requests that a resuming session still has queued from an
-    /// earlier connection.
-    ///
-    /// If they stayed queued, they could be ordered after the client's next requests. Their results
-    /// could also be mistaken for those of the new requests, because some clients restart their
-    /// xids.
-    pub(super) fn flush_session_queue(
-        &mut self,
-        now: Now,
-        session: SessionId,
-        outputs: &mut Vec<Output>,
-    ) {
-        let Role::Leader(leader) = &mut self.role else { return };
-        if leader.preparing.is_some() {
-            return;
-        }
-        let mut waiting = leader.take_waiting_of(session);
-        // Nothing can be proposed during a leadership transfer, and one of these requests may start
-        // one.
-        while self.zab.next_zxid().is_some()
-            && !matches!(&self.role, Role::Leader(leader) if leader.preparing.is_some())
-            && let Some(mut next) = waiting.pop_front()
-        {
-            // The request can no longer wait for a liveness probe or for window capacity, so refuse
-            // it if it needs either. Requests that an Apache ZooKeeper learner forwarded for other
-            // sessions may exceed the window, because those sessions have not moved.
-            let is_full = matches!(&self.role, Role::Leader(leader) if !leader.has_capacity());
-            let is_abandoned = next.request.session == session
-                && !matches!(
-                    next.request.op,
-                    OpCode::Sync | OpCode::CreateSession | OpCode::CloseSession
-                );
-            if is_full && is_abandoned || self.needs_liveness_probe(&next.request) {
-                next.request.mark_session_moved();
-            }
-            self.process_as_leader(now, next, outputs);
-        }
-        if let Role::Leader(leader) = &mut self.role {
-            waiting.into_iter().rev().for_each(|next| leader.put_back(next));
-        }
-    }
-
-    /// Proposes to close a session that a client wants to resume but this leader does not know.
-    ///
-    /// The caller defers the refusal until that proposal is committed. Otherwise a deposed leader
-    /// could report a session as expired that the new leader has created. Returns `None` during a
-    /// leadership transfer, when nothing can be proposed and the client is about to be
-    /// disconnected.
-    pub(super) fn close_unknown_session(
-        &mut self,
-        now: Now,
-        session: SessionId,
-        outputs: &mut Vec<Output>,
-    ) -> Option<&mut LeaderState> {
-        self.zab.next_zxid()?;
-        let Role::Leader(leader) = &mut self.role else { return None };
-        let end = QueuedRequest {
-            origin: Origin::Server,
-            reads: None,
-            request: close_session_request(session),
-        };
-        // Skip the queue. Otherwise there might be no proposal in flight for the refusal to wait
-        // for.
-        if leader.has_capacity() {
-            self.process_as_leader(now, end, outputs)
-        } else {
-            leader.enqueue(end)
-        }
-        match &mut self.role {
-            Role::Leader(leader) => Some(leader),
-            Role::Looking | Role::Learner(_) => None,
-        }
-    }
-
     /// The entry point of the write path, for every write and `sync`. A learner forwards the
     /// request or refuses it locally. The leader processes it at once or queues it. `reads` are the
     /// session's earlier reads, which must be answered before the write is applied.
@@ -161,35 +31,13 @@ impl Replica {
         outputs: &mut Vec<Output>,
     ) {
         match &mut self.role {
-            // The connection is being closed, so the request needs no response.
-            Role::Looking => {}
-            Role::Learner(learner) => {
-                let Origin::Client(client) = origin else {
-                    return;
-                };
-                let Request { session, xid, op, .. } = request;
-                if op == OpCode::CreateSession {
-                    learner.bind_session(client, session);
-                }
-                if op == OpCode::Sync {
-                    learner.forward_sync(client, xid);
+            Role::Looking | Role::Learner(_) => {
+                let Origin::Client(client) = origin else { return };
+                if self.is_read_only() {
+                    self.submit_read_only(client, reads.as_deref(), &request, outputs);
                 } else {
-                    let refusal = match request.is_decodable() {
-                        false => Some(ErrorCode::MarshallingError),
-                        // A server that is not a member yet may create sessions too.
-                        true if op == OpCode::CreateSession => None,
-                        true if learner.is_member() && learner.is_bound(client, session) => None,
-                        true => Some(ErrorCode::SessionMoved),
-                    };
-                    let after = self.zab.last_logged();
-                    let forwarded = Forwarded { client, xid, op, reads, after, refusal };
-                    learner.forward(session, forwarded);
-                    if refusal.is_some() {
-                        return self.answer_refused(session, outputs);
-                    }
+                    self.forward(client, reads, request, outputs);
                 }
-                let message = PeerMessage::Request(request, Order::PerSession);
-                outputs.push(PeerTask::Send { link: learner.link, message }.into());
             }
             Role::Leader(leader) => {
                 if self.config.superuser == Some(Superuser::Everyone) {
@@ -208,6 +56,46 @@ impl Replica {
                 }
             }
         }
+    }
+
+    /// Forwards a client's request to the leader, or answers it on this learner.
+    fn forward(
+        &mut self,
+        client: Client,
+        reads: Option<Box<PipelinedReads>>,
+        request: Request,
+        outputs: &mut Vec<Output>,
+    ) {
+        // Without a leader, the connection is being closed, so the request needs no response.
+        let Role::Learner(learner) = &mut self.role else { return };
+        let (session, xid, op, link) = (request.session, request.xid, request.op, learner.link);
+        if op == OpCode::Sync {
+            learner.forward_sync(client, xid);
+        } else {
+            let handling = if op == OpCode::CreateSession {
+                // A server that is not a member yet may create sessions too.
+                learner.bind_session(client, session);
+                Handling::Leader
+            } else if !request.is_decodable() {
+                Handling::Refused(ErrorCode::MarshallingError)
+            } else if !learner.is_member() || !learner.is_bound(client, session) {
+                Handling::Refused(ErrorCode::SessionMoved)
+            } else if self.local_sessions.contains(session) {
+                self.route_local_write(client, &request, outputs)
+            } else {
+                Handling::Leader
+            };
+            let Role::Learner(learner) = &mut self.role else { return };
+            let after = self.zab.last_logged();
+            let audited = self.config.features.audit.then(|| Box::new(request.clone()));
+            learner
+                .forward(session, Forwarded { client, xid, op, reads, after, handling, audited });
+            if handling.is_local() {
+                return self.answer_locally(session, outputs);
+            }
+        }
+        let message = PeerMessage::Request(request, Order::PerSession);
+        outputs.push(PeerTask::Send { link, message }.into());
     }
 
     /// Processes queued requests while the proposal window and the chunk budget allow it. During a
@@ -259,23 +147,23 @@ impl Replica {
 
     /// Whether a request must wait for a liveness probe. A `reconfig` is validated against the
     /// followers that are alive now, unless it will be refused anyway.
-    fn needs_liveness_probe(&self, request: &Request) -> bool {
+    pub(super) fn needs_liveness_probe(&self, request: &Request) -> bool {
         request.op == OpCode::Reconfig
             && self.config.reconfig.is_some()
             && self.zab.configurations().next.is_none()
             && Requester::of(request, &self.prep, &self.tree.read()) == Requester::Authorized
     }
 
-    /// Responds to a session's locally refused requests that have reached the front of its queue on
-    /// this learner.
-    pub(super) fn answer_refused(&mut self, session: SessionId, outputs: &mut Vec<Output>) {
+    /// Responds to a session's requests that need no transaction and have reached the front of its
+    /// queue on this learner.
+    pub(super) fn answer_locally(&mut self, session: SessionId, outputs: &mut Vec<Output>) {
         if self.is_mid_transaction() {
             self.deferred_refusals.insert(session);
             return;
         }
         while let Role::Learner(learner) = &mut self.role
-            && let Some((Forwarded { client, xid, reads, .. }, code)) =
-                learner.take_refused(session)
+            && let Some(Forwarded { client, xid, reads, handling, .. }) =
+                learner.take_local(session)
         {
             match reads {
                 Some(reads) if learner.awaits_sync(client) => {
@@ -285,8 +173,11 @@ impl Replica {
                 Some(reads) => self.answer_reads(client, &reads, outputs),
                 None => {}
             }
-            let zxid = self.applied();
-            self.reply(client, xid, zxid, Outcome::Error(code), outputs);
+            let outcome = match handling {
+                Handling::Refused(code) => Outcome::Error(code),
+                _ => Outcome::Txn(TxnResult::CloseSession),
+            };
+            self.reply(client, xid, self.applied(), outcome, outputs);
         }
     }
 
@@ -311,24 +202,23 @@ impl Replica {
         next: QueuedRequest,
         outputs: &mut Vec<Output>,
     ) {
-        let request = &next.request;
-        match (&mut self.role, next.origin) {
-            (Role::Leader(leader), Origin::Client(client)) if request.op == OpCode::Sync => {
-                if leader.queue_client_sync(client, request.xid) {
-                    self.reply_to_sync(client, request.xid, outputs);
-                }
-            }
-            (Role::Leader(leader), Origin::Learner(link, _)) if request.op == OpCode::Sync => {
-                let due = leader.defer(link, self.zab.committed(), PeerMessage::Sync);
-                outputs.extend(due.map(|message| PeerTask::Send { link, message }.into()));
-            }
-            _ => self.validate_and_prepare(now, next, outputs),
+        if next.request.op == OpCode::Sync {
+            self.sync_as_leader(now, next, outputs);
+        } else if self.config.features.local_sessions == LocalSessions::Disabled {
+            self.validate_and_prepare(now, next, outputs);
+        } else {
+            self.process_with_local_sessions(now, next, outputs);
         }
     }
 
     /// Assigns a zxid to a write, validates it and starts preparing its transaction. A write that
     /// fails gets a zxid too.
-    fn validate_and_prepare(&mut self, now: Now, queued: QueuedRequest, outputs: &mut Vec<Output>) {
+    pub(super) fn validate_and_prepare(
+        &mut self,
+        now: Now,
+        queued: QueuedRequest,
+        outputs: &mut Vec<Output>,
+    ) {
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
@@ -381,9 +271,23 @@ impl Replica {
         self.budget.add(chunk);
         self.preparing_budget.add(chunk);
         if let Some(payload) = payload {
+            self.report_limits(outputs);
             self.propose(now, preparing, payload, None, outputs);
         } else if let Role::Leader(leader) = &mut self.role {
             leader.preparing = Some(preparing);
+        }
+    }
+
+    /// Reports a quota or the memory limit that the last prepared write exceeded.
+    fn report_limits(&mut self, outputs: &mut Vec<Output>) {
+        if let Some(exceeded) = self.prep.take_exceeded_quota() {
+            outputs.push(Output::Report(Report::QuotaExceeded(exceeded.to_string())));
+        }
+        let refused = self.prep.refused_writes().by_memory;
+        if std::mem::replace(&mut self.counters.writes_refused_for_memory, refused) != refused {
+            let bytes = usize::try_from(self.tree.read().memory_bytes()).unwrap_or(usize::MAX);
+            let bytes_max = self.config.features.tree_bytes_max.unwrap_or(usize::MAX);
+            outputs.push(Output::Report(Report::TreeFull { bytes, bytes_max }));
         }
     }
 
@@ -430,7 +334,9 @@ impl Replica {
         let (xid, op, mut cost) = (request.xid, request.op, ProposalCost::of(&payload));
         cost.operations += reconfig::validation_cost(&request, &self.zab);
         cost.operations += self.prep.take_path_operations();
-        leader.propose(InFlightProposal { zxid, origin, xid, op, reads, cost });
+        let is_audited = self.config.features.audit && matches!(origin, Origin::Client(_));
+        let audited = is_audited.then(|| Box::new(request));
+        leader.propose(InFlightProposal { zxid, origin, xid, op, reads, cost, audited });
         self.zab.propose(now.monotonic, payload, &mut self.from_zab);
         // Name the successor only if the change was proposed. `Prep` refuses it if the requester is
         // not authorized.
@@ -442,24 +348,16 @@ impl Replica {
     }
 
     pub(super) fn touch_sessions(&mut self, now: Now, sessions: &[SessionId]) {
-        match &mut self.role {
-            Role::Looking => {}
-            Role::Leader(leader) => {
-                for session in sessions {
-                    leader.tracker.touch(now.monotonic, *session);
-                }
+        for session in sessions {
+            if self.local_sessions.touch(now.monotonic, *session) {
+                continue;
             }
-            Role::Learner(learner) => {
-                for session in sessions {
-                    learner.touch(*session);
-                }
+            match &mut self.role {
+                Role::Looking => {}
+                Role::Leader(leader) => drop(leader.tracker.touch(now.monotonic, *session)),
+                Role::Learner(learner) => learner.touch(*session),
             }
         }
-    }
-
-    pub(super) fn reply_to_sync(&mut self, client: Client, xid: i32, outputs: &mut Vec<Output>) {
-        let zxid = self.applied();
-        self.reply(client, xid, zxid, Outcome::Synced, outputs);
     }
 
     pub(super) fn reply(
@@ -506,10 +404,4 @@ fn track_new_session(tracker: &mut SessionTracker, now: Now, origin: Origin, req
     if let Some(owner) = owner(origin) {
         tracker.set_owner(request.session, owner);
     }
-}
-
-/// Compares two byte strings in a time that does not depend on where they differ.
-fn constant_time_eq(given: &[u8], expected: &[u8]) -> bool {
-    given.len() == expected.len()
-        && given.iter().zip(expected).fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
 }

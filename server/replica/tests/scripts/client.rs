@@ -43,6 +43,7 @@ pub(crate) struct Client {
     seen: i64,
     last_xid: i32,
     password: Password,
+    pub(crate) allows_read_only: bool,
     outstanding: VecDeque<(i32, OpCode)>,
     is_connected: bool,
     /// The requests that are encoded but not sent yet.
@@ -71,7 +72,7 @@ impl Client {
                 Password::Own => self.session.as_ref().map(|it| it.password.as_slice()),
                 Password::Bad => Some(&bad),
             },
-            read_only: Trailing(Some(false)),
+            read_only: Trailing(Some(self.allows_read_only)),
         };
         jute::frame::write(&mut self.unsent, |out| request.encode(out));
     }
@@ -138,7 +139,8 @@ impl Client {
         self.session = Some(Session { id: response.session_id, password });
         let (id, timeout_ms) = (wire::session(response.session_id), response.timeout_ms);
         let again = if is_known { " again" } else { "" };
-        format!("session {id}{again}, timeout {timeout_ms} ms")
+        let mode = if response.read_only.0 == Some(true) { ", read-only" } else { "" };
+        format!("session {id}{again}, timeout {timeout_ms} ms{mode}")
     }
 
     fn on_response(&mut self, frame: &[u8]) -> String {

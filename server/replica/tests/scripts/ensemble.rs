@@ -4,18 +4,18 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::BytesMut;
 use membership::{Members, ReconfigRules, TextCodec};
-use replica::{Config, Input, Mode, Now, PeerMessage, PeerTask, Report};
+use replica::{Config, Input, Mode, Now, PeerMessage, PeerTask};
 use shell::Wait;
 use tree::snapshot::{FeedStatus, Progress, TreeReader, TreeWriter};
 use tree::{DataTree, FrozenTree};
 use zab::{
-    Configuration, Configurations, EPOCH_LENGTH_MAX, FixedMembership, Joiners, LinkId, Millis,
-    Notification, ServerId, Zxid,
+    Configurations, EPOCH_LENGTH_MAX, FixedMembership, Joiners, LinkId, Millis, Notification,
+    ServerId, Zxid,
 };
 
 use crate::client::{Client, Endpoint, Password};
 use crate::server::{Effects, Server};
-use crate::transcript::{message_text, status_text};
+use crate::transcript::{message_text, report_text, status_text};
 use crate::wire;
 
 /// The tick length in milliseconds. Session timeouts range from 2 to 20 ticks.
@@ -70,6 +70,7 @@ pub(crate) struct Setup {
     /// The number of extra servers that are not members yet. If there are any, reconfiguration is
     /// enabled.
     pub(crate) joiners: u64,
+    pub(crate) features: replica::Features,
 }
 
 impl Ensemble {
@@ -108,7 +109,7 @@ impl Ensemble {
                 snapshot_txns: setup.snapshot_txns,
                 snapshot_bytes: setup.snapshot_bytes,
                 snapshot_gap_ms_min: 0,
-                features: replica::Features::default(),
+                features: setup.features.clone(),
             };
             (id, Server::new(config, setup.shards))
         };
@@ -202,42 +203,7 @@ impl Ensemble {
             self.record(format!("s{id} {line}"));
         }
         for report in reports {
-            let line = match report {
-                Report::StatusChanged(status) => format!("⇨ {}", status_text(status)),
-                Report::SessionExpired { session } => {
-                    format!("expires session {}", wire::session(session.0))
-                }
-                Report::ElectionBackoffStarted { for_ms } => format!("backs off for {for_ms} ms"),
-                Report::CannotFollowChange { version } => {
-                    format!("cannot follow configuration {version}")
-                }
-                Report::DiscardsCommitted { after, .. } => {
-                    format!("discards committed transactions after {after}")
-                }
-                Report::ReadOnlyStarted => "⇨ read-only".to_owned(),
-                Report::ReadOnlyEnded => "leaves read-only mode".to_owned(),
-                Report::LocalSessionExpired { session } => {
-                    format!("expires local session {}", wire::session(session.0))
-                }
-                Report::QuotaExceeded(text) => format!("warns: {text}"),
-                Report::TreeFull { .. } => "warns: the tree is full".to_owned(),
-                Report::Audit(event) => format!("audits {event:?}"),
-                Report::HandedOff => "finished the leadership transfer".to_owned(),
-                Report::ConfigurationsChanged { configurations } => {
-                    let Configurations { current, next } = &*configurations;
-                    let members = |it: &Configuration| {
-                        let ids = it.ensemble.members().map(|(id, _)| id.to_string());
-                        format!("{} (version {})", ids.collect::<Vec<_>>().join(" "), it.version)
-                    };
-                    let next = next.as_ref().map(|it| format!("; next {}", members(it)));
-                    let next = next.unwrap_or_default();
-                    format!("has members {}{next}", members(current))
-                }
-                Report::ReconfigRefused { reason, .. } => {
-                    format!("rejects reconfig: {reason}")
-                }
-            };
-            self.record(format!("s{id} {line}"));
+            self.record(format!("s{id} {}", report_text(report)));
         }
         for task in peers {
             self.peer_task(id, task);

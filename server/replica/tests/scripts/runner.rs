@@ -6,6 +6,10 @@
 //! | … `history-bytes=N snapshot-txns=N proposed-bytes=N sessions=N` | Sets these limits. |
 //! | … `joiners=N` | Adds non-members and enables reconfiguration. |
 //! | … `chunk-operations=N` | Makes servers yield after N operations. |
+//! | … `reap-ms=N reap-per-minute=N never-used-ms=N` | Deletes containers and TTL znodes. |
+//! | … `ttl=1 enforce-quota=1 read-only=1 audit=1 snapshot-on-leading=1` | Enables these. |
+//! | … `local-sessions=1 upgrading=1 tree-bytes=N` | Enables local sessions; limits the tree. |
+//! | `snapshot ID…` | Asks the servers for a snapshot. |
 //! | `resume ID…` | Resumes servers that yielded, for one chunk. |
 //! | `standalone` | Creates one standalone server. |
 //! | `disable-reconfig ID` | Makes the server start without `reconfigEnabled`. |
@@ -24,6 +28,9 @@
 //! | `c1 forget`, `c1 reset-xid` | Forgets the session; restarts the xids from 1. |
 //! | `c2 adopt c1` | Takes over the session of c1, which is now a stale connection. |
 //! | `c1 create PATH DATA MODE`, `set`, `delete` | Sends a write. |
+//! | `c1 multi MODE PATH…` | Sends a multi that creates these znodes. |
+//! | `c1 set-acl PATH`, `c1 auth USER:PASSWORD` | Makes a znode read-only; authenticates. |
+//! | `c1 allow-read-only` | Lets the next connections accept a read-only server. |
 //! | `c1 torn` | Sends a truncated write. |
 //! | `c1 get PATH`, `exists`, `list`, `sync`, `ping`, `close` | Sends that request. |
 //! | `c1 super` | Authenticates as the superuser. |
@@ -43,7 +50,7 @@ use std::error::Error;
 use std::path::Path;
 
 use goldenscript::{Argument, Command, Context};
-use replica::{Input, Mode};
+use replica::{Features, Input, LocalSessions, Mode, ReaperConfig};
 use zab::ServerId;
 
 use crate::client::Password;
@@ -119,6 +126,7 @@ impl Runner {
             "reset" => ensemble.reset(server_id(at(0)?)?, server_id(at(1)?)?),
             "hand-off" => send_input(ensemble, ids()?, || Input::HandOff),
             "drain" => send_input(ensemble, ids()?, || Input::Drain),
+            "snapshot" => send_input(ensemble, ids()?, || Input::TakeSnapshot),
             "resume" => send_input(ensemble, ids()?, || Input::Resume),
             "lag" => {
                 let (server, shard) = parse_shard(at(0)?)?;
@@ -162,6 +170,7 @@ impl Runner {
                 ensemble.connect_client(name, shard, timeout_ms, password)?;
             }
             "disconnect" => ensemble.disconnect(name),
+            "allow-read-only" => ensemble.client(name).allows_read_only = true,
             "forget" => ensemble.client(name).forget_session(),
             "reset-xid" => ensemble.client(name).reset_xid(),
             "adopt" => ensemble
@@ -216,6 +225,31 @@ fn parse_setup(arguments: &[Argument]) -> Outcome<Setup> {
         snapshot_txns: u32::try_from(number("snapshot-txns", 100_000)?)?,
         snapshot_bytes: number("snapshot-bytes", u64::MAX)?,
         joiners: number("joiners", 0)?,
+        features: parse_features(number)?,
+    })
+}
+
+fn parse_features(number: impl Fn(&str, u64) -> Outcome<u64>) -> Outcome<Features> {
+    let is_set = |name| number(name, 0).map(|value| value != 0);
+    let reaper = ReaperConfig {
+        check_interval_ms: number("reap-ms", 0)?,
+        deletions_per_minute_max: number("reap-per-minute", 10_000)?,
+        never_used_ms_max: number("never-used-ms", 0)?,
+    };
+    let tree_bytes = usize::try_from(number("tree-bytes", 0)?)?;
+    Ok(Features {
+        reaper: is_set("reap-ms")?.then_some(reaper),
+        extended_types: is_set("ttl")?,
+        enforce_quota: is_set("enforce-quota")?,
+        tree_bytes_max: (tree_bytes > 0).then_some(tree_bytes),
+        local_sessions: match (is_set("local-sessions")?, is_set("upgrading")?) {
+            (false, _) => LocalSessions::Disabled,
+            (true, false) => LocalSessions::Enabled,
+            (true, true) => LocalSessions::Upgradable,
+        },
+        read_only_mode: is_set("read-only")?,
+        audit: is_set("audit")?,
+        snapshot_on_leading: is_set("snapshot-on-leading")?,
     })
 }
 

@@ -22,18 +22,16 @@ use zab::{LinkId, Millis};
 use crate::wire;
 
 /// Limits that are small enough for a script to reach.
-const LIMITS: Limits = Limits {
-    small_frame_bytes_max: 16 << 10,
-    hash_seed: 0,
-    frame_bytes_max: 1 << 16,
-    pending_per_connection: Load { requests: 16, bytes: 1 << 12 },
-    pending_per_shard: Load { requests: 64, bytes: 1 << 13 },
-    output_bytes_max: 1 << 16,
-    unsent_bytes_per_shard: 1 << 20,
-    watch_bytes_per_shard: 1 << 20,
-    slice_cost_max: 1 << 20,
-    stall_cost_max: 1 << 20,
-};
+fn limits() -> Limits {
+    Limits {
+        frame_bytes_max: 1 << 16,
+        pending_per_connection: Load { requests: 16, bytes: 1 << 12 },
+        pending_per_shard: Load { requests: 64, bytes: 1 << 13 },
+        output_bytes_max: 1 << 16,
+        slice_cost_max: 1 << 20,
+        ..Limits::default()
+    }
+}
 
 /// Core output that is not delivered to a shard yet.
 type Inbox = VecDeque<ShardOutput>;
@@ -116,7 +114,7 @@ impl Server {
         let shard = |id: usize| {
             let id = ShardId(u16::try_from(id).unwrap());
             let superuser = Some(Superuser::Digest(wire::SUPER.0.to_owned()));
-            (ShardDriver::new(id, LIMITS, superuser, tree.clone()), Inbox::new())
+            (ShardDriver::new(id, limits(), superuser, tree.clone()), Inbox::new())
         };
         self.process = Some(Process {
             core: CoreDriver::start(config, recovered, now),

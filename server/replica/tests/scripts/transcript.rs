@@ -1,7 +1,7 @@
 //! Describes the roles and peer messages of servers for the transcript.
 
-use replica::PeerMessage;
-use zab::{MemberStatus, Membership};
+use replica::{PeerMessage, Report};
+use zab::{Configuration, Configurations, MemberStatus, Membership};
 
 use crate::wire;
 
@@ -36,4 +36,43 @@ pub(crate) fn message_text(message: &PeerMessage) -> Option<String> {
         }
         PeerMessage::Sync => "SYNC".to_owned(),
     })
+}
+
+/// Describes a report of a server.
+pub(crate) fn report_text(report: Report) -> String {
+    match report {
+        Report::StatusChanged(status) => format!("⇨ {}", status_text(status)),
+        Report::SessionExpired { session } => {
+            format!("expires session {}", wire::session(session.0))
+        }
+        Report::ElectionBackoffStarted { for_ms } => format!("backs off for {for_ms} ms"),
+        Report::CannotFollowChange { version } => {
+            format!("cannot follow configuration {version}")
+        }
+        Report::DiscardsCommitted { after, .. } => {
+            format!("discards committed transactions after {after}")
+        }
+        Report::ReadOnlyStarted => "⇨ read-only".to_owned(),
+        Report::ReadOnlyEnded => "leaves read-only mode".to_owned(),
+        Report::LocalSessionExpired { session } => {
+            format!("expires local session {}", wire::session(session.0))
+        }
+        Report::QuotaExceeded(text) => format!("warns: {text}"),
+        Report::TreeFull { .. } => "warns: the tree is full".to_owned(),
+        Report::Audit(event) => format!("audits {}", event.line("server").replace('\t', " | ")),
+        Report::HandedOff => "finished the leadership transfer".to_owned(),
+        Report::ConfigurationsChanged { configurations } => {
+            let Configurations { current, next } = &*configurations;
+            let members = |it: &Configuration| {
+                let ids = it.ensemble.members().map(|(id, _)| id.to_string());
+                format!("{} (version {})", ids.collect::<Vec<_>>().join(" "), it.version)
+            };
+            let next = next.as_ref().map(|it| format!("; next {}", members(it)));
+            let next = next.unwrap_or_default();
+            format!("has members {}{next}", members(current))
+        }
+        Report::ReconfigRefused { reason, .. } => {
+            format!("rejects reconfig: {reason}")
+        }
+    }
 }

@@ -2,11 +2,12 @@
 
 use bytes::BytesMut;
 use jute::codec::Text;
-use jute::data::CreateMode;
+use jute::data::{CreateMode, permission};
 use jute::event::WatcherEvent;
+use jute::multi::{MultiOp, MultiRequest, MultiResponse, MultiResult};
 use jute::request::{
-    AuthPacket, CreateRequest, DeleteRequest, GivenAcl, PathRequest, ReadRequest, ReconfigRequest,
-    RequestHeader, SetDataRequest, SetWatches, xid,
+    AuthPacket, CreateRequest, CreateTtlRequest, DeleteRequest, GivenAcl, PathRequest, ReadRequest,
+    ReconfigRequest, RequestHeader, SetAclRequest, SetDataRequest, SetWatches, xid,
 };
 use jute::response::{
     GetChildren2Response, GetDataResponse, ListResponse, PathResponse, ReplyHeader, StatResponse,
@@ -37,15 +38,21 @@ pub(crate) fn request(
     let data = words.get(2).map(|word| word.as_bytes());
     let read = ReadRequest { path: path.clone(), watch: watch == Watch::Set };
     let (op, body): (OpCode, &dyn Encode) = match words[0] {
-        "create" => {
-            let mode = match words.get(3).copied() {
-                None => CreateMode::Persistent,
-                Some("ephemeral") => CreateMode::Ephemeral,
-                Some("sequential") => CreateMode::PersistentSequential,
-                Some(other) => return Err(format!("unknown create mode {other}")),
-            };
-            let acl = Some(vec![GivenAcl::OPEN]);
-            (OpCode::Create, &CreateRequest { path, data, acl, flags: mode.code() })
+        "create" => match create(path, data, words.get(3).copied().unwrap_or("persistent"))? {
+            MultiOp::CreateTtl(request) => (OpCode::CreateTtl, &{ request }),
+            MultiOp::CreateContainer(request) => (OpCode::CreateContainer, &{ request }),
+            MultiOp::Create(request) => (OpCode::Create, &{ request }),
+            other => unreachable!("{other:?} is not a create"),
+        },
+        "multi" => {
+            let paths: Vec<_> = words[2..].iter().map(|word| self::path(word)).collect();
+            let ops = paths.iter().map(|path| create(Text::new(path), None, words[1]));
+            write(xid, OpCode::Multi, &MultiRequest { ops: ops.collect::<Result<_, _>>()? }, out);
+            return Ok(OpCode::Multi);
+        }
+        "set-acl" => {
+            let acl = Some(vec![GivenAcl { perms: permission::READ, ..GivenAcl::OPEN }]);
+            (OpCode::SetAcl, &SetAclRequest { path, acl, version: -1 })
         }
         "set" => (OpCode::SetData, &SetDataRequest { path, data, version: -1 }),
         "delete" => (OpCode::Delete, &DeleteRequest { path, version: -1 }),
@@ -55,8 +62,8 @@ pub(crate) fn request(
         "exists" => (OpCode::Exists, &read),
         "list" => (OpCode::GetChildren2, &read),
         "ping" => (OpCode::Ping, &EmptyBody),
-        "super" => {
-            let auth = Some(SUPER.1);
+        "super" | "auth" => {
+            let auth = Some(words.get(1).map_or(SUPER.1, |word| word.as_bytes()));
             (OpCode::Auth, &AuthPacket { auth_type: 0, scheme: "digest".into(), auth })
         }
         "reconfig" => {
@@ -72,6 +79,23 @@ pub(crate) fn request(
     };
     write(xid, op, body, out);
     Ok(op)
+}
+
+/// Returns a create in the given mode. `ttl-N` is a TTL of N milliseconds.
+fn create<'a>(path: Text<'a>, data: Option<&'a [u8]>, mode: &str) -> Result<MultiOp<'a>, String> {
+    let acl = Some(vec![GivenAcl::OPEN]);
+    if let Some(Ok(ttl_ms)) = mode.strip_prefix("ttl-").map(str::parse) {
+        let flags = CreateMode::PersistentTtl.code();
+        return Ok(MultiOp::CreateTtl(CreateTtlRequest { path, data, acl, flags, ttl_ms }));
+    }
+    let request = |mode: CreateMode| CreateRequest { path, data, acl, flags: mode.code() };
+    Ok(match mode {
+        "persistent" => MultiOp::Create(request(CreateMode::Persistent)),
+        "ephemeral" => MultiOp::Create(request(CreateMode::Ephemeral)),
+        "sequential" => MultiOp::Create(request(CreateMode::PersistentSequential)),
+        "container" => MultiOp::CreateContainer(request(CreateMode::Container)),
+        other => return Err(format!("unknown create mode {other}")),
+    })
 }
 
 /// Converts `joins-4 observes-5 leads-4 leaves-1` to the joining and leaving lists of `reconfig`.
@@ -159,7 +183,19 @@ pub(crate) fn describe_response(
 
 fn body(op: OpCode, reader: &mut Reader<'_>) -> String {
     match op {
-        OpCode::Create => format!("created {}", PathResponse::decode(reader).unwrap().path),
+        OpCode::Create | OpCode::CreateContainer | OpCode::CreateTtl => {
+            format!("created {}", PathResponse::decode(reader).unwrap().path)
+        }
+        OpCode::Multi => {
+            let results = MultiResponse::decode(reader).unwrap().results;
+            let members = results.iter().map(|result| match result {
+                MultiResult::Create(created) => format!("created {}", created.path),
+                MultiResult::Error(code) => format!("error {code}"),
+                other => format!("{other:?}"),
+            });
+            format!("[{}]", members.collect::<Vec<_>>().join(", "))
+        }
+        OpCode::SetAcl => "ACL set".to_owned(),
         OpCode::SetData => format!("set v={}", StatResponse::decode(reader).unwrap().stat.version),
         OpCode::Delete => "deleted".to_owned(),
         OpCode::Sync => format!("synced {}", PathResponse::decode(reader).unwrap().path),

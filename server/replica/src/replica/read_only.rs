@@ -1,0 +1,82 @@
+//! Read-only mode: a server without a leader serves its possibly stale tree to clients that allow
+//! it.
+//!
+//! The server's role stays `Looking`, so it takes no snapshot and does not count as ready. The mode
+//! ends as soon as an election has a result, which is before synchronization changes the tree.
+
+use jute::{ErrorCode, OpCode};
+use tree::TxnResult;
+use zab::{Millis, Phase};
+
+use super::{ReadOnly, Replica};
+use crate::io::{Now, Outcome, Output, Report, ShardOutput};
+use crate::reads::PipelinedReads;
+use crate::request::{Client, Request};
+
+/// The minimum time without a leader before the mode starts, as in Apache ZooKeeper. An ordinary
+/// election is over by then.
+const GRACE_MS_MIN: u64 = 2000;
+
+impl Replica {
+    /// Whether the server is serving in read-only mode.
+    #[must_use]
+    pub fn is_read_only(&self) -> bool {
+        self.read_only == ReadOnly::Serving
+    }
+
+    /// Returns the time at which read-only mode starts, if an election is running.
+    pub(super) fn read_only_deadline(&self) -> Option<Millis> {
+        if let ReadOnly::StartsAt(at) = self.read_only { Some(at) } else { None }
+    }
+
+    /// Schedules read-only mode when an election starts, and ends it with the election.
+    pub(super) fn follow_election(&mut self, now: Now, outputs: &mut Vec<Output>) {
+        if self.zab.phase() != Phase::Election {
+            self.end_read_only(outputs);
+        } else if self.read_only == ReadOnly::Off {
+            let grace_ms = self.config.zab.tick_ms.max(GRACE_MS_MIN);
+            self.read_only = ReadOnly::StartsAt(now.monotonic.plus(grace_ms));
+        }
+    }
+
+    pub(super) fn start_read_only_if_due(&mut self, now: Now, outputs: &mut Vec<Output>) {
+        if self.read_only_deadline().is_some_and(|at| at <= now.monotonic) {
+            self.read_only = ReadOnly::Serving;
+            self.start_generation();
+            outputs
+                .push(Output::Shard(ShardOutput::ServingReadOnly { generation: self.generation }));
+            outputs.push(Output::Report(Report::ReadOnlyStarted));
+        }
+    }
+
+    /// Disconnects the read-only clients and drops their sessions. Call it before the tree changes.
+    pub(super) fn end_read_only(&mut self, outputs: &mut Vec<Output>) {
+        if std::mem::replace(&mut self.read_only, ReadOnly::Off) == ReadOnly::Serving {
+            self.start_generation();
+            outputs.push(Output::Shard(ShardOutput::Halted));
+            outputs.push(Output::Report(Report::ReadOnlyEnded));
+        }
+    }
+
+    /// Answers a write or a `sync` in read-only mode. Only closing a local session succeeds.
+    pub(super) fn submit_read_only(
+        &mut self,
+        client: Client,
+        reads: Option<&PipelinedReads>,
+        request: &Request,
+        outputs: &mut Vec<Output>,
+    ) {
+        if let Some(reads) = reads {
+            self.answer_reads(client, reads, outputs);
+        }
+        let outcome = if request.op == OpCode::CloseSession
+            && self.local_sessions.contains(request.session)
+        {
+            self.local_sessions.remove(request.session);
+            Outcome::Txn(TxnResult::CloseSession)
+        } else {
+            Outcome::Error(ErrorCode::NotReadOnly)
+        };
+        self.reply(client, request.xid, self.applied(), outcome, outputs);
+    }
+}
