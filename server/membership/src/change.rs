@@ -187,17 +187,10 @@ fn find_address_conflict(servers: &BTreeMap<ServerId, Member>) -> Option<String>
                  address"
             ));
         }
-        // Servers with loopback peer addresses share a host, so their client ports can conflict
-        // too.
-        let peer_addresses = peer_addresses.into_iter().filter(|it| !it.is_wildcard());
-        let client = match (member.client.clone(), peer_addresses.clone().find(is_host_local)) {
-            (Some(it), Some(loopback)) if it.is_wildcard() => {
-                Some(HostPort { port: it.port, ..loopback })
-            }
-            (client, Some(_)) => client,
-            (client, None) => client.filter(|it| !is_host_local(it)),
-        };
-        for address in peer_addresses.chain(client) {
+        // As in Apache ZooKeeper, members may share a loopback or wildcard address, because each
+        // may have its own network namespace.
+        let addresses = peer_addresses.into_iter().chain(member.client.clone());
+        for address in addresses.filter(|it| !is_host_local(it)) {
             let key = (address.host.to_ascii_lowercase(), address.port);
             match taken.insert(key, *id) {
                 Some(other) if other != *id => {
@@ -218,7 +211,7 @@ fn overlap(one: &HostPort, other: &HostPort) -> bool {
 
 /// Whether `address` is a wildcard or loopback address, whose meaning depends on the host.
 fn is_host_local(address: &HostPort) -> bool {
-    let is_loopback = |ip: IpAddr| ip.is_loopback();
+    let is_loopback = |ip: IpAddr| ip.to_canonical().is_loopback();
     address.is_wildcard()
         || address.host.eq_ignore_ascii_case("localhost")
         || address.host.parse().is_ok_and(is_loopback)
@@ -260,24 +253,19 @@ mod tests {
     }
 
     #[test]
-    fn port_used_twice_on_one_host_is_rejected() {
-        for lines in ["server.4=b:1:2;2", "server.4=127.0.0.1:1:2;3,server.5=127.0.0.1:1:4;5"] {
-            assert_eq!(join(lines).map_err(|it| it.code), Err(ErrorCode::BadArguments));
-        }
+    fn client_port_must_differ_from_the_peer_ports_of_its_member() {
+        assert_eq!(join("server.4=b:1:2;2").map_err(|it| it.code), Err(ErrorCode::BadArguments));
     }
 
     #[test]
-    fn loopback_client_port_must_differ_from_ports_of_other_members() {
-        let with =
-            |client| join(&format!("server.4=127.0.0.1:1:2;3,server.5=127.0.0.1:4:5;{client}"));
-        for client in ["1", "3", "127.0.0.1:2", "127.0.0.1:3"] {
-            assert_eq!(
-                with(client).map_err(|it| it.code),
-                Err(ErrorCode::BadArguments),
-                "{client}"
-            );
+    fn members_may_share_loopback_and_wildcard_addresses() {
+        for host in ["127.0.0.1", "127.0.7.7", "localhost", "[::1]", "0.0.0.0", "[::]"] {
+            for second in ["1:2;3", "2:4;5", "4:5;1", &format!("4:5;{host}:3")] {
+                let lines = format!("server.4={host}:1:2;{host}:3,server.5={host}:{second}");
+                assert_eq!(join(&lines).err(), None, "{lines}");
+                assert_eq!(reconfigure(Text::NULL, Text::from(&lines)).err(), None, "{lines}");
+            }
         }
-        assert!(with("6").is_ok());
     }
 
     /// Other servers would parse such a text as a different configuration, or fail to parse it.

@@ -74,9 +74,9 @@ const SUPERUSER_CASES: &[Case] = &[
     joins("port out of range", "server.7=127.0.7.7:1:70000;3", UNREADABLE),
     joins("unknown role", "server.7=127.0.7.7:1:2:boss;3", BAD),
     joins("key without a value", "server.7", BAD),
-    // Apache ZooKeeper does not check loopback addresses for conflicts. No server dials this
-    // address, because the change is rejected.
+    // No server dials this address, because the change is rejected.
     joins("two servers on one port", "server.7=192.0.2.7:1:2;3,server.8=192.0.2.7:2:4;5", BAD),
+    joins("one loopback port", "server.7=127.0.7.7:1:2;3,server.8=127.0.7.7:2:4;3", None),
     joins("two servers on one host", "server.7=127.0.7.7:1:2;3,server.8=127.0.7.7:4:5;6", None),
     joins("changed ports", "server.7=127.0.7.7:7:8;9", None),
     leaves("removing both", "7,8", None),
