@@ -1,6 +1,7 @@
 //! Background disk work: writing snapshots, purging obsolete files, and preallocating the next log
 //! file.
 
+use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
 use store::{
@@ -24,6 +25,12 @@ impl SnapshotJob {
     #[must_use]
     pub fn zxid(&self) -> Zxid {
         self.writer.zxid()
+    }
+
+    /// Returns the path that the snapshot has once it is written.
+    #[must_use]
+    pub fn path(&self) -> PathBuf {
+        self.writer.path()
     }
 }
 
