@@ -31,6 +31,7 @@ use crate::listening::Listener;
 use crate::peers::election_links::ElectionLinks;
 use crate::peers::identity::EnsembleIdentity;
 use crate::peers::net::Backoff;
+pub use crate::peers::quorum_links::LearnerLink;
 use crate::peers::quorum_links::{LinkLimits, QuorumLinks};
 use crate::resolver;
 
@@ -264,6 +265,12 @@ impl<S: CoreSink> Peers<S> {
     #[must_use]
     pub fn links_overflowed(&self) -> u64 {
         self.quorum.overflowed()
+    }
+
+    /// Returns the statistics of each learner's link. The list is empty unless this server leads.
+    #[must_use]
+    pub fn learner_links(&self) -> Vec<LearnerLink> {
+        self.quorum.learner_links()
     }
 
     /// Executes a task without blocking.

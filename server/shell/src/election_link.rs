@@ -6,9 +6,10 @@
 use bytes::{Bytes, BytesMut};
 use jute::codec::DecodeError;
 use jute::frame::{self, ELECTION_FRAME_LIMIT, FrameError};
+use membership::Members;
 use replica::Input;
 use store::EnsembleId;
-use zab::{Affiliation, Notification, ServerId};
+use zab::{Affiliation, Membership, Notification, ServerId};
 
 use crate::EnsembleIdCheck;
 use crate::wire;
@@ -69,6 +70,12 @@ pub enum ElectionLinkError {
     /// The peer belongs to another ensemble.
     #[error("{0}")]
     OtherEnsemble(String),
+    /// The peer is not a member, and its own configuration does not list it as an observer.
+    #[error(
+        "server {0} is not in the configuration; without reconfigEnabled, only an observer may \
+         connect without being listed"
+    )]
+    NotAnObserver(ServerId),
 }
 
 impl ElectionPeer {
@@ -83,12 +90,43 @@ impl ElectionPeer {
         buffer: &mut BytesMut,
         inputs: &mut Vec<Input>,
     ) -> Result<(), ElectionLinkError> {
+        self.decode_checked(ours, buffer, inputs, |_| Ok(()))
+    }
+
+    /// Like [`Self::decode`], for a peer that the fixed members do not include. It must list itself
+    /// as an observer. A would-be voter gets no responses, because no leader would accept it.
+    ///
+    /// # Errors
+    /// The same as [`Self::decode`], or `NotAnObserver`.
+    pub fn decode_unlisted(
+        self,
+        ours: EnsembleIdCheck,
+        buffer: &mut BytesMut,
+        inputs: &mut Vec<Input>,
+    ) -> Result<(), ElectionLinkError> {
+        self.decode_checked(ours, buffer, inputs, |configuration| {
+            let members = Members::read(configuration).ok();
+            match members.and_then(|it| Some(it.servers().get(&self.id)?.membership)) {
+                Some(Membership::Observer) => Ok(()),
+                Some(Membership::Voter) | None => Err(ElectionLinkError::NotAnObserver(self.id)),
+            }
+        })
+    }
+
+    fn decode_checked(
+        self,
+        ours: EnsembleIdCheck,
+        buffer: &mut BytesMut,
+        inputs: &mut Vec<Input>,
+        check_configuration: impl Fn(&[u8]) -> Result<(), ElectionLinkError>,
+    ) -> Result<(), ElectionLinkError> {
         while let Some(body) = frame::take(buffer, ELECTION_FRAME_LIMIT)? {
             let mut notification = wire::decode_notification(&body)?;
             let theirs = wire::ensemble_of_notification(&body);
             if let Some(reason) = ours.refusal(theirs) {
                 return Err(ElectionLinkError::OtherEnsemble(reason));
             }
+            check_configuration(&notification.configuration)?;
             if theirs.is_some() && theirs == ours.id() {
                 notification.affiliation = Affiliation::SameEnsemble;
             } else if !self.is_address_verified {

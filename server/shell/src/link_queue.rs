@@ -59,12 +59,15 @@ pub struct LinkQueue {
     /// The size of the largest packet queued since the queue was last empty.
     largest_packet: usize,
     bytes_max: usize,
+    /// The number of packets that `take_next` has returned.
+    packets_taken: u64,
     spare: BytesMut,
 }
 
 #[derive(Debug)]
 enum Item {
-    Packets(BytesMut),
+    /// Encoded packets, and their number.
+    Packets(BytesMut, u64),
     Tree(Box<TreeWriter>),
     Flush,
 }
@@ -85,7 +88,7 @@ impl LinkQueue {
     #[must_use]
     pub fn new(remote: RemoteRole, bytes_max: usize) -> Self {
         let (items, spare) = (VecDeque::new(), BytesMut::new());
-        Self { remote, items, bytes: 0, largest_packet: 0, bytes_max, spare }
+        Self { remote, items, bytes: 0, largest_packet: 0, bytes_max, packets_taken: 0, spare }
     }
 
     /// Whether `take_next` has returned all queued items.
@@ -100,6 +103,19 @@ impl LinkQueue {
         self.bytes
     }
 
+    /// Returns the number of packets that `take_next` has not returned yet.
+    #[must_use]
+    pub fn packets(&self) -> u64 {
+        let count = |item: &Item| if let Item::Packets(_, count) = item { *count } else { 0 };
+        self.items.iter().map(count).sum()
+    }
+
+    /// Returns the number of packets that `take_next` has returned.
+    #[must_use]
+    pub fn packets_taken(&self) -> u64 {
+        self.packets_taken
+    }
+
     /// Whether the queue exceeds its limit. The link must then be closed, and further messages are
     /// dropped.
     ///
@@ -112,11 +128,12 @@ impl LinkQueue {
 
     /// Encodes a packet into the last buffer, so that one write sends many packets.
     fn push(&mut self, encode: impl FnOnce(&mut BytesMut)) {
-        if !matches!(self.items.back(), Some(Item::Packets(it)) if it.len() < BUFFER_BYTES) {
+        if !matches!(self.items.back(), Some(Item::Packets(it, _)) if it.len() < BUFFER_BYTES) {
             let spare = std::mem::take(&mut self.spare);
-            self.items.push_back(Item::Packets(spare));
+            self.items.push_back(Item::Packets(spare, 0));
         }
-        if let Some(Item::Packets(buffer)) = self.items.back_mut() {
+        if let Some(Item::Packets(buffer, count)) = self.items.back_mut() {
+            *count += 1;
             let before = buffer.len();
             encode(buffer);
             let length = buffer.len() - before;
@@ -157,7 +174,10 @@ impl LinkQueue {
     /// The caller must send the whole item before it calls this again.
     pub fn take_next(&mut self, tree_bytes: usize) -> Option<Outgoing> {
         Some(match self.items.pop_front()? {
-            Item::Packets(packets) => Outgoing::Packets(packets),
+            Item::Packets(packets, count) => {
+                self.packets_taken += count;
+                Outgoing::Packets(packets)
+            }
             Item::Flush => Outgoing::Flushed,
             Item::Tree(mut tree) => {
                 let mut chunk = std::mem::take(&mut self.spare);
@@ -211,7 +231,9 @@ mod tests {
             let payload = Bytes::from(vec![0; BUFFER_BYTES / 2]);
             queue.push_message(&PeerMessage::Zab(Message::Propose { zxid, payload }), None);
         }
+        assert_eq!((queue.packets(), queue.packets_taken()), (6, 0));
         assert_eq!(std::iter::from_fn(|| queue.take_next(1)).count(), 3);
+        assert_eq!((queue.packets(), queue.packets_taken()), (0, 6));
     }
 
     #[test]

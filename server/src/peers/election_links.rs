@@ -9,12 +9,12 @@
 //! - The configuration in a notification is trusted if the sender has the same ensemble id.
 //!   Otherwise the sender must connect from its address in the current configuration or in the
 //!   configuration files.
-//! - Servers that are not in the configuration are refused. If reconfiguration is enabled, a
-//!   limited number are admitted so that they can learn the membership. They are dialed back at the
-//!   address in their hello, and forgotten when their connection closes.
+//! - A limited number of non-members are admitted, so that they can find the leader. Without
+//!   reconfiguration they must be observers. They are dialed back at the address in their hello,
+//!   and forgotten when their connection closes.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -50,9 +50,6 @@ const HANDSHAKES_MAX: usize = 64;
 /// before the connection was established.
 const SETTLED_AFTER: Duration = Duration::from_millis(500);
 
-/// The maximum number of non-member ids that are logged. Each is logged once.
-const LOGGED_NON_MEMBERS_MAX: usize = 64;
-
 /// The maximum number of non-members admitted at a time. It exceeds the number of servers that are
 /// added at once in practice.
 const NON_MEMBERS_MAX: usize = 16;
@@ -69,7 +66,7 @@ pub struct ElectionSettings {
     /// The members in the configuration files. They may have left the ensemble, but can still
     /// report its current members.
     pub file_members: BTreeMap<ServerId, Member>,
-    /// Whether servers that are not in the configuration may connect.
+    /// Whether servers that are not in the configuration may connect. Observers always may.
     pub joiners: Joiners,
     /// This server's ensemble id. A peer with a different id is disconnected.
     pub identity: EnsembleIdentity,
@@ -88,8 +85,6 @@ struct Shared {
     settings: ElectionSettings,
     hello: RefCell<Bytes>,
     peers: RefCell<BTreeMap<ServerId, Rc<Peer>>>,
-    /// The ids of the non-members that have been logged.
-    logged_non_members: RefCell<BTreeSet<i64>>,
     accepting: RefCell<Option<AbortHandle>>,
 }
 
@@ -98,6 +93,7 @@ struct Peer {
     id: ServerId,
     /// Whether the peer is in the current or the proposed configuration.
     is_member: Cell<bool>,
+    joiners: Joiners,
     /// This server's ensemble id, which the peer must not contradict.
     identity: EnsembleIdentity,
     addresses: RefCell<Vec<HostPort>>,
@@ -130,7 +126,6 @@ impl ElectionLinks {
             hello: RefCell::new(hello(settings.me, &settings.own)),
             settings,
             peers: RefCell::default(),
-            logged_non_members: RefCell::default(),
             accepting: RefCell::default(),
         });
         let links = Self { shared };
@@ -232,6 +227,7 @@ impl Shared {
         let peer = Rc::new(Peer {
             id,
             is_member: Cell::new(false),
+            joiners: self.settings.joiners,
             identity: self.settings.identity.clone(),
             addresses: RefCell::new(addresses),
             queue: RefCell::default(),
@@ -246,21 +242,20 @@ impl Shared {
         peer
     }
 
-    /// Admits a server that is not in the configuration, if joining is allowed and the limit is not
-    /// reached. The first refusal of an id is an error, so that it is logged. Later refusals return
-    /// `None`.
-    fn admit_non_member(&self, hello: &Hello<'_>, from: IpAddr) -> io::Result<Option<Rc<Peer>>> {
-        let id = ServerId(hello.server_id.cast_unsigned());
-        let non_members = self.peers.borrow().values().filter(|it| !it.is_member.get()).count();
-        let may_join = self.settings.joiners == Joiners::Accepted && hello.server_id >= 0;
-        if may_join && non_members < NON_MEMBERS_MAX {
-            return Ok(Some(self.add_peer(id, net::callback_addresses(&hello.addresses, from))));
-        }
-        let mut logged = self.logged_non_members.borrow_mut();
-        if logged.len() < LOGGED_NON_MEMBERS_MAX && logged.insert(hello.server_id) {
+    /// Admits a server that is not in the configuration, unless the limit is reached.
+    fn admit_non_member(&self, hello: &Hello<'_>, from: IpAddr) -> io::Result<Rc<Peer>> {
+        let id = hello.server_id;
+        let Ok(id) = u64::try_from(id).map(ServerId) else {
             return Err(invalid(format!("server {id} is not in the configuration")));
+        };
+        if self.peers.borrow().values().filter(|it| !it.is_member.get()).count() >= NON_MEMBERS_MAX
+        {
+            return Err(invalid(format!(
+                "server {id} is not in the configuration, and {NON_MEMBERS_MAX} such servers are \
+                 already connected"
+            )));
         }
-        Ok(None)
+        Ok(self.add_peer(id, net::callback_addresses(&hello.addresses, from)))
     }
 
     /// Removes a disconnected peer if it is not a member. Returns whether it was removed.
@@ -344,10 +339,7 @@ async fn accept_handshake(
     }
     let (peer, is_new) = match shared.peer(id) {
         Some(peer) => (peer, false),
-        None => match shared.admit_non_member(&hello, from)? {
-            Some(peer) => (peer, true),
-            None => return Ok(()),
-        },
+        None => (shared.admit_non_member(&hello, from)?, true),
     };
     if id > shared.settings.me {
         let existing = peer.connection.borrow().as_ref().and_then(|it| it.address);
@@ -548,7 +540,11 @@ async fn receive(peer: &Peer, mut reader: ReadHalf<'_>, sink: impl CoreSink) -> 
         }
         let sender =
             ElectionPeer { id: peer.id, is_address_verified: peer.is_address_verified.get() };
-        let end = sender.decode(peer.identity.check(), &mut buffer, &mut inputs).err();
+        let end = if peer.is_member.get() || peer.joiners == Joiners::Accepted {
+            sender.decode(peer.identity.check(), &mut buffer, &mut inputs).err()
+        } else {
+            sender.decode_unlisted(peer.identity.check(), &mut buffer, &mut inputs).err()
+        };
         if !inputs.is_empty() {
             peer.has_received.set(true);
             inputs.iter().for_each(warn_of_implausible_round);

@@ -265,7 +265,7 @@ fn server_that_closes_connections_is_redialed_with_backoff() {
 }
 
 #[test]
-fn non_members_and_malformed_handshakes_are_disconnected() {
+fn malformed_handshakes_are_disconnected() {
     run(async {
         let mut ports = Ports::open().await;
         let (_two, sink) = ports.start(2);
@@ -273,7 +273,7 @@ fn non_members_and_malformed_handshakes_are_disconnected() {
         endless[16..20].copy_from_slice(&2049i32.to_be_bytes());
         let mut unknown = hello(3).to_vec();
         unknown[..8].copy_from_slice(&(-7i64).to_be_bytes());
-        for handshake in [&hello(9)[..], &hello(2)[..], &endless, &unknown] {
+        for handshake in [&hello(-9)[..], &hello(2)[..], &endless, &unknown] {
             let mut stream = ports.connect(2).await;
             stream.write_all(handshake).await.unwrap();
             wait_for_close(stream).await;
@@ -283,6 +283,30 @@ fn non_members_and_malformed_handshakes_are_disconnected() {
         three.write_all(&(ELECTION_FRAME_LIMIT as i32 + 1).to_be_bytes()).await.unwrap();
         wait_for_close(three).await;
         assert!(sink.is_empty());
+    });
+}
+
+#[test]
+fn unlisted_server_is_admitted_only_as_an_observer_of_this_ensemble() {
+    run(async {
+        let mut ports = Ports::open().await;
+        let ours = EnsembleIdentity::default();
+        ours.adopt_from_leader(EnsembleId(1));
+        let (two, sink) = ports.start_with_identity(ours, 2);
+        let send = async |id, role, ensemble| {
+            let mut stream = ports.connect(2).await;
+            stream.write_all(&hello(id)).await.unwrap();
+            let members = format!("server.2=127.0.0.1:1:2\nserver.{id}=127.0.0.1:3:4:{role}");
+            let text = wire::config_text_of(ensemble, &members);
+            stream.write_all(&wire::encode_notification(&notification(5), &text)).await.unwrap();
+            stream
+        };
+        wait_for_close(send(7, "participant", None).await).await;
+        wait_for_close(send(8, "observer", Some(EnsembleId(2))).await).await;
+        let mut observer = send(9, "observer", None).await;
+        assert_eq!(sink.notification().await, (9, 5));
+        two.notify(ServerId(9), &notification(6));
+        assert!(observer.read_i32().await.unwrap() > 0, "the observer got no response");
     });
 }
 

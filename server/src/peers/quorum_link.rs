@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::{Buf, BufMut, BytesMut};
 use jute::quorum;
@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 use tree::FrozenTree;
-use zab::{LinkId, Message, ServerId, Zxid};
+use zab::{LinkId, Membership, Message, ServerId, Zxid};
 
 /// The size of a read buffer. It holds many small packets, or a snapshot chunk that decodes in well
 /// under a millisecond.
@@ -65,6 +65,27 @@ pub struct LinkLimits {
     pub hash_seed: u64,
 }
 
+/// A leader's view of the connection of one learner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LearnerLink {
+    /// The learner's id.
+    pub id: ServerId,
+    /// The address from which the learner connected.
+    pub address: SocketAddr,
+    /// When the learner connected, in milliseconds since the Unix epoch.
+    pub established_ms: i64,
+    /// The number of packets that wait to be written.
+    pub queued_packets: u64,
+    /// The number of bytes that wait to be written, excluding a snapshot.
+    pub queued_bytes: u64,
+    /// The number of packets received after the handshake.
+    pub packets_received: u64,
+    /// The number of packets sent.
+    pub packets_sent: u64,
+    /// The number of client requests that the learner has forwarded.
+    pub requests: u64,
+}
+
 /// One quorum link, dialed or accepted.
 pub(super) struct Link {
     pub(super) id: LinkId,
@@ -82,6 +103,9 @@ pub(super) struct Link {
     changed: Notify,
     /// When snapshot progress was last reported to the core.
     last_progress: Cell<Option<Instant>>,
+    established: SystemTime,
+    packets_received: Cell<u64>,
+    requests: Cell<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,7 +130,34 @@ impl Link {
             state: Cell::new(State::Open),
             changed: Notify::new(),
             last_progress: Cell::new(None),
+            established: SystemTime::now(),
+            packets_received: Cell::new(0),
+            requests: Cell::new(0),
         }
+    }
+
+    /// Returns the statistics of a learner's link, or `None` for the link to a leader.
+    pub(super) fn learner(&self) -> Option<LearnerLink> {
+        let queue = self.queue.borrow();
+        let established = self.established.duration_since(UNIX_EPOCH).unwrap_or_default();
+        Some(LearnerLink {
+            id: self.member.get()?,
+            address: self.peer.get()?,
+            established_ms: i64::try_from(established.as_millis()).unwrap_or(i64::MAX),
+            queued_packets: queue.packets(),
+            queued_bytes: queue.bytes() as u64,
+            packets_received: self.packets_received.get(),
+            packets_sent: queue.packets_taken(),
+            requests: self.requests.get(),
+        })
+    }
+
+    /// Counts a batch of packets from a learner.
+    fn count_received(&self, inputs: &[Input]) {
+        let is_request =
+            |it: &&Input| matches!(it, Input::Message { message: PeerMessage::Request(..), .. });
+        self.packets_received.update(|count| count + inputs.len() as u64);
+        self.requests.update(|count| count + inputs.iter().filter(is_request).count() as u64);
     }
 
     /// Records the peer's address once the connection is established.
@@ -315,6 +366,7 @@ async fn write_some(
 /// A learner's first packet.
 pub(super) struct LearnerHandshake {
     pub(super) id: ServerId,
+    pub(super) membership: Membership,
     /// The ensemble id that the learner reports.
     pub(super) ensemble: Option<EnsembleId>,
     pub(super) message: PeerMessage,
@@ -336,8 +388,9 @@ pub(super) async fn read_handshake(
     };
     match wire::decode(&packet, RemoteRole::Learner).map_err(invalid)? {
         Received::Message(message) => match &message {
-            PeerMessage::Zab(Message::LearnerInfo { id, .. }) => {
-                Ok(LearnerHandshake { id: *id, ensemble: wire::ensemble_of(&packet), message })
+            PeerMessage::Zab(Message::LearnerInfo { id, membership, .. }) => {
+                let (id, membership, ensemble) = (*id, *membership, wire::ensemble_of(&packet));
+                Ok(LearnerHandshake { id, membership, ensemble, message })
             }
             _ => Err(other("the first packet must be FOLLOWERINFO or OBSERVERINFO")),
         },
@@ -378,6 +431,9 @@ async fn receive(
         let taken = packets.decode(&mut buffer, &mut inputs);
         if packets.ensemble().is_some() {
             link.ensemble.set(packets.ensemble());
+        }
+        if link.remote == RemoteRole::Learner {
+            link.count_received(&inputs);
         }
         if taken == Ok(true) {
             link.record_progress(&mut inputs);

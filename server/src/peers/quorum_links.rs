@@ -29,7 +29,7 @@ use crate::handshake_slots::{HandshakeSlot, HandshakeSlots};
 use crate::listening::Listener;
 use crate::peers::identity::EnsembleIdentity;
 use crate::peers::net::{self, Backoff};
-pub use crate::peers::quorum_link::{Deliver, LinkLimits};
+pub use crate::peers::quorum_link::{Deliver, LearnerLink, LinkLimits};
 use crate::peers::quorum_link::{LearnerHandshake, Link, read_handshake, serve};
 
 /// The number of attempts to connect to a leader, as in Apache ZooKeeper.
@@ -40,7 +40,7 @@ const DIAL_TRIES: u32 = 5;
 const LINKS_PER_MEMBER_MAX: usize = 8;
 
 /// The maximum number of links from non-members, in total and per IP address. Non-members are
-/// servers that are about to join or have left.
+/// servers that are about to join or have left, and observers that only their own files list.
 const NON_MEMBER_LINKS_MAX: usize = 16;
 const NON_MEMBER_LINKS_PER_ADDRESS_MAX: usize = 8;
 
@@ -57,7 +57,7 @@ const HANDSHAKES_MAX: usize = 64;
 pub struct QuorumSettings {
     /// All members, for looking up addresses by id.
     pub members: BTreeMap<ServerId, Member>,
-    /// Whether servers that are not in the configuration may connect.
+    /// Whether servers that are not in the configuration may connect. Observers always may.
     pub joiners: Joiners,
     /// The timeout for one connection attempt.
     pub connect_timeout: Duration,
@@ -162,13 +162,27 @@ impl QuorumLinks {
 
     /// Returns the ensemble ids reported on the links that `filter` selects. `filter` gets the
     /// learner's server id, or `None` for the link to a leader.
+    ///
+    /// With fixed members, an unlisted observer is left out. It may come from another ensemble,
+    /// whose id this one must not adopt.
     pub fn reported_ensemble_ids(
         &self,
         filter: impl Fn(Option<ServerId>) -> bool,
     ) -> Vec<Option<EnsembleId>> {
         let links = self.shared.links.borrow();
+        let counts = |id| {
+            self.shared.settings.joiners == Joiners::Accepted
+                || self.shared.members.borrow().contains_key(&id)
+        };
         let selected = links.values().filter(|link| filter(link.member.get()));
+        let selected = selected.filter(|link| link.member.get().is_none_or(counts));
         selected.map(|link| link.ensemble.get()).collect()
+    }
+
+    /// Returns the statistics of each learner's link, oldest first.
+    #[must_use]
+    pub fn learner_links(&self) -> Vec<LearnerLink> {
+        self.shared.links.borrow().values().filter_map(|link| link.learner()).collect()
     }
 
     /// Returns the number of links that were closed because their queue overflowed.
@@ -201,18 +215,18 @@ impl QuorumLinks {
 }
 
 impl Shared {
-    /// Checks whether to accept a connection from `from` as learner `id`. The error is the reason
-    /// to refuse it.
+    /// Checks whether to accept a connection from `from` as a learner. The error is the reason to
+    /// refuse it.
     async fn check_learner(
         &self,
-        id: ServerId,
-        ensemble: Option<EnsembleId>,
+        handshake: &LearnerHandshake,
         from: SocketAddr,
     ) -> Result<(), String> {
+        let LearnerHandshake { id, membership, ensemble, .. } = *handshake;
         let member = self.members.borrow().get(&id).cloned();
-        let quorum = match (&member, self.settings.joiners) {
-            (Some(member), _) => member.quorum_addresses(),
-            (None, Joiners::Accepted) => {
+        let quorum = match &member {
+            Some(member) => member.quorum_addresses(),
+            None if self.settings.joiners.admit(membership) => {
                 let non_members = self.non_member_addresses();
                 let is_here = |it: &&IpAddr| **it == from.ip();
                 if non_members.len() >= NON_MEMBER_LINKS_MAX
@@ -227,7 +241,7 @@ impl Shared {
                 }
                 Vec::new()
             }
-            (None, _) => return Err(format!("server {id} is not in the configuration")),
+            None => return Err(format!("server {id} is not in the configuration")),
         };
         let existing: Vec<IpAddr> = {
             let links = self.links.borrow();
@@ -317,16 +331,17 @@ async fn accept_handshake(
             return;
         }
     };
-    let LearnerHandshake { id, ensemble, message } = match handshake {
+    let handshake = match handshake {
         Ok(Ok(handshake)) => handshake,
         Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => return,
         Ok(Err(error)) => return refuse(from, &error.to_string()),
         Err(_) => return refuse(from, "timed out waiting for FOLLOWERINFO or OBSERVERINFO"),
     };
+    let LearnerHandshake { id, ensemble, .. } = handshake;
     if let Some(reason) = shared.settings.identity.check().refusal(ensemble) {
         return refuse(from, &format!("server {id}: {reason}"));
     }
-    if let Err(reason) = shared.check_learner(id, ensemble, from).await {
+    if let Err(reason) = shared.check_learner(&handshake, from).await {
         return refuse(from, &reason);
     }
     drop(slot);
@@ -340,6 +355,7 @@ async fn accept_handshake(
     link.member.set(Some(id));
     link.ensemble.set(ensemble);
     shared.links.borrow_mut().insert(link.id, Rc::clone(&link));
+    let message = handshake.message;
     let first_inputs =
         vec![Input::LinkAccepted { link: link.id }, Input::Message { link: link.id, message }];
     run(shared, link, stream, read, first_inputs).await;

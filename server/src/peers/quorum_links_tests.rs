@@ -407,6 +407,54 @@ fn non_members_and_malformed_handshakes_get_no_link() {
 }
 
 #[test]
+fn unlisted_observer_gets_a_link_unless_it_belongs_to_another_ensemble() {
+    run(async {
+        let (listener, port) = listener().await;
+        let ours = EnsembleIdentity::default();
+        ours.adopt_from_leader(EnsembleId(1));
+        let (leader, sink) = start_with_identity(ours, listener, port, limits());
+        let connect = async |ensemble| {
+            let info = PeerMessage::Zab(Message::LearnerInfo {
+                id: ServerId(9),
+                membership: Membership::Observer,
+                accepted: Epoch(0),
+                config_version: 0,
+            });
+            let mut handshake = BytesMut::new();
+            wire::encode(&info, RemoteRole::Leader, &mut handshake);
+            wire::add_ensemble(&info, RemoteRole::Leader, EnsembleId(ensemble), &mut handshake);
+            let mut socket = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+            socket.write_all(&handshake).await.unwrap();
+            socket
+        };
+        wait_for_close(connect(2).await).await;
+        assert!(sink.is_empty());
+        let _observer = connect(1).await;
+        assert!(matches!(sink.next().await, Input::LinkAccepted { .. }));
+        assert_eq!(leader.reported_ensemble_ids(|_| true), []);
+    });
+}
+
+#[test]
+fn learner_link_counts_its_packets() {
+    run(async {
+        let ((leader, leader_sink), (learner, learner_sink), link) = pair().await;
+        leader.send(link, &commit(1));
+        leader.send(link, &commit(2));
+        let counts = || {
+            let [it] = leader.learner_links()[..] else { panic!("expected one learner") };
+            (it.id, it.queued_packets, it.packets_sent, it.packets_received)
+        };
+        assert_eq!(counts(), (LEARNER, 2, 0, 0));
+        assert_eq!(learner_sink.commit(DIALED).await, 1);
+        learner.send(DIALED, &PeerMessage::Zab(Message::Ack { zxid: Zxid(1) }));
+        leader_sink.message(link).await;
+        assert_eq!(counts(), (LEARNER, 0, 2, 1));
+        assert_eq!(learner.learner_links(), []);
+    });
+}
+
+#[test]
 fn idle_connections_do_not_lock_out_a_learner() {
     run(async {
         let (listener, port) = listener().await;

@@ -3,15 +3,24 @@
 use std::collections::BTreeSet;
 
 use crate::configuration::{ConfigurationCodec, Configurations};
-use crate::ensemble::ServerId;
+use crate::ensemble::{Membership, ServerId};
 
 /// How a leader treats learners that are not in any configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Joiners {
-    /// They are disconnected. Membership is fixed, so they cannot belong to this ensemble.
+    /// They are disconnected unless they are observers. Membership is fixed, so they can never
+    /// become voters.
     Refused,
     /// They receive transactions but do not count toward a quorum.
     Accepted,
+}
+
+impl Joiners {
+    /// Whether a server that is in no configuration may connect with the role `membership`.
+    #[must_use]
+    pub fn admit(self, membership: Membership) -> bool {
+        self == Self::Accepted || membership == Membership::Observer
+    }
 }
 
 /// The settings of one server. The timeouts come from `zoo.cfg`.
@@ -28,7 +37,7 @@ pub struct Config {
     pub configured_ids: BTreeSet<ServerId>,
     /// The codec that decodes configurations from transactions and texts.
     pub codec: &'static dyn ConfigurationCodec,
-    /// Whether servers outside the configuration may connect as learners.
+    /// Whether servers outside the configuration may connect as followers. Observers always may.
     pub joiners: Joiners,
     /// The length of a tick in milliseconds (`tickTime`), at least 1.
     pub tick_ms: u64,
