@@ -110,3 +110,27 @@ impl Deferred {
         replies.chain(messages).filter(|barrier| barrier.round.is_some()).count()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each of two learners has 200,000 deferred syncs. Scanning all of them at every commit would
+    /// take hours.
+    #[test]
+    fn pipelined_syncs_are_released_in_linear_time() {
+        let mut deferred = Deferred::default();
+        let (links, zxids) = ([LinkId(1), LinkId(2)], (1..=200_000).map(Zxid));
+        for after in zxids.clone() {
+            for link in links {
+                deferred.push_message(link, Barrier { after, round: None }, PeerMessage::Sync);
+            }
+        }
+        for zxid in zxids {
+            for link in links {
+                assert!(deferred.take_message(link, |it| it.after <= zxid).is_some());
+                assert!(deferred.take_message(link, |it| it.after <= zxid).is_none());
+            }
+        }
+    }
+}

@@ -1,15 +1,15 @@
 //! The leader's state above Zab: session deadlines, queued requests, proposals in flight, and
 //! responses that wait for a commit.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use jute::txn::{TxnHeader, op_of};
 use jute::{Decode, OpCode, Reader};
 use tree::PrepRequest;
-use zab::{LinkId, Zxid};
+use zab::Zxid;
 
-use crate::deferred::{Barrier, Deferred};
-use crate::io::{Input, PeerMessage};
+use crate::deferred::Deferred;
+use crate::io::Input;
 use crate::proposal_queue::{ProposalQueue, QueuedRequest};
 use crate::reads::PipelinedReads;
 use crate::reaper::Reaper;
@@ -22,11 +22,6 @@ use crate::session_tracker::SessionTracker;
 /// One request may contain tens of thousands of operations, and the next proposal waits until all
 /// of them are applied. Applying a full window takes about 10 ms.
 const OPERATIONS_MAX: usize = 10_000;
-
-/// The maximum number of requests in flight from a learner that is not a member. Such a server may
-/// be about to join and may already have clients, but each of its requests costs every server a
-/// transaction.
-const NON_MEMBER_REQUESTS_MAX: usize = 1000;
 
 /// The precision with which closed sessions are forgotten. Forgetting one late does no harm.
 const RECENTLY_CLOSED_BUCKET_MS: u64 = 1000;
@@ -126,8 +121,6 @@ pub struct LeaderState {
     /// Local clients that tried to resume an unknown session, each with the zxid that must be
     /// applied before the refusal.
     refused: VecDeque<(Zxid, Client)>,
-    /// The number of requests in flight from each learner that is not a member.
-    non_member_requests: BTreeMap<LinkId, usize>,
 }
 
 impl LeaderState {
@@ -146,16 +139,7 @@ impl LeaderState {
             reaper: None,
             refused: VecDeque::new(),
             deferred: Deferred::default(),
-            non_member_requests: BTreeMap::new(),
         }
-    }
-
-    /// Counts a request from a learner that is not a member. Returns false if that learner now has
-    /// too many in flight.
-    pub fn admit_non_member_request(&mut self, link: LinkId) -> bool {
-        let in_flight = self.non_member_requests.entry(link).or_default();
-        *in_flight += 1;
-        *in_flight <= NON_MEMBER_REQUESTS_MAX
     }
 
     /// Whether any request is queued or being prepared.
@@ -276,37 +260,7 @@ impl LeaderState {
         let delivered = self.proposed.pop_front_if(|first| first.zxid == zxid)?;
         self.proposed_cost.bytes -= delivered.cost.bytes;
         self.proposed_cost.operations -= delivered.cost.operations;
-        if let Origin::Learner(link, _) = delivered.origin {
-            self.finish_learner_request(link);
-        }
         Some(delivered)
-    }
-
-    /// Records that a learner's request is no longer in flight.
-    fn finish_learner_request(&mut self, link: LinkId) {
-        if let Some(in_flight) = self.non_member_requests.get_mut(&link) {
-            *in_flight = in_flight.saturating_sub(1);
-        }
-    }
-
-    /// Removes and returns the next deferred message for `link` if `is_due` accepts its barrier.
-    /// SYNC completes one of the learner's requests.
-    pub(crate) fn take_message(
-        &mut self,
-        link: LinkId,
-        is_due: impl Fn(Barrier) -> bool,
-    ) -> Option<PeerMessage> {
-        let message = self.deferred.take_message(link, is_due)?;
-        if matches!(message, PeerMessage::Sync) {
-            self.finish_learner_request(link);
-        }
-        Some(message)
-    }
-
-    /// Drops the deferred messages and the request count of a link that is down.
-    pub fn forget_link(&mut self, link: LinkId) {
-        self.deferred.forget_link(link);
-        self.non_member_requests.remove(&link);
     }
 
     /// Returns the number of requests that are queued, being prepared or proposed.
@@ -370,57 +324,5 @@ mod tests {
         assert_eq!(operations(OpCode::CloseSession, &|out| paths().encode(out)), 2);
         assert_eq!(operations(OpCode::SetData, &|out| 700_i32.encode(out)), 1);
         assert_eq!(operations(OpCode::CloseSession, &|out| 0_i32.encode(out)), 1);
-    }
-
-    #[test]
-    fn non_member_has_a_limited_number_of_requests_in_flight() {
-        let mut leading = LeaderState::new(SessionTracker::new(1000), 1 << 30);
-        let (link, other) = (LinkId(1), LinkId(2));
-        assert!((0..NON_MEMBER_REQUESTS_MAX).all(|_| leading.admit_non_member_request(link)));
-        assert!(!leading.admit_non_member_request(link));
-        assert!(leading.admit_non_member_request(other));
-        let cost = ProposalCost { bytes: 1, operations: 1 };
-        for zxid in 1..=2 {
-            leading.propose(InFlightProposal {
-                origin: Origin::Learner(link, Order::PerSession),
-                ..proposed(zxid, cost)
-            });
-            leading.take_delivered(Zxid(zxid));
-        }
-        assert!(leading.admit_non_member_request(link));
-        // An answered `sync` must also stop counting as in flight.
-        assert!(!leading.admit_non_member_request(link));
-        leading.propose(proposed(3, cost));
-        for _ in 0..2 {
-            let barrier = Barrier { after: Zxid(3), round: None };
-            leading.deferred.push_message(link, barrier, PeerMessage::Sync);
-            assert!(leading.take_message(link, |_| true).is_some());
-        }
-        assert!(leading.admit_non_member_request(link));
-        leading.forget_link(link);
-        assert!(leading.admit_non_member_request(link));
-    }
-
-    /// Each of two learners has 200,000 deferred syncs. Scanning all of them at every commit would
-    /// take hours.
-    #[test]
-    fn pipelined_syncs_are_released_in_linear_time() {
-        const COUNT: usize = 200_000;
-        let mut leading = LeaderState::new(SessionTracker::new(1000), 1 << 20);
-        let links = [LinkId(1), LinkId(2)];
-        for zxid in 1..=COUNT as i64 {
-            leading.propose(proposed(zxid, ProposalCost { bytes: 100, operations: 1 }));
-            for link in links {
-                let barrier = Barrier { after: Zxid(zxid), round: None };
-                leading.deferred.push_message(link, barrier, PeerMessage::Sync);
-            }
-        }
-        for zxid in 1..=COUNT as i64 {
-            for link in links {
-                let due = leading.take_message(link, |it| it.after <= Zxid(zxid));
-                assert!(matches!(due, Some(PeerMessage::Sync)));
-                assert!(leading.take_message(link, |it| it.after <= Zxid(zxid)).is_none());
-            }
-        }
     }
 }

@@ -71,9 +71,6 @@ impl Forwarded {
 pub struct LearnerState {
     /// The link to the leader.
     pub link: LinkId,
-    /// Whether this server is in the current or the proposed configuration, as far as it knows. The
-    /// leader does not move sessions to a non-member: they stay with their previous servers.
-    is_member: bool,
     /// The forwarded writes of each session, in order. A write is answered by the committed
     /// transaction with the same session and xid.
     forwarded: BTreeMap<SessionId, VecDeque<Forwarded>>,
@@ -98,10 +95,9 @@ pub struct LearnerState {
 impl LearnerState {
     /// Creates the state for following the leader on `link`.
     #[must_use]
-    pub fn new(link: LinkId, is_member: bool) -> Self {
+    pub fn new(link: LinkId) -> Self {
         Self {
             link,
-            is_member,
             forwarded: BTreeMap::new(),
             syncs: VecDeque::new(),
             syncs_due: VecDeque::new(),
@@ -110,17 +106,6 @@ impl LearnerState {
             touched: BTreeSet::new(),
             granted: BTreeMap::new(),
         }
-    }
-
-    /// Whether this server is a member, which its clients need in order to write.
-    #[must_use]
-    pub fn is_member(&self) -> bool {
-        self.is_member
-    }
-
-    /// Records whether this server is a member. Returns true if it has just become one.
-    pub fn update_membership(&mut self, is_member: bool) -> bool {
-        !std::mem::replace(&mut self.is_member, is_member) && is_member
     }
 
     /// Records a forwarded write.
@@ -285,7 +270,7 @@ mod tests {
             let (op, reads, after) = (OpCode::SetData, None, Zxid(7));
             Forwarded { client, xid, op, reads, after, handling, audited: None }
         };
-        let (session, mut learning) = (SessionId(1), LearnerState::new(LinkId(1), true));
+        let (session, mut learning) = (SessionId(1), LearnerState::new(LinkId(1)));
         learning.forward(session, forwarded(1, Handling::Leader));
         learning.forward(session, forwarded(2, Handling::Refused(ErrorCode::MarshallingError)));
         learning.forward(session, forwarded(2, Handling::Leader));

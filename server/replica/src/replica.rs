@@ -403,7 +403,7 @@ impl Replica {
     /// Drops the leader's state for a link that is down or being closed.
     fn forget_link(&mut self, link: LinkId) {
         if let Role::Leader(leader) = &mut self.role {
-            leader.forget_link(link);
+            leader.deferred.forget_link(link);
         }
     }
 

@@ -149,8 +149,7 @@ impl Replica {
             }
             MemberStatus::Following { .. } => {
                 let link = self.dialed.expect("a learner has dialed its leader");
-                let is_member = self.zab.configurations().is_member(self.config.zab.id);
-                Role::Learner(Box::new(LearnerState::new(link, is_member)))
+                Role::Learner(Box::new(LearnerState::new(link)))
             }
         };
         if self.config.mode == Mode::Ensemble && member_status != MemberStatus::Looking {
@@ -365,20 +364,11 @@ impl Replica {
     }
 
     /// Passes a membership change to the store, the peer links and the process.
-    fn apply_configurations(&mut self, configurations: &Configurations, outputs: &mut Vec<Output>) {
+    fn apply_configurations(&self, configurations: &Configurations, outputs: &mut Vec<Output>) {
         let copy = || Box::new(configurations.clone());
         outputs.push(LogTask::SaveConfigurations { configurations: copy() }.into());
         outputs.push(PeerTask::SetMembers { configurations: copy() }.into());
         outputs.push(Output::Report(Report::ConfigurationsChanged { configurations: copy() }));
-        let is_member = configurations.is_member(self.config.zab.id);
-        if let Role::Learner(learner) = &mut self.role
-            && learner.update_membership(is_member)
-        {
-            // The leader still assigns the sessions of this server's clients to other servers.
-            // Disconnect the clients, so that reconnecting moves their sessions here.
-            outputs.push(Output::Shard(ShardOutput::Halted));
-            outputs.push(Output::Shard(ShardOutput::Serving { generation: self.generation }));
-        }
     }
 }
 

@@ -3,14 +3,14 @@
 
 use bytes::{Bytes, BytesMut};
 use jute::quorum::{SessionTouch, decode_touches};
-use jute::{DecodeError, Encode, OpCode};
+use jute::{DecodeError, Encode};
 use zab::{LinkId, Message};
 
 use super::reconfig::missed_change;
 use super::{Replica, Role, established};
 use crate::deferred::Barrier;
 use crate::io::{Input, Now, Outcome, Output, PeerMessage, Report, ShardOutput};
-use crate::request::{Order, Origin, Request, SessionId};
+use crate::request::{Origin, SessionId};
 use crate::session_tracker::Owner;
 
 impl Replica {
@@ -43,7 +43,7 @@ impl Replica {
                 self.received = None;
             }
             PeerMessage::Request(request, order) => {
-                self.handle_forwarded_request(now, link, order, request, outputs)
+                self.submit(now, Origin::Learner(link, order), None, request, outputs);
             }
             PeerMessage::Revalidate { session, timeout_ms } => {
                 self.revalidate(now, link, session, timeout_ms, outputs);
@@ -88,18 +88,13 @@ impl Replica {
         outputs: &mut Vec<Output>,
     ) {
         self.flush_session_queue(now, session, outputs);
-        let is_member = self.zab.is_member_link(link);
         let Role::Leader(leader) = &mut self.role else { return };
         if leader.preparing.is_some() {
             let message = PeerMessage::Revalidate { session, timeout_ms };
             return leader.handshakes.push_back(Input::Message { link, message });
         }
-        let valid = if is_member {
-            leader.tracker.set_owner(session, Owner::Learner(link));
-            leader.tracker.resume(now.monotonic, session, timeout_ms)
-        } else {
-            leader.tracker.touch(now.monotonic, session)
-        };
+        leader.tracker.set_owner(session, Owner::Learner(link));
+        let valid = leader.tracker.resume(now.monotonic, session, timeout_ms);
         if !valid && self.close_unknown_session(now, session, outputs).is_none() {
             return;
         }
@@ -129,34 +124,6 @@ impl Replica {
             return self.step_zab(now, zab::Input::Refuse { link, reason }, outputs);
         }
         self.step_zab(now, zab::Input::Message { link, message }, outputs);
-    }
-
-    /// Handles a request that a learner forwarded.
-    fn handle_forwarded_request(
-        &mut self,
-        now: Now,
-        link: LinkId,
-        order: Order,
-        mut request: Request,
-        outputs: &mut Vec<Output>,
-    ) {
-        if let Role::Leader(leader) = &mut self.role
-            && !self.zab.is_member_link(link)
-        {
-            if !leader.admit_non_member_request(link) {
-                let reason =
-                    "a server that is not a member has too many forwarded requests in flight";
-                let refused = zab::Input::Refuse { link, reason: reason.to_owned() };
-                return self.step_zab(now, refused, outputs);
-            }
-            match request.op {
-                OpCode::CreateSession => {}
-                OpCode::Sync => request.body = Bytes::new(),
-                // Refuse any other request, even if the server joins while it is queued.
-                _ => request.mark_session_moved(),
-            }
-        }
-        self.submit(now, Origin::Learner(link, order), None, request, outputs);
     }
 
     /// Returns the reason to close `link` if `message` is not allowed on it. Messages above Zab are

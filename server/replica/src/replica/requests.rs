@@ -73,12 +73,11 @@ impl Replica {
             learner.forward_sync(client, xid);
         } else {
             let handling = if op == OpCode::CreateSession {
-                // A server that is not a member yet may create sessions too.
                 learner.bind_session(client, session);
                 Handling::Leader
             } else if !request.is_decodable() {
                 Handling::Refused(ErrorCode::MarshallingError)
-            } else if !learner.is_member() || !learner.is_bound(client, session) {
+            } else if !learner.is_bound(client, session) {
                 Handling::Refused(ErrorCode::SessionMoved)
             } else if self.local_sessions.contains(session) {
                 self.route_local_write(client, &request, outputs)
@@ -229,20 +228,13 @@ impl Replica {
         };
         let preparing = Preparing { queued, zxid, time_ms: now.wall_ms };
         let (origin, request) = (preparing.queued.origin, &preparing.queued.request);
-        // Writes from a learner that is not a member get `SessionMoved`, which sends the client to
-        // another server. The leader does not trust what such a learner says about sessions and
-        // identities.
-        let is_member = match origin {
-            Origin::Learner(link, _) => self.zab.is_member_link(link),
-            Origin::Client(_) | Origin::Server => true,
-        };
         let admission = if request.body.len() > self.config.request_bytes_max {
             Err(ErrorCode::MarshallingError)
         } else if request.op == OpCode::CreateSession {
             let has_capacity = leader.tracker.count() < self.config.sessions_max;
             self.counters.sessions_refused += u64::from(!has_capacity);
             if has_capacity { Ok(()) } else { Err(ErrorCode::QuotaExceeded) }
-        } else if is_member && request.op != OpCode::Error {
+        } else if request.op != OpCode::Error {
             check_owner(&mut leader.tracker, origin, request.session)
         } else {
             Err(ErrorCode::SessionMoved)

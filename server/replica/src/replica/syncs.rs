@@ -58,8 +58,9 @@ impl Replica {
         outputs: &mut Vec<Output>,
     ) {
         while let Role::Leader(leader) = &mut self.role
-            && let Some(message) =
-                leader.take_message(link, |it| it.after <= committed && is_confirmed(&self.zab, it))
+            && let Some(message) = leader
+                .deferred
+                .take_message(link, |it| it.after <= committed && is_confirmed(&self.zab, it))
         {
             outputs.push(PeerTask::Send { link, message }.into());
         }
@@ -73,7 +74,7 @@ impl Replica {
         outputs: &mut Vec<Output>,
     ) {
         while let Role::Leader(leader) = &mut self.role
-            && let Some(message) = leader.take_message(link, |it| it.after < zxid)
+            && let Some(message) = leader.deferred.take_message(link, |it| it.after < zxid)
         {
             outputs.push(PeerTask::Send { link, message }.into());
         }

@@ -49,6 +49,8 @@ pub(crate) struct Ensemble {
     /// The partitioned pairs of servers. Packets between them are delayed until the partition
     /// heals.
     cuts: BTreeSet<(ServerId, ServerId)>,
+    /// Whether PING packets are lost.
+    pub(crate) drops_pings: bool,
 }
 
 fn pair(a: ServerId, b: ServerId) -> (ServerId, ServerId) {
@@ -124,6 +126,7 @@ impl Ensemble {
             packets: BTreeMap::new(),
             flushes: VecDeque::new(),
             cuts: BTreeSet::new(),
+            drops_pings: false,
         }
     }
 
@@ -220,6 +223,8 @@ impl Ensemble {
                 }
             }
             PeerTask::Dial { link, leader, .. } => self.dials.push_back(((id, link), leader)),
+            PeerTask::Send { message: PeerMessage::Zab(zab::Message::Ping { .. }), .. }
+                if self.drops_pings => {}
             PeerTask::Send { link, message } => {
                 if let Some(text) = message_text(&message) {
                     let to = self.far_ends.get(&(id, link)).map_or(0, |far| far.0.0);

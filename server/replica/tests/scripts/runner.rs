@@ -19,6 +19,7 @@
 //! | `run MS`, `stabilize` | Advances the clock; runs all steps that need no time. |
 //! | `hold ID`, `release ID`, `sync ID` | Stalls a disk; resumes it; completes one operation. |
 //! | `cut ID ID`, `heal`, `reset ID ID` | Partitions two servers; heals all; breaks their links. |
+//! | `drop-pings` | Loses all later PING packets. |
 //! | `lag ID/SHARD`, `catch-up ID/SHARD` | Stops delivering core output to a shard; resumes. |
 //! | `deliver ID/SHARD N` | Delivers N core outputs to a shard. |
 //! | `hand-off ID` | Asks the server to transfer leadership. |
@@ -122,6 +123,7 @@ impl Runner {
                 (config.reconfig, config.zab.joiners) = (None, zab::Joiners::Refused);
                 config.zab.codec = &zab::FixedMembership;
             }
+            "drop-pings" => ensemble.drops_pings = true,
             "heal" => ensemble.heal(),
             "reset" => ensemble.reset(server_id(at(0)?)?, server_id(at(1)?)?),
             "hand-off" => send_input(ensemble, ids()?, || Input::HandOff),
