@@ -218,7 +218,7 @@ fn non_member_is_rejected_as_learner() {
     let mut leader = Leader::new();
     leader.receive(PeerMessage::Zab(Message::LearnerInfo {
         id: ServerId(9),
-        membership: Membership::Observer,
+        membership: Membership::Voter,
         accepted: Epoch(0),
         config_version: 0,
     }));

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 
 use super::{Leading, Stage};
-use crate::config::Joiners;
 use crate::discovery::StateSummary;
 use crate::ensemble::ServerId;
 use crate::io::{LinkId, Output};
@@ -32,7 +31,7 @@ impl Leading {
         if id == server.id() {
             return Err(format!("the learner claims this server's own id {id}"));
         }
-        if server.config.joiners == Joiners::Refused && !server.configurations.is_member(id) {
+        if !server.config.joiners.admit(membership) && !server.configurations.is_member(id) {
             return Err(format!("server {id} is not in the configuration"));
         }
         // Compare only with this server's own epoch. If other learners' claims counted, a series of
