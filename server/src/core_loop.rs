@@ -22,6 +22,11 @@
 //! Two more tasks drive the core. [`CoreHandle::run_timer`] delivers ticks, and
 //! [`CoreHandle::run_pending_work`] resumes work that did not fit into one time slice.
 
+mod proposals;
+mod write_sizes;
+
+mod meter;
+
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -33,11 +38,13 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use tokio::sync::{Notify, watch};
 use zab::{Configurations, Millis};
 
+use self::meter::Meter;
 use crate::clients::shard_loop::{ShardLoop, ShardStats, TIME_SLICE};
 use crate::core_sink::CoreSink;
 use crate::log_thread::LogThread;
 use crate::peers::Peers;
 use crate::report_log::log_report;
+use crate::status::{Replication, Role};
 
 /// The core's connection to one shard.
 pub enum ShardPort {
@@ -76,6 +83,7 @@ struct Core {
     driver: CoreDriver,
     routed: RoutedOutputs,
     sinks: OutputSinks,
+    meter: Meter,
     handed_off: Arc<Notify>,
     configured: watch::Sender<Option<Configurations>>,
 }
@@ -139,8 +147,12 @@ impl CoreHandle {
     /// Creates the core with `start`, dispatches its first outputs, and handles the buffered
     /// inputs.
     pub fn start(&self, sinks: OutputSinks, start: impl FnOnce(Now) -> CoreDriver) {
+        let now = self.now();
+        let driver = start(now);
+        let role = if sinks.peers.is_some() { Role::Looking } else { Role::Standalone };
         let core = State::Running(Box::new(Core {
-            driver: start(self.now()),
+            meter: Meter::new(driver.replica().status().id, role, now, Instant::now()),
+            driver,
             routed: RoutedOutputs::new(sinks.shards.len()),
             sinks,
             handed_off: Arc::new(Notify::new()),
@@ -283,6 +295,19 @@ impl CoreHandle {
         count.flatten().unwrap_or(0)
     }
 
+    /// Returns the statistics of replication.
+    #[must_use]
+    pub fn replication(&self) -> Replication {
+        let mut replication = Replication::default();
+        self.with_mut(|core| replication = core.meter.stats(Vec::new()));
+        replication
+    }
+
+    /// Resets the last, minimum and maximum proposal size.
+    pub fn reset_proposal_sizes(&self) {
+        self.with_mut(|core| core.meter.reset_proposal_sizes());
+    }
+
     fn with<T>(&self, read: impl FnOnce(&Core) -> T) -> Option<T> {
         match &*self.0.state.borrow() {
             State::Starting(_) => None,
@@ -337,11 +362,15 @@ impl Core {
         loop {
             if !inputs.is_empty() {
                 let now = now();
+                self.meter.begin_batch(now);
                 for input in inputs.drain(..) {
+                    self.meter.on_input(&input);
                     self.driver.handle(now, input);
                 }
             }
-            if !self.driver.route(&mut self.routed) {
+            let has_outputs = self.driver.route(&mut self.routed);
+            self.meter.on_outputs(&self.routed, || self.driver.replica().status());
+            if !has_outputs {
                 return;
             }
             self.dispatch_outputs(inputs);

@@ -26,6 +26,9 @@ use crate::status::{Role, ServerStatus, Serving, build};
 /// The maximum number of pending status requests. Further HTTP requests get a 503 response.
 const STATUS_REQUESTS_MAX: usize = 64;
 
+/// Why a read-only server does not count as serving.
+const READ_ONLY: &str = "the server has no leader and is in read-only mode";
+
 /// Fetches the server status for a handler. Handlers must be `Send`, so they cannot hold the core
 /// thread's state themselves.
 #[derive(Clone)]
@@ -105,6 +108,9 @@ fn live(status: &ServerStatus, timeout: Duration) -> (StatusCode, String) {
 fn ready(status: &ServerStatus) -> (StatusCode, String) {
     match &status.serving {
         Serving::Yes => (StatusCode::OK, format!("ok: {}\n", status.role.name())),
+        Serving::ReadOnly => {
+            (StatusCode::SERVICE_UNAVAILABLE, format!("not serving: {READ_ONLY}\n"))
+        }
         Serving::No(reason) => {
             (StatusCode::SERVICE_UNAVAILABLE, format!("not serving: {reason}\n"))
         }
@@ -116,6 +122,7 @@ fn describe(status: &ServerStatus) -> Value {
     let zxid = |zxid: zab::Zxid| format!("{:#x}", zxid.0);
     let serving = match &status.serving {
         Serving::Yes => json!({ "serving": true }),
+        Serving::ReadOnly => json!({ "serving": false, "why_not": READ_ONLY }),
         Serving::No(reason) => json!({ "serving": false, "why_not": reason }),
     };
     let voter = |id: zab::ServerId| {

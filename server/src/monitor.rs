@@ -11,6 +11,7 @@ use std::time::Instant;
 
 use membership::Members;
 use replica::Replica;
+use replica::shard::{Counters, Tally};
 use store::provenance::Provenance;
 use store::volume::Incarnation;
 use zab::{Epochs, MemberStatus, Phase, ServerId, Zxid};
@@ -21,11 +22,13 @@ use crate::config::Config;
 use crate::config::identity::HoldReason;
 use crate::core_loop::CoreHandle;
 use crate::housekeeping::Housekeeping;
+use crate::limits::MemoryBudget;
 use crate::liveness::{Heartbeat, Stall};
 use crate::log_thread::{LogCounters, LogThread};
 use crate::peers::identity::EnsembleIdentity;
 use crate::status::{
-    Role, ServerStatus, Serving, StorageStatus, Traffic, Transactions, TreeStatus,
+    AdminCounters, MemoryStatus, Replication, Role, ServerStatus, Serving, Startup,
+    StartupSummaries, StorageStatus, Traffic, Transactions, TreeStatus,
 };
 
 /// Produces a [`ServerStatus`] on demand.
@@ -38,6 +41,10 @@ pub struct Monitor {
     started: Instant,
     heartbeat: Heartbeat,
     rejected: Rc<Cell<u64>>,
+    startup: RefCell<StartupSummaries>,
+    admin: RefCell<AdminCounters>,
+    /// The counters of the shards at the last reset.
+    at_reset: Cell<Counters>,
 }
 
 /// The components that exist once the data is loaded.
@@ -62,7 +69,15 @@ impl Monitor {
             started: Instant::now(),
             heartbeat: Heartbeat::new(),
             rejected: Rc::new(Cell::new(0)),
+            startup: RefCell::default(),
+            admin: RefCell::default(),
+            at_reset: Cell::default(),
         })
+    }
+
+    /// Records how the data was loaded.
+    pub fn loaded(&self, startup: Startup) {
+        self.startup.borrow_mut().record(startup);
     }
 
     /// Registers the components after the data is loaded.
@@ -91,12 +106,33 @@ impl Monitor {
         self.rejected.clone()
     }
 
-    /// Returns the current status.
+    /// Returns the counters that the admin commands increment.
+    #[must_use]
+    pub fn admin_counters(&self) -> &RefCell<AdminCounters> {
+        &self.admin
+    }
+
+    /// Resets the packet counts, the minimum, mean and maximum latency, and the sizes of responses
+    /// and proposals. Prometheus counters and summaries are not reset. The shards should publish
+    /// their statistics first.
+    pub fn reset_statistics(&self) {
+        let mut counters = Counters::default();
+        for shard in self.components.borrow().iter().flat_map(|it| &it.shards) {
+            counters = counters + *shard.counters.lock();
+            shard.latency.lock().reset();
+            shard.activity.lock().frame_sizes = Tally::default();
+        }
+        self.at_reset.set(counters);
+        self.core.reset_proposal_sizes();
+    }
+
+    /// Returns the current status, with the statistics that the shards have last published.
     #[must_use]
     pub fn status(&self) -> ServerStatus {
         let components = self.components.borrow();
         let status = components.as_ref().and_then(|components| {
-            self.core.inspect(|replica| self.running_status(replica, components))
+            let replication = self.core.replication();
+            self.core.inspect(|replica| self.running_status(replica, components, replication))
         });
         status.unwrap_or_else(|| self.recovering_status())
     }
@@ -146,10 +182,18 @@ impl Monitor {
             clients: Vec::new(),
             storage: StorageStatus::default(),
             transactions: Transactions::default(),
+            replication: Replication::default(),
+            memory: self.budgets(self.config.ensemble.members.as_ref()),
+            admin: AdminCounters::default(),
         }
     }
 
-    fn running_status(&self, replica: &Replica, components: &Components) -> ServerStatus {
+    fn running_status(
+        &self,
+        replica: &Replica,
+        components: &Components,
+        replication: Replication,
+    ) -> ServerStatus {
         let zab = replica.status();
         let standalone = self.config.ensemble.is_standalone();
         let traffic = Traffic {
@@ -157,6 +201,7 @@ impl Monitor {
             ..self.traffic(components)
         };
         let serving = match zab.member_status {
+            MemberStatus::Looking if replica.is_read_only() => Serving::ReadOnly,
             MemberStatus::Looking => Serving::No(not_serving_reason(&zab).to_owned()),
             MemberStatus::Leading { .. } | MemberStatus::Following { .. } => Serving::Yes,
         };
@@ -164,6 +209,11 @@ impl Monitor {
             (true, _) => Role::Standalone,
             (false, member_status) => Role::of(member_status),
         };
+        let members = match standalone {
+            true => None,
+            false => Members::read(&replica.configurations().current.text).ok(),
+        };
+        let memory = self.memory(replica, members.as_ref(), traffic.counters);
         ServerStatus {
             server: zab.id,
             role,
@@ -177,10 +227,7 @@ impl Monitor {
             last_logged: zab.last_logged,
             last_durable: zab.last_durable,
             last_applied: zab.last_delivered,
-            members: match standalone {
-                true => None,
-                false => Members::read(&replica.configurations().current.text).ok(),
-            },
+            members,
             learners: zab.learners,
             elections: zab.elections,
             election_ms: zab.election_ms,
@@ -191,16 +238,56 @@ impl Monitor {
             tree: Self::tree(replica, traffic.counters.watches),
             traffic,
             clients: components.shards.iter().flat_map(|it| it.clients.lock().clone()).collect(),
-            storage: Self::storage(components),
-            transactions: Transactions {
-                proposed: replica.counters().proposed,
-                applied: replica.counters().applied,
-                snapshots_sent: replica.counters().snapshots_sent,
-                diffs_sent: replica.counters().diffs_sent,
-                sessions_refused: replica.counters().sessions_refused,
-                creates_refused: replica.creates_refused(),
-                links_overflowed: self.core.links_overflowed(),
-            },
+            storage: self.storage(components),
+            transactions: self.transactions(replica),
+            replication,
+            memory,
+            admin: *self.admin.borrow(),
+        }
+    }
+
+    fn transactions(&self, replica: &Replica) -> Transactions {
+        let counters = replica.counters();
+        Transactions {
+            proposed: counters.proposed,
+            applied: counters.applied,
+            snapshots_sent: counters.snapshots_sent,
+            diffs_sent: counters.diffs_sent,
+            sessions_refused: counters.sessions_refused,
+            links_overflowed: self.core.links_overflowed(),
+            refused_by_quota: replica.refused_writes().by_quota.clone(),
+            containers_reaped: counters.containers_reaped,
+            ttl_znodes_reaped: counters.ttl_znodes_reaped,
+            pending_syncs: replica.pending_syncs(),
+            digest_mismatches: 0,
+        }
+    }
+
+    /// Returns the memory budgets without their use.
+    fn budgets(&self, members: Option<&Members>) -> MemoryStatus {
+        let budget = MemoryBudget::new(&self.config, members.map_or(1, |it| it.servers().len()));
+        MemoryStatus {
+            limit: self.config.process.memory.limit.bytes as u64,
+            budgets: budget.parts().into_iter().map(|(name, bytes)| (name, bytes as u64)).collect(),
+            ..MemoryStatus::default()
+        }
+    }
+
+    fn memory(
+        &self,
+        replica: &Replica,
+        members: Option<&Members>,
+        shards: Counters,
+    ) -> MemoryStatus {
+        MemoryStatus {
+            used: vec![
+                ("tree", replica.tree().read().memory_bytes()),
+                ("connections", shards.watch_bytes + shards.unsent_bytes + shards.upload_bytes),
+                ("pending_requests", shards.outstanding_bytes),
+            ],
+            writes_refused: replica.refused_writes().by_memory,
+            connections_closed: shards.closed_for_memory,
+            ..self.budgets(members)
         }
     }
 
@@ -228,6 +315,8 @@ impl Monitor {
             ephemerals: tree.ephemeral_count() as u64,
             data_bytes: tree.data_size(),
             sessions: tree.sessions().len() as u64,
+            local_sessions: replica.local_sessions(),
+            quotas: tree.quota_totals(),
             watches,
         }
     }
@@ -241,17 +330,23 @@ impl Monitor {
             traffic.bytes_sent += shard.bytes_sent.load(Ordering::Relaxed);
             traffic.idle_closed += shard.idle_closed.load(Ordering::Relaxed);
             traffic.latency.merge(&shard.latency.lock());
+            traffic.activity.merge(&shard.activity.lock());
+            traffic.dropped += shard.dropped.load(Ordering::Relaxed);
+            traffic.sessionless_expired += shard.sessionless_expired.load(Ordering::Relaxed);
         }
+        traffic.counters.received -= self.at_reset.get().received;
+        traffic.counters.sent -= self.at_reset.get().sent;
         traffic
     }
 
-    fn storage(components: &Components) -> StorageStatus {
+    fn storage(&self, components: &Components) -> StorageStatus {
         let snapshots = components.housekeeping.counters();
         StorageStatus {
             fsync: components.log.sync.lock().clone(),
             snapshot: snapshots.written.lock().clone(),
             snapshot_failures: snapshots.failures.load(Ordering::Relaxed),
             log_bytes: components.log.bytes.load(Ordering::Relaxed),
+            startup: self.startup.borrow().clone(),
         }
     }
 }

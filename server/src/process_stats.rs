@@ -1,6 +1,10 @@
 //! Statistics of this process from `/proc`. A value that cannot be read is omitted.
 
 use std::fs;
+use std::sync::OnceLock;
+
+/// The start time is read once, because `/proc/stat` is large on a machine with many CPUs.
+static START_SECONDS: OnceLock<Option<f64>> = OnceLock::new();
 
 /// The statistics of this process. Each is `None` if the kernel does not report it.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -11,6 +15,10 @@ pub struct ProcessStats {
     pub open_files_max: Option<u64>,
     /// The resident set size in bytes.
     pub resident_bytes: Option<u64>,
+    /// The size of the address space in bytes.
+    pub virtual_bytes: Option<u64>,
+    /// The start time of the process in seconds since the Unix epoch.
+    pub start_seconds: Option<f64>,
     /// The user and system CPU time in seconds.
     pub cpu_seconds: Option<f64>,
 }
@@ -26,6 +34,8 @@ impl ProcessStats {
             open_files: open_files(),
             open_files_max: number_after(&limits, "Max open files"),
             resident_bytes: number_after(&status, "VmRSS:").map(|kib| kib * 1024),
+            virtual_bytes: number_after(&status, "VmSize:").map(|kib| kib * 1024),
+            start_seconds: *START_SECONDS.get_or_init(|| start_seconds(&stat)),
             cpu_seconds: cpu_seconds(&stat),
         }
     }
@@ -58,6 +68,13 @@ fn cpu_seconds(stat: &str) -> Option<f64> {
     let (_, fields) = stat.rsplit_once(')')?;
     let mut times = fields.split_whitespace().skip(11).map(str::parse::<u64>);
     Some((times.next()?.ok()? + times.next()?.ok()?) as f64 / 100.0)
+}
+
+/// Returns the boot time plus field 22 of `/proc/self/stat`, in seconds.
+fn start_seconds(stat: &str) -> Option<f64> {
+    let booted = number_after(&fs::read_to_string("/proc/stat").ok()?, "btime")?;
+    let since_boot: u64 = stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()?;
+    Some(booted as f64 + since_boot as f64 / 100.0)
 }
 
 #[cfg(test)]

@@ -3,19 +3,26 @@
 //! The monitor builds a [`ServerStatus`] for each request. The HTTP endpoints and the four-letter
 //! words format it.
 
+mod clients;
+mod replication;
+
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use membership::Members;
 use replica::shard::Counters;
 use serde::Serialize;
 use store::EnsembleId;
 use store::volume::Incarnation;
+use tree::QuotaTotals;
 use zab::{Epochs, LearnerStatus, MemberStatus, Membership, Phase, ServerId, Zxid};
 
+pub use self::clients::{ClientActivity, Namespaces};
+pub use self::replication::{LinkQueue, Replication};
 use crate::config::identity::HoldReason;
 use crate::liveness::Stall;
-use crate::timing::Timing;
+use crate::timing::{RequestLatency, Summary, Timing};
 
 /// Everything that the HTTP endpoints and four-letter words report.
 #[derive(Clone, Debug)]
@@ -72,6 +79,12 @@ pub struct ServerStatus {
     pub storage: StorageStatus,
     /// The statistics of transactions.
     pub transactions: Transactions,
+    /// The statistics of elections, synchronization and the broadcast of transactions.
+    pub replication: Replication,
+    /// The memory budgets and their use.
+    pub memory: MemoryStatus,
+    /// The statistics of admin commands.
+    pub admin: AdminCounters,
 }
 
 impl ServerStatus {
@@ -85,6 +98,44 @@ impl ServerStatus {
     #[must_use]
     pub fn config_version(&self) -> Zxid {
         self.members.as_ref().map_or(Zxid::ZERO, Members::version)
+    }
+
+    /// Returns the znode count as Apache ZooKeeper reports it. It stores the root under two names
+    /// and counts both, and the members of a mixed ensemble must report the same number.
+    #[must_use]
+    pub fn znode_count(&self) -> u64 {
+        self.tree.znodes + 1
+    }
+
+    /// Returns the data size as Apache ZooKeeper reports it, with one byte for the root's second
+    /// name.
+    #[must_use]
+    pub fn approximate_data_size(&self) -> u64 {
+        self.tree.data_bytes + 1
+    }
+
+    /// Returns the name of the role, or `read-only`.
+    #[must_use]
+    pub fn server_state(&self) -> &'static str {
+        if self.serving == Serving::ReadOnly { "read-only" } else { self.role.name() }
+    }
+
+    /// Returns the role and phase in the wording of Apache ZooKeeper.
+    #[must_use]
+    pub fn peer_state(&self) -> String {
+        let doing = match self.role {
+            Role::Leader => "leading",
+            Role::Observer => "observing",
+            Role::Follower => "following",
+            Role::Looking | Role::Standalone => return "looking".to_owned(),
+        };
+        let phase = match self.phase {
+            Phase::Election => "election",
+            Phase::Discovery => "discovery",
+            Phase::Synchronization => "synchronization",
+            Phase::Broadcast => "broadcast",
+        };
+        format!("{doing} - {phase}")
     }
 }
 
@@ -134,12 +185,15 @@ impl Role {
 pub enum Serving {
     /// The server is serving. It has a leader or is standalone.
     Yes,
+    /// The server has no leader and serves only reads, which may be stale. Probes and the operator
+    /// treat it as not serving.
+    ReadOnly,
     /// The server is not serving. The reason is printed after "not serving: ".
     No(String),
 }
 
 /// The statistics of the data tree.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct TreeStatus {
     /// The number of znodes, including those under `/zookeeper`.
     pub znodes: u64,
@@ -149,12 +203,16 @@ pub struct TreeStatus {
     pub data_bytes: u64,
     /// The number of live sessions.
     pub sessions: u64,
+    /// The number of local sessions of this server.
+    pub local_sessions: u64,
+    /// The quotas and their usage, by namespace.
+    pub quotas: BTreeMap<String, QuotaTotals>,
     /// The number of watches set by clients of this server.
     pub watches: u64,
 }
 
 /// The statistics of client connections since startup, summed over all shards.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct Traffic {
     /// The sum of the shards' counters.
     pub counters: Counters,
@@ -162,10 +220,16 @@ pub struct Traffic {
     pub connections_rejected: u64,
     /// The number of bytes received.
     pub bytes_received: u64,
+    /// The sizes of reads, responses and watch events.
+    pub activity: ClientActivity,
     /// The number of bytes sent.
     pub bytes_sent: u64,
+    /// The number of connections that a client closed without closing its session.
+    pub dropped: u64,
+    /// The number of connections closed because no connect request arrived in time.
+    pub sessionless_expired: u64,
     /// The time from the arrival of a request to its response.
-    pub latency: Timing,
+    pub latency: RequestLatency,
     /// The number of connections closed because they were idle for too long.
     pub idle_closed: u64,
     /// The number of sessions that this server expired as leader.
@@ -186,7 +250,7 @@ pub struct ClientStats {
 }
 
 /// The statistics of the log and snapshots since startup.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct StorageStatus {
     /// The durations of log syncs.
     pub fsync: Timing,
@@ -196,10 +260,74 @@ pub struct StorageStatus {
     pub snapshot_failures: u64,
     /// The number of bytes appended to the log.
     pub log_bytes: u64,
+    /// How the data was loaded.
+    pub startup: StartupSummaries,
+}
+
+/// How the data was loaded at startup.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Startup {
+    /// The time to open the store.
+    pub total: Duration,
+    /// The time to load the snapshot.
+    pub snapshot: Duration,
+    /// The time to replay the log.
+    pub replay: Duration,
+    /// The number of transactions replayed.
+    pub transactions: u64,
+}
+
+/// A [`Startup`] as summaries, which are empty until the data is loaded.
+#[derive(Clone, Debug, Default)]
+pub struct StartupSummaries {
+    /// The time to open the store.
+    pub total: Timing,
+    /// The time to load the snapshot.
+    pub snapshot: Timing,
+    /// The time to replay the log.
+    pub replay: Timing,
+    /// The number of transactions replayed.
+    pub transactions: Summary,
+}
+
+impl StartupSummaries {
+    /// Adds the measurements of `startup`.
+    pub fn record(&mut self, startup: Startup) {
+        self.total.record(startup.total);
+        self.snapshot.record(startup.snapshot);
+        self.replay.record(startup.replay);
+        self.transactions.record(Instant::now(), startup.transactions, 1);
+    }
+}
+
+/// The memory budgets, their use, and what was refused to keep them.
+#[derive(Clone, Debug, Default)]
+pub struct MemoryStatus {
+    /// The memory from which the budgets are derived, in bytes.
+    pub limit: u64,
+    /// The name and the bytes of each budget.
+    pub budgets: Vec<(&'static str, u64)>,
+    /// The name and the used bytes of each budget that is metered.
+    pub used: Vec<(&'static str, u64)>,
+    /// The number of writes that this server rejected as leader because the tree was full.
+    pub writes_refused: u64,
+    /// The number of client connections closed because a budget was exhausted.
+    pub connections_closed: u64,
+}
+
+/// The statistics of admin commands since startup.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AdminCounters {
+    /// The number of snapshot commands rejected by the rate limit.
+    pub snapshot_rate_limited: u64,
+    /// The number of restore commands rejected by the rate limit.
+    pub restore_rate_limited: u64,
+    /// The number of restore commands that failed.
+    pub restore_errors: u64,
 }
 
 /// The statistics of transactions since startup.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct Transactions {
     /// The number of transactions that this server proposed as leader.
     pub proposed: u64,
@@ -211,10 +339,25 @@ pub struct Transactions {
     pub snapshots_sent: u64,
     /// The number of sessions that this server rejected as leader.
     pub sessions_refused: u64,
-    /// The number of creates that this server rejected as leader because of a limit.
-    pub creates_refused: u64,
+    /// The number of writes that this server rejected as leader because of a hard quota, by
+    /// namespace.
+    pub refused_by_quota: BTreeMap<String, u64>,
+    /// The number of empty containers that this server deleted as leader.
+    pub containers_reaped: u64,
+    /// The number of expired TTL znodes that this server deleted as leader.
+    pub ttl_znodes_reaped: u64,
+    /// The number of `sync` requests that wait on this leader.
+    pub pending_syncs: u64,
+    /// The number of times that the digest of the tree differed from that in a transaction.
+    pub digest_mismatches: u64,
     /// The number of peer links closed because their send queue overflowed.
     pub links_overflowed: u64,
+}
+
+/// Returns `duration` in whole milliseconds.
+#[must_use]
+pub fn whole_ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Build information of this binary.
@@ -258,9 +401,11 @@ pub(crate) mod tests {
             synced,
             acked,
         };
-        let mut latency = Timing::default();
-        latency.record(Duration::from_micros(400));
-        latency.record(Duration::from_millis(9));
+        let mut latency = RequestLatency::default();
+        latency.record_reads(Instant::now(), Duration::from_micros(400), 1);
+        latency.record_updates(Instant::now(), [9000]);
+        let mut replication = Replication::default();
+        replication.elections.record(Duration::from_millis(212));
         let mut fsync = Timing::default();
         fsync.record(Duration::from_micros(1500));
         let zxid = |counter| Zxid::new(zab::Epoch(2), counter);
@@ -288,7 +433,14 @@ pub(crate) mod tests {
                 what: "the core event loop has been stalled".to_owned(),
                 duration: Duration::from_millis(3),
             },
-            tree: TreeStatus { znodes: 6, ephemerals: 1, data_bytes: 321, sessions: 2, watches: 4 },
+            tree: TreeStatus {
+                znodes: 6,
+                ephemerals: 1,
+                data_bytes: 321,
+                sessions: 2,
+                watches: 4,
+                ..TreeStatus::default()
+            },
             traffic: Traffic {
                 counters: Counters {
                     connections: 1,
@@ -308,6 +460,9 @@ pub(crate) mod tests {
             }],
             storage: StorageStatus { fsync, ..StorageStatus::default() },
             transactions: Transactions { proposed: 121, applied: 119, ..Transactions::default() },
+            replication,
+            memory: MemoryStatus::default(),
+            admin: AdminCounters::default(),
         }
     }
 

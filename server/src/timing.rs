@@ -1,15 +1,18 @@
-//! A histogram of durations, for metrics and four-letter words.
+//! Distributions of durations, for metrics and four-letter words.
 
-use std::time::Duration;
+mod summary;
 
-/// A distribution of durations: count, sum, minimum, maximum, and a histogram with power-of-two
+use std::time::{Duration, Instant};
+
+use replica::shard::Tally;
+
+pub use self::summary::Summary;
+
+/// A distribution of durations: a [`Summary`] in microseconds, and a histogram with power-of-two
 /// buckets.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Timing {
-    count: u64,
-    sum: Duration,
-    min: Duration,
-    max: Duration,
+    micros: Summary,
     buckets: [u64; Self::BUCKETS],
 }
 
@@ -18,74 +21,74 @@ impl Timing {
     /// bucket is unbounded.
     pub const BUCKETS: usize = 22;
 
-    /// Adds one measurement.
+    /// Adds one measurement. It reads the clock, so frequent callers use [`Self::record_at`].
     pub fn record(&mut self, duration: Duration) {
         self.record_many(duration, 1);
     }
 
-    /// Adds `count` measurements of about the same duration, such as the requests of one batch.
+    /// Adds `count` measurements of about the same duration. It reads the clock.
     pub fn record_many(&mut self, duration: Duration, count: u64) {
-        if count == 0 {
-            return;
-        }
-        self.min = if self.count == 0 { duration } else { self.min.min(duration) };
-        self.max = self.max.max(duration);
-        self.sum += duration * u32::try_from(count).unwrap_or(u32::MAX);
-        self.count += count;
-        let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
-        self.buckets[Self::bucket_of(micros)] += count;
+        self.record_at(Instant::now(), duration, count);
+    }
+
+    /// Adds `count` measurements of about the same duration, such as the requests of one batch.
+    pub fn record_at(&mut self, now: Instant, duration: Duration, count: u64) {
+        self.record_micros(now, [(whole_micros(duration), count)]);
+    }
+
+    fn record_micros(&mut self, now: Instant, values: impl IntoIterator<Item = (u64, u64)>) {
+        let add = |&(micros, count): &(u64, u64)| self.buckets[Self::bucket_of(micros)] += count;
+        self.micros.record_all(now, values.into_iter().inspect(add));
     }
 
     /// Adds all measurements of `other`.
     pub fn merge(&mut self, other: &Self) {
-        if other.count == 0 {
-            return;
-        }
-        self.min = if self.count == 0 { other.min } else { self.min.min(other.min) };
-        self.max = self.max.max(other.max);
-        self.sum += other.sum;
-        self.count += other.count;
+        self.micros.merge(&other.micros);
         for (bucket, count) in self.buckets.iter_mut().zip(other.buckets) {
             *bucket += count;
         }
     }
 
+    /// Returns the measurements in microseconds.
+    #[must_use]
+    pub fn micros(&self) -> &Summary {
+        &self.micros
+    }
+
     /// Returns the number of measurements.
     #[must_use]
     pub fn count(&self) -> u64 {
-        self.count
-    }
-
-    /// Returns the sum of all measurements in milliseconds.
-    #[must_use]
-    pub fn sum_ms(&self) -> f64 {
-        self.sum.as_secs_f64() * 1000.0
-    }
-
-    /// Returns the minimum in whole milliseconds, or 0 if there are no measurements.
-    #[must_use]
-    pub fn min_ms(&self) -> u64 {
-        whole_ms(self.min)
+        self.micros.totals().count
     }
 
     /// Returns the maximum, or zero if there are no measurements.
     #[must_use]
     pub fn longest(&self) -> Duration {
-        self.max
+        Duration::from_micros(self.micros.totals().max)
+    }
+
+    /// Returns the sum of all measurements in milliseconds.
+    #[must_use]
+    pub fn sum_ms(&self) -> f64 {
+        self.micros.totals().sum as f64 / 1000.0
+    }
+
+    /// Returns the minimum in whole milliseconds, or 0 if there are no measurements.
+    #[must_use]
+    pub fn min_ms(&self) -> u64 {
+        self.micros.totals().min / 1000
     }
 
     /// Returns the maximum in whole milliseconds, or 0 if there are no measurements.
     #[must_use]
     pub fn max_ms(&self) -> u64 {
-        whole_ms(self.max)
+        self.micros.totals().max / 1000
     }
 
-    /// Returns the mean in milliseconds, or 0 if there are no measurements. It is rounded to four
-    /// decimals, as in Apache ZooKeeper.
+    /// Returns the mean in milliseconds, or 0 if there are no measurements.
     #[must_use]
     pub fn average_ms(&self) -> f64 {
-        let average = if self.count == 0 { 0.0 } else { self.sum_ms() / self.count as f64 };
-        (average * 10_000.0).round() / 10_000.0
+        average(self.micros.totals(), 1000)
     }
 
     /// Returns each bucket's upper bound in seconds, with the number of measurements up to that
@@ -109,8 +112,87 @@ impl Timing {
     }
 }
 
-fn whole_ms(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+/// The time from the arrival of a request to its response.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RequestLatency {
+    /// The latency of reads and pings since startup.
+    pub reads: Timing,
+    /// The latency of writes since startup.
+    pub updates: Timing,
+    /// The latency of all requests since the last reset, in microseconds.
+    since_reset: Tally,
+}
+
+impl RequestLatency {
+    /// Adds `count` reads that were answered together.
+    pub fn record_reads(&mut self, now: Instant, took: Duration, count: u64) {
+        let micros = whole_micros(took);
+        let sum = micros.saturating_mul(count);
+        self.since_reset.merge(Tally { count, sum, min: micros, max: micros, last: micros });
+        self.reads.record_micros(now, [(micros, count)]);
+    }
+
+    /// Adds one write for each latency.
+    pub fn record_updates(&mut self, now: Instant, latencies_us: impl IntoIterator<Item = u64>) {
+        let latencies_us = latencies_us.into_iter().inspect(|it| self.since_reset.add(*it));
+        self.updates.record_micros(now, latencies_us.map(|micros| (micros, 1)));
+    }
+
+    /// Resets the minimum, mean and maximum.
+    pub fn reset(&mut self) {
+        self.since_reset = Tally::default();
+    }
+
+    /// Adds all measurements of `other`.
+    pub fn merge(&mut self, other: &Self) {
+        self.reads.merge(&other.reads);
+        self.updates.merge(&other.updates);
+        self.since_reset.merge(other.since_reset);
+    }
+
+    /// Returns the latency of all requests since startup.
+    #[must_use]
+    pub fn all(&self) -> Timing {
+        let mut all = self.reads.clone();
+        all.merge(&self.updates);
+        all
+    }
+
+    /// Returns the number of requests since the last reset.
+    #[must_use]
+    pub fn count(&self) -> u64 {
+        self.since_reset.count
+    }
+
+    /// Returns the minimum since the last reset, in whole milliseconds.
+    #[must_use]
+    pub fn min_ms(&self) -> u64 {
+        self.since_reset.min / 1000
+    }
+
+    /// Returns the maximum since the last reset, in whole milliseconds.
+    #[must_use]
+    pub fn max_ms(&self) -> u64 {
+        self.since_reset.max / 1000
+    }
+
+    /// Returns the mean since the last reset, in milliseconds.
+    #[must_use]
+    pub fn average_ms(&self) -> f64 {
+        average(self.since_reset, 1000)
+    }
+}
+
+/// Returns the mean of `tally` divided by `unit`, or 0 if it is empty. It is rounded to four
+/// decimals, as in Apache ZooKeeper.
+#[must_use]
+pub fn average(tally: Tally, unit: u64) -> f64 {
+    let average = tally.sum as f64 / tally.count.max(1) as f64 / unit as f64;
+    (average * 10_000.0).round() / 10_000.0
+}
+
+fn whole_micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
@@ -133,5 +215,16 @@ mod tests {
         assert_eq!(buckets[6], (0.002_048, 2));
         assert_eq!(buckets[7], (0.004_096, 3));
         assert_eq!(buckets.last().unwrap().1, 3);
+    }
+
+    #[test]
+    fn request_latency_keeps_its_distributions_after_a_reset() {
+        let (mut latency, now) = (RequestLatency::default(), Instant::now());
+        latency.record_reads(now, Duration::from_millis(1), 3);
+        latency.record_updates(now, [9000]);
+        assert_eq!((latency.min_ms(), latency.average_ms(), latency.max_ms()), (1, 3.0, 9));
+        latency.reset();
+        assert_eq!((latency.min_ms(), latency.average_ms(), latency.max_ms()), (0, 0.0, 0));
+        assert_eq!((latency.reads.count(), latency.updates.count()), (3, 1));
     }
 }

@@ -332,12 +332,6 @@ impl Replica {
         self.counters
     }
 
-    /// Returns the number of creates that were refused by a limit. See [`Prep::creates_refused`].
-    #[must_use]
-    pub fn creates_refused(&self) -> u64 {
-        self.prep.creates_refused()
-    }
-
     /// Returns the numbers of writes that the memory limit and the quotas have refused.
     #[must_use]
     pub fn refused_writes(&self) -> &RefusedWrites {
