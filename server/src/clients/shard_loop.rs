@@ -27,8 +27,8 @@ use crate::core_sink::CoreSink;
 use crate::liveness::TaskTimer;
 use crate::reclaimer;
 use crate::stall_meter;
-use crate::status::ClientStats;
-use crate::timing::Timing;
+use crate::status::{ClientActivity, ClientStats};
+use crate::timing::{RequestLatency, Timing};
 
 /// The statistics of one shard, readable from other threads.
 #[derive(Debug, Default)]
@@ -46,7 +46,9 @@ pub struct ShardStats {
     /// The number of connections that the client closed or reset without closing its session.
     pub dropped: AtomicU64,
     /// The time from the arrival of a request to its response.
-    pub latency: Mutex<Timing>,
+    pub latency: Mutex<RequestLatency>,
+    /// The sizes of reads, responses and watch events, as of the last shard timer.
+    pub activity: Mutex<ClientActivity>,
     /// The event-loop stalls of the shard's thread.
     pub stalls: Arc<Mutex<Timing>>,
     /// The statistics of each connection, as of the last shard timer.
@@ -171,7 +173,7 @@ impl<C: CoreSink> ShardLoop<C> {
                 }
             };
             let answered = driver.sent() - sent_before;
-            self.0.stats.latency.lock().record_many(took, answered);
+            self.0.stats.latency.lock().record_reads(self.instant(since), took, answered);
             result?;
             (took, driver.take_for_core())
         };
@@ -235,7 +237,8 @@ impl<C: CoreSink> ShardLoop<C> {
     /// Processes core output on the shard's thread and leaves `outputs` empty. Appends the shard's
     /// resulting inputs for the core to `inputs`.
     pub fn on_core(&self, outputs: &mut Vec<ShardOutput>, inputs: &mut Vec<Input>) {
-        self.run_step(|driver| driver.on_core(self.now(), outputs.drain(..)), inputs);
+        let now = self.now();
+        self.run_step(now, |driver| driver.on_core(now, outputs.drain(..)), inputs);
     }
 
     /// Resumes the backlog of core output and the active large read once per event-loop iteration,
@@ -253,7 +256,7 @@ impl<C: CoreSink> ShardLoop<C> {
                     driver.resume(self.now());
                 }
             };
-            self.run_step(resume, &mut inputs);
+            self.run_step(since, resume, &mut inputs);
             self.send(inputs);
         }
     }
@@ -268,15 +271,13 @@ impl<C: CoreSink> ShardLoop<C> {
         }
     }
 
-    fn run_step(&self, step: impl FnOnce(&mut ShardDriver), inputs: &mut Vec<Input>) {
+    fn run_step(&self, now: Micros, step: impl FnOnce(&mut ShardDriver), inputs: &mut Vec<Input>) {
         {
             let mut driver = self.0.driver.borrow_mut();
             step(&mut driver);
             self.schedule_deferred_work(&mut driver);
-            let mut latency = self.0.stats.latency.lock();
-            for latency_us in driver.take_write_latencies_us() {
-                latency.record(Duration::from_micros(latency_us));
-            }
+            let latencies_us = driver.take_write_latencies_us();
+            self.0.stats.latency.lock().record_updates(self.instant(now), latencies_us);
             inputs.append(&mut driver.take_for_core());
         }
         self.wake();
@@ -314,6 +315,10 @@ impl<C: CoreSink> ShardLoop<C> {
 
     fn now(&self) -> Micros {
         Micros(u64::try_from(self.0.started.elapsed().as_micros()).unwrap_or(u64::MAX))
+    }
+
+    fn instant(&self, time: Micros) -> Instant {
+        self.0.started + Duration::from_micros(time.0)
     }
 
     fn since(&self, then: Micros) -> Duration {
@@ -365,7 +370,8 @@ impl<C: CoreSink> ShardLoop<C> {
 
     /// Publishes the statistics for other threads.
     fn publish_stats(&self) {
-        let driver = self.0.driver.borrow();
+        let mut driver = self.0.driver.borrow_mut();
+        self.0.stats.activity.lock().add(Instant::now(), driver.take_activity());
         *self.0.stats.counters.lock() = driver.counters();
         let sockets = self.0.sockets.borrow();
         let mut clients = self.0.stats.clients.lock();
