@@ -5,6 +5,7 @@
 //! behavior, and `golden_tests` lists the few deliberate differences with their reasons. `legacy`
 //! adds the forms that only the first release accepted.
 
+mod encoding;
 mod error;
 mod host;
 mod key;
@@ -48,6 +49,8 @@ mod golden_tests;
 mod legacy_tests;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod tolerance_tests;
 
 pub use admin_server::AdminServer;
 pub use directives::StartupDirectives;

@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn default_budgets_leave_an_eighth_of_the_memory_free() {
-        for memory_mib in [16, 100, 1024, 4096, 65_536] {
+        for memory_mib in [384, 1024, 4096, 65_536] {
             for members in 1..=5 {
                 let total = budget(memory_mib, "zab.ioShards=31", members).total();
                 assert!(total <= (memory_mib << 20) / 8 * 7, "{memory_mib} MiB, {members} members");
@@ -185,8 +185,16 @@ mod tests {
     /// `docs/sizing.md` quotes these numbers.
     #[test]
     fn default_budgets_are_fractions_of_the_memory() {
-        assert_eq!(sizes_mib(budget(1024, "", 3)), [683, 64, 8, 8, 16, 85]);
+        assert_eq!(sizes_mib(budget(1024, "", 3)), [683, 64, 5, 5, 16, 85]);
         assert_eq!(sizes_mib(budget(12_288, "", 3)), [8192, 768, 32, 32, 64, 512]);
+    }
+
+    #[test]
+    fn default_link_queue_holds_eight_times_the_requests() {
+        assert_eq!(sizes_mib(budget(128, "", 3)), [85, 8, 1, 1, 2, 16]);
+        for line in ["zab.outstandingBytes=4194304", "jute.maxbuffer=4194304"] {
+            assert_eq!(mib(budget(128, line, 3).link_queues), 2 * 32, "{line}");
+        }
     }
 
     #[test]

@@ -49,6 +49,12 @@ impl Listener {
         Self::bind_all(&resolved, backlog)
     }
 
+    /// Returns a listener that never accepts a connection.
+    #[must_use]
+    pub fn without_sockets() -> Self {
+        Self { sockets: Vec::new(), next_socket: 0 }
+    }
+
     fn bind_all(addresses: &[SocketAddr], backlog: u32) -> io::Result<Self> {
         let mut sockets = Vec::with_capacity(addresses.len());
         let mut absent = io::Error::new(io::ErrorKind::NotFound, "the name has no address");

@@ -164,7 +164,7 @@ async fn run_member(
         }
     };
     let client = client_address(&config, members.as_ref());
-    let bind = Listener::bind(slice::from_ref(&client), config.process.client_backlog);
+    let bind = bind_client_port(&client, config.process.client_backlog);
     let Some(bound) = unless_stopped(&mut shutdown, BINDING, bind).await else { return Ok(()) };
     let listener = bound.context("clientPort")?;
 
@@ -205,6 +205,14 @@ fn log_memory_budget(config: &Config, replica_config: &replica::Config) {
 fn client_address(config: &Config, members: Option<&StartupMembers>) -> HostPort {
     let own = members.and_then(|members| members.own.client.as_ref());
     own.unwrap_or(&config.process.client).clone()
+}
+
+/// Binds the client port, unless this member of an ensemble has none.
+async fn bind_client_port(address: &HostPort, backlog: u32) -> std::io::Result<Listener> {
+    match address.port {
+        0 => Ok(Listener::without_sockets()),
+        _ => Listener::bind(slice::from_ref(address), backlog).await,
+    }
 }
 
 /// Shuts down gracefully on the first signal, and immediately on the second.

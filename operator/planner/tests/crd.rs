@@ -141,6 +141,24 @@ fn reserved_config_keys_are_rejected_with_and_without_prefix() {
 }
 
 #[test]
+fn config_keys_of_optional_features_are_accepted() {
+    let config = json!({
+        "admin.enableServer": "true",
+        "admin.serverPort": 8080,
+        "audit.enable": "true",
+        "enforceQuota": "true",
+        "extendedTypesEnabled": "true",
+        "localSessionsEnabled": "true",
+        "localSessionsUpgradingEnabled": "true",
+        "readonlymode.enabled": "true",
+        "snapshot.compression.method": "snappy",
+        "zab.memoryBytes": 8_589_934_592_u64,
+        "znode.container.checkIntervalMs": 1000,
+    });
+    accepted(json!({ "replicas": 1, "config": config }));
+}
+
+#[test]
 fn storage_class_is_immutable_after_bootstrap() {
     let data = |size: &str, class: Option<&str>| {
         let mut data = json!({ "size": size });

@@ -47,7 +47,6 @@ const REFUSED_HERE: &[(&str, &str)] = &[
     ("initLimit=-1", "with a negative limit, every learner would time out"),
     ("syncLimit=-1", "with a negative limit, every link would time out"),
     ("no port for clients", NO_CLIENTS),
-    ("no port for the clients of a member", NO_CLIENTS),
     ("clientPort=0", ANY_PORT),
     ("port 0", ANY_PORT),
     ("port 0 in the line", ANY_PORT),
@@ -59,7 +58,7 @@ const REFUSED_HERE: &[(&str, &str)] = &[
     ("the same server twice", "one of the lines is wrong, and Apache ZooKeeper picks either"),
 ];
 
-const NO_CLIENTS: &str = "a server without a client port is a mistake";
+const NO_CLIENTS: &str = "a standalone server without a client port is of no use";
 const ANY_PORT: &str = "a port that changes at every start is a mistake";
 
 /// The values that differ from Apache ZooKeeper's: the case, the key, and the value in zab-server.
@@ -159,6 +158,7 @@ fn start(home: &Path, files: &[u8]) -> Result<(Config, u64), Error> {
 fn golden_value(home: &Path, config: &Config, id: u64, key: &str, java: &str) -> String {
     match key {
         "myid" => id.to_string(),
+        "clientPort" | "clientPortAddress" if config.process.client.port == 0 => "none".to_owned(),
         "clientPortAddress" if config.process.client.is_wildcard() => "all".to_owned(),
         "clientPortAddress" => {
             let ip = match config.process.client.host.as_str() {

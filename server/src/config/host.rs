@@ -49,7 +49,6 @@ const ASSUMED_MEMORY: MemoryLimit = MemoryLimit { bytes: 4 << 30, source: Memory
 
 impl Host {
     /// A fixed host, for results that must not depend on the machine.
-    #[cfg(test)]
     pub(super) const EXAMPLE: Self = Self { cpus: 2, memory: ASSUMED_MEMORY };
 
     pub(super) fn detect() -> Self {

@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use membership::{EXPECTED_ID, parse_id};
 use zab::ServerId;
 
+use super::encoding::wide_encoding_problem;
 use super::error::{Error, Location};
 use super::load::Config;
 use super::process::{EmptyDatabase, ProcessConfig};
@@ -213,7 +214,8 @@ fn read_id(file: &Path) -> Result<Option<ServerId>, Error> {
             }
             let first = text.trim_start().split(['\n', '\r']).next().unwrap_or_default();
             parse_id(first).map(Some).ok_or_else(|| {
-                let problem = format!("expected {EXPECTED_ID}, found {first:?}");
+                let problem = wide_encoding_problem(&bytes)
+                    .unwrap_or_else(|| format!("expected {EXPECTED_ID}, found {first:?}"));
                 Error::new(Location::Line(file.to_owned(), 1), problem)
             })
         }

@@ -36,9 +36,9 @@ keys! {
     DATA_LOG_DIR = Key::new("dataLogDir", ValueType::Text(DIRECTORY),
         Default::Described("`dataDir`"),
         "The directory for the transaction log.");
-    CLIENT_PORT = Key::number("clientPort", PORT, Default::Required,
+    CLIENT_PORT = Key::number("clientPort", PORT, Default::Described("required if standalone"),
         "The port for client connections. Can instead be set after `;` in this server's \
-         `server.N` line.");
+         `server.N` line. A member of an ensemble without either serves no clients.");
     CLIENT_PORT_ADDRESS = Key::new("clientPortAddress", ValueType::Text(HOST),
         Default::Described("all addresses"),
         "The address on which the client port listens. Requires `clientPort`.");
@@ -47,10 +47,12 @@ keys! {
          timeouts.");
     INIT_LIMIT = Key::number("initLimit", TICKS, Default::Described("required in an ensemble"),
         "How long a learner may take to connect to the leader, or make no progress while it \
-         catches up. Must be at least 1 in an ensemble.");
+         catches up. Must be at least 1 in an ensemble.")
+        .on_underflow(OnUnderflow::UseMin);
     SYNC_LIMIT = Key::number("syncLimit", TICKS, Default::Described("required in an ensemble"),
         "How long a leader and a learner may receive nothing from each other before they \
-         disconnect. Must be at least 1 in an ensemble.");
+         disconnect. Must be at least 1 in an ensemble.")
+        .on_underflow(OnUnderflow::UseMin);
     CONNECT_LIMIT = Key::number("connectToLearnerMasterLimit", TICKS, Default::Number(0),
         "How long a learner may take to connect to the leader. 0 or less means `initLimit`.")
         .on_underflow(OnUnderflow::UseMin);
@@ -168,7 +170,8 @@ keys! {
          start when it cannot bind the HTTP port. No class is loaded.");
     ADMIN_ENABLED = Key::new("admin.enableServer", ValueType::Flag(OnInvalidBool::True),
         Default::Flag(true),
-        "Whether the AdminServer runs. The server also starts if it cannot bind that port.")
+        "Whether the AdminServer runs. The server also starts if it cannot bind that port. Under \
+         the operator, the AdminServer runs only if an `admin.` key is set.")
         .property("zookeeper.admin.enableServer");
     ADMIN_HOST = Key::new("admin.serverAddress", ValueType::Text(HOST),
         Default::Described("all addresses"),
@@ -254,7 +257,7 @@ keys! {
         "More memory for the watches of all clients, at about 250 bytes per watch. It is added to \
          `zab.connectionBytes`.");
     OUTSTANDING_BYTES = Key::number("zab.outstandingBytes", BYTES,
-        Default::Described("1/128 of the memory, at most 32 MiB"),
+        Default::Described("1/8 of the default `zab.linkQueueBytes`, at most 1/128 of the memory"),
         "The maximum total size of the client requests in flight on this server, and of the \
          leader's proposals in flight.");
     HISTORY_BYTES = Key::number("zab.historyBytes", BYTES,
@@ -262,8 +265,7 @@ keys! {
         "The size of the recent transactions kept in memory for learners that catch up. Capped \
          at `zab.linkQueueBytes`.");
     LINK_QUEUE_BYTES = Key::number("zab.linkQueueBytes", BYTES,
-        Default::Described("1/24 of the memory for three members and 1/48 for five or more, \
-                            at most 256 MiB"),
+        Default::Described("1/24 of the memory, or 1/48 for five members; from 8 to 256 MiB"),
         "The maximum amount of unsent data on a link between the leader and a learner. A peer \
          that falls further behind is disconnected.");
     FINALIZE_WAIT = Key::number("zab.electionFinalizeWaitMs", (0, 60_000, "milliseconds"),

@@ -132,11 +132,19 @@ impl Readings {
         Ok(())
     }
 
-    /// Merges both readings into settings in the current syntax.
+    /// Merges both readings into settings in the current syntax. The data on disk decides where
+    /// they disagree about a directory or about running standalone.
     pub(super) fn merge(mut self) -> Result<Settings, Error> {
         let data = self.legacy.remove(keys::DATA_DIR.name);
         let log = self.legacy.remove(keys::DATA_LOG_DIR.name);
         legacy_paths::choose_directories(&mut self.current, data.as_ref(), log.as_ref())?;
+        let mut settings = self.merge_text();
+        allow_standalone(&mut settings);
+        Ok(settings)
+    }
+
+    /// Merges both readings without looking at any file.
+    pub(super) fn merge_text(mut self) -> Settings {
         let lists_ensemble = self.lists_ensemble();
         let has_client_port = |line: &Setting| line.value.trim_end_matches(';').contains(';');
         let members = || self.current.members().map(|(_, _, line)| line);
@@ -164,8 +172,7 @@ impl Readings {
         for key in keys::ALL {
             convert_value(&mut self.current, key);
         }
-        allow_standalone(&mut self.current);
-        Ok(self.current)
+        self.current
     }
 
     fn lists_ensemble(&self) -> bool {

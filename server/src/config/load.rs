@@ -71,6 +71,16 @@ impl Config {
         }
     }
 
+    /// Interprets `content` as a `zoo.cfg` on a fixed host. Unlike [`load`](Self::load), this reads
+    /// no file and no environment, so the result depends only on `content`.
+    ///
+    /// # Errors
+    /// The first invalid setting, with its location.
+    pub fn parse(content: &[u8]) -> Result<Self, Error> {
+        let readings = Readings::parse(Path::new("zoo.cfg"), content, LegacyKeys::Apply)?;
+        Self::interpret(readings.merge_text(), None, Host::EXAMPLE)
+    }
+
     fn has_client_port(&self) -> bool {
         self.process.client.port != 0 || !self.ensemble.is_standalone()
     }
@@ -103,6 +113,11 @@ impl Config {
         }
         let mut config = Self::interpret(readings.merge()?, version, Host::detect())?;
         config.warnings.extend(name_warning);
+        // An upgrade must not open a port in existing pods, where a sidecar may need it.
+        let is_admin_key = |key: &str| key.trim_start_matches("zookeeper.").starts_with("admin.");
+        if directives.is_some() && !config.process.entries.iter().any(|it| is_admin_key(&it.0)) {
+            config.process.admin = None;
+        }
         // Normally a `myid` that differs from the only `server.N` line is an error, because it
         // marks a member that has left its ensemble. The first release did not read `myid` on a
         // standalone server, so tolerate it if the data is standalone.
@@ -169,8 +184,8 @@ impl Config {
     /// Takes the client address from the `server.N` line of `id`, once the server id is known.
     ///
     /// # Errors
-    /// If there is no `server.N` line for `id`, if the line contradicts `clientPort`, or if no
-    /// client port is configured.
+    /// If there is no `server.N` line for `id`, if the line contradicts `clientPort`, or if a
+    /// standalone server has no client port.
     pub fn adopt(&mut self, id: ServerId) -> Result<(), Error> {
         if self.ensemble.is_standalone() {
             return self.require_client_port();
@@ -206,7 +221,13 @@ impl Config {
             }
             self.process.client = client.clone();
         }
-        self.require_client_port()
+        if self.process.client.port == 0 {
+            tracing::warn!(
+                "{location}: this server accepts no clients, because neither clientPort nor the \
+                 server.{id} line has a client port"
+            );
+        }
+        Ok(())
     }
 
     /// Returns the file that lists the members.

@@ -1,8 +1,8 @@
 //! Divides the memory that the process may use into budgets.
 //!
-//! The default budgets add up to at most 7/8 of the memory in an ensemble of up to five members.
-//! The rest is for the program, the socket buffers, and the old values that a snapshot keeps while
-//! the tree changes.
+//! With up to five members and at least 384 MiB, the default budgets add up to at most 7/8 of the
+//! memory. The rest is for the program, the socket buffers, and the old values that a snapshot
+//! keeps while the tree changes.
 
 use super::error::Error;
 use super::host::{Host, MemoryLimit, MemorySource};
@@ -53,20 +53,36 @@ impl MemoryBudgets {
         })
     }
 
-    /// Returns the default of `zab.outstandingBytes`. More than 32 MiB in flight only adds latency.
-    pub(super) fn outstanding_default(&self) -> usize {
-        (self.limit.bytes / 128).min(32 << 20)
+    /// Returns the sizes of the queues for one of `members` servers.
+    pub(super) fn queues(&self, settings: &Settings, members: usize) -> Result<Queues, Error> {
+        let given = |key: &Key| Ok::<_, Error>(settings.number_given(key)?.map(|it| it as usize));
+        let memory = self.limit.bytes;
+        let outstanding = given(&keys::OUTSTANDING_BYTES)?;
+        let frame = settings.number(&keys::JUTE_MAXBUFFER)? as usize;
+        // The leader's links share 1/12 of the memory. More than four learners rarely stall at
+        // once, and short queues would disconnect healthy ones, so the share shrinks no further.
+        let share = memory / 12 / members.saturating_sub(1).clamp(2, 4);
+        let link = share.max(LINK_FACTOR * frame.max(outstanding.unwrap_or(0))).min(256 << 20);
+        Ok(Queues {
+            outstanding: outstanding.unwrap_or((memory / 128).min(link / LINK_FACTOR)),
+            // Older history is read from the log.
+            history: given(&keys::HISTORY_BYTES)?.unwrap_or((memory / 64).min(64 << 20)),
+            link: given(&keys::LINK_QUEUE_BYTES)?.unwrap_or(link),
+        })
     }
+}
 
-    /// Returns the default of `zab.historyBytes`. Older history is read from the log.
-    pub(super) fn history_default(&self) -> usize {
-        (self.limit.bytes / 64).min(64 << 20)
-    }
+/// A link queue holds this many times the requests in flight, or the largest request, so that a
+/// burst does not disconnect a healthy learner.
+const LINK_FACTOR: usize = 8;
 
-    /// Returns the default of `zab.linkQueueBytes`. The leader's links share 1/12 of the memory.
-    /// More than four learners rarely stall at once, and short queues would disconnect healthy
-    /// ones, so the queues do not shrink further.
-    pub(super) fn link_default(&self, members: usize) -> usize {
-        (self.limit.bytes / 12 / members.saturating_sub(1).clamp(2, 4)).min(256 << 20)
-    }
+/// The sizes of the queues, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Queues {
+    /// `zab.outstandingBytes`.
+    pub(super) outstanding: usize,
+    /// `zab.historyBytes`.
+    pub(super) history: usize,
+    /// `zab.linkQueueBytes`.
+    pub(super) link: usize,
 }

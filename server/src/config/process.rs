@@ -32,7 +32,7 @@ pub struct ProcessConfig {
     /// `dataLogDir`: the directory for the transaction log.
     pub data_log_dir: PathBuf,
     /// `clientPort` and `clientPortAddress`, or the address after `;` in this server's `server.N`
-    /// line. The port is 0 until one of them sets it.
+    /// line. The port is 0 if neither sets it.
     pub client: HostPort,
     /// `clientPortListenBacklog`: the listen backlog of the client port.
     pub client_backlog: u32,
@@ -177,9 +177,7 @@ impl ProcessConfig {
         let size = |key: &Key| Ok::<_, Error>(settings.number(key)? as usize);
         let shards = host.cpus.saturating_sub(1).clamp(1, 64) as u64;
         let memory = MemoryBudgets::interpret(settings, host, warnings)?;
-        let budget = |key: &Key, default: usize| {
-            Ok::<_, Error>(settings.number_given(key)?.map_or(default, |bytes| bytes as usize))
-        };
+        let queues = memory.queues(settings, members)?;
         let features = Features::interpret(settings)?;
         let Some(data_dir) = directory(settings, &keys::DATA_DIR)? else {
             return Err(settings.missing(keys::DATA_DIR.name, &keys::DATA_DIR.expected()));
@@ -196,7 +194,7 @@ impl ProcessConfig {
             client_connections_per_address_max: size(&keys::MAX_CLIENT_CNXNS)?,
             client_connections_max: size(&keys::MAX_CNXNS)?,
             outstanding_max: size(&keys::OUTSTANDING)?,
-            outstanding_bytes_max: budget(&keys::OUTSTANDING_BYTES, memory.outstanding_default())?,
+            outstanding_bytes_max: queues.outstanding,
             memory,
             frame_bytes_max: size(&keys::JUTE_MAXBUFFER)?,
             quorum_listen: match settings.flag(&keys::QUORUM_LISTEN)? {
@@ -222,8 +220,8 @@ impl ProcessConfig {
             },
             io_shards: settings.number_given(&keys::IO_SHARDS)?.unwrap_or(shards) as u16,
             finalize_wait_ms: settings.number(&keys::FINALIZE_WAIT)?,
-            history_bytes_max: budget(&keys::HISTORY_BYTES, memory.history_default())?,
-            link_queue_bytes_max: budget(&keys::LINK_QUEUE_BYTES, memory.link_default(members))?,
+            history_bytes_max: queues.history,
+            link_queue_bytes_max: queues.link,
             liveness_timeout_ms: settings.number(&keys::LIVENESS_TIMEOUT)?,
         })
     }

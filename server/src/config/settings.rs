@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use membership::{WILDCARD_HOST, properties};
 
+use super::encoding::{UTF8_BYTE_ORDER_MARK, wide_encoding_problem};
 use super::error::{Error, Location};
 use super::key::{Default, Key, OnInvalidBool, OnUnderflow, ValueType, variable};
 use super::{keys, unsupported_keys};
@@ -48,6 +49,8 @@ pub(crate) struct Settings {
     file: PathBuf,
     by_key: BTreeMap<String, Setting>,
     warnings: Vec<String>,
+    /// The problem with the encoding of a file, which explains why its keys are missing.
+    encoding_error: Option<Error>,
 }
 
 impl Settings {
@@ -56,8 +59,11 @@ impl Settings {
     /// # Errors
     /// If the syntax is invalid. See [`properties::parse`].
     pub(crate) fn parse(file: &Path, content: &[u8]) -> Result<Self, Error> {
+        let encoding_error = wide_encoding_problem(content)
+            .map(|it| Error::new(Location::File(file.to_owned()), it));
+        let warnings = encoding_error.iter().map(Error::to_string).collect();
         let mut settings =
-            Self { file: file.to_owned(), by_key: BTreeMap::new(), warnings: Vec::new() };
+            Self { file: file.to_owned(), by_key: BTreeMap::new(), warnings, encoding_error };
         settings.add_file(file, content)?;
         Ok(settings)
     }
@@ -66,6 +72,7 @@ impl Settings {
     pub(crate) fn append(&mut self, mut other: Self) {
         self.by_key.append(&mut other.by_key);
         self.warnings.append(&mut other.warnings);
+        self.encoding_error = self.encoding_error.take().or(other.encoding_error);
     }
 
     /// Sets `key`, and drops any unsupported key that was parsed from the same line.
@@ -113,6 +120,10 @@ impl Settings {
             let location = Location::Line(file.to_owned(), property.line);
             let setting = Setting { value: trim(&property.value).to_owned(), location };
             let name = trim(&property.key);
+            // Lines that a script has appended in ASCII still apply, as in Apache ZooKeeper.
+            if self.encoding_error.is_some() && (name.is_empty() || name.contains('\0')) {
+                continue;
+            }
             if property.has_non_ascii && keys::find(name).is_some() {
                 self.warn_about_encoding(name, &setting);
             }
@@ -221,9 +232,13 @@ impl Settings {
             // An unsupported key may be written under its system property name.
             let name = key.strip_prefix("zookeeper.").unwrap_or(key);
             if let Some(refused) = unsupported_keys::refused(name) {
-                if !refused.is_harmless(&setting.value) {
-                    return Err(setting.error(key, refused.explanation));
+                if refused.is_harmless(&setting.value) {
+                    continue;
                 }
+                let Some(reason) = unsupported_keys::tolerated(name, &setting.value) else {
+                    return Err(setting.error(key, refused.explanation));
+                };
+                self.warnings.push(format!("{location}: {key} has no effect: {reason}"));
             } else if let Some(ignored) = unsupported_keys::ignored(name) {
                 if !ignored.is_harmless(&setting.value) {
                     let explanation = ignored.explanation;
@@ -265,8 +280,15 @@ impl Settings {
         self.by_key.get(key.name)
     }
 
-    /// Returns the error for a missing key.
+    /// Returns the error for a missing key. It names the cause if the key only looks present.
     pub(crate) fn missing(&self, key: &str, expected: &str) -> Error {
+        if let Some(error) = &self.encoding_error {
+            return error.clone();
+        }
+        if let Some((name, setting)) = self.iter().find(|(name, _)| resembles(name, key)) {
+            let problem = format!("{key}: missing, because {}", unknown_key_warning(name));
+            return Error::new(setting.location.clone(), problem);
+        }
         let problem = format!("{key}: missing; expected {expected}");
         Error::new(Location::File(self.file.clone()), problem)
     }
@@ -354,16 +376,23 @@ impl Settings {
 
 /// Returns the warning for a key that neither zab-server nor Apache ZooKeeper has.
 fn unknown_key_warning(key: &str) -> String {
-    if let Some(rest) = key.strip_prefix("\u{ef}\u{bb}\u{bf}") {
+    if let Some(rest) = key.strip_prefix(UTF8_BYTE_ORDER_MARK) {
         return format!(
             "{rest} is ignored: the file starts with a byte order mark, which is read as part of \
              the first key, as in Apache ZooKeeper. Remove the byte order mark"
         );
     }
-    let similar = keys::ALL.iter().find(|it| it.name.eq_ignore_ascii_case(key));
+    let similar = keys::ALL.iter().find(|it| resembles(key, it.name));
     let hint = similar.map_or(String::new(), |it| format!("; did you mean {}?", it.name));
     let key = if key.is_empty() { "(empty)" } else { key };
-    format!("unknown key {key} is ignored{hint}")
+    format!("unknown key {} is ignored{hint}", key.escape_default())
+}
+
+/// Whether `written` differs from the key `name` only in case and in characters that are not
+/// visible ASCII.
+fn resembles(written: &str, name: &str) -> bool {
+    let visible: String = written.chars().filter(char::is_ascii_graphic).collect();
+    visible.eq_ignore_ascii_case(name)
 }
 
 /// Returns a warning if an invalid value is replaced with a valid one instead of being refused.

@@ -44,7 +44,7 @@ impl StartupMembers {
             return check_standalone(config, recovered).map(|()| None);
         };
         let configurations = match config.ensemble.reconfig {
-            Some(_) => known_members(files.configuration(), recovered),
+            Some(_) => dynamic_members(config, files, recovered),
             None => fixed_members(config, files.configuration(), recovered)?,
         };
         let line = |configuration: &Configuration| {
@@ -104,6 +104,29 @@ impl StartupMembers {
             },
         )
     }
+}
+
+/// Returns the members for a server with `reconfigEnabled`.
+///
+/// The newest version wins, with one exception: a list without a version replaces stored members
+/// that no reconfiguration has changed. Container images generate such a list at every start. The
+/// operator does not depend on this, because it changes addresses with `reconfig`.
+fn dynamic_members(config: &Config, files: &Members, recovered: &Recovered) -> Configurations {
+    let known = known_members(files.configuration(), recovered);
+    // The first leader gives the initial list a version with counter 0, which no transaction has.
+    let was_reconfigured =
+        [&known.current, known.newest()].iter().any(|it| it.version.counter() > 0);
+    let differs = Members::read(&known.newest().text)
+        .is_ok_and(|it| it.dynamic_file_text() != files.dynamic_file_text());
+    if files.version() > Zxid::ZERO || config.directives.is_some() || was_reconfigured || !differs {
+        return known;
+    }
+    tracing::warn!(
+        "using the member list in {} instead of the stored one, because this server knows of no \
+         reconfiguration. If other servers are running with the stored list, it adopts theirs",
+        config.members_file().display()
+    );
+    Configurations::new(files.configuration())
 }
 
 /// Returns the members in the files, for a server without `reconfigEnabled`. Fails if the data
@@ -325,6 +348,36 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         assert!(start(home.path(), TWO).is_ok(), "an older list with the same voters is accepted");
         assert!(start(home.path(), &format!("{TWO}\nserver.3=c:1:2:observer;3")).is_ok());
+    }
+
+    /// Returns the host of server 1 if its data has host `old` and its file has host `new`.
+    fn host_in_use(saved_version: &str, next_version: Option<&str>, more: &str) -> String {
+        let home = tempfile::tempdir().unwrap();
+        let open = || {
+            let disk = OsDisk::open(home.path(), home.path()).unwrap();
+            Store::open(Arc::new(disk), Options::default()).unwrap()
+        };
+        let list = |host| format!("server.1={host}:1:2;3\nserver.2=b:1:2;3\n");
+        let saved = |version| Bytes::from(format!("{}version={version}", list("old")));
+        let members = SavedMembers { current: saved(saved_version), next: next_version.map(saved) };
+        open().0.save_members(&members).unwrap();
+        let (file, dynamic) = (home.path().join("zoo.cfg"), home.path().join("members"));
+        fs::write(&dynamic, list("new") + more).unwrap();
+        let keys = "dataDir=/d\ninitLimit=5\nsyncLimit=2\nreconfigEnabled=true\ndynamicConfigFile";
+        fs::write(&file, format!("{keys}={}", dynamic.display())).unwrap();
+        let config = Config::load(&file, &[].into()).unwrap();
+        let found = StartupMembers::find(&config, ServerId(1), &open().1).unwrap().unwrap();
+        found.own.addresses[0].host.clone()
+    }
+
+    #[test]
+    fn regenerated_list_wins_only_if_the_members_were_never_reconfigured() {
+        assert_eq!(host_in_use("100000000", None, ""), "new");
+        assert_eq!(host_in_use("500000000", None, ""), "new");
+        assert_eq!(host_in_use("100000001", None, ""), "old");
+        assert_eq!(host_in_use("100000000", Some("100000001"), ""), "old", "it may be committed");
+        assert_eq!(host_in_use("100000000", None, "version=100000000"), "old");
+        assert_eq!(host_in_use("100000000", None, "# operator:\n"), "old");
     }
 
     #[test]

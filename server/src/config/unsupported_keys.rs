@@ -30,6 +30,25 @@ pub(crate) fn refused(key: &str) -> Option<&'static UnsupportedKey> {
     REFUSED.iter().find(|entry| entry.matches(key))
 }
 
+/// Returns the explanation for a warning if this value of a refused key has no effect in Apache
+/// ZooKeeper either.
+pub(crate) fn tolerated(key: &str, value: &str) -> Option<&'static str> {
+    if key.starts_with("authProvider.") {
+        return match value.strip_prefix("org.apache.zookeeper.server.auth.") {
+            Some("DigestAuthenticationProvider" | "IPAuthenticationProvider") => {
+                Some("the digest and ip schemes are built in")
+            }
+            _ => value.is_empty().then_some("it names no class"),
+        };
+    }
+    let is_off = OPT_IN_PROPERTIES.contains(&key) && !value.eq_ignore_ascii_case("true");
+    is_off.then_some("every value except true means false, as in Apache ZooKeeper")
+}
+
+/// The refused keys that Apache ZooKeeper reads as Java's `Boolean.getBoolean` does.
+const OPT_IN_PROPERTIES: [&str; 3] =
+    ["client.portUnification", "enforce.auth.enabled", "sessionRequireClientSASLAuth"];
+
 /// Returns the entry for `key` if it is ignored.
 pub(crate) fn ignored(key: &str) -> Option<&'static UnsupportedKey> {
     IGNORED.iter().find(|entry| entry.matches(key))
@@ -57,7 +76,7 @@ const NO_QUORUM_SASL: &str = "SASL between servers is not supported; remove the 
 const REFUSED: &[UnsupportedKey] = &[
     unsupported(
         "DigestAuthenticationProvider.digestAlg",
-        &["SHA1"],
+        &["SHA1", "SHA-1", "SHA"],
         "only SHA1 digests are supported; remove the line",
     ),
     unsupported(
@@ -68,7 +87,7 @@ const REFUSED: &[UnsupportedKey] = &[
     unsupported(
         "authProvider.",
         &[],
-        "custom authentication providers are not supported; remove the line",
+        "only the digest and ip providers are supported; remove the line",
     ),
     unsupported("client.portUnification", &["false"], NO_TLS),
     unsupported(
@@ -81,7 +100,6 @@ const REFUSED: &[UnsupportedKey] = &[
         &["false"],
         "enforced authentication is not supported; remove the line",
     ),
-    unsupported("oraclePath", &[], "the quorum oracle is not supported; remove the line"),
     unsupported("portUnification", &["false"], NO_TLS),
     unsupported("quorum.auth.enableSasl", &["false"], NO_QUORUM_SASL),
     unsupported("quorum.auth.learnerRequireSasl", &["false"], NO_QUORUM_SASL),
@@ -183,7 +201,13 @@ const IGNORED: &[UnsupportedKey] = &[
     unsupported("netty.", &[], ZOOKEEPER_INTERNAL),
     unsupported("nio.", &[], ZOOKEEPER_INTERNAL),
     unsupported("observer.", &[], "observers connect to the leader in the same way as followers"),
-    unsupported("observerMasterPort", &[], "observers always replicate from the leader"),
+    unsupported(
+        "observerMasterPort",
+        &[],
+        "observers always replicate from the leader. Remove the key from every Apache ZooKeeper \
+         observer, or it cannot join through this server",
+    ),
+    unsupported("oraclePath", &[], "a quorum always needs a majority of the voters"),
     unsupported("outstandingHandshake.limit", &[], TLS_IS_OFF),
     unsupported("quorum.auth.", &[], "SASL between servers is not supported"),
     unsupported("quorum.cnxn.threads.size", &[], ZOOKEEPER_INTERNAL),

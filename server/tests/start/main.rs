@@ -12,6 +12,7 @@ mod joining;
 mod legacy_config;
 mod limits;
 mod ports;
+mod regenerated_config;
 mod released_data;
 mod released_interfaces;
 mod restore;
