@@ -41,6 +41,11 @@ pub(crate) fn log_report(report: Report) {
             "refused a write with QuotaExceeded because the data tree has used up its memory \
              budget; delete znodes, give the servers more memory, or raise zab.treeBytes"
         ),
+        Report::DigestMismatch { zxid } => tracing::error!(
+            %zxid,
+            "the data tree of this server differs from the leader's; compare the digests of all \
+             servers, and resync the one that differs"
+        ),
         Report::Audit(_) | Report::ConfigurationsChanged { .. } | Report::HandedOff => {}
     }
 }

@@ -561,6 +561,11 @@ pub enum Report {
         /// The limit, in bytes.
         bytes_max: usize,
     },
+    /// The tree differs from the leader's. Reported once, until the digests match again.
+    DigestMismatch {
+        /// The transaction after which the digests differ.
+        zxid: Zxid,
+    },
     /// An event for the audit log.
     Audit(Box<AuditEvent>),
 }

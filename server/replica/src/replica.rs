@@ -108,6 +108,8 @@ pub struct Counters {
     pub ttl_znodes_reaped: u64,
     /// The number of writes refused as leader because of `tree_bytes_max`.
     pub writes_refused_for_memory: u64,
+    /// The number of transactions after which the tree's digest differed from the leader's.
+    pub digest_mismatches: u64,
 }
 
 /// The state that a server recovered from disk.
@@ -176,6 +178,8 @@ pub struct Replica {
     snapshots: SnapshotSchedule,
     /// The time of the last `Input::Tick`.
     last_tick: zab::Millis,
+    /// Whether the last comparison with the leader's digest found a difference.
+    digest_differs: bool,
     counters: Counters,
 }
 
@@ -220,6 +224,7 @@ impl Replica {
             session_ids,
             snapshots,
             last_tick: now.monotonic,
+            digest_differs: false,
             counters: Counters::default(),
         };
         replica.process_zab_outputs(now, outputs);

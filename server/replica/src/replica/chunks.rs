@@ -13,7 +13,7 @@ use tree::{ApplyMode, Budget, IncrementalApply};
 use zab::Zxid;
 
 use super::{Replica, Role};
-use crate::io::{Changes, Lag, Now, Output, ShardOutput};
+use crate::io::{Changes, Lag, Now, Output, Report, ShardOutput};
 use crate::request::ShardId;
 
 /// The apply backlog, in bytes, above which acknowledgements are withheld. This is a few thousand
@@ -153,9 +153,26 @@ impl Replica {
         }
         let decoded = expect_decoded(zxid, decode_log_payload(&payload));
         self.before_applying(&decoded.header, zxid, outputs);
-        let result =
-            self.tree.write().apply(&decoded.header, &decoded.txn, mode, &mut self.changes);
+        let mut tree = self.tree.write();
+        let result = tree.apply(&decoded.header, &decoded.txn, mode, &mut self.changes);
+        let digest = tree.digest();
+        drop(tree);
+        // A tree from a fuzzy snapshot is ahead of the transactions that are replayed.
+        if mode == ApplyMode::Live
+            && let Some(expected) = decoded.digest.filter(|it| it.version == tree::DIGEST_VERSION)
+        {
+            self.record_digest_check(zxid, digest != expected.digest, outputs);
+        }
         self.after_applying(now, &decoded.header, result, outputs);
+    }
+
+    /// Records whether the tree differs from the leader's after `zxid`. A multi or a session close
+    /// is not checked, but a difference persists until the next transaction that is.
+    fn record_digest_check(&mut self, zxid: Zxid, differs: bool, outputs: &mut Vec<Output>) {
+        self.counters.digest_mismatches += u64::from(differs);
+        if !std::mem::replace(&mut self.digest_differs, differs) && differs {
+            outputs.push(Output::Report(Report::DigestMismatch { zxid }));
+        }
     }
 
     fn apply_chunk(&mut self, now: Now, mut applying: IncrementalApply, outputs: &mut Vec<Output>) {

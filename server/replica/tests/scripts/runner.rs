@@ -19,6 +19,7 @@
 //! | `run MS`, `stabilize` | Advances the clock; runs all steps that need no time. |
 //! | `hold ID`, `release ID`, `sync ID` | Stalls a disk; resumes it; completes one operation. |
 //! | `cut ID ID`, `heal`, `reset ID ID` | Partitions two servers; heals all; breaks their links. |
+//! | `corrupt ID` | Changes the root's data in the tree of one server. |
 //! | `drop-pings` | Loses all later PING packets. |
 //! | `lag ID/SHARD`, `catch-up ID/SHARD` | Stops delivering core output to a shard; resumes. |
 //! | `deliver ID/SHARD N` | Delivers N core outputs to a shard. |
@@ -51,7 +52,10 @@ use std::error::Error;
 use std::path::Path;
 
 use goldenscript::{Argument, Command, Context};
+use jute::OpCode;
+use jute::txn::{SetDataTxn, Txn, TxnHeader};
 use replica::{Features, Input, LocalSessions, Mode, ReaperConfig};
+use tree::ApplyMode;
 use zab::ServerId;
 
 use crate::client::Password;
@@ -124,6 +128,7 @@ impl Runner {
                 config.zab.codec = &zab::FixedMembership;
             }
             "drop-pings" => ensemble.drops_pings = true,
+            "corrupt" => self.corrupt(server_id(at(0)?)?)?,
             "heal" => ensemble.heal(),
             "reset" => ensemble.reset(server_id(at(0)?)?, server_id(at(1)?)?),
             "hand-off" => send_input(ensemble, ids()?, || Input::HandOff),
@@ -159,6 +164,20 @@ impl Runner {
         } else {
             Err(format!("found {found} session connections").into())
         }
+    }
+
+    fn corrupt(&mut self, id: ServerId) -> Outcome {
+        let process =
+            self.ensemble.server(id)?.process.as_ref().ok_or("the server is not running")?;
+        let header = TxnHeader { client_id: 0, cxid: 0, zxid: 0, time_ms: 0, op: OpCode::SetData };
+        let txn = Txn::SetData(SetDataTxn { path: "/", data: Some(b"corrupt"), version: 0 });
+        process.core.replica().tree().write().apply(
+            &header,
+            &txn,
+            ApplyMode::Replay,
+            &mut Vec::new(),
+        );
+        Ok(())
     }
 
     fn client_command(&mut self, command: &Command, has: impl Fn(&str) -> bool) -> Outcome {

@@ -160,6 +160,7 @@ impl World {
                     | Report::LocalSessionExpired { .. }
                     | Report::QuotaExceeded(_)
                     | Report::TreeFull { .. }
+                    | Report::DigestMismatch { .. }
                     | Report::Audit(_),
                 ) => {}
             }
