@@ -5,6 +5,8 @@ pub mod log_limit;
 pub mod shutdown;
 pub mod telemetry;
 
+mod audit_log;
+
 pub mod handshake_slots;
 pub mod resolver;
 

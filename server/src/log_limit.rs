@@ -3,7 +3,7 @@
 //! A remote party can trigger the same line repeatedly, for example with connections that are
 //! refused. Each call site may therefore log a fixed number of lines per window. Further lines are
 //! counted, and the count is logged after the window ends. The limit applies to every call site
-//! automatically, except at the debug and trace levels.
+//! automatically, except to the audit log and at the debug and trace levels.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,6 +15,9 @@ use tracing::callsite::Identifier;
 use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
+
+/// The `tracing` target of the audit log, which must be complete.
+pub(crate) const AUDIT_TARGET: &str = "audit";
 
 /// The length of a rate-limit window.
 const WINDOW: Duration = Duration::from_secs(10);
@@ -87,7 +90,9 @@ impl LogLimit {
 impl<S: Subscriber> Layer<S> for LogLimit {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
         let metadata = event.metadata();
-        *metadata.level() > Level::INFO || self.admit(metadata, Instant::now())
+        *metadata.level() > Level::INFO
+            || metadata.target() == AUDIT_TARGET
+            || self.admit(metadata, Instant::now())
     }
 }
 
@@ -124,6 +129,18 @@ mod tests {
         for number in 0..count {
             tracing::warn!(number, "client connection refused");
         }
+    }
+
+    #[test]
+    fn audit_lines_are_never_suppressed() {
+        let lines = Lines::default();
+        let writer = lines.clone();
+        let layer = tracing_subscriber::fmt::layer().with_writer(move || writer.clone());
+        let subscriber = tracing_subscriber::registry().with(LogLimit::default()).with(layer);
+        tracing::subscriber::with_default(subscriber, || {
+            (0..500).for_each(|_| tracing::info!(target: AUDIT_TARGET, "a=b\tc=d"));
+        });
+        assert_eq!(lines.take().iter().filter(|line| line.ends_with("a=b\tc=d")).count(), 500);
     }
 
     #[test]

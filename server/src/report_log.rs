@@ -3,6 +3,8 @@
 use replica::Report;
 use zab::MemberStatus;
 
+use crate::audit_log;
+
 pub(crate) fn log_report(report: Report) {
     match report {
         Report::StatusChanged(member_status) => log_role(member_status),
@@ -46,7 +48,8 @@ pub(crate) fn log_report(report: Report) {
             "the data tree of this server differs from the leader's; compare the digests of all \
              servers, and resync the one that differs"
         ),
-        Report::Audit(_) | Report::ConfigurationsChanged { .. } | Report::HandedOff => {}
+        Report::Audit(event) => audit_log::log_event(&event),
+        Report::ConfigurationsChanged { .. } | Report::HandedOff => {}
     }
 }
 

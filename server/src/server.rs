@@ -17,6 +17,7 @@ use tokio::task::LocalSet;
 use tree::SharedTree;
 use zab::{MemberStatus, ServerId};
 
+use crate::audit_log::{ServerEvent, log_server_event};
 use crate::clients::listener::{AcceptGate, Acceptor, ConnectionSlots, ShardInbox};
 use crate::config::identity::{self, HoldReason};
 use crate::config::{Config, HostPort, StartupMembers};
@@ -66,7 +67,16 @@ pub async fn run(mut config: Config, environment: BTreeMap<String, String>) -> a
         let Some(reloaded) = LocalSet::new().run_until(held).await? else { return Ok(()) };
         config = reloaded;
     }
-    run_member(config, environment).await
+    let is_audited = config.process.features.audit;
+    let result = run_member(config, environment).await;
+    if is_audited {
+        log_server_event(if result.is_ok() {
+            ServerEvent::Stopped
+        } else {
+            ServerEvent::FailedToStart
+        });
+    }
+    result
 }
 
 /// Serves only the HTTP endpoints, so that the pod keeps running and its volume stays unchanged.
@@ -189,6 +199,9 @@ async fn run_member(
     let acceptor = acceptor(&config, shards.inboxes, &monitor);
     let (gate, slots) = (acceptor.gate.clone(), acceptor.slots.clone());
     tracing::info!(server = %id, clients = %client, "started");
+    if config.process.features.audit {
+        log_server_event(ServerEvent::Started);
+    }
     let client_port = ClientPort::open(acceptor, listener, client, config.process.client_backlog);
     let file = config.process.file.clone();
     tokio::task::spawn_local(reconfigured::watch_configurations(configured, id, file, client_port));

@@ -10,7 +10,7 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-use crate::log_limit::LogLimit;
+use crate::log_limit::{AUDIT_TARGET, LogLimit};
 
 /// An invalid value of a logging variable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -65,7 +65,7 @@ fn filter(level: Option<String>) -> Result<EnvFilter, Error> {
     let expected = "a level (error, warn, info, debug, trace) or a filter (info,zab_server=debug)";
     // A misspelled level would otherwise silence the log.
     let default = if bare_module(&level).is_some() { "warn," } else { "" };
-    let filter = EnvFilter::try_new(format!("{default}{level}"));
+    let filter = EnvFilter::try_new(format!("{default}{level},{AUDIT_TARGET}=info"));
     filter.map_err(|_| Error { variable: "ZAB_LOG", expected, found: level })
 }
 
@@ -91,6 +91,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn audit_log_passes_every_filter() {
+        for level in ["off", "error", "audit=off", "info,"] {
+            let filter = filter(Some(level.to_owned())).unwrap();
+            tracing::subscriber::with_default(tracing_subscriber::registry().with(filter), || {
+                assert!(tracing::enabled!(target: AUDIT_TARGET, tracing::Level::INFO), "{level}");
+            });
+        }
+    }
+
+    #[test]
     fn unknown_format_or_filter_is_refused_with_a_message() {
         assert_eq!(format(None), Ok(Format::Text));
         assert_eq!(format(Some("json".to_owned())), Ok(Format::Json));
@@ -100,7 +110,7 @@ mod tests {
         );
         assert!(filter(Some("info,zab_server=debug".to_owned())).is_ok());
         let misspelled = filter(Some("verbose".to_owned())).unwrap().to_string();
-        assert_eq!(misspelled, "verbose=trace,warn", "warnings are still logged");
+        assert_eq!(misspelled, "verbose=trace,audit=info,warn", "warnings are still logged");
         assert!(filter(Some("zab=loud".to_owned())).unwrap_err().to_string().contains("zab=loud"));
     }
 }
