@@ -14,6 +14,8 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Properties;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
 import org.apache.zookeeper.server.quorum.QuorumPeerConfig;
 
 /**
@@ -21,7 +23,18 @@ import org.apache.zookeeper.server.quorum.QuorumPeerConfig;
  * name, because it comes first on the class path. ZAB_SERVER names the binary, and ZAB_LOGS the directory for server logs.
  */
 public class ZooKeeperServerEmbeddedAdapter implements ZooKeeperMainFace {
-    private static final String SUPER = "DigestAuthenticationProvider.superDigest";
+    /** The server properties that Curator's tests set in their own JVM, where an embedded server would read them. */
+    private static final List<String> PROPERTIES = List.of(
+            "zookeeper.DigestAuthenticationProvider.superDigest",
+            "zookeeper.extendedTypesEnabled",
+            "znode.container.checkIntervalMs",
+            "readonlymode.enabled");
+    /** Starts all servers. The kernel kills a server when this thread ends, so no server outlives the JVM. */
+    private static final ExecutorService STARTER = Executors.newSingleThreadExecutor(task -> {
+        Thread thread = new Thread(task, "server-starter");
+        thread.setDaemon(true);
+        return thread;
+    });
     private static final long START_TIMEOUT_MS = 60_000;
     /** The running servers of each ensemble, by the ensemble's `server.N` lines. */
     private static final Map<List<String>, List<ZooKeeperServerEmbeddedAdapter>> ENSEMBLES = new HashMap<>();
@@ -41,21 +54,27 @@ public class ZooKeeperServerEmbeddedAdapter implements ZooKeeperMainFace {
             }
             settings.setProperty("metricsProvider.httpPort", "0");
             settings.setProperty("4lw.commands.whitelist", "*");
-            // Curator's tests set these in their own JVM, where an embedded server would read them.
+            settings.setProperty("admin.enableServer", "false");
+            // Each test starts a server and writes little.
+            settings.setProperty("preAllocSize", "1024");
             settings.setProperty("reconfigEnabled", Boolean.toString(QuorumPeerConfig.isReconfigEnabled()));
-            String superDigest = System.getProperty("zookeeper." + SUPER);
-            if (superDigest != null) {
-                settings.setProperty(SUPER, superDigest);
+            for (String name : PROPERTIES) {
+                if (System.getProperty(name) != null) {
+                    settings.setProperty(name, System.getProperty(name));
+                }
             }
             Path config = Files.createTempFile(Path.of(System.getenv("ZAB_LOGS")), "server-" + clientPort + "-", ".cfg");
             try (OutputStream out = Files.newOutputStream(config)) {
                 settings.store(out, null);
             }
             File log = new File(config.toString().replace(".cfg", ".log"));
-            process = new ProcessBuilder(System.getenv("ZAB_SERVER"), config.toString())
+            ProcessBuilder command = new ProcessBuilder(
+                            "setpriv", "--pdeathsig", "KILL", "--", System.getenv("ZAB_SERVER"), config.toString())
                     .redirectErrorStream(true)
-                    .redirectOutput(log)
-                    .start();
+                    .redirectOutput(log);
+            // zab-server would read these as unknown settings.
+            command.environment().keySet().removeAll(List.of("ZAB_SERVER", "ZAB_LOGS"));
+            process = STARTER.submit(command::start).get();
             waitForClientPort();
             waitForEnsemble(settings);
         } catch (Exception error) {

@@ -1,0 +1,115 @@
+//! The tests of `curator-recipes`: locks, leader election, caches, queues, barriers and counters.
+//!
+//! These environment variables change a run:
+//!
+//! - `CURATOR_CLASSES=TestTreeCache,TestNodeCache` runs only these classes.
+//! - `CURATOR_JVMS=2` sets the number of classes that run at once.
+//! - `CURATOR_SERVER=zookeeper` runs the tests against Apache ZooKeeper, to check a failure.
+
+use std::env;
+use std::sync::Mutex;
+use std::time::Instant;
+
+use e2e::local::server::Kind;
+
+use super::junit::{Report, Suite, log_directory};
+
+const JAR: &str = "curator-recipes-5.9.0-tests.jar";
+
+/// The classes that cannot run against a separate process, and the reason.
+const EXCLUDED: [(&str, &str); 1] = [(
+    "TestLeaderSelectorEdges",
+    "its three tests replace the connection factory inside the Java server",
+)];
+
+/// The classes that are named like tests, but are base classes or helpers.
+const NOT_TESTS: [&str; 3] = ["TestEventOrdering", "TestInterProcessMutexBase", "TestQueueItem"];
+
+/// The number of tests in all other classes, without those that Curator disables.
+const TESTS: usize = 0;
+
+/// The default number of classes that run at once. The tests mostly sleep.
+const JVMS: usize = 4;
+
+#[test]
+#[ignore = "takes twenty minutes; run by `make test-long`"]
+fn upstream_recipes_tests_pass() {
+    let kind = match env::var("CURATOR_SERVER").as_deref() {
+        Ok("zookeeper") => Kind::Java,
+        Ok(other) => panic!("CURATOR_SERVER is {other:?}, expected `zookeeper` or no value"),
+        Err(_) => Kind::Zab,
+    };
+    let jvms = env::var("CURATOR_JVMS").map_or(JVMS, |it| it.parse().expect("CURATOR_JVMS"));
+    let wanted = env::var("CURATOR_CLASSES").ok();
+    let suite = Suite::new(kind).expect("failed to prepare the suite");
+    let classes = select(suite.classes_in(JAR).unwrap(), wanted.as_deref());
+
+    let (waiting, total) = (Mutex::new(classes.iter()), Mutex::new(Report::default()));
+    let next = || waiting.lock().unwrap().next();
+    std::thread::scope(|scope| {
+        for _ in 0..jvms {
+            scope.spawn(|| {
+                while let Some(class) = next() {
+                    run_class(&suite, kind, class, &total);
+                }
+            });
+        }
+    });
+
+    let Report { passed, skipped, failed, .. } = total.into_inner().unwrap();
+    println!(
+        "{}: {} classes, {passed} tests passed, {} failed, {skipped} disabled by Curator",
+        kind.name(),
+        classes.len(),
+        failed.len()
+    );
+    assert!(failed.is_empty(), "{failed:#?}\nthe logs are in {}", log_directory("").display());
+    assert!(wanted.is_some() || passed == TESTS, "expected {TESTS} passed tests");
+}
+
+/// Returns the classes whose short names are in the comma-separated list `wanted`, or else all
+/// test classes that are not excluded.
+fn select(mut classes: Vec<String>, wanted: Option<&str>) -> Vec<String> {
+    if let Some(wanted) = wanted {
+        let find = |name| classes.iter().find(|class| short_name(class) == name).cloned();
+        let find = |name| find(name).unwrap_or_else(|| panic!("{JAR} has no class {name:?}"));
+        return wanted.split(',').map(find).collect();
+    }
+    for (name, reason) in EXCLUDED {
+        println!("{name} is excluded: {reason}");
+    }
+    classes.retain(|class| {
+        let name = short_name(class);
+        let is_excluded = EXCLUDED.iter().any(|(excluded, _)| *excluded == name);
+        name.starts_with("Test") && !NOT_TESTS.contains(&name) && !is_excluded
+    });
+    classes
+}
+
+/// Runs one class, prints its result, and adds the result to `total`.
+fn run_class(suite: &Suite, kind: Kind, class: &str, total: &Mutex<Report>) {
+    let (name, start) = (short_name(class), Instant::now());
+    let report = suite.run(&format!("{kind:?}/{name}"), &[format!("--select-class={class}")]);
+    let mut total = total.lock().unwrap();
+    match report {
+        Ok(Report { passed, skipped, failed, .. }) => {
+            let seconds = start.elapsed().as_secs();
+            let failures = if failed.is_empty() { String::new() } else { format!("{failed:?}") };
+            println!(
+                "{name:<40} {seconds:>4} s {passed:>3} passed {:>2} failed {failures}",
+                failed.len()
+            );
+            total.passed += passed;
+            total.skipped += skipped;
+            total.failed.extend(failed.iter().map(|method| format!("{name}#{method}")));
+        }
+        Err(error) => {
+            println!("{name:<40} did not finish: {error:#}");
+            total.failed.push(name.to_owned());
+        }
+    }
+}
+
+fn short_name(class: &str) -> &str {
+    class.rsplit_once('.').map_or(class, |(_, name)| name)
+}
