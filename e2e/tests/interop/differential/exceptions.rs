@@ -1,0 +1,78 @@
+//! Everything in which the two servers may differ. `docs/compatibility.md` lists the differences
+//! that clients can see.
+//!
+//! Times, zxids, session ids and the order of unordered lists differ between any two servers.
+//! `format` replaces them with values that must be equal.
+
+use jute::{ErrorCode, OpCode, OpKind};
+
+use super::step::{Action, Field, Request, Step};
+
+/// Settings that make Apache ZooKeeper's responses depend only on the requests.
+///
+/// - **Reaping** runs on a timer, so no container or TTL znode is reaped during a run.
+/// - **Stale quota usage:** Apache ZooKeeper caches a response until the znode's Stat changes, and
+///   the Stat of `zookeeper_stats` does not change with its data. zab-server returns the current
+///   data, as Apache ZooKeeper does without the cache.
+pub(super) const SETTINGS: &str =
+    "-Dznode.container.checkIntervalMs=2000000000\n-Dzookeeper.maxResponseCacheSize=0\n";
+
+/// Returns the name of the intended difference that `step` could show. No such step is run.
+pub(super) fn intended_difference(step: &Step) -> Option<&'static str> {
+    let Action::Send(requests) = &step.action else { return None };
+    if writes_behind_set_acl(requests) {
+        return Some("write behind an uncommitted setACL");
+    }
+    requests.iter().find_map(|request| match request.op {
+        OpCode::CreateSession | OpCode::DeleteContainer => Some("internal opcodes"),
+        _ if watches_empty_path(request) => Some("empty path in a watch"),
+        _ => None,
+    })
+}
+
+/// Apache ZooKeeper checks a write against the old ACL until a `setACL` is committed, so its result
+/// depends on timing. zab-server always checks against the new ACL.
+fn writes_behind_set_acl(requests: &[Request]) -> bool {
+    let mut later = requests.iter().skip_while(|request| request.op != OpCode::SetAcl).skip(1);
+    later.any(|request| request.op.kind() == OpKind::Write)
+}
+
+/// Apache ZooKeeper stores a watch on the empty path but never fires it. zab-server watches the
+/// root.
+fn watches_empty_path(request: &Request) -> bool {
+    let is_about_a_watch = match request.op {
+        OpCode::AddWatch | OpCode::CheckWatches | OpCode::RemoveWatches => true,
+        _ => matches!(request.fields.get(1), Some(Field::Flag(true))),
+    };
+    is_about_a_watch && matches!(&request.fields[0], Field::Text(path) if path.is_empty())
+}
+
+/// **Order of ephemeral deletions:** Apache ZooKeeper deletes the ephemeral znodes of a session in
+/// the order of a hash table. Returns whether the events of `step` may therefore come in any order.
+pub(super) fn has_unordered_events(step: &Step) -> bool {
+    matches!(&step.action, Action::Send(requests)
+        if requests.iter().any(|request| request.op == OpCode::CloseSession))
+}
+
+/// **Zxid of an undecodable write:** zab-server always uses up a zxid for it, and Apache ZooKeeper
+/// only for some kinds. Returns whether the zxid of a response with `error` is therefore not
+/// counted.
+pub(super) fn may_use_extra_zxid(error: i32) -> bool {
+    error == ErrorCode::MarshallingError.code()
+}
+
+/// **Zxid of an expired session's handshake:** zab-server commits a transaction before it reports
+/// that a session has expired, so that a deposed leader cannot report that. Returns whether the
+/// zxids of `step` are therefore not counted.
+pub(super) fn may_use_extra_zxids(step: &Step) -> bool {
+    matches!(step.action, Action::ResumeClosed)
+}
+
+/// **Order of `auth` entries:** Apache ZooKeeper expands the `auth` scheme to the client's
+/// identities in the order of a hash table, and zab-server in the order of authentication. Sorts
+/// each run of `entries` that can come from one expansion. An entry is its permissions and its id.
+pub(super) fn sort_expanded_entries(entries: &mut [(i32, String)]) {
+    let is_digest = |id: &str| id.starts_with("\"digest\"");
+    let runs = entries.chunk_by_mut(|a, b| a.0 == b.0 && is_digest(&a.1) && is_digest(&b.1));
+    runs.for_each(<[_]>::sort);
+}
