@@ -24,7 +24,8 @@ missing_for() { # STAGE: prints what the stage needs and does not have
       ;;
     scripts) needs=(go python3) ;;
     chart) needs=(go jq) ;;
-    curator) needs=(javac mvn) ;;
+    curator | recipes | differential) needs=(javac mvn) ;;
+    kazoo) needs=(python3) ;;
     interop | interop_long) needs=(javac mvn python3 promtool curl ss) ;;
   esac
   for need in "${needs[@]}"; do
@@ -146,9 +147,21 @@ stage_fleet() { # one operator with many ensembles, on a separate API server; FL
   use_lab_binaries
   test_in_lab fleet --nocapture
 }
-stage_interop_long() { # the long interoperability tests: all network faults, kazoo's suite, large reconfigurations
+stage_interop_long() { # the long interoperability tests: all network faults, large reconfigurations
   use_lab_binaries
-  cargo test --workspace --test interop -- --ignored --test-threads=1
+  cargo test --workspace --test interop -- --ignored --test-threads=1 --skip curator:: --skip differential:: --skip kazoo::
+}
+stage_differential() { # a million random requests against Apache ZooKeeper and zab-server, and shorter runs on ensembles
+  use_lab_binaries
+  cargo test --workspace --test interop -- differential:: --ignored --test-threads=1 --nocapture
+}
+stage_kazoo() { # kazoo's own test suite against zab-server
+  use_lab_binaries
+  cargo test --workspace --test interop -- kazoo:: --ignored --nocapture
+}
+stage_recipes() { # Curator's own recipes tests against zab-server; CURATOR_CLASSES selects classes
+  use_lab_binaries
+  cargo test --workspace --test interop -- curator::recipes:: --ignored --nocapture
 }
 stage_faults() { # the long operator tests, with faults between the operator and the API server
   # These tests use the dynamically linked operator, because faketime cannot change the clock of a static one.

@@ -26,13 +26,13 @@ const EXCLUDED: [(&str, &str); 1] = [(
 const NOT_TESTS: [&str; 3] = ["TestEventOrdering", "TestInterProcessMutexBase", "TestQueueItem"];
 
 /// The number of tests in all other classes, without those that Curator disables.
-const TESTS: usize = 0;
+const TESTS: usize = 286;
 
 /// The default number of classes that run at once. The tests mostly sleep.
 const JVMS: usize = 4;
 
 #[test]
-#[ignore = "takes twenty minutes; run by `make test-long`"]
+#[ignore = "takes ten minutes; run by `make test-long`"]
 fn upstream_recipes_tests_pass() {
     let kind = match env::var("CURATOR_SERVER").as_deref() {
         Ok("zookeeper") => Kind::Java,
