@@ -26,35 +26,21 @@ pub(crate) fn snapshot_bytes(process: &ProcessConfig) -> u64 {
 /// The log between two snapshots may fill at most the volume's size divided by this.
 const LOG_VOLUME_DIVISOR: u64 = 16;
 
-/// The least unsent output that a shard allows, however many shards there are. It fits two
-/// `multiRead` responses of the maximum size.
-const UNSENT_BYTES_PER_SHARD_MIN: usize = 32 << 20;
-
-/// Returns the limits of each shard, which get an equal share of the server's limits.
+/// Returns the limits that all shards share.
 pub(crate) fn shard_limits(config: &Config) -> Limits {
-    let process = &config.process;
-    let shards = usize::from(process.io_shards);
-    let pending_per_shard = Load {
-        requests: process.outstanding_max.div_ceil(shards),
-        bytes: process.outstanding_bytes_max.div_ceil(shards),
-    };
-    let default = Limits::default();
+    let (process, memory) = (&config.process, config.process.memory);
     Limits {
         hash_seed: random_u64(),
+        tick_ms: config.ensemble.tick_ms,
         frame_bytes_max: process.frame_bytes_max,
-        pending_per_shard,
-        unsent_bytes_per_shard: default
-            .unsent_bytes_per_shard
-            .div_ceil(shards)
-            .max(UNSENT_BYTES_PER_SHARD_MIN),
-        watch_bytes_per_shard: process
-            .memory
-            .watch_bytes
-            .unwrap_or(process.memory.connection_bytes)
-            .div_ceil(shards),
-        // This budget is not divided, because it represents time and each shard has its own thread.
-        stall_cost_max: Limits::stall_cost_of_tick(config.ensemble.tick_ms),
-        ..default
+        pending_per_server: Load {
+            requests: process.outstanding_max,
+            bytes: process.outstanding_bytes_max,
+        },
+        upload_bytes: memory.upload_bytes,
+        connection_bytes: memory.connection_bytes.saturating_add(memory.watch_bytes.unwrap_or(0)),
+        tree_bytes: memory.tree_bytes,
+        ..Limits::default()
     }
 }
 

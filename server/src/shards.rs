@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use replica::ShardId;
+use replica::shard::SharedUsage;
 use shell::{ShardDriver, shard_timer_interval_ms};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tree::SharedTree;
@@ -30,7 +31,9 @@ pub(crate) fn start_shards(config: &Config, core: &CoreHandle, tree: &SharedTree
     let limits = limits::shard_limits(config);
     let timer_interval = Duration::from_millis(shard_timer_interval_ms(config.ensemble.tick_ms));
     let superuser = &config.process.superuser;
-    let driver = |id| ShardDriver::new(id, limits, superuser.clone(), tree.clone());
+    let usage = SharedUsage::new(usize::from(config.process.io_shards));
+    let driver =
+        |id| ShardDriver::sharing(id, limits, superuser.clone(), tree.clone(), usage.clone());
     let first = ShardLoop::new(driver(ShardId(0)), core.clone());
     tokio::task::spawn_local(first.clone().run_timer(timer_interval));
     tokio::task::spawn_local(first.clone().run_backlog());

@@ -10,7 +10,7 @@
 /// The cost units that take about one millisecond.
 pub(crate) const COST_UNITS_PER_MS: usize = 3000;
 
-/// The fixed cost of one read in cost units. It assumes the longest ACL.
+/// The fixed cost of one read in cost units. It assumes an ACL of a few thousand entries.
 pub(crate) const READ_COST: usize = 12;
 
 /// The fixed cost of one operation of a `multiRead` in cost units. It covers finding a znode that

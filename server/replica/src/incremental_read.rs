@@ -6,20 +6,18 @@ use jute::codec::encode_length;
 use jute::multi::{END, MultiHeader, MultiOp, MultiResult};
 use jute::request::PathRequest;
 use jute::response::ReplyHeader;
-use jute::{Encode, ErrorCode, OpCode, Reader};
-use tree::acl::REQUEST_COST_MAX;
+use jute::{Encode, OpCode, Reader};
 use tree::{DataTree, EphemeralList, FrozenTree, Znode};
 
 use crate::cost::{
     ACL_ENTRIES_PER_COST_UNIT, BYTES_PER_COST_UNIT, EPHEMERAL_PATH_COST, MULTI_READ_OP_COST,
 };
 use crate::output_buffer::{Body, OutputBuffer};
-use crate::reads::{children_bytes, data_bytes, decode_record, path_of};
+use crate::reads::{RESPONSE_BYTES_MAX, children_bytes, data_bytes, decode_record, path_of};
 use crate::request::{AuthIds, SessionId};
 
-/// The maximum size of a `multiRead` response. An unsent response retains its values even after
-/// they are overwritten. By default, the Java client accepts only 1 MB.
-const VALUES_BYTES_MAX: usize = 16 << 20;
+/// The encoded size of a failed result of a `multiRead`.
+const ERROR_BYTES: usize = 13;
 
 /// The encoded size of a [`ReplyHeader`].
 const HEADER_BYTES: usize = 16;
@@ -44,8 +42,6 @@ struct MultiRead {
     ids: AuthIds,
     /// The rest of the request, starting at the next operation.
     request: Bytes,
-    /// The number of ACL entries and identities that the read may still examine.
-    acl_budget: usize,
 }
 
 /// The cost of the current chunk, and the bytes that the response may still grow by.
@@ -84,27 +80,29 @@ pub(crate) struct IncrementalRead {
 }
 
 impl IncrementalRead {
-    /// Starts a read whose request body is `request` and whose response may have up to `bytes_max`
-    /// bytes.
+    /// Starts a read whose request body is `request`.
     pub(crate) fn new(
         tree: &DataTree,
         op: OpCode,
         request: Bytes,
         (session, ids): (SessionId, &AuthIds),
-        bytes_max: usize,
     ) -> Result<Self, ReadError> {
-        let (remaining, bytes_left) = if op == OpCode::MultiRead {
+        let remaining = if op == OpCode::MultiRead {
             let (tree, ids) = (tree.freeze(), ids.clone());
-            let multi_read = MultiRead { tree, ids, request, acl_budget: REQUEST_COST_MAX };
-            (Remaining::MultiRead(multi_read), bytes_max.min(VALUES_BYTES_MAX))
+            Remaining::MultiRead(MultiRead { tree, ids, request })
         } else {
             let request: PathRequest<'_> =
                 decode_record(&mut Reader::new(&request)).map_err(malformed)?;
             // A null prefix is treated as an empty one.
             let list = tree.get_ephemerals(session.0, request.path.or_empty());
-            (Remaining::Ephemerals { list, count: 0 }, bytes_max)
+            Remaining::Ephemerals { list, count: 0 }
         };
-        Ok(Self { remaining, response: OutputBuffer::default(), bytes_left })
+        Ok(Self { remaining, response: OutputBuffer::default(), bytes_left: RESPONSE_BYTES_MAX })
+    }
+
+    /// Returns the results that are encoded so far.
+    pub(crate) fn response(&self) -> &OutputBuffer {
+        &self.response
     }
 
     /// Encodes results until their cost reaches `cost_max`, and adds that cost to `cost`. The last
@@ -160,13 +158,12 @@ impl MultiRead {
         let request = self.request.clone();
         let mut reader = Reader::new(&request);
         while let Some(op_request) = MultiOp::decode_next(&mut reader).map_err(malformed)? {
-            let (length_before, acl_budget) = (body.out.len(), self.acl_budget);
+            let length_before = body.out.len();
             self.encode_op(&op_request, budget, body)?;
             let request_bytes = self.request.len() - reader.rest().len();
             self.request.advance(request_bytes);
             budget.cost += MULTI_READ_OP_COST
-                + (request_bytes + body.out.len() - length_before) / BYTES_PER_COST_UNIT
-                + (acl_budget - self.acl_budget) / ACL_ENTRIES_PER_COST_UNIT;
+                + (request_bytes + body.out.len() - length_before) / BYTES_PER_COST_UNIT;
             if budget.is_exhausted() {
                 return Ok(Progress::Partial);
             }
@@ -187,12 +184,14 @@ impl MultiRead {
             _ => return Err(ReadError::Malformed),
         };
         let path = path_of(path).map_err(malformed)?;
-        let node = match self.tree.get_data_within(&mut self.acl_budget, path, &self.ids) {
+        let mut acl_cost = 0;
+        let node = self.tree.get_data(path, &self.ids, &mut acl_cost);
+        budget.cost += acl_cost / ACL_ENTRIES_PER_COST_UNIT;
+        let node = match node {
             Ok(node) => node,
-            Err(ErrorCode::MarshallingError) => return Err(ReadError::TooLarge),
             Err(code) => {
                 MultiResult::Error(code.code()).encode(body.out);
-                return Ok(());
+                return budget.reserve_bytes(ERROR_BYTES);
             }
         };
         budget.reserve_bytes(bytes_of(node))?;

@@ -326,7 +326,7 @@ pub enum Rebuild {
     FromDisk,
 }
 
-/// Whether the core keeps up with commits, or a shard with the core's output.
+/// Whether a shard keeps up with the core's output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Lag {
     /// There is no significant backlog.
@@ -415,8 +415,6 @@ pub enum ShardOutput {
         /// The generation of the tree that shards may read. See [`DataTree::generation`].
         generation: u64,
     },
-    /// The core has fallen a tick behind with applying or acknowledging, or has caught up.
-    Lag(Lag),
     /// The server stops serving, usually because it has no leader. The shard closes all client
     /// connections.
     Halted,
@@ -444,7 +442,6 @@ impl ShardOutput {
             | Self::SessionClosed { .. }
             | Self::Serving { .. }
             | Self::ServingReadOnly { .. }
-            | Self::Lag(_)
             | Self::Halted
             | Self::Draining => None,
         }

@@ -180,6 +180,13 @@ impl OutputBuffer {
         self.bytes.len() + self.rest_len
     }
 
+    /// Returns the size, without its prefix, of the one frame that was appended since the buffer
+    /// had the length `before`.
+    #[inline]
+    pub(crate) fn frame_bytes_since(&self, before: usize) -> u64 {
+        (self.len() - before).saturating_sub(4) as u64
+    }
+
     /// Returns an estimate of the memory that was allocated to buffer the unsent output.
     pub(crate) fn allocated_bytes(&self) -> usize {
         // Each lazy value comes with a second part for the bytes that follow it.
@@ -193,6 +200,9 @@ impl OutputBuffer {
     /// lazy part counts for at least the lazy threshold, which also bounds the number of parts to
     /// scan.
     pub(crate) fn retained_bytes(&self, tree: &DataTree) -> usize {
+        if self.is_empty() {
+            return 0;
+        }
         let mut later_lists = BTreeMap::new();
         let retained = self.rest.iter().rev().map(|part| match part {
             Part::Bytes(bytes) => bytes.capacity(),

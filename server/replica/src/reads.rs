@@ -12,6 +12,12 @@ use tree::{DataTree, WatchKind, Znode};
 use crate::output_buffer::{Body, OutputBuffer, list_bytes};
 use crate::request::AuthIds;
 
+/// The maximum size of a response: what the length prefix of a frame can express, less the headers.
+pub(crate) const RESPONSE_BYTES_MAX: usize = i32::MAX as usize - FRAME_BYTES;
+
+/// The encoded size of a Stat.
+const STAT_BYTES: usize = 68;
+
 /// The reads that a session sent between two writes, while the first write was still unanswered.
 /// They are attached to the second write and served just before it is applied, so they see the
 /// first write but not the second.
@@ -21,8 +27,6 @@ pub struct PipelinedReads {
     pub auth: AuthIds,
     /// The identities to use for ACL checks instead of `auth`, if `skipACL` is set.
     pub granted: Option<AuthIds>,
-    /// The maximum size of one response, in bytes.
-    pub response_bytes_max: usize,
     /// The request frames, in order.
     pub frames: Vec<Bytes>,
     /// The indexes of frames that are preceded by a `sync`, whose response must be sent in between.
@@ -42,8 +46,8 @@ pub struct ReadResponses {
     pub(crate) output: OutputBuffer,
     /// The watch to set. A read that sets a watch is always alone in its run.
     pub(crate) watch: Option<(WatchKind, String)>,
-    /// The number of reads refused because the response would have been too large.
-    pub(crate) refused: u64,
+    /// The sizes of each read in `output`.
+    pub(crate) sizes: Vec<ReadSizes>,
 }
 
 impl ReadResponses {
@@ -60,14 +64,14 @@ impl PipelinedReads {
         let context = ReadContext {
             ids: self.granted.as_ref().unwrap_or(&self.auth),
             authenticated: &self.auth,
-            response_bytes_max: self.response_bytes_max,
-            // The shard enforces the watch limits when it sets the watch.
-            may_watch: &|_, _| true,
         };
         let space = BytesMut::with_capacity(self.frames.len() * SMALL_RESPONSE_BYTES);
         let mut runs = Vec::new();
-        let mut run =
-            ReadResponses { output: OutputBuffer::with_buffer(space), ..ReadResponses::default() };
+        let mut run = ReadResponses {
+            output: OutputBuffer::with_buffer(space),
+            sizes: Vec::with_capacity(self.frames.len()),
+            ..ReadResponses::default()
+        };
         for (at, frame) in self.frames.iter().enumerate() {
             let starts_run =
                 run.watch.is_some() || may_request_watch(frame) || self.breaks.contains(&at);
@@ -82,8 +86,8 @@ impl PipelinedReads {
                 continue;
             };
             run.count += 1;
-            run.watch = read.watch.map(|(kind, path)| (kind, path.or_empty().to_owned()));
-            run.refused += u64::from(read.is_refused);
+            run.watch = read.watch.map(|kind| (kind, read.path.or_empty().to_owned()));
+            run.sizes.push(read.sizes);
         }
         if run.count > 0 {
             runs.push(run);
@@ -106,27 +110,35 @@ pub(crate) const fn is_large_read(op: OpCode) -> bool {
     matches!(op, OpCode::MultiRead | OpCode::GetEphemerals)
 }
 
-/// The identities and limits under which a read is served.
+/// The identities under which a read is served.
 #[derive(Clone, Copy)]
 pub(crate) struct ReadContext<'a> {
     /// The identities for ACL checks.
     pub(crate) ids: &'a [OwnedId],
     /// The identities that `whoAmI` returns.
     pub(crate) authenticated: &'a [OwnedId],
-    pub(crate) response_bytes_max: usize,
-    /// Whether the watch limits allow a watch of this kind on this path.
-    pub(crate) may_watch: &'a dyn Fn(WatchKind, &str) -> bool,
 }
 
 /// The effects of a read other than its response.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct ReadEffects<'a> {
+    /// The path that was read, if there is a watch or a size for it.
+    pub(crate) path: Text<'a>,
     /// The watch to set. `exists` sets one even if it fails with `NoNode`.
-    pub(crate) watch: Option<(WatchKind, Text<'a>)>,
-    /// Whether the read was refused because the response would have been too large.
+    pub(crate) watch: Option<WatchKind>,
+    pub(crate) sizes: ReadSizes,
+}
+
+/// What the metrics record about one read.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ReadSizes {
+    /// The size of the response without its prefix.
+    pub(crate) response_bytes: u64,
+    /// The size of the Stat and of the data or names that were read, or 0 for other reads.
+    pub(crate) znode_bytes: usize,
+    pub(crate) is_ping: bool,
+    /// Whether the response would not have fit into a frame.
     pub(crate) is_refused: bool,
-    /// Whether the read was refused because of the watch limits.
-    pub(crate) is_watch_refused: bool,
 }
 
 impl ReadContext<'_> {
@@ -159,14 +171,11 @@ impl ReadContext<'_> {
         }
         // A ping response always has the reserved ping xid, whatever the request had.
         let xid = if op == OpCode::Ping { xid::PING } else { header.xid };
-        let mut read = ReadEffects::default();
-        let mut budget =
-            ResponseBudget { bytes: self.response_bytes_max, ..ResponseBudget::default() };
-        output.response(xid, zxid, |body| {
-            self.answer(tree, op, reader, &mut budget, &mut read.watch, body)
-        });
-        read.is_refused = budget.was_exceeded;
-        read.is_watch_refused = budget.is_watch_refused;
+        let sizes = ReadSizes { is_ping: op == OpCode::Ping, ..ReadSizes::default() };
+        let (mut read, before) =
+            (ReadEffects { path: Text::NULL, watch: None, sizes }, output.len());
+        output.response(xid, zxid, |body| self.answer(tree, op, reader, &mut read, body));
+        read.sizes.response_bytes = output.frame_bytes_since(before);
         Some(read)
     }
 
@@ -175,41 +184,40 @@ impl ReadContext<'_> {
         tree: &DataTree,
         op: OpCode,
         reader: &mut Reader<'a>,
-        budget: &mut ResponseBudget,
-        watch: &mut Option<(WatchKind, Text<'a>)>,
+        read: &mut ReadEffects<'a>,
         body: &mut Body<'_>,
     ) -> Result<(), ErrorCode> {
         match op {
             OpCode::GetData => {
                 let request: ReadRequest<'a> = decode_record(reader)?;
                 let node = tree.get_data(path_of(&request.path)?, self.ids)?;
-                budget.take(data_bytes(node))?;
                 body.data(node);
                 node.stat().encode(body.out);
-                if request.watch {
-                    *watch = Some(self.watch(request.path, WatchKind::Data, budget)?);
-                }
+                read.sizes.znode_bytes = STAT_BYTES + node.data().map_or(0, <[u8]>::len);
+                (read.path, read.watch) = (request.path, request.watch.then_some(WatchKind::Data));
             }
             OpCode::Exists => {
                 let request: ReadRequest<'a> = decode_record(reader)?;
                 let node = tree.exists(path_of(&request.path)?, self.ids);
                 // A watch on a missing znode fires when the znode is created.
-                if request.watch && matches!(node, Ok(_) | Err(ErrorCode::NoNode)) {
-                    *watch = Some(self.watch(request.path, WatchKind::Data, budget)?);
-                }
+                let is_watched = request.watch && matches!(node, Ok(_) | Err(ErrorCode::NoNode));
+                (read.path, read.watch) = (request.path, is_watched.then_some(WatchKind::Data));
                 node?.stat().encode(body.out);
+                read.sizes.znode_bytes = STAT_BYTES;
             }
             OpCode::GetChildren | OpCode::GetChildren2 => {
                 let request: ReadRequest<'a> = decode_record(reader)?;
                 let node = tree.get_children(path_of(&request.path)?, self.ids)?;
-                budget.take(children_bytes(node))?;
+                if children_bytes(node) > RESPONSE_BYTES_MAX {
+                    read.sizes.is_refused = true;
+                    return Err(ErrorCode::MarshallingError);
+                }
                 body.names(node);
                 if op == OpCode::GetChildren2 {
                     node.stat().encode(body.out);
                 }
-                if request.watch {
-                    *watch = Some(self.watch(request.path, WatchKind::Child, budget)?);
-                }
+                read.sizes.znode_bytes = STAT_BYTES + node.name_bytes();
+                (read.path, read.watch) = (request.path, request.watch.then_some(WatchKind::Child));
             }
             OpCode::GetAcl => {
                 let request: PathRequest<'a> = decode_record(reader)?;
@@ -227,45 +235,6 @@ impl ReadContext<'_> {
             _ => return Err(ErrorCode::Unimplemented),
         }
         Ok(())
-    }
-
-    /// Returns the requested watch, or `QuotaExceeded` if the watch limits do not allow it.
-    fn watch<'a>(
-        &self,
-        path: Text<'a>,
-        kind: WatchKind,
-        budget: &mut ResponseBudget,
-    ) -> Result<(WatchKind, Text<'a>), ErrorCode> {
-        if (self.may_watch)(kind, path.or_empty()) {
-            return Ok((kind, path));
-        }
-        budget.is_watch_refused = true;
-        Err(ErrorCode::QuotaExceeded)
-    }
-}
-
-/// The bytes that a response may still use. An oversized response is refused before any of it is
-/// written.
-#[derive(Default)]
-struct ResponseBudget {
-    bytes: usize,
-    was_exceeded: bool,
-    /// Whether the read's watch was refused.
-    is_watch_refused: bool,
-}
-
-impl ResponseBudget {
-    fn take(&mut self, bytes: usize) -> Result<(), ErrorCode> {
-        match self.bytes.checked_sub(bytes) {
-            Some(left) => {
-                self.bytes = left;
-                Ok(())
-            }
-            None => {
-                self.was_exceeded = true;
-                Err(ErrorCode::MarshallingError)
-            }
-        }
     }
 }
 

@@ -54,7 +54,7 @@ use tree::{
 use zab::{Configurations, LinkId, QuorumPeer, Zxid};
 
 use crate::config::{Config, Mode};
-use crate::io::{Input, Lag, Now, Output, ShardOutput};
+use crate::io::{Input, Now, Output, ShardOutput};
 use crate::leader_state::LeaderState;
 use crate::learner_state::LearnerState;
 use crate::request::{Client, Origin, Request, SessionId, ShardId};
@@ -149,15 +149,13 @@ pub struct Replica {
     /// The transaction that is partly applied.
     applying: Option<IncrementalApply>,
     /// The delivered transactions that wait to be applied, each with its delivery time.
-    unapplied: VecDeque<(Zxid, Bytes, zab::Millis)>,
+    unapplied: VecDeque<(Zxid, Bytes)>,
     unapplied_bytes: usize,
     /// The shards that reported being behind with watch delivery.
     shards_behind: BTreeSet<ShardId>,
     /// The durable appends that have not been reported to Zab yet, each with the time at which it
     /// became durable.
     withheld_durable: VecDeque<(zab::AppendId, zab::Millis)>,
-    /// The lag last reported to the shards, based on the age of `unapplied` and `withheld_durable`.
-    lag: Lag,
     /// The sessions with a local response that waits until `applying` is done. Reads may be
     /// attached to its request, and they need a consistent tree.
     deferred_refusals: BTreeSet<SessionId>,
@@ -204,7 +202,6 @@ impl Replica {
             applying: None,
             unapplied: VecDeque::new(),
             unapplied_bytes: 0,
-            lag: Lag::CaughtUp,
             shards_behind: BTreeSet::new(),
             withheld_durable: VecDeque::new(),
             deferred_refusals: BTreeSet::new(),
@@ -235,7 +232,6 @@ impl Replica {
     pub fn handle(&mut self, now: Now, input: Input, outputs: &mut Vec<Output>) {
         self.dispatch(now, input, outputs);
         self.report_durable(now, outputs);
-        self.report_lag(now, outputs);
         self.release_confirmed(outputs);
         if matches!(&self.role, Role::Leader(leader) if leader.has_waiting()) {
             self.process_queue(now, outputs);

@@ -9,8 +9,8 @@
 //! - call [`Shard::begin_batch`] before each batch of that output;
 //! - call [`Shard::resume`] while [`Shard::wants_to_resume`] is true;
 //! - call [`Shard::run_read_chunk`] while [`Shard::has_active_read`] is true;
-//! - call [`Shard::on_timer`] [`TIMER_CALLS_PER_TICK`] times per tick, and then forward
-//!   [`Shard::take_touched`] to the core, or active sessions expire;
+//! - call [`Shard::on_timer`] and [`Shard::send_heartbeats`] [`TIMER_CALLS_PER_TICK`] times per
+//!   tick, and then forward [`Shard::take_touched`] to the core, or active sessions expire;
 //! - drop the result of [`Shard::take_deferred_drop`] on a thread that is not latency-sensitive;
 //! - after each call, forward [`Shard::take_for_core`] to the core and flush the connections in
 //!   [`Shard::take_woken`].
@@ -30,7 +30,9 @@ mod connection;
 
 mod state;
 
-mod slow_consumers;
+mod memory;
+
+mod heartbeats;
 
 mod watches;
 
@@ -57,7 +59,6 @@ use tree::acl::Superuser;
 
 use self::connection::{Connection, ConnectionState, watcher};
 use self::io::REQUEST_HEADER_BYTES;
-use self::limits::permits::Permit;
 use self::limits::{RECEIVE_CHUNK, RECEIVE_CHUNK_COST};
 use self::pending::{Pending, Responder};
 use self::set_watches::large_set_watches_op;
@@ -68,9 +69,12 @@ use crate::reads::PipelinedReads;
 use crate::request::{ConnectionId, Request, SessionId, ShardId};
 
 pub use self::io::{ConnectionStatus, Micros, ProtocolError, Received};
-pub use self::limits::{Limits, Load, TIMER_CALLS_PER_TICK};
+pub use self::limits::{Limits, Load, SharedUsage, TIMER_CALLS_PER_TICK};
 pub use self::pending::is_bulk_read;
-pub use self::stats::{ConnectionCounters, ConnectionTraffic, Counters, WatchCursor, WatchPage};
+pub use self::stats::{
+    ClosedForMemory, ConnectionCounters, ConnectionTraffic, Counters, HeldMemory, WatchCursor,
+    WatchPage,
+};
 pub use self::tally::{Activity, NamespaceTallies, Tally};
 
 /// A set of client connections, with their watches and pending requests.
@@ -85,11 +89,22 @@ pub struct Shard {
 }
 
 impl Shard {
-    /// Creates a shard that has no connections and is not serving yet.
+    /// Creates a shard that has no connections and is not serving yet. It has the budgets to itself.
     #[must_use]
     pub fn new(id: ShardId, limits: Limits, superuser: Option<Superuser>) -> Self {
+        Self::sharing(id, limits, superuser, SharedUsage::new(1))
+    }
+
+    /// Creates a shard that shares its budgets with all that were given a clone of `usage`.
+    #[must_use]
+    pub fn sharing(
+        id: ShardId,
+        limits: Limits,
+        superuser: Option<Superuser>,
+        usage: SharedUsage,
+    ) -> Self {
         Self {
-            state: ShardState::new(id, limits, superuser),
+            state: ShardState::new(id, limits, superuser, usage),
             connections: BTreeMap::new(),
             sessions: BTreeMap::new(),
             backlog: VecDeque::new(),
@@ -111,7 +126,7 @@ impl Shard {
             return;
         };
         self.state.abandon(&mut removed);
-        self.state.release_permit(&mut removed);
+        self.state.release_permits(&mut removed);
         self.state.large_reads.queue().remove(id);
         removed.output.discard(&mut self.state.deferred_drop);
         self.state.watches.remove_watcher(watcher(id));
@@ -136,7 +151,7 @@ impl Shard {
         id: ConnectionId,
         input: &mut BytesMut,
     ) -> Result<Received, ProtocolError> {
-        self.check_output_if_due(tree);
+        self.check_memory_if_due(tree);
         let Self { state, connections, .. } = self;
         let Some(connection) = connections.get_mut(&id) else {
             return Ok(Received::Blocked);
@@ -148,6 +163,7 @@ impl Shard {
             state.close_if_drained(connection);
         }
         let received = state.receive_frames(tree, connection, input);
+        connection.input_bytes = input.len();
         self.after_step(Step::Connection);
         received
     }
@@ -184,8 +200,7 @@ impl Shard {
         let Some(connection) = self.connections.get_mut(&id) else {
             return Ok(ConnectionStatus::CLOSED);
         };
-        connection.flush(&mut self.state.deferred_drop, write)?;
-        self.state.release_used_permit(connection);
+        connection.output.flush(&mut self.state.deferred_drop, write)?;
         let status = connection.status(&self.state.limits, self.state.admission.load());
         self.after_step(Step::Connection);
         Ok(status)
@@ -226,6 +241,7 @@ impl Shard {
 
     /// Returns the pending inputs for the core, in order.
     pub fn take_for_core(&mut self) -> Vec<Input> {
+        self.state.admission.exchange();
         if self.state.for_core.is_empty() {
             return Vec::new();
         }
@@ -281,8 +297,9 @@ impl Shard {
             connections: self.connections.len() as u64,
             watches: self.state.watches.watch_count() as u64,
             watch_bytes: self.state.watches.bytes() as u64,
-            outstanding: self.state.admission.load().requests as u64,
-            outstanding_bytes: self.state.admission.load().bytes as u64,
+            outstanding: self.state.admission.own_load().requests as u64,
+            outstanding_bytes: self.state.admission.own_load().bytes as u64,
+            upload_bytes: self.state.admission.arriving.own_bytes() as u64,
             ..self.state.counters
         }
     }
@@ -349,12 +366,6 @@ impl ShardState {
             connection.traffic.received += 1;
             taken.add(frame.len());
             self.handle_frame(tree, connection, frame)?;
-            if is_large && connection.state != ConnectionState::Closing {
-                connection.permit = Permit::Used {
-                    requests: connection.pending.load().requests,
-                    stalled_checks: 0,
-                };
-            }
         }
         Ok(Received::Partial)
     }
@@ -427,10 +438,8 @@ impl ShardState {
         if frames.is_empty() {
             return None;
         }
-        let (auth, response_bytes_max) =
-            (connection.auth.clone(), self.limits.response_bytes_max());
-        let granted = connection.skip_acl_ids.clone();
-        Some(Box::new(PipelinedReads { auth, granted, response_bytes_max, frames, breaks }))
+        let (auth, granted) = (connection.auth.clone(), connection.skip_acl_ids.clone());
+        Some(Box::new(PipelinedReads { auth, granted, frames, breaks }))
     }
 
     fn touch(&mut self, connection: &mut Connection) {

@@ -12,7 +12,7 @@ use jute::multi::{MultiOp, MultiRequest, MultiResponse, MultiResult};
 use jute::request::{PathRequest, ReadRequest, xid};
 use jute::response::{ListResponse, ReplyHeader};
 use jute::txn::{CreateTxn, DeleteTxn, SetDataTxn, Txn, TxnHeader};
-use jute::{Decode, Encode, ErrorCode, OpCode, Reader};
+use jute::{Decode, Encode, OpCode, Reader};
 use replica::shard::{Limits, Micros};
 use replica::{Changes, Client, ConnectionId, SessionId, Shard, ShardId, ShardOutput};
 use testkit::frames;
@@ -28,7 +28,11 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
-        let shard = Shard::new(ShardId(0), Limits::default(), None);
+        Self::with(Limits::default())
+    }
+
+    fn with(limits: Limits) -> Self {
+        let shard = Shard::new(ShardId(0), limits, None);
         let mut fixture = Self { shard, tree: DataTree::new(0) };
         fixture.on_core(ShardOutput::Serving { generation: 0 });
         for number in 1..=6 {
@@ -220,10 +224,10 @@ fn large_reads_are_served_round_robin_by_ip() {
 }
 
 #[test]
-fn queued_large_reads_do_not_count_as_outstanding_bytes() {
+fn queued_large_reads_count_as_outstanding_bytes() {
     let mut fixture = Fixture::new();
     (1..=2).for_each(|client| fixture.read_root(client, 1000));
-    assert_eq!(fixture.shard.counters().outstanding_bytes, 0);
+    assert_eq!(fixture.shard.counters().outstanding_bytes, 2 * (8 + 1000 * 15 + 9));
 }
 
 #[test]
@@ -253,14 +257,25 @@ fn queued_read_waits_until_the_tree_is_readable() {
 }
 
 #[test]
-fn response_rejected_midway_retains_no_memory() {
-    let mut fixture = Fixture::new();
+fn response_that_outgrows_the_budget_is_abandoned_while_it_is_built() {
+    let mut fixture = Fixture::with(Limits { connection_bytes: 1 << 20, ..Limits::default() });
     fixture.read_root(1, 20_000);
+    fixture.read_root(2, 500);
+    assert!(fixture.finish() < 15);
+    assert!(fixture.shard.is_closing(ConnectionId(1)));
+    assert_eq!([1, 2].map(|client| fixture.responses(client).len()), [0, 1]);
+}
+
+#[test]
+fn multi_read_of_znodes_with_long_acls_is_answered() {
+    let mut fixture = Fixture::new();
+    let (acl, data) = (vec![Acl::OPEN; 1500], Some(&[3][..]));
+    let create = CreateTxn { path: "/a", data, acl, ephemeral: false, parent_cversion: 1 };
+    fixture.commit(OpCode::Create, &Txn::Create(create));
+    let ops = vec![MultiOp::GetData(ReadRequest { path: "/a".into(), watch: false }); 1000];
+    fixture.request(1, OpCode::MultiRead, &MultiRequest { ops });
     fixture.finish();
-    fixture.shard.on_timer(&fixture.tree);
-    assert!(fixture.shard.counters().unsent_bytes < 1000);
-    assert_eq!(fixture.responses(1)[0].0.err, ErrorCode::MarshallingError.code());
-    assert_eq!(fixture.shard.counters().responses_refused, 1);
+    assert_eq!(values(&fixture.responses(1)[0].1), [3; 1000]);
 }
 
 #[test]

@@ -5,8 +5,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use bytes::BytesMut;
-use jute::multi::{MultiOp, MultiRequest};
-use jute::request::{ReadRequest, SaslToken, SetDataRequest};
+use jute::request::{SaslToken, SetDataRequest};
 use jute::{ErrorCode, OpCode};
 use replica::shard::{Limits, Load, Micros, Received};
 use replica::{Client, ConnectionId, Input, Outcome, SessionId, Shard, ShardId, ShardOutput};
@@ -16,8 +15,8 @@ use zab::Zxid;
 
 const MEGABYTE: usize = 1_000_000;
 
-/// A shard with capacity for two frames of the largest size, and six clients. The last client has a
-/// different IP.
+/// A shard that lets two frames of the largest size arrive while it processes two others, and six
+/// clients. The last client has a different IP.
 struct Fixture {
     shard: Shard,
     tree: DataTree,
@@ -40,8 +39,12 @@ fn write(bytes: usize) -> BytesMut {
 
 impl Fixture {
     fn new() -> Self {
-        let pending_per_shard = Load { requests: 100, bytes: MEGABYTE };
-        let shard = Shard::new(ShardId(0), Limits { pending_per_shard, ..Limits::default() }, None);
+        let pending_per_server = Load { requests: 100, bytes: 2 * MEGABYTE };
+        let shard = Shard::new(
+            ShardId(0),
+            Limits { pending_per_server, upload_bytes: 2 * MEGABYTE, ..Limits::default() },
+            None,
+        );
         let (sockets, inputs) = Default::default();
         let mut fixture = Self { shard, tree: DataTree::new(0), sockets, inputs };
         fixture.on_core(ShardOutput::Serving { generation: 0 });
@@ -123,7 +126,7 @@ fn large_writes_beyond_the_pool_are_queued_in_order() {
     let mut fixture = Fixture::new();
     (0..5).for_each(|number| fixture.send(number, &write(MEGABYTE)));
     assert_eq!(fixture.at_core(), [0, 1]);
-    assert!(fixture.inputs.iter().all(|input| input.len() <= 32_000));
+    assert_eq!(fixture.inputs.each_ref().map(|input| input.len() / 100_000), [0, 0, 10, 10, 0, 0]);
     for (answered, next) in [(1, 2), (0, 3), (2, 4)] {
         fixture.respond(answered);
         assert_eq!(fixture.at_core(), [next]);
@@ -131,18 +134,11 @@ fn large_writes_beyond_the_pool_are_queued_in_order() {
 }
 
 #[test]
-fn smaller_requests_do_not_wait_for_the_largest_pool() {
-    let mut fixture = Fixture::new();
-    for (number, bytes) in [MEGABYTE, MEGABYTE, MEGABYTE, 100_000, 100].into_iter().enumerate() {
-        fixture.send(number, &write(bytes));
-    }
-    assert_eq!(fixture.at_core(), [0, 1, 3, 4]);
-}
-
-#[test]
 fn connection_queues_again_for_its_next_large_write() {
     let mut fixture = Fixture::new();
-    (0..3).for_each(|number| fixture.send(number, &[write(MEGABYTE), write(MEGABYTE)].concat()));
+    (0..2).for_each(|number| fixture.send(number, &write(MEGABYTE)));
+    fixture.send(2, &write(MEGABYTE));
+    fixture.send(0, &write(MEGABYTE));
     assert_eq!(fixture.at_core(), [0, 1]);
     fixture.respond(0);
     assert_eq!(fixture.at_core(), [2]);
@@ -163,10 +159,24 @@ fn permit_is_released_with_the_response_despite_later_requests() {
 
 #[test]
 fn permits_are_granted_round_robin_by_ip() {
-    let mut fixture = Fixture::new();
-    (0..6).for_each(|number| fixture.send(number, &write(MEGABYTE)));
-    [0, 1, 2].into_iter().for_each(|number| fixture.respond(number));
-    assert_eq!(fixture.at_core(), [0, 1, 2, 3, 5]);
+    let (mut fixture, frame) = (Fixture::new(), write(MEGABYTE));
+    (0..2).for_each(|number| fixture.send(number, &frame[..100_000]));
+    (2..6).for_each(|number| fixture.send(number, &frame));
+    fixture.send(0, &frame[100_000..]);
+    [0, 2].into_iter().for_each(|number| fixture.respond(number));
+    assert_eq!(fixture.at_core(), [0, 2, 3, 5]);
+}
+
+#[test]
+fn slow_uploads_are_not_closed_and_delay_only_other_long_uploads() {
+    let (mut fixture, frame) = (Fixture::new(), write(MEGABYTE));
+    (0..2).for_each(|number| fixture.send(number, &frame[..100_000]));
+    for (number, bytes) in [(5, MEGABYTE), (3, 60_000), (4, 100)] {
+        fixture.send(number, &write(bytes));
+    }
+    assert_eq!((fixture.wait(100), fixture.at_core()), (vec![], vec![3, 4]));
+    fixture.send(1, &frame[100_000..]);
+    assert_eq!(fixture.at_core(), [1, 5]);
 }
 
 #[test]
@@ -180,72 +190,13 @@ fn closed_connection_holds_its_permit_until_the_core_responds() {
     assert_eq!(fixture.at_core(), [3]);
 }
 
-#[test]
-fn stalled_large_request_is_closed_only_under_contention() {
-    let (mut fixture, frame) = (Fixture::new(), write(MEGABYTE));
-    (0..2).for_each(|number| fixture.send(number, &frame[..20_000]));
-    assert_eq!(fixture.wait(100), []);
-    fixture.send(2, &frame);
-    fixture.send(1, &frame[20_000..200_000]);
-    assert_eq!(fixture.wait(4), []);
-    assert_eq!(fixture.wait(1), [0]);
-    assert_eq!((fixture.at_core(), fixture.shard.counters().large_requests_closed), (vec![2], 1));
-}
-
-#[test]
-fn ip_with_all_permits_loses_one_to_an_ip_with_none_after_a_tick() {
-    let (mut fixture, frame) = (Fixture::new(), write(MEGABYTE));
-    (0..4).for_each(|number| fixture.send(number, &frame[..20_000]));
-    let drip = |fixture: &mut Fixture, eighth: usize| {
-        let part = &frame[20_000 + eighth * 130_000..][..130_000];
-        (0..2).for_each(|number| fixture.send(number, part));
-        fixture.wait(4)
-    };
-    assert_eq!(
-        [0, 1].map(|eighth| drip(&mut fixture, eighth)),
-        [[], []],
-        "waiters from the same IP cause no eviction"
-    );
-    fixture.send(5, &frame);
-    assert_eq!((drip(&mut fixture, 2), fixture.at_core()), (vec![0], vec![5]));
-}
-
-#[test]
-fn permit_of_an_incremental_read_is_evicted_for_another_ip() {
-    let mut fixture = Fixture::new();
-    let ops = vec![MultiOp::GetData(ReadRequest { path: "/".into(), watch: false }); 68_000];
-    let mut frame = BytesMut::new();
-    frames::push_request(1, OpCode::MultiRead, &MultiRequest { ops }, &mut frame);
-    (0..2).for_each(|number| fixture.send(number, &frame));
-    fixture.send(5, &write(MEGABYTE));
-    assert_eq!(fixture.wait(4), []);
-    assert_eq!((fixture.wait(1), fixture.at_core()), (vec![0], vec![5]));
-}
-
-#[test]
-fn permit_is_not_evicted_while_the_core_is_slow() {
-    let mut fixture = Fixture::new();
-    [0, 1, 5].into_iter().for_each(|number| fixture.send(number, &write(MEGABYTE)));
-    assert_eq!(fixture.wait(100), []);
-}
-
-#[test]
-fn permit_deadline_excludes_time_spent_throttled() {
-    let mut fixture = Fixture::new();
-    fixture.send(0, &[&write(1)[..], &write(MEGABYTE)[..20_000]].concat());
-    [1, 5].into_iter().for_each(|number| fixture.send(number, &write(MEGABYTE)));
-    assert_eq!(fixture.wait(100), []);
-    fixture.respond(0);
-    assert_eq!((fixture.wait(4), fixture.wait(1)), (vec![], vec![0]));
-}
-
 /// A queued request pins its input buffer, including all other frames in that buffer.
 #[test]
 fn overtaking_frames_are_charged_to_the_next_request() {
     let (mut fixture, mut pair) = (Fixture::new(), write(1));
     frames::push_request(2, OpCode::Sasl, &SaslToken { token: Some(&[0; 15_000]) }, &mut pair);
     fixture.send(0, &pair.repeat(99));
-    assert_eq!(fixture.at_core().len(), 68, "68 pairs reach the 1 MiB limit");
+    assert_eq!(fixture.at_core().len(), 71, "71 pairs reach the 1 MiB limit");
 }
 
 #[test]

@@ -199,8 +199,8 @@ fn queued_bulk_read_blocks_later_requests() {
 #[test]
 fn connection_without_pending_requests_is_never_throttled() {
     let tree = DataTree::new(0);
-    let pending_per_shard = Load { requests: 3, bytes: 1 << 20 };
-    let mut shard = connected_within(&tree, Limits { pending_per_shard, ..Limits::default() });
+    let pending_per_server = Load { requests: 3, bytes: 1 << 20 };
+    let mut shard = connected_within(&tree, Limits { pending_per_server, ..Limits::default() });
     let may_receive = |shard: &Shard| shard.status(CLIENT.connection).may_receive;
     for xid in 1..=3 {
         assert!(may_receive(&shard));
@@ -289,7 +289,7 @@ fn errors(shard: &mut Shard) -> Vec<(i32, i32)> {
 }
 
 #[test]
-fn oversized_response_is_rejected_without_being_built() {
+fn response_too_large_for_a_frame_is_rejected_without_being_built() {
     let mut tree = DataTree::new(0);
     fill_root(&mut tree, 1 << 20);
     let mut shard = connected(&tree);
@@ -299,16 +299,16 @@ fn oversized_response_is_rejected_without_being_built() {
     assert!(unsent_bytes(&mut shard, &tree) < 10_000);
     let refused = ErrorCode::MarshallingError.code();
     assert_eq!(errors(&mut shard), [(1, refused)]);
-    request(&mut shard, &tree, 2, OpCode::MultiRead, &reads(3));
+    request(&mut shard, &tree, 2, OpCode::MultiRead, &reads(70));
     assert_eq!(errors(&mut shard), [(2, 0)]);
     assert_eq!(shard.counters().responses_refused, 1);
 }
 
 /// A value that is shared with the tree or with other responses counts only in proportion.
 #[test]
-fn largest_slow_consumer_is_closed_at_the_shard_output_limit() {
+fn largest_slow_consumer_is_closed_at_the_memory_budget() {
     let mut tree = DataTree::new(0);
-    let limits = Limits { unsent_bytes_per_shard: 1 << 20, ..Limits::default() };
+    let limits = Limits { connection_bytes: 1 << 20, ..Limits::default() };
     let mut shard = connected_within(&tree, limits);
     let read = |shard: &mut Shard, tree: &DataTree, connections: std::ops::Range<u64>| {
         let end = connections.end;
@@ -332,80 +332,23 @@ fn largest_slow_consumer_is_closed_at_the_shard_output_limit() {
     }
     fill_root(&mut tree, 200_000);
     assert_eq!(read(&mut shard, &tree, 32..33), [31]);
-    assert_eq!(shard.counters().unsent_responses_closed, 1);
+    assert_eq!(shard.counters().closed_for_memory, 1);
 }
 
 /// Each such response is retained until the client reads it, and a server has many clients.
 #[test]
-fn multi_read_of_small_values_retains_bounded_memory() {
+fn large_multi_read_is_answered_and_retains_bounded_memory() {
     let read = || MultiOp::GetData(ReadRequest { path: "/".into(), watch: false });
     let reads = |count| MultiRequest { ops: (0..count).map(|_| read()).collect() };
-    for (value_bytes, count, refused) in [(15_000, 1_000, 0), (500, 10_000, 0), (500, 50_000, -5)] {
+    for (value_bytes, count) in [(15_000, 1_000), (500, 10_000), (500_000, 40)] {
         let mut tree = DataTree::new(0);
         fill_root(&mut tree, value_bytes);
         let mut shard = connected(&tree);
         request(&mut shard, &tree, 1, OpCode::MultiRead, &reads(count));
         let retained = unsent_bytes(&mut shard, &tree);
         assert!(retained < 12 << 20, "{retained} bytes are retained");
-        assert_eq!(errors(&mut shard), [(1, refused)], "{count} values of {value_bytes} bytes");
+        assert_eq!(errors(&mut shard), [(1, 0)], "{count} values of {value_bytes} bytes");
     }
-}
-
-#[test]
-fn client_that_does_not_read_its_events_is_closed() {
-    let mut tree = DataTree::new(0);
-    let mut shard = connected(&tree);
-    let watch = AddWatchRequest { path: "/".into(), mode: 0 };
-    request(&mut shard, &tree, 1, OpCode::AddWatch, &watch);
-    output(&mut shard);
-    let event_bytes = 4 + 16 + 8 + 4 + 1;
-    let unread_max = 4 << 20;
-    let mut zxid = 0;
-    let mut fire = |shard: &mut Shard, tree: &mut DataTree| {
-        zxid += 1;
-        let changes = change(tree, zxid);
-        shard.begin_batch();
-        shard.on_core(Micros(0), tree, ShardOutput::Applied { zxid: Zxid(zxid), changes });
-    };
-    for _ in 0..=unread_max / event_bytes {
-        fire(&mut shard, &mut tree);
-        assert!(!shard.is_closing(CLIENT.connection));
-    }
-    // Reading the events restores the allowance. A client that stops reading is closed at the
-    // limit.
-    output(&mut shard);
-    for _ in 0..2 * unread_max / event_bytes {
-        fire(&mut shard, &mut tree);
-    }
-    assert!(shard.is_closing(CLIENT.connection));
-    assert!(output(&mut shard).len() <= unread_max + 2 * event_bytes);
-    assert_eq!(shard.counters().unsent_events_closed, 1);
-}
-
-/// A client cannot read during a batch, so the limit is checked when the next batch starts.
-#[test]
-fn client_is_not_closed_for_one_burst_of_events() {
-    let mut tree = DataTree::new(0);
-    let mut shard = connected(&tree);
-    let watch = AddWatchRequest { path: "/".into(), mode: 0 };
-    request(&mut shard, &tree, 1, OpCode::AddWatch, &watch);
-    let mut zxid = 0;
-    let mut batch = |shard: &mut Shard, count| {
-        shard.begin_batch();
-        for _ in 0..count {
-            zxid += 1;
-            let changes = change(&mut tree, zxid);
-            shard.on_core(Micros(0), &tree, ShardOutput::Applied { zxid: Zxid(zxid), changes });
-        }
-        drain_backlog(shard, &tree);
-    };
-    batch(&mut shard, 130_000);
-    assert!(responses(&mut shard).len() > 130_000);
-    batch(&mut shard, 130_000);
-    batch(&mut shard, 130_000);
-    assert!(!shard.is_closing(CLIENT.connection), "the client may not have had a time slice yet");
-    batch(&mut shard, 1);
-    assert!(shard.is_closing(CLIENT.connection), "the client has not read two batches");
 }
 
 #[test]
@@ -424,95 +367,6 @@ fn identities_per_connection_are_limited() {
     let failed = (xid, ErrorCode::AuthFailed.code());
     assert_eq!(errors(&mut shard).last(), Some(&failed));
     assert_eq!(shard.counters().identities_refused, 1);
-}
-
-/// Sets watches on missing znodes with long names until one is rejected. Returns the number that
-/// were set.
-fn watch_until_rejected(shard: &mut Shard, tree: &DataTree) -> i32 {
-    let name = "x".repeat(900_000);
-    for xid in 1.. {
-        let path = format!("/{xid:04}{name}");
-        let record = ReadRequest { path: path.as_str().into(), watch: true };
-        request(shard, tree, xid, OpCode::Exists, &record);
-        match errors(shard)[..] {
-            [(_, code)] if code == ErrorCode::NoNode.code() => {}
-            ref refused => {
-                assert_eq!(refused, [(xid, ErrorCode::QuotaExceeded.code())]);
-                return xid - 1;
-            }
-        }
-    }
-    unreachable!("the watch limit ends the loop")
-}
-
-/// Closing the connection would not help, because the client would reconnect and set the same
-/// watches.
-#[test]
-fn watch_over_the_limit_is_rejected_and_existing_watches_stay() {
-    let tree = DataTree::new(0);
-    let mut shard = connected(&tree);
-    let set = watch_until_rejected(&mut shard, &tree);
-    assert!((70..80).contains(&set), "{set} watches of 900 kB");
-    assert!(!shard.is_closing(CLIENT.connection));
-    let counters = shard.counters();
-    assert_eq!((counters.watches, counters.watches_refused), (set as u64, 1));
-    // A watch that is already set may be requested again, and a read without a watch is always
-    // allowed.
-    let path = format!("/0001{}", "x".repeat(900_000));
-    for watch in [true, false] {
-        let record = ReadRequest { path: path.as_str().into(), watch };
-        request(&mut shard, &tree, 200, OpCode::Exists, &record);
-        assert_eq!(errors(&mut shard), [(200, ErrorCode::NoNode.code())]);
-    }
-    request(
-        &mut shard,
-        &tree,
-        201,
-        OpCode::AddWatch,
-        &AddWatchRequest { path: "/".into(), mode: 0 },
-    );
-    assert_eq!(errors(&mut shard), [(201, ErrorCode::QuotaExceeded.code())]);
-}
-
-/// One client cannot use up the watch memory of all others.
-#[test]
-fn connection_gets_its_minimum_of_watches_when_the_shard_is_full() {
-    let tree = DataTree::new(0);
-    let limits = Limits { watch_bytes_per_shard: 5 << 20, ..Limits::default() };
-    let mut shard = connected_within(&tree, limits);
-    assert_eq!(watch_until_rejected(&mut shard, &tree), 6);
-    let other = ConnectionId(2);
-    connect(&mut shard, &tree, Client { connection: other, ..CLIENT }, SessionId(6));
-    let mut set = 0;
-    while shard.counters().watches_refused == 1 {
-        set += 1;
-        let mut bytes = BytesMut::new();
-        jute::frame::write(&mut bytes, |out| {
-            RequestHeader { xid: set, op: OpCode::AddWatch.code() }.encode(out);
-            AddWatchRequest { path: format!("/{set}").as_str().into(), mode: 0 }.encode(out);
-        });
-        shard.receive(Micros(0), &tree, other, &mut bytes).unwrap();
-    }
-    assert!((250..500).contains(&set), "{set} watches");
-}
-
-/// Clients ignore the error of a `setWatches`, so they would wait for events that never come.
-#[test]
-fn watch_that_cannot_be_restored_fires_a_synthetic_event() {
-    let tree = DataTree::new(0);
-    let limits = Limits { watch_bytes_per_shard: 0, ..Limits::default() };
-    let mut shard = connected_within(&tree, limits);
-    let paths: Vec<_> = (0..1000).map(|number| format!("/{number}")).collect();
-    let exist = Some(paths.iter().map(|path| path.as_str().into()).collect());
-    let (data, child) = (Some(Vec::new()), Some(vec!["/".into()]));
-    let watches = SetWatches { relative_zxid: 0, data, exist, child };
-    request(&mut shard, &tree, xid::SET_WATCHES, OpCode::SetWatches, &watches);
-    let sent = errors(&mut shard);
-    assert_eq!(sent.last(), Some(&(xid::SET_WATCHES, 0)));
-    let counters = shard.counters();
-    assert_eq!(sent.len() as u64 - 1 + counters.watches, 1001, "each watch is set or fired");
-    assert!((250..500).contains(&counters.watches), "{} watches", counters.watches);
-    assert!(!shard.is_closing(CLIENT.connection));
 }
 
 #[test]
@@ -541,10 +395,7 @@ fn long_event_path_is_encoded_lazily_and_counts_as_unsent() {
     assert!(frames::decode_replies(output(&mut shard))[2].1.ends_with(&expected));
     fire(&mut shard, 100);
     assert!(unsent_bytes(&mut shard, &tree) < 1 << 20);
-    fire(&mut shard, 100);
-    assert!(!shard.is_closing(CLIENT.connection), "the client may still be reading");
-    fire(&mut shard, 1);
-    assert!(shard.is_closing(CLIENT.connection));
+    assert_eq!(responses(&mut shard).len(), 100);
 }
 
 #[test]
@@ -577,4 +428,59 @@ fn watches_are_set_and_removed_in_chunks_without_missing_events() {
             assert_eq!(shard.counters().watches, 2000 * left);
         }
     }
+}
+
+#[test]
+fn watches_are_listed_in_pages_without_child_watches() {
+    let tree = DataTree::new(0);
+    let mut shard = connected(&tree);
+    let paths: Vec<_> = (0..3000).map(|number| format!("/{number:04}")).collect();
+    for (path, mode) in paths.iter().flat_map(|path| [(path, 0), (path, 1)]) {
+        request(
+            &mut shard,
+            &tree,
+            1,
+            OpCode::AddWatch,
+            &AddWatchRequest { path: path.into(), mode },
+        );
+    }
+    request(
+        &mut shard,
+        &tree,
+        2,
+        OpCode::GetChildren,
+        &ReadRequest { path: "/".into(), watch: true },
+    );
+    let (first, next) = shard.data_watches(Default::default());
+    let (second, end) = shard.data_watches(next.unwrap());
+    let expected = paths.iter().map(|path| (SessionId(5), path.as_str().into()));
+    assert_eq!(([first, second].concat(), end), (expected.collect(), None));
+}
+
+#[test]
+fn statistics_record_responses_events_and_latency() {
+    let mut tree = DataTree::new(0);
+    let mut shard = connected(&tree);
+    request(
+        &mut shard,
+        &tree,
+        1,
+        OpCode::GetData,
+        &ReadRequest { path: "/zookeeper".into(), watch: false },
+    );
+    request(&mut shard, &tree, 2, OpCode::Exists, &ReadRequest { path: "/".into(), watch: true });
+    set(&mut shard, &tree, 3);
+    let changes = change(&mut tree, 6);
+    shard.on_core(Micros(0), &tree, ShardOutput::Applied { zxid: Zxid(6), changes });
+    shard.on_core(Micros(700), &tree, reply(3, 6, Outcome::Error(ErrorCode::BadVersion)));
+    let activity = shard.take_activity();
+    let sent_bytes = output(&mut shard).len() as u64;
+    assert_eq!(activity.responses.sum + activity.events.sum + 4 * 4, sent_bytes);
+    assert_eq!(activity.notified.map(|it| it.sum), [0, 0, 1, 0]);
+    assert_eq!(activity.reads.into_map()["zookeeper"].sum, 10 + 68);
+    let traffic = shard.connections().next().unwrap().traffic;
+    assert_eq!((traffic.last_op, traffic.last_xid), (Some(OpCode::SetData), Some(3)));
+    assert_eq!((traffic.latency_us.count, traffic.latency_us.max), (4, 700));
+    shard.reset_connection_traffic();
+    assert_eq!(shard.connections().next().unwrap().traffic, Default::default());
 }

@@ -13,8 +13,8 @@ use std::net::IpAddr;
 
 use bytes::BytesMut;
 use replica::shard::{
-    Activity, ConnectionCounters, ConnectionStatus, Counters, Limits, Micros, ProtocolError,
-    Received, TIMER_CALLS_PER_TICK, WatchCursor, WatchPage,
+    Activity, ClosedForMemory, ConnectionCounters, ConnectionStatus, Counters, Limits, Micros,
+    ProtocolError, Received, SharedUsage, TIMER_CALLS_PER_TICK, WatchCursor, WatchPage,
 };
 use replica::{ConnectionId, DeferredDrop, Input, Shard, ShardId, ShardOutput};
 use tree::acl::Superuser;
@@ -47,7 +47,7 @@ pub struct ShardDriver {
 }
 
 impl ShardDriver {
-    /// Creates a shard without connections.
+    /// Creates a shard without connections, which has the budgets to itself.
     #[must_use]
     pub fn new(
         id: ShardId,
@@ -55,8 +55,20 @@ impl ShardDriver {
         superuser: Option<Superuser>,
         tree: SharedTree,
     ) -> Self {
+        Self::sharing(id, limits, superuser, tree, SharedUsage::new(1))
+    }
+
+    /// Creates a shard that shares its budgets with all that were given a clone of `usage`.
+    #[must_use]
+    pub fn sharing(
+        id: ShardId,
+        limits: Limits,
+        superuser: Option<Superuser>,
+        tree: SharedTree,
+        usage: SharedUsage,
+    ) -> Self {
         Self {
-            shard: Shard::new(id, limits, superuser),
+            shard: Shard::sharing(id, limits, superuser, usage),
             tree,
             connections: 0,
             lagging: BTreeSet::new(),
@@ -186,7 +198,7 @@ impl ShardDriver {
         self.mask_if_lagging(connection, self.shard.status(connection))
     }
 
-    /// Marks the connection's session as active, because the client has read buffered output.
+    /// Marks the connection's session as active, because bytes have moved without a request.
     pub fn touch(&mut self, connection: ConnectionId) {
         self.shard.touch(connection);
     }
@@ -239,6 +251,7 @@ impl ShardDriver {
         }
         // Lagging clients have sent input that the server is not reading, so they count as active.
         self.lagging.iter().for_each(|connection| self.shard.touch(*connection));
+        self.shard.send_heartbeats(|connection| self.lagging.contains(&connection));
         self.shard.take_touched()
     }
 
@@ -267,6 +280,11 @@ impl ShardDriver {
     /// Calls [`Shard::reset_connection_traffic`].
     pub fn reset_connection_traffic(&mut self) {
         self.shard.reset_connection_traffic();
+    }
+
+    /// Calls [`Shard::take_closed_for_memory`]. Call it after [`on_timer`](Self::on_timer).
+    pub fn take_closed_for_memory(&mut self) -> Vec<ClosedForMemory> {
+        self.shard.take_closed_for_memory()
     }
 
     /// Calls [`Shard::take_activity`].

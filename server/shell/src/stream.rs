@@ -1,8 +1,11 @@
 //! Moves the bytes of one client connection between its socket and its shard, in time slices.
 //!
-//! A time slice processes the received input and then flushes the output. A client that does not
-//! read its output is not read either. Other connections run between two slices, however much work
-//! this one has.
+//! A time slice processes the received input and then flushes the output. The requests of a
+//! client that has not read its output wait. Other connections run between two slices, however much
+//! work this one has.
+//!
+//! A session stays alive while bytes move: part of a request or a waiting ping arrives, or the
+//! client accepts output that it had to wait for.
 
 use bytes::BytesMut;
 use jute::request::RequestHeader;
@@ -18,6 +21,9 @@ const SLICE_WRITE_BYTES: usize = 512 * 1024;
 
 /// The input capacity that an idle connection keeps. A larger buffer is freed.
 const IDLE_CAPACITY_BYTES: usize = 64 * 1024;
+
+/// The input that is read while output waits. It holds the pings of a client for over an hour.
+const READ_AHEAD_BYTES: usize = 16 * 1024;
 
 /// The input that still counts as cheap. It takes a third of a millisecond in the worst case.
 const CHEAP_INPUT_MAX: Load = Load { requests: 8, bytes: 1024 };
@@ -42,11 +48,13 @@ pub enum Wait {
 #[derive(Debug)]
 pub struct Stream {
     connection: ConnectionId,
-    /// The received bytes that are not consumed yet. The caller appends to it after
-    /// [`Wait::Readable`].
+    /// The received bytes that are not consumed yet. The caller appends to it when
+    /// [`Stream::wants_input`] is true.
     pub input: BytesMut,
     /// The peak length of `input` since it was last reallocated.
     peak_input: usize,
+    /// The length of `input` at the end of the last time slice.
+    known_input: usize,
     received: Received,
     /// Whether the last time slice left unsent output in the shard.
     has_output: bool,
@@ -56,13 +64,27 @@ impl Stream {
     /// Creates the stream of an open connection. `first` holds the bytes that were already read.
     #[must_use]
     pub fn new(connection: ConnectionId, first: BytesMut) -> Self {
-        Self { connection, input: first, peak_input: 0, received: Received::All, has_output: false }
+        Self {
+            connection,
+            input: first,
+            peak_input: 0,
+            known_input: 0,
+            received: Received::All,
+            has_output: false,
+        }
     }
 
     /// Returns the id of the connection.
     #[must_use]
     pub fn connection(&self) -> ConnectionId {
         self.connection
+    }
+
+    /// Whether the caller should read from the socket during `wait`. While output waits, a little
+    /// is read ahead, because a ping shows that a slow reader is alive.
+    #[must_use]
+    pub fn wants_input(&self, wait: Wait) -> bool {
+        wait == Wait::Readable || (wait == Wait::Writable && self.input.len() < READ_AHEAD_BYTES)
     }
 
     /// Whether the next time slice should start with [`Stream::process_input`].
@@ -136,7 +158,12 @@ impl Stream {
             written += taken;
             Ok(taken)
         })?;
-        if std::mem::replace(&mut self.has_output, status.has_output) && written > 0 {
+        let had_output = std::mem::replace(&mut self.has_output, status.has_output);
+        let has_sent =
+            std::mem::replace(&mut self.known_input, self.input.len()) < self.input.len();
+        // The pings of a connection that is not read stay in the socket, so output stands for them.
+        let has_read = written > 0 && (had_output || !status.may_receive);
+        if (has_sent || has_read) && !status.is_closing {
             driver.touch(self.connection);
         }
         let wait = match status {

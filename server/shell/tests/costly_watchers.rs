@@ -1,5 +1,4 @@
-//! Tests time-sliced watch delivery, and which watchers are closed when it stalls other clients for
-//! too long.
+//! Tests that watch delivery runs in time slices and slows the core down.
 
 #![allow(clippy::unwrap_used)]
 
@@ -18,8 +17,6 @@ use zab::Zxid;
 
 const NOW: Micros = Micros(0);
 
-const STALL_COST_MAX: usize = 100;
-
 struct Fixture {
     driver: ShardDriver,
     tree: SharedTree,
@@ -28,7 +25,7 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
-        Self::with(Limits { stall_cost_max: STALL_COST_MAX, ..Limits::default() })
+        Self::with(Limits::default())
     }
 
     fn with(limits: Limits) -> Self {
@@ -195,8 +192,7 @@ fn events_are_batched_until_the_transaction_is_complete() {
 #[test]
 fn unsent_events_are_bounded_as_they_are_produced() {
     for (name_bytes, tolerated) in [(200, 15), (2000, 5)] {
-        let mut fixture =
-            Fixture::with(Limits { unsent_bytes_per_shard: 80_000, ..Limits::default() });
+        let mut fixture = Fixture::with(Limits { connection_bytes: 80_000, ..Limits::default() });
         let watchers = [(); 10].map(|()| fixture.watcher(&["/"]));
         let path = format!("/{}", "n".repeat(name_bytes));
         fixture.change_one_by_one(&path, tolerated);
@@ -207,85 +203,10 @@ fn unsent_events_are_bounded_as_they_are_produced() {
 }
 
 #[test]
-fn watcher_that_blocks_reads_too_long_is_closed_and_loses_its_watches() {
-    let mut fixture = Fixture::new();
-    let all = [["/hot"], ["/hot"], ["/calm"]].map(|paths| fixture.watcher(&paths));
-    let mut outputs = fixture.change("/hot/a", STALL_COST_MAX / 2 + 1);
-    outputs.extend(fixture.change("/calm", 10));
-    fixture.driver.on_core(NOW, outputs);
-    assert_eq!(fixture.closed(all), [true, true, false]);
-    let counters = fixture.driver.counters();
-    assert_eq!((counters.costly_watchers_closed, counters.watches), (2, 1));
-}
-
-#[test]
-fn idle_watchers_do_not_reduce_the_fair_share() {
-    let mut fixture = Fixture::new();
-    let _idle = [(); 50].map(|()| fixture.watcher(&["/idle"]));
-    let all = [["/hot"], ["/calm"]].map(|paths| fixture.watcher(&paths));
-    let mut outputs = fixture.change("/hot", STALL_COST_MAX + 1);
-    outputs.extend(fixture.change("/calm", 10));
-    fixture.driver.on_core(NOW, outputs);
-    assert_eq!(fixture.closed(all), [true, false]);
-}
-
-#[test]
-fn watch_cost_is_unlimited_while_reads_make_progress() {
-    let mut fixture = Fixture::new();
-    let watcher = fixture.watcher(&["/"]);
-    for _ in 0..10 {
-        let outputs = fixture.change("/a", STALL_COST_MAX);
-        fixture.driver.on_core(NOW, outputs);
-    }
-    assert_eq!(fixture.closed([watcher]), [false]);
-}
-
-#[test]
 fn nested_recursive_watches_are_each_charged_for_one_event() {
-    let mut fixture = Fixture::new();
-    let nested = fixture.watcher(&["/", "/a", "/a/b", "/a/b/c"]);
-    let plain = fixture.watcher(&["/"]);
-    let outputs = fixture.change("/a/b/c", STALL_COST_MAX / 4);
+    let mut fixture = Fixture::with(Limits { slice_cost_max: 8, ..Limits::default() });
+    fixture.watcher(&["/", "/a", "/a/b", "/a/b/c"]);
+    let (before, outputs) = (fixture.driver.sent(), fixture.change("/a/b/c", 5));
     fixture.driver.on_core(NOW, outputs);
-    assert_eq!(fixture.closed([nested, plain]), [true, false]);
-}
-
-/// The shard can read between these small transactions, but the writes behind them keep waiting.
-#[test]
-fn watcher_that_keeps_the_core_behind_too_long_is_closed() {
-    let mut fixture = Fixture::new();
-    let watcher = fixture.watcher(&["/"]);
-    fixture.driver.on_core(NOW, [ShardOutput::Lag(Lag::Behind)]);
-    fixture.change_one_by_one("/a", STALL_COST_MAX);
-    assert_eq!(fixture.closed([watcher]), [false]);
-    fixture.change_one_by_one("/a", 1);
-    assert_eq!(fixture.closed([watcher]), [true]);
-}
-
-#[test]
-fn stall_budget_resets_when_the_core_catches_up() {
-    let mut fixture = Fixture::new();
-    let watcher = fixture.watcher(&["/"]);
-    for _ in 0..10 {
-        fixture.driver.on_core(NOW, [Lag::CaughtUp, Lag::Behind].map(ShardOutput::Lag));
-        fixture.change_one_by_one("/a", STALL_COST_MAX);
-    }
-    assert_eq!(fixture.closed([watcher]), [false]);
-}
-
-#[test]
-fn reconnecting_watchers_cannot_extend_a_stall() {
-    let mut fixture = Fixture::new();
-    fixture.driver.on_core(NOW, [ShardOutput::Lag(Lag::Behind)]);
-    let mut delivered = 0;
-    for _ in 0..20 {
-        let watcher = fixture.watcher(&["/"]);
-        let before = fixture.driver.sent();
-        fixture.change_one_by_one("/a", STALL_COST_MAX);
-        delivered += fixture.driver.sent() - before;
-        fixture.driver.closed(watcher);
-    }
-    // The second and third watchers exceed their fair shares by one event, which is charged but not
-    // sent.
-    assert_eq!(delivered, 2 * STALL_COST_MAX as u64 - 2);
+    assert_eq!(fixture.driver.sent() - before, 2);
 }

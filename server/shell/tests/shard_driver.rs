@@ -115,6 +115,38 @@ fn session_stays_alive_while_its_connection_lags() {
 }
 
 #[test]
+fn lagging_connection_gets_a_heartbeat_every_sixth_of_its_timeout() {
+    let mut fixture = Fixture::with(Limits { tick_ms: 200, ..Limits::default() });
+    let (reader, idle) = (fixture.client(), fixture.client());
+    fixture.tree.write().set_generation(1);
+    assert_eq!(fixture.exists(reader, 1, "/").0, Received::Blocked);
+    let heartbeats = [(); 8].map(|()| {
+        drop(fixture.driver.on_timer());
+        fixture.sent_xids(reader) == [xid::PING]
+    });
+    assert_eq!(heartbeats, [false, false, false, true, false, false, false, true]);
+    assert_eq!(fixture.sent_xids(idle), []);
+}
+
+/// A client should leave a server whose disk is stuck, but not one that is only busy.
+#[test]
+fn delayed_write_gets_heartbeats_only_while_the_core_progresses() {
+    let mut fixture = Fixture::new();
+    let (writer, mut bytes) = (fixture.client(), BytesMut::new());
+    let delete = DeleteRequest { path: "/a".into(), version: -1 };
+    frames::push_request(1, OpCode::Delete, &delete, &mut bytes);
+    fixture.driver.receive(NOW, writer, &mut bytes).unwrap();
+    (0..10).for_each(|_| drop(fixture.driver.on_timer()));
+    assert_eq!(fixture.sent_xids(writer), []);
+    for zxid in 1..=2 {
+        let change = fixture.change(zxid);
+        fixture.driver.on_core(NOW, [change]);
+        drop(fixture.driver.on_timer());
+    }
+    assert_eq!(fixture.sent_xids(writer), [xid::PING]);
+}
+
+#[test]
 fn throttled_session_stays_alive_while_the_tree_is_unreadable() {
     let pending_per_connection = Load { requests: 1, bytes: 1 };
     let mut fixture = Fixture::with(Limits { pending_per_connection, ..Limits::default() });
@@ -133,7 +165,7 @@ fn throttled_session_stays_alive_while_the_tree_is_unreadable() {
     for _ in 0..3 {
         assert!(fixture.driver.on_timer().is_some());
     }
-    assert_eq!(fixture.driver.take_woken(), [writer]);
+    assert_eq!(fixture.driver.take_woken(), [writer; 2], "for lagging, and for its heartbeat");
 }
 
 #[test]

@@ -222,9 +222,59 @@ fn reading_output_keeps_the_session_alive() {
 }
 
 #[test]
+fn ping_behind_unsent_output_keeps_the_session_alive() {
+    let mut fixture = Fixture::new(Limits::default(), 50_000);
+    (1..=160).for_each(|xid| fixture.get(xid));
+    assert_eq!(fixture.run_slice(0), Wait::Writable);
+    drop(fixture.driver.on_timer());
+    while fixture.stream.wants_input(Wait::Writable) {
+        assert!(fixture.driver.on_timer().is_none());
+        fixture.request(-2, OpCode::Ping, &0_i64);
+        assert_eq!(fixture.run_slice(0), Wait::Writable);
+        assert!(fixture.driver.on_timer().is_some());
+    }
+    assert!((16_000..17_000).contains(&fixture.stream.input.len()));
+    fixture.run_until_blocked(usize::MAX);
+    assert_eq!(fixture.sent_xids()[..160], Vec::from_iter(1..=160));
+}
+
+#[test]
+fn upload_keeps_the_session_alive_only_while_it_progresses() {
+    let mut fixture = Fixture::new(Limits::default(), 0);
+    fixture.stream.input.extend_from_slice(&900_000_i32.to_be_bytes());
+    for bytes in [50_000, 0, 50_000, 0] {
+        fixture.stream.input.extend_from_slice(&vec![0; bytes]);
+        assert_eq!(fixture.run_slice(usize::MAX), Wait::Readable);
+        assert_eq!(fixture.driver.on_timer().is_some(), bytes > 0);
+    }
+}
+
+#[test]
+fn queued_upload_gets_heartbeats_that_keep_its_session_alive() {
+    let mut fixture = Fixture::new(Limits { upload_bytes: 1, ..Limits::default() }, 0);
+    let other = fixture.driver.open(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    fixture.driver.receive(NOW, other, &mut testkit::frames::connect()).unwrap();
+    let (client, session) = (Client { connection: other, ..fixture.client }, SessionId(6));
+    let established =
+        ShardOutput::Established { client, session, timeout_ms: 1000, password: [0; 16] };
+    fixture.driver.on_core(NOW, [established]);
+    fixture.stream.input.extend_from_slice(&900_000_i32.to_be_bytes());
+    fixture.stream.input.resize(100_000, 0);
+    fixture.driver.receive(NOW, other, &mut fixture.stream.input.clone()).unwrap();
+    assert_eq!(fixture.run_slice(usize::MAX), Wait::Core);
+    drop(fixture.driver.on_timer());
+    for _ in 0..3 {
+        assert!(fixture.driver.on_timer().is_none());
+        assert_eq!((fixture.run_slice(usize::MAX), fixture.sent_xids()), (Wait::Core, vec![-2]));
+        assert!(fixture.driver.on_timer().is_some());
+    }
+    fixture.driver.closed(other);
+    assert_eq!(fixture.run_until_blocked(usize::MAX), Wait::Readable);
+}
+
+#[test]
 fn unsent_output_over_the_limit_closes_the_connection() {
-    let mut fixture =
-        Fixture::new(Limits { unsent_bytes_per_shard: 40_000, ..Limits::default() }, 900);
+    let mut fixture = Fixture::new(Limits { connection_bytes: 40_000, ..Limits::default() }, 900);
     (1..=20).for_each(|xid| fixture.get(xid));
     assert_eq!(fixture.run_slice(10), Wait::Writable);
     fixture.driver.on_timer();
@@ -411,7 +461,7 @@ fn names_shared_by_unsent_child_lists_count_once() {
 #[test]
 fn lazy_response_does_not_trigger_an_output_check() {
     let mut fixture =
-        Fixture::new(Limits { unsent_bytes_per_shard: 800_000, ..Limits::default() }, 200_000);
+        Fixture::new(Limits { connection_bytes: 800_000, ..Limits::default() }, 200_000);
     for xid in 1..=5 {
         fixture.get(xid);
         fixture.stream.process_input(NOW, &mut fixture.driver).unwrap();

@@ -74,7 +74,7 @@ pub(crate) enum RunProperty {
     OrderOfLink,
     ChunkedApply,
     TimeSlicedShard,
-    CostlyWatchers,
+    ClosedForMemory,
 }
 
 const RUNS: &[(RunProperty, &str)] = &[
@@ -89,7 +89,7 @@ const RUNS: &[(RunProperty, &str)] = &[
     ),
     (RunProperty::ChunkedApply, "with a transaction that was applied in chunks"),
     (RunProperty::TimeSlicedShard, "with watch delivery or a read that took several time slices"),
-    (RunProperty::CostlyWatchers, "with a watcher that was closed for stalling its shard"),
+    (RunProperty::ClosedForMemory, "with a connection that was closed for its memory"),
 ];
 
 /// The coverage counters of one or more runs.

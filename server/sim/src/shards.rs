@@ -42,7 +42,7 @@ impl ShardProfile {
                 bytes: random.pick(&[1, 300, 1 << 20]),
             },
             output_bytes_max: random.pick(&[1, 200, 4_000, 1 << 20]),
-            pending_per_shard: Load {
+            pending_per_server: Load {
                 requests: random.pick(&[1, 6, 1_000]),
                 bytes: random.pick(&[1, 1_000, 1 << 20]),
             },
@@ -51,8 +51,8 @@ impl ShardProfile {
         match without {
             Some(Feature::LaggingShards) => count = 1,
             Some(Feature::QueueLimits) => {
-                let Limits { pending_per_connection, pending_per_shard, .. } = Limits::default();
-                limits = Limits { pending_per_connection, pending_per_shard, ..limits };
+                let Limits { pending_per_connection, pending_per_server, .. } = Limits::default();
+                limits = Limits { pending_per_connection, pending_per_server, ..limits };
             }
             _ => {}
         }
@@ -65,8 +65,9 @@ impl ShardProfile {
             if without == Some(Feature::Chunking) { 1 << 30 } else { chunk_operations };
         let chunk_interval_us = random.pick(&[(0, 50), (0, 500), (50, 2 * MS)]);
         limits.slice_cost_max = random.pick(&[1, 1, 3, limits.slice_cost_max]);
-        limits.stall_cost_max = random.pick(&[1, 4, limits.stall_cost_max, limits.stall_cost_max]);
+        limits.connection_bytes = random.pick(&[4_000, 1 << 20, 1 << 30, 1 << 30]);
         limits.small_frame_bytes_max = random.pick(&[48, 100, limits.small_frame_bytes_max]);
+        limits.upload_bytes = random.pick(&[1, 5_000, limits.upload_bytes]);
         Self {
             count,
             delay_us,

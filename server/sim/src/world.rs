@@ -186,6 +186,7 @@ impl World {
         let mut shard_random = Random::new(random.clone().number() ^ SHARD_SEED_SALT);
         let mut shards = ShardProfile::draw(&mut shard_random, without);
         let mut profile = Profile::draw(&mut random);
+        shards.limits.tick_ms = profile.tick_ms;
         // Leave a third of the profiles unbiased, to show that all other faults together do not
         // expose the bug.
         if let Some(injected_bug) = injected_bug

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use replica::shard::{ConnectionStatus, Counters, Micros, ProtocolError};
+use replica::shard::{ClosedForMemory, ConnectionStatus, Counters, Micros, ProtocolError};
 use replica::{ConnectionId, Input, ShardOutput};
 use shell::{ShardDriver, Stream, Wait};
 use tokio::sync::Notify;
@@ -296,8 +296,7 @@ impl<C: CoreSink> ShardLoop<C> {
     /// statistics. Never returns.
     pub async fn run_timer(self, every: Duration) {
         let mut timer = tokio::time::interval(every);
-        // Do not catch up on missed ticks. No input is read between them, so large requests would
-        // be evicted as too slow.
+        // Catching up on missed ticks would only repeat the scan of all connections.
         timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             timer.tick().await;
@@ -308,6 +307,7 @@ impl<C: CoreSink> ShardLoop<C> {
     fn on_timer(&self) {
         let touched = self.0.driver.borrow_mut().on_timer();
         self.schedule_deferred_work(&mut self.0.driver.borrow_mut());
+        self.0.driver.borrow_mut().take_closed_for_memory().iter().for_each(log_closed_for_memory);
         self.send(touched.into_iter().collect());
         self.wake();
         self.publish_stats();
@@ -382,6 +382,19 @@ impl<C: CoreSink> ShardLoop<C> {
             Some(ClientStats { address, queued, received, sent })
         }));
     }
+}
+
+fn log_closed_for_memory(closed: &ClosedForMemory) {
+    tracing::warn!(
+        address = %closed.address,
+        session = %closed.session,
+        watch_bytes = closed.held.watch_bytes,
+        unsent_bytes = closed.held.output_bytes,
+        input_bytes = closed.held.input_bytes,
+        budget_bytes = closed.budget_bytes,
+        "client connection closed: all connections together exceeded their memory budget, and this \
+         one held the most; give the server more memory, or raise zab.connectionBytes"
+    );
 }
 
 /// Adds to a counter without an atomic read-modify-write, since only the shard's thread writes it.

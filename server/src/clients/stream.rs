@@ -18,6 +18,7 @@ use std::time::Duration;
 use bytes::{BufMut as _, BytesMut};
 use replica::shard::ConnectionStatus;
 use shell::{Stream, Wait};
+use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::net::tcp::ReadHalf;
@@ -37,6 +38,10 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The time that a client has to read its last responses.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How often per session timeout a write to a full socket is tried again. The kernel reports free
+/// space only once a third of its buffer is free, which can take a slow reader longer than that.
+const WRITE_RETRIES_PER_TIMEOUT: u32 = 8;
 
 /// The capacity reserved for one read, which fits a few hundred pipelined small requests.
 const READ_BYTES: usize = 16 * 1024;
@@ -75,6 +80,9 @@ pub async fn serve<C: CoreSink>(stream: TcpStream, accepted: NewConnection, shar
         shard,
         time_used: Duration::ZERO,
         penalty: 0,
+        retries_write: false,
+        has_input_ended: false,
+        gets_heartbeats: false,
         handshake_slot: Some(handshake_slot),
     };
     let end = client.run().await;
@@ -159,6 +167,12 @@ struct ClientStream<C> {
     time_used: Duration,
     /// The number of short time slices needed to cancel the connection's long ones.
     penalty: u8,
+    /// Whether writes are tried until one fails, even if the socket is not reported as writable.
+    retries_write: bool,
+    /// Whether the client has shut down its side while output waited. It may still read.
+    has_input_ended: bool,
+    /// The last seen value of [`ConnectionStatus::gets_heartbeats`].
+    gets_heartbeats: bool,
     /// The handshake slot, until the handshake has been received.
     handshake_slot: Option<HandshakeSlot>,
 }
@@ -174,7 +188,7 @@ async fn evicted(handshake_slot: &mut Option<HandshakeSlot>) {
 impl<C: CoreSink> ClientStream<C> {
     async fn run(&mut self) -> Result<ClosedBy, ConnectionError> {
         let opened = Instant::now();
-        let (mut last_active, mut closing) = (opened, None);
+        let (mut last_active, mut last_retry, mut closing) = (opened, opened, None);
         // Whether input arrived just before this time slice. If so, `last_active` is fresh and a
         // write need not read the clock.
         let mut has_just_read = false;
@@ -208,22 +222,28 @@ impl<C: CoreSink> ClientStream<C> {
             if status.is_closing {
                 closing.get_or_insert_with(|| Instant::now() + CLOSE_TIMEOUT);
             }
-            let idle_deadline =
-                status.timeout_ms.map(|timeout_ms| last_active + milliseconds(timeout_ms));
+            let timeout = status.timeout_ms.map(milliseconds);
+            let idle_deadline = timeout.map(|timeout| last_active + timeout);
             let deadline = closing.or(idle_deadline).unwrap_or(opened + HANDSHAKE_TIMEOUT);
-            if deadline < timer.deadline() {
-                timer.as_mut().reset(deadline);
+            let wake_at = timeout.filter(|_| wait == Wait::Writable).map_or(deadline, |timeout| {
+                deadline.min(last_active.max(last_retry) + timeout / WRITE_RETRIES_PER_TIMEOUT)
+            });
+            if wake_at < timer.deadline() {
+                timer.as_mut().reset(wake_at);
             }
             // The handshake has been received: the connection has a session or waits for the core.
             if wait != Wait::Readable || idle_deadline.is_some() {
                 self.handshake_slot = None;
             }
+            let reads =
+                self.stream.wants_input(wait) && (wait == Wait::Readable || !self.has_input_ended);
             let (mut reader, writer) = self.socket.split();
             tokio::select! {
                 biased;
                 () = self.waker.notified() => {}
-                read = read(&mut reader, &mut self.stream.input), if wait == Wait::Readable => {
+                read = read(&mut reader, &mut self.stream.input), if reads => {
                     match read? {
+                        0 if wait == Wait::Writable => self.has_input_ended = true,
                         0 => return Ok(ClosedBy::Client),
                         bytes => self.shard.count_received(bytes),
                     }
@@ -235,10 +255,23 @@ impl<C: CoreSink> ClientStream<C> {
                     if Instant::now() >= deadline {
                         return Err(ConnectionError::IdleTimeout);
                     }
+                    (last_retry, self.retries_write) = (Instant::now(), wait == Wait::Writable);
                     timer.as_mut().reset(deadline);
                 }
             }
         }
+    }
+
+    /// Makes the kernel end the connection if heartbeats stay unacknowledged for a session timeout.
+    /// They would otherwise keep the session of a host that is down alive for many minutes.
+    fn limit_unacknowledged_time(&mut self, status: ConnectionStatus) -> io::Result<()> {
+        if std::mem::replace(&mut self.gets_heartbeats, status.gets_heartbeats)
+            == status.gets_heartbeats
+        {
+            return Ok(());
+        }
+        let timeout = status.timeout_ms.filter(|_| status.gets_heartbeats).map(milliseconds);
+        SockRef::from(&self.socket).set_tcp_user_timeout(timeout)
     }
 
     /// Shuts down the socket after all output is written, and discards the remaining input. Unread
@@ -269,7 +302,7 @@ impl<C: CoreSink> ClientStream<C> {
     }
 
     fn run_slice(&mut self) -> Result<SliceOutcome, ConnectionError> {
-        let Self { socket, stream, shard, time_used, penalty, .. } = self;
+        let Self { socket, stream, shard, time_used, penalty, retries_write, .. } = self;
         let took =
             shard.process_input(stream).map_err(|error| ConnectionError::Protocol(error.0))?;
         let (mut written, mut since) = (0, None);
@@ -281,10 +314,15 @@ impl<C: CoreSink> ClientStream<C> {
             {
                 return Ok(0);
             }
-            let taken = match socket.try_write(bytes) {
+            let result = match *retries_write {
+                true => SockRef::from(&*socket).send(bytes),
+                false => socket.try_write(bytes),
+            };
+            let taken = match result {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
                 result => result?,
             };
+            *retries_write &= taken > 0;
             shard.count_sent(taken);
             written += taken;
             Ok::<_, io::Error>(taken)
@@ -298,6 +336,8 @@ impl<C: CoreSink> ClientStream<C> {
             false => penalty.saturating_sub(1),
         };
         client_share::charge_clients(took);
+        *retries_write &= status.has_output;
+        self.limit_unacknowledged_time(status)?;
         Ok(SliceOutcome { wait, status, written })
     }
 }

@@ -60,7 +60,7 @@ fn link_queue_overflow_is_counted() {
 }
 
 #[test]
-fn outstanding_request_limit_is_divided_among_the_shards() {
+fn outstanding_request_limit_is_shared_by_the_shards() {
     if !enter_network_namespace("") {
         return;
     }
@@ -79,13 +79,14 @@ fn outstanding_request_limit_is_divided_among_the_shards() {
         servers[1..].iter().for_each(|(_, follower)| signal(follower, Signal::STOP));
         let write = SetDataRequest { path: "/".into(), data: None, version: -1 };
         let mut responses = Vec::new();
-        for (busy, client) in (1..).zip(&clients) {
+        // The first client takes the whole limit. Each other one may still have one request.
+        for (expected, client) in (40..).zip(&clients) {
             responses.extend((0..100).map(|_| client.start(OpCode::SetData, &write)));
             let taken = move || {
-                status(leader)?["outstanding_requests"].as_u64().filter(|it| *it >= 10 * busy)
+                status(leader)?["outstanding_requests"].as_u64().filter(|it| *it >= expected)
             };
             let taken = tokio::task::spawn_blocking(move || wait_for("requests", taken));
-            assert_eq!(taken.await.unwrap(), 10 * busy);
+            assert_eq!(taken.await.unwrap(), expected);
         }
         servers[1..].iter().for_each(|(_, follower)| signal(follower, Signal::CONT));
         for response in responses {

@@ -19,7 +19,6 @@
 //! inline. A path's text is compared once, on lookup. After that, the path is identified by its
 //! `PathId`.
 
-mod depths;
 mod split;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +31,6 @@ use jute::OwnedId;
 use jute::data::permission;
 use jute::event::EventType;
 
-use self::depths::{Depths, SharedDepths};
 use self::split::SplitTable;
 use crate::acl::AclList;
 use crate::change::{Change, ChangeKind};
@@ -244,19 +242,19 @@ struct Watcher {
     watches: BTreeSet<(PathId, WatchKind)>,
     /// The approximate memory of the watches, in bytes.
     bytes: usize,
-    depths: Depths,
 }
 
 /// The maximum number of a closed watcher's persistent watches that one event removes. Removing a
 /// watch takes ten times as long as triggering it.
 const CLOSED_REMOVALS_MAX: usize = 64;
 
-/// The measured memory of one watch across all indexes in bytes, excluding the text of its path.
-const WATCH_BYTES: usize = 200;
+/// The measured memory of one watch across all indexes, and of one watched path without its text.
+const WATCH_BYTES: usize = 100;
+const PATH_BYTES: usize = 100;
 
-/// Returns the approximate memory of a watch on `path`, in bytes.
+/// Returns the approximate memory of a watch on `path` if no other watch shares the path.
 const fn watch_bytes(path: &str) -> usize {
-    WATCH_BYTES + path.len()
+    WATCH_BYTES + PATH_BYTES + path.len()
 }
 
 /// Maps the empty path to the root. It is an alias for the root, and events name the root as `/`.
@@ -278,7 +276,6 @@ pub struct WatchTable {
     bytes: usize,
     /// The number of recursive watches. While it is 0, an event skips the lookup of ancestors.
     recursive: usize,
-    shared_depths: SharedDepths,
     /// A scratch buffer that is empty between events and kept for its allocation.
     triggered: Vec<Triggered>,
 }
@@ -292,14 +289,6 @@ impl WatchTable {
         table
     }
 
-    /// Whether this watch is within the limits on recursive watches, which bound the cost of a
-    /// single change.
-    #[must_use]
-    pub fn has_capacity_for(&self, kind: WatchKind, path: &str, watcher: WatcherId) -> bool {
-        let depths = self.watchers.get(&watcher).map(|it| &it.depths);
-        kind != WatchKind::PersistentRecursive || self.shared_depths.has_capacity_for(path, depths)
-    }
-
     /// Sets a watch that fires for changes after `zxid`, which must be the last zxid of the tree
     /// that the watcher read. An existing watch keeps its older zxid.
     pub fn add(&mut self, kind: WatchKind, path: &str, watcher: WatcherId, zxid: i64) {
@@ -308,16 +297,15 @@ impl WatchTable {
         let watched = self.paths.find_mut(hash, |it| it.is(hash, path));
         let id =
             watched.as_ref().map_or(PathId { number: self.next_path_number, hash }, |it| it.id);
-        let Watcher { watches, bytes, depths } = self.watchers.entry(watcher).or_default();
+        let Watcher { watches, bytes } = self.watchers.entry(watcher).or_default();
         if !watches.insert((id, kind)) {
             return;
         }
         *bytes += watch_bytes(path);
-        self.bytes += watch_bytes(path);
+        self.bytes += if watched.is_some() { WATCH_BYTES } else { watch_bytes(path) };
         self.count += 1;
         if kind == WatchKind::PersistentRecursive {
             self.recursive += 1;
-            depths.add(path, &mut self.shared_depths);
         }
         let watch = Watch { watcher, kind, zxid };
         match watched {
@@ -478,13 +466,13 @@ impl WatchTable {
         let remove_watch = |Watched { path, watches, .. }: &mut Watched| {
             path_bytes = path.len();
             it.bytes -= watch_bytes(path);
-            self.bytes -= watch_bytes(path);
             self.count -= 1;
             if kind == WatchKind::PersistentRecursive {
                 self.recursive -= 1;
-                it.depths.remove(path, &mut self.shared_depths);
             }
-            watches.remove(watcher, kind)
+            let is_last = watches.remove(watcher, kind);
+            self.bytes -= if is_last { watch_bytes(path) } else { WATCH_BYTES };
+            is_last
         };
         self.paths.update_or_remove(id.hash, |watched| watched.id == id, remove_watch);
         it.watches.remove(&(id, kind));
@@ -518,7 +506,7 @@ impl WatchTable {
         self.bytes
     }
 
-    /// Returns the approximate memory of one watcher's watches, in bytes.
+    /// Returns the approximate memory of one watcher's watches in bytes, as if it shared no path.
     #[must_use]
     pub fn bytes_of(&self, watcher: WatcherId) -> usize {
         self.watchers.get(&watcher).map_or(0, |it| it.bytes)

@@ -31,21 +31,6 @@ pub enum Rearmed {
 }
 
 impl WatchList {
-    /// Returns the event to send if a watch from this list cannot be set. The event makes the
-    /// client read the znode again, so it misses nothing.
-    ///
-    /// Returns `None` for persistent watches, because the client would keep waiting for further
-    /// events.
-    #[must_use]
-    pub const fn fallback_event(self) -> Option<EventType> {
-        match self {
-            Self::Data => Some(EventType::NodeDataChanged),
-            Self::Exist => Some(EventType::NodeCreated),
-            Self::Child => Some(EventType::NodeChildrenChanged),
-            Self::Persistent | Self::PersistentRecursive => None,
-        }
-    }
-
     /// Determines the action for a watch of a client that has seen all changes up to `since`. As in
     /// Apache ZooKeeper, no ACL is checked, because the client already had these watches.
     #[must_use]

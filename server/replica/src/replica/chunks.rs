@@ -70,7 +70,7 @@ impl Replica {
             return self.apply(now, zxid, payload, outputs);
         }
         self.unapplied_bytes += payload.len();
-        self.unapplied.push_back((zxid, payload, now.monotonic));
+        self.unapplied.push_back((zxid, payload));
     }
 
     /// Reports durable appends to Zab, unless the apply backlog is too large.
@@ -91,18 +91,6 @@ impl Replica {
             && let Some((append, _)) = self.withheld_durable.pop_front()
         {
             self.step_zab(now, zab::Input::Durable { append }, outputs);
-        }
-    }
-
-    /// Notifies the shards when a transaction or an acknowledgement has waited for more than a
-    /// tick, and again when the backlog has cleared. Watch delivery may be the cause, and clients
-    /// and the leader time out after a few ticks.
-    pub(super) fn report_lag(&mut self, now: Now, outputs: &mut Vec<Output>) {
-        let unapplied_ms = self.unapplied.front().map_or(0, |(.., at)| now.monotonic.since(*at));
-        let is_late = unapplied_ms.max(self.withheld_ms(now)) > self.config.zab.tick_ms;
-        let lag = if is_late { Lag::Behind } else { Lag::CaughtUp };
-        if std::mem::replace(&mut self.lag, lag) != lag {
-            outputs.push(Output::Shard(ShardOutput::Lag(lag)));
         }
     }
 
@@ -127,7 +115,7 @@ impl Replica {
             self.apply_chunk(now, applying, outputs);
             // Yield even after the last chunk, because reads have been waiting for it.
             self.budget.exhaust();
-        } else if let Some((zxid, payload, _)) = self.unapplied.pop_front() {
+        } else if let Some((zxid, payload)) = self.unapplied.pop_front() {
             self.unapplied_bytes -= payload.len();
             self.apply(now, zxid, payload, outputs);
         } else {

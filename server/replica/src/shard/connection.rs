@@ -7,14 +7,11 @@ use jute::OwnedId;
 use tree::WatcherId;
 
 use super::io::{ConnectionStatus, Micros};
-use super::limits::output::UnsentEvents;
-use super::limits::permits::Permit;
-use super::limits::watch_stall_budget::Usage;
+use super::limits::permits::Permits;
 use super::limits::{IDENTITY_BYTES_MAX, Limits, Load};
 use super::pending::{Pending, PendingQueue, Responder};
 use super::set_watches::SetWatchesCursor;
 use super::stats::ConnectionTraffic;
-use crate::deferred_drop::DeferredDrop;
 use crate::output_buffer::OutputBuffer;
 use crate::request::{AuthIds, ConnectionId, SessionId};
 
@@ -68,13 +65,17 @@ pub(super) struct Connection {
     /// charged to the next queued request.
     pub(super) overtaking_bytes: usize,
     pub(super) pending: PendingQueue,
-    pub(super) permit: Permit,
+    pub(super) permits: Permits,
+    /// The size of the input that the last `receive` call left unprocessed.
+    pub(super) input_bytes: usize,
     /// The progress of the first pending request, if it is a large `setWatches`.
     pub(super) set_watches: Option<SetWatchesCursor>,
     pub(super) output: OutputBuffer,
-    pub(super) events: UnsentEvents,
-    /// The connection's usage of the watch stall budget.
-    pub(super) stall_usage: Usage,
+    /// The number of consecutive timer calls that saw the client waiting, since the last frame was
+    /// sent to it.
+    pub(super) waiting_calls: u64,
+    /// Whether a heartbeat was sent during the current wait.
+    pub(super) gets_heartbeats: bool,
     /// The session timeout in milliseconds, once the session is established.
     pub(super) timeout_ms: Option<i32>,
     /// Whether the connection was active since the last report to the core.
@@ -103,11 +104,12 @@ impl Connection {
             skip_acl_ids: None,
             overtaking_bytes: 0,
             pending: PendingQueue::default(),
-            permit: Permit::None,
+            permits: Permits::default(),
+            input_bytes: 0,
             set_watches: None,
             output: OutputBuffer::default(),
-            events: UnsentEvents::default(),
-            stall_usage: Usage::default(),
+            waiting_calls: 0,
+            gets_heartbeats: false,
             timeout_ms: None,
             touched: false,
             woken: false,
@@ -134,18 +136,16 @@ impl Connection {
         }
     }
 
-    /// Whether the next frame may be consumed, given the pending requests of the whole shard.
+    /// Whether the next frame may be consumed, given the pending requests of the whole server.
     /// If not, the connection's next response makes the shell try again.
-    pub(super) fn may_receive(&self, limits: &Limits, shard_load: Load) -> bool {
+    pub(super) fn may_receive(&self, limits: &Limits, server_load: Load) -> bool {
         match self.state {
             ConnectionState::New | ConnectionState::Ready => {
                 let may_wait = self.pending.is_empty()
                     || self.pending.load().is_below(limits.pending_per_connection)
-                        && shard_load.is_below(limits.pending_per_shard)
+                        && server_load.is_below(limits.pending_per_server)
                         && !self.pending.is_blocked();
-                may_wait
-                    && self.output.len() < limits.output_bytes_max
-                    && !matches!(self.permit, Permit::Queued)
+                may_wait && self.output.len() < limits.output_bytes_max && !self.permits.is_queued
             }
             ConnectionState::Handshaking(..) | ConnectionState::Closing => false,
         }
@@ -159,34 +159,23 @@ impl Connection {
     }
 
     /// Whether the server is not reading the connection for a reason that the client cannot change.
-    pub(super) fn is_throttled(&self, limits: &Limits, shard_load: Load) -> bool {
+    pub(super) fn is_throttled(&self, limits: &Limits, server_load: Load) -> bool {
         let has_capacity = self.output.len() < limits.output_bytes_max;
         self.state == ConnectionState::Ready
             && has_capacity
-            && !self.may_receive(limits, shard_load)
+            && !self.may_receive(limits, server_load)
     }
 
-    /// Returns the connection's status, given the pending requests of the whole shard.
-    pub(super) fn status(&self, limits: &Limits, shard_load: Load) -> ConnectionStatus {
+    /// Returns the connection's status, given the pending requests of the whole server.
+    pub(super) fn status(&self, limits: &Limits, server_load: Load) -> ConnectionStatus {
         ConnectionStatus {
             is_closing: self.state == ConnectionState::Closing,
             has_output: self.output.is_ready(),
             has_runnable_reads: self.has_runnable_reads(),
-            may_receive: self.may_receive(limits, shard_load),
+            may_receive: self.may_receive(limits, server_load),
+            gets_heartbeats: self.gets_heartbeats,
             timeout_ms: self.timeout_ms,
         }
-    }
-
-    /// Calls [`OutputBuffer::flush`] and updates the count of unsent events.
-    #[inline]
-    pub(super) fn flush<E>(
-        &mut self,
-        deferred_drop: &mut DeferredDrop,
-        write: impl FnMut(&[u8]) -> Result<usize, E>,
-    ) -> Result<(), E> {
-        self.output.flush(deferred_drop, write)?;
-        self.events.on_flush(self.output.len());
-        Ok(())
     }
 
     /// Whether the first pending request is a read that does not depend on the core.

@@ -58,7 +58,7 @@ impl Shard {
     #[must_use]
     pub fn lag(&self, tree: &DataTree) -> Lag {
         let has_used_slice =
-            self.state.watch_delivery.stall_cost() >= self.state.limits.slice_cost_max;
+            self.state.watch_delivery.stall_cost >= self.state.limits.slice_cost_max;
         match self.wants_to_resume()
             || (has_used_slice && tree.is_consistent() && !self.may_read(tree))
         {
@@ -136,12 +136,11 @@ impl Shard {
                 self.state.generation = generation;
                 self.state.last_processed = Zxid(tree.last_zxid());
             }
-            ShardOutput::Lag(lag) => self.state.watch_delivery.stall_budget().set_core_lag(lag),
             ShardOutput::Halted => self.halt(),
             ShardOutput::Draining => self.start_draining(),
         }
-        if self.state.watch_delivery.stall_budget().can_reset() && self.may_read(tree) {
-            self.state.watch_delivery.stall_budget().reset();
+        if self.state.watch_delivery.stall_cost > 0 && self.may_read(tree) {
+            self.state.watch_delivery.stall_cost = 0;
         }
         if !self.state.blocked_readers.is_empty() && self.may_read(tree) {
             for id in std::mem::take(&mut self.state.blocked_readers) {

@@ -9,26 +9,24 @@ use super::Shard;
 use super::state::Step;
 
 impl Shard {
-    /// Checks the unsent output if that is due, starts the next large read and grants free permits.
+    /// Checks the memory if that is due, starts the next large read and grants free permits.
     /// Each part costs one or two comparisons when it has nothing to do.
     #[inline(always)]
     pub(super) fn after_step(&mut self, step: Step<'_>) {
         if let Step::Shard(tree) = step {
-            self.check_output_if_due(tree);
+            self.check_memory_if_due(tree);
             self.start_queued_read(tree);
         }
         self.grant_permits();
     }
 
-    /// Enforces the limits that can be exceeded without any step of the shard. Closes the
-    /// connections whose unsent output retains too much memory, and those that hold a contended
-    /// permit for too long.
+    /// Enforces the limits that change without any step of this shard: the memory that unsent
+    /// output retains, and the usage of the other shards.
     ///
-    /// Call it [`TIMER_CALLS_PER_TICK`](super::limits::TIMER_CALLS_PER_TICK) times per tick, and do
-    /// not make up for missed calls. Deadlines are counted in calls, so that time in which the
-    /// server was paused does not count against clients.
+    /// Call it [`TIMER_CALLS_PER_TICK`](super::limits::TIMER_CALLS_PER_TICK) times per tick.
     pub fn on_timer(&mut self, tree: &DataTree) {
-        self.evict_slow_consumers(tree);
-        self.evict_slow_permit_holders(tree);
+        self.check_memory(tree);
+        self.grant_permits();
+        self.state.admission.exchange();
     }
 }

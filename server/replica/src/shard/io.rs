@@ -27,6 +27,8 @@ pub struct ConnectionStatus {
     pub has_runnable_reads: bool,
     /// Whether more input may be read.
     pub may_receive: bool,
+    /// Whether the server keeps the client waiting, and sends it heartbeats meanwhile.
+    pub gets_heartbeats: bool,
     /// The session timeout in milliseconds, once the session is established.
     pub timeout_ms: Option<i32>,
 }
@@ -38,6 +40,7 @@ impl ConnectionStatus {
         has_output: false,
         has_runnable_reads: false,
         may_receive: false,
+        gets_heartbeats: false,
         timeout_ms: None,
     };
 }

@@ -23,7 +23,7 @@ impl Shard {
     /// Whether a large read is waiting for [`run_read_chunk`](Self::run_read_chunk).
     #[must_use]
     pub fn has_active_read(&self) -> bool {
-        self.state.large_reads.has_active()
+        self.state.large_reads.active().is_some()
     }
 
     /// Runs one chunk of the active large read, if there is one.
@@ -34,7 +34,10 @@ impl Shard {
             && connection.state != ConnectionState::Closing
         {
             state.large_reads.queue().charge_chunk(&mut active.class);
-            match active.read.run_chunk(state.limits.read_chunk_cost(), &mut 0) {
+            let before = active.read.response().allocated_bytes();
+            let progress = active.read.run_chunk(state.limits.read_chunk_cost(), &mut 0);
+            state.memory_growth.add(active.read.response().allocated_bytes() - before);
+            match progress {
                 Ok(Progress::Partial) => {
                     if state
                         .large_reads
@@ -43,7 +46,7 @@ impl Shard {
                         == Decision::Continue
                     {
                         state.large_reads.set_active(active);
-                        return;
+                        return self.check_memory_if_due(tree);
                     }
                     connection.output.fill_gap(|_| ());
                 }
@@ -66,7 +69,7 @@ impl Shard {
             if let Some(connection) = connections.get_mut(&first)
                 && let Some(Pending::Read { frame, .. }) = connection.pending.first()
             {
-                let (xid, read) = state.new_incremental_read(tree, connection, frame);
+                let (xid, read) = new_incremental_read(tree, connection, frame);
                 let read = read.expect("a queued read was validated when it first started");
                 state.activate_read(tree, connection, xid, read, class);
             }
@@ -84,7 +87,7 @@ impl ShardState {
         connection: &mut Connection,
         frame: &Bytes,
     ) {
-        let (xid, mut read) = self.new_incremental_read(tree, connection, frame);
+        let (xid, mut read) = new_incremental_read(tree, connection, frame);
         let progress = match &mut read {
             Ok(read) => read.run_chunk(self.limits.read_chunk_cost(), &mut self.slice_cost),
             Err(error) => Err(*error),
@@ -96,9 +99,7 @@ impl ShardState {
                     arrived: self.now,
                     responder: Responder::Incremental,
                 };
-                // Charge no bytes: the request does not go to the core, so it should not throttle
-                // other connections.
-                self.enqueue(connection, 0, waiting);
+                self.enqueue(connection, frame.len(), waiting);
                 if self.large_reads.is_idle() {
                     return self.activate_read(tree, connection, xid, read, Class::NEW);
                 }
@@ -116,22 +117,6 @@ impl ShardState {
                 self.count_sent(connection, 1);
             }
         }
-    }
-
-    fn new_incremental_read(
-        &self,
-        tree: &DataTree,
-        connection: &Connection,
-        frame: &Bytes,
-    ) -> (i32, Result<IncrementalRead, ReadError>) {
-        let header = RequestHeader::decode(&mut Reader::new(frame))
-            .expect("the request header was decoded before");
-        let op = OpCode::from_code(header.op).expect("the opcode was recognized before");
-        let (request, caller) = (frame.slice(REQUEST_HEADER_BYTES..), connection.session_and_ids());
-        (
-            header.xid,
-            IncrementalRead::new(tree, op, request, caller, self.limits.response_bytes_max()),
-        )
     }
 
     /// Makes `read` the active read. A gap in the output keeps the events of later changes behind
@@ -161,12 +146,10 @@ impl ShardState {
         active: &mut ActiveRead,
         end: Result<(), ReadError>,
     ) {
-        let (before, ActiveRead { xid, zxid, read, .. }) =
-            (connection.output.allocated_bytes(), active);
+        let ActiveRead { xid, zxid, read, .. } = active;
         connection
             .output
             .fill_gap(|output| self.write_large_response(*xid, *zxid, end.map(|()| read), output));
-        self.output_growth.add(connection.output.allocated_bytes().saturating_sub(before));
         self.count_sent(connection, 1);
         self.dequeue(connection);
         self.close_if_drained(connection);
@@ -179,6 +162,7 @@ impl ShardState {
         read: Result<&mut IncrementalRead, ReadError>,
         output: &mut OutputBuffer,
     ) {
+        let before = output.len();
         match read {
             Ok(read) => read.write_response(xid, zxid, output),
             Err(error) => {
@@ -186,5 +170,18 @@ impl ShardState {
                 output.response(xid, zxid, |_| Err(ErrorCode::MarshallingError));
             }
         }
+        self.activity.responses.add(output.frame_bytes_since(before));
     }
+}
+
+fn new_incremental_read(
+    tree: &DataTree,
+    connection: &Connection,
+    frame: &Bytes,
+) -> (i32, Result<IncrementalRead, ReadError>) {
+    let header = RequestHeader::decode(&mut Reader::new(frame))
+        .expect("the request header was decoded before");
+    let op = OpCode::from_code(header.op).expect("the opcode was recognized before");
+    let (request, caller) = (frame.slice(REQUEST_HEADER_BYTES..), connection.session_and_ids());
+    (header.xid, IncrementalRead::new(tree, op, request, caller))
 }

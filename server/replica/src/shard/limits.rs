@@ -1,26 +1,21 @@
-//! The limits that keep one client from exhausting a server or delaying other clients.
+//! The limits that keep one client from exhausting a server's memory or causing an election.
 //!
 //! # The model
 //!
-//! Every resource has a budget. At the limit, the server applies backpressure if it can, rejects
-//! the request if it cannot, and closes the heaviest connection as a last resort. Closing a
-//! connection does not end its session. Long work is split into chunks, and queues are fair.
+//! At a limit, the server slows the client down and keeps its session alive (`shard::heartbeats`).
+//! Only when the connections together exceed their memory budget does it close the one that holds
+//! the most. Closing a connection does not end its session. Long work is split into chunks.
 //!
-//! The budgets are separate because each resource allows a different reaction. Input can wait in
-//! the socket, a watch can only be rejected, and output that exists can only be dropped. In one
-//! shared pool, long-lived watches would starve requests.
+//! All shards share the budgets of the server through one [`SharedUsage`].
 //!
 //! # Memory
 //!
 //! | Resource | Limit | At the limit | Module |
 //! |---|---|---|---|
-//! | All requests | `pending_per_connection`, `pending_per_shard` | stop reading | `admission` |
-//! | Large requests | three pools of permits | stop reading; close slow holders | `permits` |
-//! | Output of a connection | `output_bytes_max` | stop reading | `shard::connection` |
-//! | Output of a shard | `unsent_bytes_per_shard` | close the largest | `shard::slow_consumers` |
-//! | Events of a connection | 4 MiB plus the largest burst; 64 MiB | close | `output` |
-//! | Watches | 64 MiB per connection, `watch_bytes_per_shard` | reject | `shard::watches` |
-//! | One response | 64 MiB; 16 MiB for `multiRead` | reject | `incremental_read`, `reads` |
+//! | All requests | `pending_per_connection`, `pending_per_server` | stop reading | `admission` |
+//! | Large requests | `upload_bytes`, `pending_per_server` | stop reading | `permits` |
+//! | Responses of a connection | `output_bytes_max` | stop reading | `shard::connection` |
+//! | Watches, output and input | `connection_bytes` | close the largest | `shard::memory` |
 //! | Identities | 16 KiB per connection | reject and close | `shard::handshake` |
 //!
 //! # CPU time
@@ -32,7 +27,6 @@
 //! |---|---|---|---|
 //! | Input | 64 requests, 64 KiB or 0.5 ms per call | yield | `shard` |
 //! | Watch delivery | `slice_cost_max` | yield and pause the core | `shard::core_output` |
-//! | Stalls by watchers | `stall_cost_max` | close the costliest | `watch_stall_budget` |
 //! | Large reads | one at a time, half a slice per chunk | queue | `large_read_queue` |
 //! | `setWatches` | 16 KiB of paths per slice | yield | `shard::set_watches` |
 //! | Removing watches | 2,000 paths per slice | yield | `shard::watches` |
@@ -56,27 +50,25 @@
 
 pub(super) mod per_ip_queue;
 
+pub(super) mod usage;
+
 pub(super) mod permits;
 
 pub(super) mod admission;
 
-pub(super) mod output;
-
-pub(super) mod watch_stall_budget;
+pub(super) mod memory_growth;
 
 pub(super) mod watch_delivery;
 
 pub(super) mod large_read_queue;
 
+use tree::DataTree;
+
+pub use self::usage::SharedUsage;
 use crate::cost::COST_UNITS_PER_MS;
 
 /// How often per tick the caller must call [`Shard::on_timer`](super::Shard::on_timer).
 pub const TIMER_CALLS_PER_TICK: usize = 4;
-
-/// The maximum size of a response. A list of a million names is smaller, and no client library
-/// accepts more by default. A larger response is rejected with `MarshallingError` before it is
-/// built.
-const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// The most input that one `receive` call consumes. Size is only a rough guide to the cost of a
 /// request, so the caller checks its clock between calls and yields to other connections.
@@ -85,23 +77,18 @@ pub(super) const RECEIVE_CHUNK: Load = Load { requests: 64, bytes: 64 << 10 };
 /// The read cost at which a `receive` call stops, in cost units. The last read may exceed it.
 pub(super) const RECEIVE_CHUNK_COST: usize = COST_UNITS_PER_MS / 2;
 
-/// The watch memory of one connection (about 300,000 watches) at which new watches are rejected.
-const WATCH_BYTES_MAX: usize = 64 << 20;
-
-/// The watch memory that a connection may use (about 300 watches) even when the shard is at its
-/// limit, so that one client cannot deny watches to all others.
-const WATCH_BYTES_MIN: usize = 64 << 10;
-
 /// The maximum encoded size of one connection's identities (a few hundred digests). They are sent
 /// with each of its writes.
 pub(super) const IDENTITY_BYTES_MAX: usize = 16 << 10;
 
-/// The configurable limits of one shard. The [module documentation](self) explains how they are
-/// enforced.
+/// The configurable limits, which are the same for all shards. The [module documentation](self)
+/// explains how they are enforced.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// The seed for hashing watched paths, as in [`DataTree::new`](tree::DataTree::new).
     pub hash_seed: u64,
+    /// The length of a tick in milliseconds.
+    pub tick_ms: u64,
     /// The maximum size of a frame (`jute.maxbuffer`).
     pub frame_bytes_max: usize,
     /// The maximum size of a frame that needs no permit. A connection may always have one such
@@ -109,26 +96,24 @@ pub struct Limits {
     pub small_frame_bytes_max: usize,
     /// The limit on one connection's pending requests. At the limit, the connection is not read.
     pub pending_per_connection: Load,
-    /// The limit on the pending requests of all connections. At the limit, each connection may
+    /// The limit on the pending requests of the whole server. At the limit, each connection may
     /// still have one, so that none starves.
-    pub pending_per_shard: Load,
+    pub pending_per_server: Load,
     /// The unsent output of one connection, in bytes, at which the connection is no longer read.
     pub output_bytes_max: usize,
-    /// The memory that the unsent output of all connections may retain. Beyond it, the connections
-    /// that retain the most are closed.
-    pub unsent_bytes_per_shard: usize,
-    /// The memory that the watches of all connections may use. Beyond it, each connection may still
-    /// have a few hundred.
-    pub watch_bytes_per_shard: usize,
+    /// The total size of the large requests that may be arriving at the server. Further ones wait.
+    pub upload_bytes: usize,
+    /// The memory that the watches, unsent output and unprocessed input of the whole server may
+    /// always hold.
+    pub connection_bytes: usize,
+    /// The memory that is set aside for the tree. Connections may borrow half of what the tree does
+    /// not use.
+    pub tree_bytes: usize,
     /// The cost budget of one time slice, in cost units; at least 1. One triggered watch costs one
     /// unit, or more with a long ACL or path. The last change of a slice may exceed the budget.
     /// Reads that were queued behind a write use the same budget; those that do not fit run in
     /// their connections' own time slices.
     pub slice_cost_max: usize,
-    /// The cost that watch delivery may accumulate while no connection can read or the core is a
-    /// tick behind, in cost units. Beyond it, the connections that used more than their fair share
-    /// are closed.
-    pub stall_cost_max: usize,
 }
 
 /// The per-connection byte limit lets the next large request arrive while one is written, and is
@@ -138,15 +123,16 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             hash_seed: 0,
+            tick_ms: 2000,
             frame_bytes_max: 0xf_ffff,
             small_frame_bytes_max: 16 << 10,
             pending_per_connection: Load { requests: 1000, bytes: 1 << 20 },
-            pending_per_shard: Load { requests: 10_000, bytes: 32 << 20 },
+            pending_per_server: Load { requests: 10_000, bytes: 32 << 20 },
             output_bytes_max: 4 << 20,
-            unsent_bytes_per_shard: 256 << 20,
-            watch_bytes_per_shard: 256 << 20,
+            upload_bytes: 128 << 20,
+            connection_bytes: 512 << 20,
+            tree_bytes: 0,
             slice_cost_max: 2 * COST_UNITS_PER_MS,
-            stall_cost_max: Self::stall_cost_of_tick(2000),
         }
     }
 }
@@ -179,28 +165,15 @@ impl Load {
 }
 
 impl Limits {
-    /// Returns the `stall_cost_max` that corresponds to one tick of `tick_ms` milliseconds. Neither
-    /// a client nor a leader times out on a server within one tick.
-    #[must_use]
-    pub const fn stall_cost_of_tick(tick_ms: u64) -> usize {
-        (tick_ms as usize).saturating_mul(COST_UNITS_PER_MS)
-    }
-
     /// Returns the cost budget of one chunk of a large read: half a time slice.
     pub(super) fn read_chunk_cost(&self) -> usize {
         self.slice_cost_max.div_ceil(2)
     }
 
-    /// Returns the maximum size of a response. It is large enough to read back any value that a
-    /// client can write.
-    pub(super) fn response_bytes_max(&self) -> usize {
-        RESPONSE_BYTES_MAX.max(2 * self.frame_bytes_max)
-    }
-
-    /// Whether a connection may add a watch, given the memory used by its own watches and by those
-    /// of the whole shard.
-    pub(super) fn allows_watch(&self, own_bytes: usize, all_bytes: usize) -> bool {
-        let is_shard_full = all_bytes >= self.watch_bytes_per_shard;
-        own_bytes < if is_shard_full { WATCH_BYTES_MIN } else { WATCH_BYTES_MAX }
+    /// Returns the memory that all connections may hold beside `tree`. The other half of the tree's
+    /// spare memory covers the allocator, which returns freed buffers only after a while.
+    pub(super) fn connection_budget_bytes(&self, tree: &DataTree) -> usize {
+        let used_bytes = usize::try_from(tree.memory_bytes()).unwrap_or(usize::MAX);
+        self.connection_bytes.saturating_add(self.tree_bytes.saturating_sub(used_bytes) / 2)
     }
 }

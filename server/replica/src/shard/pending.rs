@@ -70,7 +70,7 @@ impl Pending {
     }
 
     /// Whether the core still owes a response to this request.
-    const fn is_at_core(&self) -> bool {
+    pub(super) const fn is_at_core(&self) -> bool {
         matches!(self, Self::Write { response: None, .. })
     }
 }
@@ -161,15 +161,9 @@ impl PendingQueue {
         self.requests.iter_mut().map(|(_, request)| request)
     }
 
-    /// Drops all requests. Returns the load of those that the core still has to answer.
-    pub(super) fn abandon(&mut self) -> Load {
-        let mut at_core = Load::default();
-        for (bytes, request) in std::mem::take(self).requests {
-            if request.is_at_core() {
-                at_core.add(bytes);
-            }
-        }
-        at_core
+    /// Removes and returns all requests, each with the bytes charged for it.
+    pub(super) fn take_all(&mut self) -> VecDeque<(usize, Pending)> {
+        std::mem::take(self).requests
     }
 
     /// Hands the reads after the last write to the core, which must answer them before it applies

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use jute::request::{PathRequest, RequestHeader};
-use jute::{Decode, Encode, ErrorCode, OpCode, OpKind, Reader};
+use jute::{Decode, Encode, ErrorCode, OpCode, OpKind, Reader, Text};
 use tree::{DataTree, TxnResult};
 use zab::Zxid;
 
@@ -13,7 +13,7 @@ use super::state::ShardState;
 use crate::cost::{BYTES_PER_COST_UNIT, IDENTITY_BYTES_PER_COST_UNIT, READ_COST};
 use crate::io::Outcome;
 use crate::output_buffer::Body;
-use crate::reads::{ReadContext, ReadResponses, decode_record, is_large_read};
+use crate::reads::{ReadContext, ReadResponses, ReadSizes, decode_record, is_large_read};
 
 /// The zxid in the response to an unknown opcode, as in Apache ZooKeeper.
 const NO_ZXID: i64 = -1;
@@ -144,24 +144,21 @@ impl ShardState {
         header: RequestHeader,
         zxid: i64,
     ) {
-        let (id, before) = (connection.id, connection.output.allocated_bytes());
+        let before = connection.output.allocated_bytes();
         let reader = &mut Reader::new(&frame[REQUEST_HEADER_BYTES..]);
         let context = ReadContext {
             ids: connection.skip_acl_ids.as_ref().unwrap_or(&connection.auth),
             authenticated: &connection.auth,
-            response_bytes_max: self.limits.response_bytes_max(),
-            may_watch: &|kind, path| self.may_watch(id, kind, path),
         };
         // An earlier response may have carried a higher zxid, and zxids must not decrease.
         connection.last_sent_zxid = connection.last_sent_zxid.max(zxid);
         if let Some(read) =
             context.read(tree, header, reader, connection.last_sent_zxid, &mut connection.output)
         {
-            self.counters.responses_refused += u64::from(read.is_refused);
-            self.counters.watches_refused += u64::from(read.is_watch_refused);
+            self.count_read(read.path.or_empty(), read.sizes);
             self.count_sent(connection, 1);
-            if let Some((kind, path)) = read.watch {
-                self.watch(kind, path.or_empty(), connection, zxid);
+            if let Some(kind) = read.watch {
+                self.watch(kind, read.path.or_empty(), connection, zxid);
             }
         } else {
             match OpCode::from_code(header.op) {
@@ -178,7 +175,7 @@ impl ShardState {
             }
         }
         let allocated = connection.output.allocated_bytes() - before;
-        self.output_growth.add(allocated);
+        self.memory_growth.add(allocated);
         self.slice_cost += READ_COST
             + (frame.len() + allocated) / BYTES_PER_COST_UNIT
             + connection.auth_bytes / IDENTITY_BYTES_PER_COST_UNIT;
@@ -195,7 +192,7 @@ impl ShardState {
         responses: ReadResponses,
     ) {
         self.wake(connection);
-        let ReadResponses { count, output, watch, refused } = responses;
+        let ReadResponses { count, output, watch, sizes } = responses;
         if output.is_empty() {
             self.read_queued(tree, connection, &first, zxid.0);
             for _ in 1..count {
@@ -204,23 +201,35 @@ impl ShardState {
             }
             return;
         }
-        if let Some((kind, path)) = &watch
-            && !self.may_watch(connection.id, *kind, path)
-            && let Ok(header) = RequestHeader::decode(&mut Reader::new(&first))
-        {
-            self.counters.watches_refused += 1;
-            return self.respond(connection, header.xid, zxid.0, |_| Err(ErrorCode::QuotaExceeded));
-        }
-        for _ in 1..count {
-            self.dequeue(connection);
+        let mut frame = first;
+        for (index, sizes) in sizes.into_iter().enumerate() {
+            if index > 0
+                && let Some(Pending::Read { frame: next, .. }) = self.dequeue(connection)
+            {
+                frame = next;
+            }
+            let body = &mut Reader::new(&frame[REQUEST_HEADER_BYTES..]);
+            self.count_read(Text::decode(body).unwrap_or(Text::NULL).or_empty(), sizes);
         }
         connection.last_sent_zxid = connection.last_sent_zxid.max(zxid.0);
-        self.output_growth.add(output.allocated_bytes());
+        self.memory_growth.add(output.allocated_bytes());
         connection.output.append(output);
-        self.counters.responses_refused += refused;
         self.count_sent(connection, count);
         if let Some((kind, path)) = watch {
             self.watch(kind, &path, connection, zxid.0);
+        }
+    }
+
+    /// Records a read of `path` for the metrics.
+    #[inline]
+    fn count_read(&mut self, path: &str, sizes: ReadSizes) {
+        self.counters.responses_refused += u64::from(sizes.is_refused);
+        match sizes.is_ping {
+            true => self.activity.pings.add(sizes.response_bytes),
+            false => self.activity.responses.add(sizes.response_bytes),
+        }
+        if sizes.znode_bytes > 0 {
+            self.activity.reads.add(path, (path.len() + sizes.znode_bytes) as u64);
         }
     }
 
@@ -236,7 +245,9 @@ impl ShardState {
         // decrease.
         let zxid = if zxid < 0 { zxid } else { zxid.max(connection.last_sent_zxid) };
         connection.last_sent_zxid = connection.last_sent_zxid.max(zxid);
+        let before = connection.output.len();
         connection.output.response(xid, zxid, write);
+        self.activity.responses.add(connection.output.frame_bytes_since(before));
         self.count_sent(connection, 1);
     }
 
@@ -279,7 +290,7 @@ impl ShardState {
             }
             Outcome::Error(code) => Err(*code),
         });
-        self.output_growth.add(connection.output.allocated_bytes() - before);
+        self.memory_growth.add(connection.output.allocated_bytes() - before);
         if op == OpCode::CloseSession {
             self.close(connection);
         }

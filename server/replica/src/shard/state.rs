@@ -9,14 +9,13 @@ use zab::Zxid;
 
 use super::connection::{Connection, ConnectionState};
 use super::io::Micros;
-use super::limits::Limits;
 use super::limits::admission::Admission;
 use super::limits::large_read_queue::LargeReads;
-use super::limits::output::OutputGrowth;
-use super::limits::permits::Permit;
+use super::limits::memory_growth::MemoryGrowth;
 use super::limits::watch_delivery::WatchDelivery;
+use super::limits::{Limits, SharedUsage};
 use super::pending::Pending;
-use super::stats::Counters;
+use super::stats::{ClosedForMemory, Counters};
 use super::tally::Activity;
 use crate::deferred_drop::DeferredDrop;
 use crate::io::Input;
@@ -48,7 +47,8 @@ pub(super) struct ShardState {
     // The limits, and the usage of each limited resource.
     pub(super) limits: Limits,
     pub(super) admission: Admission,
-    pub(super) output_growth: OutputGrowth,
+    pub(super) usage: SharedUsage,
+    pub(super) memory_growth: MemoryGrowth,
     pub(super) watch_delivery: WatchDelivery,
     pub(super) large_reads: LargeReads,
     /// The cost of watch delivery and reads in the current time slice, in
@@ -65,6 +65,8 @@ pub(super) struct ShardState {
     pub(super) generation: u64,
     /// The newest transaction whose watches have all fired.
     pub(super) last_processed: Zxid,
+    /// The value of `last_processed` at the last timer call.
+    pub(super) processed_at_timer: Zxid,
     /// Connections whose next request is a read that waits until the tree is readable.
     pub(super) blocked_readers: Vec<ConnectionId>,
 
@@ -74,6 +76,7 @@ pub(super) struct ShardState {
     /// Connections that were active since the last report to the core.
     pub(super) touched: Vec<ConnectionId>,
     pub(super) deferred_drop: DeferredDrop,
+    pub(super) closed_for_memory: Vec<ClosedForMemory>,
     pub(super) counters: Counters,
     pub(super) activity: Activity,
     /// The latencies of the writes answered since the caller last collected them, in microseconds.
@@ -81,15 +84,21 @@ pub(super) struct ShardState {
 }
 
 impl ShardState {
-    pub(super) fn new(id: ShardId, limits: Limits, superuser: Option<Superuser>) -> Self {
+    pub(super) fn new(
+        id: ShardId,
+        limits: Limits,
+        superuser: Option<Superuser>,
+        usage: SharedUsage,
+    ) -> Self {
         Self {
             id,
             superuser,
             watches: WatchTable::new(limits.hash_seed),
             now: Micros::default(),
             limits,
-            admission: Admission::default(),
-            output_growth: OutputGrowth::default(),
+            admission: Admission::new(&limits, &usage),
+            memory_growth: MemoryGrowth::new(limits.connection_bytes, usage.shards()),
+            usage,
             watch_delivery: WatchDelivery::default(),
             large_reads: LargeReads::default(),
             slice_cost: 0,
@@ -98,11 +107,13 @@ impl ShardState {
             draining: false,
             generation: 0,
             last_processed: Zxid::ZERO,
+            processed_at_timer: Zxid::ZERO,
             blocked_readers: Vec::new(),
             for_core: Vec::new(),
             woken: Vec::new(),
             touched: Vec::new(),
             deferred_drop: DeferredDrop::default(),
+            closed_for_memory: Vec::new(),
             counters: Counters::default(),
             activity: Activity::default(),
             write_latencies_us: Vec::new(),
@@ -135,6 +146,7 @@ impl ShardState {
         let frames = frames as u64;
         self.counters.sent += frames;
         connection.traffic.sent += frames;
+        connection.waiting_calls = 0;
     }
 
     /// Schedules the connection to be flushed by the shell.
@@ -165,30 +177,29 @@ impl ShardState {
         self.admission.remove(bytes);
         let (op, xid, arrived) = request.summary();
         connection.traffic.record(op, xid, arrived, self.now);
-        if let Permit::Used { requests: left @ 1.., .. } = &mut connection.permit {
-            *left -= 1;
-        }
         Some(request)
     }
 
     /// Drops the pending requests of a connection that will get no more responses.
     pub(super) fn abandon(&mut self, connection: &mut Connection) {
-        let pending = connection.pending.load();
-        if pending.requests > 0 {
-            self.admission.abandon(connection.id, pending, connection.pending.abandon());
+        for (bytes, request) in connection.pending.take_all() {
+            match request.is_at_core() {
+                true => self.admission.abandon(connection.id, bytes),
+                false => self.admission.remove(bytes),
+            }
         }
     }
 
-    /// Releases the connection's permit: see [`Admission::release_permit`].
-    pub(super) fn release_permit(&mut self, connection: &mut Connection) {
-        self.admission.release_permit(connection.id, std::mem::take(&mut connection.permit));
+    /// Releases the connection's permits and its place in a queue.
+    pub(super) fn release_permits(&mut self, connection: &mut Connection) {
+        self.admission.release_permits(connection.id, std::mem::take(&mut connection.permits));
     }
 
     /// Marks the connection to be closed once its output is written, and abandons its requests.
     pub(super) fn close(&mut self, connection: &mut Connection) {
         connection.state = ConnectionState::Closing;
         self.abandon(connection);
-        self.release_permit(connection);
+        self.release_permits(connection);
         self.wake(connection);
     }
 }

@@ -1,5 +1,6 @@
 //! The statistics that a shard reports for monitoring.
 
+use std::net::IpAddr;
 use std::ops::Add;
 
 use jute::OpCode;
@@ -41,16 +42,6 @@ pub struct Counters {
     pub responses_refused: u64,
     /// The number of `auth` requests rejected because the connection had too many identities.
     pub identities_refused: u64,
-    /// The number of connections closed because the client did not read its watch events.
-    pub unsent_events_closed: u64,
-    /// The number of connections closed because unsent output retained too much memory.
-    pub unsent_responses_closed: u64,
-    /// The number of connections closed because they exceeded the watch stall budget.
-    pub costly_watchers_closed: u64,
-    /// The number of connections closed because they held a large-request permit for too long.
-    pub large_requests_closed: u64,
-    /// The number of watches rejected because of a watch limit.
-    pub watches_refused: u64,
 }
 
 impl Add for Counters {
@@ -73,13 +64,38 @@ impl Add for Counters {
             throttled: self.throttled + other.throttled,
             responses_refused: self.responses_refused + other.responses_refused,
             identities_refused: self.identities_refused + other.identities_refused,
-            unsent_events_closed: self.unsent_events_closed + other.unsent_events_closed,
-            unsent_responses_closed: self.unsent_responses_closed + other.unsent_responses_closed,
-            costly_watchers_closed: self.costly_watchers_closed + other.costly_watchers_closed,
-            large_requests_closed: self.large_requests_closed + other.large_requests_closed,
-            watches_refused: self.watches_refused + other.watches_refused,
         }
     }
+}
+
+/// The memory that one connection holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HeldMemory {
+    /// The memory of its watches.
+    pub watch_bytes: usize,
+    /// The memory that its unsent responses and events retain.
+    pub output_bytes: usize,
+    /// The size of its input that is not processed yet.
+    pub input_bytes: usize,
+}
+
+impl HeldMemory {
+    pub(super) fn total(&self) -> usize {
+        self.watch_bytes + self.output_bytes + self.input_bytes
+    }
+}
+
+/// A connection that was closed because it held the most memory when the budget was exceeded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClosedForMemory {
+    /// The client's address.
+    pub address: IpAddr,
+    /// The session, or 0 before the handshake.
+    pub session: SessionId,
+    /// What the connection held.
+    pub held: HeldMemory,
+    /// The memory that all connections were allowed to hold.
+    pub budget_bytes: usize,
 }
 
 /// The traffic of one connection since it opened or was reset.

@@ -22,8 +22,8 @@ use crate::request::ConnectionId;
 /// The zxid in the events that `setWatches` generates, as in Apache ZooKeeper.
 const SYNTHETIC_EVENT_ZXID: i64 = -1;
 
-/// The size of an event frame without its path.
-const EVENT_HEADER_BYTES: usize = 32;
+/// The size of an event frame without its prefix and path.
+const EVENT_HEADER_BYTES: usize = 28;
 
 /// The event bytes (a few hundred events) that are batched into one socket write while more events
 /// are certain to follow.
@@ -85,12 +85,15 @@ impl Shard {
         while let Some(change) = changes.as_slice().get(fired)
             && state.has_slice_budget()
         {
+            let mut notified = [0; 4];
             watches.fire(change, &mut |WatcherId(id), event| {
                 let connection = connections.get_mut(&ConnectionId(id));
                 connection.map_or(WatcherStatus::Closed, |connection| {
-                    state.deliver_event(connection, change, &event)
+                    state.deliver_event(connection, change, &event, &mut notified)
                 })
             });
+            let tallies = state.activity.notified.iter_mut().zip(notified);
+            tallies.filter(|(_, count)| *count > 0).for_each(|(tally, count)| tally.add(count));
             fired += 1;
         }
         state.watches = watches;
@@ -99,13 +102,14 @@ impl Shard {
 }
 
 impl ShardState {
-    /// Delivers an event to a connection. Closes the connection instead if it exceeds the stall
-    /// budget, has not read the events of earlier batches, or gets too many events in one batch.
+    /// Delivers an event to a connection that may see it, and counts it in `notified`, which has
+    /// the order of [`Activity::notified`](super::Activity::notified).
     fn deliver_event(
         &mut self,
         connection: &mut Connection,
         change: &Change,
         event: &WatchEvent<'_>,
+        notified: &mut [u64; 4],
     ) -> WatcherStatus {
         if connection.state == ConnectionState::Closing {
             self.slice_cost += event.cost;
@@ -113,46 +117,32 @@ impl ShardState {
         }
         let (is_permitted, cost) = self.watch_delivery.check(event, connection.read_ids());
         self.slice_cost += cost;
-        let budget = self.watch_delivery.stall_budget();
-        if !budget.charge(&mut connection.stall_usage, cost, self.limits.stall_cost_max) {
-            self.counters.costly_watchers_closed += 1;
-        } else if !is_permitted {
-            return WatcherStatus::Active;
-        } else if connection.events.has_capacity(self.watch_delivery.batch()) {
+        if is_permitted {
+            notified[match event.event {
+                EventType::NodeCreated => 0,
+                EventType::NodeDeleted => 1,
+                EventType::NodeDataChanged => 2,
+                _ => 3,
+            }] += 1;
             self.add_event(connection, change, event);
-            return WatcherStatus::Active;
-        } else {
-            self.counters.unsent_events_closed += 1;
         }
-        self.close(connection);
-        WatcherStatus::Closed
+        WatcherStatus::Active
     }
 
     fn add_event(&mut self, connection: &mut Connection, change: &Change, event: &WatchEvent<'_>) {
-        let (before, allocated_before) =
-            (connection.output.len(), connection.output.allocated_bytes());
+        let before = connection.output.allocated_bytes();
         // The event's path is that of the znode or of its parent, which is a prefix of it.
         write_event(&mut connection.output, event.zxid, event.event, |body| {
             body.path(&change.path, event.path.len())
         });
-        connection.events.add(connection.output.len() - before);
-        self.output_growth.add(connection.output.allocated_bytes() - allocated_before);
+        self.activity.events.add((EVENT_HEADER_BYTES + event.path.len()) as u64);
+        self.memory_growth.add(connection.output.allocated_bytes() - before);
         self.count_sent(connection, 1);
         if self.watch_delivery.is_batching_events() && connection.output.len() < EVENT_BATCH_BYTES {
             self.watch_delivery.defer_wakeup();
         } else {
             self.wake(connection);
         }
-    }
-
-    /// Whether a connection may set this watch, because the limits allow it or it is already set.
-    /// Otherwise the whole request is rejected, so that the client neither relies on the watch nor
-    /// restores it after a reconnect.
-    pub(super) fn may_watch(&self, id: ConnectionId, kind: WatchKind, path: &str) -> bool {
-        let (watches, watcher) = (&self.watches, watcher(id));
-        let has_bytes = self.limits.allows_watch(watches.bytes_of(watcher), watches.bytes());
-        (has_bytes && watches.has_capacity_for(kind, path, watcher))
-            || watches.contains(kind, path, watcher)
     }
 
     /// Sets a watch for a connection that saw the tree at `zxid`.
@@ -163,7 +153,9 @@ impl ShardState {
         connection: &Connection,
         zxid: i64,
     ) {
+        let before = self.watches.bytes();
         self.watches.add(kind, path, watcher(connection.id), zxid);
+        self.memory_growth.add(self.watches.bytes() - before);
     }
 
     /// Answers a watch request that is ordered after the transaction `zxid`.
@@ -226,7 +218,7 @@ impl ShardState {
         };
         let end = cursor.offset + SET_WATCHES_CHUNK_BYTES;
         self.wake(connection);
-        while cursor.offset < end && connection.state != ConnectionState::Closing {
+        while cursor.offset < end {
             let Ok(Some((list, path))) = cursor.next(&body) else { return false };
             if self.rearm(tree, connection, list, &path, cursor.since, tree.last_zxid()).is_err() {
                 return false;
@@ -249,18 +241,13 @@ impl ShardState {
         body: &[u8],
         zxid: i64,
     ) -> Result<(), ErrorCode> {
-        while connection.state != ConnectionState::Closing
-            && let Some((list, path)) = cursor.next(body)?
-        {
+        while let Some((list, path)) = cursor.next(body)? {
             self.rearm(tree, connection, list, &path, cursor.since, zxid)?;
         }
         Ok(())
     }
 
     /// Restores one watch of a reconnected client, or sends the event that the client missed.
-    ///
-    /// A watch that exceeds a limit fires a synthetic event instead. Clients ignore the errors of
-    /// `setWatches`, and a closed client would reconnect with the same watches.
     fn rearm(
         &mut self,
         tree: &DataTree,
@@ -277,27 +264,16 @@ impl ShardState {
                 _ => Err(ErrorCode::MarshallingError),
             };
         };
-        let event = match list.rearm(tree, since, path) {
-            Rearmed::Missed(event) => Some(event),
-            Rearmed::Armed(kind) if self.may_watch(connection.id, kind, path) => {
-                self.watch(kind, path, connection, zxid);
-                return Ok(());
-            }
-            Rearmed::Armed(_) => {
-                self.counters.watches_refused += 1;
-                list.fallback_event()
-            }
-        };
-        match event {
-            Some(event) => {
+        match list.rearm(tree, since, path) {
+            Rearmed::Armed(kind) => self.watch(kind, path, connection, zxid),
+            Rearmed::Missed(event) => {
                 write_event(&mut connection.output, SYNTHETIC_EVENT_ZXID, event, |body| {
                     path.encode(body.out)
                 });
-                self.output_growth.add(EVENT_HEADER_BYTES + path.len());
+                self.activity.events.add((EVENT_HEADER_BYTES + path.len()) as u64);
+                self.memory_growth.add(EVENT_HEADER_BYTES + path.len());
                 self.count_sent(connection, 1);
             }
-            // No event can stand in for this watch. Another server may have capacity for it.
-            None => self.close(connection),
         }
         Ok(())
     }
@@ -315,10 +291,6 @@ impl ShardState {
         };
         // A watch on a null path can never fire, so it is not stored.
         if let Some(path) = request.path.as_str() {
-            if !self.may_watch(connection.id, kind, path) {
-                self.counters.watches_refused += 1;
-                return Err(ErrorCode::QuotaExceeded);
-            }
             self.watch(kind, path, connection, zxid);
         }
         Ok(())

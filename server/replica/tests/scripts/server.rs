@@ -24,9 +24,10 @@ use crate::wire;
 /// Limits that are small enough for a script to reach.
 fn limits() -> Limits {
     Limits {
+        tick_ms: 1000,
         frame_bytes_max: 1 << 16,
         pending_per_connection: Load { requests: 16, bytes: 1 << 12 },
-        pending_per_shard: Load { requests: 64, bytes: 1 << 13 },
+        pending_per_server: Load { requests: 64, bytes: 1 << 13 },
         output_bytes_max: 1 << 16,
         slice_cost_max: 1 << 20,
         ..Limits::default()

@@ -48,6 +48,8 @@ impl Check {
                 }
                 return ResponseEffect::Other;
             }
+            // A client that the server keeps waiting gets heartbeats, which answer no request.
+            xid::PING if header.zxid == -1 => return ResponseEffect::Other,
             xid::AUTH => {
                 self.on_auth_response(client_id, client, header.err);
                 return ResponseEffect::Other;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use replica::shard::Limits;
+use replica::shard::{Limits, SharedUsage};
 use replica::{Input, Now, SessionId, ShardId};
 use shell::{
     CoreDriver, Housekeeper, RoutedOutputs, ShardDriver, SnapshotResult, SnapshotStep, StepOutcome,
@@ -105,10 +105,13 @@ impl World {
         let housekeeper = Housekeeper::new(&store, SNAPSHOTS_MAX);
         let mut log = Log::new(host, store, queue_bytes_max, self.injected_bug);
         let has_rolled = log.has_rolled();
+        let usage = SharedUsage::new(self.shards.count);
         self.hosts[host].process = Some(Process {
             core: CoreDriver::start(config, recovered, now),
             routed: RoutedOutputs::new(self.shards.count),
-            shards: (0..self.shards.count).map(|shard| self.new_shard(shard, &tree)).collect(),
+            shards: (0..self.shards.count)
+                .map(|shard| self.new_shard(shard, &tree, &usage))
+                .collect(),
             tree,
             log,
             housekeeper,
@@ -163,7 +166,7 @@ impl World {
         config
     }
 
-    fn new_shard(&self, shard: usize, tree: &SharedTree) -> HostShard {
+    fn new_shard(&self, shard: usize, tree: &SharedTree, usage: &SharedUsage) -> HostShard {
         let id = ShardId(shard as u16);
         let mut limits = self.shards.limits;
         match self.injected_bug {
@@ -175,7 +178,7 @@ impl World {
         }
         let superuser = Some(Superuser::Digest(SUPER_DIGEST.to_owned()));
         HostShard {
-            driver: ShardDriver::new(id, limits, superuser, tree.clone()),
+            driver: ShardDriver::sharing(id, limits, superuser, tree.clone(), usage.clone()),
             clients: std::collections::BTreeMap::new(),
             from_core_at: self.now,
             to_core_at: self.now,

@@ -121,8 +121,8 @@ impl World {
         let Some(it) = self.shard(host, shard) else { return };
         let Some(end) = it.clients.remove(&connection) else { return };
         it.driver.closed(connection);
-        if it.driver.counters().costly_watchers_closed > 0 {
-            self.check.coverage.on_run(RunProperty::CostlyWatchers);
+        if !it.driver.take_closed_for_memory().is_empty() {
+            self.check.coverage.on_run(RunProperty::ClosedForMemory);
         }
         self.send_to_client(end.client, end.attempt, ClientEvent::Closed);
     }

@@ -240,8 +240,7 @@ async fn lagging_connection_is_not_closed_as_idle() {
     .await;
 }
 
-/// Each timer call counts against incomplete large requests, but no input is read between catch-up
-/// calls.
+/// Catch-up calls would only repeat the scan of all connections.
 #[tokio::test(flavor = "current_thread")]
 async fn shard_timer_skips_the_ticks_missed_during_a_pause() {
     in_local_set(async {
@@ -279,6 +278,42 @@ async fn connection_closes_while_its_socket_is_full() {
             start.elapsed() < Duration::from_secs(60),
             "the close timeout applies, in simulated time"
         );
+    })
+    .await;
+}
+
+/// The kernel reports no free space to such a reader within its session timeout.
+#[tokio::test(flavor = "current_thread")]
+async fn slow_reader_that_sends_nothing_is_not_closed_as_idle() {
+    in_local_set(async {
+        let shard = shard();
+        let (mut client, serving) = established(&shard, 4000).await;
+        client.write_all(&reads(40)).await.unwrap();
+        wait_until_socket_is_full(&shard).await;
+        let mut part = vec![0; 200_000];
+        for _ in 0..20 {
+            client.read_exact(&mut part).await.unwrap();
+            tokio::time::pause();
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            tokio::time::resume();
+            assert!(!serving.is_finished());
+        }
+        tokio::time::pause();
+        tokio::time::sleep(Duration::from_secs(6)).await;
+        assert!(serving.is_finished(), "a client that stops reading is closed");
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "current_thread")]
+async fn client_that_has_shut_down_its_side_gets_all_output() {
+    in_local_set(async {
+        let shard = shard();
+        let (mut client, _serving) = established(&shard, 60_000).await;
+        client.write_all(&reads(20)).await.unwrap();
+        client.shutdown().await.unwrap();
+        wait_until_socket_is_full(&shard).await;
+        assert!(client.read_to_end(&mut Vec::new()).await.unwrap() > 20 * VALUE_BYTES);
     })
     .await;
 }

@@ -74,7 +74,7 @@ fn watcher_memory_counts_its_watches_and_their_paths() {
     table.add(WatchKind::Data, &long, WATCHER, 0);
     assert_eq!(table.bytes_of(WATCHER), 2 * first + 4998);
     table.add(WatchKind::Data, &long, WatcherId(2), 0);
-    assert_eq!(table.bytes(), 3 * first + 2 * 4998);
+    assert_eq!(table.bytes(), 2 * first + 4998 + WATCH_BYTES, "a shared path counts once");
     assert!(table.remove(WatchKind::Data, &long, WATCHER));
     assert_eq!(table.bytes_of(WATCHER), first);
     table.add(WatchKind::Child, "/a", WATCHER, 0);
@@ -163,55 +163,15 @@ fn path_hash_depends_on_the_seed() {
     assert_ne!(one, other);
 }
 
-/// Sets a recursive watch on each path that the limits allow. Returns the watcher's number of
-/// watched paths.
-fn watch_all(table: &mut WatchTable, watcher: u64, paths: impl Iterator<Item = String>) -> usize {
-    let (kind, watcher) = (WatchKind::PersistentRecursive, WatcherId(watcher));
-    for path in paths {
-        if table.has_capacity_for(kind, &path, watcher) {
-            table.add(kind, &path, watcher, 0);
-        }
-    }
-    assert!(table.has_capacity_for(WatchKind::Persistent, &"/a".repeat(9000), watcher));
-    table.paths_of(watcher).len()
-}
-
 #[test]
-fn recursive_watch_depths_are_limited_per_watcher_and_in_total() {
+fn closed_watcher_loses_its_nested_watches_a_few_at_a_time() {
     let mut table = WatchTable::new(0);
-    // Add the deepest path first, so that no path has a watched ancestor when it is added.
-    let nested = || (1..=2000).rev().map(|depth| "/a".repeat(depth));
-    let counts = [1, 2, 3, 4, 5].map(|id| watch_all(&mut table, id, nested()));
-    assert_eq!(counts, [2000, 2000, 2000, 64, 16]);
-    assert_eq!(
-        watch_all(&mut table, 5, ["/b".repeat(2000)].into_iter()),
-        17,
-        "an existing depth is free"
-    );
-    [1, 5].map(WatcherId).into_iter().for_each(|watcher| table.remove_watcher(watcher));
+    for depth in 1..=2000 {
+        table.add(WatchKind::PersistentRecursive, &"/a".repeat(depth), WATCHER, 0);
+    }
     let deepest = change(1, ChangeKind::DataChanged, &"/a".repeat(2000));
-    while table.watch_count() > 0 {
-        let before = table.watch_count();
-        table.fire(&deepest, &mut |_, _| WatcherStatus::Closed);
-        assert!(
-            before - table.watch_count() <= 3 * CLOSED_REMOVALS_MAX,
-            "removals per event are limited"
-        );
-    }
-    assert_eq!([6, 7, 8, 9].map(|id| watch_all(&mut table, id, nested())), [2000, 2000, 2000, 64]);
-}
-
-/// Without the limit, one change would compare 200 MB, although each watcher has only a few
-/// watches.
-#[test]
-fn recursive_watches_on_very_long_paths_share_a_limit() {
-    let mut table = WatchTable::new(0);
-    let long = || (0..10).map(|depth| format!("/{:040000}{}", 0, "/a".repeat(depth)));
-    let set: usize = (0..500).map(|id| watch_all(&mut table, id, long())).sum();
-    assert_eq!(set, 104);
-    assert_eq!(watch_all(&mut table, 500, ["/short".to_owned()].into_iter()), 1);
-    table.remove_watcher(WatcherId(0));
-    assert_eq!(watch_all(&mut table, 501, long()), 10);
+    table.fire(&deepest, &mut |_, _| WatcherStatus::Closed);
+    assert_eq!(table.watch_count(), 2000 - CLOSED_REMOVALS_MAX);
 }
 
 #[test]

@@ -1,90 +1,120 @@
 //! Accounts for the requests that a shard has admitted and not answered yet.
 //!
-//! The requests of a closed connection still count until the core has answered them, and so does
-//! its permit. Otherwise a client could exceed the limits by reconnecting.
+//! The requests of a closed connection still count until the core has answered them. Otherwise a
+//! client could exceed the limits by reconnecting.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
-use super::Load;
-use super::permits::{LargeRequestAdmission, Permit};
+use super::permits::{Permits, Pool};
+use super::usage::{SharedUsage, Total};
+use super::{Limits, Load};
 use crate::request::ConnectionId;
 
 /// The pending requests and large-request permits of all connections of a shard.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Admission {
-    /// All pending requests, including those in `abandoned`.
-    load: Load,
-    /// For each closed connection, the requests that the core still has to answer.
-    abandoned: BTreeMap<ConnectionId, Load>,
-    permits: LargeRequestAdmission,
+    /// The pending requests of this shard, including those in `abandoned`.
+    own: Load,
+    /// The pending requests of the other shards at the last [`exchange`](Self::exchange).
+    others: Load,
+    total_requests: Total,
+    total_bytes: Total,
+    /// For each closed connection, the sizes of the requests that the core still has to answer.
+    abandoned: BTreeMap<ConnectionId, VecDeque<usize>>,
+    small_bytes_max: usize,
+    /// The large requests that are arriving.
+    pub(crate) arriving: Pool,
+    /// The large requests that are pending or may become so.
+    pub(crate) processing: Pool,
 }
 
 impl Admission {
-    /// Returns the pending requests of the whole shard.
-    #[inline]
-    pub(crate) fn load(&self) -> Load {
-        self.load
+    pub(crate) fn new(limits: &Limits, usage: &SharedUsage) -> Self {
+        Self {
+            own: Load::default(),
+            others: Load::default(),
+            total_requests: usage.pending_requests.clone(),
+            total_bytes: usage.pending_bytes.clone(),
+            abandoned: BTreeMap::new(),
+            small_bytes_max: limits.small_frame_bytes_max,
+            arriving: Pool::new(usage.upload_bytes.clone(), limits.upload_bytes),
+            processing: Pool::new(usage.large_bytes.clone(), limits.pending_per_server.bytes),
+        }
     }
 
-    /// Returns the permit pools for large requests.
+    /// Returns the pending requests of the whole server.
     #[inline]
-    pub(crate) fn permits(&mut self) -> &mut LargeRequestAdmission {
-        &mut self.permits
+    pub(crate) fn load(&self) -> Load {
+        let Self { own, others, .. } = self;
+        Load { requests: own.requests + others.requests, bytes: own.bytes + others.bytes }
+    }
+
+    /// Returns the pending requests of this shard.
+    pub(crate) fn own_load(&self) -> Load {
+        self.own
+    }
+
+    /// Publishes this shard's load if it has changed, and then reads that of the other shards.
+    #[inline]
+    pub(crate) fn exchange(&mut self) {
+        let Self { own, total_requests: requests, total_bytes: bytes, .. } = self;
+        if *own != (Load { requests: requests.own(), bytes: bytes.own() }) {
+            requests.publish(own.requests);
+            bytes.publish(own.bytes);
+            self.others = Load { requests: requests.others(), bytes: bytes.others() };
+        }
     }
 
     /// Counts a new pending request of size `bytes`.
     #[inline]
     pub(crate) fn add(&mut self, bytes: usize) {
-        self.load.add(bytes);
+        self.own.add(bytes);
+        if bytes > self.small_bytes_max {
+            self.processing.take(bytes);
+        }
     }
 
     /// Removes an answered request of size `bytes`.
     #[inline]
     pub(crate) fn remove(&mut self, bytes: usize) {
-        self.load.remove(bytes);
-    }
-
-    /// Removes the `pending` requests of a closing connection, except for the part `at_core`.
-    pub(crate) fn abandon(&mut self, id: ConnectionId, pending: Load, at_core: Load) {
-        self.load.requests -= pending.requests - at_core.requests;
-        self.load.bytes -= pending.bytes - at_core.bytes;
-        if at_core.requests > 0 {
-            self.abandoned.insert(id, at_core);
+        self.own.remove(bytes);
+        if bytes > self.small_bytes_max {
+            self.processing.release(bytes);
         }
     }
 
-    /// Counts a reply of the core and returns true if its request was abandoned. The last such
-    /// reply frees the connection's bytes and its permit.
+    /// Keeps counting a request of a closing connection until the core answers it.
+    pub(crate) fn abandon(&mut self, id: ConnectionId, bytes: usize) {
+        self.abandoned.entry(id).or_default().push_back(bytes);
+    }
+
+    /// Counts a reply of the core and returns true if its request was abandoned.
     #[inline]
     pub(crate) fn discard_if_abandoned(&mut self, id: ConnectionId) -> bool {
-        let Some(rest) = self.abandoned.get_mut(&id) else { return false };
-        rest.requests -= 1;
-        self.load.requests -= 1;
-        if rest.requests == 0 {
-            self.load.bytes -= rest.bytes;
+        let Some(sizes) = self.abandoned.get_mut(&id) else { return false };
+        let bytes = sizes.pop_front().expect("an entry is removed with its last request");
+        if sizes.is_empty() {
             self.abandoned.remove(&id);
-            self.permits.release(id);
         }
+        self.remove(bytes);
         true
     }
 
-    /// Frees all abandoned requests and their permits. Call it when the server has stopped serving
-    /// and all connections are closing, because the core will not answer those requests.
+    /// Frees all abandoned requests. Call it when the server has stopped serving, because the core
+    /// will not answer them.
     pub(crate) fn clear_abandoned(&mut self) {
-        for id in std::mem::take(&mut self.abandoned).into_keys() {
-            self.permits.release(id);
+        for bytes in std::mem::take(&mut self.abandoned).into_values().flatten() {
+            self.remove(bytes);
         }
-        self.load = Load::default();
     }
 
-    /// Releases a connection's permit or its place in the queue. If the connection has abandoned
-    /// requests, the permit is released with the last of them.
-    pub(crate) fn release_permit(&mut self, id: ConnectionId, permit: Permit) {
-        match permit {
-            Permit::None => {}
-            Permit::Queued => self.permits.cancel(id),
-            _ if self.abandoned.contains_key(&id) => {}
-            Permit::Held(_) | Permit::Used { .. } => self.permits.release(id),
+    /// Releases a connection's permits and its place in a queue.
+    pub(crate) fn release_permits(&mut self, id: ConnectionId, permits: Permits) {
+        self.arriving.release(permits.to_arrive);
+        self.processing.release(permits.to_process);
+        if permits.is_queued {
+            self.arriving.cancel(id);
+            self.processing.cancel(id);
         }
     }
 }

@@ -115,9 +115,9 @@ pub(crate) struct LargeReads {
 }
 
 impl LargeReads {
-    /// Whether a read is active.
-    pub(crate) fn has_active(&self) -> bool {
-        self.active.is_some()
+    /// Returns the active read.
+    pub(crate) fn active(&self) -> Option<&ActiveRead> {
+        self.active.as_deref()
     }
 
     /// Whether no read is active or queued.

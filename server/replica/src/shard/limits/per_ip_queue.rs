@@ -41,11 +41,4 @@ impl<T> PerIpQueue<T> {
         let ((_, connection), (address, value)) = self.waiting.pop_first()?;
         Some(((connection, address), value))
     }
-
-    /// Moves the first waiter whose IP `matches` to the front. Returns false if there is none.
-    pub(crate) fn move_to_front(&mut self, matches: impl Fn(IpAddr) -> bool) -> bool {
-        let round = self.first_round() - 1;
-        let found = self.waiting.extract_if(.., |_, (address, _)| matches(*address)).next();
-        found.map(|((_, connection), it)| self.waiting.insert((round, connection), it)).is_some()
-    }
 }

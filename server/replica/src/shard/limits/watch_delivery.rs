@@ -6,18 +6,16 @@
 use tree::WatchAclCache;
 use tree::watch::WatchEvent;
 
-use super::watch_stall_budget::WatchStallBudget;
 use crate::cost::EVENT_PATH_BYTES_PER_COST_UNIT;
 use crate::request::AuthIds;
 
 /// The progress and cost of a shard's watch delivery.
 #[derive(Debug, Default)]
 pub(crate) struct WatchDelivery {
-    /// The sequence number of the current batch.
-    batch: u64,
     /// The results of the ACL checks in the current batch.
     acl_cache: WatchAclCache,
-    stall_budget: WatchStallBudget,
+    /// The cost of watch delivery since the shard was last able to read, in cost units.
+    pub(crate) stall_cost: usize,
     /// Whether the last time slice left core output unprocessed.
     has_backlog: bool,
     /// Whether the core has reported only part of a transaction.
@@ -27,15 +25,9 @@ pub(crate) struct WatchDelivery {
 }
 
 impl WatchDelivery {
-    /// Returns the sequence number of the current batch.
-    pub(crate) fn batch(&self) -> u64 {
-        self.batch
-    }
-
     /// Starts the next batch, unless a transaction is only partly reported.
     pub(crate) fn begin_batch(&mut self) {
         if !self.is_mid_transaction {
-            self.batch += 1;
             self.acl_cache.clear();
         }
     }
@@ -51,17 +43,9 @@ impl WatchDelivery {
     pub(crate) fn check(&mut self, event: &WatchEvent<'_>, ids: &AuthIds) -> (bool, usize) {
         let is_permitted = self.acl_cache.permits(event, ids);
         let path_cost = event.path.len() / EVENT_PATH_BYTES_PER_COST_UNIT;
-        (is_permitted, event.cost + self.acl_cache.take_cost() + path_cost)
-    }
-
-    /// Returns the cost of the current stall in cost units.
-    pub(crate) fn stall_cost(&self) -> usize {
-        self.stall_budget.cost()
-    }
-
-    /// Returns the budget that bounds how long watch delivery may stall other clients.
-    pub(crate) fn stall_budget(&mut self) -> &mut WatchStallBudget {
-        &mut self.stall_budget
+        let cost = event.cost + self.acl_cache.take_cost() + path_cost;
+        self.stall_cost += cost;
+        (is_permitted, cost)
     }
 
     /// Whether more changes are certain to follow immediately. Wakeups are then deferred, because

@@ -1,0 +1,104 @@
+//! Bounds the memory that the connections of all shards hold: watches, unsent output and input that
+//! is not processed yet.
+//!
+//! Backpressure cannot bound all of it, because a watch stays until it fires, and events arrive
+//! whether or not the client reads. When the total exceeds the budget, the connections that hold
+//! the most are closed. Their sessions survive.
+
+use std::cmp::Reverse;
+
+use tree::DataTree;
+
+use super::Shard;
+use super::connection::{Connection, ConnectionState, watcher};
+use super::limits::memory_growth::MemoryGrowth;
+use super::state::ShardState;
+use super::stats::{ClosedForMemory, HeldMemory};
+use crate::request::ConnectionId;
+
+impl Shard {
+    /// Returns the connections that were closed for their memory since the last call, for the log.
+    pub fn take_closed_for_memory(&mut self) -> Vec<ClosedForMemory> {
+        std::mem::take(&mut self.state.closed_for_memory)
+    }
+
+    /// Runs the memory check if enough was allocated since the last one.
+    #[inline]
+    pub(super) fn check_memory_if_due(&mut self, tree: &DataTree) {
+        if self.state.memory_growth.is_check_due() {
+            self.check_memory(tree);
+        }
+    }
+
+    /// Closes the connections that hold the most memory, until the total is within the budget.
+    ///
+    /// This scans every connection. It runs after enough was allocated, and also on the timer,
+    /// because an overwritten value starts to count without any new output. Between two timer
+    /// calls, clients cannot overwrite more than the disk can write.
+    pub(super) fn check_memory(&mut self, tree: &DataTree) {
+        let budget_bytes = self.state.limits.connection_budget_bytes(tree);
+        self.state.memory_growth = MemoryGrowth::new(budget_bytes, self.state.usage.shards());
+        self.state.deferred_drop.request_flush();
+        let (mut holders, mut total) = self.measure(tree);
+        let shard = usize::from(self.state.id.0);
+        if total + self.state.usage.memory_besides(shard, usize::MAX) > budget_bytes {
+            holders.sort_by_key(|(_, held)| Reverse(held.total()));
+        }
+        let mut closed = 0;
+        while let Some(&(id, held)) = holders.get(closed)
+            && total + self.state.usage.memory_besides(shard, held.total()) > budget_bytes
+            && let Some(connection) = self.connections.get_mut(&id)
+        {
+            self.state.close_for_memory(connection, held, budget_bytes);
+            total = total.saturating_sub(held.total());
+            closed += 1;
+        }
+        let kept = holders[closed..].iter().map(|(_, held)| held);
+        let largest = kept.clone().map(HeldMemory::total).max().unwrap_or(0);
+        self.state.usage.publish_memory(shard, [total, largest]);
+        self.state.counters.unsent_bytes = kept.map(|held| held.output_bytes as u64).sum();
+    }
+
+    /// Returns the connections that hold any memory, and the total. Watchers share the text of a
+    /// path, so the total can be less than the sum.
+    fn measure(&self, tree: &DataTree) -> (Vec<(ConnectionId, HeldMemory)>, usize) {
+        let ShardState { watches, large_reads, .. } = &self.state;
+        let (mut holders, mut watch_bytes, mut other_bytes) = (Vec::new(), watches.bytes(), 0);
+        for (id, connection) in &self.connections {
+            let mut held = HeldMemory {
+                watch_bytes: watches.bytes_of(watcher(*id)),
+                output_bytes: connection.output.retained_bytes(tree),
+                input_bytes: connection.input_bytes,
+            };
+            if connection.state == ConnectionState::Closing {
+                // The watches are about to be removed, so no other connection must close for them.
+                watch_bytes = watch_bytes.saturating_sub(held.watch_bytes);
+                (held.watch_bytes, held.input_bytes) = (0, 0);
+            } else if let Some(active) = large_reads.active().filter(|it| it.connection == *id) {
+                held.output_bytes += active.read.response().retained_bytes(tree);
+            }
+            other_bytes += held.output_bytes + held.input_bytes;
+            if held.total() > 0 {
+                holders.push((*id, held));
+            }
+        }
+        (holders, watch_bytes + other_bytes)
+    }
+}
+
+impl ShardState {
+    fn close_for_memory(
+        &mut self,
+        connection: &mut Connection,
+        held: HeldMemory,
+        budget_bytes: usize,
+    ) {
+        std::mem::take(&mut connection.output).discard(&mut self.deferred_drop);
+        if connection.state != ConnectionState::Closing {
+            let (address, session) = (connection.address, connection.session.unwrap_or_default());
+            self.closed_for_memory.push(ClosedForMemory { address, session, held, budget_bytes });
+            self.counters.closed_for_memory += 1;
+        }
+        self.close(connection);
+    }
+}
