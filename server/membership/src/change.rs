@@ -112,14 +112,13 @@ pub fn apply_reconfig(
 }
 
 /// Returns an error message if other servers would reject the text of `members`, or would parse it
-/// as a different configuration.
+/// as a different configuration. Apache ZooKeeper drops the escapes when it passes a text on.
 fn check_text_round_trip(members: &Members) -> Option<String> {
     let text = members.to_string();
     if text.len() > TEXT_BYTES_MAX {
         return Some(format!("the configuration text exceeds {TEXT_BYTES_MAX} bytes"));
     }
-    let round_trips = Members::read(text.as_bytes()).is_ok_and(|read| read.to_string() == text);
-    (!round_trips)
+    text.contains('\\')
         .then(|| "an address contains characters that are not valid in a host name".to_owned())
 }
 

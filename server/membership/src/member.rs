@@ -42,7 +42,7 @@ impl fmt::Display for Bracketed<'_> {
                 let parts = ip.segments().map(|part| format!("{part:x}")).join(":");
                 write!(f, "[{parts}]")
             }
-            Err(_) if self.0.contains(':') => write!(f, "[{}]", self.0),
+            Err(_) if self.0.contains(':') || self.0.starts_with('[') => write!(f, "[{}]", self.0),
             Err(_) => f.write_str(self.0),
         }
     }
@@ -92,7 +92,10 @@ impl Member {
             }
             membership = role.or(membership);
         }
-        found.sort();
+        // Sort by the printed host, so that the order is the same after the line is read back.
+        found.sort_by_cached_key(|it| {
+            (Bracketed(&it.host).to_string().replace(['[', ']'], ""), it.clone())
+        });
         let membership = membership.unwrap_or(Membership::Voter);
         Ok(Self { addresses: found, membership, client })
     }
@@ -186,7 +189,7 @@ fn split_host(text: &str) -> Result<(String, &str), String> {
         }
         None => text.split_once(':').unwrap_or((text, "")),
     };
-    if host.is_empty() {
+    if host.trim().is_empty() {
         return Err("the host is missing".to_owned());
     }
     if rest.is_empty() {
@@ -249,6 +252,7 @@ mod tests {
             ("zk1", "the ports are missing"),
             ("", "the host is missing"),
             (":1:2", "the host is missing"),
+            ("[ ]:1:2", "the host is missing"),
             ("zk1:2888", "the electionPort is missing"),
             ("zk1:2888:x", "the electionPort is \"x\""),
             ("zk1:0:1", "the quorumPort is \"0\""),

@@ -156,7 +156,9 @@ impl Members {
 /// one line per member, group and weight, and ends with the hexadecimal version without a newline.
 impl fmt::Display for Members {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.servers.iter().try_for_each(|(id, member)| writeln!(f, "server.{id}={member}"))?;
+        for (id, member) in &self.servers {
+            writeln!(f, "server.{id}={}", properties::escape_value(&member.to_string()))?;
+        }
         write!(f, "{}version={:x}", self.groups, self.version.0)
     }
 }
@@ -201,6 +203,49 @@ fn read_version(text: &str) -> Result<Zxid, MembershipError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Covers every host of up to three of these pieces, in every position of a line.
+    #[test]
+    fn every_accepted_member_is_read_back_from_its_text() {
+        let pieces = [
+            "",
+            "1",
+            "::2",
+            " ",
+            "\r",
+            "\n",
+            "\0",
+            "\\",
+            "[",
+            "]",
+            "|",
+            ";",
+            ":",
+            "#",
+            "\u{fc}",
+            "\u{a0}",
+            "\u{1d11e}",
+        ];
+        let pairs = pieces.iter().flat_map(|a| pieces.map(|b| format!("{a}{b}")));
+        let mut accepted = 0;
+        for host in pairs.flat_map(|pair| pieces.map(|c| format!("{pair}{c}"))) {
+            for line in ["@:1:2;@:3", "[@]:1:2|1:3:4", "a:1:2;[@]:3"] {
+                let line = line.replace('@', &host);
+                let Ok(member) = Member::parse(&line) else { continue };
+                let servers = BTreeMap::from([(ServerId(1), member.clone())]);
+                let text = Members::new(Zxid(7), servers, Groups::default()).unwrap().to_string();
+                let read =
+                    Members::read(text.as_bytes()).unwrap_or_else(|it| panic!("{line:?}: {it:?}"));
+                assert_eq!(
+                    read.servers()[&ServerId(1)].to_string(),
+                    member.to_string(),
+                    "{line:?}"
+                );
+                accepted += 1;
+            }
+        }
+        assert!(accepted > 5000, "{accepted}");
+    }
 
     /// A leader stays in office if the next configuration gives it the same quorum address. Apache
     /// ZooKeeper compares resolved addresses, so a name that fails to resolve at that moment makes

@@ -55,6 +55,16 @@ pub fn parse(file: &[u8]) -> Result<Vec<Property>, SyntaxError> {
     Ok(properties)
 }
 
+/// Escapes `value` so that [`parse`] returns it unchanged, unless it starts with a space.
+pub(crate) fn escape_value(value: &str) -> String {
+    let escape = |unit: u16| match u8::try_from(unit) {
+        Ok(b'\\') => "\\\\".to_owned(),
+        Ok(byte @ b' '..=b'~') => char::from(byte).to_string(),
+        _ => format!("\\u{unit:04x}"),
+    };
+    value.encode_utf16().map(escape).collect()
+}
+
 fn is_blank(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\x0c')
 }
