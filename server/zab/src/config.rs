@@ -72,6 +72,15 @@ impl Config {
         self.tick_ms * self.sync_limit_ticks
     }
 
+    /// Returns the bytes of transactions that a learner may hold in each of its two backlogs: the
+    /// history that waits for its disk, and the proposals that arrive during synchronization.
+    ///
+    /// It follows the size of the history, which follows the process's memory. The minimum exceeds
+    /// the default proposal window, because the leader may have more memory than this server.
+    pub(crate) fn backlog_bytes_max(&self) -> usize {
+        self.history_bytes_max.saturating_mul(4).clamp(48 << 20, 256 << 20)
+    }
+
     /// Returns the settings of server 1 of `ensemble`, for unit tests.
     #[cfg(test)]
     pub(crate) fn for_test(ensemble: crate::ensemble::Ensemble) -> Self {

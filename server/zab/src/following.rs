@@ -28,11 +28,6 @@ use crate::zxid::{Epoch, Epochs, Millis, Zxid};
 const DIALS_MAX: u32 = 5;
 const DIAL_PAUSE_MS: u64 = 100;
 
-/// The bytes of proposals that may be buffered during synchronization, plus one proposal. It equals
-/// a leader's queue limit per learner. At the limit the learner disconnects, and fetches the rest
-/// from its durable position when it reconnects.
-const BUFFERED_BYTES_MAX: usize = 256 << 20;
-
 /// The last zxid of a log that shares nothing with any other. An Apache ZooKeeper server without a
 /// database reports it.
 const NO_HISTORY: Zxid = Zxid(-1);
@@ -182,7 +177,7 @@ impl Following {
         now: Millis,
         outputs: &mut Vec<Output>,
     ) -> Option<Transition> {
-        if server.log.is_behind() && !matches!(self.stage, Stage::Broadcast { .. }) {
+        if server.is_disk_behind() && !matches!(self.stage, Stage::Broadcast { .. }) {
             // The link is not read while the disk is behind, so silence does not mean that the
             // leader is gone. A learner that serves clients must still time out, because their
             // sessions may have expired.

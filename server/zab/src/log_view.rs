@@ -16,9 +16,6 @@ use crate::durable::Durable;
 use crate::io::{AppendId, Output, Recovered};
 use crate::zxid::Zxid;
 
-/// The bytes of history that may wait for the disk. It equals a leader's queue limit per learner.
-const UNWRITTEN_BYTES_MAX: u64 = 256 << 20;
-
 /// One logged transaction.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
@@ -128,9 +125,9 @@ impl LogView {
         self.durable.get() == self.last && self.restores.is_empty()
     }
 
-    /// Whether so much data waits for the disk that the caller should stop appending.
-    pub(crate) fn is_behind(&self) -> bool {
-        self.appended_bytes - self.settled_bytes > UNWRITTEN_BYTES_MAX
+    /// Returns the bytes of history that wait for the disk.
+    pub(crate) fn unwritten_bytes(&self) -> u64 {
+        self.appended_bytes - self.settled_bytes
     }
 
     /// Returns the entries of the window after `after`, oldest first.

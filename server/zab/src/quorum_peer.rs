@@ -179,7 +179,7 @@ impl QuorumPeer {
     /// disk is behind, because further packets would pile up in memory.
     #[must_use]
     pub fn can_receive_from_leader(&self) -> bool {
-        !matches!(self.role, Role::Following(_)) || !self.server.log.is_behind()
+        !matches!(self.role, Role::Following(_)) || !self.server.is_disk_behind()
     }
 
     /// Returns the current and the next configuration.

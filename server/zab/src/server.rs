@@ -164,6 +164,11 @@ impl Server {
         self.configurations.is_voter(self.config.id)
     }
 
+    /// Whether so much data waits for the disk that the caller should stop appending.
+    pub(crate) fn is_disk_behind(&self) -> bool {
+        self.log.unwritten_bytes() > self.config.backlog_bytes_max() as u64
+    }
+
     /// Appends a transaction to the log. A configuration that it proposes joins the quorum
     /// decisions immediately.
     pub(crate) fn append(&mut self, zxid: Zxid, payload: Bytes, outputs: &mut Vec<Output>) {

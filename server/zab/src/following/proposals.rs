@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{BUFFERED_BYTES_MAX, BufferedProposal, Following, PacketResult, Stage};
+use super::{BufferedProposal, Following, PacketResult, Stage};
 use crate::io::Output;
 use crate::server::Server;
 use crate::zxid::Zxid;
@@ -39,7 +39,8 @@ impl Following {
             return Err(format!("PROPOSAL {zxid} leaves a gap after {end}"));
         }
         match buffered {
-            Some(_) if self.buffered_bytes >= BUFFERED_BYTES_MAX => {
+            // The learner keeps what is durable, and fetches the rest when it reconnects.
+            Some(_) if self.buffered_bytes >= server.config.backlog_bytes_max() => {
                 return Err("the proposal buffer overflowed during synchronization".to_string());
             }
             Some(buffered) => {

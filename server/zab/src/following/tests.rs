@@ -8,7 +8,7 @@ use crate::io::{AppendId, Recovered};
 /// The payload size of each transaction.
 const LENGTH: usize = 1 << 20;
 
-/// Returns a learner that is ready to receive history.
+/// Returns a learner that is ready to receive history. It has the smallest backlogs, of 48 MiB.
 fn learner() -> (Server, Following) {
     let voters = [1, 2].map(|id| (ServerId(id), Membership::Voter));
     let config = Config::for_test(Ensemble::new(voters));
@@ -51,10 +51,24 @@ fn learner_reconnects_when_its_proposal_buffer_is_full() {
         assert_eq!(receive(Message::Commit { zxid: zxid(counter) }), None);
     }
     assert_eq!(receive(Message::NewLeader { epoch: Epoch(1), config: Bytes::new() }), None);
-    for counter in 301..=300 + 256 {
+    for counter in 301..=300 + 48 {
         assert_eq!(receive(propose(counter)), None);
     }
-    assert_eq!(receive(propose(557)), Some(Transition::Look));
+    assert_eq!(receive(propose(349)), Some(Transition::Look));
+}
+
+#[test]
+fn backlog_accepts_one_transaction_of_any_size() {
+    let (mut server, mut following) = learner();
+    let payload = Bytes::from(vec![0; server.config.backlog_bytes_max() + 1]);
+    for message in [Message::Propose { zxid: zxid(1), payload }, Message::Commit { zxid: zxid(1) }]
+    {
+        let (link, outputs) = (following.link, &mut Vec::new());
+        assert_eq!(following.on_message(&mut server, Millis(0), link, message, outputs), None);
+    }
+    assert!(server.is_disk_behind());
+    server.log.on_durable(AppendId(1));
+    assert!(!server.is_disk_behind());
 }
 
 /// Durable history is applied to the tree and freed, however far the learner is behind.
@@ -73,16 +87,16 @@ fn learner_frees_history_as_it_becomes_durable() {
 #[test]
 fn syncing_learner_does_not_time_out_under_disk_backpressure() {
     let (mut server, mut following) = learner();
-    for counter in 1..=256 {
+    for counter in 1..=48 {
         receive_committed(&mut server, &mut following, Millis(0), counter);
-        assert!(!server.log.is_behind());
+        assert!(!server.is_disk_behind());
     }
-    receive_committed(&mut server, &mut following, Millis(0), 257);
-    assert!(server.log.is_behind());
+    receive_committed(&mut server, &mut following, Millis(0), 49);
+    assert!(server.is_disk_behind());
     let late = Millis(1_000_000);
     assert_eq!(following.on_tick(&mut server, late, &mut Vec::new()), None);
     server.log.on_durable(AppendId(1));
-    assert!(!server.log.is_behind());
+    assert!(!server.is_disk_behind());
     assert_eq!(following.on_tick(&mut server, late, &mut Vec::new()), None);
     let silent = late.plus(server.config.init_limit_ms());
     let transition = following.on_tick(&mut server, silent, &mut Vec::new());
@@ -92,7 +106,7 @@ fn syncing_learner_does_not_time_out_under_disk_backpressure() {
 #[test]
 fn serving_learner_times_out_under_disk_backpressure() {
     let (mut server, mut following) = learner();
-    for counter in 1..=257 {
+    for counter in 1..=49 {
         receive_committed(&mut server, &mut following, Millis(0), counter);
     }
     following.stage = Stage::Broadcast { acked: server.log.durable() };
