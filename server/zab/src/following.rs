@@ -252,9 +252,14 @@ impl Following {
 
     /// Restarts the timeout while a snapshot arrives, which can take longer than `initLimit`.
     pub(crate) fn on_link_progress(&mut self, now: Millis, link: LinkId) {
-        if link == self.link && matches!(self.stage, Stage::AwaitingPlan) {
+        if self.link_awaiting_plan() == Some(link) {
             self.last_received_at = now;
         }
+    }
+
+    /// Returns the link, if DIFF, TRUNC or a complete SNAP is the next thing to arrive on it.
+    pub(crate) fn link_awaiting_plan(&self) -> Option<LinkId> {
+        matches!(self.stage, Stage::AwaitingPlan).then_some(self.link)
     }
 
     pub(crate) fn on_refuse(

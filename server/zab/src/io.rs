@@ -218,7 +218,7 @@ pub enum Output {
         configurations: Box<Configurations>,
     },
     /// Drop every log entry and snapshot after `after`. Rebuild the state machine from disk if it
-    /// holds later transactions.
+    /// holds later transactions or was unloaded.
     Truncate {
         /// The last zxid to keep.
         after: Zxid,

@@ -49,6 +49,8 @@ pub(crate) struct LogView {
     /// The truncations and snapshot installations that the store has not finished, oldest first.
     /// While there are any, the state machine is being rebuilt.
     restores: VecDeque<Restore>,
+    /// Whether the caller has emptied the state machine to make room for a snapshot.
+    is_unloaded: bool,
 }
 
 /// A change to the history other than an append.
@@ -97,6 +99,7 @@ impl LogView {
             appended_bytes: 0,
             settled_bytes: 0,
             restores: VecDeque::new(),
+            is_unloaded: false,
         }
     }
 
@@ -122,7 +125,7 @@ impl LogView {
 
     /// Whether the whole log is durable and the state machine is not being rebuilt.
     pub(crate) fn is_settled(&self) -> bool {
-        self.durable.get() == self.last && self.restores.is_empty()
+        self.durable.get() == self.last && self.restores.is_empty() && !self.is_unloaded
     }
 
     /// Returns the bytes of history that wait for the disk.
@@ -228,7 +231,7 @@ impl LogView {
 
     /// Delivers the durable entries up to `limit`, unless the state machine is being rebuilt.
     pub(crate) fn deliver(&mut self, limit: Zxid, outputs: &mut Vec<Output>) {
-        if !self.restores.is_empty() {
+        if !self.restores.is_empty() || self.is_unloaded {
             return;
         }
         let limit = limit.min(self.durable.get());
@@ -295,8 +298,31 @@ impl LogView {
         self.base = Some(zxid);
         self.last = zxid;
         self.keep_up_to(zxid);
+        self.is_unloaded = false;
         self.restores.push_back(Restore::Snapshot { zxid });
         outputs.push(Output::InstallSnapshot { zxid });
+    }
+
+    /// Records that the caller empties the state machine, unless the store still has work to do.
+    /// Returns whether it may be emptied.
+    pub(crate) fn unload(&mut self) -> bool {
+        let is_settled = self.is_settled();
+        self.is_unloaded |= is_settled;
+        is_settled
+    }
+
+    pub(crate) fn is_unloaded(&self) -> bool {
+        self.is_unloaded
+    }
+
+    /// Has an emptied state machine rebuilt from the whole log, as a restart does.
+    pub(crate) fn reload(&mut self, outputs: &mut Vec<Output>) {
+        let after = self.last;
+        self.is_unloaded = false;
+        self.delivered = after;
+        self.check_order();
+        self.restores.push_back(Restore::Truncation { after });
+        outputs.push(Output::Truncate { after });
     }
 
     /// Lowers the durable and delivered zxids to `zxid`, and stops counting pending appends as

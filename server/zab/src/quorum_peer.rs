@@ -133,6 +133,9 @@ impl QuorumPeer {
             Input::HandOff => self.on_hand_off(now, outputs),
         };
         self.apply_transitions(transition, now, outputs);
+        if self.server.log.is_unloaded() && self.link_awaiting_plan().is_none() {
+            self.server.log.reload(outputs);
+        }
         if matches!(self.server.member_status(), MemberStatus::Following { .. }) {
             self.server.finish_hand_off(outputs);
         }
@@ -180,6 +183,17 @@ impl QuorumPeer {
     #[must_use]
     pub fn can_receive_from_leader(&self) -> bool {
         !matches!(self.role, Role::Following(_)) || !self.server.is_disk_behind()
+    }
+
+    /// Asks whether the caller may empty the state machine, to make room for the snapshot that is
+    /// arriving on `link`. If so, `Output::InstallSnapshot` or `Output::Truncate` will restore it.
+    pub fn unload_state_machine(&mut self, link: LinkId) -> bool {
+        self.link_awaiting_plan() == Some(link) && self.server.log.unload()
+    }
+
+    fn link_awaiting_plan(&self) -> Option<LinkId> {
+        let Role::Following(following) = &self.role else { return None };
+        following.link_awaiting_plan()
     }
 
     /// Returns the current and the next configuration.
