@@ -267,11 +267,6 @@ impl Leading {
         }
     }
 
-    /// Returns the id of the learner on `link`.
-    pub(crate) fn learner_at(&self, link: LinkId) -> Option<ServerId> {
-        self.learners.find(link).map(|progress| progress.id)
-    }
-
     /// Whether the learner on `link` was sent UPTODATE.
     pub(crate) fn is_up_to_date(&self, link: LinkId) -> bool {
         self.learners.find(link).is_some_and(|progress| progress.stage == progress::Stage::UpToDate)

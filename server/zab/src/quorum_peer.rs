@@ -294,14 +294,6 @@ impl QuorumPeer {
         matches!(&self.role, Role::Leading(leading) if leading.is_up_to_date(link))
     }
 
-    /// Whether the learner on `link` is in the current or the next configuration. Any peer can
-    /// connect as a joiner, so a link alone does not imply membership.
-    #[must_use]
-    pub fn is_member_link(&self, link: LinkId) -> bool {
-        let Role::Leading(leading) = &self.role else { return false };
-        leading.learner_at(link).is_some_and(|id| self.server.configurations.is_member(id))
-    }
-
     /// Proposes a transaction with the zxid from [`QuorumPeer::next_zxid`], and returns that zxid.
     ///
     /// # Panics
