@@ -2,15 +2,17 @@
 //! Stats, ACLs, sessions and sequence counters.
 
 use std::fs;
+use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use client::{Acl, CreateMode, Session, Watch};
 use e2e::local::clients::Clients;
 use e2e::local::ensemble::Ensemble;
 use e2e::local::server::Kind::{self, Java, Zab};
-use e2e::local::server::Server;
+use e2e::local::server::{Server, TIMEOUT};
 use e2e::local::tree_dump::{self, OWNER, creator_only};
 use e2e::scratch::{Scratch, free_port};
+use e2e::wait::poll_for;
 
 #[test]
 fn directory_created_by_zab_works_with_both_servers() {
@@ -28,6 +30,76 @@ fn directory_created_by_java_works_with_both_servers() {
 fn members_switch_implementation_on_their_own_directories() {
     let mut ensemble = Ensemble::new("kinds", &[Zab, Zab, Zab]).unwrap();
     switch_implementations(&mut ensemble).unwrap();
+}
+
+#[test]
+fn gzip_snapshots_work_with_both_servers() {
+    exchange_snapshot("-Dzookeeper.snapshot.compression.method=gz\n", ".gz").unwrap();
+}
+
+#[test]
+fn snappy_snapshots_work_with_both_servers() {
+    exchange_snapshot("-Dzookeeper.snapshot.compression.method=snappy\n", ".snappy").unwrap();
+}
+
+#[test]
+fn snapshot_without_a_digest_is_read() {
+    let scratch = Scratch::new("no-digest").unwrap();
+    let clients = Clients::new().unwrap();
+    // Apache ZooKeeper writes the only snapshot, `snapshot.0`, on its first start.
+    let lines = "-Dzookeeper.digest.enabled=false\n";
+    let mut java = Server::serve_standalone(Java, scratch.path(), lines).unwrap();
+    let state = WrittenState::write(&clients, &java.client_address().to_string(), 0).unwrap();
+    java.kill().unwrap();
+    let zab = Server::serve_standalone(Zab, scratch.path(), "").unwrap();
+    state.verify(&clients, &zab.client_address().to_string()).unwrap();
+}
+
+/// Passes a tree from zab-server to Apache ZooKeeper and back, each time in one snapshot file that
+/// ends with `extension` and without a log. Both servers take a snapshot when they start.
+fn exchange_snapshot(lines: &str, extension: &str) -> Result<()> {
+    let (scratch, clients) = (Scratch::new("compressed")?, Clients::new()?);
+    let mut server = Server::serve_standalone(Zab, scratch.path(), lines)?;
+    let address = server.client_address().to_string();
+    let (client, _events) = clients.connect(&address)?;
+    // The value spans several Snappy blocks.
+    let value: Vec<u8> = (0..200_000_u32).map(|it| (it.wrapping_mul(it) >> 9) as u8).collect();
+    clients.wait(client.create("/large", &value, &[Acl::OPEN], CreateMode::Persistent))?;
+    clients.wait(client.close())?;
+    let state = WrittenState::write(&clients, &address, 0)?;
+    server.kill()?;
+
+    let data = server.data_directory().join("version-2");
+    for kind in [Zab, Java] {
+        let before = newest_snapshot(&data)?;
+        let modified = fs::metadata(data.join(&before))?.modified()?;
+        let mut server = Server::serve_standalone(kind, scratch.path(), lines)?;
+        let name = poll_for(TIMEOUT, "the snapshot of this start", || {
+            let name = newest_snapshot(&data)?;
+            Ok((fs::metadata(data.join(&name))?.modified()? > modified).then_some(name))
+        })?;
+        ensure!(name.ends_with(extension), "{kind:?} wrote {name}");
+        server.kill()?;
+        let bytes = fs::read(data.join(&name))?;
+        fs::remove_dir_all(&data)?;
+        fs::create_dir(&data)?;
+        fs::write(data.join(name), bytes)?;
+    }
+    // Every compression is read, whatever the setting is.
+    let server = Server::serve_standalone(Zab, scratch.path(), "")?;
+    state.verify(&clients, &server.client_address().to_string())
+}
+
+/// Returns the name of the snapshot with the highest zxid.
+fn newest_snapshot(directory: &Path) -> Result<String> {
+    let mut snapshots = Vec::new();
+    for file in fs::read_dir(directory)? {
+        let name = file?.file_name().to_string_lossy().into_owned();
+        if let Some(zxid) = name.strip_prefix("snapshot.").and_then(|it| it.split('.').next()) {
+            snapshots.push((u64::from_str_radix(zxid, 16)?, name));
+        }
+    }
+    Ok(snapshots.into_iter().max().context("the directory has no snapshot")?.1)
 }
 
 /// Runs each of `kinds` in order on one directory. Each server verifies the state of its

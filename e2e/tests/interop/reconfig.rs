@@ -13,4 +13,5 @@ mod permissions;
 mod quorums;
 mod rejoin;
 mod roles_and_ports;
+mod unlisted_observers;
 mod versions;

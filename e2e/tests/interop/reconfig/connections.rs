@@ -22,17 +22,8 @@ fn clients_stay_connected_through_changes_that_keep_role_and_leader() {
             (1..=4).map(|id| IdleClient::at(fixture, id)).collect::<Result<Vec<_>>>()?;
 
         fixture.change(&admin, joining(&fixture.servers.member_line(4, VOTER)))?;
-        let mut joiner_client = idle_clients.pop().expect("there are four clients");
-        // Unlike in Apache ZooKeeper, a joiner does not own its clients' sessions. They move to it
-        // by reconnecting.
-        joiner_client.wait_for_reconnect(fixture)?;
+        // Server 4 keeps its client as a joiner, as a voter, and after its removal.
         fixture.change(&admin, leaving("4"))?;
-        // Unlike in Apache ZooKeeper, a removed server forwards no writes, so its clients must move
-        // to a member.
-        ensure!(
-            fixture.write(&joiner_client.client).is_err(),
-            "a write through a removed server succeeded"
-        );
         for (id, port) in [
             (FOLLOWER, Port::Quorum),
             (FOLLOWER, Port::Election),
