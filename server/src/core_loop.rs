@@ -299,7 +299,11 @@ impl CoreHandle {
     #[must_use]
     pub fn replication(&self) -> Replication {
         let mut replication = Replication::default();
-        self.with_mut(|core| replication = core.meter.stats(Vec::new()));
+        self.with_mut(|core| {
+            replication = core
+                .meter
+                .stats(core.sinks.peers.as_ref().map(Peers::link_queues).unwrap_or_default())
+        });
         replication
     }
 

@@ -23,7 +23,7 @@ use membership::{HostPort, Member, Members, format_address_list, parse_address_l
 use replica::PeerTask;
 use tokio::task::{AbortHandle, spawn_local};
 use tokio::time::{Instant, sleep};
-use zab::{Configurations, MemberStatus, Phase, ServerId, Status};
+use zab::{Configurations, LinkId, MemberStatus, Phase, ServerId, Status};
 
 use crate::config::{Config, ProcessConfig, QuorumListen, StartupMembers};
 use crate::core_sink::CoreSink;
@@ -33,7 +33,7 @@ use crate::peers::identity::EnsembleIdentity;
 use crate::peers::net::Backoff;
 pub use crate::peers::quorum_links::LearnerLink;
 use crate::peers::quorum_links::{LinkLimits, QuorumLinks};
-use crate::resolver;
+use crate::{resolver, status};
 
 /// The size limit for a packet field, unless transactions need more. A PING lists each active
 /// session in 12 bytes, so this fits five million sessions.
@@ -271,6 +271,12 @@ impl<S: CoreSink> Peers<S> {
     #[must_use]
     pub fn learner_links(&self) -> Vec<LearnerLink> {
         self.quorum.learner_links()
+    }
+
+    /// Returns the statistics of each quorum link's send queue.
+    #[must_use]
+    pub fn link_queues(&self) -> Vec<(LinkId, status::LinkQueue)> {
+        self.quorum.link_queues()
     }
 
     /// Executes a task without blocking.

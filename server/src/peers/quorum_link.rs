@@ -20,6 +20,8 @@ use tokio::time::{sleep, timeout};
 use tree::FrozenTree;
 use zab::{LinkId, Membership, Message, ServerId, Zxid};
 
+use crate::status;
+
 /// The size of a read buffer. It holds many small packets, or a snapshot chunk that decodes in well
 /// under a millisecond.
 ///
@@ -44,6 +46,9 @@ const LINGER: Duration = Duration::from_secs(1);
 
 /// How long a learner whose disk is behind stops reading before it checks with the core again.
 const DISK_PAUSE: Duration = Duration::from_millis(5);
+
+/// The statistics of a send queue cover one in this many batches, which keeps clock reads rare.
+const BATCHES_PER_SAMPLE: u64 = 16;
 
 /// Passes inputs to the core, and returns whether more may be read from the leader. See
 /// [`CoreSink`](crate::core_sink::CoreSink).
@@ -106,6 +111,11 @@ pub(super) struct Link {
     established: SystemTime,
     packets_received: Cell<u64>,
     requests: Cell<u64>,
+    /// The number of times that a packet found the queue empty, which starts a batch.
+    batches: Cell<u64>,
+    /// When the sampled batch started, until the writer takes it.
+    sampled_at: Cell<Option<Instant>>,
+    pub(super) queue_stats: RefCell<status::LinkQueue>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,6 +143,9 @@ impl Link {
             established: SystemTime::now(),
             packets_received: Cell::new(0),
             requests: Cell::new(0),
+            batches: Cell::new(0),
+            sampled_at: Cell::new(None),
+            queue_stats: RefCell::default(),
         }
     }
 
@@ -186,7 +199,20 @@ impl Link {
         }
         if was_empty {
             self.wake.notify_one();
+            if self.batches.replace(self.batches.get() + 1).is_multiple_of(BATCHES_PER_SAMPLE) {
+                self.sampled_at.set(Some(Instant::now()));
+            }
         }
+    }
+
+    /// Removes and returns the next item to write.
+    fn take_next(&self) -> Option<Outgoing> {
+        let mut queue = self.queue.borrow_mut();
+        if let Some(sampled_at) = self.sampled_at.take() {
+            let now = Instant::now();
+            self.queue_stats.borrow_mut().record(now, queue.packets(), now - sampled_at);
+        }
+        queue.take_next(TREE_CHUNK_LEN)
     }
 
     pub(super) fn push_snapshot(&self, to: Zxid, tree: FrozenTree) {
@@ -278,8 +304,7 @@ async fn send(
     deliver: &Deliver,
 ) -> io::Error {
     loop {
-        let next = link.queue.borrow_mut().take_next(TREE_CHUNK_LEN);
-        let outcome = match next {
+        let outcome = match link.take_next() {
             Some(Outgoing::Packets(packets)) => {
                 let on_sent = |bytes| link.queue.borrow_mut().mark_sent(bytes);
                 write_all(link, &mut writer, packets, stall_timeout, on_sent).await

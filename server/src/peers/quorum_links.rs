@@ -31,6 +31,7 @@ use crate::peers::identity::EnsembleIdentity;
 use crate::peers::net::{self, Backoff};
 pub use crate::peers::quorum_link::{Deliver, LearnerLink, LinkLimits};
 use crate::peers::quorum_link::{LearnerHandshake, Link, read_handshake, serve};
+use crate::status;
 
 /// The number of attempts to connect to a leader, as in Apache ZooKeeper.
 const DIAL_TRIES: u32 = 5;
@@ -183,6 +184,13 @@ impl QuorumLinks {
     #[must_use]
     pub fn learner_links(&self) -> Vec<LearnerLink> {
         self.shared.links.borrow().values().filter_map(|link| link.learner()).collect()
+    }
+
+    /// Returns the statistics of each link's send queue.
+    #[must_use]
+    pub fn link_queues(&self) -> Vec<(LinkId, status::LinkQueue)> {
+        let links = self.shared.links.borrow();
+        links.iter().map(|(id, link)| (*id, link.queue_stats.borrow().clone())).collect()
     }
 
     /// Returns the number of links that were closed because their queue overflowed.

@@ -451,6 +451,7 @@ fn learner_link_counts_its_packets() {
         leader_sink.message(link).await;
         assert_eq!(counts(), (LEARNER, 0, 2, 1));
         assert_eq!(learner.learner_links(), []);
+        assert_eq!(leader.link_queues()[0].1.wait.count(), 1);
     });
 }
 

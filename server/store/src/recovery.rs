@@ -49,9 +49,11 @@ pub struct Report {
     pub quarantined: Option<String>,
 }
 
-/// The durations of the two phases of recovery, for metrics. No decision depends on them.
+/// The durations of recovery and of its two phases, for metrics. No decision depends on them.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LoadTimes {
+    /// The time to open the store.
+    pub total: Duration,
     /// The time to load the snapshot.
     pub snapshot: Duration,
     /// The time to replay the log.
@@ -131,7 +133,7 @@ pub(crate) fn recover(
             members_before: None,
             report: Report { snapshot: base, snapshots_skipped: unreadable, ..Report::default() },
             repair: Repair::default(),
-            times: LoadTimes { snapshot: began.elapsed(), replay: Duration::ZERO },
+            times: LoadTimes { snapshot: began.elapsed(), ..LoadTimes::default() },
         },
         skipped,
         previous: None,

@@ -1,6 +1,7 @@
 //! [`Store`], the entry point for recovery and for all writes to the log and the epoch files.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use tree::{DataTree, FrozenTree};
@@ -121,7 +122,7 @@ impl Store {
     /// `Corrupt` or `Refused` if a crash cannot explain the state of the files, in which case
     /// nothing is changed. `Io` if the disk fails.
     pub fn open(disk: Arc<dyn Disk>, options: Options) -> Result<(Self, Recovered)> {
-        let files = Files::new(disk);
+        let (files, began) = (Files::new(disk), Instant::now());
         let quarantined = quarantine::finish(&files)?;
         let found = recovery::recover(&files, options.history_bytes, options.hash_seed)?;
         let history = match found {
@@ -169,7 +170,7 @@ impl Store {
             members_before: history.members_before,
             started_ms,
             report: Report { quarantined: quarantined.filter(|_| !trusted), ..history.report },
-            times: history.times,
+            times: LoadTimes { total: began.elapsed(), ..history.times },
         };
         Ok((store, recovered))
     }
