@@ -73,6 +73,10 @@ seeds: ## simulate RUNS seeds with a fully optimized simulator
 planted: ## find new seeds that expose the simulator's injected bugs, when their test has become slow
 	cargo run --profile seeds -p zab-sim -- --refresh
 
+.PHONY: fuzz
+fuzz: ## fuzz each parser with ten million inputs; PARSER=log selects one, INPUTS=100000 is a short run
+	@server/fuzz/run $(PARSER)
+
 .PHONY: links
 links: ## test mixed ensembles of zab-server and Apache ZooKeeper under every network fault
 	cargo build --release -p zab-server

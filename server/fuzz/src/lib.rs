@@ -1,0 +1,35 @@
+//! Fuzz targets for the parsers that this project wrote.
+//!
+//! A target is a function that must not panic on any input. `server/fuzz/run` drives the targets
+//! with libFuzzer. `cargo test` runs them on their seeds, on mutations of the seeds, and on the
+//! inputs in `server/fuzz/testdata` that once made them fail.
+
+mod seeds;
+
+mod client;
+mod election;
+mod log;
+mod quorum;
+mod snapshot;
+mod zoo_cfg;
+
+/// One parser under test.
+#[derive(Clone, Copy, Debug)]
+pub struct Target {
+    /// The name that selects the target.
+    pub name: &'static str,
+    /// Parses one input. Panics if the parser misbehaves.
+    pub run: fn(&[u8]),
+    /// Returns valid inputs, from which mutation starts.
+    pub seeds: fn() -> Vec<Vec<u8>>,
+}
+
+/// All targets.
+pub const TARGETS: [Target; 6] = [
+    Target { name: "client", run: client::run, seeds: client::seeds },
+    Target { name: "election", run: election::run, seeds: election::seeds },
+    Target { name: "log", run: log::run, seeds: log::seeds },
+    Target { name: "quorum", run: quorum::run, seeds: quorum::seeds },
+    Target { name: "snapshot", run: snapshot::run, seeds: snapshot::seeds },
+    Target { name: "zoo_cfg", run: zoo_cfg::run, seeds: zoo_cfg::seeds },
+];
