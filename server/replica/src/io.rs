@@ -372,6 +372,12 @@ pub enum ShardOutput {
         /// The connection to respond on.
         client: Client,
     },
+    /// This server cannot tell whether a session is alive. The shard closes the connection without
+    /// a response, so that the client tries another server.
+    Undecided {
+        /// The connection that sent the handshake.
+        client: Client,
+    },
     /// The response to a write or a `sync`.
     Reply {
         /// The connection to respond on.
@@ -433,6 +439,7 @@ impl ShardOutput {
     pub fn shard(&self) -> Option<ShardId> {
         match self {
             Self::Refused { client }
+            | Self::Undecided { client }
             | Self::Reply { client, .. }
             | Self::ReadResponses { client, .. }
             | Self::ReadsReturned { client, .. } => Some(client.shard),

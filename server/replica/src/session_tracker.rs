@@ -198,6 +198,12 @@ impl SessionIds {
         Self { next: ((server_id << 56) | time) as i64 }
     }
 
+    /// Whether this server generated `session`, in this or an earlier process.
+    #[must_use]
+    pub fn is_from_this_server(&self, session: SessionId) -> bool {
+        session.0 >> 56 == self.next >> 56
+    }
+
     /// Returns a new, unique session id.
     pub fn next_id(&mut self) -> SessionId {
         self.next += 1;

@@ -4,7 +4,7 @@
 use jute::OpCode;
 use jute::txn::TxnHeader;
 use tree::TxnResult;
-use zab::{Configurations, MemberStatus, Message, Zxid};
+use zab::{Configurations, LinkId, MemberStatus, Message, Zxid};
 
 use super::local_sessions::correct_local_error;
 use super::{Replica, Role};
@@ -64,13 +64,7 @@ impl Replica {
                     | Message::Inform { zxid, .. }
                     | Message::InformAndActivate { zxid, .. }),
             } => {
-                let commit = PeerTask::Send { link, message: PeerMessage::Zab(message) }.into();
-                if !self.has_deferred() {
-                    return outputs.push(commit);
-                }
-                self.release_messages_before(link, zxid, outputs);
-                outputs.push(commit);
-                return self.release_messages(link, zxid, outputs);
+                return self.send_commit(link, zxid, message, outputs);
             }
             zab::Output::Send { link, message } => {
                 self.counters.diffs_sent += u64::from(matches!(message, Message::Diff { .. }));
@@ -326,8 +320,21 @@ impl Replica {
         }));
     }
 
-    fn has_deferred(&self) -> bool {
-        matches!(&self.role, Role::Leader(leader) if !leader.deferred.is_empty())
+    /// Sends the commit of `zxid` to a learner, with the deferred messages that belong around it.
+    fn send_commit(
+        &mut self,
+        link: LinkId,
+        zxid: Zxid,
+        commit: Message,
+        outputs: &mut Vec<Output>,
+    ) {
+        let commit = PeerTask::Send { link, message: PeerMessage::Zab(commit) }.into();
+        if !matches!(&self.role, Role::Leader(leader) if !leader.deferred.is_empty()) {
+            return outputs.push(commit);
+        }
+        self.release_messages_before(link, zxid, outputs);
+        outputs.push(commit);
+        self.release_messages(link, zxid, outputs);
     }
 
     /// Refuses the handshakes for unknown sessions that waited for `zxid`. Its commit proves that

@@ -37,9 +37,8 @@ impl Replica {
         if self.local_sessions.resume(now.monotonic, session, timeout_ms) {
             return self.attach_local_session(client, session, timeout_ms, outputs);
         }
-        // The shard closes the connection of a global session itself in read-only mode.
-        if self.is_read_only() && self.tree.read().session_timeout_ms(session.0).is_none() {
-            return outputs.push(Output::Shard(ShardOutput::Refused { client }));
+        if self.is_read_only() {
+            return outputs.push(Output::Shard(self.resume_read_only(client, session)));
         }
         if let Role::Leader(leader) = &mut self.role {
             // Change the owner first, so that the session's queued writes become small error

@@ -9,9 +9,10 @@ use tree::TxnResult;
 use zab::{Millis, Phase};
 
 use super::{ReadOnly, Replica};
+use crate::config::LocalSessions;
 use crate::io::{Now, Outcome, Output, Report, ShardOutput};
 use crate::reads::PipelinedReads;
-use crate::request::{Client, Request};
+use crate::request::{Client, Request, SessionId};
 
 /// The minimum time without a leader before the mode starts, as in Apache ZooKeeper. An ordinary
 /// election is over by then.
@@ -55,6 +56,22 @@ impl Replica {
             self.start_generation();
             outputs.push(Output::Shard(ShardOutput::Halted));
             outputs.push(Output::Report(Report::ReadOnlyEnded));
+        }
+    }
+
+    /// Answers a client that resumes a session other than a local one of this server.
+    ///
+    /// The stale tree may lack a global session that is alive, so the session counts as expired only
+    /// in two cases. If this server created it, the tree had it before its client was answered. If
+    /// local sessions are enabled, a session becomes global only by a write, and the shard has
+    /// already turned away a client that has seen a later zxid.
+    pub(super) fn resume_read_only(&self, client: Client, session: SessionId) -> ShardOutput {
+        let would_be_in_tree = self.session_ids.is_from_this_server(session)
+            || self.config.features.local_sessions != LocalSessions::Disabled;
+        if would_be_in_tree && self.tree.read().session_timeout_ms(session.0).is_none() {
+            ShardOutput::Refused { client }
+        } else {
+            ShardOutput::Undecided { client }
         }
     }
 

@@ -110,6 +110,7 @@ impl Shard {
                 self.on_established(client.connection, session, timeout_ms, &password);
             }
             ShardOutput::Refused { client } => self.on_refused(client.connection),
+            ShardOutput::Undecided { client } => self.close(client.connection),
             ShardOutput::Reply { client, xid, zxid, outcome } => {
                 if !self.state.admission.discard_if_abandoned(client.connection)
                     && let Some(connection) = self.connections.get_mut(&client.connection)

@@ -28,9 +28,7 @@ impl ShardState {
         self.counters.handshakes += 1;
         self.counters.resumes += u64::from(request.session_id != 0);
         connection.last_active = self.now;
-        // Only a leader knows whether a global session is still alive.
-        let needs_leader = request.read_only != Trailing(Some(true))
-            || tree.session_timeout_ms(request.session_id).is_some();
+        let needs_leader = request.read_only != Trailing(Some(true));
         if !self.serving || (self.is_read_only && needs_leader) {
             // This is not a client error, and the client tries the next server. Logging each client
             // would flood the log.
