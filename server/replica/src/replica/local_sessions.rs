@@ -196,13 +196,13 @@ impl Replica {
     }
 }
 
-/// How long the leader remembers a closed session, as a multiple of `syncLimit`. Until a learner has
-/// applied the close, it still forwards the session's writes, which must not pass for those of a
-/// local session. A learner that is `syncLimit` behind is disconnected.
+/// How long the leader remembers a closed session, as a multiple of `syncLimit`. Until a learner
+/// has applied the close, it still forwards the session's writes, which must not pass for those of
+/// a local session. A learner that is `syncLimit` behind is disconnected.
 const CLOSED_SESSION_SYNC_LIMITS: u64 = 4;
 
-/// Corrects the error for an ephemeral create of a local session. An Apache ZooKeeper leader reports
-/// `SessionExpired`, because it does not know the session.
+/// Corrects the error for an ephemeral create of a local session. An Apache ZooKeeper leader
+/// reports `SessionExpired`, because it does not know the session.
 pub(super) fn correct_local_error(result: &mut TxnResult) {
     match result {
         TxnResult::Error { code } if *code == ErrorCode::SessionExpired.code() => {

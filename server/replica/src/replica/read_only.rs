@@ -61,10 +61,10 @@ impl Replica {
 
     /// Answers a client that resumes a session other than a local one of this server.
     ///
-    /// The stale tree may lack a global session that is alive, so the session counts as expired only
-    /// in two cases. If this server created it, the tree had it before its client was answered. If
-    /// local sessions are enabled, a session becomes global only by a write, and the shard has
-    /// already turned away a client that has seen a later zxid.
+    /// The stale tree may lack a global session that is alive, so a missing session counts as
+    /// expired in only two cases. If this server created it, the tree had it before its client was
+    /// answered. If local sessions are enabled, a session becomes global only by a write, and the
+    /// shard has already turned away a client that has seen a later zxid.
     pub(super) fn resume_read_only(&self, client: Client, session: SessionId) -> ShardOutput {
         let would_be_in_tree = self.session_ids.is_from_this_server(session)
             || self.config.features.local_sessions != LocalSessions::Disabled;

@@ -17,7 +17,7 @@ use crate::request::{Origin, Request, SessionId};
 /// million sessions may be due at once, because a new leader starts all their timeouts together.
 const EXPIRY_CHUNKS: usize = 2;
 
-/// The session id in the transactions that delete containers and TTL znodes, as in Apache ZooKeeper.
+/// The session id of the reaper's transactions, as in Apache ZooKeeper.
 const REAPER_SESSION: SessionId = SessionId(0);
 
 impl Replica {
