@@ -42,6 +42,7 @@ mod read_only;
 mod requests;
 mod syncs;
 mod timers;
+mod unloading;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -172,6 +173,8 @@ pub struct Replica {
     /// The received trees that are not durable yet, oldest first. There can be several: the link
     /// may break while one is being written, and the leader then sends a newer one.
     installing: VecDeque<Box<DataTree>>,
+    /// Whether the tree is an empty stand-in for one that is being received or rebuilt.
+    is_tree_unloaded: bool,
     session_ids: SessionIds,
     snapshots: SnapshotSchedule,
     /// The time of the last `Input::Tick`.
@@ -218,6 +221,7 @@ impl Replica {
             dialed: None,
             received: None,
             installing: VecDeque::new(),
+            is_tree_unloaded: false,
             session_ids,
             snapshots,
             last_tick: now.monotonic,
@@ -280,6 +284,7 @@ impl Replica {
                 self.step_zab(now, zab::Input::LinkDown { link }, outputs);
             }
             Input::LinkProgress { link } => {
+                self.make_room_for_snapshot(now, link, outputs);
                 self.step_zab(now, zab::Input::LinkProgress { link }, outputs);
             }
             Input::Flushed { link } => {
@@ -385,6 +390,7 @@ impl Replica {
         self.end_read_only(outputs);
         tree.set_generation(self.generation);
         *self.tree.write() = tree;
+        self.is_tree_unloaded = false;
     }
 
     /// Ends all local sessions, and stops each shard from reading the tree until it is told to

@@ -11,7 +11,7 @@ use super::{Replica, Role};
 use crate::audit::AuditEvent;
 use crate::config::Mode;
 use crate::io::{
-    Changes, LogTask, Now, Outcome, Output, PeerMessage, PeerTask, Rebuild, Report, ShardOutput,
+    Changes, LogTask, Now, Outcome, Output, PeerMessage, PeerTask, Report, ShardOutput,
 };
 use crate::leader_state::{InFlightProposal, LeaderState};
 use crate::learner_state::{Forwarded, Handling, LearnerState};
@@ -89,8 +89,7 @@ impl Replica {
                 return self.apply_configurations(&configurations, outputs);
             }
             zab::Output::Truncate { after } => {
-                let rebuild =
-                    if self.applied() > after { Rebuild::FromDisk } else { Rebuild::Keep };
+                let rebuild = self.prepare_truncation(after, outputs);
                 LogTask::Truncate { after, rebuild }.into()
             }
             zab::Output::InstallSnapshot { zxid } => {

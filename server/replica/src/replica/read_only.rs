@@ -34,7 +34,7 @@ impl Replica {
     pub(super) fn follow_election(&mut self, now: Now, outputs: &mut Vec<Output>) {
         if self.zab.phase() != Phase::Election {
             self.end_read_only(outputs);
-        } else if self.read_only == ReadOnly::Off {
+        } else if self.read_only == ReadOnly::Off && !self.is_tree_unloaded {
             let grace_ms = self.config.zab.tick_ms.max(GRACE_MS_MIN);
             self.read_only = ReadOnly::StartsAt(now.monotonic.plus(grace_ms));
         }
