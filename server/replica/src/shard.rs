@@ -89,7 +89,7 @@ pub struct Shard {
 }
 
 impl Shard {
-    /// Creates a shard that has no connections and is not serving yet. It has the budgets to itself.
+    /// Creates a shard without connections that is not serving yet. It has the budgets to itself.
     #[must_use]
     pub fn new(id: ShardId, limits: Limits, superuser: Option<Superuser>) -> Self {
         Self::sharing(id, limits, superuser, SharedUsage::new(1))
