@@ -106,7 +106,7 @@ fn write_snapshot(
     housekeeper: &Housekeeper,
     counters: &SnapshotCounters,
 ) -> SnapshotEnd {
-    let (zxid, path, start) = (job.zxid(), job.path(), Instant::now());
+    let (zxid, path, start) = (job.zxid(), job.writer().path(), Instant::now());
     let SnapshotResult { written, removed } = housekeeper.write(job);
     let result = match written {
         Ok(SnapshotOutcome::Durable) => {

@@ -1,7 +1,6 @@
 //! Background disk work: writing snapshots, purging obsolete files, and preallocating the next log
 //! file.
 
-use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
 use store::{
@@ -27,10 +26,10 @@ impl SnapshotJob {
         self.writer.zxid()
     }
 
-    /// Returns the path that the snapshot has once it is written.
+    /// Returns the writer, which knows the path of the snapshot.
     #[must_use]
-    pub fn path(&self) -> PathBuf {
-        self.writer.path()
+    pub fn writer(&self) -> &SnapshotWriter {
+        &self.writer
     }
 }
 

@@ -6,7 +6,7 @@
 
 use crate::zxid::Zxid;
 
-/// The number of a leadership confirmation round. Each leadership term counts from 1.
+/// The number of a leadership confirmation round. A leader counts from 1 in each epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConfirmationRound(pub u64);
 
@@ -20,4 +20,12 @@ impl ConfirmationRound {
     pub(crate) fn ping_zxid(self) -> Zxid {
         Zxid(i64::MIN.wrapping_add_unsigned(self.0))
     }
+}
+
+/// The newest round in each state. `confirmed <= started <= requested` always holds.
+#[derive(Debug, Default)]
+pub(crate) struct Rounds {
+    pub(crate) requested: ConfirmationRound,
+    pub(crate) started: ConfirmationRound,
+    pub(crate) confirmed: ConfirmationRound,
 }

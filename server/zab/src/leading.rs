@@ -13,6 +13,7 @@ use bytes::Bytes;
 
 use crate::config::Joiners;
 use crate::configuration::{Configuration, Configurations};
+use crate::confirmation::Rounds;
 use crate::discovery::{Discovery, StateSummary};
 use crate::ensemble::ServerId;
 use crate::io::{LearnerStatus, LinkId, MemberStatus, Output, Phase};
@@ -78,7 +79,7 @@ pub(crate) struct Leading {
     /// The election round of each looking voter that is not connected yet.
     looking_voters: BTreeMap<ServerId, u64>,
     /// The leadership confirmation rounds.
-    rounds: confirmation::Rounds,
+    rounds: Rounds,
 }
 
 impl Leading {
@@ -104,7 +105,7 @@ impl Leading {
             first_configuration: None,
             log_lookups: BTreeSet::new(),
             looking_voters: BTreeMap::new(),
-            rounds: confirmation::Rounds::default(),
+            rounds: Rounds::default(),
         };
         leading.discovery.on_info(server.id(), server.promised());
         leading.announce(server, outputs);

@@ -17,14 +17,6 @@ use crate::progress;
 use crate::server::{Server, send};
 use crate::zxid::Zxid;
 
-/// The newest round in each state. `confirmed <= started <= requested` always holds.
-#[derive(Debug, Default)]
-pub(super) struct Rounds {
-    requested: ConfirmationRound,
-    started: ConfirmationRound,
-    confirmed: ConfirmationRound,
-}
-
 impl Leading {
     /// Returns the first round that starts after this call, or `None` before leadership is
     /// established.

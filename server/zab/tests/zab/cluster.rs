@@ -13,6 +13,7 @@ use zab::{
     LinkId, MemberStatus, Message, Millis, Notification, Output, QuorumPeer, ServerId, Zxid,
 };
 
+use crate::awaited::Awaited;
 use crate::check::{Ghost, Holders};
 use crate::codec::{TestCodec, configuration};
 use crate::disk::{Disk, History, Operation};
@@ -82,7 +83,7 @@ pub(crate) struct Cluster {
     /// The packet types that were sent.
     pub(crate) kinds_sent: BTreeSet<String>,
     notifications: BTreeMap<(ServerId, ServerId), VecDeque<Notification>>,
-    confirmations: Vec<confirmations::Awaited>,
+    confirmations: Vec<Awaited>,
     dials: Vec<(End, ServerId)>,
     /// The opposite end of each connection end.
     far_ends: BTreeMap<End, End>,

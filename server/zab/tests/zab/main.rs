@@ -2,6 +2,7 @@
 
 mod codec;
 
+mod awaited;
 mod disk;
 mod trace;
 

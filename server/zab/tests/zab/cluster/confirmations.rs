@@ -3,16 +3,7 @@
 use zab::{ConfirmationRound, Epoch, MemberStatus, ServerId};
 
 use super::Cluster;
-
-/// A confirmation that a leader waits for.
-#[derive(Debug)]
-pub(super) struct Awaited {
-    id: ServerId,
-    round: ConfirmationRound,
-    status: MemberStatus,
-    /// The highest epoch in which any server was serving when the confirmation was requested.
-    newest: Epoch,
-}
+use crate::awaited::Awaited;
 
 impl Cluster {
     /// Asks a leader to confirm its leadership.
