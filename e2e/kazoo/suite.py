@@ -3,6 +3,7 @@
     python suite.py SERVER DIRECTORY [pytest arguments]
 """
 
+import os
 import pathlib
 import shutil
 import socket
@@ -15,13 +16,16 @@ import pytest
 
 SERVER, DIRECTORY = sys.argv[1], pathlib.Path(sys.argv[2])
 
-# kazoo's tests use the superuser password `test`.
+# kazoo's own harness turns on the same features. Its tests use the superuser password `test`.
 COMMON = """tickTime=2000
-initLimit=10
-syncLimit=5
+initLimit=4
+syncLimit=2
 preAllocSize=1024
 reconfigEnabled=true
 4lw.commands.whitelist=*
+readonlymode.enabled=true
+maxClientCnxns=0
+admin.enableServer=false
 metricsProvider.httpPort=0
 DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=
 """
@@ -57,8 +61,9 @@ class Server:
         return f"server.{self.number}=127.0.0.1:{quorum}:{election};127.0.0.1:{client}\n"
 
     def run(self):
-        log = open(self.directory / "server.log", "ab")
-        self.process = subprocess.Popen([SERVER, self.directory / "zoo.cfg"], stdout=log, stderr=log)
+        if not self.process:
+            with open(self.directory / "server.log", "ab") as log:
+                self.process = subprocess.Popen([SERVER, self.directory / "zoo.cfg"], stdout=log, stderr=log)
 
     def stop(self):
         if self.process:
@@ -72,6 +77,7 @@ class Cluster:
 
     def __init__(self):
         self.servers = [Server(number, free_ports(3)) for number in (1, 2, 3)]
+        self.local_sessions = "false"
 
     def __getitem__(self, index):
         return self.servers[index]
@@ -81,11 +87,12 @@ class Cluster:
 
     def start(self):
         members = "".join(it.line() for it in self.servers)
+        local = f"localSessionsEnabled={self.local_sessions}\nlocalSessionsUpgradingEnabled={self.local_sessions}\n"
         for server in self.servers:
             data = server.directory / "data"
             data.mkdir(parents=True, exist_ok=True)
             (data / "myid").write_text(str(server.number))
-            (server.directory / "zoo.cfg").write_text(f"{COMMON}dataDir={data}\n{members}")
+            (server.directory / "zoo.cfg").write_text(f"{COMMON}{local}dataDir={data}\n{members}")
             server.run()
         time.sleep(0.5)
 
@@ -107,11 +114,34 @@ class Cluster:
 
 
 CLUSTER = Cluster()
-kazoo.testing.harness.get_global_cluster = lambda: CLUSTER
+
+
+def get_global_cluster():
+    """Returns the cluster. It starts again from empty if a test has switched local sessions on or off."""
+    local_sessions = os.environ.get("ZOOKEEPER_LOCAL_SESSION_RO", "false")
+    if local_sessions != CLUSTER.local_sessions:
+        CLUSTER.terminate()
+        CLUSTER.local_sessions = local_sessions
+    return CLUSTER
+
+
+class OnlyServerTests:
+    """A pytest plugin that drops kazoo's unit tests. They use no server, and some connect to fixed addresses."""
+
+    @staticmethod
+    def pytest_collection_modifyitems(items):
+        items[:] = [it for it in items if it.cls and issubclass(it.cls, kazoo.testing.harness.KazooTestHarness)]
+
+
+kazoo.testing.harness.get_global_cluster = get_global_cluster
 
 if __name__ == "__main__":
     tests = pathlib.Path(kazoo.__file__).parent / "tests"
+    # kazoo skips one test outside CI. Without a version in the environment, the tests ask the server for it.
+    os.environ["CI"] = "true"
+    os.environ.pop("ZOOKEEPER_VERSION", None)
+    arguments = ["-p", "no:cacheprovider", "--rootdir", str(tests), str(tests), *sys.argv[3:]]
     try:
-        sys.exit(pytest.main(["-p", "no:cacheprovider", "--rootdir", str(tests), str(tests), *sys.argv[3:]]))
+        sys.exit(pytest.main(arguments, plugins=[OnlyServerTests()]))
     finally:
         CLUSTER.terminate()

@@ -22,16 +22,23 @@ const RECONFIGURATION_TESTS: usize = 3;
 const SMOKE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The timeout of kazoo's test suite.
-const SUITE_TIMEOUT: Duration = Duration::from_secs(1200);
+const SUITE_TIMEOUT: Duration = Duration::from_secs(2400);
 
 /// The additional packages that kazoo's test suite needs.
-const TEST_DEPENDENCIES: [&str; 4] =
-    ["pytest==9.2.0", "pyopenssl==26.5.1", "pyjks==20.0.0", "objgraph==3.7.0"];
+const TEST_DEPENDENCIES: [&str; 6] = [
+    "gevent==26.9.0",
+    "eventlet==0.41.4",
+    "pytest==9.2.0",
+    "pyopenssl==26.5.1",
+    "pyjks==20.0.0",
+    "objgraph==3.7.0",
+];
 
-/// A pytest filter that excludes unsupported features (TLS, SASL and read-only mode) and tests of
-/// other frameworks.
-const SUPPORTED_TESTS: &str = "not SSL and not ReadOnly and not SASL and not sasl and not gevent \
-                               and not eventlet and not build";
+/// A pytest filter that excludes the tests that need TLS or SASL.
+const SUPPORTED_TESTS: &str = "not TestSSLClient and not test_sasl.py";
+
+/// The number of those tests that use a server.
+const TESTS: usize = 393;
 
 #[test]
 fn smoke_test_passes_on_a_standalone_server() {
@@ -62,16 +69,20 @@ fn smoke_test_passes_on_an_ensemble_that_loses_its_leader() {
 
 #[test]
 fn upstream_reconfiguration_tests_pass() {
-    let output = suite("TestReconfig").unwrap();
-    // Check the count, because pytest also succeeds if tests are skipped.
-    let passed = format!("{RECONFIGURATION_TESTS} passed");
-    assert!(output.lines().any(|line| line.starts_with(&passed)), "expected {passed}: {output}");
+    assert_passed(&suite("TestReconfig").unwrap(), RECONFIGURATION_TESTS);
 }
 
 #[test]
 #[ignore = "takes five minutes; run by `make test-long`"]
 fn upstream_tests_pass() {
-    suite(SUPPORTED_TESTS).unwrap();
+    assert_passed(&suite(SUPPORTED_TESTS).unwrap(), TESTS);
+}
+
+/// Checks the count in a report, because pytest also succeeds if tests are skipped.
+fn assert_passed(report: &str, count: usize) {
+    let passed = format!("{count} passed");
+    let summary = report.lines().find(|line| line.starts_with(&passed));
+    println!("kazoo: {}", summary.unwrap_or_else(|| panic!("expected {passed}: {report}")));
 }
 
 /// Runs the kazoo tests that match the pytest expression `filter`, and returns the report.
@@ -98,7 +109,7 @@ fn python() -> Result<String> {
     let (directory, _lock) = lock_cache_entry(&format!("kazoo-{VERSION}"))?;
     let python = directory.join("bin/python");
     let text = |path: &PathBuf| path.to_str().map(str::to_owned).context("the path is not UTF-8");
-    let has_kazoo = ["-c", "import kazoo.client, pytest, jks, objgraph, OpenSSL"];
+    let has_kazoo = ["-c", "import kazoo.client, pytest, jks, objgraph, OpenSSL, gevent, eventlet"];
     if run(Duration::from_secs(60), &text(&python)?, &has_kazoo).is_err() {
         let timeout = Duration::from_secs(300);
         run(timeout, "python3", &["-m", "venv", "--clear", &text(&directory)?]).context(
