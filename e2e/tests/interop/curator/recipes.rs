@@ -10,6 +10,7 @@ use std::env;
 use std::sync::Mutex;
 use std::time::Instant;
 
+use anyhow::Result;
 use e2e::local::server::Kind;
 
 use super::junit::{Report, Suite, log_directory};
@@ -21,6 +22,15 @@ const EXCLUDED: [(&str, &str); 1] = [(
     "TestLeaderSelectorEdges",
     "its three tests replace the connection factory inside the Java server",
 )];
+
+/// The tests that get one retry, because they have a race that does not depend on the server.
+const FLAKY_UPSTREAM: [&str; 2] = [
+    // `CuratorCache` reports no change if a znode is deleted and created again while its client is
+    // disconnected, because both have the same version. The test kills servers while it does that.
+    "TestCuratorCacheConsistency#testConsistencyAfterSimulation",
+    // The test reads a counter that a listener increments after it has woken the test.
+    "TestLeaderLatch#testCallbackNotifyLeader",
+];
 
 /// The classes that are named like tests, but are base classes or helpers.
 const NOT_TESTS: [&str; 3] = ["TestEventOrdering", "TestInterProcessMutexBase", "TestQueueItem"];
@@ -89,7 +99,7 @@ fn select(mut classes: Vec<String>, wanted: Option<&str>) -> Vec<String> {
 /// Runs one class, prints its result, and adds the result to `total`.
 fn run_class(suite: &Suite, kind: Kind, class: &str, total: &Mutex<Report>) {
     let (name, start) = (short_name(class), Instant::now());
-    let report = suite.run(&format!("{kind:?}/{name}"), &[format!("--select-class={class}")]);
+    let report = run_with_retry(suite, kind, class);
     let mut total = total.lock().unwrap();
     match report {
         Ok(Report { passed, skipped, failed, .. }) => {
@@ -108,6 +118,23 @@ fn run_class(suite: &Suite, kind: Kind, class: &str, total: &Mutex<Report>) {
             total.failed.push(name.to_owned());
         }
     }
+}
+
+/// Runs one class. If its only failure is in [`FLAKY_UPSTREAM`], that test runs once more.
+fn run_with_retry(suite: &Suite, kind: Kind, class: &str) -> Result<Report> {
+    let name = short_name(class);
+    let mut report =
+        suite.run(&format!("{kind:?}/{name}"), &[format!("--select-class={class}")])?;
+    if let [method] = &report.failed[..]
+        && FLAKY_UPSTREAM.contains(&format!("{name}#{method}").as_str())
+    {
+        println!("retrying {name}#{method}");
+        let selected = [format!("--select-method={class}#{method}")];
+        let retry = suite.run(&format!("{kind:?}/{name}-retry"), &selected)?;
+        report.passed += retry.passed;
+        report.failed = retry.failed;
+    }
+    Ok(report)
 }
 
 fn short_name(class: &str) -> &str {
