@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::SocketAddr;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 
@@ -12,6 +13,9 @@ use super::step::{Action, Field, Request, Step};
 
 /// The number of requests in a sequence. The tree has a few dozen znodes by the end.
 pub(super) const SEQUENCE_REQUESTS: u64 = 500;
+
+/// How long shrinking may go on. A difference that depends on timing shrinks slowly.
+const SHRINK_TIME: Duration = Duration::from_secs(60);
 
 /// How often each operation had each result, and how often each event type occurred.
 pub(super) type Coverage = BTreeMap<String, u64>;
@@ -42,6 +46,7 @@ impl Servers {
         let (steps, java) = generate(self.java, seed, coverage).context("Apache ZooKeeper")?;
         let zab = replay(self.zab, &steps).context("zab-server")?;
         let Some(difference) = Difference::find(steps, java, zab) else { return Ok(None) };
+        println!("seed {seed} differs; shrinking its {} steps", difference.steps.len());
         Ok(Some(self.shrink(difference)?.trace()))
     }
 
@@ -53,11 +58,12 @@ impl Servers {
 
     /// Removes steps, and then requests and operations within steps, while a difference remains.
     fn shrink(self, mut shortest: Difference) -> Result<Difference> {
+        let deadline = Instant::now() + SHRINK_TIME;
         let mut size = shortest.steps.len();
         while size > 1 {
             size = size.div_ceil(2);
             let mut end = shortest.steps.len();
-            while end > 0 {
+            while end > 0 && Instant::now() < deadline {
                 let start = end.saturating_sub(size);
                 let mut steps = shortest.steps.clone();
                 steps.drain(start..end);
@@ -67,6 +73,9 @@ impl Servers {
         }
         'shorter: loop {
             for steps in smaller_sequences(&shortest.steps) {
+                if deadline < Instant::now() {
+                    break;
+                }
                 if let Some(difference) = self.difference(steps)? {
                     shortest = difference;
                     continue 'shorter;

@@ -26,6 +26,7 @@ pub(super) fn intended_difference(step: &Step) -> Option<&'static str> {
     requests.iter().find_map(|request| match request.op {
         OpCode::CreateSession | OpCode::DeleteContainer => Some("internal opcodes"),
         _ if watches_empty_path(request) => Some("empty path in a watch"),
+        _ if has_null_acl_in_multi(request) => Some("null ACL in a multi"),
         _ => None,
     })
 }
@@ -35,6 +36,13 @@ pub(super) fn intended_difference(step: &Step) -> Option<&'static str> {
 fn writes_behind_set_acl(requests: &[Request]) -> bool {
     let mut later = requests.iter().skip_while(|request| request.op != OpCode::SetAcl).skip(1);
     later.any(|request| request.op.kind() == OpKind::Write)
+}
+
+/// An Apache ZooKeeper ensemble never responds to such a multi. zab-server responds with
+/// `MarshallingError`, as a standalone Apache ZooKeeper does.
+fn has_null_acl_in_multi(request: &Request) -> bool {
+    let [Field::Operations(operations)] = &request.fields[..] else { return false };
+    operations.iter().any(|operation| matches!(operation.fields.get(2), Some(Field::Null)))
 }
 
 /// Apache ZooKeeper stores a watch on the empty path but never fires it. zab-server watches the
