@@ -13,7 +13,7 @@ export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED-1}
 # The Debian package of each command that a stage needs.
 declare -A package_of=(
   [javac]=openjdk-17-jdk-headless [mvn]=maven [python3]=python3 [promtool]=prometheus [jq]=jq [curl]=curl
-  [podman]=podman [docker-registry]=docker-registry [faketime]=faketime [ss]=iproute2 [shellcheck]=shellcheck
+  [podman]=podman [docker-registry]=docker-registry [faketime]=faketime [ss]=iproute2 [shellcheck]=shellcheck [g++]=g++
 )
 
 missing_for() { # STAGE: prints what the stage needs and does not have
@@ -25,6 +25,7 @@ missing_for() { # STAGE: prints what the stage needs and does not have
     scripts) needs=(go python3) ;;
     chart) needs=(go jq) ;;
     curator | recipes | differential) needs=(javac mvn) ;;
+    fuzz) needs=(g++) ;;
     kazoo) needs=(python3) ;;
     interop | interop_long) needs=(javac mvn python3 promtool curl ss) ;;
   esac
@@ -82,7 +83,7 @@ stage_scripts() { # lint the shell, Python and Go code
   go -C e2e/lab/tools vet ./...
 }
 stage_lints() { # clippy, with warnings as errors
-  cargo clippy --workspace --all-targets -- -D warnings
+  cargo clippy --workspace --all-targets --features zab-fuzz/libfuzzer -- -D warnings
   with_named_tests clippy -- -D warnings
 }
 stage_build() { # compile all tests, so that no later stage competes with the compiler
@@ -154,6 +155,9 @@ stage_interop_long() { # the long interoperability tests: all network faults, la
 stage_differential() { # a million random requests against Apache ZooKeeper and zab-server, and shorter runs on ensembles
   use_lab_binaries
   cargo test --workspace --test interop -- differential:: --ignored --test-threads=1 --nocapture
+}
+stage_fuzz() { # fuzz the parsers, ten million inputs each
+  server/fuzz/run
 }
 stage_kazoo() { # kazoo's own test suite against zab-server
   use_lab_binaries
