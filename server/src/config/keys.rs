@@ -251,10 +251,10 @@ keys! {
          the tree larger.");
     CONNECTION_BYTES = Key::number("zab.connectionBytes", BYTES,
         Default::Described("1/16 of the memory"),
-        "The memory for the watches and the unsent output of all clients. They may also use the \
-         part of `zab.treeBytes` that is free. At the limit, the largest connection is closed.");
+        "The memory for the watches and the unsent output of all clients. They may also use half \
+         of the free part of `zab.treeBytes`. At the limit, the largest connection is closed.");
     WATCH_BYTES = Key::number("zab.watchBytes", BYTES, Default::Unset,
-        "More memory for the watches of all clients, at about 250 bytes per watch. It is added to \
+        "More memory for the watches of all clients, at 100 to 200 bytes per watch. It is added to \
          `zab.connectionBytes`.");
     OUTSTANDING_BYTES = Key::number("zab.outstandingBytes", BYTES,
         Default::Described("1/8 of the default `zab.linkQueueBytes`, at most 1/128 of the memory"),

@@ -17,8 +17,8 @@ pub struct MemoryBudgets {
     pub limit: MemoryLimit,
     /// `zab.treeBytes`: the size of the tree at which the leader refuses writes that enlarge it.
     pub tree_bytes: usize,
-    /// `zab.connectionBytes`: the memory for all watches and unsent output, in addition to the free
-    /// part of `tree_bytes`.
+    /// `zab.connectionBytes`: the memory for all watches and unsent output, in addition to half of
+    /// the free part of `tree_bytes`.
     pub connection_bytes: usize,
     /// `zab.watchBytes`: more memory for watches, which is added to `connection_bytes`.
     pub watch_bytes: Option<usize>,

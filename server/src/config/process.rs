@@ -15,7 +15,7 @@ use super::host::Host;
 use super::key::Key;
 use super::keys;
 use super::memory::MemoryBudgets;
-use super::settings::Settings;
+use super::settings::{Setting, Settings};
 
 /// The settings of this process. Each field names its key, which `zab-server --keys` describes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -179,10 +179,10 @@ impl ProcessConfig {
         let memory = MemoryBudgets::interpret(settings, host, warnings)?;
         let queues = memory.queues(settings, members)?;
         let features = Features::interpret(settings)?;
-        let Some(data_dir) = directory(settings, &keys::DATA_DIR)? else {
+        let Some(data_dir) = directory(settings, &keys::DATA_DIR, warnings)? else {
             return Err(settings.missing(keys::DATA_DIR.name, &keys::DATA_DIR.expected()));
         };
-        let data_log_dir = directory(settings, &keys::DATA_LOG_DIR)?;
+        let data_log_dir = directory(settings, &keys::DATA_LOG_DIR, warnings)?;
         Ok(Self {
             file: settings.file().to_owned(),
             entries: settings.iter().map(|(key, it)| (key.to_owned(), it.value.clone())).collect(),
@@ -227,12 +227,25 @@ impl ProcessConfig {
     }
 }
 
-fn directory(settings: &Settings, key: &Key) -> Result<Option<PathBuf>, Error> {
-    match settings.get(key) {
-        // With an empty path, Apache ZooKeeper either fails or uses the root directory.
-        Some(setting) if setting.value.is_empty() => Err(setting.unexpected(key)),
-        setting => Ok(setting.map(|it| PathBuf::from(&it.value))),
+fn directory(
+    settings: &Settings,
+    key: &Key,
+    warnings: &mut Vec<String>,
+) -> Result<Option<PathBuf>, Error> {
+    let Some(setting) = settings.get(key) else { return Ok(None) };
+    let Setting { value, location } = setting;
+    // With an empty path, Apache ZooKeeper either fails or uses the root directory.
+    if value.is_empty() {
+        return Err(setting.unexpected(key));
     }
+    if value.starts_with(['"', '\'']) || value.contains(" #") || value.contains("\t#") {
+        warnings.push(format!(
+            "{location}: {}: using the directory {value:?}. Quotes and a comment after a value are \
+             part of the value, as in Apache ZooKeeper",
+            key.name
+        ));
+    }
+    Ok(Some(PathBuf::from(value)))
 }
 
 fn client(settings: &Settings, warnings: &mut Vec<String>) -> Result<HostPort, Error> {

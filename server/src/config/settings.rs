@@ -289,7 +289,8 @@ impl Settings {
             let problem = format!("{key}: missing, because {}", unknown_key_warning(name));
             return Error::new(setting.location.clone(), problem);
         }
-        let problem = format!("{key}: missing; expected {expected}");
+        let cause = if self.by_key.is_empty() { ", because the file has no settings" } else { "" };
+        let problem = format!("{key}: missing{cause}; expected {expected}");
         Error::new(Location::File(self.file.clone()), problem)
     }
 

@@ -33,6 +33,7 @@ fn environment(variables: &[(&str, &str)]) -> BTreeMap<String, String> {
 const BAD_FILES: &[(&str, &str)] = &[
     ("dataDir=/d\nx=\\u12", "zoo.cfg:2: expected four hexadecimal digits after \\u, found \"12\""),
     ("dataDir=", "zoo.cfg:1: dataDir: expected a directory, found nothing"),
+    ("", "zoo.cfg: dataDir: missing, because the file has no settings; expected a directory"),
     ("clientPort=1", "zoo.cfg: dataDir: missing; expected a directory"),
     (
         "tickTime=fast",

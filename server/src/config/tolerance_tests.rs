@@ -71,6 +71,15 @@ fn unsupported_key_that_promises_security_is_refused() {
 }
 
 #[test]
+fn directory_with_quotes_or_a_comment_causes_a_warning() {
+    for value in ["/log # fast disk", "\"/log\""] {
+        let config = parse(&format!("dataLogDir={value}"));
+        assert_eq!(config.process.data_log_dir.to_str(), Some(value));
+        assert!(only_warning(&config).contains("part of the value"), "{value}");
+    }
+}
+
+#[test]
 fn negative_limits_do_not_matter_to_a_standalone_server() {
     assert!(parse("initLimit=-1\nsyncLimit=-1").ensemble.is_standalone());
 }
