@@ -10,8 +10,8 @@ use anyhow::{Context as _, Result, ensure};
 use bytes::{Bytes, BytesMut};
 use jute::data::CreateMode;
 use jute::multi::{MultiOp, MultiRequest};
-use jute::request::{ConnectRequest, CreateRequest, GivenAcl, RequestHeader};
-use jute::response::ConnectResponse;
+use jute::request::{ConnectRequest, CreateRequest, GivenAcl, RequestHeader, xid};
+use jute::response::{ConnectResponse, ReplyHeader};
 use jute::{Decode, Encode, ErrorCode, OpCode, Trailing, frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, BufWriter, copy, copy_buf, sink};
 use tokio::net::TcpSocket;
@@ -43,7 +43,7 @@ const HEADER_BYTES: usize = 16;
 /// The maximum number of creates in one multi of [`AbusiveClient::create_many`].
 const BATCH: usize = 1000;
 
-/// A name length, in bytes, just below zab-server's limit for the path of a znode.
+/// A name length, in bytes, at which a few thousand paths fill a large packet.
 pub const LONG_NAME: usize = 60_000;
 
 /// The size of the socket read and write buffers.
@@ -375,7 +375,20 @@ async fn write_request(
     Ok(writer.write_all(body).await?)
 }
 
+/// Returns the next response or event. This client sends no pings, so it skips the ping responses
+/// with which a server shows that it is holding the connection back.
 async fn receive(reader: &mut BufReader<OwnedReadHalf>) -> Result<Received> {
+    loop {
+        let header = receive_header(reader).await?;
+        match header.xid {
+            xid::PING => {}
+            xid::NOTIFICATION => return Ok(Received::Event),
+            _ => return Ok(Received::Response(header.err)),
+        }
+    }
+}
+
+async fn receive_header(reader: &mut BufReader<OwnedReadHalf>) -> Result<ReplyHeader> {
     let length = reader.read_u32().await? as usize;
     let mut header = [0; HEADER_BYTES];
     reader.read_exact(&mut header).await?;
@@ -383,10 +396,5 @@ async fn receive(reader: &mut BufReader<OwnedReadHalf>) -> Result<Received> {
         length.checked_sub(HEADER_BYTES).context("the frame is shorter than a reply header")?;
     let read = copy(&mut reader.take(rest as u64), &mut sink()).await?;
     ensure!(read == rest as u64, "the frame is truncated");
-    let header = jute::response::ReplyHeader::decode_all(&header)?;
-    Ok(if header.xid == jute::request::xid::NOTIFICATION {
-        Received::Event
-    } else {
-        Received::Response(header.err)
-    })
+    Ok(ReplyHeader::decode_all(&header)?)
 }

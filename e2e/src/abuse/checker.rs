@@ -189,7 +189,7 @@ fn start_ensemble(scenario: &Scenario, kind: Kind, shards: Option<u16>) -> Resul
         Kind::Zab => Program::of(kind)?,
     };
     let shards = shards.map(|count| format!("zab.ioShards={count}\n")).unwrap_or_default();
-    let settings = format!("{SETTINGS}{shards}");
+    let settings = format!("{SETTINGS}zab.memoryBytes={}\n{shards}", LIMIT_MIB << 20);
     let mut ensemble =
         Ensemble::configured(&format!("abuse-{}", scenario.name), &[kind; 3], &settings)?;
     for id in IDS {

@@ -11,8 +11,8 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::local::process::peak_mib;
 
-/// The memory limit of a server during a scenario, in MiB. It covers the znodes that scenarios
-/// create (at most 100 MB), their history, and the requests and responses in flight.
+/// The memory limit of a server during a scenario, in MiB. zab-server derives its budgets from
+/// this amount, as it would in a container with this limit.
 pub const LIMIT_MIB: u64 = 1024;
 
 /// The sampling interval. A server can allocate a few hundred MiB in this time.

@@ -14,8 +14,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     name: "big-end",
     summary: "A session creates 1,200 ephemeral znodes with 60 kB names, then closes",
     description: "The closeSession transaction would list more paths than fit into a quorum \
-                  packet. The server may reject some creates, but the session must close and its \
-                  znodes must be deleted.",
+                  packet. The session must close, and its znodes must be deleted.",
     length: Length::Short,
     run: |target| Box::pin(run(target)),
 };

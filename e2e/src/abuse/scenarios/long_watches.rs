@@ -12,7 +12,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     name: "long-watches",
     summary: "1,500 watches on missing znodes with 1 MB names",
     description: "A watch on a missing znode stores its path for as long as the session lasts. \
-                  The server must reject further watches before it runs out of memory.",
+                  The server must close the connection before it runs out of memory.",
     length: Length::Long,
     run: |target| Box::pin(run(target)),
 };

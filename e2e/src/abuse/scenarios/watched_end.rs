@@ -17,8 +17,8 @@ pub(super) const SCENARIO: Scenario = Scenario {
     summary: "A session with 100,000 ephemeral znodes closes, under 900 recursive watches on each \
          follower",
     description: "One transaction produces 90 million events on each follower, and the watchers \
-                  read all of them. The followers may disconnect watchers, but must stay \
-                  connected to the leader.",
+                  read all of them. The followers must stay connected to the leader while \
+                  they deliver the events.",
     length: Length::Long,
     run: |target| Box::pin(run(target, 900, 1, 100_000)),
 };
