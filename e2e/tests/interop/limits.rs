@@ -1,0 +1,7 @@
+//! Heavy but legitimate workloads that the resource limits must not hurt. Each runs against
+//! zab-server and against Apache ZooKeeper, which shows that the expected results are its own.
+
+mod connection;
+
+mod full_tree;
+mod workloads;
