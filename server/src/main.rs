@@ -19,6 +19,10 @@ static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 static VERSION: LazyLock<String> =
     LazyLock::new(|| format!("{} (commit {})", build::VERSION, build::REVISION));
 
+/// The least memory with which the server keeps transparent huge pages. Partly used ones waste up
+/// to 60 MiB, which a smaller server needs in order to restart with a full tree.
+const HUGE_PAGES_MEMORY_MIN: usize = 1 << 30;
+
 /// A ZooKeeper-compatible coordination server.
 #[derive(Debug, Parser)]
 #[command(version = VERSION.as_str())]
@@ -76,6 +80,11 @@ fn start(file: &Path, environment: BTreeMap<String, String>) -> anyhow::Result<(
     let config = Config::load(file, &environment)?;
     for warning in &config.warnings {
         tracing::warn!("{warning}");
+    }
+    if config.process.memory.limit.bytes < HUGE_PAGES_MEMORY_MIN
+        && let Err(error) = rustix::thread::disable_transparent_huge_pages(true)
+    {
+        tracing::warn!(%error, "failed to disable huge pages; a full tree may exhaust the memory");
     }
     event_loop::run(server::run(config, environment))?
 }
