@@ -29,7 +29,7 @@ pub(super) const NESTED: Scenario = Scenario {
               on each follower watch every level",
     description: "A connection gets one event per change, however many of its watches match. A \
                   small number of events can therefore require a large amount of matching.",
-    length: Length::Short,
+    length: Length::Long,
     run: |target| Box::pin(run(target, 50, 600, 12_000)),
 };
 
@@ -46,13 +46,22 @@ async fn run(target: Target, watchers: usize, levels: usize, ephemerals: u32) ->
             tokio::spawn(watcher.drain());
         }
     }
+    // A server completes no handshake while it delivers the events, so connect first.
+    let mut waiters = Vec::new();
+    for server in target.servers() {
+        waiters.push(AbusiveClient::open(server).await?);
+    }
     let end = owner.call(&(OpCode::CloseSession, Bytes::new())).await?;
     ensure!(end == Received::Response(0), "closeSession failed: {end:?}");
     // The watchers disconnect when the scenario returns, so wait until every server has applied the
     // close.
-    for server in target.servers() {
-        let sync = request(OpCode::Sync, &PathRequest { path: "/".into() });
-        AbusiveClient::open(server).await?.call_ok(&sync).await?;
+    let sync = request(OpCode::Sync, &PathRequest { path: "/".into() });
+    for waiter in &mut waiters {
+        waiter.send(&sync).await?;
+    }
+    for waiter in &mut waiters {
+        let synced = waiter.receive().await;
+        ensure!(synced == Received::Response(0), "sync failed: {synced:?}");
     }
     Ok(responses)
 }
