@@ -336,8 +336,8 @@ impl Settings {
         Ok(self.number_given(key)?.unwrap_or(default))
     }
 
-    /// Returns the host in `key`, or the wildcard address if it is unset. Strips the brackets from an
-    /// IPv6 address.
+    /// Returns the host in `key`, or the wildcard address if it is unset. Strips the brackets from
+    /// an IPv6 address.
     pub(crate) fn host(&self, key: &Key, warnings: &mut Vec<String>) -> String {
         let Some(setting) = self.get(key) else { return WILDCARD_HOST.to_owned() };
         if setting.value.is_empty() {
