@@ -20,6 +20,10 @@ use crate::request::ShardId;
 /// operations.
 const UNAPPLIED_BYTES_MAX: usize = 128 << 10;
 
+/// The apply backlog, in proposal windows, up to which one long transaction delays acknowledgements
+/// by only a tick.
+const UNAPPLIED_WINDOWS_MAX: usize = 4;
+
 impl Replica {
     /// Whether work may be waiting for [`Input::Resume`](crate::Input::Resume). Returns false while
     /// a shard is behind with watch delivery, which applies backpressure to writes.
@@ -87,11 +91,20 @@ impl Replica {
                 "this server is more than syncLimit behind in applying transactions".to_owned();
             self.step_zab(now, zab::Input::Refuse { link: learner.link, reason }, outputs);
         }
-        while !self.is_behind()
+        while (!self.is_behind() || self.is_acknowledgement_overdue(now))
             && let Some((append, _)) = self.withheld_durable.pop_front()
         {
             self.step_zab(now, zab::Input::Durable { append }, outputs);
         }
+    }
+
+    /// Whether the oldest acknowledgement must go out although the server is behind. Delivering the
+    /// watch events of one transaction can take longer than `syncLimit`. If that happens on a
+    /// majority, withholding all acknowledgements meanwhile would cause an election.
+    fn is_acknowledgement_overdue(&self, now: Now) -> bool {
+        self.is_mid_transaction()
+            && self.withheld_ms(now) > self.config.zab.tick_ms
+            && self.unapplied_bytes / UNAPPLIED_WINDOWS_MAX < self.config.proposed_bytes_max
     }
 
     /// Returns how long the oldest acknowledgement has been withheld, in milliseconds.
