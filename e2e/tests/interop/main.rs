@@ -10,6 +10,7 @@ mod abuse;
 mod curator;
 mod data_directories;
 mod differential;
+mod features;
 mod four_letter_words;
 mod http_endpoints;
 mod java_ensemble;
