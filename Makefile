@@ -52,10 +52,10 @@ SECONDS ?= 4
 BENCHMARKS ?= docs/benchmarks.md
 
 .PHONY: bench
-bench: ## benchmark beside Apache ZooKeeper and write docs/benchmarks.md; ROUNDS=1 SECONDS=3 is a short run
+bench: ## benchmark beside Apache ZooKeeper and write docs/benchmarks.md; ROUNDS=1 SECONDS=3 is a short run, BASELINE=binary adds an earlier build
 	cargo build --release -p zab-server -p zab-bench
 	$(release)/zab-bench compare --server $(release)/zab-server \
-		--rounds $(ROUNDS) --seconds $(SECONDS) --output $(BENCHMARKS) --json target/bench/results.json
+		$(if $(BASELINE),--baseline $(BASELINE)) --rounds $(ROUNDS) --seconds $(SECONDS) --output $(BENCHMARKS) --json target/bench/results.json
 
 # The number of simulator seeds, and the first one.
 RUNS ?= 1000

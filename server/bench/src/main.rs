@@ -72,6 +72,9 @@ struct CompareOptions {
     /// Path of the zab-server binary.
     #[arg(long, default_value = "target/release/zab-server")]
     server: PathBuf,
+    /// An earlier zab-server binary. It runs every load too, and the change is printed.
+    #[arg(long)]
+    baseline: Option<PathBuf>,
     /// Number of runs for each load and server.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
@@ -248,6 +251,9 @@ impl CompareOptions {
             Some(path) => write(path, &document)?,
             None => print!("{document}"),
         }
+        if self.baseline.is_some() {
+            eprint!("{}", markdown::change_from_baseline(&results));
+        }
         Ok(if results.has_failure() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
     }
 
@@ -258,6 +264,7 @@ impl CompareOptions {
         if with(Without::Zab) {
             one.push(Kind::Zab(self.server.clone()));
         }
+        one.extend(self.baseline.clone().map(Kind::Baseline));
         let mut three = one.clone();
         if with(Without::Java) {
             // Download the jars first, so that a failure shows before the long run.

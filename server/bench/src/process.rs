@@ -26,6 +26,8 @@ const TIMEOUT_MS: i32 = 10_000;
 pub enum Kind {
     /// The zab-server binary at this path.
     Zab(PathBuf),
+    /// An earlier build of zab-server, against which a change is measured.
+    Baseline(PathBuf),
     /// Apache ZooKeeper.
     Java {
         /// Whether to apply the recommended performance settings.
@@ -39,6 +41,7 @@ impl Kind {
     pub fn name(&self) -> &'static str {
         match self {
             Self::Zab(_) => "zab",
+            Self::Baseline(_) => "baseline",
             Self::Java { tuned: false } => "Java",
             Self::Java { tuned: true } => "Java tuned",
         }
@@ -52,7 +55,7 @@ impl Kind {
 
     fn program(&self, heap_mb: u32) -> Program {
         match self {
-            Self::Zab(binary) => Program::Zab(binary.clone()),
+            Self::Zab(binary) | Self::Baseline(binary) => Program::Zab(binary.clone()),
             Self::Java { tuned } => {
                 let mut options = vec![
                     format!("-Xms{heap_mb}m"),

@@ -26,6 +26,22 @@ pub fn document(results: &Results) -> String {
     text
 }
 
+/// Returns a table of how zab-server differs from the baseline build in each row.
+#[must_use]
+pub fn change_from_baseline(results: &Results) -> String {
+    let mut text = String::from("| Servers | Load | ops/s | CPU/op |\n|---|---|---|---|\n");
+    let one = results.one.iter().map(|row| (1, row));
+    for (servers, row) in one.chain(results.three.iter().map(|row| (3, row))) {
+        let Some((new, old)) = summary_of(row, "zab").zip(summary_of(row, "baseline")) else {
+            continue;
+        };
+        let [rate, cpu] =
+            [new.rate / old.rate, new.cpu_us / old.cpu_us].map(|ratio| (ratio - 1.0) * 100.0);
+        let _ = writeln!(text, "| {servers} | {} | {rate:+.1} % | {cpu:+.1} % |", row.name);
+    }
+    text
+}
+
 fn introduction(results: &Results) -> String {
     let machine = &results.machine;
     format!(
@@ -62,7 +78,7 @@ fn table(rows: &[RowResult]) -> String {
          |---|---|---|---|---|---|---|---|---|\n",
     );
     for row in rows {
-        let (zab, java) = (zab_summary(row), best_java(row));
+        let (zab, java) = (summary_of(row, "zab"), best_java(row));
         let ratio = |of: fn(&Summary) -> f64, better: fn(f64, f64) -> f64| match (zab, java) {
             (Some(zab), Some((_, java))) => times(better(of(&zab), of(&java))),
             _ => "–".to_owned(),
@@ -134,15 +150,14 @@ fn notes(results: &Results) -> String {
     text
 }
 
-fn zab_summary(row: &RowResult) -> Option<Summary> {
-    let cell = row.cells.iter().find(|cell| cell.contender == "zab")?;
-    Summary::of(cell)
+fn summary_of(row: &RowResult, contender: &str) -> Option<Summary> {
+    Summary::of(row.cells.iter().find(|cell| cell.contender == contender)?)
 }
 
 fn best_java(row: &RowResult) -> Option<(&str, Summary)> {
     row.cells
         .iter()
-        .filter(|cell| cell.contender != "zab")
+        .filter(|cell| cell.contender.starts_with("Java"))
         .filter_map(|cell| Some((cell.contender.as_str(), Summary::of(cell)?)))
         .max_by(|(_, one), (_, other)| one.rate.total_cmp(&other.rate))
 }
@@ -249,6 +264,24 @@ mod tests {
 
     fn cell(contender: &str, runs: Vec<Run>) -> Cell {
         Cell { contender: contender.to_owned(), runs, failure: None }
+    }
+
+    #[test]
+    fn baseline_is_compared_with_zab_and_not_taken_for_java() {
+        let cells = vec![
+            cell("zab", vec![run(90_000.0, 1.0, 2.2)]),
+            cell("baseline", vec![run(100_000.0, 1.0, 2.0)]),
+        ];
+        let results = Results {
+            machine: Machine::default(),
+            rounds: 1,
+            seconds: 1.0,
+            java_warm_up_seconds: 0.0,
+            one: vec![RowResult { name: "set".to_owned(), measures_rate: true, cells }],
+            three: Vec::new(),
+        };
+        assert!(change_from_baseline(&results).ends_with("| 1 | set | -10.0 % | +10.0 % |\n"));
+        assert!(best_java(&results.one[0]).is_none());
     }
 
     #[test]
