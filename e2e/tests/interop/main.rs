@@ -15,6 +15,7 @@ mod four_letter_words;
 mod http_endpoints;
 mod java_ensemble;
 mod kazoo;
+mod limits;
 mod migration;
 mod network_faults;
 mod protocol_conformance;
