@@ -1,24 +1,79 @@
-//! Connects the HTTP endpoints and the four-letter words to the running server.
+//! Connects the HTTP endpoints, the AdminServer and the four-letter words to the running server.
 
+use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::slice;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use tokio::io::AsyncWriteExt as _;
+use axum::Router;
 
-use crate::config::{Config, PortSource};
+use crate::admin::server::AdminServer;
+use crate::admin::sources::{Components, Sources};
+use crate::clients::listener::FourLetterHandler;
+use crate::config::{Config, HttpPort, PortSource};
+use crate::core_loop::CoreHandle;
+use crate::http::Statistics;
 use crate::listening::Listener;
 use crate::monitor::Monitor;
 use crate::status::ServerStatus;
-use crate::{four_letter, http};
+use crate::{four_letter, http, resolver};
 
-/// The listen backlog of the HTTP port. It has few clients.
+/// The listen backlog of an HTTP port. It has few clients.
 const HTTP_BACKLOG: u32 = 128;
+
+/// The time that `/metrics` and `/status` wait for the statistics of the shards. It is short,
+/// because the operator must also see a server with a stalled shard.
+const SHARD_WAIT: Duration = Duration::from_millis(200);
+
+/// The four-letter words and the AdminServer of a server that is not held.
+pub(crate) struct Commands {
+    sources: Rc<Sources>,
+    admin: Option<Rc<AdminServer>>,
+}
+
+impl Commands {
+    pub(crate) fn new(config: &Rc<Config>, monitor: &Rc<Monitor>, core: &CoreHandle) -> Self {
+        let sources = Sources::new(config.clone(), monitor.clone(), core.clone());
+        Self { admin: AdminServer::new(sources.clone()), sources }
+    }
+
+    /// Serves the HTTP endpoints, and the AdminServer if it shares their port.
+    pub(crate) async fn serve_http(&self) -> anyhow::Result<()> {
+        let sources = self.sources.clone();
+        let status = async move |statistics| {
+            if statistics == Statistics::Current {
+                sources.publish_shard_stats(SHARD_WAIT).await;
+            }
+            sources.monitor.status()
+        };
+        serve_http(&self.sources.config, status, self.admin.as_ref()).await
+    }
+
+    /// Starts the AdminServer, and returns the handler of the four-letter words. Call it after the
+    /// other ports are bound, because one of them may be 8080.
+    pub(crate) fn start(&self, components: Components) -> FourLetterHandler {
+        self.sources.started(components);
+        if let Some(admin) = self.admin.clone() {
+            tokio::task::spawn_local(serve_admin(self.sources.config.clone(), admin));
+        }
+        four_letter_handler(self.sources.clone())
+    }
+
+    /// Waits until `restore` has staged a snapshot. The caller must then close the client
+    /// connections, call [`AdminServer::respond_to_restore`], and restart the process.
+    pub(crate) async fn restore_staged(&self) -> &AdminServer {
+        let Some(admin) = &self.admin else { return std::future::pending().await };
+        admin.restore_staged().await;
+        admin
+    }
+}
 
 pub(crate) async fn serve_http(
     config: &Config,
-    status: impl Fn() -> ServerStatus + 'static,
+    status: impl AsyncFn(Statistics) -> ServerStatus + 'static,
+    admin: Option<&Rc<AdminServer>>,
 ) -> anyhow::Result<()> {
     let Some(port) = &config.process.http else { return Ok(()) };
     let listener = match Listener::bind(slice::from_ref(&port.address), HTTP_BACKLOG).await {
@@ -35,8 +90,9 @@ pub(crate) async fn serve_http(
         Err(error) => return Err(error).context("metricsProvider.httpPort"),
     };
     let timeout = Duration::from_millis(config.process.liveness_timeout_ms);
+    let other_paths = shared_routes(config, admin).await;
     tokio::task::spawn_local(async move {
-        if let Err(error) = http::serve(listener, timeout, status).await {
+        if let Err(error) = http::serve(listener, timeout, status, other_paths).await {
             tracing::error!(
                 %error,
                 "the HTTP server failed, so /metrics and the other endpoints are unavailable"
@@ -46,21 +102,73 @@ pub(crate) async fn serve_http(
     Ok(())
 }
 
-pub(crate) fn four_letter_handler(
-    config: Rc<Config>,
-    monitor: Rc<Monitor>,
-) -> crate::clients::listener::FourLetterHandler {
-    crate::clients::listener::FourLetterHandler {
+/// Returns the routes of the AdminServer if it shares the port of the HTTP endpoints.
+async fn shared_routes(config: &Config, admin: Option<&Rc<AdminServer>>) -> Router {
+    let Some(admin) = admin.filter(|admin| shares_port(config, admin)) else {
+        return Router::new();
+    };
+    let address = &admin.settings.address;
+    if address.is_wildcard() {
+        return routes(admin, None);
+    }
+    match resolver::system().resolve(address).await {
+        Ok(resolved) => routes(admin, Some(resolved.iter().map(SocketAddr::ip).collect())),
+        Err(error) => {
+            warn_of_disabled_admin_server(&error);
+            Router::new()
+        }
+    }
+}
+
+/// Whether the socket of the HTTP endpoints would keep the AdminServer from binding its own.
+fn shares_port(config: &Config, admin: &AdminServer) -> bool {
+    let admin = &admin.settings.address;
+    config.process.http.as_ref().is_some_and(|HttpPort { address, .. }| {
+        let overlaps = address.host == admin.host || address.is_wildcard() || admin.is_wildcard();
+        address.port == admin.port && overlaps
+    })
+}
+
+fn routes(admin: &Rc<AdminServer>, only_on: Option<Vec<IpAddr>>) -> Router {
+    let admin = admin.clone();
+    http::local_router(only_on, move |peer, request| admin.clone().handle(peer, request))
+}
+
+/// Serves the AdminServer on a port of its own, unless it shares one. A failure is never fatal,
+/// because earlier releases ignored the `admin.*` keys.
+async fn serve_admin(config: Rc<Config>, admin: Rc<AdminServer>) {
+    if shares_port(&config, &admin) {
+        return tracing::info!("the AdminServer shares the port of the HTTP endpoints");
+    }
+    let serve = async {
+        let listener =
+            Listener::bind(slice::from_ref(&admin.settings.address), HTTP_BACKLOG).await?;
+        let address = axum::serve::Listener::local_addr(&listener)?;
+        tracing::info!(%address, "the AdminServer is listening");
+        http::serve_router(listener, admin.idle_timeout(), routes(&admin, None)).await
+    };
+    if let Err(error) = serve.await {
+        warn_of_disabled_admin_server(&error);
+    }
+}
+
+fn warn_of_disabled_admin_server(error: &io::Error) {
+    tracing::warn!(
+        %error,
+        "failed to listen on admin.serverPort, so the AdminServer is disabled; set it to a free \
+         port, or set admin.enableServer=false"
+    );
+}
+
+fn four_letter_handler(sources: Rc<Sources>) -> FourLetterHandler {
+    FourLetterHandler {
         recognises: |first| four_letter::recognise(first).is_some(),
-        serve: Rc::new(move |mut stream, first| {
-            let word = first.first_chunk().copied().and_then(four_letter::recognise);
-            let response = word.map(|word| four_letter::respond(word, &config, &monitor.status()));
+        serve: Rc::new(move |stream, received| {
+            let sources = sources.clone();
             Box::pin(async move {
-                let send = async {
-                    stream.write_all(response.unwrap_or_default().as_bytes()).await?;
-                    stream.shutdown().await
-                };
-                let _ = tokio::time::timeout(Duration::from_secs(10), send).await;
+                if let Err(error) = four_letter::serve(&sources, stream, &received).await {
+                    tracing::debug!(%error, "failed to answer a four-letter word");
+                }
             })
         }),
     }

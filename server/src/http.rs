@@ -5,7 +5,10 @@
 
 mod idle_timeout;
 
+mod local_handler;
+
 use std::io;
+use std::rc::Rc;
 use std::time::Duration;
 
 use axum::Router;
@@ -16,7 +19,9 @@ use axum::routing::get;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
-use self::idle_timeout::IdleTimeoutListener;
+pub(crate) use self::idle_timeout::Peer;
+use self::idle_timeout::{IDLE_TIMEOUT, IdleTimeoutListener};
+pub(crate) use self::local_handler::local_router;
 use crate::listening::Listener;
 use crate::liveness::Stall;
 use crate::metrics;
@@ -29,40 +34,53 @@ const STATUS_REQUESTS_MAX: usize = 64;
 /// Why a read-only server does not count as serving.
 const READ_ONLY: &str = "the server has no leader and is in read-only mode";
 
+/// How recent the statistics of the shards must be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Statistics {
+    /// The values that the shards published last. A probe must not wait for a shard.
+    Published,
+    /// The present values.
+    Current,
+}
+
 /// Fetches the server status for a handler. Handlers must be `Send`, so they cannot hold the core
 /// thread's state themselves.
 #[derive(Clone)]
 struct StatusClient {
-    requests: mpsc::Sender<oneshot::Sender<ServerStatus>>,
+    requests: mpsc::Sender<(Statistics, oneshot::Sender<ServerStatus>)>,
     liveness_timeout: Duration,
 }
 
 impl StatusClient {
-    async fn status(&self) -> Result<ServerStatus, Response> {
+    async fn status(&self, statistics: Statistics) -> Result<ServerStatus, Response> {
         let (response, status) = oneshot::channel();
         let unavailable =
             || (StatusCode::SERVICE_UNAVAILABLE, "the server is stopping or too busy\n");
-        self.requests.try_send(response).map_err(|_| unavailable().into_response())?;
+        self.requests
+            .try_send((statistics, response))
+            .map_err(|_| unavailable().into_response())?;
         status.await.map_err(|_| unavailable().into_response())
     }
 }
 
 /// Serves the HTTP endpoints until the task is dropped. Calls `status` on this thread for each
-/// request. Must run on a `LocalSet`.
+/// request, and passes requests for other paths to `other_paths`. Must run on a `LocalSet`.
 ///
 /// # Errors
 /// If the listener fails permanently.
 pub async fn serve(
     listener: Listener,
     liveness_timeout: Duration,
-    status: impl Fn() -> ServerStatus + 'static,
+    status: impl AsyncFn(Statistics) -> ServerStatus + 'static,
+    other_paths: Router,
 ) -> io::Result<()> {
-    let (requests, mut pending) =
-        mpsc::channel::<oneshot::Sender<ServerStatus>>(STATUS_REQUESTS_MAX);
+    let (requests, mut pending) = mpsc::channel::<(_, oneshot::Sender<_>)>(STATUS_REQUESTS_MAX);
+    let status = Rc::new(status);
     tokio::task::spawn_local(async move {
-        while let Some(response) = pending.recv().await {
+        while let Some((statistics, response)) = pending.recv().await {
+            let status = status.clone();
             // The requester may have disconnected.
-            let _ = response.send(status());
+            tokio::task::spawn_local(async move { drop(response.send(status(statistics).await)) });
         }
     });
     let router = Router::new()
@@ -71,25 +89,35 @@ pub async fn serve(
         .route("/readyz", get(readyz))
         .route("/status", get(status_endpoint))
         .with_state(StatusClient { requests, liveness_timeout });
-    axum::serve(IdleTimeoutListener::new(listener), router).await
+    serve_router(listener, IDLE_TIMEOUT, router.merge(other_paths)).await
+}
+
+/// Serves `router` until the task is dropped.
+pub(crate) async fn serve_router(
+    listener: Listener,
+    idle_timeout: Duration,
+    router: Router,
+) -> io::Result<()> {
+    let listener = IdleTimeoutListener::new(listener, idle_timeout);
+    axum::serve(listener, router.into_make_service_with_connect_info::<Peer>()).await
 }
 
 async fn metrics_endpoint(State(client): State<StatusClient>) -> Result<Response, Response> {
-    let status = client.status().await?;
+    let status = client.status(Statistics::Current).await?;
     let body = metrics::render(&status, &ProcessStats::read());
     Ok(([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], body).into_response())
 }
 
 async fn livez(State(client): State<StatusClient>) -> Result<Response, Response> {
-    Ok(live(&client.status().await?, client.liveness_timeout).into_response())
+    Ok(live(&client.status(Statistics::Published).await?, client.liveness_timeout).into_response())
 }
 
 async fn readyz(State(client): State<StatusClient>) -> Result<Response, Response> {
-    Ok(ready(&client.status().await?).into_response())
+    Ok(ready(&client.status(Statistics::Published).await?).into_response())
 }
 
 async fn status_endpoint(State(client): State<StatusClient>) -> Result<Response, Response> {
-    let status = client.status().await?;
+    let status = client.status(Statistics::Current).await?;
     let text = format!("{:#}\n", describe(&status));
     Ok(([(header::CONTENT_TYPE, "application/json")], text).into_response())
 }
@@ -170,7 +198,6 @@ fn describe(status: &ServerStatus) -> Value {
 mod tests {
     use std::cell::RefCell;
     use std::net::SocketAddr;
-    use std::rc::Rc;
 
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::{TcpListener, TcpStream};
@@ -185,6 +212,13 @@ mod tests {
         let (code, body) = ready(&looking());
         assert_eq!(code, StatusCode::SERVICE_UNAVAILABLE);
         assert_eq!(body, "not serving: a leader election is in progress\n");
+    }
+
+    #[test]
+    fn read_only_server_is_neither_ready_nor_serving() {
+        let status = ServerStatus { serving: Serving::ReadOnly, ..looking() };
+        assert_eq!(ready(&status).0, StatusCode::SERVICE_UNAVAILABLE);
+        assert_eq!(describe(&status)["clients"], json!({ "serving": false, "why_not": READ_ONLY }));
     }
 
     #[test]
@@ -203,7 +237,8 @@ mod tests {
     ) -> (SocketAddr, JoinHandle<io::Result<()>>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let serve = serve(listener.into(), Duration::from_secs(1), status);
+        let serve =
+            serve(listener.into(), Duration::from_secs(1), async move |_| status(), Router::new());
         (address, tokio::task::spawn_local(serve))
     }
 

@@ -30,8 +30,6 @@ pub mod stall_meter;
 pub mod event_loop;
 pub mod reclaimer;
 
-pub mod four_letter;
-
 pub mod metrics;
 
 pub mod http;
@@ -44,14 +42,20 @@ pub mod housekeeping;
 pub mod log_thread;
 
 pub mod clients;
-pub mod core_loop;
 mod report_log;
+
+pub mod core_loop;
 
 pub mod monitor;
 pub mod reconfigured;
 mod recovery;
 
+mod admin;
+
+mod four_letter;
+
 mod endpoints;
 mod replica_setup;
-pub mod server;
 mod shards;
+
+pub mod server;

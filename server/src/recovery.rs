@@ -12,6 +12,7 @@ use crate::config::Config;
 use crate::config::identity::Initialize;
 use crate::core_loop::wall_ms;
 use crate::random::random_u64;
+use crate::status::Startup;
 
 /// Opens the store on a separate thread and logs the result.
 pub(crate) async fn recover(
@@ -65,6 +66,12 @@ pub(crate) async fn recover(
         );
     }
     Ok((store, recovered))
+}
+
+/// Returns the measurements of a recovery, for the metrics.
+pub(crate) fn startup(recovered: &store::Recovered) -> Startup {
+    let store::LoadTimes { total, snapshot, replay } = recovered.times;
+    Startup { total, snapshot, replay, transactions: recovered.report.transactions_replayed }
 }
 
 fn open_store(

@@ -17,13 +17,17 @@ use tokio::task::LocalSet;
 use tree::SharedTree;
 use zab::{MemberStatus, ServerId};
 
+use crate::admin::sources::Components;
+use crate::admin::staged_restore;
 use crate::audit_log::{ServerEvent, log_server_event};
-use crate::clients::listener::{AcceptGate, Acceptor, ConnectionSlots, ShardInbox};
+use crate::clients::listener::{
+    AcceptGate, Acceptor, ConnectionSlots, FourLetterHandler, ShardInbox,
+};
 use crate::config::identity::{self, HoldReason};
 use crate::config::{Config, HostPort, StartupMembers};
 use crate::core_loop::{CoreHandle, OutputSinks};
 use crate::descriptors;
-use crate::endpoints::{four_letter_handler, serve_http};
+use crate::endpoints::{Commands, serve_http};
 use crate::housekeeping::Housekeeping;
 use crate::limits::MemoryBudget;
 use crate::listening::Listener;
@@ -34,7 +38,7 @@ use crate::peers::Peers;
 use crate::peers::identity::EnsembleIdentity;
 use crate::process_stats::ProcessStats;
 use crate::reconfigured::{self, ClientPort};
-use crate::recovery::{incarnation, recover};
+use crate::recovery::{incarnation, recover, startup};
 use crate::replica_setup::replica_config;
 use crate::shards::start_shards;
 use crate::shutdown::Shutdown;
@@ -61,6 +65,8 @@ const RELOAD_EVERY: Duration = Duration::from_secs(1);
 pub async fn run(mut config: Config, environment: BTreeMap<String, String>) -> anyhow::Result<()> {
     descriptors::raise_open_files_max();
     descriptors::preallocate_descriptor_table();
+    let (data_dir, log_dir) = (&config.process.data_dir, &config.process.data_log_dir);
+    staged_restore::install(data_dir, log_dir, config.ensemble.is_standalone())?;
     while let Some((id, hold)) = identity::apply_directives(&config, &environment)? {
         let held = run_held(Rc::new(config), &environment, id, hold);
         // Dropping this set ends its tasks, which frees the HTTP port for the real start.
@@ -92,7 +98,7 @@ async fn run_held(
     let core = CoreHandle::new();
     let monitor = Monitor::new(config.clone(), id, core.clone());
     tokio::task::spawn_local(run_heartbeat(monitor.heartbeat(), core));
-    let http = serve_http(&config, move || monitor.held_status(hold));
+    let http = serve_http(&config, async move |_| monitor.held_status(hold), None);
     let Some(http) = unless_stopped(&mut shutdown, BINDING, http).await else { return Ok(None) };
     http?;
     tracing::warn!(
@@ -128,12 +134,7 @@ async fn run_member(
     mut config: Config,
     environment: BTreeMap<String, String>,
 ) -> anyhow::Result<()> {
-    // Check before anything is written, because `myid` would make a wrong directory look like the
-    // right one.
-    store::placement::check(&config.process.data_dir, &config.process.data_log_dir)?;
-    let id = identity::server_id(&config, &environment)?;
-    identity::check_log(&config, id)?;
-    config.adopt(id)?;
+    let id = adopt_server_id(&mut config, &environment)?;
     let config = Rc::new(config);
     let initialize = identity::initialize(&config.process, &environment);
     let mut shutdown = Shutdown::listen().context("failed to install the signal handlers")?;
@@ -141,28 +142,30 @@ async fn run_member(
     // Start the HTTP server first, so that probes see a live server while a large data set loads.
     let monitor = Monitor::new(config.clone(), id, core.clone());
     tokio::task::spawn_local(run_heartbeat(monitor.heartbeat(), core.clone()));
-    let shown = monitor.clone();
-    let http = serve_http(&config, move || shown.status());
+    let commands = Commands::new(&config, &monitor, &core);
+    let http = commands.serve_http();
     let Some(http) = unless_stopped(&mut shutdown, BINDING, http).await else { return Ok(()) };
     http?;
     let recovering = recover(&config, id, initialize);
     let recovered = unless_stopped(&mut shutdown, "loading data", recovering).await;
     let Some(recovered) = recovered else { return Ok(()) };
     let (store, recovered) = recovered?;
+    monitor.loaded(startup(&recovered));
 
     let members = StartupMembers::find(&config, id, &recovered)?;
     if members.is_some() && config.process.data_log_dir != config.process.data_dir {
         volume::own_log(&config.process.data_log_dir, id)?;
     }
-    let tree = SharedTree::new(recovered.tree);
+    let recovered = replica_state(recovered);
     let (reports, reported) = unbounded_channel();
     let identity = EnsembleIdentity::find(store.maintenance());
     let housekeeper = Housekeeper::new(&store, config.process.snap_retain_count);
     let housekeeping = Housekeeping::start(housekeeper);
     let worker = LogWorker::new(store, config.process.link_queue_bytes_max);
     let log = LogThread::start(worker, reports, housekeeping.clone());
-    let shards = start_shards(&config, &core, &tree);
-    monitor.recovered(&log, housekeeping, shards.stats, identity.clone(), incarnation(&config));
+    let shards = start_shards(&config, &core, &recovered.tree);
+    let incarnation = incarnation(&config);
+    monitor.recovered(&log, housekeeping.clone(), shards.stats, identity.clone(), incarnation);
     let peers = match &members {
         None => None,
         Some(members) => {
@@ -184,19 +187,11 @@ async fn run_member(
     let configured = core.configured();
     let replica_config = replica_config(&config, id, members);
     log_memory_budget(&config, &replica_config);
-    let history = zab::Recovered {
-        epochs: recovered.epochs,
-        last: recovered.last,
-        recent: recovered.recent,
-        trusted: recovered.trusted,
-    };
-    let (report, started_ms) = (recovered.report, recovered.started_ms);
-    let (replayed_txns, replayed_bytes) = (report.transactions_replayed, report.bytes_replayed);
-    let recovered = replica::Recovered { history, tree, replayed_txns, replayed_bytes, started_ms };
     let sinks = OutputSinks { peers: peers.clone(), log, shards: shards.ports };
     core.start(sinks, |now| CoreDriver::start(replica_config, recovered, now));
-    spawn_core_tasks(&core, reported, peers, identity);
-    let acceptor = acceptor(&config, shards.inboxes, &monitor);
+    spawn_core_tasks(&core, reported, peers.clone(), identity);
+    let four_letter = commands.start(Components { shards: shards.inspectors, peers, housekeeping });
+    let acceptor = acceptor(&config, shards.inboxes, four_letter, &monitor);
     let (gate, slots) = (acceptor.gate.clone(), acceptor.slots.clone());
     tracing::info!(server = %id, clients = %client, "started");
     if config.process.features.audit {
@@ -205,8 +200,34 @@ async fn run_member(
     let client_port = ClientPort::open(acceptor, listener, client, config.process.client_backlog);
     let file = config.process.file.clone();
     tokio::task::spawn_local(reconfigured::watch_configurations(configured, id, file, client_port));
-    stop_on_signal(shutdown, &core, &gate, &slots).await;
-    Ok(())
+    serve_until_stopped(shutdown, &commands, &core, &gate, &slots).await
+}
+
+/// Finds the id of this server, and applies its `server.N` line to `config`.
+fn adopt_server_id(
+    config: &mut Config,
+    environment: &BTreeMap<String, String>,
+) -> anyhow::Result<ServerId> {
+    // Check before anything is written, because `myid` would make a wrong directory look like the
+    // right one.
+    store::placement::check(&config.process.data_dir, &config.process.data_log_dir)?;
+    let id = identity::server_id(config, environment)?;
+    identity::check_log(config, id)?;
+    config.adopt(id)?;
+    Ok(id)
+}
+
+fn replica_state(recovered: store::Recovered) -> replica::Recovered {
+    let history = zab::Recovered {
+        epochs: recovered.epochs,
+        last: recovered.last,
+        recent: recovered.recent,
+        trusted: recovered.trusted,
+    };
+    let (report, started_ms) = (recovered.report, recovered.started_ms);
+    let (replayed_txns, replayed_bytes) = (report.transactions_replayed, report.bytes_replayed);
+    let tree = SharedTree::new(recovered.tree);
+    replica::Recovered { history, tree, replayed_txns, replayed_bytes, started_ms }
 }
 
 fn log_memory_budget(config: &Config, replica_config: &replica::Config) {
@@ -228,14 +249,28 @@ async fn bind_client_port(address: &HostPort, backlog: u32) -> std::io::Result<L
     }
 }
 
-/// Shuts down gracefully on the first signal, and immediately on the second.
-async fn stop_on_signal(
+/// Shuts down gracefully on the first signal, and immediately on the second. Restarts the process
+/// after a restore.
+async fn serve_until_stopped(
     mut shutdown: Shutdown,
+    commands: &Commands,
     core: &CoreHandle,
     gate: &AcceptGate,
     slots: &ConnectionSlots,
-) {
-    let signal = shutdown.requested().await;
+) -> anyhow::Result<()> {
+    let signal = tokio::select! {
+        signal = shutdown.requested() => signal,
+        admin = commands.restore_staged() => {
+            tracing::warn!("restarting to restore an uploaded snapshot");
+            let respond = async {
+                shut_down_gracefully(core, gate, slots).await;
+                admin.respond_to_restore().await;
+            };
+            let responded = unless_stopped(&mut shutdown, "restarting", respond).await;
+            core.finish();
+            return responded.map_or(Ok(()), |()| Err(staged_restore::restart_process()));
+        }
+    };
     tracing::info!(signal, "stopping");
     tokio::select! {
         () = shut_down_gracefully(core, gate, slots) => {}
@@ -245,6 +280,7 @@ async fn stop_on_signal(
     }
     core.finish();
     tracing::info!("stopped");
+    Ok(())
 }
 
 /// Waits for `future`. Returns `None` if a stop signal arrives first.
@@ -301,6 +337,7 @@ async fn identify(core: CoreHandle, peers: Peers<CoreHandle>, identity: Ensemble
 fn acceptor(
     config: &Rc<Config>,
     inboxes: Vec<ShardInbox<CoreHandle>>,
+    four_letter: FourLetterHandler,
     monitor: &Rc<Monitor>,
 ) -> Acceptor<CoreHandle> {
     let total_max = descriptors::client_connections_max(
@@ -308,7 +345,6 @@ fn acceptor(
         ProcessStats::read().open_files_max,
     );
     let slots = ConnectionSlots::new(config.process.client_connections_per_address_max, total_max);
-    let four_letter = four_letter_handler(config.clone(), monitor.clone());
     let (gate, inboxes, rejected) = (AcceptGate::open(), Rc::new(inboxes), monitor.rejected());
     Acceptor { gate, slots, inboxes, four_letter, rejected }
 }

@@ -2,19 +2,26 @@
 //! output, so the format must match exactly.
 //!
 //! Both servers receive the same requests first. zab-server omits some values, as
-//! `docs/monitoring.md` describes. Every value that it reports has the same name, position and
-//! meaning as in Apache ZooKeeper.
+//! `docs/reference/admin-commands.md` describes. Every value that it reports has the same name,
+//! position and meaning as in Apache ZooKeeper.
 
 use std::collections::BTreeMap;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 
 use anyhow::{Context as _, Result, ensure};
-use client::{Acl, Client, CreateMode, Events, Watch};
+use client::Watch;
 use e2e::local::clients::Clients;
 use e2e::local::ensemble::Ensemble;
-use e2e::local::server::Kind::{self, Java, Zab};
-use e2e::local::server::{Program, Server, Setup, TIMEOUT};
-use e2e::scratch::{Scratch, free_port};
+use e2e::local::server::Kind::{Java, Zab};
+use e2e::local::server::{Server, TIMEOUT};
 use e2e::wait::poll_for;
+
+use crate::admin_server::fixture::{LONG_SESSIONS, Standalone, busy_client, layout};
+
+/// The words that show the state of a serving server, except for `mntr`.
+const REPORTS: [&str; 10] =
+    ["conf", "cons", "dirs", "dump", "hash", "srvr", "stat", "wchc", "wchp", "wchs"];
 
 /// The `mntr` keys whose values depend on neither the implementation nor timing.
 const DETERMINISTIC_KEYS: [&str; 7] = [
@@ -30,33 +37,91 @@ const DETERMINISTIC_KEYS: [&str; 7] = [
 #[test]
 fn standalone_server_matches_apache_zookeeper() {
     let clients = Clients::new().unwrap();
-    let java = Standalone::start("words-java", Java, "").unwrap();
-    let zab = Standalone::start("words-zab", Zab, "").unwrap();
-    let _busy = [&java, &zab].map(|standalone| busy_client(&clients, standalone).unwrap());
-    for word in ["ruok", "isro"] {
-        assert_eq!(
-            zab.server.four_letter_word(word).unwrap(),
-            java.server.four_letter_word(word).unwrap()
-        );
+    let both = [Java, Zab].map(|kind| Standalone::start("words", kind, LONG_SESSIONS));
+    let [java, zab] = [&both[0].server, &both[1].server];
+    let busy = [java, zab].map(|server| busy_client(&clients, server));
+    for (client, _) in &busy {
+        // `hash` lists every 128th zxid.
+        for _ in 0..128 {
+            clients.wait(client.set_data("/ephemeral", b"", -1)).unwrap();
+        }
+        clients.wait(client.exists("/", Watch::No)).unwrap();
     }
+    assert_eq!(client_fields(zab), client_fields(java));
     // An unknown word is parsed as a frame length, and the connection is closed without a response.
     for word in ["abcd", "icfg", "orst"] {
-        assert_eq!(java.server.four_letter_word(word).unwrap_or_default(), "");
-        assert_eq!(zab.server.four_letter_word(word).unwrap_or_default(), "");
+        assert_eq!(java.four_letter_word(word).unwrap_or_default(), "");
+        assert_eq!(zab.four_letter_word(word).unwrap_or_default(), "");
     }
+    assert_same_layouts(java, zab);
     for word in ["srvr", "conf", "dirs"] {
-        ensure_same_lines(&java.server, &zab.server, word).unwrap();
+        ensure_same_lines(java, zab, word).unwrap();
     }
-    ensure_same_monitor(&java.server, &zab.server).unwrap();
-    ensure_same_clients(&java.server, &zab.server).unwrap();
+    ensure_same_monitor(java, zab).unwrap();
+    let set_mask = "stmk\0\0\0\0\0\0\x01\x02";
+    for word in ["ruok", "isro", "wchs", "gtmk", set_mask, "gtmk", "crst", "srst"] {
+        assert_eq!(zab.four_letter_word(word).unwrap(), java.four_letter_word(word).unwrap());
+    }
+    assert_eq!(client_fields(zab), client_fields(java), "after crst");
+    assert!(zab.four_letter_word("srvr").unwrap().contains(": 0/0.0/0\nReceived: 0\nSent: 0\n"));
+}
+
+/// Returns the fields of the one session in `cons` that do not depend on its id or on timing.
+fn client_fields(server: &Server) -> Vec<String> {
+    let response = server.four_letter_word("cons").unwrap();
+    let fields = response.lines().find_map(|line| line.split_once("[1](")).unwrap().1.split(',');
+    let names = ["queued=", "recved=", "sent=", "lop=", "to=", "lcxid=", "lzxid="];
+    fields.filter(|it| names.iter().any(|name| it.starts_with(name))).map(str::to_owned).collect()
+}
+
+/// Compares the [`REPORTS`] without their numbers. The order of entries is not defined.
+fn assert_same_layouts(java: &Server, zab: &Server) {
+    for word in REPORTS {
+        let [java, zab] = [java, zab].map(|server| {
+            let mut lines = layout(server, word);
+            if ["cons", "dump", "stat", "wchc", "wchp"].contains(&word) {
+                lines.sort();
+            }
+            lines
+        });
+        assert_eq!(zab, java, "{word}");
+    }
+}
+
+#[test]
+fn statistics_include_the_request_that_was_just_answered() {
+    let clients = Clients::new().unwrap();
+    let zab = Standalone::start("words-present", Zab, &format!("{LONG_SESSIONS}zab.ioShards=2\n"));
+    let (client, _events) = busy_client(&clients, &zab.server);
+    for word in ["crst", "srst"] {
+        zab.server.four_letter_word(word).unwrap();
+    }
+    for count in 1..=20 {
+        clients.wait(client.exists("/", Watch::No)).unwrap();
+        let stat = zab.server.four_letter_word("stat").unwrap();
+        assert!(stat.contains(&format!("recved={count},sent={count})")), "{stat}");
+        assert!(stat.contains(&format!("Received: {count}\nSent: {count}\n")), "{stat}");
+    }
+}
+
+#[test]
+fn trace_mask_may_arrive_after_its_word() {
+    let zab = Standalone::start("words-mask", Zab, "");
+    let mut stream = TcpStream::connect(zab.server.client_address()).unwrap();
+    stream.write_all(b"stmk\xff").unwrap();
+    assert_eq!(zab.server.four_letter_word("gtmk").unwrap(), "306");
+    stream.write_all(&[0xff; 7]).unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    assert_eq!(response, "-1");
 }
 
 #[test]
 fn unlisted_word_is_rejected_like_in_apache_zookeeper() {
     let listed = "4lw.commands.whitelist=ruok, isro\n";
-    let java = Standalone::start("words-listed-java", Java, listed).unwrap();
-    let zab = Standalone::start("words-listed-zab", Zab, listed).unwrap();
-    for word in ["ruok", "isro", "stat", "mntr", "wchs"] {
+    let [java, zab] = [Java, Zab].map(|kind| Standalone::start("words-listed", kind, listed));
+    let words = ["ruok", "isro", "mntr", "envi", "gtmk", "stmk", "crst", "srst"];
+    for word in REPORTS.into_iter().filter(|word| *word != "srvr").chain(words) {
         assert_eq!(
             zab.server.four_letter_word(word).unwrap(),
             java.server.four_letter_word(word).unwrap()
@@ -75,7 +140,7 @@ fn server_without_a_leader_matches_apache_zookeeper() {
         let responds = || response(&ensemble, id, "ruok").map(Some);
         poll_for(TIMEOUT, "a response to ruok", responds).unwrap();
     }
-    for word in ["ruok", "isro", "srvr", "stat", "mntr", "conf", "dirs"] {
+    for word in REPORTS.into_iter().chain(["ruok", "isro", "mntr", "gtmk", "crst", "srst"]) {
         let [java, zab] = [1, 2].map(|id| response(&ensemble, id, word).unwrap());
         assert_eq!(zab, java, "{word}");
     }
@@ -83,7 +148,9 @@ fn server_without_a_leader_matches_apache_zookeeper() {
 
 #[test]
 fn ensemble_members_match_apache_zookeeper() {
-    let mut ensemble = Ensemble::new("words-three", &[Zab, Java, Zab]).unwrap();
+    let mut ensemble =
+        Ensemble::with_lines("words-three", &[Zab, Java, Zab], "localSessionsEnabled=true\n")
+            .unwrap();
     for id in ensemble.ids() {
         ensemble.start(id).unwrap();
     }
@@ -93,17 +160,19 @@ fn ensemble_members_match_apache_zookeeper() {
     for word in ["isro", "srvr", "conf", "dirs"] {
         ensure_same_lines(followers[0], followers[1], word).unwrap();
     }
+    assert_same_layouts(followers[0], followers[1]);
     ensure_same_monitor(followers[0], followers[1]).unwrap();
-    let zab =
-        ["srvr", "mntr"].map(|word| ensemble.running(3).unwrap().four_letter_word(word).unwrap());
+    let zab_layouts = REPORTS.map(|word| layout(ensemble.running(3).unwrap(), word));
+    let zab = ensemble.running(3).unwrap().four_letter_word("mntr").unwrap();
 
     ensemble.kill(3).unwrap();
     assert_eq!(ensemble.wait_until_new_leader(&[1, 2]).unwrap(), 2, "the highest id leads");
-    let java =
-        ["srvr", "mntr"].map(|word| ensemble.running(2).unwrap().four_letter_word(word).unwrap());
-    assert_eq!(names(&zab[0]), names(&java[0]), "srvr of a leader");
-    let [zab, java] = [&zab[1], &java[1]].map(|text| values(text));
-    let unknown: Vec<_> = zab.keys().filter(|key| !java.contains_key(*key)).collect();
+    let java = ensemble.running(2).unwrap().four_letter_word("mntr").unwrap();
+    assert_eq!(zab_layouts, REPORTS.map(|word| layout(ensemble.running(2).unwrap(), word)));
+    let [zab, java] = [&zab, &java].map(|text| values(text));
+    // The two leaders have different learners, whose ids are part of some keys.
+    let keys = zab.keys().filter(|key| !key.contains("_2_learner_handler"));
+    let unknown: Vec<_> = keys.filter(|key| !java.contains_key(*key)).collect();
     assert!(unknown.is_empty(), "Apache ZooKeeper lacks the keys {unknown:?}");
     for key in ["zk_server_state", "zk_peer_state", "zk_quorum_size"] {
         assert_eq!(zab.get(key), java.get(key), "{key} of a leader");
@@ -111,39 +180,6 @@ fn ensemble_members_match_apache_zookeeper() {
     for key in ["zk_learners", "zk_synced_followers", "zk_synced_observers"] {
         assert!(zab.contains_key(key), "the leader does not report {key}");
     }
-}
-
-/// A standalone server and its scratch directory.
-struct Standalone {
-    server: Server,
-    _scratch: Scratch,
-}
-
-impl Standalone {
-    fn start(name: &str, kind: Kind, more: &str) -> Result<Self> {
-        let scratch = Scratch::new(name)?;
-        let zoo_cfg = format!("tickTime=1000\npreAllocSize=1024\n{more}");
-        let setup = Setup {
-            directory: scratch.path(),
-            client_port: free_port(),
-            server_id: None,
-            zoo_cfg: &zoo_cfg,
-            prefix: &[],
-        };
-        let mut server = Server::start(&Program::of(kind)?, &setup)?;
-        server.wait_until_serving()?;
-        Ok(Self { server, _scratch: scratch })
-    }
-}
-
-/// Opens a session with a watch, an ephemeral znode and a persistent znode.
-fn busy_client(clients: &Clients, standalone: &Standalone) -> Result<(Client, Events)> {
-    let (client, events) = clients.connect(&standalone.server.client_address().to_string())?;
-    let open = [Acl::OPEN];
-    clients.wait(client.create("/persistent", b"data", &open, CreateMode::Persistent))?;
-    clients.wait(client.create("/ephemeral", b"", &open, CreateMode::Ephemeral))?;
-    clients.wait(client.exists("/nothing", Watch::Set))?;
-    Ok((client, events))
 }
 
 /// Checks that both responses have the same line labels, and the same values on deterministic
@@ -175,11 +211,12 @@ fn names(text: &str) -> Vec<&str> {
 /// Checks that Apache ZooKeeper has every `mntr` key of zab-server, and that the
 /// [`DETERMINISTIC_KEYS`] have equal values.
 fn ensure_same_monitor(java: &Server, zab: &Server) -> Result<()> {
-    // Retry, because connection statistics are collected only a few times per tick.
+    // Retry, because Apache ZooKeeper updates its statistics after it has sent a response.
     poll_for(TIMEOUT, "equal mntr values", || {
         let (java, zab) = (java.four_letter_word("mntr")?, zab.four_letter_word("mntr")?);
         let (java, zab) = (values(&java), values(&zab));
-        for key in zab.keys() {
+        // A follower of Apache ZooKeeper has this key only with `observerMasterPort`.
+        for key in zab.keys().filter(|key| **key != "zk_synced_observers") {
             ensure!(java.contains_key(key), "Apache ZooKeeper lacks the key {key}");
         }
         for key in DETERMINISTIC_KEYS {
@@ -192,24 +229,6 @@ fn ensure_same_monitor(java: &Server, zab: &Server) -> Result<()> {
             );
         }
         Ok(Some(()))
-    })
-}
-
-/// Checks that `stat` lists the client with the same packet counts. Apache ZooKeeper also lists the
-/// `stat` connection itself, as `[0]`.
-fn ensure_same_clients(java: &Server, zab: &Server) -> Result<()> {
-    poll_for(TIMEOUT, "equal client lines in stat", || {
-        let clients = |text: &str| -> Vec<String> {
-            let lines = text.lines().filter(|line| line.starts_with(" /127.0.0.1:"));
-            lines.filter_map(|line| Some(line.split_once("[1]")?.1.to_owned())).collect()
-        };
-        let (java, zab) = (java.four_letter_word("stat")?, zab.four_letter_word("stat")?);
-        let (java, zab) = (clients(&java), clients(&zab));
-        ensure!(
-            java.len() == 1 && zab.len() == 1,
-            "Apache ZooKeeper lists {java:?}, zab-server lists {zab:?}"
-        );
-        Ok((java == zab).then_some(()))
     })
 }
 

@@ -7,6 +7,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod abuse;
+mod admin_server;
 mod curator;
 mod data_directories;
 mod differential;

@@ -6,18 +6,23 @@
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use axum::extract::connect_info::Connected;
+use axum::serve::IncomingStream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 use tokio::time::{Instant, Sleep, sleep};
 
 use crate::handshake_slots::{HandshakeSlot, HandshakeSlots};
 use crate::listening::Listener;
 
 /// The idle time after which a connection is closed. Clients that poll less often must reconnect.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The maximum number of connections per IP address and in total. Both exceed what probes and
 /// scrapers need.
@@ -37,12 +42,53 @@ pub(super) struct IdleTimeoutStream {
     slot: HandshakeSlot,
     idle_timeout: Duration,
     deadline: Pin<Box<Sleep>>,
+    is_working: Arc<AtomicBool>,
+    /// The value of `is_working` at the last check, so that the end of the work counts as activity.
+    was_working: bool,
+    /// Never sends. Its drop tells the [`Peer`] that the connection has closed.
+    open: watch::Sender<()>,
+}
+
+/// The connection on which a request arrived.
+#[derive(Clone, Debug)]
+pub(crate) struct Peer {
+    pub(crate) remote: SocketAddr,
+    pub(super) local: Option<SocketAddr>,
+    is_working: Arc<AtomicBool>,
+    open: watch::Receiver<()>,
+}
+
+impl Peer {
+    /// Suspends the idle timeout during `work`, because the client is waiting for the server.
+    pub(super) async fn while_working<T>(&self, work: impl Future<Output = T>) -> T {
+        self.is_working.store(true, Ordering::Relaxed);
+        let result = work.await;
+        self.is_working.store(false, Ordering::Relaxed);
+        result
+    }
+
+    /// Waits until the connection has closed.
+    pub(crate) async fn closed(mut self) {
+        while self.open.changed().await.is_ok() {}
+    }
+}
+
+impl Connected<IncomingStream<'_, IdleTimeoutListener>> for Peer {
+    fn connect_info(incoming: IncomingStream<'_, IdleTimeoutListener>) -> Self {
+        let connection = incoming.io();
+        Self {
+            remote: *incoming.remote_addr(),
+            local: connection.stream.local_addr().ok(),
+            is_working: connection.is_working.clone(),
+            open: connection.open.subscribe(),
+        }
+    }
 }
 
 impl IdleTimeoutListener {
-    pub(super) fn new(listener: Listener) -> Self {
+    pub(super) fn new(listener: Listener, idle_timeout: Duration) -> Self {
         let slots = HandshakeSlots::new(PER_ADDRESS_MAX, ALL_MAX);
-        Self { listener, slots, idle_timeout: IDLE_TIMEOUT }
+        Self { listener, slots, idle_timeout }
     }
 }
 
@@ -54,7 +100,20 @@ impl axum::serve::Listener for IdleTimeoutListener {
         let (stream, from) = axum::serve::Listener::accept(&mut self.listener).await;
         let slot = self.slots.admit(from.ip());
         let (idle_timeout, deadline) = (self.idle_timeout, Box::pin(sleep(self.idle_timeout)));
-        (IdleTimeoutStream { stream, slot, idle_timeout, deadline }, from)
+        let (is_working, open) = (Arc::default(), watch::Sender::new(()));
+        let was_working = false;
+        (
+            IdleTimeoutStream {
+                stream,
+                slot,
+                idle_timeout,
+                deadline,
+                is_working,
+                was_working,
+                open,
+            },
+            from,
+        )
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -72,6 +131,10 @@ impl IdleTimeoutStream {
     /// Fails if the connection has timed out or was evicted. Otherwise registers the task to be
     /// woken when that happens.
     fn check_open(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        let is_working = self.is_working.load(Ordering::Relaxed);
+        if std::mem::replace(&mut self.was_working, is_working) || is_working {
+            self.reset_deadline();
+        }
         let is_over = self.deadline.as_mut().poll(context).is_ready();
         match is_over || self.slot.poll_evicted(context).is_ready() {
             true => Err(io::ErrorKind::TimedOut.into()),
@@ -122,6 +185,7 @@ impl AsyncWrite for IdleTimeoutStream {
 #[cfg(test)]
 mod tests {
     use axum::Router;
+    use axum::extract::ConnectInfo;
     use axum::routing::get;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -131,10 +195,14 @@ mod tests {
     async fn serve(idle_timeout: Duration) -> SocketAddr {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let with_timeout =
-            IdleTimeoutListener { idle_timeout, ..IdleTimeoutListener::new(listener.into()) };
-        let router = Router::new().route("/", get(|| async { "here" }));
-        tokio::spawn(async move { axum::serve(with_timeout, router).await });
+        let with_timeout = IdleTimeoutListener::new(listener.into(), idle_timeout);
+        let slow = async move |ConnectInfo(peer): ConnectInfo<Peer>| {
+            peer.while_working(sleep(idle_timeout * 5 / 2)).await;
+            "here"
+        };
+        let router = Router::new().route("/", get(|| async { "here" })).route("/slow", get(slow));
+        let service = router.into_make_service_with_connect_info::<Peer>();
+        tokio::spawn(async move { axum::serve(with_timeout, service).await });
         address
     }
 
@@ -144,9 +212,10 @@ mod tests {
         stream
     }
 
-    async fn is_answered(address: SocketAddr) -> bool {
+    async fn is_answered(address: SocketAddr, path: &str) -> bool {
         let mut stream = TcpStream::connect(address).await.unwrap();
-        stream.write_all(b"GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").await.unwrap();
+        let request = format!("GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.unwrap();
         let mut response = String::new();
         stream.read_to_string(&mut response).await.unwrap();
         response.ends_with("here")
@@ -159,7 +228,7 @@ mod tests {
         for _ in 0..3 * ALL_MAX {
             idle.push(send_partial_request(address).await);
         }
-        assert!(is_answered(address).await);
+        assert!(is_answered(address, "/").await);
         // All connections come from one address, so the oldest were evicted.
         let mut first = idle.remove(0);
         assert!(matches!(first.read(&mut [0]).await, Ok(0) | Err(_)));
@@ -169,7 +238,7 @@ mod tests {
     async fn active_connection_does_not_time_out() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let mut with_timeout = IdleTimeoutListener::new(listener.into());
+        let mut with_timeout = IdleTimeoutListener::new(listener.into(), IDLE_TIMEOUT);
         let (mut stream, _) = axum::serve::Listener::accept(&mut with_timeout).await;
         tokio::time::pause();
         for _ in 0..3 {
@@ -178,6 +247,11 @@ mod tests {
         }
         tokio::time::advance(IDLE_TIMEOUT * 2).await;
         stream.write_all(b"too late").await.unwrap_err();
+    }
+
+    #[tokio::test(flavor = "current_thread")]
+    async fn connection_does_not_time_out_while_the_server_works() {
+        assert!(is_answered(serve(Duration::from_millis(400)).await, "/slow").await);
     }
 
     #[tokio::test(flavor = "current_thread")]

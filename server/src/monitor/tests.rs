@@ -123,10 +123,12 @@ async fn with_fixture(test: impl FnOnce(Fixture) + Send + 'static) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let fixture = Fixture { http_address: listener.local_addr().unwrap(), disk, log, tree, shard };
     let local = LocalSet::new();
-    local.spawn_local(http::serve(listener.into(), Duration::from_millis(20), move || {
+    let status = async move |_| {
         monitor.heartbeat().beat();
         monitor.status()
-    }));
+    };
+    let timeout = Duration::from_millis(20);
+    local.spawn_local(http::serve(listener.into(), timeout, status, axum::Router::new()));
     local.run_until(spawn_blocking(|| test(fixture))).await.unwrap();
 }
 

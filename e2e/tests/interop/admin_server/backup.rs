@@ -1,0 +1,162 @@
+//! Tests `snapshot` and `restore`, also with the snapshots of Apache ZooKeeper.
+
+use std::fs;
+use std::path::Path;
+
+use client::{Acl, CreateMode};
+use e2e::local::clients::Clients;
+use e2e::local::ensemble::Ensemble;
+use e2e::local::server::Kind::{Java, Zab};
+use e2e::local::server::{ADMIN_SERVER, Server, TIMEOUT};
+use e2e::local::tree_dump::{self, TreeDump};
+use e2e::wait::poll_for;
+
+use super::fixture::{AS_SUPERUSER, Reply, SUPERUSER, Standalone, get, get_as, send};
+
+fn snapshot(server: &Server) -> Reply {
+    get_as(server, AS_SUPERUSER, "snapshot")
+}
+
+fn restore(server: &Server, file: &[u8]) -> Reply {
+    let headers = format!("{AS_SUPERUSER}Content-Type: application/octet-stream\r\n");
+    send(server.admin_address().unwrap(), "POST /commands/restore", &headers, file)
+}
+
+/// Restores `file`, and waits for the restart. Returns the zxid in the response.
+fn restore_and_wait(server: &Server, file: &[u8]) -> i64 {
+    let restored = restore(server, file);
+    assert_eq!(restored.status, 200, "{}", restored.text());
+    poll_for(TIMEOUT, "the server to serve", || Ok(server.mode())).unwrap();
+    restored.json()["last_zxid"].as_i64().unwrap()
+}
+
+/// Creates a znode that is larger than the chunks of a download, and returns the whole tree.
+fn create(clients: &Clients, server: &Server, path: &str) -> TreeDump {
+    let (client, _events) = clients.connect(&server.client_address().to_string()).unwrap();
+    let data = vec![b'x'; 600_000];
+    clients.wait(client.create(path, &data, &[Acl::OPEN], CreateMode::Persistent)).unwrap();
+    clients.wait(client.close()).unwrap();
+    read(clients, server)
+}
+
+fn read(clients: &Clients, server: &Server) -> TreeDump {
+    tree_dump::read(clients, &server.client_address().to_string()).unwrap()
+}
+
+#[track_caller]
+fn assert_holds(clients: &Clients, server: &Server, expected: &TreeDump) {
+    tree_dump::ensure_same(("expected", expected), ("found", &read(clients, server))).unwrap();
+}
+
+fn copy_files(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+        fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
+    }
+}
+
+#[test]
+fn snapshot_of_each_kind_of_server_is_restored_on_the_other() {
+    let clients = Clients::new().unwrap();
+    let both = [Java, Zab].map(|kind| Standalone::start("admin-backup", kind, ""));
+    let [java, zab] = [&both[0].server, &both[1].server];
+    let trees = [create(&clients, java, "/java"), create(&clients, zab, "/zab")];
+    let files = [java, zab].map(snapshot);
+    for name in ["content-type", "last_zxid"] {
+        assert_eq!(files[1].header(name), files[0].header(name), "{name}");
+    }
+    assert_eq!(files[1].header("snapshot_size"), Some(&*files[1].body.len().to_string()));
+    assert_eq!(snapshot(zab).status, 429);
+
+    assert_eq!(restore_and_wait(zab, &files[0].body), restore_and_wait(java, &files[1].body));
+    assert_holds(&clients, zab, &trees[0]);
+    assert_holds(&clients, java, &trees[1]);
+    assert_eq!([java, zab].map(|server| restore(server, b"early").status), [429, 429]);
+    assert_eq!(get(zab, "monitor").json()["restore_rate_limited_count"], 1);
+}
+
+#[test]
+fn restore_keeps_the_replaced_data_and_survives_a_crash() {
+    let clients = Clients::new().unwrap();
+    let lines = "admin.rateLimiterIntervalInMS=0\nsnapshot.compression.method=gz\n";
+    let mut zab = Standalone::start("admin-replaced", Zab, lines);
+    let saved = create(&clients, &zab.server, "/saved");
+    let file = snapshot(&zab.server).body;
+    let replaced = create(&clients, &zab.server, "/replaced");
+    for damaged in [&b""[..], b"not a snapshot", &file[..file.len() - 20]] {
+        let reply = restore(&zab.server, damaged);
+        assert!(reply.status == 500 && reply.text().contains("unchanged"), "{}", reply.text());
+    }
+    assert_holds(&clients, &zab.server, &replaced);
+
+    restore_and_wait(&zab.server, &file);
+    assert_holds(&clients, &zab.server, &saved);
+    let after = create(&clients, &zab.server, "/after");
+    let data = zab.server.data_directory();
+    let kept = fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().path());
+    let kept =
+        kept.filter(|path| path.to_string_lossy().contains("before-restore.")).last().unwrap();
+    let mut restart = |change: &dyn Fn(), expected| {
+        zab.server.kill().unwrap();
+        change();
+        zab.server = Server::serve_standalone(Zab, zab.scratch.path(), "").unwrap();
+        assert_holds(&clients, &zab.server, expected);
+    };
+    restart(&|| (), &after);
+    let undo = || {
+        fs::remove_dir_all(data.join("version-2")).unwrap();
+        fs::rename(kept.join("version-2"), data.join("version-2")).unwrap();
+    };
+    restart(&undo, &replaced);
+}
+
+/// Apache ZooKeeper's guide moves the files of the running server away before the restore.
+#[test]
+fn restore_works_after_the_files_were_moved_away() {
+    let clients = Clients::new().unwrap();
+    let zab = Standalone::start("admin-moved", Zab, "");
+    let saved = create(&clients, &zab.server, "/saved");
+    let file = snapshot(&zab.server).body;
+    create(&clients, &zab.server, "/replaced");
+    let files = zab.server.data_directory().join("version-2");
+    fs::rename(files, zab.scratch.path().join("moved")).unwrap();
+    restore_and_wait(&zab.server, &file);
+    assert_holds(&clients, &zab.server, &saved);
+}
+
+#[test]
+fn ensemble_is_restored_through_a_standalone_server() {
+    let (clients, lines) = (Clients::new().unwrap(), format!("{ADMIN_SERVER}{SUPERUSER}"));
+    let mut ensemble = Ensemble::with_lines("admin-ensemble", &[Zab; 3], &lines).unwrap();
+    let start = |ensemble: &mut Ensemble| {
+        ensemble.ids().for_each(|id| ensemble.start(id).unwrap());
+        ensemble.wait_until_new_leader(&[1, 2, 3]).unwrap()
+    };
+    let follower = start(&mut ensemble) % 3 + 1;
+    let saved = create(&clients, ensemble.running(follower).unwrap(), "/saved");
+    let file = snapshot(ensemble.running(follower).unwrap()).body;
+    create(&clients, ensemble.running(follower).unwrap(), "/replaced");
+    let refused = restore(ensemble.running(follower).unwrap(), b"");
+    assert!(refused.status == 503 && refused.text().contains("standalone"), "{}", refused.text());
+
+    let mut standalone = Standalone::start("admin-ensemble-seed", Zab, "");
+    restore_and_wait(&standalone.server, &file);
+    standalone.server.terminate().unwrap();
+    for id in ensemble.ids() {
+        let files = ensemble.running(id).unwrap().data_directory().join("version-2");
+        ensemble.kill(id).unwrap();
+        fs::remove_dir_all(&files).unwrap();
+        copy_files(&standalone.server.data_directory().join("version-2"), &files);
+    }
+    start(&mut ensemble);
+    assert_holds(&clients, ensemble.running(1).unwrap(), &saved);
+    create(&clients, ensemble.running(2).unwrap(), "/after");
+    ensemble.ensure_same_tree(&clients, &[1, 2, 3]).unwrap();
+}
+
+#[test]
+fn disabled_commands_are_unavailable() {
+    let lines = "admin.snapshot.enabled=false\nadmin.restore.enabled=false\n";
+    let zab = Standalone::start("admin-disabled", Zab, lines);
+    assert_eq!([snapshot(&zab.server).status, restore(&zab.server, b"").status], [503, 503]);
+}

@@ -1,0 +1,30 @@
+//! The AdminServer, and the data that its commands share with the four-letter words.
+//!
+//! All commands run as tasks on the core thread. They read files on other threads, and produce long
+//! responses in chunks, so that the core keeps answering its peers.
+
+pub(crate) mod output;
+
+mod json;
+
+mod auth;
+mod catalog;
+pub(crate) mod environment;
+mod rate_limit;
+pub(crate) mod staged_restore;
+
+pub(crate) mod sources;
+
+pub(crate) mod connections;
+pub(crate) mod sessions;
+pub(crate) mod watches;
+
+mod ensemble_reports;
+mod reports;
+
+mod reply;
+
+mod restore;
+mod snapshot;
+
+pub(crate) mod server;
