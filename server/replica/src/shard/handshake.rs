@@ -150,8 +150,12 @@ impl Shard {
             return;
         };
         self.state.write_connect_response(connection, session, timeout_ms, password);
-        connection.state = ConnectionState::Ready;
         let (arrived, now) = (connection.last_active, self.state.now);
+        // Creating a session is a write, and resuming one is not.
+        if matches!(connection.state, ConnectionState::Handshaking(SessionId(0), _)) {
+            self.state.write_latencies_us.push(now.0.saturating_sub(arrived.0));
+        }
+        connection.state = ConnectionState::Ready;
         connection.traffic.record(Some(OpCode::CreateSession), 0, arrived, now);
         connection.session = Some(session);
         connection.timeout_ms = Some(timeout_ms);
