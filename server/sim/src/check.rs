@@ -6,10 +6,12 @@
 
 mod ghosts;
 
+mod audit;
 mod disk;
 mod members;
 mod packets;
 mod protocol;
+mod read_only;
 mod responses;
 mod sessions;
 

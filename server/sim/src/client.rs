@@ -1,5 +1,6 @@
 //! A simulated client. It exchanges real frames and remembers its requests and responses.
 
+mod feature_workload;
 mod workload;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -10,7 +11,6 @@ use jute::codec::Encode;
 use jute::request::{AuthPacket, ConnectRequest, RequestHeader, SetWatches, SetWatches2, xid};
 use jute::{OpCode, Trailing};
 use testkit::Random;
-use zab::Epoch;
 
 use crate::feature::Feature;
 use crate::model::{Identity, WriteRequest};
@@ -56,6 +56,7 @@ pub(crate) fn is_write(op: OpCode) -> bool {
         OpCode::Create
             | OpCode::Create2
             | OpCode::CreateContainer
+            | OpCode::CreateTtl
             | OpCode::SetData
             | OpCode::SetAcl
             | OpCode::Delete
@@ -133,6 +134,14 @@ pub(crate) struct ClientProfile {
     pub(crate) user: Option<User>,
     /// Whether the client is an administrator, which sends only reconfigurations and `setData`.
     pub(crate) administers: bool,
+    /// Whether the client often creates and changes containers and TTL znodes.
+    pub(crate) races_reaper: bool,
+    pub(crate) sets_quotas: bool,
+    /// Whether the client sends mostly reads and `sync`s. It rarely waits for a write, so it still
+    /// sends to a leader that was cut off.
+    pub(crate) mostly_syncs: bool,
+    /// Whether the client accepts a server in read-only mode.
+    pub(crate) allows_read_only: bool,
 }
 
 impl ClientProfile {
@@ -148,20 +157,40 @@ impl ClientProfile {
         let moves = random.pick(&[0, 8, 40]);
         let user = random.below(3).checked_sub(1).map(|user| USERS[user as usize].clone());
         Self {
-            without,
             resets_xid: resets_xid && can(Feature::XidReset),
             large: large
                 .filter(|_| can(Feature::LargeValues))
                 .map(|it| LargeValues { bytes_max: it.bytes_max.min(value_bytes_max), ..it }),
             moves: if can(Feature::MoveSessions) { moves } else { 0 },
             user: user.filter(|_| can(Feature::Acls)),
+            ..Self::plain(without)
+        }
+    }
+
+    fn plain(without: Option<Feature>) -> Self {
+        Self {
+            without,
+            resets_xid: false,
+            large: None,
+            moves: 0,
+            user: None,
             administers: false,
+            races_reaper: false,
+            sets_quotas: false,
+            mostly_syncs: false,
+            allows_read_only: false,
         }
     }
 
     fn for_administrator(without: Option<Feature>) -> Self {
-        let user = Some(ADMINISTRATOR);
-        Self { without, resets_xid: false, large: None, moves: 0, user, administers: true }
+        Self { user: Some(ADMINISTRATOR), administers: true, ..Self::plain(without) }
+    }
+
+    /// Draws which of the servers' optional features the client uses.
+    pub(crate) fn use_features(&mut self, features: &replica::Features, random: &mut Random) {
+        self.races_reaper = features.reaper.is_some() && !random.one_in(3);
+        self.sets_quotas = features.enforce_quota || (self.races_reaper && random.one_in(4));
+        self.allows_read_only = features.read_only_mode && random.one_in(2);
     }
 }
 
@@ -175,8 +204,10 @@ pub(crate) struct Client {
     pub(crate) attempt: u32,
     pub(crate) host: usize,
     pub(crate) session: Option<(i64, [u8; 16])>,
-    /// The epoch in which the client's server was serving when the client connected.
-    pub(crate) epoch: Option<Epoch>,
+    /// Whether the server of this connection is in read-only mode.
+    pub(crate) is_read_only: bool,
+    /// Whether the session was committed when this connection attempt began.
+    pub(crate) resumes_global_session: bool,
     /// The newest zxid in any response of this session.
     pub(crate) seen: i64,
     /// The newest zxid at which this session read.
@@ -224,7 +255,8 @@ impl Client {
             attempt: 0,
             host: 0,
             session: None,
-            epoch: None,
+            is_read_only: false,
+            resumes_global_session: false,
             seen: 0,
             read: 0,
             written: 0,
@@ -271,6 +303,10 @@ impl Client {
 
     /// Resets the state that belongs to a connection.
     pub(crate) fn forget_connection(&mut self) {
+        // No other server knows the session of a read-only server.
+        if std::mem::take(&mut self.is_read_only) {
+            self.forget_session();
+        }
         self.sent.clear();
         self.held = None;
         self.input.clear();
@@ -290,7 +326,13 @@ impl Client {
     }
 
     /// Appends the handshake frame to `out`.
-    pub(crate) fn connect_frame(&self, timeout_ms: i32, last_zxid_seen: i64, out: &mut BytesMut) {
+    pub(crate) fn connect_frame(
+        &self,
+        timeout_ms: i32,
+        last_zxid_seen: i64,
+        allows_read_only: bool,
+        out: &mut BytesMut,
+    ) {
         let (session_id, password) = self.session.unwrap_or_default();
         let request = ConnectRequest {
             protocol_version: 0,
@@ -298,7 +340,7 @@ impl Client {
             timeout_ms,
             session_id,
             password: Some(&password),
-            read_only: Trailing(Some(false)),
+            read_only: Trailing(Some(allows_read_only)),
         };
         jute::frame::write(out, |out| request.encode(out));
     }
@@ -323,7 +365,7 @@ impl Client {
         };
         frame(xid, wire.op, &wire.body, out);
         let identities = self.claimed.clone();
-        let write = is_write(op)
+        let write = (is_write(op) && !self.is_read_only)
             .then(|| (xid, WriteRequest { op, body: body.clone(), identities, sequence: 0 }));
         self.sent.push_back(Sent { xid, op, body, acknowledged });
         write

@@ -195,6 +195,21 @@ injected_bugs! {
             "FifoReplies"], Feature XidReset;
     SyncAnsweredAtOnce: "A learner responds to `sync` without asking its leader.",
         ["LinearizableSync"], Feature Sync;
+    SyncWithoutQuorum: "A leader responds to `sync` without asking its followers.",
+        ["LinearizableSync"];
+
+    UnusedContainerReaped: "The reaper deletes a container that never had a child.",
+        ["ReapedWhenDue"];
+    ReaperStopped: "No container and no TTL znode is ever deleted.",
+        ["ReaperLiveness"];
+    QuotaNotEnforced: "A leader accepts writes that exceed a hard quota.",
+        ["QuotaEnforced"];
+    SessionNotUpgraded: "A local session stays local when it creates an ephemeral znode.",
+        ["LocalSessions"];
+    ReadOnlyForEveryone: "A read-only server accepts clients that do not allow read-only mode.",
+        ["ReadOnlyMode"];
+    AuditLogEmpty: "No server writes audit events.",
+        ["AuditComplete"];
 
     WatchForgotten: "`getData` and `exists` set no watch.",
         ["EventBeforeData", "EventLost", "EventOrder", "WatchesKnown"], Feature OneShotWatches;
@@ -239,6 +254,10 @@ impl InjectedBug {
     /// effects.
     pub(crate) fn favor(self, profile: &mut Profile) {
         match INJECTED_BUGS[self as usize].needs {
+            // The leader must stay unaware of its successor for a long time.
+            _ if self == Self::SyncWithoutQuorum => {
+                (profile.faults, profile.clients) = (vec![Fault::Pause, Fault::Isolate], 5);
+            }
             // Only a restart reads the damaged data.
             Needs::Faults(
                 &[media_fault @ (Fault::BitRot | Fault::ReadError | Fault::MisdirectedWrite)],

@@ -33,6 +33,7 @@ mod coverage;
 pub mod injected_bugs;
 
 mod options;
+mod server_features;
 
 mod shards;
 

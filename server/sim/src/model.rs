@@ -8,6 +8,7 @@
 //! The model shares only the wire records with the server. It reimplements ZooKeeper's rules on a
 //! plain map, so that a bug in the server's tree cannot cancel itself out.
 
+mod quota;
 mod znode;
 
 mod response;
@@ -21,7 +22,10 @@ mod rules;
 
 mod checker;
 
+pub(crate) use quota::{limits_path, stats_path};
 pub(crate) use reads::ReadContext;
 pub(crate) use response::Response;
-pub(crate) use state::{Change, ChangeType, Committed, Model, WriteRequest, digests, parent};
+pub(crate) use state::{
+    Change, ChangeType, Committed, LocalSession, Model, WriteRequest, digests, parent,
+};
 pub(crate) use znode::{AclEntry, Identity, permits};

@@ -10,6 +10,7 @@ use zab::MemberStatus;
 use crate::check::name;
 use crate::client::Client;
 use crate::coverage::{Coverage, RunProperty};
+use crate::host::Process;
 use crate::options::Options;
 use crate::profile::{MS, SECOND};
 use crate::trace::{Time, Violation};
@@ -132,10 +133,41 @@ fn run_phases(world: &mut World) -> Time {
         let message = format!("session {session} has no client but does not expire");
         world.check.fail("SessionExpiry", message);
     }
+    await_cleanup(world, expiry_us);
     if world.check.violation().is_none() {
         read_back(world);
+        world.check.check_audit_log();
     }
     recovery_us
+}
+
+/// Waits until the servers have dropped the abandoned local sessions, and the reaper has deleted
+/// everything that is due.
+fn await_cleanup(world: &mut World, expiry_us: Time) {
+    if !run_while(world, expiry_us, has_abandoned_local_session) {
+        world.check.fail("LocalSessions", "a local session has no client but does not expire");
+    }
+    let is_open = |world: &World| due_znode(world).is_some() || !has_settled(world);
+    if !run_while(world, SETTLING_US_MAX, is_open)
+        && let Some(path) = due_znode(world).map(str::to_owned)
+    {
+        world.check.fail("ReaperLiveness", format!("{path} is due but is not deleted"));
+    }
+}
+
+/// Whether the servers have more local sessions than the clients.
+fn has_abandoned_local_session(world: &World) -> bool {
+    let processes = world.hosts.iter().filter_map(|it| it.process.as_ref());
+    let kept: u64 = processes.map(|it| it.core.replica().local_sessions()).sum();
+    let sessions = world.clients.iter().filter_map(|client| client.session);
+    kept > sessions.filter(|(id, _)| world.check.model.is_local(*id)).count() as u64
+}
+
+/// Returns a container or a TTL znode that is due on the leader's clock.
+fn due_znode(world: &World) -> Option<&str> {
+    let leads = |it: &Process| matches!(it.member_status, MemberStatus::Leading { .. });
+    let leader = world.hosts.iter().find(|it| it.process.as_ref().is_some_and(leads))?;
+    world.check.model.due_znode(leader.clock.wall_ms(world.now))
 }
 
 /// Runs the minority-fault phase. Returns whether the majority stayed available.

@@ -25,7 +25,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use membership::{ReconfigRules, TextCodec};
-use replica::Mode;
+use replica::{LocalSessions, Mode};
 use testkit::Random;
 use zab::{
     Configuration, ConfigurationCodec as _, Configurations, FixedMembership, Joiners, Membership,
@@ -42,6 +42,7 @@ use crate::members::{ModelMember, ModelMembers, QUORUM_PORT};
 use crate::network::Network;
 use crate::options::Options;
 use crate::profile::{Fault, Profile};
+use crate::server_features;
 use crate::shards::ShardProfile;
 use crate::trace::{Time, Trace};
 
@@ -50,6 +51,9 @@ const HASH_SEED: u64 = 7;
 
 /// Separates the shards' random stream from the other streams of a seed.
 const SHARD_SEED_SALT: u64 = 0x5a4d;
+
+/// Separates the random stream of the optional features from the other streams of a seed.
+const FEATURE_SEED_SALT: u64 = 0xfea7;
 
 /// The wall-clock time at the start of a run, in milliseconds since 1970.
 const WALL_MS: i64 = 1_700_000_000_000;
@@ -182,33 +186,18 @@ pub(crate) struct World {
 impl World {
     /// Creates a world. `random` determines its profile, and `event_random` the events in it.
     pub(crate) fn new(mut random: Random, event_random: Random, options: Options) -> Self {
-        let Options { injected_bug, without, without_faults, mixes_reconfig, show } = options;
+        let Options { injected_bug, without, mixes_reconfig, show, .. } = options;
         let mut shard_random = Random::new(random.clone().number() ^ SHARD_SEED_SALT);
         let mut shards = ShardProfile::draw(&mut shard_random, without);
-        let mut profile = Profile::draw(&mut random);
+        let mut feature_random = Random::new(random.clone().number() ^ FEATURE_SEED_SALT);
+        let features = match injected_bug {
+            Some(injected_bug) => server_features::needed_by(injected_bug),
+            None => server_features::draw(&mut feature_random),
+        };
+        let mut profile = draw_profile(&mut random, options, &features);
         shards.limits.tick_ms = profile.tick_ms;
-        // Leave a third of the profiles unbiased, to show that all other faults together do not
-        // expose the bug.
-        if let Some(injected_bug) = injected_bug
-            && !random.clone().one_in(3)
-        {
-            injected_bug.favor(&mut profile);
-        }
-        profile.faults.retain(|fault| !without_faults.contains(fault));
-        if without == Some(Feature::Bandwidth) {
-            profile.link_bytes_per_ms = None;
-            profile.faults.retain(|fault| *fault != Fault::SlowLink);
-        }
-        // Disabling observers disables joiners too, because a joiner first learns without a vote.
-        if matches!(without, Some(Feature::Reconfigure | Feature::Observers)) {
-            (profile.administrators, profile.joiners) = (0, 0);
-        }
-        if without == Some(Feature::Observers) {
-            profile.observers = 0;
-        }
         profile.history_bytes_max =
             shell::history_bytes_max(profile.history_bytes_max, shards.link_queue_bytes_max);
-        profile.has_groups &= without != Some(Feature::Groups);
         let members = initial_members(&profile, &mut random.fork());
         let ids = 1..=profile.voters + profile.observers + profile.joiners;
         let mut host = |id| new_host(id, &members, &profile, &shards, &mut random);
@@ -251,10 +240,24 @@ impl World {
             refused_starts: 0,
             undetectable_losses: 0,
         };
-        world.trace.line(0, || format!("{:?} {:?}", world.profile, world.shards));
+        world.trace.line(0, || format!("{:?} {:?} {features:?}", world.profile, world.shards));
+        world.enable(features, &mut feature_random);
         world.check.model.mixes_reconfig = mixes_reconfig;
         world.begin();
         world
+    }
+
+    /// Gives the optional features to the servers, the ordinary clients and the model.
+    fn enable(&mut self, features: replica::Features, random: &mut Random) {
+        for host in &mut self.hosts {
+            host.config.features = server_features::altered(features.clone(), self.injected_bug);
+        }
+        for client in self.clients.iter_mut().filter(|it| !it.profile.administers) {
+            client.profile.use_features(&features, random);
+            let is_needed = self.injected_bug.is_none_or(|it| it == InjectedBug::SyncWithoutQuorum);
+            client.profile.mostly_syncs = is_needed && random.one_in(5);
+        }
+        self.check.model.features = features;
     }
 
     fn begin(&mut self) {
@@ -337,6 +340,37 @@ impl World {
             Event::Client { client, attempt, event } => self.client_event(client, attempt, event),
         }
     }
+}
+
+/// Draws a profile, and removes from it what the options and the features exclude.
+fn draw_profile(random: &mut Random, options: Options, features: &replica::Features) -> Profile {
+    let Options { injected_bug, without, without_faults, .. } = options;
+    let mut profile = Profile::draw(random);
+    // Leave a third of the profiles unbiased, to show that all other faults together do not expose
+    // the bug.
+    if let Some(injected_bug) = injected_bug
+        && !random.clone().one_in(3)
+    {
+        injected_bug.favor(&mut profile);
+    }
+    profile.faults.retain(|fault| !without_faults.contains(fault));
+    if without == Some(Feature::Bandwidth) {
+        profile.link_bytes_per_ms = None;
+        profile.faults.retain(|fault| *fault != Fault::SlowLink);
+    }
+    // Disabling observers disables joiners too, because a joiner first learns without a vote. An
+    // administrator that lost a response waits until the log closes its session, which a local
+    // session never does.
+    if matches!(without, Some(Feature::Reconfigure | Feature::Observers))
+        || features.local_sessions != LocalSessions::Disabled
+    {
+        (profile.administrators, profile.joiners) = (0, 0);
+    }
+    if without == Some(Feature::Observers) {
+        profile.observers = 0;
+    }
+    profile.has_groups &= without != Some(Feature::Groups);
+    profile
 }
 
 /// Returns the membership at the start of a run.

@@ -96,6 +96,8 @@ pub(crate) struct ServerGhost {
     pub(super) closed_links: BTreeSet<LinkId>,
     /// When the server started to lead.
     pub(super) leads_since: Millis,
+    /// The last zxid that the server had applied when it last proposed or changed its role.
+    pub(super) applied_at_proposal: Zxid,
     /// The server's clock at its last input.
     pub(super) clock: Millis,
 }
@@ -121,6 +123,7 @@ impl ServerGhost {
             sessions_touched_at: BTreeMap::new(),
             closed_links: BTreeSet::new(),
             leads_since: Millis::default(),
+            applied_at_proposal: Zxid::ZERO,
             clock: Millis::default(),
         }
     }
@@ -130,7 +133,7 @@ impl ServerGhost {
     }
 
     /// Returns the epoch in which the server serves, as leader or learner.
-    pub(crate) fn epoch(&self) -> Option<Epoch> {
+    pub(super) fn epoch(&self) -> Option<Epoch> {
         match self.member_status {
             MemberStatus::Looking => None,
             MemberStatus::Leading { epoch } | MemberStatus::Following { epoch, .. } => Some(epoch),
@@ -157,6 +160,16 @@ pub(crate) struct ProposedChange {
     pub(super) node: NodeId,
 }
 
+/// The session, the operation, the znode and the success of an audit event.
+pub(super) type AuditKey = (i64, &'static str, Option<String>, bool);
+
+/// How often an audit event was logged, and how often a client got the response that belongs to it.
+#[derive(Debug, Default)]
+pub(super) struct AuditCounts {
+    pub(super) logged: i64,
+    pub(super) answered: i64,
+}
+
 /// All ghost state, and the first violation.
 #[derive(Debug)]
 pub(crate) struct Check {
@@ -176,6 +189,9 @@ pub(crate) struct Check {
     /// Whether the server is standalone and therefore has no leader epochs.
     pub(super) is_standalone: bool,
     pub(crate) model: Model,
+    /// The hosts that were asked in read-only mode for a session that they cannot know.
+    pub(super) unknown_to_read_only: BTreeSet<(usize, i64)>,
+    pub(super) audited: BTreeMap<AuditKey, AuditCounts>,
     pub(crate) coverage: Coverage,
     /// The maximum size of a client frame that servers accept.
     pub(super) frame_bytes_max: usize,
@@ -203,6 +219,8 @@ impl Check {
             initial_members: members.clone(),
             members,
             changes: BTreeMap::new(),
+            unknown_to_read_only: BTreeSet::new(),
+            audited: BTreeMap::new(),
             coverage: Coverage::default(),
             frame_bytes_max,
             now: 0,
@@ -220,6 +238,18 @@ impl Check {
 
     pub(crate) fn violation(&self) -> Option<&Violation> {
         self.violation.as_ref()
+    }
+
+    /// Whether a server still serves in an epoch although a later one has committed a write.
+    pub(crate) fn is_deposed(&self, host: usize) -> bool {
+        let newest = self.histories.zxid(self.committed()).epoch();
+        self.servers[host].epoch().is_some_and(|epoch| epoch < newest)
+    }
+
+    /// Ends the local sessions of a server that stops or changes its role.
+    pub(super) fn drop_local_sessions(&mut self, host: usize) {
+        let own = self.model.local.values_mut().filter(|it| it.host == host);
+        own.for_each(|it| it.is_dropped = true);
     }
 
     /// Returns the committed history.

@@ -1,7 +1,7 @@
 //! The invariants of Zab, with the names from its specifications.
 
 use bytes::Bytes;
-use zab::{Epoch, MemberStatus, Membership, Phase, Status, Zxid};
+use zab::{Epoch, MemberStatus, Membership, Millis, Phase, Status, Zxid};
 
 use super::ghosts::{Check, name};
 use crate::coverage::{RunProperty, role};
@@ -19,11 +19,13 @@ impl Check {
 
     /// Records that a process stopped.
     pub(crate) fn on_stopped(&mut self, host: usize) {
+        self.drop_local_sessions(host);
         let server = &mut self.servers[host];
         server.member_status = MemberStatus::Looking;
         server.leads = None;
         server.links.clear();
         server.sessions_touched_at.clear();
+        server.leads_since = Millis::default();
         server.closed_links.clear();
         server.installing.clear();
         server.chain.clear();
@@ -53,8 +55,19 @@ impl Check {
         self.servers[host].chain.push(node);
         self.on_change(zxid, payload, node);
         if let MemberStatus::Leading { epoch } = self.servers[host].member_status {
+            self.on_prepared(host, zxid);
             self.on_broadcast(host, epoch, node);
         }
+    }
+
+    /// Records which states a leader may have seen while it prepared `zxid`. It started after its
+    /// previous proposal, and it may have applied a part of the next transaction.
+    fn on_prepared(&mut self, host: usize, zxid: Zxid) {
+        let server = &mut self.servers[host];
+        let applied = self.histories.zxid(server.in_tree());
+        let from = std::mem::replace(&mut server.applied_at_proposal, applied);
+        let to = server.chain.get(server.applied).map_or(zxid, |it| self.histories.zxid(*it));
+        self.model.prepared_between.insert(zxid.0, (from.0, to.0));
     }
 
     /// PrimaryIntegrity: before a leader proposes, it has delivered everything that any server
@@ -202,6 +215,9 @@ impl Check {
             Ok(digests) => self.check_digests(host, node, digests),
             Err((check, message)) => self.fail(check, message),
         }
+        if let Some(property) = self.model.covered {
+            self.coverage.on_run(property);
+        }
     }
 
     /// Reports that two servers delivered different transactions at position `len`.
@@ -274,6 +290,7 @@ impl Check {
     /// Checks a change of a server's member status.
     pub(crate) fn on_member_status(&mut self, host: usize, member_status: MemberStatus) {
         self.servers[host].member_status = member_status;
+        self.drop_local_sessions(host);
         if member_status == MemberStatus::Looking {
             return;
         }
@@ -284,6 +301,7 @@ impl Check {
         }
         self.servers[host].delivered_as_leader = 0;
         let node = self.servers[host].in_tree();
+        self.servers[host].applied_at_proposal = self.histories.zxid(node);
         self.commit(host, node);
         if let MemberStatus::Following { leader, epoch, .. } = member_status {
             let leader = &self.servers[leader.0 as usize - 1];

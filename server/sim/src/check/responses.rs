@@ -4,6 +4,7 @@ use jute::event::{AddWatchMode, WatcherEvent, WatcherType};
 use jute::request::{AddWatchRequest, PathRequest, ReadRequest, WatchesRequest, xid};
 use jute::response::ReplyHeader;
 use jute::{Decode, DecodeError, ErrorCode, OpCode, Reader};
+use replica::LocalSessions;
 use zab::Zxid;
 
 use super::ghosts::Check;
@@ -106,6 +107,13 @@ impl Check {
         reader: &mut Reader<'_>,
     ) -> Result<ResponseEffect, DecodeError> {
         let zxid = header.zxid;
+        let response = Response::decode(sent.op, header.err, reader)?;
+        self.coverage.on_response(sent.op, response.code());
+        if client.is_read_only {
+            self.on_read_only_reply(client, sent, zxid, &response)?;
+            let is_closed = sent.op == OpCode::CloseSession;
+            return Ok(if is_closed { ResponseEffect::Closed } else { ResponseEffect::Other });
+        }
         if zxid > self.model.last() {
             let message = format!("client {client_id} received uncommitted zxid {zxid:#x}");
             self.fail("ReadCommitted", message);
@@ -118,7 +126,6 @@ impl Check {
             self.fail("MonotonicSession", message);
         }
         client.seen = client.seen.max(zxid);
-        let response = Response::decode(sent.op, header.err, reader)?;
         if !client.watches.is_rearming()
             && let Some(due) = client.watches.advance(&self.model, zxid, &client.authenticated)
         {
@@ -126,14 +133,32 @@ impl Check {
                 format!("client {client_id} received zxid {zxid:#x} before the event {due:?}");
             self.fail("EventBeforeData", message);
         }
-        self.coverage.on_response(sent.op, response.code());
         match is_write(sent.op) {
-            true => Ok(self.on_write(client_id, client, sent, zxid, &response)),
+            true => {
+                let session = client.session.map(|(id, _)| id).unwrap_or_default();
+                if self.is_local_close(session, sent, &response) {
+                    return Ok(ResponseEffect::Closed);
+                }
+                let effect = self.on_write(client_id, client, sent, zxid, &response);
+                self.check_audited(session, sent, &response)?;
+                Ok(effect)
+            }
             false => {
                 self.on_read(client_id, client, sent, zxid, &response)?;
                 Ok(ResponseEffect::Other)
             }
         }
+    }
+
+    /// Checks a write of a session that started as a local session. Returns whether it closed a
+    /// session that is still local, which needs no transaction.
+    fn is_local_close(&mut self, session: i64, sent: &Sent, response: &Response) -> bool {
+        if self.model.features.local_sessions == LocalSessions::Upgradable
+            && response.code() == ErrorCode::EphemeralOnLocalSession.code()
+        {
+            self.fail("LocalSessions", format!("session {session:#x} was not upgraded"));
+        }
+        sent.op == OpCode::CloseSession && !response.is_error() && self.model.is_local(session)
     }
 
     fn on_write(
@@ -223,7 +248,7 @@ impl Check {
             OpCode::AddWatch => add_watch(client, zxid, &sent.body)?,
             OpCode::RemoveWatches | OpCode::CheckWatches => check_or_remove_watches(client, sent)?,
             OpCode::Sync => {
-                self.check_sync(client_id, client, sent, zxid);
+                self.check_sync(client_id, sent, zxid);
                 let PathRequest { path } = Decode::decode(&mut Reader::new(&sent.body))?;
                 Response::Path(path.or_empty().to_owned())
             }
@@ -255,13 +280,11 @@ impl Check {
         Ok(())
     }
 
-    /// LinearizableSync: a `sync` shows every write that was acknowledged before it was sent. The
-    /// exception is a deposed leader that has not noticed yet, because `sync` does not consult a
-    /// quorum.
-    fn check_sync(&mut self, client_id: usize, client: &Client, sent: &Sent, zxid: i64) {
+    /// LinearizableSync: a `sync` shows every write that was acknowledged before it was sent, even
+    /// on a leader that was cut off and replaced. MonotonicSession extends this to the next read.
+    fn check_sync(&mut self, client_id: usize, sent: &Sent, zxid: i64) {
         let acknowledged = Zxid(sent.acknowledged);
-        let is_deposed = client.epoch.is_some_and(|epoch| epoch < acknowledged.epoch());
-        if zxid < acknowledged.0 && !is_deposed {
+        if zxid < acknowledged.0 {
             let message = format!(
                 "client {client_id} synced to {zxid:#x} after {acknowledged} was acknowledged"
             );

@@ -3,16 +3,28 @@
 use std::collections::BTreeSet;
 
 use bytes::Buf;
-use replica::{Input, PeerMessage, SessionId};
+use jute::OpCode;
+use replica::{Input, LocalSessions, PeerMessage, SessionId};
 use zab::{LinkId, Message, Millis};
 
 use super::ghosts::{Check, ServerGhost, name};
+use crate::client::Client;
+use crate::coverage::RunProperty;
+use crate::model::LocalSession;
 
 impl Check {
     /// Checks an input of a process, and records the session activity that it reports.
     pub(crate) fn on_input(&mut self, host: usize, now: Millis, input: &Input) {
         self.on_packet(host, input);
         self.servers[host].clock = now;
+        if matches!(input, Input::Request { request, .. } if request.op == OpCode::Sync)
+            && self.is_deposed(host)
+        {
+            self.coverage.on_run(RunProperty::SyncOnDeposed);
+        }
+        if let Input::Connect { connect, .. } = input {
+            self.on_connect(host, connect.session.0);
+        }
         let ServerGhost { sessions_touched_at: touched_at, closed_links, .. } =
             &mut self.servers[host];
         match input {
@@ -33,6 +45,24 @@ impl Check {
         }
     }
 
+    /// Records the handshakes after which a client may see a live session as expired.
+    fn on_connect(&mut self, host: usize, session: i64) {
+        let (server, local) = (&self.servers[host], self.model.local.get(&session));
+        // A read-only server cannot learn that a local session was upgraded, or that a session of
+        // its own survived the loss of its disk.
+        let was_own = server.is_untrusted && session >> 56 == host as i64 + 1;
+        if self.model.features.read_only_mode
+            && !server.is_serving()
+            && (local.is_some() || was_own)
+        {
+            self.unknown_to_read_only.insert((host, session));
+        }
+        // The leader closes a local session that a client tries to resume on another server.
+        if self.model.is_local(session) && local.is_some_and(|it| it.host != host) {
+            self.model.on_expired(session);
+        }
+    }
+
     /// Records that a server closed a link.
     pub(crate) fn on_link_closed(&mut self, host: usize, link: LinkId) {
         self.servers[host].closed_links.insert(link);
@@ -43,7 +73,20 @@ impl Check {
         self.servers[host].leads_since = now;
     }
 
-    /// SessionExpiry: the leader expires a session only after it has been idle for its timeout.
+    /// Records a session that a server has established. It is a new local session if the model does
+    /// not know it.
+    pub(crate) fn on_established(&mut self, host: usize, session: SessionId) {
+        let server = &mut self.servers[host];
+        let has_local_sessions = self.model.features.local_sessions != LocalSessions::Disabled;
+        if (has_local_sessions || !server.is_serving())
+            && !self.model.local.contains_key(&session.0)
+        {
+            server.sessions_touched_at.insert(session, server.clock);
+            self.model.local.insert(session.0, LocalSession { host, is_dropped: false });
+        }
+    }
+
+    /// SessionExpiry: a server expires a session only after it has been idle for its timeout.
     pub(crate) fn on_expired(
         &mut self,
         host: usize,
@@ -65,10 +108,13 @@ impl Check {
         }
     }
 
-    /// FalseExpiry: a client may see its session as expired only if the session is closed, a leader
-    /// has expired it, or the client has asked to close it.
-    pub(crate) fn on_refused(&mut self, client: usize, session: i64) {
-        if !self.model.may_be_over(session) {
+    /// FalseExpiry: a client may see its session as expired only if the session is closed, a server
+    /// has expired it, the client has asked to close it, or it is local to another server.
+    pub(crate) fn on_refused(&mut self, client: usize, state: &Client, session: i64) {
+        let local = self.model.local.get(&session).filter(|_| !state.resumes_global_session);
+        let is_elsewhere = local.is_some_and(|it| it.host != state.host || it.is_dropped);
+        let is_unknown = self.unknown_to_read_only.contains(&(state.host, session));
+        if !is_elsewhere && !is_unknown && !self.model.may_be_over(session) {
             let message = format!("client {client} sees its live session {session:#x} as expired");
             self.fail("FalseExpiry", message);
         }

@@ -26,6 +26,9 @@ const VALUE_BYTES_MAX: u64 = 60;
 impl Client {
     /// Draws the client's next request.
     pub(crate) fn draw(&mut self, client_id: usize) -> ClientRequest {
+        if let Some(request) = self.draw_for_feature() {
+            return request;
+        }
         let can = |it: &Self, feature| it.can(feature);
         match self.random.below(200) {
             0..30 => self.draw_create(client_id),

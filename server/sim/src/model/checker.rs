@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use jute::txn::TxnHeader;
 use jute::{ErrorCode, OpCode};
+use replica::LocalSessions;
 use zab::Zxid;
 
 use super::draft::{Draft, Outcome, TxnContext};
@@ -14,6 +15,7 @@ use super::rules::{self, Ops};
 use super::state::{Committed, Model, WriteRequest, sessions_digest};
 use super::step::{Step, Verdict};
 use super::znode::{Owner, Znode};
+use crate::coverage::RunProperty;
 use crate::history::Digests;
 
 /// The name of a violated check, and a message.
@@ -40,6 +42,7 @@ impl Model {
         let context =
             TxnContext { zxid: zxid.0, time_ms: header.time_ms, session: header.client_id };
         let request = self.match_request(context, &header, &verdict)?;
+        self.covered = self.property(&header, &verdict);
         let ops = Ops::of(request.as_ref());
         let (outcome, response) = match &verdict {
             Verdict::Done(steps) => self.evaluate(context, steps, &ops).map_err(integrity)?,
@@ -61,6 +64,52 @@ impl Model {
         Ok((self.digest.cast_signed(), sessions_digest(self.sessions())))
     }
 
+    /// Returns the property that a transaction gives to this run. Call it before applying it.
+    fn property(&self, header: &TxnHeader, verdict: &Verdict) -> Option<RunProperty> {
+        let (is_reaper, is_local) = (header.client_id == 0, self.is_local(header.client_id));
+        let Verdict::Done(steps) = verdict else {
+            let code = verdict.error().map(|(_, code)| code);
+            let is_quota = code == Some(ErrorCode::QuotaExceeded.code());
+            return is_quota.then_some(RunProperty::QuotaRefusal);
+        };
+        match steps.first() {
+            Some(Step::Delete { path }) if is_reaper => match self.get(path).map(|it| it.owner) {
+                Some(Owner::Container) => Some(RunProperty::ContainerReaped),
+                _ => Some(RunProperty::TtlZnodeReaped),
+            },
+            Some(Step::OpenSession { .. }) if is_local => Some(RunProperty::LocalSessionUpgraded),
+            Some(Step::SetData { .. }) if is_local => Some(RunProperty::LocalWrite),
+            _ => None,
+        }
+    }
+
+    /// ReapedWhenDue: the reaper deletes only a container or a TTL znode that is due at the time of
+    /// the transaction. Its request may fail, because a write can come between choice and deletion.
+    fn check_reaper(&self, context: TxnContext, verdict: &Verdict) -> Result<(), ModelViolation> {
+        let overtaken = [ErrorCode::NoNode, ErrorCode::NotEmpty, ErrorCode::BadVersion];
+        let is_correct = self.features.reaper.is_some_and(|reaper| match verdict {
+            Verdict::Done(steps) => matches!(&steps[..], [Step::Delete { path }] if self
+                .get(path)
+                .is_some_and(|it| it.is_due(context.time_ms, reaper.never_used_ms_max))),
+            Verdict::Refused(code) => overtaken.iter().any(|it| it.code() == *code),
+            Verdict::FailedMulti { .. } => false,
+        });
+        match is_correct {
+            true => Ok(()),
+            false => {
+                let message = format!("{:#x}: the reaper must not cause {verdict:?}", context.zxid);
+                Err(("ReapedWhenDue", message))
+            }
+        }
+    }
+
+    /// Returns the correct result of a request. `found` decides where more than one is correct.
+    fn expected(&self, context: TxnContext, request: &WriteRequest, found: &Verdict) -> Verdict {
+        let mut draft = Draft::new(self, context);
+        draft.logged_error = found.error();
+        sorted(rules::verdict(draft, request))
+    }
+
     /// Finds the client request that caused a transaction, and checks the transaction against it.
     /// Returns `None` if a server created the transaction itself.
     fn match_request(
@@ -70,6 +119,9 @@ impl Model {
         verdict: &Verdict,
     ) -> Result<Option<WriteRequest>, ModelViolation> {
         let TxnHeader { client_id: session, cxid: xid, zxid, .. } = *header;
+        if session == 0 {
+            return self.check_reaper(context, verdict).map(|()| None);
+        }
         if xid == 0 {
             return self.check_internal_txn(context, verdict).map(|()| None);
         }
@@ -82,8 +134,7 @@ impl Model {
         // lagging shard may forward a request from an old connection that it has not closed yet. No
         // client sees that result.
         let is_moved = *verdict == Verdict::Refused(ErrorCode::SessionMoved.code());
-        let expected: Vec<_> =
-            open.iter().map(|it| sorted(rules::verdict(Draft::new(self, context), it))).collect();
+        let expected: Vec<_> = open.iter().map(|it| self.expected(context, it, verdict)).collect();
         let found = sorted(verdict.clone());
         let position = match is_moved {
             true => Some(0),
@@ -107,7 +158,7 @@ impl Model {
         // Skip closed sessions, whose requests have no effect.
         if let [request] = &open[..]
             && !is_moved
-            && self.sessions.contains_key(&session)
+            && (self.sessions.contains_key(&session) || self.is_local(session))
             && self
                 .last_executed
                 .insert(session, request.sequence)
@@ -151,6 +202,15 @@ impl Model {
                 if known || *timeout_ms <= 0 {
                     let message = format!("{zxid:#x}: session {session:#x} is opened again");
                     return Err(("Integrity", message));
+                }
+                let may_be_global = match self.features.local_sessions {
+                    LocalSessions::Disabled => !self.is_local(session),
+                    LocalSessions::Enabled => false,
+                    LocalSessions::Upgradable => self.is_local(session),
+                };
+                if !may_be_global {
+                    let message = format!("{zxid:#x}: session {session:#x} must not become global");
+                    return Err(("LocalSessions", message));
                 }
             }
             [Step::CloseSession { .. }] => {
@@ -207,11 +267,17 @@ impl Model {
         for (session, timeout_ms) in outcome.sessions {
             match timeout_ms {
                 Some(timeout_ms) => drop(self.sessions.insert(session, timeout_ms)),
+                // A leader also closes a local session that a client tries to resume elsewhere. Its
+                // own server may serve or upgrade it until it applies the close.
+                None if self.is_local(session) => {}
                 None => {
                     self.sessions.remove(&session);
                     self.closed.insert(session);
                 }
             }
+        }
+        for (subtree, quota) in outcome.quotas {
+            self.quotas.entry(subtree).or_default().0.push((zxid, quota));
         }
         self.changes.extend(outcome.changes);
         self.last = zxid;
@@ -264,10 +330,8 @@ fn sorted(mut verdict: Verdict) -> Verdict {
 
 /// Returns the name of the check to report when a transaction differs from the expected one.
 fn violated_check(op: OpCode, expected: &Verdict, found: &Verdict) -> &'static str {
-    let code_of = |verdict: &Verdict| match verdict {
-        Verdict::Done(_) => 0,
-        Verdict::Refused(code) | Verdict::FailedMulti { code, .. } => *code,
-    };
+    let code_of = |verdict: &Verdict| verdict.error().map_or(0, |(_, code)| code);
+    let is_quota = [expected, found].map(code_of).contains(&ErrorCode::QuotaExceeded.code());
     let is_sequence = |(expected, found): (&Step, &Step)| match (expected, found) {
         (
             Step::Create { path, children_created, .. },
@@ -276,6 +340,7 @@ fn violated_check(op: OpCode, expected: &Verdict, found: &Verdict) -> &'static s
         _ => false,
     };
     match (expected, found) {
+        _ if is_quota => "QuotaEnforced",
         (_, Verdict::Done(_)) if code_of(expected) == ErrorCode::NoAuth.code() => "AclEnforced",
         (Verdict::Done(expected), Verdict::Done(found))
             if expected.iter().zip(found).any(is_sequence) =>

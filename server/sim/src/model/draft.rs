@@ -4,6 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use jute::ErrorCode;
+
+use super::quota::{self, Quota, Usage};
 use super::state::{Change, ChangeType, Model, parent};
 use super::step::Step;
 use super::znode::{AclEntries, Owner, Znode};
@@ -24,6 +27,12 @@ pub(super) struct Draft<'a> {
     znodes: BTreeMap<Arc<str>, Option<Znode>>,
     sessions: BTreeMap<i64, Option<i32>>,
     changes: Vec<Change>,
+    quotas: Vec<(String, Option<Quota>)>,
+    /// The index of the current operation of a multi.
+    pub(super) member: usize,
+    /// The index and the code of the error in the logged transaction. The rules consult it where
+    /// more than one result is correct.
+    pub(super) logged_error: Option<(usize, i32)>,
 }
 
 /// The changes that a draft has collected.
@@ -32,16 +41,52 @@ pub(super) struct Outcome {
     pub(super) znodes: BTreeMap<Arc<str>, Option<Znode>>,
     pub(super) sessions: BTreeMap<i64, Option<i32>>,
     pub(super) changes: Vec<Change>,
+    /// The state of a subtree's quota after each step that may have changed it.
+    pub(super) quotas: Vec<(String, Option<Quota>)>,
 }
 
 impl<'a> Draft<'a> {
     pub(super) fn new(model: &'a Model, context: TxnContext) -> Self {
         let (znodes, sessions) = (BTreeMap::new(), BTreeMap::new());
-        Self { model, context, znodes, sessions, changes: Vec::new() }
+        let (changes, quotas) = (Vec::new(), Vec::new());
+        Self { model, context, znodes, sessions, changes, quotas, member: 0, logged_error: None }
     }
 
     pub(super) fn outcome(self) -> Outcome {
-        Outcome { znodes: self.znodes, sessions: self.sessions, changes: self.changes }
+        let Self { znodes, sessions, changes, quotas, .. } = self;
+        Outcome { znodes, sessions, changes, quotas }
+    }
+
+    /// Whether the logged transaction has this error for the current operation.
+    pub(super) fn has_logged(&self, code: ErrorCode) -> bool {
+        self.logged_error == Some((self.member, code.code()))
+    }
+
+    /// Counts the subtree that contains `path` again, if it has a stats znode.
+    fn update_quota(&mut self, path: &str) {
+        let subtree = quota::subtree(path);
+        let stats_path = quota::stats_path(subtree);
+        let mut quota = None;
+        if let Some(mut stats) = self.get(&stats_path).cloned() {
+            let used = self.usage(subtree);
+            let text = format!("count={},bytes={}", used.count, used.bytes);
+            stats.data = Some(Arc::from(text.as_bytes()));
+            self.put(&stats_path, Some(stats));
+            let limits = self.get(&quota::limits_path(subtree)).and_then(|it| it.data.as_deref());
+            quota = limits.map(|text| Quota::new(text, used));
+        } else if path != stats_path {
+            return;
+        }
+        self.quotas.push((subtree.to_owned(), quota));
+    }
+
+    fn usage(&self, path: &str) -> Usage {
+        let Some(znode) = self.get(path) else { return Usage::default() };
+        let below = znode.children.iter().map(|name| self.usage(&format!("{path}/{name}")));
+        below.fold(Usage { count: 1, bytes: znode.data_bytes() }, |sum, child| Usage {
+            count: sum.count + child.count,
+            bytes: sum.bytes + child.bytes,
+        })
     }
 
     pub(super) fn get(&self, path: &str) -> Option<&Znode> {
@@ -95,6 +140,7 @@ impl<'a> Draft<'a> {
                 let (acl, parent_acl) = (znode.acl.clone(), Arc::from([]));
                 self.record_change(ChangeType::DataChanged, path, acl, parent_acl);
                 self.put(path, Some(znode));
+                self.update_quota(path);
                 Ok(())
             }
             Step::SetAcl { path, acl, version } => {
@@ -141,6 +187,7 @@ impl<'a> Draft<'a> {
         self.record_change(ChangeType::Created, path, new.acl.clone(), parent.acl.clone());
         self.put(parent_path, Some(parent));
         self.put(path, Some(new));
+        self.update_quota(path);
         Ok(())
     }
 
@@ -162,6 +209,7 @@ impl<'a> Draft<'a> {
         self.record_change(ChangeType::Deleted, path, znode.acl, parent.acl.clone());
         self.put(parent_path, Some(parent));
         self.put(path, None);
+        self.update_quota(path);
         Ok(())
     }
 

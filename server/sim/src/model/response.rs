@@ -41,7 +41,7 @@ impl Response {
         }
         let response = match op {
             OpCode::Create | OpCode::Sync => Self::Path(PathResponse::decode(reader)?.path.into()),
-            OpCode::Create2 | OpCode::CreateContainer => {
+            OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl => {
                 let Create2Response { path, stat } = Decode::decode(reader)?;
                 Self::Created(path.to_owned(), stat)
             }

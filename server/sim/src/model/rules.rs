@@ -8,15 +8,16 @@ use std::sync::Arc;
 use jute::data::{CreateMode, permission};
 use jute::multi::{MultiOp, MultiRequest};
 use jute::request::{
-    CheckVersionRequest, CreateRequest, DeleteRequest, GivenAcl, ReconfigRequest, SetAclRequest,
-    SetDataRequest,
+    CheckVersionRequest, CreateRequest, CreateTtlRequest, DeleteRequest, GivenAcl, ReconfigRequest,
+    SetAclRequest, SetDataRequest,
 };
 use jute::{Decode, ErrorCode, OpCode, Reader};
 
 use super::draft::Draft;
+use super::quota::{self, Usage};
 use super::state::{CONFIG, WriteRequest, parent};
 use super::step::{Step, Verdict};
-use super::znode::{AclEntries, AclEntry, Identity, Owner, network, permits};
+use super::znode::{AclEntries, AclEntry, Identity, Owner, count, network, permits};
 use crate::members::{LEADER_PREFIX, ModelMembers};
 
 /// The operations of a request.
@@ -64,6 +65,7 @@ pub(super) fn verdict(mut draft: Draft<'_>, request: &WriteRequest) -> Verdict {
         OpCode::Create | OpCode::Create2 | OpCode::CreateContainer => {
             read(&mut reader).and_then(|it| create(&draft, request.op, &it, identities))
         }
+        OpCode::CreateTtl => read(&mut reader).and_then(|it| create_ttl(&draft, &it, identities)),
         OpCode::Delete => read(&mut reader).and_then(|it| delete(&draft, &it, identities)),
         OpCode::SetData => read(&mut reader).and_then(|it| set_data(&draft, &it, identities)),
         OpCode::SetAcl => read(&mut reader).and_then(|it| set_acl(&draft, &it, identities)),
@@ -93,6 +95,7 @@ fn read<'a, T: Decode<'a>>(reader: &mut Reader<'a>) -> Result<T, ErrorCode> {
 fn multi(draft: &mut Draft<'_>, ops: &[MultiOp<'_>], identities: &[Identity]) -> Verdict {
     let mut steps = Vec::new();
     for (at, op) in ops.iter().enumerate() {
+        draft.member = at;
         let step = match op {
             MultiOp::Create(it) | MultiOp::Create2(it) | MultiOp::CreateContainer(it) => {
                 create(draft, op.op(), it, identities)
@@ -100,9 +103,8 @@ fn multi(draft: &mut Draft<'_>, ops: &[MultiOp<'_>], identities: &[Identity]) ->
             MultiOp::Delete(it) => delete(draft, it, identities),
             MultiOp::SetData(it) => set_data(draft, it, identities),
             MultiOp::Check(it) => check(draft, it, identities),
-            MultiOp::CreateTtl(_) | MultiOp::GetChildren(_) | MultiOp::GetData(_) => {
-                Err(ErrorCode::Unimplemented)
-            }
+            MultiOp::CreateTtl(it) => create_ttl(draft, it, identities),
+            MultiOp::GetChildren(_) | MultiOp::GetData(_) => Err(ErrorCode::Unimplemented),
         };
         let taken = step.and_then(|step| match draft.apply(&step) {
             Ok(()) => Ok(step),
@@ -118,9 +120,30 @@ fn multi(draft: &mut Draft<'_>, ops: &[MultiOp<'_>], identities: &[Identity]) ->
     Verdict::Done(steps)
 }
 
+/// Evaluates a create with a TTL. It checks the feature and the TTL before everything else.
+fn create_ttl(
+    draft: &Draft<'_>,
+    request: &CreateTtlRequest<'_>,
+    identities: &[Identity],
+) -> Result<Step, ErrorCode> {
+    let CreateTtlRequest { path, data, acl, flags, ttl_ms } = request.clone();
+    if !draft.model.features.extended_types {
+        return Err(ErrorCode::Unimplemented);
+    }
+    if ttl_ms <= 0 {
+        return Err(ErrorCode::BadArguments);
+    }
+    let request = CreateRequest { path, data, acl, flags };
+    let mut step = create(draft, OpCode::CreateTtl, &request, identities)?;
+    if let Step::Create { owner, .. } = &mut step {
+        *owner = Owner::Ttl(ttl_ms);
+    }
+    Ok(step)
+}
+
 /// Evaluates a create. It checks, in order: the session, the mode, the path format, the ACL, the
-/// parent, the CREATE permission, the name, that the name is free, and that the parent is not
-/// ephemeral.
+/// parent, the CREATE permission, the name, that the name is free, that the parent is not
+/// ephemeral, and the quota.
 fn create(
     draft: &Draft<'_>,
     op: OpCode,
@@ -129,6 +152,9 @@ fn create(
 ) -> Result<Step, ErrorCode> {
     check_session(draft)?;
     let mode = CreateMode::from_code(request.flags).ok_or(ErrorCode::BadArguments)?;
+    if mode.is_ephemeral() && draft.model.is_local(draft.context.session) {
+        return Err(ErrorCode::EphemeralOnLocalSession);
+    }
     if !request.path.or_empty().contains('/') {
         return Err(ErrorCode::BadArguments);
     }
@@ -147,6 +173,7 @@ fn create(
     if matches!(parent_znode.owner, Owner::Session(_)) {
         return Err(ErrorCode::NoChildrenForEphemerals);
     }
+    check_quota(draft, &path, Usage { count: 1, bytes: data_bytes(request.data) })?;
     let owner = match mode {
         _ if op == OpCode::CreateContainer => Owner::Container,
         _ if mode.is_ephemeral() => Owner::Session(draft.context.session),
@@ -189,6 +216,8 @@ fn set_data(
     check_path(request.path.or_empty())?;
     let znode = draft.get(request.path.or_empty()).ok_or(ErrorCode::NoNode)?;
     check_permission(&znode.acl, permission::WRITE, identities)?;
+    let added = Usage { count: 0, bytes: data_bytes(request.data) - znode.data_bytes() };
+    check_quota(draft, request.path.or_empty(), added)?;
     let version = next_version(znode.version, request.version)?;
     let (path, data) = (request.path.or_empty().to_owned(), request.data.map(Arc::from));
     Ok(Step::SetData { path, data, version })
@@ -266,8 +295,37 @@ fn check(
     Ok(Step::Check { path: request.path.or_empty().to_owned(), version })
 }
 
+/// Checks that the session exists. The end of a local session is not in the log, so both results
+/// are correct once it may have ended.
 fn check_session(draft: &Draft<'_>) -> Result<(), ErrorCode> {
-    if draft.is_alive(draft.context.session) { Ok(()) } else { Err(ErrorCode::SessionExpired) }
+    let (model, session) = (draft.model, draft.context.session);
+    let is_alive = match model.is_local(session) {
+        true => !(draft.has_logged(ErrorCode::SessionExpired) && model.may_be_over(session)),
+        false => draft.is_alive(session),
+    };
+    if is_alive { Ok(()) } else { Err(ErrorCode::SessionExpired) }
+}
+
+fn data_bytes(data: Option<&[u8]>) -> i64 {
+    count(data.unwrap_or_default().len()).into()
+}
+
+/// Checks the hard quota in the states that the leader had applied while it prepared the write.
+/// Both results are correct if those states disagree.
+fn check_quota(draft: &Draft<'_>, path: &str, added: Usage) -> Result<(), ErrorCode> {
+    let model = draft.model;
+    let is_checked = model.features.enforce_quota && !path.starts_with("/zookeeper/");
+    let history = model.quotas.get(quota::subtree(path)).filter(|_| is_checked);
+    let Some((history, (from, to))) = history.zip(model.prepared_between.get(&draft.context.zxid))
+    else {
+        return Ok(());
+    };
+    let mut refusals = history.between(*from, *to).map(|it| it.is_some_and(|it| it.refuses(added)));
+    let is_refused = match draft.has_logged(ErrorCode::QuotaExceeded) {
+        true => refusals.any(|refuses| refuses),
+        false => refusals.all(|refuses| refuses),
+    };
+    if is_refused { Err(ErrorCode::QuotaExceeded) } else { Ok(()) }
 }
 
 fn check_permission(

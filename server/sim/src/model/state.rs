@@ -8,8 +8,10 @@ use jute::OpCode;
 use jute::data::permission;
 use tree::DataTree;
 
+use super::quota::QuotaHistory;
 use super::response::Response;
 use super::znode::{self, AclEntries, Identity, Znode};
+use crate::coverage::RunProperty;
 use crate::history::Digests;
 use crate::members::ModelMembers;
 
@@ -57,6 +59,14 @@ pub(crate) struct Committed {
 /// A zxid, and the znode at a path after that transaction. `None` means that it was deleted.
 pub(super) type State = (i64, Option<Arc<Znode>>);
 
+/// A session that a server created without a transaction.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LocalSession {
+    pub(crate) host: usize,
+    /// Whether the server has since stopped or changed its role, which ends its local sessions.
+    pub(crate) is_dropped: bool,
+}
+
 /// The reference model.
 #[derive(Debug)]
 pub(crate) struct Model {
@@ -84,6 +94,17 @@ pub(crate) struct Model {
     pub(super) last: i64,
     /// Whether a leader may lack `reconfigEnabled` and refuse changes for that reason.
     pub(crate) mixes_reconfig: bool,
+    /// The optional features that the servers should have.
+    pub(crate) features: replica::Features,
+    /// The sessions that started as local sessions.
+    pub(crate) local: BTreeMap<i64, LocalSession>,
+    /// The quotas, by the root of their subtree.
+    pub(super) quotas: BTreeMap<String, QuotaHistory>,
+    /// For each proposed zxid, the oldest and the newest zxid that its leader may have applied
+    /// while preparing it. A leader checks quotas against the applied state.
+    pub(crate) prepared_between: BTreeMap<i64, (i64, i64)>,
+    /// The property that the last transaction gave to this run.
+    pub(crate) covered: Option<RunProperty>,
 }
 
 /// Returns the znode digest and the session digest of a server's tree.
@@ -116,6 +137,11 @@ impl Model {
             digest: 0,
             last: 0,
             mixes_reconfig: false,
+            features: replica::Features::default(),
+            local: BTreeMap::new(),
+            quotas: BTreeMap::new(),
+            prepared_between: BTreeMap::new(),
+            covered: None,
         };
         let originals: [(&str, &[&str]); 4] = [
             ("/", &["zookeeper"]),
@@ -202,12 +228,31 @@ impl Model {
         self.sessions.get(&session).copied()
     }
 
+    /// Whether a session started as a local session and was never upgraded.
+    pub(crate) fn is_local(&self, session: i64) -> bool {
+        self.local.contains_key(&session)
+            && !self.sessions.contains_key(&session)
+            && !self.closed.contains(&session)
+    }
+
     /// Whether a client may see its session as expired, because it is closed or about to be.
     pub(crate) fn may_be_over(&self, session: i64) -> bool {
         let mut open = self.open.range((session, i32::MIN)..=(session, i32::MAX));
-        !self.sessions.contains_key(&session)
+        let exists = match self.is_local(session) {
+            true => !self.local[&session].is_dropped,
+            false => self.sessions.contains_key(&session),
+        };
+        !exists
             || self.expired.contains(&session)
             || open.any(|(_, all)| all.iter().any(|it| it.op == OpCode::CloseSession))
+    }
+
+    /// Returns a znode that the reaper should delete at `wall_ms`.
+    pub(crate) fn due_znode(&self, wall_ms: i64) -> Option<&str> {
+        let never_used_ms_max = self.features.reaper?.never_used_ms_max;
+        let is_due =
+            |path: &&str| self.get(path).is_some_and(|it| it.is_due(wall_ms, never_used_ms_max));
+        self.states.keys().map(|path| &**path).find(is_due)
     }
 
     /// Returns the live sessions with their timeouts in milliseconds.

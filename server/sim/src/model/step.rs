@@ -62,6 +62,15 @@ pub(crate) enum Verdict {
 }
 
 impl Verdict {
+    /// Returns the index of the operation that failed, and its error code.
+    pub(super) fn error(&self) -> Option<(usize, i32)> {
+        match *self {
+            Self::Done(_) => None,
+            Self::Refused(code) => Some((0, code)),
+            Self::FailedMulti { at, code, .. } => Some((at, code)),
+        }
+    }
+
     /// Converts a logged transaction. Returns an error message if it is malformed.
     pub(super) fn of(header: &TxnHeader, txn: &Txn<'_>) -> Result<Self, String> {
         match txn {
@@ -115,6 +124,13 @@ fn step(header: &TxnHeader, txn: &Txn<'_>) -> Result<Step, String> {
             owner: Owner::Container,
             children_created: it.parent_cversion,
         },
+        Txn::CreateTtl(it) => Step::Create {
+            path: it.path.to_owned(),
+            data: it.data.map(Arc::from),
+            acl: acl(&it.acl),
+            owner: Owner::Ttl(it.ttl_ms),
+            children_created: it.parent_cversion,
+        },
         Txn::Delete(it) => Step::Delete { path: it.path.to_owned() },
         Txn::SetData(it) => Step::SetData {
             path: it.path.to_owned(),
@@ -129,7 +145,7 @@ fn step(header: &TxnHeader, txn: &Txn<'_>) -> Result<Step, String> {
         Txn::CloseSession { paths } => Step::CloseSession {
             paths: paths.iter().flatten().map(|path| (*path).to_owned()).collect(),
         },
-        Txn::CreateTtl(_) | Txn::Error { .. } | Txn::Multi(_) => {
+        Txn::Error { .. } | Txn::Multi(_) => {
             return Err(format!(
                 "no simulated client sends a request that results in {:?}",
                 header.op

@@ -14,6 +14,8 @@ pub(crate) enum Owner {
     Session(i64),
     /// The znode is deleted some time after its last child.
     Container,
+    /// The znode is deleted if it has no children and its data is older than this, in milliseconds.
+    Ttl(i64),
 }
 
 /// An authenticated identity of a connection.
@@ -135,6 +137,24 @@ impl Znode {
         }
     }
 
+    /// Returns the size of the data in bytes.
+    pub(super) fn data_bytes(&self) -> i64 {
+        self.data.as_ref().map_or(0, |data| count(data.len()).into())
+    }
+
+    /// Whether the reaper may delete the znode at `wall_ms`.
+    pub(super) fn is_due(&self, wall_ms: i64, never_used_ms_max: u64) -> bool {
+        let is_older_than = |age_ms| wall_ms > self.modified_ms + age_ms;
+        self.children.is_empty()
+            && match self.owner {
+                Owner::Container if self.children_created > 0 => true,
+                Owner::Container if never_used_ms_max == 0 => false,
+                Owner::Container => is_older_than(never_used_ms_max.cast_signed()),
+                Owner::Ttl(ttl_ms) => is_older_than(ttl_ms),
+                Owner::Persistent | Owner::Session(_) => false,
+            }
+    }
+
     /// Returns the Stat as clients see it. `cversion` counts both creations and deletions of
     /// children, and only a session appears as the ephemeral owner.
     pub(crate) fn stat(&self) -> Stat {
@@ -150,7 +170,7 @@ impl Znode {
             aversion: self.acl_version,
             ephemeral_owner: match self.owner {
                 Owner::Session(session) => session,
-                Owner::Persistent | Owner::Container => 0,
+                Owner::Persistent | Owner::Container | Owner::Ttl(_) => 0,
             },
             data_length: self.data.as_ref().map_or(0, |data| count(data.len())),
             num_children: children_present,
@@ -184,6 +204,7 @@ impl Znode {
             Owner::Persistent => 0,
             Owner::Session(session) => session,
             Owner::Container => i64::MIN,
+            Owner::Ttl(ttl_ms) => (0xff << 56) + ttl_ms,
         };
         crc.update(&owner.to_be_bytes());
         crc.finalize().into()

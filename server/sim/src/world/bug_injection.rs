@@ -274,6 +274,7 @@ impl World {
     ) -> (Vec<Input>, Option<ShardOutput>) {
         let is_one_missing =
             self.check.members.voters().any(|host| self.hosts[host].process.is_none());
+        let is_deposed_leader = self.check.is_deposed(host) && self.check.leads(host).is_some();
         let (Some(injected_bug), Some(process)) =
             (self.injected_bug, &mut self.hosts[host].process)
         else {
@@ -310,10 +311,12 @@ impl World {
             Input::Request { client, request, reads } => {
                 let follows = matches!(process.member_status, MemberStatus::Following { .. });
                 let (client, xid) = (*client, request.xid);
-                if injected_bug == InjectedBug::SyncAnsweredAtOnce
-                    && request.op == OpCode::Sync
-                    && follows
-                {
+                let is_at_once = match injected_bug {
+                    InjectedBug::SyncAnsweredAtOnce => follows,
+                    InjectedBug::SyncWithoutQuorum => is_deposed_leader,
+                    _ => false,
+                };
+                if is_at_once && request.op == OpCode::Sync {
                     let zxid = Zxid(process.tree.read().last_zxid());
                     let outcome = Outcome::Synced;
                     return (Vec::new(), Some(ShardOutput::Reply { client, xid, zxid, outcome }));

@@ -2,7 +2,7 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 use jute::response::ConnectResponse;
-use jute::{Decode, OpCode, frame};
+use jute::{Decode, OpCode, Trailing, frame};
 use replica::SessionId;
 
 use super::servers::StopKind;
@@ -77,6 +77,10 @@ impl World {
             State::Ready => {
                 let it = &mut self.clients[client];
                 let is_quiet = self.phase == Phase::Quiet;
+                // Like the Java client, keep looking for a server that has a leader.
+                if it.is_read_only && it.random.one_in(4) {
+                    return self.client_hangs_up(client);
+                }
                 if it.profile.moves > 0 && it.random.one_in(it.profile.moves) && !is_quiet {
                     return self.client_moves(client);
                 }
@@ -100,17 +104,25 @@ impl World {
     }
 
     fn client_dials(&mut self, client: usize) {
-        let host = self.random.below(self.hosts.len() as u64) as usize;
+        let mut host = self.random.below(self.hosts.len() as u64) as usize;
         let timeout_ms = self.profile.session_timeout_ms;
         let it = &mut self.clients[client];
+        let model = &self.check.model;
+        // Only its own server can resume a local session.
+        if it.session.is_some_and(|(id, _)| model.is_local(id)) && it.random.one_in(2) {
+            host = it.host;
+        }
         it.begin_attempt(host, self.now);
+        it.resumes_global_session = it.session.is_some_and(|(id, _)| !model.is_local(id));
         let attempt = it.attempt;
         let mut bytes = BytesMut::new();
         let seen =
             if self.injected_bug == Some(InjectedBug::LastZxidForgotten) { 0 } else { it.seen };
         let requested_ms =
             if self.injected_bug == Some(InjectedBug::TimeoutIgnored) { 1_500 } else { timeout_ms };
-        it.connect_frame(requested_ms, seen, &mut bytes);
+        let allows_read_only = it.profile.allows_read_only
+            || self.injected_bug == Some(InjectedBug::ReadOnlyForEveryone);
+        it.connect_frame(requested_ms, seen, allows_read_only, &mut bytes);
         let session = it.session.map_or(0, |(id, _)| id);
         self.trace.line(self.now, || {
             format!("client {client} dials {} for session {session:#x}", name(host))
@@ -156,6 +168,8 @@ impl World {
 
     fn client_sends_batch(&mut self, client: usize) {
         let it = &mut self.clients[client];
+        // The later phases wait for a write of every client.
+        it.profile.mostly_syncs &= self.phase == Phase::Safety;
         let count = it.random.within((1, self.profile.pipeline_max));
         let mut bytes = BytesMut::new();
         if it.profile.user.is_some() && !it.profile.administers && it.random.one_in(60) {
@@ -256,6 +270,10 @@ impl World {
         let it = &mut self.clients[client];
         it.attempt += 1;
         it.state = State::Disconnected;
+        // Only a client without a session can use a read-only server.
+        if it.profile.allows_read_only && it.random.one_in(4) {
+            it.forget_session();
+        }
         if it.sent.iter().any(|sent| sent.op == OpCode::Reconfig) {
             // The outcome of the reconfig is unknown until the session ends, so abandon the
             // session.
@@ -294,7 +312,7 @@ impl World {
         let it = &mut self.clients[client];
         if response.timeout_ms <= 0 {
             if let Some((session, _)) = it.session {
-                self.check.on_refused(client, session);
+                self.check.on_refused(client, it, session);
             }
             it.forget_session();
             return self.client_disconnects(client);
@@ -307,9 +325,12 @@ impl World {
                 format!("client {client} reconnected to a different session"),
             );
         }
+        it.is_read_only = response.read_only == Trailing(Some(true));
+        if it.is_read_only {
+            self.check.on_read_only_session(client, it);
+        }
         let is_new = it.session.replace(session).is_none();
         it.state = State::Ready;
-        it.epoch = self.check.servers[it.host].epoch();
         if response.timeout_ms != self.profile.session_timeout_ms {
             let message =
                 format!("client {client} was granted a timeout of {} ms", response.timeout_ms);

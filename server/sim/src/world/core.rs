@@ -10,7 +10,7 @@ use zab::{LinkId, MemberStatus, Message, Millis, Zxid};
 
 use super::servers::StopKind;
 use super::{Event, World, bug_injection};
-use crate::check::name;
+use crate::check::{Check, name};
 use crate::coverage::RunProperty;
 use crate::host::HostEvent;
 use crate::injected_bugs::InjectedBug;
@@ -131,38 +131,16 @@ impl World {
                 Output::Peer(_) => {}
                 Output::Shard(ShardOutput::Applied { zxid, .. }) => check.on_applied(host, *zxid),
                 Output::Shard(ShardOutput::Applying { .. }) => check.on_applying(host),
+                Output::Shard(ShardOutput::Established { session, .. }) => {
+                    check.on_established(host, *session);
+                }
                 Output::Shard(_) => {}
-                Output::Report(Report::StatusChanged(member_status)) => {
-                    process.member_status = *member_status;
-                    check.on_member_status(host, *member_status);
-                    if let MemberStatus::Leading { .. } = member_status {
-                        check.on_leading(host, now);
+                Output::Report(report) => {
+                    if let Report::StatusChanged(member_status) = report {
+                        process.member_status = *member_status;
                     }
+                    check_report(check, host, now, report, self.profile.session_timeout_ms);
                 }
-                Output::Report(Report::SessionExpired { session }) => {
-                    let timeout_ms = self.profile.session_timeout_ms.unsigned_abs().into();
-                    check.on_expired(host, now, *session, timeout_ms);
-                }
-                // No simulated administrator forces a recovery, so this is always a violation.
-                Output::Report(Report::DiscardsCommitted { after, .. }) => {
-                    let violation =
-                        format!("{} discards committed transactions after {after}", name(host));
-                    check.fail("CommittedLogDurability", violation);
-                }
-                Output::Report(
-                    Report::ElectionBackoffStarted { .. }
-                    | Report::ConfigurationsChanged { .. }
-                    | Report::CannotFollowChange { .. }
-                    | Report::ReconfigRefused { .. }
-                    | Report::HandedOff
-                    | Report::ReadOnlyStarted
-                    | Report::ReadOnlyEnded
-                    | Report::LocalSessionExpired { .. }
-                    | Report::QuotaExceeded(_)
-                    | Report::TreeFull { .. }
-                    | Report::DigestMismatch { .. }
-                    | Report::Audit(_),
-                ) => {}
             }
         }
     }
@@ -367,6 +345,35 @@ impl World {
             let message = PeerMessage::Zab(Message::Ack { zxid });
             self.report(host, Input::Message { link, message });
         }
+    }
+}
+
+/// Passes a server's report to the checks.
+fn check_report(check: &mut Check, host: usize, now: Millis, report: &Report, timeout_ms: i32) {
+    let timeout_ms = timeout_ms.unsigned_abs().into();
+    match report {
+        Report::StatusChanged(member_status) => {
+            check.on_member_status(host, *member_status);
+            if let MemberStatus::Leading { .. } = member_status {
+                check.on_leading(host, now);
+            }
+        }
+        Report::SessionExpired { session } => check.on_expired(host, now, *session, timeout_ms),
+        Report::LocalSessionExpired { session } => {
+            check.coverage.on_run(RunProperty::LocalSessionExpired);
+            check.on_expired(host, now, *session, timeout_ms);
+        }
+        // No simulated administrator forces a recovery, so this is always a violation.
+        Report::DiscardsCommitted { after, .. } => {
+            let violation = format!("{} discards committed transactions after {after}", name(host));
+            check.fail("CommittedLogDurability", violation);
+        }
+        Report::DigestMismatch { zxid } => {
+            check.fail("EqualDigests", format!("{} reports another digest at {zxid}", name(host)));
+        }
+        Report::ReadOnlyStarted => check.on_read_only_started(host),
+        Report::Audit(event) => check.on_audit(event),
+        _ => {}
     }
 }
 
