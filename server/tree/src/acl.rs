@@ -189,10 +189,6 @@ impl Encode for AclList {
     }
 }
 
-/// The maximum cost of one request's ACL checks, in ACL cost units. That is a few milliseconds of
-/// work. A 1 MB request can name tens of thousands of znodes, each with thousands of ACL entries.
-pub const REQUEST_COST_MAX: usize = 1_000_000;
-
 /// The maximum number of entries that a check compares with each identity in turn. For a longer
 /// list, it sorts the identities and uses binary search.
 const LINEAR_SCAN_ENTRIES_MAX: usize = 8;

@@ -279,12 +279,6 @@ impl Prep {
         std::mem::take(&mut self.outstanding.path_operations)
     }
 
-    /// Returns 0, because no limit on paths or on ephemeral znodes refuses a create.
-    #[must_use]
-    pub fn creates_refused(&self) -> u64 {
-        0
-    }
-
     /// Returns the numbers of writes that the memory limit and the quotas have refused.
     #[must_use]
     pub const fn refused_writes(&self) -> &RefusedWrites {

@@ -105,27 +105,6 @@ impl FrozenTree {
         acl.check(permission::READ, ids)?;
         Ok(node)
     }
-
-    /// Like [`DataTree::get_data`], for one operation of a multiRead. Deducts the cost of the ACL
-    /// check from `acl_cost_left`, which all operations of the request share.
-    ///
-    /// # Errors
-    /// Those of [`DataTree::get_data`], and `MarshallingError` if the check costs more than is
-    /// left.
-    pub fn get_data_within(
-        &self,
-        acl_cost_left: &mut usize,
-        path: &str,
-        ids: &[OwnedId],
-    ) -> Result<&Znode, ErrorCode> {
-        let node = self.nodes.get(if path.is_empty() { path::ROOT } else { path });
-        let node = node.ok_or(ErrorCode::NoNode)?;
-        let acl = self.acls.get(node.acl);
-        *acl_cost_left =
-            acl_cost_left.checked_sub(acl.cost(ids)).ok_or(ErrorCode::MarshallingError)?;
-        acl.check(permission::READ, ids)?;
-        Ok(node)
-    }
 }
 
 /// An immutable view of a session's ephemeral paths, with a read position.
