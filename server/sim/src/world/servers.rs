@@ -71,12 +71,7 @@ impl World {
         let Some((store, mut recovered)) = self.open(host) else { return };
         self.hosts[host].lost_unsynced = false;
         self.hosts[host].is_bootstrapped = true;
-        self.trace.mix(&[recovered.last.0.cast_unsigned()]);
-        self.trace.line(self.now, || {
-            let (last, epochs) = (recovered.last, recovered.epochs);
-            let trusted = if recovered.trusted { "" } else { ", untrusted" };
-            format!("{} starts with {last}, {epochs:?}{trusted}", name(host))
-        });
+        self.trace_start(host, &recovered);
         self.check.on_recovered(host, recovered.last, &recovered.recent, recovered.epochs);
         let config = self.configured(host, &recovered);
         bug_injection::recovered(self.injected_bug, &mut recovered);
@@ -134,6 +129,15 @@ impl World {
         self.schedule_host(self.now, host, HostEvent::ReportTouched);
         self.check_decisions(host, 0);
         self.inputs(host, Vec::new());
+    }
+
+    fn trace_start(&mut self, host: usize, recovered: &Recovered) {
+        self.trace.mix(&[recovered.last.0.cast_unsigned()]);
+        self.trace.line(self.now, || {
+            let (last, epochs) = (recovered.last, recovered.epochs);
+            let trusted = if recovered.trusted { "" } else { ", untrusted" };
+            format!("{} starts with {last}, {epochs:?}{trusted}", name(host))
+        });
     }
 
     /// Returns the membership in a server's configuration files. A server with a new disk is given
