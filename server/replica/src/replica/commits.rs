@@ -229,7 +229,10 @@ impl Replica {
             (OpCode::CreateSession, Role::Leader(leader)) => {
                 leader.tracker.touch(now.monotonic, session);
             }
-            (OpCode::CloseSession, Role::Leader(leader)) => {
+            // An upgrade of a local session may follow the close, and that session must expire too.
+            (OpCode::CloseSession, Role::Leader(leader))
+                if !self.prep.is_alive(&self.tree.read(), session.0) =>
+            {
                 leader.tracker.remove(session);
             }
             (OpCode::CloseSession, Role::Learner(learner)) => {
