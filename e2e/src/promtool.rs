@@ -1,5 +1,6 @@
 //! Validates metrics with Prometheus's `promtool`.
 
+use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
@@ -10,6 +11,17 @@ use anyhow::{Context as _, Result, ensure};
 /// # Errors
 /// Fails if promtool is missing or reports any problem.
 pub fn check(metrics: &str) -> Result<()> {
+    let findings = findings(metrics)?;
+    ensure!(findings.is_empty(), "promtool: {findings:#?}");
+    Ok(())
+}
+
+/// Returns the style problems that `promtool check metrics` finds. Each starts with the name of a
+/// metric.
+///
+/// # Errors
+/// Fails if promtool is missing or cannot parse the metrics.
+pub fn findings(metrics: &str) -> Result<BTreeSet<String>> {
     let mut promtool = Command::new("promtool")
         .args(["check", "metrics"])
         .stdin(Stdio::piped())
@@ -21,10 +33,7 @@ pub fn check(metrics: &str) -> Result<()> {
     let output = promtool.wait_with_output()?;
     let problems =
         [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
-    ensure!(
-        output.status.success() && problems.concat().is_empty(),
-        "promtool: {}",
-        problems.concat()
-    );
-    Ok(())
+    // Style problems have an exit code of their own.
+    ensure!(matches!(output.status.code(), Some(0 | 3)), "promtool: {}", problems.concat());
+    Ok(problems.concat().lines().map(str::to_owned).collect())
 }

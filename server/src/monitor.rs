@@ -259,7 +259,7 @@ impl Monitor {
             containers_reaped: counters.containers_reaped,
             ttl_znodes_reaped: counters.ttl_znodes_reaped,
             pending_syncs: replica.pending_syncs(),
-            digest_mismatches: 0,
+            digest_mismatches: counters.digest_mismatches,
         }
     }
 

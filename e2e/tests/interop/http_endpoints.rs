@@ -166,8 +166,8 @@ fn configuration_error_names_file_line_key_and_expected_value() {
     let good = "dataDir=/tmp/zab\nclientPort=2181\n";
     let words = ["ZAB_TICK_TIME", "tickTime", "fast", "milliseconds"];
     refused(good, Some(("ZAB_TICK_TIME", "fast")), &words);
-    let words = ["3", "enforceQuota", "not enforced"];
-    refused(&format!("{good}enforceQuota=true\n"), None, &words);
+    let words = ["3", "secureClientPort", "TLS"];
+    refused(&format!("{good}secureClientPort=2281\n"), None, &words);
 }
 
 #[test]
@@ -233,7 +233,11 @@ fn check_metrics(server: &Server, role: &str) -> Result<()> {
     ensure!(status == 200, "{metrics}");
     let own = format!("zab_role{{role=\"{role}\"}} 1\n");
     ensure!(metrics.contains(&own), "expected {own} in {metrics}");
-    promtool::check(&metrics)
+    // ZooKeeper's names break the naming conventions. The module `metrics` compares those findings.
+    let mut findings = promtool::findings(&metrics)?;
+    findings.retain(|it| it.starts_with("zab_") || it.starts_with("process_"));
+    ensure!(findings.is_empty(), "promtool: {findings:#?}");
+    Ok(())
 }
 
 fn framed(body: &[u8]) -> Vec<u8> {

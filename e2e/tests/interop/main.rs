@@ -17,6 +17,7 @@ mod http_endpoints;
 mod java_ensemble;
 mod kazoo;
 mod limits;
+mod metrics;
 mod migration;
 mod network_faults;
 mod protocol_conformance;

@@ -147,6 +147,9 @@ pub(super) const REPLICATION: &[Series] = &[
         "Expired TTL znodes that this server deleted as leader.",
         |it, _| one(it.transactions.ttl_znodes_reaped),
     ),
+    Series::new("zab_client_sent_bytes_total", Counter, "Bytes sent to clients.", |it, _| {
+        one(it.traffic.bytes_sent)
+    }),
     Series::new(
         "zab_log_bytes_total",
         Counter,
