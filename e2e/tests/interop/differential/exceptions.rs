@@ -27,6 +27,7 @@ pub(super) fn intended_difference(step: &Step) -> Option<&'static str> {
         OpCode::CreateSession | OpCode::DeleteContainer => Some("internal opcodes"),
         _ if watches_empty_path(request) => Some("empty path in a watch"),
         _ if has_null_acl_in_multi(request) => Some("null ACL in a multi"),
+        _ if has_ttl_opcode_without_ttl(request) => Some("createTTL without a TTL"),
         _ => None,
     })
 }
@@ -43,6 +44,13 @@ fn writes_behind_set_acl(requests: &[Request]) -> bool {
 fn has_null_acl_in_multi(request: &Request) -> bool {
     let [Field::Operations(operations)] = &request.fields[..] else { return false };
     operations.iter().any(|operation| matches!(operation.fields.get(2), Some(Field::Null)))
+}
+
+/// Apache ZooKeeper exits when it applies a `createTTL` whose mode has no TTL and whose TTL is
+/// negative. zab-server responds with `BadArguments`.
+fn has_ttl_opcode_without_ttl(request: &Request) -> bool {
+    request.op == OpCode::CreateTtl
+        && matches!(request.fields[..], [.., Field::Int(0..=4), Field::Long(..0)])
 }
 
 /// Apache ZooKeeper stores a watch on the empty path but never fires it. zab-server watches the
