@@ -161,6 +161,10 @@ impl Stream {
         let had_output = std::mem::replace(&mut self.has_output, status.has_output);
         let has_sent =
             std::mem::replace(&mut self.known_input, self.input.len()) < self.input.len();
+        // Input that was read ahead is unprocessed, and the client may send nothing more.
+        if had_output && has_sent {
+            self.received = Received::Partial;
+        }
         // The pings of a connection that is not read stay in the socket, so output stands for them.
         let has_read = written > 0 && (had_output || !status.may_receive);
         if (has_sent || has_read) && !status.is_closing {

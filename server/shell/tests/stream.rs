@@ -238,6 +238,19 @@ fn ping_behind_unsent_output_keeps_the_session_alive() {
     assert_eq!(fixture.sent_xids()[..160], Vec::from_iter(1..=160));
 }
 
+/// The client waits for the response, so no further input wakes the connection.
+#[test]
+fn request_that_was_read_ahead_is_answered_after_the_output() {
+    for capacity in [1000, usize::MAX] {
+        let mut fixture = Fixture::new(Limits::default(), 50_000);
+        fixture.get(1);
+        assert_eq!(fixture.run_slice(0), Wait::Writable);
+        fixture.get(2);
+        assert_eq!(fixture.run_until_blocked(capacity), Wait::Readable);
+        assert_eq!(fixture.sent_xids(), [1, 2], "{capacity} bytes at a time");
+    }
+}
+
 #[test]
 fn upload_keeps_the_session_alive_only_while_it_progresses() {
     let mut fixture = Fixture::new(Limits::default(), 0);
