@@ -99,7 +99,7 @@ impl Replica {
                     next.request.op,
                     OpCode::Sync | OpCode::CreateSession | OpCode::CloseSession
                 );
-            if is_full && is_abandoned || self.needs_liveness_probe(&next.request) {
+            if is_full && is_abandoned || self.needs_liveness_probe(&next) {
                 next.request.mark_session_moved();
             }
             self.process_as_leader(now, next, outputs);

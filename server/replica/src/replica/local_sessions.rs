@@ -126,6 +126,22 @@ impl Replica {
         }
     }
 
+    /// Whether the leader treats a request as that of a live local session.
+    pub(super) fn is_from_local_session(&self, queued: &QueuedRequest) -> bool {
+        let Role::Leader(leader) = &self.role else { return false };
+        let session = queued.request.session;
+        match queued.origin {
+            Origin::Client(_) => self.local_sessions.contains(session),
+            // A learner does not say which of its sessions are local.
+            Origin::Learner(..) => {
+                self.config.features.local_sessions != LocalSessions::Disabled
+                    && !leader.recently_closed.contains(session)
+                    && !self.prep.is_alive(&self.tree.read(), session.0)
+            }
+            Origin::Server => false,
+        }
+    }
+
     /// Processes a write on a leader that allows local sessions.
     pub(super) fn process_with_local_sessions(
         &mut self,
@@ -135,29 +151,23 @@ impl Replica {
     ) {
         let Role::Leader(leader) = &mut self.role else { return };
         let session = next.request.session;
-        let is_local = match next.origin {
-            Origin::Client(client) if self.local_sessions.contains(session) => {
-                if self.local_sessions.check_owner(session, Owner::Client(client)).is_err() {
-                    next.request.mark_session_moved();
-                } else if next.request.op == OpCode::CloseSession {
-                    self.local_sessions.remove(session);
-                    let (xid, outcome) = (next.request.xid, Outcome::Txn(TxnResult::CloseSession));
-                    let barrier = Barrier { after: self.zab.last_logged(), round: None };
-                    let reply = DeferredReply { client, xid, reads: next.reads, outcome };
-                    leader.deferred.push_reply(barrier, reply);
-                    return self.release_replies(outputs);
-                } else if self.needs_upgrade(&next.request) && self.zab.next_zxid().is_some() {
-                    self.upgrade_as_leader(now, client, session, outputs);
-                }
-                self.local_sessions.contains(session)
+        if let Origin::Client(client) = next.origin
+            && self.local_sessions.contains(session)
+        {
+            if self.local_sessions.check_owner(session, Owner::Client(client)).is_err() {
+                next.request.mark_session_moved();
+            } else if next.request.op == OpCode::CloseSession {
+                self.local_sessions.remove(session);
+                let (xid, outcome) = (next.request.xid, Outcome::Txn(TxnResult::CloseSession));
+                let barrier = Barrier { after: self.zab.last_logged(), round: None };
+                let reply = DeferredReply { client, xid, reads: next.reads, outcome };
+                leader.deferred.push_reply(barrier, reply);
+                return self.release_replies(outputs);
+            } else if self.needs_upgrade(&next.request) && self.zab.next_zxid().is_some() {
+                self.upgrade_as_leader(now, client, session, outputs);
             }
-            // A learner does not say which of its sessions are local.
-            Origin::Learner(..) => {
-                !leader.recently_closed.contains(session)
-                    && !self.prep.is_alive(&self.tree.read(), session.0)
-            }
-            Origin::Client(_) | Origin::Server => false,
-        };
+        }
+        let is_local = self.is_from_local_session(&next);
         if let Role::Leader(leader) = &mut self.role
             && next.request.op == OpCode::CloseSession
         {

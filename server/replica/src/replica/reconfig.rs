@@ -35,8 +35,9 @@ pub(super) enum Requester {
 }
 
 impl Requester {
-    pub(super) fn of(request: &Request, prep: &Prep, tree: &DataTree) -> Self {
-        if !prep.is_alive(tree, request.session.0) {
+    /// `is_local` says whether the session is a local one, which is not in the tree.
+    pub(super) fn of(request: &Request, is_local: bool, prep: &Prep, tree: &DataTree) -> Self {
+        if !is_local && !prep.is_alive(tree, request.session.0) {
             Self::Expired
         } else if prep.may_reconfigure(tree, &request.auth) {
             Self::Authorized

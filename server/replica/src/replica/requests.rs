@@ -119,7 +119,7 @@ impl Replica {
             }
             let Some(next) = leader.take_next() else { return };
             self.budget.spend(next.request.body.len());
-            if !self.needs_liveness_probe(&next.request) {
+            if !self.needs_liveness_probe(&next) {
                 self.process_as_leader(now, next, outputs);
                 continue;
             }
@@ -146,11 +146,16 @@ impl Replica {
 
     /// Whether a request must wait for a liveness probe. A `reconfig` is validated against the
     /// followers that are alive now, unless it will be refused anyway.
-    pub(super) fn needs_liveness_probe(&self, request: &Request) -> bool {
-        request.op == OpCode::Reconfig
+    pub(super) fn needs_liveness_probe(&self, queued: &QueuedRequest) -> bool {
+        queued.request.op == OpCode::Reconfig
             && self.config.reconfig.is_some()
             && self.zab.configurations().next.is_none()
-            && Requester::of(request, &self.prep, &self.tree.read()) == Requester::Authorized
+            && self.requester_of(queued) == Requester::Authorized
+    }
+
+    fn requester_of(&self, queued: &QueuedRequest) -> Requester {
+        let is_local = self.is_from_local_session(queued);
+        Requester::of(&queued.request, is_local, &self.prep, &self.tree.read())
     }
 
     /// Responds to a session's requests that need no transaction and have reached the front of its
@@ -286,8 +291,8 @@ impl Replica {
     /// Validates a `reconfig`, and proposes the new configuration or an error transaction.
     fn reconfigure(&mut self, now: Now, preparing: Preparing, outputs: &mut Vec<Output>) {
         let (request, zxid) = (&preparing.queued.request, preparing.zxid);
+        let requester = self.requester_of(&preparing.queued);
         let tree = self.tree.read();
-        let requester = Requester::of(request, &self.prep, &tree);
         let decided = reconfig::decide(
             &self.config,
             &self.zab,
