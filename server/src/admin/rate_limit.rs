@@ -28,6 +28,11 @@ impl RateLimit {
         self.last.set(Some(now));
         Ok(())
     }
+
+    /// Forgets the last run, so that the command can be retried at once.
+    pub(super) fn reset(&self) {
+        self.last.set(None);
+    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@
 use std::cell::{Cell, RefCell};
 use std::fs::File;
 use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -20,6 +20,7 @@ use zab::Zxid;
 use super::reply::{self, Failure};
 use super::sources::blocking;
 use super::staged_restore;
+use crate::config::Config;
 use crate::http::Peer;
 
 /// The response of a member of an ensemble.
@@ -48,17 +49,17 @@ impl Restore {
     /// Runs the command. The future must not be dropped before it completes.
     pub(super) async fn run(
         &self,
-        data_dir: &Path,
+        config: &Config,
         (peer, body): (Peer, Body),
         idle_timeout: Duration,
     ) -> Result<Response, Failure> {
         if self.is_running.replace(true) {
             return Err(Failure::new(StatusCode::TOO_MANY_REQUESTS, "another restore is running"));
         }
-        let zxid = match stage(data_dir, body, idle_timeout).await {
+        let zxid = match stage(config, body, idle_timeout).await {
             Ok(zxid) => zxid,
             Err(error) => {
-                let data_dir = data_dir.to_owned();
+                let data_dir = config.process.data_dir.clone();
                 let message = match blocking(move || staged_restore::discard(&data_dir)).await {
                     Ok(()) => format!("restore failed, and the data is unchanged: {error:#}"),
                     Err(left) => format!(
@@ -96,16 +97,22 @@ impl Restore {
     }
 }
 
-async fn stage(data_dir: &Path, body: Body, idle_timeout: Duration) -> anyhow::Result<Zxid> {
-    let (file, path) = receive(data_dir.to_owned(), body, idle_timeout).await?;
-    let data_dir = data_dir.to_owned();
-    blocking(move || {
+async fn stage(config: &Config, body: Body, idle_timeout: Duration) -> anyhow::Result<Zxid> {
+    let data_dir = config.process.data_dir.clone();
+    let (file, path) = receive(data_dir.clone(), body, idle_timeout).await?;
+    let verify = move || {
         file.sync_all()?;
-        let (zxid, name) = store::check_snapshot(&path)?;
-        staged_restore::commit(&data_dir, &name)?;
-        Ok(zxid)
-    })
-    .await
+        let (tree, name) = store::check_snapshot(&path)?;
+        anyhow::Ok((Zxid(tree.last_zxid()), tree.config().map(<[u8]>::to_vec), name))
+    };
+    let (zxid, members, name) = blocking(verify).await?;
+    anyhow::ensure!(
+        config.starts_on_snapshot(zxid, members.as_deref()),
+        "the snapshot comes from an ensemble, so this server would refuse to start on it; use a \
+         zoo.cfg with clientPort and without server.N, dynamicConfigFile and reconfigEnabled"
+    );
+    blocking(move || staged_restore::commit(&data_dir, &name)).await?;
+    Ok(zxid)
 }
 
 async fn receive(

@@ -9,7 +9,6 @@ use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
 use axum::response::{Html, IntoResponse as _, Response};
-use tree::acl::Superuser;
 
 use super::auth::{self, Denied};
 use super::catalog::{Access, COMMANDS, Command};
@@ -23,7 +22,7 @@ use super::restore::{self, Restore};
 use super::snapshot::{self, Content};
 use super::sources::{NOT_SERVING, Sources, is_read_only, is_running};
 use super::{reports, staged_restore};
-use crate::config;
+use crate::config::{self, keys};
 use crate::core_loop::wall_ms;
 use crate::http::Peer;
 use crate::status::{Role, ServerStatus};
@@ -59,12 +58,9 @@ impl AdminServer {
         }))
     }
 
-    /// Returns `admin.idleTimeout`. As in Apache ZooKeeper, 0 means that there is none.
+    /// Returns `admin.idleTimeout`.
     pub(crate) fn idle_timeout(&self) -> Duration {
-        match self.settings.idle_timeout_ms {
-            0 => Duration::from_secs(u32::MAX.into()),
-            timeout_ms => Duration::from_millis(timeout_ms),
-        }
+        Duration::from_millis(self.settings.idle_timeout_ms)
     }
 
     pub(crate) async fn restore_staged(&self) {
@@ -135,9 +131,11 @@ impl AdminServer {
             Access::Administrators => String::new(),
         };
         let root = self.sources.read_tree(|tree| Some(tree.acl(tree.get("/")?).clone()));
+        let unset_key = self.unset_key(command);
+        let root = root.filter(|_| unset_key.is_none());
         let root_acl = root.as_ref().map(tree::AclList::to_wire).unwrap_or_default();
         let header = head.headers.get(header::AUTHORIZATION).map(|value| value.as_bytes());
-        let super_digest = process.superuser.as_ref().and_then(Superuser::digest);
+        let super_digest = process.super_digest.as_deref();
         let address = peer.remote;
         let (status, message) = match auth::authorize(header, address.ip(), super_digest, &root_acl)
         {
@@ -149,14 +147,35 @@ impl AdminServer {
                 (StatusCode::UNAUTHORIZED, format!("Auth info is missing for the command{hint}"))
             }
             Err(Denied::NotAuthenticated) => (StatusCode::UNAUTHORIZED, "Not authenticated".into()),
-            Err(Denied::NotAuthorized) => (StatusCode::FORBIDDEN, "Not authorized".into()),
+            Err(Denied::NotAuthorized) => {
+                let rule = |key| {
+                    format!(": only the superuser may run this command, unless {key}=true is set")
+                };
+                let rule = unset_key.map(rule).unwrap_or_default();
+                (StatusCode::FORBIDDEN, format!("Not authorized{rule}"))
+            }
+        };
+        let needs = match unset_key {
+            Some(_) => "the superuser",
+            None => "the superuser, or a digest or ip entry with all permissions in the ACL of /",
         };
         tracing::warn!(
             command = name, %address, why = message,
-            "admin command refused; it needs the superuser, or a digest or ip entry with all \
-             permissions in the ACL of /"
+            "admin command refused; it needs {needs}"
         );
         Err(Failure::new(status, message))
+    }
+
+    /// Returns the key that must be set before the ACL of `/` gives access to `command`.
+    ///
+    /// Any client can change that ACL while `/` is open, which is the default. It could then read
+    /// or replace the znodes that other ACLs protect.
+    fn unset_key(&self, command: Command) -> Option<&'static str> {
+        match command {
+            Command::Snapshot if !self.settings.snapshot_is_set => Some(keys::ADMIN_SNAPSHOT.name),
+            Command::Restore if !self.settings.restore_is_set => Some(keys::ADMIN_RESTORE.name),
+            _ => None,
+        }
     }
 
     async fn run(
@@ -231,9 +250,12 @@ impl AdminServer {
             counters.borrow_mut().restore_rate_limited += 1;
             return Err(Failure::new(StatusCode::TOO_MANY_REQUESTS, message));
         }
-        let data_dir = &self.sources.config.process.data_dir;
-        let result = self.restore.run(data_dir, (peer, body), self.idle_timeout()).await;
-        result.inspect_err(|_| counters.borrow_mut().restore_errors += 1)
+        let result =
+            self.restore.run(&self.sources.config, (peer, body), self.idle_timeout()).await;
+        result.inspect_err(|_| {
+            self.restore_limit.reset();
+            counters.borrow_mut().restore_errors += 1;
+        })
     }
 
     /// Runs a command that answers with JSON and status 200. Returns the value of `error`.

@@ -20,8 +20,12 @@ pub struct AdminServer {
     pub idle_timeout_ms: u64,
     /// `admin.snapshot.enabled`: whether the `snapshot` command is enabled.
     pub snapshot_enabled: bool,
+    /// Whether `admin.snapshot.enabled` is set. By default, only the superuser may run the command.
+    pub snapshot_is_set: bool,
     /// `admin.restore.enabled`: whether the `restore` command is enabled.
     pub restore_enabled: bool,
+    /// Whether `admin.restore.enabled` is set. By default, only the superuser may run the command.
+    pub restore_is_set: bool,
     /// `admin.rateLimiterIntervalInMS`: the minimum time between two runs of either command.
     pub rate_limit_interval_ms: u64,
 }
@@ -52,7 +56,9 @@ impl AdminServer {
             command_url: segments.flat_map(|segment| ["/", segment]).collect(),
             idle_timeout_ms: settings.number(&keys::ADMIN_IDLE_TIMEOUT)?,
             snapshot_enabled: settings.flag(&keys::ADMIN_SNAPSHOT)?,
+            snapshot_is_set: settings.get(&keys::ADMIN_SNAPSHOT).is_some(),
             restore_enabled: settings.flag(&keys::ADMIN_RESTORE)?,
+            restore_is_set: settings.get(&keys::ADMIN_RESTORE).is_some(),
             rate_limit_interval_ms: settings.number(&keys::ADMIN_RATE_LIMIT)?,
         }))
     }

@@ -79,6 +79,8 @@ pub struct ProcessConfig {
     pub http: Option<HttpPort>,
     /// `DigestAuthenticationProvider.superDigest` or `skipACL`: the clients that bypass ACLs.
     pub superuser: Option<Superuser>,
+    /// `DigestAuthenticationProvider.superDigest`. The AdminServer checks it even with `skipACL`.
+    pub super_digest: Option<String>,
     /// `db.autocreate`: whether the server may vote with an empty data directory.
     pub empty_database: EmptyDatabase,
     /// `zab.ioShards`: the number of threads that serve clients, including the core thread.
@@ -183,6 +185,7 @@ impl ProcessConfig {
             return Err(settings.missing(keys::DATA_DIR.name, &keys::DATA_DIR.expected()));
         };
         let data_log_dir = directory(settings, &keys::DATA_LOG_DIR, warnings)?;
+        let super_digest = super_digest(settings, warnings);
         Ok(Self {
             file: settings.file().to_owned(),
             entries: settings.iter().map(|(key, it)| (key.to_owned(), it.value.clone())).collect(),
@@ -213,7 +216,8 @@ impl ProcessConfig {
             admin: AdminServer::interpret(settings, warnings)?,
             four_letter_words: four_letter_words(settings, features, warnings),
             http: http_port(settings, warnings)?,
-            superuser: superuser(settings, warnings),
+            superuser: superuser(settings, super_digest.clone(), warnings),
+            super_digest,
             empty_database: match settings.flag(&keys::DB_AUTOCREATE)? {
                 true => EmptyDatabase::Trusted,
                 false => EmptyDatabase::TrustedWhenInitialized,
@@ -323,8 +327,11 @@ fn four_letter_words(
     FourLetterWords::Only(words)
 }
 
-fn superuser(settings: &Settings, warnings: &mut Vec<String>) -> Option<Superuser> {
-    let digest = super_digest(settings, warnings);
+fn superuser(
+    settings: &Settings,
+    digest: Option<String>,
+    warnings: &mut Vec<String>,
+) -> Option<Superuser> {
     match settings.get(&keys::SKIP_ACL) {
         Some(setting) if setting.value == "yes" => {
             warnings.push(

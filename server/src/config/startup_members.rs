@@ -123,7 +123,7 @@ fn dynamic_members(config: &Config, files: &Members, recovered: &Recovered) -> C
     }
     tracing::warn!(
         "using the member list in {} instead of the stored one, because this server knows of no \
-         reconfiguration. If other servers are running with the stored list, it adopts theirs",
+         reconfiguration. Change the voters in this way only while all servers are stopped",
         config.members_file().display()
     );
     Configurations::new(files.configuration())
@@ -163,29 +163,10 @@ fn fixed_members(
 fn check_standalone(config: &Config, recovered: &Recovered) -> Result<(), Error> {
     let saved = recovered.members.as_ref().map(|it| &it.current[..]);
     let texts = saved.into_iter().chain(recovered.tree.config());
-    let found: Vec<_> = texts.filter_map(|text| Members::read(text).ok()).collect();
-    let standalone_id = config.ensemble.standalone_id;
-    let evidence =
-        match found.iter().flat_map(Members::voters).find(|id| Some(*id) != standalone_id) {
-            Some(other) => {
-                format!(
-                    "server.{other}: missing; the data belongs to an ensemble in which that \
-                     server is a voter"
-                )
-            }
-            // Fixed members are not recorded in the data until the first snapshot. An accepted
-            // epoch still identifies an ensemble, because only an election sets it.
-            None if recovered.epochs.accepted > Epoch(0)
-                && found.iter().all(|it| it.servers().is_empty()) =>
-            {
-                "server.N: missing; the data belongs to an ensemble".to_owned()
-            }
-            None => return Ok(()),
-        };
-    if standalone_id.is_none()
-        && config.dynamic_file.is_none()
-        && config.ensemble.reconfig.is_none()
-    {
+    let Some(evidence) = ensemble_evidence(config, texts, recovered.epochs.accepted) else {
+        return Ok(());
+    };
+    if !has_ensemble_settings(config) {
         tracing::warn!(
             "running standalone on the data of an ensemble; never return this data to that \
              ensemble"
@@ -198,6 +179,34 @@ fn check_standalone(config: &Config, recovered: &Recovered) -> Result<(), Error>
          and without server.N, dynamicConfigFile and reconfigEnabled"
     );
     Err(Error::new(Location::File(config.members_file().to_owned()), problem))
+}
+
+/// Returns the sign that data with these member lists and this epoch belongs to an ensemble.
+fn ensemble_evidence<'a>(
+    config: &Config,
+    texts: impl Iterator<Item = &'a [u8]>,
+    accepted: Epoch,
+) -> Option<String> {
+    let found: Vec<_> = texts.filter_map(|text| Members::read(text).ok()).collect();
+    let standalone_id = config.ensemble.standalone_id;
+    match found.iter().flat_map(Members::voters).find(|id| Some(*id) != standalone_id) {
+        Some(other) => Some(format!(
+            "server.{other}: missing; the data belongs to an ensemble in which that server is a \
+             voter"
+        )),
+        // Fixed members are not recorded in the data until the first snapshot. An accepted epoch
+        // still identifies an ensemble, because only an election sets it.
+        None if accepted > Epoch(0) && found.iter().all(|it| it.servers().is_empty()) => {
+            Some("server.N: missing; the data belongs to an ensemble".to_owned())
+        }
+        None => None,
+    }
+}
+
+fn has_ensemble_settings(config: &Config) -> bool {
+    config.ensemble.standalone_id.is_some()
+        || config.dynamic_file.is_some()
+        || config.ensemble.reconfig.is_some()
 }
 
 /// Returns a warning if the membership version in the files is from a later epoch than this server
@@ -214,6 +223,13 @@ fn future_epoch_warning(version: Zxid, accepted: Epoch) -> Option<String> {
 }
 
 impl Config {
+    /// Returns whether this standalone server starts if its only data is a snapshot as of `zxid`
+    /// with the member list `members`.
+    pub(crate) fn starts_on_snapshot(&self, zxid: Zxid, members: Option<&[u8]>) -> bool {
+        !has_ensemble_settings(self)
+            || ensemble_evidence(self, members.into_iter(), zxid.epoch()).is_none()
+    }
+
     /// Returns whether servers that are not in the configuration may connect in order to join.
     #[must_use]
     pub fn joiners(&self) -> Joiners {

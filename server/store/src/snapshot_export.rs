@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use tree::DataTree;
 use zab::Zxid;
 
 use crate::compression::Compression;
@@ -24,12 +25,12 @@ pub fn newest_snapshot(data_dir: &Path) -> Result<Option<(Zxid, PathBuf)>> {
     Ok(snapshots.map(|it| (it.zxid, directory.join(it.name))).max())
 }
 
-/// Verifies a snapshot file of any name and compression by loading its tree. Returns its last zxid
-/// and the name that it must have in `version-2`.
+/// Verifies a snapshot file of any name and compression by loading its tree. Returns the tree, and
+/// the name that the file must have in `version-2`.
 ///
 /// # Errors
 /// `Refused` if the file is damaged or does not record its last zxid. `Io` if it cannot be read.
-pub fn check_snapshot(path: &Path) -> Result<(Zxid, String)> {
+pub fn check_snapshot(path: &Path) -> Result<(DataTree, String)> {
     let fail = |source| Error::Io { op: "open", path: path.to_owned(), source };
     let file = OsFile(fs::File::open(path).map_err(fail)?);
     let file = OpenFile::new(Box::new(file), path.to_owned());
@@ -38,8 +39,8 @@ pub fn check_snapshot(path: &Path) -> Result<(Zxid, String)> {
     let compression = Compression::of_file_start(&start);
     match (SnapshotReader { file, compression }).load(None, 0) {
         Ok(tree) => {
-            let zxid = Zxid(tree.last_zxid());
-            Ok((zxid, snapshot_file::name(zxid, compression)))
+            let name = snapshot_file::name(Zxid(tree.last_zxid()), compression);
+            Ok((tree, name))
         }
         Err(ReadError::Damaged(what)) => Err(Error::Refused { path: path.to_owned(), what }),
         Err(ReadError::Disk(error)) => Err(error),

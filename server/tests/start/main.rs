@@ -6,6 +6,7 @@ mod harness;
 
 mod releases;
 
+mod admin_server;
 mod damage;
 mod dns;
 mod joining;

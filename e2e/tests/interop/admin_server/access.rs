@@ -9,7 +9,9 @@ use e2e::local::tree_dump::{OWNER, creator_only};
 use super::fixture::{AS_SUPERUSER, Standalone, get, get_as, send};
 
 const SNAPSHOT: &str = "snapshot?streaming=false";
-const NO_RATE_LIMIT: &str = "admin.rateLimiterIntervalInMS=0\n";
+/// Lets the ACL of `/` give access to both commands, without a rate limit.
+const ENABLED: &str =
+    "admin.snapshot.enabled=true\nadmin.restore.enabled=true\nadmin.rateLimiterIntervalInMS=0\n";
 
 /// Gives all permissions on `/` to [`OWNER`] and to `network`, and none to other clients.
 fn protect_root(clients: &Clients, server: &Server, network: &str) {
@@ -22,7 +24,7 @@ fn protect_root(clients: &Clients, server: &Server, network: &str) {
 #[test]
 fn credentials_for_a_protected_root_are_checked_like_in_apache_zookeeper() {
     let clients = Clients::new().unwrap();
-    let both = [Java, Zab].map(|kind| Standalone::start("admin-access", kind, NO_RATE_LIMIT));
+    let both = [Java, Zab].map(|kind| Standalone::start("admin-access", kind, ENABLED));
     for (network, credentials, expected) in [
         ("10.1.2.3", "digest owner:secret", 200),
         ("10.1.2.3", "digest super:secret", 200),
@@ -44,7 +46,7 @@ fn credentials_for_a_protected_root_are_checked_like_in_apache_zookeeper() {
 
 #[test]
 fn open_root_and_forwarded_address_give_no_access() {
-    let zab = Standalone::start("admin-open", Zab, NO_RATE_LIMIT);
+    let zab = Standalone::start("admin-open", Zab, ENABLED);
     let address = zab.server.admin_address().unwrap();
     let statuses = |headers| {
         let requests = ["GET /commands/snapshot", "POST /commands/restore"];

@@ -128,9 +128,10 @@ fn uploaded_snapshot_is_named_by_its_contents_and_opens_alone() {
         let (home, name) = (tempfile::tempdir().unwrap(), name(20, compression));
         let (upload, bytes) = (home.path().join("upload"), disk.get(Dir::Data, &name).unwrap());
         std::fs::write(&upload, &bytes[..bytes.len() - 1]).unwrap();
-        assert!(store::check_snapshot(&upload).unwrap_err().to_string().contains("upload: "));
+        assert!(store::check_snapshot(&upload).err().unwrap().to_string().contains("upload: "));
         std::fs::write(&upload, &bytes).unwrap();
-        assert_eq!(store::check_snapshot(&upload).unwrap(), (zxid(20), name.clone()));
+        let (tree, checked_name) = store::check_snapshot(&upload).unwrap();
+        assert_eq!((tree.last_zxid(), &checked_name), (zxid(20).0, &name));
         let restored = CrashDisk::default();
         restored.put(Dir::Data, &name, &bytes);
         assert_eq!(open(&restored).unwrap().1.last, zxid(20));
