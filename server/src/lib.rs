@@ -48,11 +48,11 @@ pub mod core_loop;
 
 pub mod monitor;
 pub mod reconfigured;
-mod recovery;
 
 mod admin;
 
 mod four_letter;
+mod recovery;
 
 mod endpoints;
 mod replica_setup;

@@ -8,6 +8,7 @@ use store::volume::{self, Incarnation};
 use store::{OsDisk, Store};
 use zab::ServerId;
 
+use crate::admin::staged_restore;
 use crate::config::Config;
 use crate::config::identity::Initialize;
 use crate::core_loop::wall_ms;
@@ -21,6 +22,7 @@ pub(crate) async fn recover(
     initialize: Initialize,
 ) -> anyhow::Result<(Store, store::Recovered)> {
     let accepted_epoch = config.process.data_dir.join("version-2/acceptedEpoch");
+    let bytes_max = config.process.memory.tree_bytes as u64;
     let config = config.clone();
     let start = Instant::now();
     let (done, opened) = tokio::sync::oneshot::channel();
@@ -36,9 +38,20 @@ pub(crate) async fn recover(
         current = %recovered.epochs.current,
         znodes = recovered.tree.node_count(),
         took_ms = u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX),
-        report = ?recovered.report,
+        snapshot = %recovered.report.snapshot,
+        replayed = recovered.report.transactions_replayed,
+        replayed_bytes = recovered.report.bytes_replayed,
+        initialized = recovered.report.initialized,
+        log_replaced = recovered.report.log_replaced,
         "recovered"
     );
+    if let Some(store::TornTail { path, offset, what }) = &recovered.report.torn_tail {
+        tracing::info!(
+            path = %path.display(), offset, what,
+            "removed an interrupted write from the end of the log"
+        );
+    }
+    warn_of_full_tree(&recovered.tree, bytes_max);
     for (path, what) in &recovered.report.snapshots_skipped {
         tracing::warn!(
             path = %path.display(),
@@ -68,6 +81,18 @@ pub(crate) async fn recover(
     Ok((store, recovered))
 }
 
+fn warn_of_full_tree(tree: &tree::DataTree, bytes_max: u64) {
+    let bytes = tree.memory_bytes();
+    if bytes > bytes_max {
+        tracing::warn!(
+            bytes,
+            bytes_max,
+            "the data tree exceeds its memory budget, so this server refuses writes that enlarge \
+             it while it leads; delete znodes, give the server more memory, or raise zab.treeBytes"
+        );
+    }
+}
+
 /// Returns the measurements of a recovery, for the metrics.
 pub(crate) fn startup(recovered: &store::Recovered) -> Startup {
     let store::LoadTimes { total, snapshot, replay } = recovered.times;
@@ -84,7 +109,9 @@ fn open_store(
     if !files.is_empty() {
         tracing::warn!(?files, "ignoring unknown files in the data directories");
     }
-    if store::placement::lacks_log(&process.data_dir, &process.data_log_dir)? {
+    // A restored snapshot comes without a log.
+    let is_restored = staged_restore::last_restore_ms(&process.data_dir).is_some();
+    if store::placement::lacks_log(&process.data_dir, &process.data_log_dir)? && !is_restored {
         let log_dir = process.data_log_dir.display();
         tracing::warn!(
             "dataDir has snapshots, but {log_dir} has no transaction log; if the log is \

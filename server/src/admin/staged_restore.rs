@@ -51,7 +51,7 @@ pub(super) fn discard(data_dir: &Path) -> io::Result<()> {
 }
 
 /// Returns the time of the last restore in milliseconds since the Unix epoch.
-pub(super) fn last_restore_ms(data_dir: &Path) -> Option<i64> {
+pub(crate) fn last_restore_ms(data_dir: &Path) -> Option<i64> {
     let names = fs::read_dir(data_dir).ok()?.flatten().map(|entry| entry.file_name());
     names.filter_map(|name| name.to_str()?.strip_prefix(REPLACED_PREFIX)?.parse().ok()).max()
 }

@@ -210,8 +210,8 @@ keys! {
         "Whether the server logs an audit event for each write of its clients.")
         .property("zookeeper.audit.enable");
     ENFORCE_QUOTA = Key::new("enforceQuota", OPT_IN, Default::Flag(false),
-        "Whether the leader checks writes against quotas. It refuses a write above a hard quota, \
-         and logs one above a soft quota.")
+        "Whether the leader refuses a write above a hard quota. Otherwise it only logs the write, \
+         as for a soft quota.")
         .property("zookeeper.enforceQuota");
     EXTENDED_TYPES = Key::new("extendedTypesEnabled", OPT_IN, Default::Flag(false),
         "Whether clients may create TTL znodes. Requires server ids of at most 254.")

@@ -383,6 +383,10 @@ fn unknown_key_warning(key: &str) -> String {
              the first key, as in Apache ZooKeeper. Remove the byte order mark"
         );
     }
+    if key.starts_with("-D") {
+        let key = key.escape_default();
+        return format!("unknown key {key} is ignored; write a Java property without -D");
+    }
     let similar = keys::ALL.iter().find(|it| resembles(key, it.name));
     let hint = similar.map_or(String::new(), |it| format!("; did you mean {}?", it.name));
     let key = if key.is_empty() { "(empty)" } else { key };

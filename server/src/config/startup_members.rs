@@ -169,7 +169,7 @@ fn check_standalone(config: &Config, recovered: &Recovered) -> Result<(), Error>
     if !has_ensemble_settings(config) {
         tracing::warn!(
             "running standalone on the data of an ensemble; never return this data to that \
-             ensemble"
+             ensemble, unless it replaces the data of every member"
         );
         return Ok(());
     }

@@ -158,6 +158,12 @@ fn wide_encoding_of_myid_is_named_as_the_cause() {
 }
 
 #[test]
+fn java_option_in_the_file_is_explained() {
+    let config = Config::parse(b"dataDir=/d\n-Djute.maxbuffer=2000000").unwrap();
+    assert!(config.warnings.iter().any(|it| it.contains("without -D")), "{:?}", config.warnings);
+}
+
+#[test]
 fn missing_key_that_looks_present_is_explained() {
     for (key, cause) in [
         ("\u{feff}dataDir", "byte order mark"),

@@ -49,9 +49,9 @@ pub(crate) fn tolerated(key: &str, value: &str) -> Option<&'static str> {
 const OPT_IN_PROPERTIES: [&str; 3] =
     ["client.portUnification", "enforce.auth.enabled", "sessionRequireClientSASLAuth"];
 
-/// Returns the entry for `key` if it is ignored.
+/// Returns the most specific entry for `key` if it is ignored.
 pub(crate) fn ignored(key: &str) -> Option<&'static UnsupportedKey> {
-    IGNORED.iter().find(|entry| entry.matches(key))
+    IGNORED.iter().rfind(|entry| entry.matches(key))
 }
 
 /// Returns all unsupported keys that are not prefixes.
@@ -197,6 +197,7 @@ const IGNORED: &[UnsupportedKey] = &[
         "the metrics provider is built in; set metricsProvider.httpPort=0 to disable the HTTP \
          endpoints",
     ),
+    unsupported("metricsProvider.exportJvmInfo", &["false"], NO_JVM),
     unsupported("multiAddress.", &["false"], "the addresses of a server are always tried in order"),
     unsupported("netty.", &[], ZOOKEEPER_INTERNAL),
     unsupported("nio.", &[], ZOOKEEPER_INTERNAL),
@@ -259,6 +260,7 @@ mod tests {
     fn prefix_matches_all_keys_below_it() {
         assert!(ignored("admin.httpVersion").is_some_and(|it| !it.is_harmless("10")));
         assert!(ignored("admin.forceHttps").is_some_and(|it| it.is_harmless("false")));
+        assert_eq!(ignored("metricsProvider.exportJvmInfo").unwrap().explanation, NO_JVM);
         assert!(ignored("administrator").is_none());
         assert!(refused("authProvider.1").is_some() && refused("authProviders").is_none());
         // A refused key takes precedence over an ignored prefix that matches it.
