@@ -24,17 +24,17 @@ use e2e::scratch::Scratch;
 
 use self::comparison::{Coverage, SEQUENCE_REQUESTS, Servers};
 use self::connection::SESSION_TIMEOUT_MS;
+use self::exceptions::{HARD_QUOTAS, Sessions};
 
-/// The settings that turn on TTL znodes and hard quotas, and spread the clients over threads.
-const FEATURES: &str =
-    "-Dzookeeper.extendedTypesEnabled=true\n-Dzookeeper.enforceQuota=true\nzab.ioShards=3\n";
+/// The settings that turn on TTL znodes and spread the clients over threads.
+const FEATURES: &str = "-Dzookeeper.extendedTypesEnabled=true\nzab.ioShards=3\n";
 
 const LOCAL_SESSIONS: &str = "localSessionsEnabled=true\nlocalSessionsUpgradingEnabled=true\n";
 
 /// A run stops after this many differing sequences. They usually share a cause.
 const MAX_FAILURES: usize = 5;
 
-/// The outcomes that a run with [`FEATURES`] must include. They show that the generator reaches
+/// The outcomes that a run with all features must include. They show that the generator reaches
 /// every operation, error and event.
 const REQUIRED_OUTCOMES: &str = "Create ok, Create2 ok, CreateContainer ok, CreateTtl ok, \
     Delete ok, Exists ok, GetData ok, SetData ok, GetAcl ok, SetAcl ok, GetChildren ok, \
@@ -49,7 +49,7 @@ const REQUIRED_OUTCOMES: &str = "Create ok, Create2 ok, CreateContainer ok, Crea
 
 #[test]
 fn ten_thousand_requests_match_with_all_features() {
-    let coverage = compare_standalone(FEATURES, seeds(0, 10_000));
+    let coverage = compare_standalone(&format!("{FEATURES}{HARD_QUOTAS}"), seeds(0, 10_000));
     let missing: Vec<_> =
         REQUIRED_OUTCOMES.split(", ").filter(|it| !coverage.contains_key(*it)).collect();
     assert!(missing.is_empty() || chosen_seeds().is_some(), "no request had {missing:?}");
@@ -63,19 +63,19 @@ fn requests_match_with_default_settings() {
 #[test]
 #[ignore = "takes ten minutes; run by `make test-long`"]
 fn one_million_requests_match_with_all_features() {
-    compare_standalone(FEATURES, seeds(1000, 1_000_000));
+    compare_standalone(&format!("{FEATURES}{HARD_QUOTAS}"), seeds(1000, 1_000_000));
 }
 
 #[test]
 #[ignore = "starts six servers; run by `make test-long`"]
 fn requests_match_on_a_follower() {
-    compare_followers(FEATURES, seeds(10_000, 20_000));
+    compare_followers(Sessions::Global, seeds(10_000, 20_000));
 }
 
 #[test]
 #[ignore = "starts six servers; run by `make test-long`"]
 fn requests_match_on_a_follower_with_local_sessions() {
-    compare_followers(&format!("{FEATURES}{LOCAL_SESSIONS}"), seeds(20_000, 20_000));
+    compare_followers(Sessions::Local, seeds(20_000, 20_000));
 }
 
 /// Returns the seeds from `first` on that give this many requests.
@@ -104,11 +104,16 @@ fn compare_standalone(lines: &str, seeds: Range<u64>) -> Coverage {
         let directory = scratch.path().join(format!("{kind:?}"));
         Server::serve_standalone(kind, &directory, &settings(lines)).unwrap()
     });
-    compare(Servers { java: java.client_address(), zab: zab.client_address() }, seeds)
+    let (java_address, zab_address) = (java.client_address(), zab.client_address());
+    compare(Servers { java: java_address, zab: zab_address, sessions: Sessions::Global }, seeds)
 }
 
 /// All clients use one follower, so that each sees a write as soon as its writer does.
-fn compare_followers(lines: &str, seeds: Range<u64>) {
+fn compare_followers(sessions: Sessions, seeds: Range<u64>) {
+    let lines = match sessions {
+        Sessions::Global => FEATURES,
+        Sessions::Local => &format!("{FEATURES}{LOCAL_SESSIONS}"),
+    };
     let [(_java, java), (_zab, zab)] = [Kind::Java, Kind::Zab].map(|kind| {
         let mut ensemble =
             Ensemble::with_lines("differential", &[kind; 3], &settings(lines)).unwrap();
@@ -117,7 +122,7 @@ fn compare_followers(lines: &str, seeds: Range<u64>) {
         let address = ensemble.running(leader % 3 + 1).unwrap().client_address();
         (ensemble, address)
     });
-    compare(Servers { java, zab }, seeds);
+    compare(Servers { java, zab, sessions }, seeds);
 }
 
 fn compare(servers: Servers, seeds: Range<u64>) -> Coverage {

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result};
 
 use super::driver::Driver;
+use super::exceptions::Sessions;
 use super::generator::Generator;
 use super::step::{Action, Field, Request, Step};
 
@@ -23,11 +24,12 @@ pub(super) type Coverage = BTreeMap<String, u64>;
 /// A server's lines for each step, followed by its final tree.
 type Transcript = Vec<Vec<String>>;
 
-/// The client addresses of the two servers.
+/// The client addresses of the two servers, which have the same settings.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Servers {
     pub(super) java: SocketAddr,
     pub(super) zab: SocketAddr,
+    pub(super) sessions: Sessions,
 }
 
 /// A sequence on whose last step, or on whose final tree, the servers differ.
@@ -43,7 +45,8 @@ struct Difference {
 impl Servers {
     /// Runs the sequence of `seed`. Returns a short trace if the servers differ.
     pub(super) fn compare(self, seed: u64, coverage: &mut Coverage) -> Result<Option<String>> {
-        let (steps, java) = generate(self.java, seed, coverage).context("Apache ZooKeeper")?;
+        let (steps, java) = generate(self.java, Generator::new(seed, self.sessions), coverage)
+            .context("Apache ZooKeeper")?;
         let zab = replay(self.zab, &steps).context("zab-server")?;
         let Some(difference) = Difference::find(steps, java, zab) else { return Ok(None) };
         println!("seed {seed} differs; shrinking its {} steps", difference.steps.len());
@@ -88,10 +91,10 @@ impl Servers {
 
 fn generate(
     address: SocketAddr,
-    seed: u64,
+    mut generator: Generator,
     coverage: &mut Coverage,
 ) -> Result<(Vec<Step>, Transcript)> {
-    let (mut generator, mut driver) = (Generator::new(seed), Driver::start(address)?);
+    let mut driver = Driver::start(address)?;
     let (mut steps, mut transcript, mut requests) = (Vec::new(), Vec::new(), 0);
     while requests < SEQUENCE_REQUESTS {
         let step = generator.next_step();

@@ -15,6 +15,10 @@ use super::step::{Action, BASE, CLIENTS, QUOTA_BASE, Request, SUPERUSER, Step, t
 /// The client that prepares, reads and deletes the tree. It is the superuser and takes no step.
 const INSPECTOR: usize = CLIENTS;
 
+/// The errors after which a server closes the connection. The client waits for that, because its
+/// next request would race with it.
+const CLOSING: [&str; 2] = ["Auth AuthFailed", "Check Unimplemented"];
+
 /// What a server sent during one step.
 #[derive(Debug, Default)]
 pub(super) struct Output {
@@ -199,10 +203,13 @@ impl Driver {
         let xids = self.write(client, requests, last_seen_zxid);
         for (request, xid) in requests.iter().zip(xids) {
             let Some(frame) = self.read_until(client, request.op, xid)? else { break };
+            let is_last = request.op == OpCode::CloseSession || CLOSING.contains(&&*frame.outcome);
             self.record(client, frame);
+            let state = &mut self.clients[client];
             if request.op == OpCode::CloseSession {
-                let state = &mut self.clients[client];
                 state.closed_session = state.session.take();
+            }
+            if is_last {
                 let frames = state.connection.take().map(Connection::wait_until_closed);
                 self.note(client, &format!("closed after {:?} frames", frames.transpose()?));
             }

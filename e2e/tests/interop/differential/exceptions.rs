@@ -17,18 +17,85 @@ use super::step::{Action, Field, Request, Step};
 pub(super) const SETTINGS: &str =
     "-Dznode.container.checkIntervalMs=2000000000\n-Dzookeeper.maxResponseCacheSize=0\n";
 
+/// **Hard quotas on an ensemble:** both leaders check a quota against the writes that they have
+/// applied, and a follower can respond before its leader has applied a write. The next result would
+/// depend on timing, so only standalone servers get this setting.
+pub(super) const HARD_QUOTAS: &str = "-Dzookeeper.enforceQuota=true\n";
+
+/// The kind of session that the servers create.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Sessions {
+    Global,
+    Local,
+}
+
 /// Returns the name of the intended difference that `step` could show. No such step is run.
-pub(super) fn intended_difference(step: &Step) -> Option<&'static str> {
+pub(super) fn intended_difference(step: &Step, sessions: Sessions) -> Option<&'static str> {
     let Action::Send(requests) = &step.action else { return None };
     if writes_behind_set_acl(requests) {
         return Some("write behind an uncommitted setACL");
+    }
+    if sessions == Sessions::Local && may_upgrade_behind_read(requests) {
+        return Some("session upgrade behind a read");
+    }
+    if sessions == Sessions::Local && requests.iter().any(has_ephemeral_and_invalid_flags) {
+        return Some("session upgrade for an undecodable multi");
     }
     requests.iter().find_map(|request| match request.op {
         OpCode::CreateSession | OpCode::DeleteContainer => Some("internal opcodes"),
         _ if watches_empty_path(request) => Some("empty path in a watch"),
         _ if has_null_acl_in_multi(request) => Some("null ACL in a multi"),
         _ if has_ttl_opcode_without_ttl(request) => Some("createTTL without a TTL"),
+        _ if has_ephemeral_container_in_multi(request) => Some("ephemeral container in a multi"),
+        _ if creates_blank_name(request) => Some("blank name under a quota"),
         _ => None,
+    })
+}
+
+/// Returns the operations of a multi, and none for any other request.
+fn operations(request: &Request) -> &[Request] {
+    if let [Field::Operations(operations)] = &request.fields[..] { operations } else { &[] }
+}
+
+/// Returns `request` and its operations.
+fn with_operations(request: &Request) -> impl Iterator<Item = &Request> {
+    std::iter::once(request).chain(operations(request))
+}
+
+fn has_ephemeral_flag(request: &Request) -> bool {
+    matches!(request.fields.get(3), Some(Field::Int(1 | 3)))
+}
+
+/// zab-server may commit the upgrade of a local session before it responds to an earlier read. The
+/// response has the same content, but a later zxid in its header.
+fn may_upgrade_behind_read(requests: &[Request]) -> bool {
+    let later = requests.iter().skip_while(|request| request.op.kind() == OpKind::Write);
+    later.flat_map(with_operations).any(has_ephemeral_flag)
+}
+
+/// Both servers refuse such a multi. zab-server makes the session global first, and Apache
+/// ZooKeeper does not.
+fn has_ephemeral_and_invalid_flags(request: &Request) -> bool {
+    let is_invalid = |operation: &Request| {
+        matches!(operation.fields.get(3), Some(Field::Int(flags)) if !(0..=6).contains(flags))
+            || operation.op.kind() == OpKind::Read
+    };
+    operations(request).iter().any(has_ephemeral_flag) && operations(request).iter().any(is_invalid)
+}
+
+/// Both servers create a container for a `createContainer` with an ephemeral flag. Apache ZooKeeper
+/// refuses children for it until the multi has ended, and zab-server accepts them.
+fn has_ephemeral_container_in_multi(request: &Request) -> bool {
+    let is_container = |operation: &&Request| operation.op == OpCode::CreateContainer;
+    operations(request).iter().filter(is_container).any(has_ephemeral_flag)
+}
+
+/// Apache ZooKeeper skips names that are only spaces when it looks for a quota, so it counts
+/// `/t/ /a` for the quota of `/t/a`. zab-server does not.
+fn creates_blank_name(request: &Request) -> bool {
+    // Only a create has four or more fields and starts with a path.
+    with_operations(request).any(|request| {
+        matches!(&request.fields[..], [Field::Text(path), _, _, _, ..] if path.ends_with("/ "))
     })
 }
 
@@ -42,8 +109,7 @@ fn writes_behind_set_acl(requests: &[Request]) -> bool {
 /// An Apache ZooKeeper ensemble never responds to such a multi. zab-server responds with
 /// `MarshallingError`, as a standalone Apache ZooKeeper does.
 fn has_null_acl_in_multi(request: &Request) -> bool {
-    let [Field::Operations(operations)] = &request.fields[..] else { return false };
-    operations.iter().any(|operation| matches!(operation.fields.get(2), Some(Field::Null)))
+    operations(request).iter().any(|operation| matches!(operation.fields.get(2), Some(Field::Null)))
 }
 
 /// Apache ZooKeeper exits when it applies a `createTTL` whose mode has no TTL and whose TTL is

@@ -9,7 +9,7 @@ use jute::OpCode;
 use testkit::Random;
 
 use super::driver::Output;
-use super::exceptions;
+use super::exceptions::{self, Sessions};
 use super::step::{Action, BASE, CLIENTS, Field, QUOTA_BASE, Request, SUPERUSER, Step, text};
 use super::values::{CREDENTIALS, Values};
 
@@ -34,6 +34,7 @@ const QUOTA_PATHS: [&str; 6] = ["", "/a", "/a", "/b", "/a/a", "/a/b"];
 #[derive(Debug)]
 pub(super) struct Generator {
     values: Values,
+    sessions: Sessions,
     /// Whether this sequence sets quotas. It then does not pipeline requests: Apache ZooKeeper
     /// checks a quota against the committed writes only, so the result would depend on timing.
     has_quotas: bool,
@@ -46,9 +47,10 @@ pub(super) struct Generator {
 }
 
 impl Generator {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64, sessions: Sessions) -> Self {
         Self {
             values: Values { random: Random::new(seed), known_paths: Vec::new() },
+            sessions,
             has_quotas: seed % 2 == 1,
             is_pipelined: false,
             has_lost_watches: [false; CLIENTS],
@@ -59,7 +61,7 @@ impl Generator {
     pub(super) fn next_step(&mut self) -> Step {
         loop {
             let step = self.planned.pop_front().unwrap_or_else(|| self.any_step());
-            if exceptions::intended_difference(&step).is_none() {
+            if exceptions::intended_difference(&step, self.sessions).is_none() {
                 return step;
             }
         }
