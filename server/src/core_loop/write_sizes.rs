@@ -64,7 +64,7 @@ fn tally_write(
         OpCode::Delete | OpCode::DeleteContainer => false,
         _ => return Ok(()),
     };
-    let path = <&str>::decode(reader)?;
+    let path = reader.buffer()?.unwrap_or_default();
     let data = if has_data { reader.buffer()? } else { None };
     sizes.add(path, (path.len() + data.map_or(0, <[u8]>::len)) as u64);
     Ok(())

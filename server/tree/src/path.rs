@@ -29,18 +29,23 @@ pub fn is_special(path: &str) -> bool {
 /// Multilingual Plane.
 #[must_use]
 pub fn is_valid(path: &str) -> bool {
-    if path == ROOT {
-        return true;
-    }
-    let bytes = path.as_bytes();
-    let Some(names) = bytes.strip_prefix(b"/") else {
+    let Some(names) = path.strip_prefix('/') else {
         return false;
     };
-    // Check bytes first, because this runs for every write and most paths are ASCII.
-    let is_plain = bytes.iter().all(|byte| matches!(byte, b' '..=b'~'));
-    let mut names = names.split(|byte| *byte == b'/');
-    names.all(|name| !matches!(name, b"" | b"." | b".."))
-        && (is_plain || path.chars().all(is_valid_character))
+    is_plain(path.as_bytes())
+        || names.is_empty()
+        || names.split('/').all(|name| !matches!(name, "" | "." | ".."))
+            && path.chars().all(is_valid_character)
+}
+
+/// Whether `path` is printable ASCII, and no name in it is empty or starts with a dot. Most paths
+/// are, and this runs for every write. The loop has no branch, so the compiler vectorizes it.
+fn is_plain(path: &[u8]) -> bool {
+    let is_plain = |(before, byte): (&u8, &u8)| {
+        matches!(byte, b' '..=b'~') & !((*before == b'/') & matches!(byte, b'.' | b'/'))
+    };
+    let pairs = path.iter().zip(&path[1..]);
+    pairs.fold(path.last() != Some(&b'/'), |all, pair| all & is_plain(pair))
 }
 
 fn is_valid_character(c: char) -> bool {

@@ -229,7 +229,7 @@ impl ShardState {
             false => self.activity.responses.add(sizes.response_bytes),
         }
         if sizes.znode_bytes > 0 {
-            self.activity.reads.add(path, (path.len() + sizes.znode_bytes) as u64);
+            self.activity.reads.add(path.as_bytes(), (path.len() + sizes.znode_bytes) as u64);
         }
     }
 

@@ -55,12 +55,13 @@ impl NamespaceTallies {
     /// The length of the longest namespace that is counted, in bytes.
     const NAME_BYTES_MAX: usize = 255;
 
-    /// Adds `value` to the namespace of `path`. The root is in no namespace.
+    /// Adds `value` to the namespace of `path`. The root is in no namespace. The path is bytes, so
+    /// that a caller need not validate the UTF-8 of every write.
     #[inline]
-    pub fn add(&mut self, path: &str, value: u64) {
-        let Some(relative) = path.strip_prefix('/').filter(|it| !it.is_empty()) else { return };
-        let rest = relative.strip_prefix(self.current.as_str());
-        if rest.is_some_and(|it| it.is_empty() || it.starts_with('/')) || self.switch_to(relative) {
+    pub fn add(&mut self, path: &[u8], value: u64) {
+        let Some(relative) = path.strip_prefix(b"/").filter(|it| !it.is_empty()) else { return };
+        let rest = relative.strip_prefix(self.current.as_bytes());
+        if matches!(rest, Some([] | [b'/', ..])) || self.switch_to(relative) {
             self.tally.add(value);
         }
     }
@@ -73,8 +74,9 @@ impl NamespaceTallies {
     }
 
     /// Makes the first component of `relative` the current namespace, unless it is too long.
-    fn switch_to(&mut self, relative: &str) -> bool {
-        let name = relative.split_once('/').map_or(relative, |(name, _)| name);
+    fn switch_to(&mut self, relative: &[u8]) -> bool {
+        let name = relative.split(|byte| *byte == b'/').next().unwrap_or_default();
+        let Ok(name) = str::from_utf8(name) else { return false };
         if name.len() > Self::NAME_BYTES_MAX {
             return false;
         }
@@ -118,7 +120,7 @@ mod tests {
     fn namespace_is_the_first_component_of_a_path() {
         let mut tallies = NamespaceTallies::default();
         for (path, value) in [("/", 1), ("/a", 2), ("/ab/c", 3), ("/a/b", 9), ("/a/c", 4)] {
-            tallies.add(path, value);
+            tallies.add(path.as_bytes(), value);
         }
         let map = tallies.into_map();
         assert_eq!(map.keys().collect::<Vec<_>>(), ["a", "ab"]);
@@ -128,8 +130,8 @@ mod tests {
     #[test]
     fn namespaces_are_bounded_in_number_and_length() {
         let mut tallies = NamespaceTallies::default();
-        tallies.add(&format!("/{}", "x".repeat(256)), 1);
-        (0..1000).for_each(|name| tallies.add(&format!("/{name}"), 1));
+        tallies.add(format!("/{}", "x".repeat(256)).as_bytes(), 1);
+        (0..1000).for_each(|name| tallies.add(format!("/{name}").as_bytes(), 1));
         let map = tallies.into_map();
         assert_eq!(map.len(), NamespaceTallies::NAMESPACES_MAX);
         assert!(map.keys().all(|name| name.len() <= 3));
