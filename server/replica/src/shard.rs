@@ -151,6 +151,8 @@ impl Shard {
         id: ConnectionId,
         input: &mut BytesMut,
     ) -> Result<Received, ProtocolError> {
+        // A shard that was idle has an old view of the others.
+        self.state.admission.exchange();
         self.check_memory_if_due(tree);
         let Self { state, connections, .. } = self;
         let Some(connection) = connections.get_mut(&id) else {

@@ -61,8 +61,8 @@ impl Admission {
         if *own != (Load { requests: requests.own(), bytes: bytes.own() }) {
             requests.publish(own.requests);
             bytes.publish(own.bytes);
-            self.others = Load { requests: requests.others(), bytes: bytes.others() };
         }
+        self.others = Load { requests: requests.others(), bytes: bytes.others() };
     }
 
     /// Counts a new pending request of size `bytes`.
