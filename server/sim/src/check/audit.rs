@@ -42,6 +42,9 @@ impl Check {
     }
 
     /// AuditTrue: a znode has no more successful events than committed changes.
+    ///
+    /// A transaction names its request only by session and xid. A follower therefore cannot tell two
+    /// pending writes with the same xid apart, and such sessions are left out.
     pub(crate) fn check_audit_log(&mut self) {
         let mut unlogged = BTreeMap::<_, i64>::new();
         for change in self.model.changes() {
@@ -52,8 +55,9 @@ impl Check {
             };
             *unlogged.entry((operation, &*change.path)).or_default() += 1;
         }
-        for ((_, operation, znode, is_success), counts) in &self.audited {
-            if *is_success && ["create", "delete", "setData"].contains(operation) {
+        for ((session, operation, znode, is_success), counts) in &self.audited {
+            let is_certain = *is_success && !self.model.reused_xids.contains(session);
+            if is_certain && ["create", "delete", "setData"].contains(operation) {
                 let key = (*operation, znode.as_deref().unwrap_or_default());
                 *unlogged.entry(key).or_default() -= counts.logged;
             }

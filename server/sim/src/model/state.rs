@@ -82,6 +82,8 @@ pub(crate) struct Model {
     pub(super) expired: BTreeSet<i64>,
     /// The uncommitted write requests by session and xid, oldest first. Some clients reuse xids.
     pub(super) open: BTreeMap<(i64, i32), Vec<WriteRequest>>,
+    /// The sessions that had two uncommitted writes with the same xid.
+    pub(crate) reused_xids: BTreeSet<i64>,
     /// The number of write requests so far.
     request_count: u64,
     /// The sequence number of each session's last executed request.
@@ -130,6 +132,7 @@ impl Model {
             closed: BTreeSet::new(),
             expired: BTreeSet::new(),
             open: BTreeMap::new(),
+            reused_xids: BTreeSet::new(),
             request_count: 0,
             last_executed: BTreeMap::new(),
             committed: BTreeMap::new(),
@@ -167,7 +170,11 @@ impl Model {
     pub(crate) fn on_request(&mut self, session: i64, xid: i32, request: WriteRequest) {
         self.request_count += 1;
         let request = WriteRequest { sequence: self.request_count, ..request };
-        self.open.entry((session, xid)).or_default().push(request);
+        let open = self.open.entry((session, xid)).or_default();
+        if !open.is_empty() {
+            self.reused_xids.insert(session);
+        }
+        open.push(request);
     }
 
     /// Returns the reconfig requests that may still be committed.
