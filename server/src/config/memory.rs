@@ -46,7 +46,7 @@ impl MemoryBudgets {
         }
         Ok(Self {
             limit,
-            tree_bytes: given(&keys::TREE_BYTES)?.unwrap_or(limit.bytes / 3 * 2),
+            tree_bytes: given(&keys::TREE_BYTES)?.unwrap_or(default_tree_bytes(limit.bytes)),
             connection_bytes: given(&keys::CONNECTION_BYTES)?.unwrap_or(limit.bytes / 16),
             watch_bytes: given(&keys::WATCH_BYTES)?,
             upload_bytes: limit.bytes / 8,
@@ -70,6 +70,14 @@ impl MemoryBudgets {
             link: given(&keys::LINK_QUEUE_BYTES)?.unwrap_or(link),
         })
     }
+}
+
+/// The memory that the program and its buffers need beside a full tree, however small that is.
+const RESERVED_BYTES_MIN: usize = 64 << 20;
+
+/// Returns two thirds of `memory`, or down to one third if the rest would be too little.
+fn default_tree_bytes(memory: usize) -> usize {
+    memory.saturating_sub(RESERVED_BYTES_MIN).clamp(memory / 3, memory / 3 * 2)
 }
 
 /// A link queue holds this many times the requests in flight, or the largest request, so that a

@@ -80,10 +80,10 @@ async fn outgrow_memory(name: &str, value: &[u8], znodes_min: usize) {
 
 #[tokio::test]
 async fn tree_of_large_znodes_stops_growing_within_the_memory() {
-    outgrow_memory("limits-large-znodes", &[7; 10_000], 7000).await;
+    outgrow_memory("limits-large-znodes", &[7; 10_000], 5500).await;
 }
 
 #[tokio::test]
 async fn tree_of_small_znodes_stops_growing_within_the_memory() {
-    outgrow_memory("limits-small-znodes", &[7; 100], 150_000).await;
+    outgrow_memory("limits-small-znodes", &[7; 100], 120_000).await;
 }
