@@ -43,8 +43,8 @@ impl Check {
 
     /// AuditTrue: a znode has no more successful events than committed changes.
     ///
-    /// A transaction names its request only by session and xid. A follower therefore cannot tell two
-    /// pending writes with the same xid apart, and such sessions are left out.
+    /// A transaction names its request only by session and xid. A follower therefore cannot tell
+    /// two pending writes with the same xid apart, and such sessions are left out.
     pub(crate) fn check_audit_log(&mut self) {
         let mut unlogged = BTreeMap::<_, i64>::new();
         for change in self.model.changes() {
