@@ -30,7 +30,10 @@ impl Check {
         match input {
             Input::Touched { sessions } => touched_at.extend(sessions.iter().map(|it| (*it, now))),
             Input::Connect { connect, .. } => drop(touched_at.insert(connect.session, now)),
-            Input::Message { message: PeerMessage::Revalidate { session, .. }, .. } => {
+            // An attempt to resume a local session on another server does not keep it alive.
+            Input::Message { message: PeerMessage::Revalidate { session, .. }, .. }
+                if !self.model.is_local(session.0) =>
+            {
                 touched_at.insert(*session, now);
             }
             Input::Message { link, message: PeerMessage::Zab(Message::Ping { sessions, .. }) }
