@@ -80,8 +80,8 @@ pub(super) struct Suite {
 
 impl Suite {
     /// Prepares runs against `kind`. Apache ZooKeeper runs inside the JVM of the tests, as it does
-    /// in Curator's own build.
-    pub(super) fn new(kind: Kind) -> Result<Self> {
+    /// in Curator's own build. `replaced` names further sources that replace classes of Curator.
+    pub(super) fn new(kind: Kind, replaced: &[&str]) -> Result<Self> {
         let scratch = Scratch::new("curator")?;
         let directory = repository().join("e2e/curator");
         let jars = java::jars_of("curator-5.9.0", &fs::read_to_string(directory.join("pom.xml"))?)?;
@@ -90,9 +90,10 @@ impl Suite {
         fs::create_dir(&classes)?;
         fs::write(classes.join("logback.xml"), java::LOGBACK)?;
         let classes = text(&classes)?;
-        if kind == Kind::Zab {
-            let adapter = directory.join("ZooKeeperServerEmbeddedAdapter.java");
-            run(TOOL_TIMEOUT, "javac", &["-d", classes, "-cp", &all_jars, text(&adapter)?])
+        let adapter = (kind == Kind::Zab).then_some("ZooKeeperServerEmbeddedAdapter.java");
+        for source in adapter.iter().chain(replaced) {
+            let source = directory.join(source);
+            run(TOOL_TIMEOUT, "javac", &["-d", classes, "-cp", &all_jars, text(&source)?])
                 .context(
                     "failed to compile the adapter; it needs a JDK: apt-get install \
                      openjdk-17-jdk-headless",

@@ -1,23 +1,10 @@
 //! Curator's `TestReconfiguration`.
 
+use std::collections::BTreeSet;
+
 use e2e::local::server::Kind;
 
-use super::junit::Suite;
-
-/// The tests that get one retry, because they have a race that does not depend on the server.
-///
-/// Each asserts on the connection string that Curator's `EnsembleTracker` updates on another
-/// thread. <https://github.com/apache/curator/pull/1271> reports the first three as flaky with
-/// Apache ZooKeeper. Its fix waits only for the first update, which need not be the last. The other
-/// three make the same assertion and do not wait for the update at all.
-const FLAKY_UPSTREAM: [&str; 6] = [
-    "testAdd",
-    "testAddAsync",
-    "testAddAndRemove",
-    "testAddAndRemoveWithEmptyList",
-    "testBasicGetConfig",
-    "testNewMembersWithEmptyList",
-];
+use super::junit::{Report, Suite};
 
 const CLASS: &str = "org.apache.curator.framework.imps.TestReconfiguration";
 
@@ -27,17 +14,25 @@ const TESTS: usize = 21;
 
 #[test]
 fn upstream_reconfiguration_tests_pass() {
-    let suite = Suite::new(Kind::Zab).expect("failed to prepare the suite");
-    let run = |name, selected: &[String]| suite.run(name, selected).expect("failed to run JUnit");
-    let mut report = run("TestReconfiguration", &[format!("--select-class={CLASS}")]);
-    let mut passed = report.passed;
-    let failed = &report.failed;
-    if !failed.is_empty() && failed.iter().all(|name| FLAKY_UPSTREAM.contains(&name.as_str())) {
-        eprintln!("retrying {failed:?}");
-        let select = |name: &String| format!("--select-method={CLASS}#{name}");
-        report = run("TestReconfiguration-retry", &failed.iter().map(select).collect::<Vec<_>>());
-        passed += report.passed;
-    }
-    assert!(report.failed.is_empty(), "{:?} failed: {}", report.failed, report.summary());
-    assert_eq!(passed, TESTS, "wrong number of passed tests: {}", report.summary());
+    let suite = Suite::new(Kind::Zab, &["Timing2.java"]).expect("failed to prepare the suite");
+    let selected = [format!("--select-class={CLASS}")];
+    let report = suite.run("TestReconfiguration", &selected).expect("failed to run JUnit");
+    let (failed, summary) = (&report.failed, report.summary());
+    assert!(failed.is_empty() || differs_only_in_order(&report), "{failed:?} failed: {summary}");
+    assert_eq!(report.passed + failed.len(), TESTS, "wrong number of tests: {summary}");
+}
+
+/// Whether the only failure is a race in `testBasicGetConfig` that does not depend on the server.
+///
+/// Its last assertion reads a connection string that Curator reorders on another thread. The test
+/// waits for nothing, so `e2e/curator/Timing2.java` cannot remove the race as in the other tests.
+fn differs_only_in_order(report: &Report) -> bool {
+    let servers = |label: &str| {
+        let (list, _) = report.summary().split_once(label)?.1.split_once('>')?;
+        Some(list.split(',').collect::<BTreeSet<_>>())
+    };
+    let expected = servers("expected: <");
+    report.failed == ["testBasicGetConfig"]
+        && expected.is_some()
+        && expected == servers("but was: <")
 }
