@@ -7,7 +7,6 @@ mod clients;
 mod replication;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use membership::Members;
@@ -73,8 +72,6 @@ pub struct ServerStatus {
     pub tree: TreeStatus,
     /// The statistics of the client connections.
     pub traffic: Traffic,
-    /// One entry per client connection, for `stat`.
-    pub clients: Vec<ClientStats>,
     /// The statistics of the log and snapshots.
     pub storage: StorageStatus,
     /// The statistics of transactions.
@@ -234,19 +231,6 @@ pub struct Traffic {
     pub idle_closed: u64,
     /// The number of sessions that this server expired as leader.
     pub sessions_expired: u64,
-}
-
-/// The statistics of one client connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ClientStats {
-    /// The client's address.
-    pub address: SocketAddr,
-    /// The number of requests that are not answered yet.
-    pub queued: u64,
-    /// The number of requests received.
-    pub received: u64,
-    /// The number of responses and events sent.
-    pub sent: u64,
 }
 
 /// The statistics of the log and snapshots since startup.
@@ -452,12 +436,6 @@ pub(crate) mod tests {
                 latency,
                 ..Traffic::default()
             },
-            clients: vec![ClientStats {
-                address: "127.0.0.1:5000".parse().unwrap(),
-                queued: 3,
-                received: 20,
-                sent: 22,
-            }],
             storage: StorageStatus { fsync, ..StorageStatus::default() },
             transactions: Transactions { proposed: 121, applied: 119, ..Transactions::default() },
             replication,

@@ -27,7 +27,7 @@ use crate::core_sink::CoreSink;
 use crate::liveness::TaskTimer;
 use crate::reclaimer;
 use crate::stall_meter;
-use crate::status::{ClientActivity, ClientStats};
+use crate::status::ClientActivity;
 use crate::timing::{RequestLatency, Timing};
 
 /// The statistics of one shard, readable from other threads.
@@ -51,8 +51,6 @@ pub struct ShardStats {
     pub activity: Mutex<ClientActivity>,
     /// The event-loop stalls of the shard's thread.
     pub stalls: Arc<Mutex<Timing>>,
-    /// The statistics of each connection, as of the last shard timer.
-    pub clients: Mutex<Vec<ClientStats>>,
     /// How long the shard has left output of the core unprocessed.
     pub core_output: TaskTimer,
 }
@@ -373,14 +371,6 @@ impl<C: CoreSink> ShardLoop<C> {
         let mut driver = self.0.driver.borrow_mut();
         self.0.stats.activity.lock().add(Instant::now(), driver.take_activity());
         *self.0.stats.counters.lock() = driver.counters();
-        let sockets = self.0.sockets.borrow();
-        let mut clients = self.0.stats.clients.lock();
-        clients.clear();
-        clients.extend(driver.connections().filter_map(|it| {
-            let address = sockets.get(&it.connection)?.address;
-            let (queued, received, sent) = (it.outstanding, it.traffic.received, it.traffic.sent);
-            Some(ClientStats { address, queued, received, sent })
-        }));
     }
 }
 
