@@ -1,6 +1,8 @@
 //! The command line.
 
-use crate::{files, kubernetes};
+use clap::{CommandFactory, Subcommand};
+
+use crate::{completion, connection, data, files, kubernetes, shell};
 
 /// Reads and changes znodes, inspects a server's files, and operates ensembles on Kubernetes
 #[derive(Debug, clap::Parser)]
@@ -12,13 +14,53 @@ pub(crate) struct Arguments {
     #[arg(long, global = true)]
     pub(crate) json: bool,
     #[command(flatten)]
+    pub(crate) connection: connection::Options,
+    #[command(flatten)]
     pub(crate) kubernetes: kubernetes::Options,
 }
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
     #[command(flatten)]
+    Data(data::Command),
+    /// Run zkCli's commands, from a terminal or from standard input
+    Shell(shell::Command),
+    #[command(flatten)]
     Files(files::Command),
     #[command(flatten)]
     Kubernetes(kubernetes::Command),
+    /// Print the completion script for a shell
+    Completion { shell: completion::Shell },
+}
+
+/// Returns the definition of the command line. Each command's help has only the global options
+/// that apply to it.
+pub(crate) fn definition(name: &'static str) -> clap::Command {
+    let mut definition = Arguments::command().bin_name(name);
+    definition.build();
+    definition.mut_subcommands(|command| match command.get_name() {
+        name if name == "shell" || data::Command::has_subcommand(name) => command,
+        name if kubernetes::Command::has_subcommand(name) => {
+            hide(command, |heading| heading == connection::HEADING)
+        }
+        _ => hide(command, |_| true),
+    })
+}
+
+fn hide(command: clap::Command, is_hidden: fn(&str) -> bool) -> clap::Command {
+    let command = command.mut_args(|option| {
+        match option.is_global_set() && option.get_help_heading().is_some_and(is_hidden) {
+            true => option.hide(true),
+            false => option,
+        }
+    });
+    command.mut_subcommands(|command| hide(command, is_hidden))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn options_of_all_commands_are_consistent() {
+        super::definition("zab").debug_assert();
+    }
 }

@@ -6,9 +6,18 @@ mod exit;
 
 mod console;
 mod endpoint;
+mod request_error;
 
+mod completion;
+mod connection;
+
+mod session;
+
+mod data;
 mod files;
 mod kubernetes;
+
+mod shell;
 
 mod arguments;
 mod run;

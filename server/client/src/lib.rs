@@ -39,8 +39,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use jute::multi::{MultiOp, MultiRequest, MultiResponse};
 use jute::request::{
-    AddWatchRequest, AuthPacket, CreateRequest, CreateTtlRequest, DeleteRequest, GivenAcl, PathRequest, ReadRequest,
-    ReconfigRequest, SetAclRequest, SetDataRequest, WatchesRequest,
+    AddWatchRequest, AuthPacket, CreateRequest, CreateTtlRequest, DeleteRequest, GivenAcl,
+    PathRequest, ReadRequest, ReconfigRequest, SetAclRequest, SetDataRequest, WatchesRequest,
 };
 use jute::response::{
     Create2Response, GetAclResponse, GetChildren2Response, GetDataResponse, ListResponse,

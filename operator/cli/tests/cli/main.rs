@@ -4,5 +4,9 @@ mod command;
 mod server;
 mod terminal;
 
+mod connection;
+mod data;
+mod export;
 mod files;
 mod kubernetes;
+mod shell;

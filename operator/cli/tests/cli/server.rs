@@ -32,6 +32,11 @@ impl Server {
             server.data_directory().display()
         );
         server.write("zoo.cfg", config);
+        if settings.contains("server.1=") {
+            std::fs::create_dir(server.data_directory()).expect("the directory is writable");
+            server.write("data/myid", "1");
+            server.write("data/initialize", "");
+        }
         server.resume();
         server
     }

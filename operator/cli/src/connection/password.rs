@@ -1,0 +1,65 @@
+//! Gets passwords from a file, the environment or the terminal. No option takes a password,
+//! because other users can read a process's arguments.
+
+use std::fs::File;
+use std::io::{self, IsTerminal, Read, Write};
+use std::os::fd::AsFd;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use rustix::termios::{self, LocalModes, OptionalActions, SpecialCodeIndex};
+use secrecy::SecretString;
+
+use crate::escape;
+use crate::exit::Code;
+
+/// Ctrl-C, which ends the line at a prompt.
+const INTERRUPT: u8 = 3;
+
+/// Returns the password in `file`, or else the one in the environment variable `variable`.
+pub(super) fn stored(file: Option<&Path>, variable: &str) -> Result<Option<SecretString>> {
+    match file {
+        Some(file) => read(file).map(Some),
+        None => Ok(std::env::var(variable).ok().filter(|text| !text.is_empty()).map(Into::into)),
+    }
+}
+
+/// Reads a password file. The byte order mark and the line end that editors add are ignored.
+pub(super) fn read(file: &Path) -> Result<SecretString> {
+    let text = std::fs::read_to_string(file)
+        .with_context(|| format!("cannot read the password file {}", file.display()))?;
+    Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).into())
+}
+
+/// Asks for the password of `owner` without showing it. Returns `None` without a terminal.
+pub(crate) fn prompt(owner: &str) -> Result<Option<SecretString>> {
+    let terminal = match io::stdin().is_terminal() {
+        true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
+        // Standard input may carry the command's data.
+        false if io::stderr().is_terminal() => File::open("/dev/tty"),
+        false => return Ok(None),
+    };
+    let Ok(terminal) = terminal else { return Ok(None) };
+    let mut line = read_hidden(&terminal, owner).context("cannot read the password")?;
+    if line.pop() != Some(b'\n') {
+        return Err(Code::Declined.error("no password was entered"));
+    }
+    Ok(Some(String::from_utf8_lossy(&line).as_ref().into()))
+}
+
+fn read_hidden(mut terminal: &File, owner: &str) -> io::Result<Vec<u8>> {
+    let original = termios::tcgetattr(terminal)?;
+    let mut hidden = original.clone();
+    // A signal would end the process while the terminal shows no input.
+    hidden.local_modes.remove(LocalModes::ECHO | LocalModes::ISIG);
+    hidden.special_codes[SpecialCodeIndex::VEOL] = INTERRUPT;
+    termios::tcsetattr(terminal, OptionalActions::Now, &hidden)?;
+    // A terminal returns one whole line for each read, and a line has at most this size.
+    let mut line = vec![0; 4096];
+    let count = write!(io::stderr(), "Password for {}: ", escape::line(owner))
+        .and_then(|()| terminal.read(&mut line));
+    termios::tcsetattr(terminal, OptionalActions::Now, &original)?;
+    writeln!(io::stderr())?;
+    line.truncate(count?);
+    Ok(line)
+}

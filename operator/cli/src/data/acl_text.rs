@@ -1,0 +1,108 @@
+//! The text and JSON forms of ACLs.
+
+use client::{OwnedAcl, permission};
+use serde::{Deserialize, Serialize};
+
+const LETTERS: [(char, i32); 5] = [
+    ('c', permission::CREATE),
+    ('d', permission::DELETE),
+    ('r', permission::READ),
+    ('w', permission::WRITE),
+    ('a', permission::ADMIN),
+];
+
+/// A whole ACL as one argument.
+#[derive(Clone, Debug)]
+pub(crate) struct AclArgument(pub(crate) Vec<OwnedAcl>);
+
+/// An entry in JSON output and in export files.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct JsonEntry {
+    #[serde(rename = "scheme")]
+    scheme: String,
+    #[serde(rename = "id")]
+    id: String,
+    #[serde(rename = "permissions")]
+    permissions: String,
+}
+
+impl JsonEntry {
+    pub(crate) fn list(acl: &[OwnedAcl]) -> Vec<Self> {
+        let entry = |entry: &OwnedAcl| Self {
+            scheme: entry.scheme.clone(),
+            id: entry.id.clone(),
+            permissions: letters(entry.perms),
+        };
+        acl.iter().map(entry).collect()
+    }
+
+    pub(crate) fn into_entry(self) -> Result<OwnedAcl, String> {
+        Ok(OwnedAcl { perms: bits(&self.permissions)?, scheme: self.scheme, id: self.id })
+    }
+}
+
+pub(crate) fn open() -> Vec<OwnedAcl> {
+    vec![OwnedAcl::from(&client::Acl::OPEN)]
+}
+
+/// Parses `scheme:id:permissions,...`. An id may contain commas, as an `x509` subject does.
+pub(crate) fn parse(text: &str) -> Result<AclArgument, String> {
+    let (mut entries, mut start) = (Vec::new(), 0);
+    for end in text.match_indices(',').map(|(comma, _)| comma).chain([text.len()]) {
+        let parts = text[start..end].split_once(':').and_then(|(scheme, rest)| {
+            rest.rsplit_once(':').map(|(id, permissions)| (scheme, id, permissions))
+        });
+        match parts {
+            Some((scheme, id, permissions)) if !scheme.is_empty() && !scheme.contains(',') => {
+                let (scheme, id) = (scheme.trim().to_owned(), id.to_owned());
+                entries.push(OwnedAcl { perms: bits(permissions)?, scheme, id });
+                start = end + 1;
+            }
+            None if end < text.len() && text[start..].trim_start().starts_with("x509:") => {}
+            _ => return Err("expected scheme:id:permissions, such as world:anyone:r".to_owned()),
+        }
+    }
+    Ok(AclArgument(entries))
+}
+
+pub(crate) fn format(entry: &OwnedAcl) -> String {
+    format!("{}:{}:{}", entry.scheme, entry.id, letters(entry.perms))
+}
+
+pub(crate) fn letters(bits: i32) -> String {
+    LETTERS.iter().filter(|(_, bit)| bits & bit != 0).map(|(letter, _)| letter).collect()
+}
+
+fn bits(letters: &str) -> Result<i32, String> {
+    letters.chars().try_fold(0, |bits, letter| {
+        let found = LETTERS.iter().find(|(known, _)| *known == letter);
+        let (_, bit) = found.ok_or(format!("{letter:?} is not one of the permissions cdrwa"))?;
+        Ok(bits | bit)
+    })
+}
+
+/// Whether the server has replaced a `digest` hash, because the reader lacks the ADMIN permission.
+pub(crate) fn has_hidden_hash(acl: &[OwnedAcl]) -> bool {
+    acl.iter().any(|entry| entry.scheme == "digest" && entry.id.ends_with(":x"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn acl_text_round_trips() {
+        let entries = ["x509:CN=a,O=b:rw", "digest:u:h=:cdrwa", "ip:::1:r", "inherit::", "auth::a"];
+        let AclArgument(acl) = parse(&entries.join(",")).expect("it is valid");
+        assert_eq!(acl.iter().map(format).collect::<Vec<_>>(), entries);
+    }
+
+    #[test]
+    fn malformed_entry_is_refused() {
+        for text in ["", "world:anyone", "world:anyone:q", "a:b:r,", "ip:a,ip:b:r", "x509:CN=a,O=b"]
+        {
+            assert!(parse(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! What every data command works with.
+
+use anyhow::Result;
+use client::Stat;
+use serde_json::json;
+
+use super::stat_text;
+use crate::console::Console;
+use crate::session::Session;
+
+/// Whose text output a command produces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Style {
+    Zab,
+    /// That of zkCli, which existing scripts parse.
+    Shell,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Context<'a> {
+    pub(crate) session: &'a Session,
+    pub(crate) console: &'a Console,
+    pub(crate) style: Style,
+}
+
+impl Context<'_> {
+    /// Prints a Stat. JSON output always has it, and text output only if `is_requested`.
+    pub(crate) fn show_stat(self, path: &str, stat: &Stat, is_requested: bool) -> Result<()> {
+        if self.console.is_json() {
+            self.console.json(&json!({"path": path, "stat": stat_text::json(stat)}))
+        } else if is_requested {
+            self.console.text(stat_text::text(stat))
+        } else {
+            Ok(())
+        }
+    }
+}

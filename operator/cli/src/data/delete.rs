@@ -1,0 +1,85 @@
+//! `delete`.
+
+use anyhow::{Context as _, Result};
+use client::{Error, ErrorCode};
+use serde_json::json;
+
+use super::context::{Context, Style};
+use super::path;
+use super::subtree::SubtreeWrite;
+use super::walk::{self, Skipped};
+use crate::console::Confirmation;
+use crate::exit::Code;
+use crate::request_error::{self, Explain};
+use crate::session::ANY_VERSION;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Delete {
+    /// The znode
+    #[arg(value_parser = path::parse)]
+    path: String,
+    /// Fail unless the znode has this dataVersion
+    #[arg(short, long, allow_negative_numbers = true, conflicts_with = "recursive")]
+    version: Option<i32>,
+    /// Also delete the znodes below it. Asks first
+    #[arg(short, long, short_alias = 'R')]
+    recursive: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+impl Delete {
+    pub(crate) async fn run(&self, context: Context<'_>) -> Result<()> {
+        let path = &self.path;
+        if self.recursive {
+            return delete_subtree(context, path, self.confirmation).await;
+        }
+        match context.session.delete(path, self.version.unwrap_or(ANY_VERSION)).await {
+            Err(error @ Error::Zookeeper(ErrorCode::NotEmpty)) => {
+                let message = request_error::describe(&error, "delete", path);
+                return Err(Code::Conflict.error(format!("{message}. Pass -r to delete them too")));
+            }
+            result => _ = result.explain("delete", path)?,
+        }
+        match context.console.is_json() {
+            true => context.console.json(&json!({"path": path, "deleted": 1})),
+            false => Ok(()),
+        }
+    }
+}
+
+/// Deletes a subtree. For `/`, it keeps the root itself and `/zookeeper`.
+pub(crate) async fn delete_subtree(
+    context: Context<'_>,
+    root: &str,
+    confirmation: Confirmation,
+) -> Result<()> {
+    let Context { session, console, style } = context;
+    let absolute = session.absolute(root);
+    if absolute != "/" && tree::path::is_special(&absolute) {
+        return Err(Code::Usage.error(format!("cannot delete {absolute}: the server maintains it")));
+    }
+    let mut total = walk::count(session, root).await?;
+    let question = match root {
+        "/" if absolute == "/" => {
+            "Delete every znode of the ensemble, except for /zookeeper?".to_owned()
+        }
+        "/" => {
+            total -= 1;
+            format!("Delete {} below the chroot {absolute}?", path::znodes(total))
+        }
+        _ => format!("Delete {} at and below {absolute}?", path::znodes(total)),
+    };
+    console.confirm(confirmation, &question)?;
+    let mut skipped = Skipped::new(console);
+    let includes_root = root != "/";
+    let write = SubtreeWrite { root, includes_root, total, label: "Deleting", action: "delete" };
+    let deleted = write.run(context, &mut skipped, |path| session.delete(path, ANY_VERSION)).await;
+    let deleted = deleted.context("the subtree may be partly deleted")?;
+    let value = json!({"path": root, "deleted": deleted});
+    let shown = match style {
+        Style::Shell if !console.is_json() => Ok(()),
+        _ => console.show(&value, || format!("Deleted {}", path::znodes(deleted))),
+    };
+    skipped.finish().and(shown)
+}

@@ -1,0 +1,140 @@
+//! `export`.
+
+use std::fs::{File, OpenOptions};
+use std::io::{ErrorKind, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result};
+use bytes::Bytes;
+use client::OwnedAcl;
+use futures::future::{join, join_all};
+use serde_json::json;
+
+use super::context::Context;
+use super::export_file::{self, Header, Record, Trailer};
+use super::walk::{self, Entry, Skipped, Walk};
+use super::{acl_text, path};
+use crate::console::Progress;
+use crate::exit::Code;
+use crate::session::Session;
+
+/// The data in flight at one time. It bounds the memory of both the command and the server.
+pub(super) const BATCH_BYTES: usize = 8 << 20;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Export {
+    /// The root of the subtree
+    #[arg(default_value = "/", value_parser = path::parse)]
+    path: String,
+    /// Write to a new file that only you can read, instead of standard output
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
+}
+
+impl Export {
+    pub(crate) async fn run(&self, context: Context<'_>) -> Result<()> {
+        let console = context.console;
+        let mut skipped = Skipped::new(console);
+        let Some(output) = self.output.as_ref().filter(|output| output.as_os_str() != "-") else {
+            self.export(context, &mut skipped, |text| console.raw(text.as_bytes())).await?;
+            return skipped.finish();
+        };
+        let mut file = create(output)?;
+        let failed = || format!("cannot write {}", output.display());
+        let write = |text: &str| file.write_all(text.as_bytes()).with_context(failed);
+        let exported = self.export(context, &mut skipped, write).await;
+        let exported =
+            exported.and_then(|count| file.sync_all().with_context(failed).map(|()| count));
+        // An unfinished file would block the next attempt.
+        let count = exported.inspect_err(|_| _ = std::fs::remove_file(output))?;
+        let value = json!({"path": self.path, "znodes": count, "file": output.to_string_lossy()});
+        let text = || format!("Exported {} to {}", path::znodes(count), output.display());
+        let shown = console.show(&value, text);
+        skipped.finish().and(shown)
+    }
+
+    /// Passes the file's text to `write`, and returns the number of its znodes.
+    async fn export(
+        &self,
+        context: Context<'_>,
+        skipped: &mut Skipped<'_>,
+        mut write: impl FnMut(&str) -> Result<()>,
+    ) -> Result<u64> {
+        let Context { session, console, .. } = context;
+        let total = walk::count(session, &self.path).await?;
+        let bar = console.progress("Exporting", Progress::Items(total));
+        let mut walk = Walk::new(session, &self.path).without_system_znodes();
+        write(&export_file::encode(&Header::new(&self.path))?)?;
+        let (mut znodes, mut ephemerals) = (0, 0);
+        // The depth of the last znode that was left out. Its descendants would have no parent.
+        let mut omitted_depth = usize::MAX;
+        while let Some(mut entries) = walk.next().await? {
+            while !entries.is_empty() {
+                let batch: Vec<Entry> = entries.drain(..batch_length(&entries)).collect();
+                let contents = join_all(batch.iter().map(|entry| read(session, entry))).await;
+                let mut text = String::new();
+                for (entry, content) in batch.iter().zip(contents) {
+                    if entry.depth > omitted_depth {
+                        continue;
+                    }
+                    omitted_depth = entry.depth;
+                    match skipped.tolerate(content, "read", &entry.path)? {
+                        None => {}
+                        Some(Content::Ephemeral) => ephemerals += 1,
+                        Some(Content::Persistent(data, acl)) => {
+                            if acl_text::has_hidden_hash(&acl) {
+                                skipped.add(&format!(
+                                    "the ACL of {} lacks its digest hashes, which need the ADMIN permission",
+                                    entry.path
+                                ));
+                            }
+                            let record = Record::new(&entry.path, data.as_deref(), &acl);
+                            text += &export_file::encode(&record)?;
+                            (znodes, omitted_depth) = (znodes + 1, usize::MAX);
+                        }
+                    }
+                }
+                write(&text)?;
+                bar.inc(batch.len() as u64);
+            }
+        }
+        write(&export_file::encode(&Trailer { znodes, incomplete: skipped.failed() })?)?;
+        if ephemerals > 0 {
+            console.note(format_args!("Left out as ephemeral: {}", path::znodes(ephemerals)));
+        }
+        Ok(znodes)
+    }
+}
+
+enum Content {
+    Ephemeral,
+    Persistent(Option<Bytes>, Vec<OwnedAcl>),
+}
+
+async fn read(session: &Session, entry: &Entry) -> client::Result<Content> {
+    entry.stat.clone()?;
+    let (data, acl) = join(session.data(&entry.path), session.acl(&entry.path)).await;
+    let ((data, stat), (acl, _)) = (data?, acl?);
+    Ok(if stat.ephemeral_owner == 0 { Content::Persistent(data, acl) } else { Content::Ephemeral })
+}
+
+/// Returns how many of `entries` to read together: at least one.
+fn batch_length(entries: &[Entry]) -> usize {
+    let mut bytes = 0;
+    let fits = |entry: &&Entry| {
+        let fits = bytes < BATCH_BYTES;
+        bytes += entry.stat.as_ref().map_or(0, |stat| stat.data_length.unsigned_abs() as usize);
+        fits
+    };
+    entries.iter().take_while(fits).count()
+}
+
+fn create(path: &Path) -> Result<File> {
+    match OpenOptions::new().write(true).create_new(true).mode(0o600).open(path) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => Err(Code::Conflict.error(
+            format!("{} exists already. Delete it, or choose another name", path.display()),
+        )),
+        result => result.with_context(|| format!("cannot create {}", path.display())),
+    }
+}

@@ -1,0 +1,188 @@
+//! The export format: a header, one znode per line with parents first, and a trailer.
+//!
+//! Users keep these files, so every later release must read version 1. `docs/cli.md` describes it.
+
+use std::io::BufRead;
+
+use anyhow::{Context, Result};
+use client::OwnedAcl;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::acl_text::JsonEntry;
+use super::path;
+use super::value::Encoding;
+use crate::escape;
+use crate::exit::Code;
+
+const FORMAT: &str = "zab-export";
+const VERSION: u64 = 1;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Header {
+    #[serde(rename = "format")]
+    format: String,
+    #[serde(rename = "version")]
+    version: u64,
+    #[serde(rename = "root", default)]
+    pub(crate) root: String,
+}
+
+impl Header {
+    pub(crate) fn new(root: &str) -> Self {
+        Self { format: FORMAT.to_owned(), version: VERSION, root: root.to_owned() }
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Record {
+    #[serde(rename = "path")]
+    path: String,
+    #[serde(rename = "data")]
+    data: Option<String>,
+    #[serde(rename = "encoding", default)]
+    encoding: Encoding,
+    #[serde(rename = "acl")]
+    acl: Vec<JsonEntry>,
+}
+
+impl Record {
+    pub(crate) fn new(path: &str, data: Option<&[u8]>, acl: &[OwnedAcl]) -> Self {
+        let (data, encoding) = Encoding::encode(data);
+        Self { path: path.to_owned(), data, encoding, acl: JsonEntry::list(acl) }
+    }
+}
+
+/// The last line. A file without it is truncated.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Trailer {
+    #[serde(rename = "znodes")]
+    pub(crate) znodes: u64,
+    /// The number of znodes that the export could not read completely.
+    #[serde(rename = "incomplete", default)]
+    pub(crate) incomplete: u64,
+}
+
+/// Returns one line of a file. It is safe to show on a terminal.
+pub(crate) fn encode(value: &impl Serialize) -> Result<String> {
+    Ok(escape::line(&serde_json::to_string(value)?) + "\n")
+}
+
+/// A checked record.
+#[derive(Debug)]
+pub(crate) struct Znode {
+    pub(crate) path: String,
+    /// The distance from the file's root.
+    pub(crate) depth: usize,
+    pub(crate) data: Option<Vec<u8>>,
+    pub(crate) acl: Vec<OwnedAcl>,
+}
+
+/// Reads and checks a file, one znode at a time.
+pub(crate) struct Reader<R> {
+    input: R,
+    name: String,
+    line_number: u64,
+    pub(crate) root: String,
+    /// The path of the last znode, and its ancestors in the file.
+    ancestors: Vec<String>,
+    count: u64,
+    /// The trailer, after the last znode has been read.
+    pub(crate) trailer: Option<Trailer>,
+}
+
+impl<R: BufRead> Reader<R> {
+    /// Reads the header. `name` names the input in messages.
+    pub(crate) fn new(input: R, name: &str) -> Result<Self> {
+        let (name, root, ancestors) = (name.to_owned(), String::new(), Vec::new());
+        let mut reader =
+            Self { input, name, line_number: 0, root, ancestors, count: 0, trailer: None };
+        let line = reader.line()?.unwrap_or_default();
+        let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line);
+        let header = serde_json::from_slice::<Header>(line).ok().filter(|it| it.format == FORMAT);
+        let header = header.ok_or_else(|| {
+            reader.invalid("expected the header of `zab export`, in UTF-8 and uncompressed")
+        })?;
+        if header.version != VERSION {
+            return Err(reader.invalid(&format!(
+                "the format has version {}, and this zab reads version {VERSION}. Use a newer zab",
+                header.version
+            )));
+        }
+        path::check(&header.root).map_err(|problem| reader.invalid(&problem))?;
+        reader.root = header.root;
+        Ok(reader)
+    }
+
+    pub(crate) fn next(&mut self) -> Result<Option<Znode>> {
+        if self.trailer.is_some() {
+            return Ok(None);
+        }
+        let line = self.line()?.ok_or_else(|| {
+            self.invalid("the file ends without its last line, so the export did not finish")
+        })?;
+        let Ok(trailer) = serde_json::from_slice::<Trailer>(&line) else {
+            let record = self.parse(&line)?;
+            self.count += 1;
+            return self.check(record).map(Some).map_err(|problem| self.invalid(&problem));
+        };
+        if trailer.znodes != self.count {
+            return Err(self.invalid(&format!(
+                "the file has {}, but this line counts {}. Correct the line if you edited the file",
+                path::znodes(self.count),
+                trailer.znodes
+            )));
+        }
+        if self.line()?.is_some() {
+            return Err(self.invalid("expected the end of the file after the line with the count"));
+        }
+        self.trailer = Some(trailer);
+        Ok(None)
+    }
+
+    fn check(&mut self, record: Record) -> Result<Znode, String> {
+        let Record { path, data, encoding, acl } = record;
+        path::check(&path)?;
+        let depth = if self.ancestors.is_empty() {
+            (path == self.root).then_some(0).ok_or("the first znode must be the header's root")?
+        } else {
+            let is_parent = |it: &String| Some(it.as_str()) == tree::path::parent(&path);
+            let parent = self.ancestors.iter().rposition(is_parent);
+            1 + parent.ok_or_else(|| format!("{path} does not follow its parent or a sibling"))?
+        };
+        self.ancestors.truncate(depth);
+        self.ancestors.push(path.clone());
+        let data = data.map(|text| encoding.decode(text)).transpose()?;
+        let acl: Vec<_> = acl.into_iter().map(JsonEntry::into_entry).collect::<Result<_, _>>()?;
+        if acl.is_empty() {
+            return Err("the ACL is empty".to_owned());
+        }
+        Ok(Znode { path, depth, data, acl })
+    }
+
+    /// Returns the next line that is not blank.
+    fn line(&mut self) -> Result<Option<Vec<u8>>> {
+        let mut line = Vec::new();
+        while line.trim_ascii().is_empty() {
+            line.clear();
+            self.line_number += 1;
+            let count = self.input.read_until(b'\n', &mut line);
+            if count.with_context(|| format!("cannot read {}", self.name))? == 0 {
+                return Ok(None);
+            }
+        }
+        Ok(Some(line))
+    }
+
+    fn parse<T: DeserializeOwned>(&self, line: &[u8]) -> Result<T> {
+        serde_json::from_slice(line.trim_ascii_end())
+            .map_err(|error| self.invalid(&error.to_string().replace("line 1 column", "column")))
+    }
+
+    fn invalid(&self, problem: &str) -> anyhow::Error {
+        let message = format!("{}, line {}: {problem}", self.name, self.line_number);
+        Code::Usage.error(escape::line(&message))
+    }
+}

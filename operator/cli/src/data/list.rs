@@ -1,0 +1,184 @@
+//! `ls`, `tree` and `du`.
+
+use anyhow::Result;
+use indicatif::BinaryBytes;
+use serde_json::json;
+
+use super::context::{Context, Style};
+use super::walk::{self, Skipped, Walk};
+use super::{path, stat_text};
+use crate::console::Progress;
+use crate::request_error::Explain;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct List {
+    /// The znode
+    #[arg(default_value = "/", value_parser = path::parse)]
+    pub(crate) path: String,
+    /// Also show each child's size, number of children and modification time
+    #[arg(short, long)]
+    long: bool,
+    /// List the paths of the whole subtree
+    #[arg(short = 'R', long, short_alias = 'r')]
+    pub(crate) recursive: bool,
+    /// Also show the znode's Stat
+    #[arg(short, long)]
+    stat: bool,
+}
+
+impl List {
+    pub(crate) async fn run(&self, context: Context<'_>) -> Result<()> {
+        let Context { session, console, style } = context;
+        if self.long || self.recursive {
+            return self.walk(context).await;
+        }
+        let (children, stat) = session.children(&self.path).await.explain("list", &self.path)?;
+        if console.is_json() {
+            let stat = stat_text::json(&stat);
+            return console.json(&json!({"path": self.path, "children": children, "stat": stat}));
+        }
+        match style {
+            Style::Shell => console.line(format_args!("[{}]", children.join(", ")))?,
+            Style::Zab => children.iter().try_for_each(|name| console.line(name))?,
+        }
+        context.show_stat(&self.path, &stat, self.stat)
+    }
+
+    async fn walk(&self, context: Context<'_>) -> Result<()> {
+        let Context { session, console, .. } = context;
+        let mut walk = Walk::new(session, &self.path).to_depth((!self.recursive).then_some(1));
+        let (mut skipped, mut root_stat) = (Skipped::new(console), None);
+        while let Some(entries) = walk.next().await? {
+            for entry in entries {
+                let Some(stat) = skipped.tolerate(entry.stat, "read", &entry.path)? else {
+                    continue;
+                };
+                root_stat.get_or_insert(stat);
+                if entry.depth == 0 && !self.recursive {
+                    continue;
+                }
+                let name = if self.recursive { &entry.path } else { path::name(&entry.path) };
+                if console.is_json() {
+                    context.show_stat(&entry.path, &stat, true)?;
+                } else if self.long {
+                    let kind = if stat.ephemeral_owner == 0 { '-' } else { 'e' };
+                    let (bytes, children) = (stat.data_length, stat.num_children);
+                    let time = stat_text::time(stat.mtime_ms);
+                    console.line(format_args!("{kind} {bytes:>8} {children:>7} {time} {name}"))?;
+                } else {
+                    console.line(name)?;
+                }
+            }
+        }
+        if let Some(stat) = root_stat.filter(|_| !console.is_json()) {
+            context.show_stat(&self.path, &stat, self.stat)?;
+        }
+        skipped.finish()
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Tree {
+    /// The root of the subtree
+    #[arg(default_value = "/", value_parser = path::parse)]
+    path: String,
+    /// Show at most this many levels below the root
+    #[arg(short, long, short_alias = 'L')]
+    depth: Option<usize>,
+}
+
+impl Tree {
+    pub(crate) async fn run(&self, context: Context<'_>) -> Result<()> {
+        let Context { session, console, .. } = context;
+        let mut walk = Walk::new(session, &self.path).to_depth(self.depth);
+        let (mut skipped, mut indents) = (Skipped::new(console), Vec::new());
+        while let Some(entries) = walk.next().await? {
+            for entry in entries {
+                let stat = skipped.tolerate(entry.stat, "read", &entry.path)?;
+                if console.is_json() {
+                    stat.map_or(Ok(()), |stat| context.show_stat(&entry.path, &stat, true))?;
+                    continue;
+                }
+                if entry.depth == 0 {
+                    console.line(&entry.path)?;
+                    continue;
+                }
+                let remark = match stat {
+                    None => " (not read)",
+                    Some(stat) if stat.ephemeral_owner != 0 => " (ephemeral)",
+                    Some(_) => "",
+                };
+                let (branch, indent) =
+                    if entry.is_last { ("└── ", "    ") } else { ("├── ", "│   ") };
+                indents.truncate(entry.depth - 1);
+                let name = path::name(&entry.path);
+                console.line(format_args!("{}{branch}{name}{remark}", indents.concat()))?;
+                indents.push(indent);
+            }
+        }
+        skipped.finish()
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Usage {
+    /// The root of the subtree
+    #[arg(default_value = "/", value_parser = path::parse)]
+    path: String,
+    /// Show the totals of this many levels below the root
+    #[arg(short, long, default_value_t = 1)]
+    depth: usize,
+    /// Show sizes in bytes
+    #[arg(short, long)]
+    bytes: bool,
+}
+
+/// The size of a subtree, including its root.
+struct Total {
+    path: String,
+    znodes: u64,
+    bytes: u64,
+}
+
+impl Usage {
+    pub(crate) async fn run(&self, context: Context<'_>) -> Result<()> {
+        let Context { session, console, .. } = context;
+        let total = walk::count(session, &self.path).await?;
+        let bar = console.progress("Counting", Progress::Items(total));
+        let (mut walk, mut skipped) = (Walk::new(session, &self.path), Skipped::new(console));
+        if !console.is_json() {
+            console.line(format_args!("{:>10} {:>12}  PATH", "ZNODES", "DATA"))?;
+        }
+        // The totals of the current znode's ancestors, down to the requested depth.
+        let mut open: Vec<Total> = Vec::new();
+        while let Some(entries) = walk.next().await? {
+            bar.inc(entries.len() as u64);
+            for entry in entries {
+                let Some(stat) = skipped.tolerate(entry.stat, "read", &entry.path)? else {
+                    continue;
+                };
+                self.show(context, &mut open, entry.depth)?;
+                if entry.depth <= self.depth {
+                    open.push(Total { path: entry.path, znodes: 0, bytes: 0 });
+                }
+                for total in &mut open {
+                    total.znodes += 1;
+                    total.bytes += u64::from(stat.data_length.unsigned_abs());
+                }
+            }
+        }
+        drop(bar);
+        self.show(context, &mut open, 0)?;
+        skipped.finish()
+    }
+
+    /// Prints and removes the totals at `depth` and below, which are complete.
+    fn show(&self, context: Context<'_>, open: &mut Vec<Total>, depth: usize) -> Result<()> {
+        for Total { path, znodes, bytes } in open.drain(depth.min(open.len())..).rev() {
+            let size = if self.bytes { bytes.to_string() } else { BinaryBytes(bytes).to_string() };
+            let value = json!({"path": path, "znodes": znodes, "bytes": bytes});
+            context.console.show(&value, || format!("{znodes:>10} {size:>12}  {path}"))?;
+        }
+        Ok(())
+    }
+}

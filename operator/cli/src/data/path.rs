@@ -1,0 +1,40 @@
+//! Checks and combines znode paths.
+
+/// Parses a path argument. A final slash is dropped, because completion adds one.
+pub(crate) fn parse(text: &str) -> Result<String, String> {
+    let path = text.strip_suffix('/').filter(|rest| rest.len() > 1).unwrap_or(text);
+    check(path).map(|()| path.to_owned())
+}
+
+pub(crate) fn check(path: &str) -> Result<(), String> {
+    if tree::path::is_valid(path) {
+        Ok(())
+    } else if path.starts_with('/') {
+        Err("a path has no empty name, no `.` or `..`, and no control or private-use character \
+             or character above U+FFEF"
+            .to_owned())
+    } else {
+        Err("a path starts with /".to_owned())
+    }
+}
+
+pub(crate) fn join(parent: &str, name: &str) -> String {
+    format!("{}/{name}", parent.trim_end_matches('/'))
+}
+
+pub(crate) fn name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+/// Returns the part of `path` below `root`: empty for `root` itself, and `None` outside of it.
+pub(crate) fn below<'a>(root: &str, path: &'a str) -> Option<&'a str> {
+    if path == root {
+        return Some("");
+    }
+    path.strip_prefix(root.trim_end_matches('/'))?.strip_prefix('/')
+}
+
+/// Returns "1 znode" or "N znodes".
+pub(crate) fn znodes(count: u64) -> String {
+    format!("{count} znode{}", if count == 1 { "" } else { "s" })
+}

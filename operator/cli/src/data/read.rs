@@ -1,0 +1,71 @@
+//! `get` and `stat`.
+
+use anyhow::Result;
+use serde_json::json;
+
+use super::context::{Context, Style};
+use super::value::{self, Encoding};
+use super::{path, stat_text};
+use crate::escape;
+use crate::request_error::Explain;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Get {
+    /// The znode
+    #[arg(value_parser = path::parse)]
+    pub(crate) path: String,
+    /// Show the data in Base64
+    #[arg(short, long)]
+    base64: bool,
+    /// Show the data as a hex dump
+    #[arg(short = 'x', long, conflicts_with = "base64")]
+    hex: bool,
+    /// Also show the znode's Stat
+    #[arg(short, long)]
+    stat: bool,
+}
+
+impl Get {
+    pub(crate) async fn run(&self, context: Context<'_>) -> Result<()> {
+        let Context { session, console, style } = context;
+        let (data, stat) = session.data(&self.path).await.explain("read", &self.path)?;
+        if console.is_json() {
+            let (data, encoding) = match self.base64 {
+                true => (data.as_deref().map(value::to_base64), Encoding::Base64),
+                false => Encoding::encode(data.as_deref()),
+            };
+            let (path, stat) = (&self.path, stat_text::json(&stat));
+            let value = json!({"path": path, "data": data, "encoding": encoding, "stat": stat});
+            return console.json(&value);
+        }
+        match data {
+            None if style == Style::Shell => console.line("null")?,
+            None if console.is_terminal() => console.note("the znode has null data"),
+            None => {}
+            Some(data) if self.base64 => console.line(value::to_base64(&data))?,
+            Some(data) if self.hex => console.text(value::hex_dump(&data))?,
+            Some(data) if console.is_terminal() => console.text(escape::byte_lines(&data))?,
+            Some(data) => {
+                console.raw(&data)?;
+                if style == Style::Shell || self.stat {
+                    console.raw(b"\n")?;
+                }
+            }
+        }
+        context.show_stat(&self.path, &stat, self.stat)
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct ShowStat {
+    /// The znode
+    #[arg(value_parser = path::parse)]
+    pub(crate) path: String,
+}
+
+impl ShowStat {
+    pub(crate) async fn run(&self, context: Context<'_>) -> Result<()> {
+        let stat = context.session.stat(&self.path).await.explain("read", &self.path)?;
+        context.show_stat(&self.path, &stat, true)
+    }
+}

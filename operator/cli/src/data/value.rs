@@ -1,0 +1,98 @@
+//! The forms in which znode data is given and shown.
+
+use std::ffi::OsString;
+use std::fmt::Write as _;
+use std::io::Read;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Serialize};
+
+use crate::exit::Code;
+
+/// The data of a write.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Input {
+    /// The data
+    #[arg(allow_negative_numbers = true)]
+    data: Option<OsString>,
+    /// Read the data from a file, or from standard input if FILE is -
+    #[arg(short, long, conflicts_with = "data")]
+    file: Option<PathBuf>,
+    /// Decode the data from Base64
+    #[arg(short, long)]
+    base64: bool,
+}
+
+impl Input {
+    /// Returns the data, or `None` if none is given.
+    pub(crate) fn read(&self) -> Result<Option<Vec<u8>>> {
+        let mut data = match (&self.data, &self.file) {
+            (Some(data), _) => data.as_encoded_bytes().to_vec(),
+            (None, Some(file)) if file.as_os_str() == "-" => {
+                let mut data = Vec::new();
+                std::io::stdin().read_to_end(&mut data).context("cannot read standard input")?;
+                data
+            }
+            (None, Some(file)) => {
+                std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?
+            }
+            (None, None) => return Ok(None),
+        };
+        if self.base64 {
+            data.retain(|byte| !byte.is_ascii_whitespace());
+            data = from_base64(&data).map_err(|problem| Code::Usage.error(problem))?;
+        }
+        Ok(Some(data))
+    }
+}
+
+/// How a JSON string holds data.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(crate) enum Encoding {
+    #[default]
+    #[serde(rename = "utf-8")]
+    Text,
+    #[serde(rename = "base64")]
+    Base64,
+}
+
+impl Encoding {
+    /// Returns data as text if it is UTF-8, and as Base64 otherwise.
+    pub(crate) fn encode(data: Option<&[u8]>) -> (Option<String>, Self) {
+        let Some(data) = data else { return (None, Self::Text) };
+        match str::from_utf8(data) {
+            Ok(text) => (Some(text.to_owned()), Self::Text),
+            Err(_) => (Some(to_base64(data)), Self::Base64),
+        }
+    }
+
+    pub(crate) fn decode(self, text: String) -> Result<Vec<u8>, String> {
+        match self {
+            Self::Text => Ok(text.into_bytes()),
+            Self::Base64 => from_base64(text.as_bytes()),
+        }
+    }
+}
+
+pub(crate) fn to_base64(data: &[u8]) -> String {
+    STANDARD.encode(data)
+}
+
+fn from_base64(text: &[u8]) -> Result<Vec<u8>, String> {
+    STANDARD.decode(text).map_err(|error| format!("the data is not Base64: {error}"))
+}
+
+/// Returns lines with an offset, 16 bytes in hexadecimal, and the same bytes as ASCII.
+pub(crate) fn hex_dump(data: &[u8]) -> String {
+    let mut text = String::new();
+    for (row, bytes) in data.chunks(16).enumerate() {
+        let hex: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        let shown = |byte: &u8| if matches!(byte, b' '..=b'~') { char::from(*byte) } else { '.' };
+        let ascii: String = bytes.iter().map(shown).collect();
+        let _ = writeln!(text, "{:08x}  {:47}  |{ascii}|", row * 16, hex.join(" "));
+    }
+    text
+}

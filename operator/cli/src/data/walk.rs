@@ -1,0 +1,159 @@
+//! Visits a subtree depth-first and in name order, with many reads in flight.
+//!
+//! The walk holds the names of the children of the current znode's ancestors, and reads at most
+//! [`WINDOW`] znodes ahead for each level.
+
+use anyhow::Result;
+use client::{Error, ErrorCode, Stat};
+use futures::future::join_all;
+
+use super::path;
+use crate::console::Console;
+use crate::exit::Code;
+use crate::request_error::{self, Explain};
+use crate::session::Session;
+
+/// The number of znodes in flight. It hides the latency of a forwarded port, and stays below the
+/// 1000 outstanding requests at which Apache ZooKeeper throttles all clients.
+pub(crate) const WINDOW: usize = 256;
+
+#[derive(Debug)]
+pub(crate) struct Entry {
+    pub(crate) path: String,
+    /// The distance from the walk's root.
+    pub(crate) depth: usize,
+    /// Whether this is the last child of its parent.
+    pub(crate) is_last: bool,
+    /// The Stat, or why the znode could not be read. Its children are then not visited.
+    pub(crate) stat: client::Result<Stat>,
+}
+
+enum Slot {
+    Unread { path: String, depth: usize, is_last: bool },
+    Read(Box<Entry>),
+}
+
+pub(crate) struct Walk<'a> {
+    session: &'a Session,
+    depth_max: usize,
+    has_system_znodes: bool,
+    /// The remaining znodes that are known so far. The next one is last.
+    stack: Vec<Slot>,
+}
+
+impl<'a> Walk<'a> {
+    pub(crate) fn new(session: &'a Session, root: &str) -> Self {
+        let stack = vec![Slot::Unread { path: root.to_owned(), depth: 0, is_last: true }];
+        Self { session, depth_max: usize::MAX, has_system_znodes: true, stack }
+    }
+
+    pub(crate) fn to_depth(self, depth_max: Option<usize>) -> Self {
+        Self { depth_max: depth_max.unwrap_or(usize::MAX), ..self }
+    }
+
+    /// Leaves out `/zookeeper`, unless the walk starts there.
+    pub(crate) fn without_system_znodes(self) -> Self {
+        Self { has_system_znodes: false, ..self }
+    }
+
+    /// Returns the next znodes, parents first. It fails if the root cannot be read.
+    pub(crate) async fn next(&mut self) -> Result<Option<Vec<Entry>>> {
+        let window = self.stack.split_off(self.stack.len().saturating_sub(WINDOW));
+        for (entry, children) in join_all(window.into_iter().map(|slot| self.read(slot))).await {
+            if entry.depth == 0 {
+                entry.stat.clone().explain("read", &entry.path)?;
+            }
+            let mut is_last = true;
+            for name in children.into_iter().rev() {
+                let path = path::join(&entry.path, &name);
+                if self.has_system_znodes || self.session.absolute(&path) != tree::path::ZOOKEEPER {
+                    self.stack.push(Slot::Unread { path, depth: entry.depth + 1, is_last });
+                    is_last = false;
+                }
+            }
+            self.stack.push(Slot::Read(entry));
+        }
+        let mut entries = Vec::new();
+        while let Some(Slot::Read(entry)) = self.stack.pop_if(|it| matches!(it, Slot::Read(_))) {
+            entries.push(*entry);
+        }
+        Ok((!entries.is_empty()).then_some(entries))
+    }
+
+    async fn read(&self, slot: Slot) -> (Box<Entry>, Vec<String>) {
+        let (path, depth, is_last) = match slot {
+            Slot::Read(entry) => return (entry, Vec::new()),
+            Slot::Unread { path, depth, is_last } => (path, depth, is_last),
+        };
+        let result = match depth < self.depth_max {
+            true => self.session.children(&path).await,
+            false => self.session.stat(&path).await.map(|stat| (Vec::new(), stat)),
+        };
+        let (children, stat) = match result {
+            Ok((children, stat)) => (children, Ok(stat)),
+            Err(error) => (Vec::new(), Err(error)),
+        };
+        (Box::new(Entry { path, depth, is_last, stat }), children)
+    }
+}
+
+/// Counts and reports the znodes that a recursive command had to leave out.
+pub(crate) struct Skipped<'a> {
+    console: &'a Console,
+    vanished: u64,
+    failed: u64,
+}
+
+impl<'a> Skipped<'a> {
+    pub(crate) fn new(console: &'a Console) -> Self {
+        Self { console, vanished: 0, failed: 0 }
+    }
+
+    /// Returns `None` for a failure that concerns only this znode, and an error for any other.
+    pub(crate) fn tolerate<T>(
+        &mut self,
+        result: client::Result<T>,
+        action: &str,
+        path: &str,
+    ) -> Result<Option<T>> {
+        match result {
+            Err(Error::Zookeeper(ErrorCode::NoNode)) => self.vanished += 1,
+            Err(
+                error @ Error::Zookeeper(
+                    ErrorCode::NoAuth | ErrorCode::NotEmpty | ErrorCode::BadVersion,
+                ),
+            ) => self.add(&request_error::describe(&error, action, path)),
+            other => return other.explain(action, path).map(Some),
+        }
+        Ok(None)
+    }
+
+    pub(crate) fn add(&mut self, warning: &str) {
+        self.failed += 1;
+        self.console.warn(warning);
+    }
+
+    pub(crate) fn failed(&self) -> u64 {
+        self.failed
+    }
+
+    /// Fails if the result is incomplete. A znode that another client has deleted is no failure.
+    pub(crate) fn finish(self) -> Result<()> {
+        if self.vanished > 0 {
+            let vanished = path::znodes(self.vanished);
+            self.console.warn(format_args!("{vanished} vanished while the command ran"));
+        }
+        match self.failed {
+            0 => Ok(()),
+            count => Err(Code::Incomplete.error(format!(
+                "the result is incomplete: see the warnings for {}",
+                path::znodes(count)
+            ))),
+        }
+    }
+}
+
+/// Returns the size of a subtree, for a progress bar or a question.
+pub(crate) async fn count(session: &Session, root: &str) -> Result<u64> {
+    Ok(session.descendants(root).await.explain("read", root)? + 1)
+}

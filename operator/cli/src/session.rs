@@ -1,0 +1,251 @@
+//! A session with an ensemble. Its paths are relative to the chroot.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use bytes::Bytes;
+use client::{Answer, Client, CreateMode, Error, Events, OwnedAcl, Stat};
+use jute::request::{
+    CreateRequest, CreateTtlRequest, DeleteRequest, GivenAcl, GivenId, PathRequest, ReadRequest,
+    SetAclRequest, SetDataRequest,
+};
+use jute::response::{
+    CountResponse, GetAclResponse, GetChildren2Response, GetDataResponse, StatResponse,
+    WhoAmIResponse,
+};
+use jute::{Decode, Encode, OpCode, OwnedId};
+use secrecy::ExposeSecret;
+
+use crate::connection::SessionSettings;
+use crate::console::{Console, Progress};
+use crate::endpoint::{Endpoint, Login};
+use crate::exit::Code;
+use crate::request_error::Explain;
+
+/// Matches every version of a znode.
+pub(crate) const ANY_VERSION: i32 = -1;
+
+/// Enough to list millions of children. zkCli fails at 1 MiB, which makes such a znode undeletable.
+const RESPONSE_BYTES_MAX: usize = 1 << 30;
+
+/// A connection that takes longer than this gets a progress indicator.
+const SILENT_WAIT: Duration = Duration::from_secs(1);
+
+/// The longest wait for the server to confirm the end of a session, which otherwise expires.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Debug)]
+pub(crate) struct Session {
+    pub(crate) client: Client,
+    chroot: String,
+    /// How long a read is repeated after the connection was lost.
+    retry_timeout: Duration,
+}
+
+impl Session {
+    pub(crate) async fn open(
+        endpoint: &Endpoint,
+        settings: SessionSettings,
+        console: &Console,
+    ) -> Result<(Self, Events)> {
+        let servers = endpoint.servers.join(",");
+        let indicate = async {
+            tokio::time::sleep(SILENT_WAIT).await;
+            let bar = console.progress(&format!("Connecting to {servers}"), Progress::Waiting);
+            bar.enable_steady_tick(Duration::from_millis(100));
+            std::future::pending().await
+        };
+        let connected = tokio::select! {
+            connected = connect(endpoint, settings) => connected,
+            never = indicate => never,
+        };
+        if let Err(error @ Error::NotConnected { last, .. }) = &connected
+            && endpoint.tls.is_none()
+            && ["closed the connection", "reset by peer"].iter().any(|it| last.contains(it))
+        {
+            return Err(Code::Unavailable.error(format!(
+                "{error}. The server may have no leader. If its port requires TLS, pass --tls-ca"
+            )));
+        }
+        let (client, events) = connected.explain("connect to", &servers)?;
+        let chroot = endpoint.chroot.clone();
+        Ok((Self { client, chroot, retry_timeout: settings.connect_timeout }, events))
+    }
+
+    /// Ends the session, which deletes its ephemeral znodes.
+    pub(crate) async fn close(&self) {
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.client.close()).await;
+    }
+
+    /// Returns the same session without its chroot.
+    pub(crate) fn at_root(&self) -> Self {
+        Self { chroot: String::new(), ..self.clone() }
+    }
+
+    /// Returns the path that the server knows.
+    pub(crate) fn absolute(&self, path: &str) -> String {
+        match path {
+            "/" if !self.chroot.is_empty() => self.chroot.clone(),
+            _ => format!("{}{path}", self.chroot),
+        }
+    }
+
+    /// Returns the path that the user knows.
+    pub(crate) fn relative<'a>(&self, path: &'a str) -> &'a str {
+        relative(&self.chroot, path)
+    }
+
+    /// Returns the names of the children in order, and the znode's Stat.
+    pub(crate) async fn children(&self, path: &str) -> client::Result<(Vec<String>, Stat)> {
+        let body = self.read_znode(OpCode::GetChildren2, path).await?;
+        let GetChildren2Response { mut children, stat } = Decode::decode_all(&body)?;
+        children.sort_unstable();
+        Ok((children.into_iter().map(str::to_owned).collect(), stat))
+    }
+
+    pub(crate) async fn stat(&self, path: &str) -> client::Result<Stat> {
+        Ok(StatResponse::decode_all(&self.read_znode(OpCode::Exists, path).await?)?.stat)
+    }
+
+    pub(crate) async fn data(&self, path: &str) -> client::Result<(Option<Bytes>, Stat)> {
+        let body = self.read_znode(OpCode::GetData, path).await?;
+        let response = GetDataResponse::decode_all(&body)?;
+        Ok((response.data.map(|data| body.slice_ref(data)), response.stat))
+    }
+
+    pub(crate) async fn acl(&self, path: &str) -> client::Result<(Vec<OwnedAcl>, Stat)> {
+        let body = self.read_path(OpCode::GetAcl, path).await?;
+        let response = GetAclResponse::decode_all(&body)?;
+        Ok((response.acl.iter().map(OwnedAcl::from).collect(), response.stat))
+    }
+
+    /// Returns the number of znodes below `path`.
+    pub(crate) async fn descendants(&self, path: &str) -> client::Result<u64> {
+        let body = self.read_path(OpCode::GetAllChildrenNumber, path).await?;
+        Ok(u64::try_from(CountResponse::decode_all(&body)?.count).unwrap_or(0))
+    }
+
+    /// Returns the identities of the connection. A `digest` identity has only its user name.
+    pub(crate) async fn identities(&self) -> client::Result<Vec<OwnedId>> {
+        let body = self.read(OpCode::WhoAmI, &jute::Trailing::<bool>(None)).await?;
+        let identities = WhoAmIResponse::decode_all(&body)?.client_info.into_iter();
+        let owned =
+            identities.map(|it| OwnedId { scheme: it.auth_scheme.into(), id: it.user.into() });
+        Ok(owned.collect())
+    }
+
+    /// Starts a create. Like the other writes, it is sent at once and never repeated.
+    pub(crate) fn create(&self, path: &str, data: Option<&[u8]>, acl: &[OwnedAcl]) -> Answer {
+        self.create_with_mode(path, data, acl, CreateMode::Persistent, 0)
+    }
+
+    pub(crate) fn create_with_mode(
+        &self,
+        path: &str,
+        data: Option<&[u8]>,
+        acl: &[OwnedAcl],
+        mode: CreateMode,
+        ttl_ms: i64,
+    ) -> Answer {
+        // The prefix `/` of a sequential znode must stay below the chroot.
+        let path = match mode.is_sequential() {
+            true => format!("{}{path}", self.chroot),
+            false => self.absolute(path),
+        };
+        let (path, acl, flags) = (path.as_str().into(), given(acl), mode.code());
+        if mode.is_ttl() {
+            let request = CreateTtlRequest { path, data, acl, flags, ttl_ms };
+            return self.client.start(OpCode::CreateTtl, &request);
+        }
+        let op = match mode {
+            CreateMode::Container => OpCode::CreateContainer,
+            _ => OpCode::Create2,
+        };
+        self.client.start(op, &CreateRequest { path, data, acl, flags })
+    }
+
+    pub(crate) fn set_data(&self, path: &str, data: Option<&[u8]>, version: i32) -> Answer {
+        let path = self.absolute(path);
+        let request = SetDataRequest { path: path.as_str().into(), data, version };
+        self.client.start(OpCode::SetData, &request)
+    }
+
+    pub(crate) fn set_acl(&self, path: &str, acl: &[OwnedAcl], version: i32) -> Answer {
+        let path = self.absolute(path);
+        let request = SetAclRequest { path: path.as_str().into(), acl: given(acl), version };
+        self.client.start(OpCode::SetAcl, &request)
+    }
+
+    pub(crate) fn delete(&self, path: &str, version: i32) -> Answer {
+        let path = self.absolute(path);
+        self.client.start(OpCode::Delete, &DeleteRequest { path: path.as_str().into(), version })
+    }
+
+    async fn read_znode(&self, op: OpCode, path: &str) -> client::Result<Bytes> {
+        let path = self.absolute(path);
+        self.read(op, &ReadRequest { path: path.as_str().into(), watch: false }).await
+    }
+
+    async fn read_path(&self, op: OpCode, path: &str) -> client::Result<Bytes> {
+        let path = self.absolute(path);
+        self.read(op, &PathRequest { path: path.as_str().into() }).await
+    }
+
+    /// Repeats a read after a lost connection, so that long work survives a server's restart. The
+    /// client's pause between connection attempts paces the loop.
+    async fn read(&self, op: OpCode, request: &impl Encode) -> client::Result<Bytes> {
+        let mut first_loss = None;
+        loop {
+            match self.client.start(op, request).await {
+                Err(Error::ConnectionLoss)
+                    if first_loss.get_or_insert_with(Instant::now).elapsed()
+                        < self.retry_timeout => {}
+                result => return result.map(|reply| reply.body),
+            }
+        }
+    }
+}
+
+/// Returns `path` without the prefix `chroot`. A path outside the chroot stays as it is.
+pub(crate) fn relative<'a>(chroot: &str, path: &'a str) -> &'a str {
+    match path.strip_prefix(chroot) {
+        Some("") => "/",
+        Some(rest) if rest.starts_with('/') => rest,
+        _ => path,
+    }
+}
+
+async fn connect(
+    endpoint: &Endpoint,
+    settings: SessionSettings,
+) -> client::Result<(Client, Events)> {
+    let config = client::Config {
+        session_timeout_ms: settings.session_timeout.as_millis() as u32,
+        connect_timeout_ms: settings.connect_timeout.as_millis() as u64,
+        ..client::Config::new(&endpoint.servers.join(","))
+    };
+    let mut options = client::Options::new().max_response_bytes(RESPONSE_BYTES_MAX);
+    if let Some(tls) = &endpoint.tls {
+        options = options.tls(tls.clone());
+    }
+    if let Some(Login { user, password }) = &endpoint.sasl {
+        options = options.sasl_digest(user, password.expose_secret());
+    }
+    if settings.allows_read_only {
+        options = options.allow_read_only();
+    }
+    let (client, events) = Client::connect_with(config, options).await?;
+    if let Some(Login { user, password }) = &endpoint.digest {
+        let credentials = format!("{user}:{}", password.expose_secret());
+        client.add_auth("digest", credentials.as_bytes()).await?;
+    }
+    Ok((client, events))
+}
+
+fn given<'a>(acl: &'a [OwnedAcl]) -> Option<Vec<GivenAcl<'a>>> {
+    let entry = |entry: &'a OwnedAcl| GivenAcl {
+        perms: entry.perms,
+        id: GivenId { scheme: entry.scheme.as_str().into(), id: entry.id.as_str().into() },
+    };
+    Some(acl.iter().map(entry).collect())
+}

@@ -1,0 +1,243 @@
+//! `zab shell`: zkCli's commands in one session, from a terminal or from a script.
+
+mod members;
+mod quota;
+mod words;
+
+mod commands;
+
+mod line;
+
+mod editor;
+mod events;
+
+use std::io::{self, IsTerminal};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
+
+use anyhow::{Context as _, Result};
+use serde_json::json;
+use tokio::runtime::Handle;
+
+use crate::connection::{SessionSettings, address};
+use crate::console::Console;
+use crate::data::context::{Context, Style};
+use crate::endpoint::Endpoint;
+use crate::exit::{Code, OutputClosed};
+use crate::session::Session;
+use commands::Request;
+use editor::Editor;
+use events::EventPrinter;
+use line::Line;
+
+/// The number of commands that `history` shows, as in zkCli.
+const SHOWN_HISTORY: usize = 11;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Command {
+    /// One command to run, instead of reading them from standard input
+    #[arg(trailing_var_arg = true, value_name = "COMMAND")]
+    words: Vec<String>,
+}
+
+struct Shell<'a> {
+    runtime: &'a Handle,
+    console: &'a Console,
+    endpoint: Endpoint,
+    settings: SessionSettings,
+    /// `None` in a script.
+    editor: Option<Editor>,
+    /// The session, and the thread that prints its events.
+    session: Option<(Session, JoinHandle<()>)>,
+    prints_watches: Arc<AtomicBool>,
+    /// The lines so far. `None` replaces a secret one.
+    history: Vec<Option<String>>,
+    has_quit: bool,
+}
+
+pub(crate) fn run(
+    command: &Command,
+    endpoint: Endpoint,
+    settings: SessionSettings,
+    runtime: &Handle,
+    console: &Console,
+) -> Result<()> {
+    let is_interactive = command.words.is_empty() && io::stdin().is_terminal();
+    let mut shell = Shell {
+        runtime,
+        console,
+        endpoint,
+        settings,
+        editor: is_interactive.then(|| Editor::new(runtime)).transpose()?,
+        session: None,
+        prints_watches: Arc::new(AtomicBool::new(true)),
+        history: Vec::new(),
+        has_quit: false,
+    };
+    shell.connect()?;
+    let result = if is_interactive {
+        shell.interact()
+    } else if command.words.is_empty() {
+        shell.run_script()
+    } else {
+        let words: Vec<&str> = command.words.iter().map(String::as_str).collect();
+        Line::from_words(&words).and_then(|line| shell.execute(line))
+    };
+    shell.close();
+    result
+}
+
+impl Shell<'_> {
+    fn interact(&mut self) -> Result<()> {
+        self.console.note("`help` lists the commands. Tab completes paths, and Ctrl-D quits.");
+        while !self.has_quit {
+            let prompt = self.prompt();
+            let session = self.session.as_ref().map(|(session, _)| session);
+            let Some(editor) = &mut self.editor else { break };
+            let Some(text) = editor.read(&prompt, session)? else { break };
+            editor.remember(&text, self.console);
+            match self.execute_text(&text) {
+                Err(error) if error.is::<OutputClosed>() => return Err(error),
+                Err(error) => self.console.error(&error),
+                Ok(()) => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn prompt(&self) -> String {
+        let state = match &self.session {
+            Some((session, _)) if session.client.session().is_some() => "",
+            Some(_) => " (disconnected)",
+            None => " (closed)",
+        };
+        let server = self.endpoint.servers.first().map_or("", String::as_str);
+        let others = if self.endpoint.servers.len() > 1 { ",..." } else { "" };
+        crate::escape::line(&format!("{server}{others}{}{state}> ", self.endpoint.chroot))
+    }
+
+    /// Runs all lines, as zkCli does, and then fails with the code of the first failure.
+    fn run_script(&mut self) -> Result<()> {
+        let (mut number, mut first_failure) = (0, None);
+        while !self.has_quit {
+            number += 1;
+            let mut text = String::new();
+            let count = io::stdin().read_line(&mut text);
+            if count.with_context(|| format!("cannot read line {number} of the script"))? == 0 {
+                break;
+            }
+            match self.execute_text(text.trim_start_matches('\u{feff}')) {
+                Err(error) if error.is::<OutputClosed>() => {
+                    let message = format!("the script stopped at line {number}: {error}");
+                    return Err(Code::Failed.error(message));
+                }
+                Err(error) => {
+                    first_failure.get_or_insert((number, Code::of(&error)));
+                    self.console.error(&error.context(format!("line {number}")));
+                }
+                Ok(()) => {}
+            }
+        }
+        first_failure.map_or(Ok(()), |(number, code)| {
+            Err(code.error(format!("the script had its first failure in line {number}")))
+        })
+    }
+
+    fn execute_text(&mut self, text: &str) -> Result<()> {
+        let text = text.trim_ascii();
+        if text.is_empty() || text.starts_with('#') {
+            return Ok(());
+        }
+        self.history.push((!words::is_secret(text)).then(|| text.to_owned()));
+        self.execute(Line::from_text(text)?)
+    }
+
+    fn execute(&mut self, line: Line) -> Result<()> {
+        match line {
+            Line::Request(request) => return self.request(request),
+            Line::Connect { servers } => {
+                if let Some(servers) = servers {
+                    let Endpoint { servers, chroot, .. } = address::parse(&servers)?;
+                    (self.endpoint.servers, self.endpoint.chroot) = (servers, chroot);
+                }
+                self.connect()?;
+            }
+            Line::Close => self.close(),
+            Line::History => {
+                let hidden = self.history.len().saturating_sub(SHOWN_HISTORY);
+                for (number, text) in self.history.iter().enumerate().skip(hidden) {
+                    let shown = || format!("{number} - {}", text.as_deref().unwrap_or("(secret)"));
+                    self.console.show(&json!({"number": number, "command": text}), shown)?;
+                }
+            }
+            Line::Redo { number } => self.redo(number)?,
+            Line::Printwatches { state: Some(state) } => {
+                self.prints_watches.store(state == "on", Ordering::Relaxed);
+            }
+            Line::Printwatches { state: None } => {
+                let is_on = self.prints_watches.load(Ordering::Relaxed);
+                let text = || format!("printwatches is {}", if is_on { "on" } else { "off" });
+                self.console.show(&json!({"printwatches": is_on}), text)?;
+            }
+            Line::Version => {
+                let version = env!("CARGO_PKG_VERSION");
+                self.console.show(&json!({"version": version}), || format!("zab {version}"))?;
+            }
+            Line::Quit => self.has_quit = true,
+            Line::HelpText(text) => self.console.show(&json!({"help": text}), || text.clone())?,
+        }
+        Ok(())
+    }
+
+    fn redo(&mut self, number: usize) -> Result<()> {
+        // The repeated line replaces this one, so the history never holds a `redo`.
+        self.history.pop();
+        let text = self.history.get(number).cloned().flatten().ok_or_else(|| {
+            Code::Usage.error(format!("the history has no command {number} that can be repeated"))
+        })?;
+        self.execute_text(&text)
+    }
+
+    fn request(&self, request: Request) -> Result<()> {
+        let closed = || Code::Unavailable.error("the session is closed. Run `connect`");
+        let (session, _) = self.session.as_ref().ok_or_else(closed)?;
+        let context = Context { session, console: self.console, style: Style::Shell };
+        // A single command from a terminal is no script, so it asks its questions.
+        let running = request.run(context, !io::stdin().is_terminal());
+        self.runtime.block_on(async {
+            if self.editor.is_none() {
+                return running.await;
+            }
+            tokio::select! {
+                biased;
+                Ok(()) = tokio::signal::ctrl_c() => Err(Code::Failed.error("interrupted")),
+                result = running => result,
+            }
+        })
+    }
+
+    fn connect(&mut self) -> Result<()> {
+        self.close();
+        let opened = Session::open(&self.endpoint, self.settings, self.console);
+        let (session, events) = self.runtime.block_on(opened)?;
+        let printer = EventPrinter {
+            console: self.console.clone(),
+            chroot: self.endpoint.chroot.clone(),
+            terminal: self.editor.as_mut().and_then(Editor::printer),
+            is_enabled: Arc::clone(&self.prints_watches),
+        };
+        self.session = Some((session, printer.start(events)));
+        Ok(())
+    }
+
+    fn close(&mut self) {
+        let Some((session, printer)) = self.session.take() else { return };
+        self.runtime.block_on(session.close());
+        drop(session);
+        // A script's output must have every event. The editor's printer may wait for a prompt.
+        if self.editor.is_none() {
+            let _ = printer.join();
+        }
+    }
+}

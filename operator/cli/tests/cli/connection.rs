@@ -1,0 +1,161 @@
+//! Addresses, TLS, logins, and the names under which the binary is installed.
+
+use std::net::Ipv4Addr;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+
+use testkit::pki::Authority;
+
+use crate::command::{Outcome, run, zab};
+use crate::server::Server;
+use crate::terminal::Terminal;
+
+/// The key stores that keytool and openssl wrote. Their password is `changeit`.
+const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../server/tls/testdata");
+
+/// Starts a server that also has a TLS port, and returns that port's address.
+fn secure_server(key_store: &str, trust_store: &str, settings: &str) -> (Server, String) {
+    let port = testkit::free_port(Ipv4Addr::LOCALHOST);
+    let server = Server::start(&format!(
+        "secureClientPort={port}\nsecureClientPortAddress=127.0.0.1\n\
+         ssl.keyStore.location={key_store}\nssl.trustStore.location={trust_store}\n{settings}"
+    ));
+    (server, format!("127.0.0.1:{port}"))
+}
+
+fn who_am_i(server: &Server, options: &[&str], variables: &[(&str, &str)]) -> Outcome {
+    let mut command = server.command(options);
+    run(command.args(["shell", "whoami"]).envs(variables.iter().copied()), b"")
+}
+
+#[test]
+fn server_list_has_failover_and_a_chroot() {
+    let (server, mut stopped) = (Server::start(""), Server::start(""));
+    stopped.stop();
+    server.run(&["create", "/app"]).success();
+    let servers = format!("{},{}/app", stopped.address, server.address);
+    let created = server.run(&["--server", &servers, "create", "-s", "/"]).success();
+    assert_eq!(created, "/0000000000\n");
+    assert_eq!(server.run(&["ls", "/app"]).success(), "0000000000\n");
+    server.run(&["delete", "-ry", "/", "--server", &servers]).success();
+    assert_eq!(server.run(&["ls", "/app"]).success(), "");
+    let error = stopped.run(&["ls", "--connect-timeout", "200ms"]).failure(6);
+    assert!(error.contains(&stopped.address), "{error}");
+    server.run(&["ls", "--connect-timeout", "5"]).failure(2);
+    server.run(&["ls", "--server", &server.address, "--ensemble", "other"]).failure(2);
+}
+
+#[test]
+fn tls_takes_pem_pkcs12_and_jks() {
+    let store = |name: &str| format!("{STORES}/{name}");
+    let (server, address) = secure_server(&store("p256.pem"), &store("ca.crt"), "");
+    let passwords =
+        [("ZABCLI_TLS_CA_PASSWORD", "changeit"), ("ZABCLI_TLS_CERT_PASSWORD", "changeit")];
+    let connect = |trusted: &str, own: &str, more: &[&str], variables| {
+        let options =
+            ["--server", &address, "--tls-ca", &store(trusted), "--tls-cert", &store(own)];
+        who_am_i(&server, &[&options, more].concat(), variables)
+    };
+    let pairs = [
+        ("ca.crt", "p256.pem"),
+        ("keytool-trust.jks", "keytool-rsa.jks"),
+        ("ca.crt", "openssl.p12"),
+    ];
+    for (trusted, own) in pairs {
+        assert!(connect(trusted, own, &[], &passwords).success().contains("x509: CN=localhost"));
+    }
+    connect("ca.crt", "p256.pem", &["--tls-key", &store("p256.pem")], &[]).success();
+    assert!(connect("ca.crt", "openssl.p12", &[], &[]).failure(2).contains("ZABCLI_TLS_CERT_PASS"));
+    let error = connect("ca.crt", "p256.pem", &["--tls-server-name", "other"], &[]).failure(6);
+    assert!(error.contains("does not name the host other") && !error.contains("Other("), "{error}");
+    connect("self-signed.pem", "p256.pem", &[], &[]).failure(6);
+}
+
+#[test]
+fn password_comes_from_a_file_the_environment_or_a_prompt() {
+    let directory = tempfile::tempdir().expect("a directory can be created");
+    let jaas = directory.path().join("jaas.conf");
+    let module = "org.apache.zookeeper.server.auth.DigestLoginModule";
+    let text = format!("Server {{ {module} required user_alice=\"pass word\"; }};");
+    std::fs::write(&jaas, text).expect("the directory is writable");
+    let server = Server::start(&format!(
+        "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n\
+         java.security.auth.login.config={}",
+        jaas.display()
+    ));
+    let file = server.write("password", "\u{feff}pass word\r\n");
+    let from_file = who_am_i(&server, &["--user", "alice", "--password-file", &file], &[]);
+    assert!(from_file.success().contains("sasl: alice"));
+    let variables = [("ZABCLI_USER", "alice"), ("ZABCLI_PASSWORD", "mistyped")];
+    assert!(who_am_i(&server, &["--digest"], &variables).success().contains("digest: alice"));
+    assert!(!who_am_i(&server, &[], &variables).failure(5).contains("mistyped"));
+    assert!(!who_am_i(&server, &["--user", "alice:mistyped"], &[]).failure(2).contains("mistyped"));
+    assert!(who_am_i(&server, &["--user", "alice"], &[]).failure(2).contains("needs a password"));
+    let prompt = |keys: &str, code| {
+        let mut terminal = Terminal::start(server.command(&["--user", "alice", "shell", "whoami"]));
+        terminal.expect("Password for alice: ").press(keys).finish(code)
+    };
+    let screen = prompt("pass word\n", 0);
+    assert!(screen.contains("sasl: alice") && !screen.contains("pass word"), "{screen}");
+    prompt("pass\u{3}", 9);
+}
+
+#[test]
+fn binding_and_server_config_need_no_other_option() {
+    let directory = tempfile::tempdir().expect("a directory can be created");
+    let path = |name: &str| directory.path().join(name).display().to_string();
+    let authority = Authority::new("test");
+    authority.write_trust_store(path("ca.crt"));
+    authority.issue("CN=server", &["example-client.test"]).write_key_store(path("keystore.pem"));
+    let settings = "ssl.clientAuth=want\nenforce.auth.enabled=true\nenforce.auth.schemes=user,x509\n\
+                    X509AuthenticationProvider.superUser=CN=server";
+    let (server, address) = secure_server(&path("keystore.pem"), &path("ca.crt"), settings);
+    assert!(server.run(&["ls"]).failure(5).contains("requires a valid login"));
+
+    // The verifier is that of alice:secret.
+    let script = "create /app\ncreate /app/own\ncreate /zookeeper/users\n\
+                  create /zookeeper/users/alice 'digest-md5 27f2c59f218fbdb6ca4931bd09c81504'";
+    let config = server.directory().join("zoo.cfg").display().to_string();
+    run(&mut server.command(&["shell", "--server-config", &config]), script.as_bytes()).success();
+
+    let binding = directory.path().join("bindings/orders");
+    std::fs::create_dir_all(&binding).expect("the directory is writable");
+    let entries = [
+        ("type", "zookeeper"),
+        ("connect-string", &format!("{address}/app")),
+        ("host", "example-client.test"),
+        ("tls", "true"),
+        ("ca.crt", &authority.pem()),
+        ("username", "alice"),
+        ("password", "secret"),
+    ];
+    for (key, value) in entries {
+        std::fs::write(binding.join(key), value).expect("the directory is writable");
+    }
+    assert_eq!(server.run(&["ls", "--binding", &path("bindings/orders")]).success(), "own\n");
+    let mut discovering = server.command(&["shell", "whoami"]);
+    discovering.env_remove("ZABCLI_SERVER").env("SERVICE_BINDING_ROOT", path("bindings"));
+    assert!(run(&mut discovering, b"").success().contains("user: alice"));
+    assert!(server.run(&["ls", "--binding", &path("")]).failure(2).contains("connect-string"));
+}
+
+#[test]
+fn completion_serves_shells_and_kubectl() {
+    for shell in ["zsh", "fish"] {
+        let script = run(&mut zab(&["completion", shell]), b"").success();
+        assert!(script.contains("ZABCLI_COMPLETE") && !script.contains(env!("CARGO_BIN_EXE_zab")));
+    }
+    let binaries = Path::new(env!("CARGO_BIN_EXE_zab")).parent().expect("it has a directory");
+    let script = r#"PATH=$1; eval "$(zab completion bash)"
+        COMP_WORDS=(zab exp) COMP_CWORD=1; _clap_complete_zab zab exp; echo "${COMPREPLY[@]}""#;
+    let mut bash = Command::new("bash");
+    assert_eq!(run(bash.args(["-c", script, "bash"]).arg(binaries), b"").success(), "export\n");
+
+    let kubectl = |words: &[&str]| run(zab(words).arg0("kubectl_complete-zab"), b"").success();
+    assert_eq!(kubectl(&["acl", "g"]), "get\tShow the ACL of a znode\n:4\n");
+    assert!(kubectl(&["import", "--dry"]).starts_with("--dry-run\t"));
+    let help = run(zab(&["get", "--help"]).arg0("kubectl-zab"), b"").success();
+    assert!(help.contains("Usage: kubectl zab get") && help.contains("--server"), "{help}");
+    assert!(!run(&mut zab(&["completion", "--help"]), b"").success().contains("--server"));
+}

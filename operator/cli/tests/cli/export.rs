@@ -1,0 +1,100 @@
+//! `export` and `import`.
+
+use std::os::unix::fs::PermissionsExt;
+
+use crate::command::{Outcome, run};
+use crate::server::Server;
+
+/// A file of version 1, which every release must read and, until the version changes, write.
+const FILE: &str = r#"{"format":"zab-export","version":1,"root":"/app"}
+{"path":"/app","data":null,"encoding":"utf-8","acl":[{"scheme":"world","id":"anyone","permissions":"r"}]}
+{"path":"/app/binary","data":"AP8K","encoding":"base64","acl":[{"scheme":"digest","id":"u:hash=","permissions":"cdrwa"},{"scheme":"ip","id":"127.0.0.1","permissions":"ra"}]}
+{"path":"/app/empty","data":"","encoding":"utf-8","acl":[{"scheme":"world","id":"anyone","permissions":"cdrwa"},{"scheme":"inherit","id":"","permissions":""}]}
+{"path":"/app/empty/text","data":"é\n\u009b","encoding":"utf-8","acl":[{"scheme":"world","id":"anyone","permissions":"rwa"}]}
+{"znodes":4,"incomplete":0}
+"#;
+
+fn import(server: &Server, options: &[&str], file: &str) -> Outcome {
+    run(server.command(&["import", "-"]).args(options), file.as_bytes())
+}
+
+#[test]
+fn export_and_import_round_trip_data_and_acls() {
+    let server = Server::start("");
+    let created = "4 created, 0 overwritten, 0 skipped, 0 unchanged\n";
+    assert_eq!(import(&server, &[], FILE).success(), created);
+    assert_eq!(server.run(&["get", "/app/binary"]).bytes, b"\0\xff\n");
+    assert_eq!(server.run(&["export", "/app"]).success(), FILE);
+    assert!(import(&server, &[], FILE).success().contains("4 unchanged"));
+
+    let file = server.directory().join("app.jsonl").display().to_string();
+    server.run(&["export", "/app", "-o", &file]).success();
+    let mode = std::fs::metadata(&file).expect("the file exists").permissions().mode();
+    assert_eq!(mode & 0o077, 0);
+    server.run(&["export", "/app", "-o", &file]).failure(4);
+    server.run(&["import", &file, "--to", "/missing/copy"]).failure(3);
+    let mut login = server.command(&["import", &file, "--to", "/copy", "--user", "a", "--digest"]);
+    assert_eq!(run(login.env("ZABCLI_PASSWORD", "secret"), b"").success(), created);
+    assert_eq!(server.run(&["export", "/copy"]).success(), FILE.replace("/app", "/copy"));
+
+    let (everything, other) = (server.run(&["export"]).success(), Server::start(""));
+    assert!(!everything.contains("/zookeeper"));
+    import(&other, &[], &format!("\u{feff}{}", everything.replace('\n', "\r\n"))).success();
+    assert_eq!(other.run(&["export"]).success(), everything);
+}
+
+#[test]
+fn import_overwrites_only_when_told_to() {
+    let server = Server::start("");
+    server.run(&["create", "/app", "mine"]).success();
+    assert!(
+        import(&server, &[], FILE).failure(4).contains("conflict /app (different data and acl)")
+    );
+    let plan = import(&server, &["--dry-run", "--overwrite"], FILE).success();
+    assert!(plan.starts_with("overwrite /app (different data and acl)\ncreate /app/binary\n"));
+    assert_eq!(server.run(&["ls", "/app"]).success(), "");
+    assert_eq!(import(&server, &["--skip-existing", "--json"], FILE).json()[0]["skipped"], 1);
+    assert_eq!(server.run(&["get", "/app"]).success(), "mine");
+    assert!(import(&server, &["--overwrite"], FILE).stderr.contains("overwrite /app"));
+    assert_eq!(server.run(&["export", "/app"]).success(), FILE);
+}
+
+#[test]
+fn damaged_file_changes_nothing() {
+    let server = Server::start("");
+    let cases = [
+        (String::new(), "line 1: expected the header"),
+        (FILE.replace("\"version\":1", "\"version\":2"), "Use a newer zab"),
+        (FILE.replace("{\"znodes\":4,\"incomplete\":0}", ""), "did not finish"),
+        (FILE.replace("\"znodes\":4", "\"znodes\":5"), "the file has 4 znodes"),
+        (FILE.replace("/app/empty/text", "/elsewhere"), "line 5: /elsewhere does not follow"),
+        (FILE.replace("/app/empty/text", "/app/.."), "line 5: a path has no"),
+        (FILE.replace("AP8K", "?"), "line 3: the data is not Base64"),
+        (FILE.replace("hash=", "x"), "lacks its digest hashes"),
+        (FILE.repeat(2), "line 7: expected the end of the file"),
+    ];
+    for (file, expected) in cases {
+        let error = import(&server, &[], &file).failure(2);
+        assert!(error.contains(expected), "{error}");
+    }
+    assert_eq!(server.run(&["ls"]).success(), "zookeeper\n");
+}
+
+#[test]
+fn export_reports_what_it_leaves_out() {
+    let server = Server::start("");
+    let mut shell = crate::terminal::Terminal::start(server.command(&["shell"]));
+    server.run(&["create", "/a", "", "world:anyone:cr,digest:u:hash=:a"]).success();
+    server.run(&["create", "/a/private", "", "world:anyone:w"]).success();
+    shell.expect("> ").press("create -e /a/lock\r").expect("Created /a/lock");
+    let export = server.run(&["export", "/a"]);
+    let file = export.stdout.clone();
+    assert!(file.ends_with("{\"znodes\":1,\"incomplete\":2}\n"), "{file}");
+    let notes = export.failure(7);
+    for expected in ["lacks its digest hashes", "cannot read /a/private", "ephemeral: 1 znode"] {
+        assert!(notes.contains(expected), "{notes}");
+    }
+    let imported = import(&server, &["--to", "/b", "--acl", "world:anyone:r"], &file);
+    assert!(imported.stderr.contains("the export is incomplete"), "{imported:?}");
+    assert_eq!(server.run(&["acl", "get", "/b"]).success(), "world:anyone:r\n");
+}
