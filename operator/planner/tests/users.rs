@@ -8,6 +8,7 @@ use planner::users::account::{Account, admit};
 use planner::users::acl::{self, Entry};
 use planner::users::password::{ACCEPTED_MAX, PasswordId, Source, accepted, choose};
 use planner::users::reasons::{AccessEvent, UserReason};
+use planner::users::status::events;
 use planner::users::tree::{Step, Tree, Znode, next_step, refusal};
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -66,6 +67,17 @@ fn password_changes_for_a_new_nonce_or_after_the_interval() {
         let chosen = choose(&account(rotation), Some(&current), new(1), now_s).unwrap();
         assert_eq!(chosen.password, PasswordId(expected));
     }
+}
+
+#[test]
+fn rotation_is_reported_in_the_second_of_the_previous_change() {
+    let mut status = json!({ "passwordChangeTime": "2026-01-01T00:00:00Z" });
+    let before = serde_json::from_value(status.clone()).unwrap();
+    status["previousPasswordExpiryTime"] = json!("2026-01-02T00:00:00Z");
+    let after = serde_json::from_value(status).unwrap();
+    let reasons = Vec::from_iter(events(&before, &after).into_iter().map(|it| it.reason));
+    assert_eq!(reasons, ["PasswordRotated"]);
+    assert!(events(&after, &after).is_empty());
 }
 
 proptest! {

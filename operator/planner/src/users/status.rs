@@ -87,7 +87,9 @@ pub fn events(before: &ZabUserStatus, after: &ZabUserStatus) -> Vec<Event<String
         events.push(event(type_, &ready.reason, ready.message.clone()));
     }
     let (changed, expiry) = (&before.password_change_time, &after.previous_password_expiry_time);
-    if changed.is_some() && *changed != after.password_change_time {
+    // The times are whole seconds, so only the new overlap shows a change within one second.
+    let overlap_starts = before.previous_password_expiry_time.is_none() && expiry.is_some();
+    if changed.is_some() && (*changed != after.password_change_time || overlap_starts) {
         let overlap = expiry.as_ref().map(|it| format!(" The previous one works until {}.", it.0));
         let note = format!("The password has changed.{}", overlap.unwrap_or_default());
         events.push(event(EventType::Normal, AccessEvent::PasswordRotated, note));
