@@ -88,7 +88,7 @@ impl ReconfigurableEnsemble {
         }
         let mut ensemble = Self { slots, _scratch: scratch };
         if kinds.contains(&Kind::Java) {
-            // The manual requires this before Apache ZooKeeper joins by a reconfiguration.
+            // Otherwise the first Apache ZooKeeper server makes the tests' clients reconnect.
             let own = (1_u8..).zip(kinds).filter(|(_, kind)| **kind == Kind::Zab).map(|it| it.0);
             ensemble.set(&Vec::from_iter(own), "zab.sessionPasswords", "derived");
         }

@@ -298,6 +298,7 @@ impl Replica {
             Input::LinkDown { link } => {
                 self.forget_link(link);
                 self.step_zab(now, zab::Input::LinkDown { link }, outputs);
+                self.decide_passwords_for_members(now, outputs);
             }
             Input::LinkProgress { link } => {
                 self.make_room_for_snapshot(now, link, outputs);

@@ -32,6 +32,9 @@ fn grows_and_shrinks(name: &str, kinds: &[Kind; 5]) -> Result<()> {
     let clients = Clients::new()?;
     let mut ensemble = ReconfigurableEnsemble::new(name, kinds)?;
     let initial = [1, 2, 3];
+    // The administrator's session starts with a secret password, and must survive every joiner.
+    let own = initial.into_iter().filter(|id| kinds[usize::from(*id) - 1] == Zab);
+    ensemble.set(&Vec::from_iter(own), "zab.sessionPasswords", "auto");
     for id in initial {
         ensemble.start(id, &initial)?;
     }

@@ -75,6 +75,7 @@ impl Replica {
             zab::Output::ReadLog { link, after } => LogTask::Read { link, after }.into(),
             zab::Output::Close { link, reason } => {
                 self.forget_link(link);
+                self.decide_passwords_for_members(now, outputs);
                 PeerTask::Close { link, reason }.into()
             }
             zab::Output::SaveEpochs { epochs } => {

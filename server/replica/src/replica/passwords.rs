@@ -121,7 +121,7 @@ impl Replica {
         }
     }
 
-    /// Decides again on a leader whose members have changed.
+    /// Decides again on a leader whose members or learners have changed.
     pub(super) fn decide_passwords_for_members(&mut self, now: Now, outputs: &mut Vec<Output>) {
         if self.zab.has_promised_quorum() {
             self.decide_passwords(now, self.passwords.state.clone(), outputs);
@@ -132,7 +132,7 @@ impl Replica {
         self.zab.configurations().is_member(id)
     }
 
-    /// Updates `state` with the needs of the members, and adopts it. If that changes anything,
+    /// Updates `state` with the needs of the servers, and adopts it. If that changes anything,
     /// sends it to the learners and returns true.
     fn decide_passwords(
         &mut self,
@@ -145,7 +145,9 @@ impl Replica {
             state.set_need(*id, reported.as_ref().is_none_or(|it| it.is_needed_by(*id)));
         }
         state.set_need(self.config.zab.id, config.needs_derived);
-        state.retain_members(|id| self.is_listed(id));
+        // An unlisted observer or a joiner serves clients too, so it counts while it is connected.
+        let is_connected = |id| self.passwords.learners.values().any(|it| it.0 == id);
+        state.retain_members(|id| self.is_listed(id) || is_connected(id));
         state.ensure_key(&config.new_key);
         state.decide(self.tree.read().sessions().map(|(id, _)| SessionId(id)));
         let has_changed = self.adopt_password_state(now, state, outputs);
