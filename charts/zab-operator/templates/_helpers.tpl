@@ -161,7 +161,8 @@ A namespace admin can grant only what the role `admin` has. Add every rule that 
   resources: [zabclusters/finalizers, zabobserverpools/finalizers, zabusers/finalizers]
   verbs: [update]
 # Manage one StatefulSet per zone. The operator deletes one when its zone is removed, or when the spec changes
-# before bootstrap. Otherwise they are garbage-collected with their resource.
+# before bootstrap, and recreates one to change its claim templates. Otherwise they are
+# garbage-collected with their resource.
 - apiGroups: [apps]
   resources: [statefulsets]
   verbs: [get, list, watch, create, patch, delete]
@@ -209,7 +210,7 @@ A namespace admin can grant only what the role `admin` has. Add every rule that 
   resources: [pods/eviction]
   verbs: [create]
 # Annotate and expand PVCs. Delete claims that were never bound, and claims of removed servers if
-# spec.storage.data.whenScaled is Delete.
+# spec.storage.data.whenScaled is Delete. Replace claims when the storage class changes.
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [get, list, watch, patch, delete]
