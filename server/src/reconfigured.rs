@@ -14,11 +14,11 @@ use crate::config::dynamic_file;
 use crate::core_sink::CoreSink;
 
 /// Applies each membership change to the client port and the configuration files, until the server
-/// stops.
+/// stops. `file` is `zoo.cfg`, or `None` if the server must leave the files alone.
 pub async fn watch_configurations<C: CoreSink>(
     mut configured: watch::Receiver<Option<Configurations>>,
     id: ServerId,
-    file: PathBuf,
+    file: Option<PathBuf>,
     acceptor: Acceptor<C>,
     mut ports: ClientPorts,
 ) {
@@ -35,13 +35,17 @@ pub async fn watch_configurations<C: CoreSink>(
         if let Some(client) = current.servers().get(&id).and_then(|own| own.client.as_ref()) {
             ports.rebind(&acceptor, client).await;
         }
+        let Some(file) = &file else { continue };
         let path = file.clone();
         let written =
             spawn_blocking(move || dynamic_file::write(&path, id, &current, next.as_ref())).await;
         if let Ok(Err(error)) = written {
             let file = file.display();
-            tracing::warn!(%error, "failed to write the new membership to {file}; the data directory has the current \
-                 membership");
+            tracing::warn!(
+                %error,
+                "failed to write the new membership to {file}; zab-server restarts with the \
+                 membership in its data directory, but Apache ZooKeeper would use the outdated file"
+            );
         }
     }
 }

@@ -5,6 +5,7 @@
 //! that is [`replica::shard::Limits`], and learners apply the same limits to their own clients.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -205,7 +206,7 @@ async fn run_member(
     if config.process.features.audit {
         log_server_event(ServerEvent::Started);
     }
-    let (ports, file) = (bound.open(&acceptor), config.process.file.clone());
+    let (ports, file) = (bound.open(&acceptor), config.rewritable_file().map(Path::to_owned));
     let watch = reconfigured::watch_configurations(configured, id, file, acceptor, ports);
     tokio::task::spawn_local(watch);
     serve_until_stopped(shutdown, &commands, &core, &gate, &slots).await

@@ -85,6 +85,12 @@ impl Config {
         self.accepts_clients() || !self.ensemble.is_standalone()
     }
 
+    /// Returns the main file, unless an operator manages this server. The operator keeps the member
+    /// list up to date itself, and a rewritten list would lose its directives.
+    pub(crate) fn rewritable_file(&self) -> Option<&Path> {
+        self.directives.is_none().then_some(&self.process.file)
+    }
+
     fn accepts_clients(&self) -> bool {
         self.process.client.port != 0 || self.process.tls.secure_client.is_some()
     }

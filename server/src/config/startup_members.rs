@@ -68,15 +68,14 @@ impl StartupMembers {
     /// Apache ZooKeeper trusts the files if it takes over this server. It would detect an old
     /// version, but not wrong content.
     fn repair_files(&self, config: &Config, files: &Members) {
+        let Some(main_file) = config.rewritable_file() else { return };
         let read = |it: &Configuration| Members::read(&it.text).ok();
         let is_other = |it: &Members| {
             it.version() == files.version() && it.dynamic_file_text() != files.dynamic_file_text()
         };
         let Some(current) = read(&self.configurations.current).filter(is_other) else { return };
         let next = self.configurations.next.as_ref().and_then(read);
-        if let Err(error) =
-            dynamic_file::write(&config.process.file, self.id, &current, next.as_ref())
-        {
+        if let Err(error) = dynamic_file::write(main_file, self.id, &current, next.as_ref()) {
             let file = config.members_file().display();
             tracing::warn!(
                 %error,

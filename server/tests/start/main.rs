@@ -20,3 +20,4 @@ mod released_interfaces;
 mod restore;
 mod tls_access;
 mod tls_ports;
+mod unwritable_config;
