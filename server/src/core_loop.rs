@@ -300,9 +300,9 @@ impl CoreHandle {
     pub fn replication(&self) -> Replication {
         let mut replication = Replication::default();
         self.with_mut(|core| {
-            replication = core
-                .meter
-                .stats(core.sinks.peers.as_ref().map(Peers::link_queues).unwrap_or_default())
+            let peers = core.sinks.peers.as_ref();
+            replication = core.meter.stats(peers.map(Peers::link_queues).unwrap_or_default());
+            replication.unconnected = peers.map(Peers::unconnected);
         });
         replication
     }

@@ -6,9 +6,15 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// programs that cannot use descriptors above 1024.
 pub fn raise_open_files_max() {
     let limit = getrlimit(Resource::Nofile);
-    // If this is forbidden, the server continues with the current limit.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
+    let raise = |current| setrlimit(Resource::Nofile, Rlimit { current, ..limit });
+    if raise(limit.maximum).is_err() && limit.current.is_some_and(|it| it < MACOS_OPEN_MAX) {
+        // If this is forbidden too, the server continues with the current limit.
+        let _ = raise(Some(MACOS_OPEN_MAX));
+    }
 }
+
+/// `OPEN_MAX` of macOS, which reports no hard limit but can refuse a higher soft limit.
+const MACOS_OPEN_MAX: u64 = 10_240;
 
 /// The initial size of the descriptor table, which takes 0.5 MiB of kernel memory.
 const PREALLOCATED_DESCRIPTORS: u64 = 1 << 16;

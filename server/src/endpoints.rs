@@ -22,7 +22,7 @@ use crate::http::{Https, Statistics};
 use crate::listening::Listener;
 use crate::monitor::Monitor;
 use crate::status::ServerStatus;
-use crate::{four_letter, http, resolver};
+use crate::{four_letter, http, resolver, status_page};
 
 /// The listen backlog of an HTTP port. It has few clients.
 const HTTP_BACKLOG: u32 = 128;
@@ -113,7 +113,11 @@ async fn serve_endpoints(
         Err(error) => return Err(error).context("metricsProvider.httpPort"),
     };
     let timeout = Duration::from_millis(config.process.liveness_timeout_ms);
-    let other_paths = shared_routes(admin).await;
+    let mut other_paths = shared_routes(admin).await;
+    // With `admin.commandURL=/`, the AdminServer lists its commands at `/`.
+    if !admin.is_some_and(|admin| admin.settings.command_url.is_empty()) {
+        other_paths = other_paths.merge(status_page::at_root());
+    }
     tokio::task::spawn_local(async move {
         if let Err(error) = http::serve(listener, https, timeout, status, other_paths).await {
             tracing::error!(

@@ -1,4 +1,4 @@
-//! The HTTP endpoints `/metrics`, `/livez`, `/readyz` and `/status`.
+//! The HTTP endpoints `/metrics`, `/livez`, `/readyz` and `/status`, and the status page.
 //!
 //! They are served on the core thread, so a probe times out while the core is stuck. `/livez` also
 //! fails if the log thread or a shard makes no progress for the liveness timeout.
@@ -27,9 +27,9 @@ use self::idle_timeout::{IDLE_TIMEOUT, IdleTimeoutListener};
 pub(crate) use self::local_handler::local_router;
 use crate::listening::Listener;
 use crate::liveness::Stall;
-use crate::metrics;
 use crate::process_stats::ProcessStats;
 use crate::status::{Role, ServerStatus, Serving, build};
+use crate::{metrics, status_page};
 
 /// The maximum number of pending status requests. Further HTTP requests get a 503 response.
 const STATUS_REQUESTS_MAX: usize = 64;
@@ -92,6 +92,8 @@ pub async fn serve(
         .route("/livez", get(livez))
         .route("/readyz", get(readyz))
         .route("/status", get(status_endpoint))
+        .route(status_page::DATA_PATH, get(status_page_data))
+        .merge(status_page::files())
         .with_state(StatusClient { requests, liveness_timeout });
     serve_router(listener, https, IDLE_TIMEOUT, router.merge(other_paths)).await
 }
@@ -125,6 +127,10 @@ async fn status_endpoint(State(client): State<StatusClient>) -> Result<Response,
     let status = client.status(Statistics::Current).await?;
     let text = format!("{:#}\n", describe(&status));
     Ok(([(header::CONTENT_TYPE, "application/json")], text).into_response())
+}
+
+async fn status_page_data(State(client): State<StatusClient>) -> Result<Response, Response> {
+    Ok(status_page::data(&client.status(Statistics::Current).await?, &ProcessStats::read()))
 }
 
 /// Returns the `/livez` response, which is OK unless a thread has been stalled for longer than

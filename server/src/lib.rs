@@ -16,9 +16,11 @@ pub mod listening;
 
 mod cost;
 pub mod descriptors;
+pub mod disk_space;
 pub mod liveness;
 pub mod process_stats;
 mod random;
+mod tcp_timeout;
 pub mod timing;
 
 mod limits;
@@ -35,6 +37,8 @@ pub mod event_loop;
 pub mod reclaimer;
 
 pub mod metrics;
+
+mod status_page;
 
 pub mod http;
 

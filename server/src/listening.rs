@@ -147,8 +147,8 @@ async fn resolve(address: &HostPort) -> io::Result<Vec<SocketAddr>> {
 }
 
 fn socket(address: SocketAddr, backlog: u32) -> io::Result<TcpListener> {
-    let socket =
-        Socket::new(Domain::for_address(address), Type::STREAM.nonblocking(), Some(Protocol::TCP))?;
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+    socket.set_nonblocking(true)?;
     if address.is_ipv6() {
         socket.set_only_v6(true)?;
     }

@@ -21,6 +21,7 @@ static VERSION: LazyLock<String> =
 
 /// The least memory with which the server keeps transparent huge pages. Partly used ones waste up
 /// to 60 MiB, which a smaller server needs in order to restart with a full tree.
+#[cfg(target_os = "linux")]
 const HUGE_PAGES_MEMORY_MIN: usize = 1 << 30;
 
 /// A ZooKeeper-compatible coordination server.
@@ -39,7 +40,8 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
-    let kept = allocator::defer_purging();
+    // The allocator needs `/proc` to check that no other thread exists.
+    let kept = if cfg!(target_os = "linux") { allocator::defer_purging() } else { Ok(()) };
     let arguments = Arguments::parse();
     let Some(file) = arguments.config.filter(|_| !arguments.keys) else {
         print!("{}", config::key_table());
@@ -81,6 +83,7 @@ fn start(file: &Path, environment: BTreeMap<String, String>) -> anyhow::Result<(
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
+    #[cfg(target_os = "linux")]
     if config.process.memory.limit.bytes < HUGE_PAGES_MEMORY_MIN
         && let Err(error) = rustix::thread::disable_transparent_huge_pages(true)
     {

@@ -23,6 +23,7 @@ use crate::clients::shard_loop::ShardStats;
 use crate::config::Config;
 use crate::config::identity::HoldReason;
 use crate::core_loop::CoreHandle;
+use crate::disk_space::DiskMeter;
 use crate::housekeeping::Housekeeping;
 use crate::limits::MemoryBudget;
 use crate::liveness::{Heartbeat, Stall};
@@ -39,6 +40,7 @@ pub struct Monitor {
     server: ServerId,
     core: CoreHandle,
     recovery: RecoveryProgress,
+    disks: DiskMeter,
     components: RefCell<Option<Components>>,
     started: Instant,
     heartbeat: Heartbeat,
@@ -63,8 +65,10 @@ impl Monitor {
     /// Creates the monitor of a server that is still loading its data.
     #[must_use]
     pub fn new(config: Rc<Config>, server: ServerId, core: CoreHandle) -> Rc<Self> {
+        let process = &config.process;
         Rc::new(Self {
-            recovery: RecoveryProgress::start(&config.process),
+            recovery: RecoveryProgress::start(process),
+            disks: DiskMeter::start(process.data_dir.clone(), process.data_log_dir.clone()),
             config,
             server,
             core,
@@ -195,6 +199,7 @@ impl Monitor {
             tree: TreeStatus::default(),
             traffic: Traffic::default(),
             storage: StorageStatus::default(),
+            disks: self.disks.latest(),
             transactions: Transactions::default(),
             replication: Replication::default(),
             memory: self.budgets(self.config.ensemble.members.as_ref()),
@@ -254,6 +259,7 @@ impl Monitor {
             tree: Self::tree(replica, traffic.counters.watches),
             traffic,
             storage: self.storage(components),
+            disks: self.disks.latest(),
             transactions: self.transactions(replica),
             replication,
             memory,
@@ -354,6 +360,7 @@ impl Monitor {
             traffic.bytes_sent += shard.bytes_sent.load(Ordering::Relaxed);
             traffic.idle_closed += shard.idle_closed.load(Ordering::Relaxed);
             traffic.latency.merge(&shard.latency.lock());
+            traffic.operations.merge(&shard.operations.lock());
             traffic.activity.merge(&shard.activity.lock());
             traffic.dropped += shard.dropped.load(Ordering::Relaxed);
             traffic.sessionless_expired += shard.sessionless_expired.load(Ordering::Relaxed);

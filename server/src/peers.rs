@@ -278,6 +278,12 @@ impl<S: CoreSink> Peers<S> {
         )
     }
 
+    /// Returns the members with which this server has no election connection.
+    #[must_use]
+    pub fn unconnected(&self) -> Vec<ServerId> {
+        self.election.unconnected()
+    }
+
     /// Returns the number of quorum links that were closed because their queue overflowed.
     #[must_use]
     pub fn links_overflowed(&self) -> u64 {

@@ -1,7 +1,9 @@
-//! Statistics of this process from `/proc`. A value that cannot be read is omitted.
+//! Statistics of this process, mostly from `/proc`. A value that cannot be read is omitted.
 
 use std::fs;
 use std::sync::OnceLock;
+
+use rustix::process::{Resource, getrlimit};
 
 /// The start time is read once, because `/proc/stat` is large on a machine with many CPUs.
 static START_SECONDS: OnceLock<Option<f64>> = OnceLock::new();
@@ -28,11 +30,10 @@ impl ProcessStats {
     #[must_use]
     pub fn read() -> Self {
         let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-        let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
         Self {
             open_files: open_files(),
-            open_files_max: number_after(&limits, "Max open files"),
+            open_files_max: getrlimit(Resource::Nofile).current,
             resident_bytes: number_after(&status, "VmRSS:").map(|kib| kib * 1024),
             virtual_bytes: number_after(&status, "VmSize:").map(|kib| kib * 1024),
             start_seconds: *START_SECONDS.get_or_init(|| start_seconds(&stat)),

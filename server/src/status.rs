@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use membership::Members;
 use replica::PasswordMode;
-use replica::shard::Counters;
+use replica::shard::{Counters, OperationLatencies};
 use serde::Serialize;
 use store::EnsembleId;
 use store::volume::Incarnation;
@@ -23,6 +23,7 @@ pub use self::certificates::{StoreStatus, TlsStatus};
 pub use self::clients::{ClientActivity, Namespaces};
 pub use self::replication::{LinkQueue, Replication};
 use crate::config::identity::HoldReason;
+use crate::disk_space::DiskSpace;
 use crate::liveness::Stall;
 use crate::timing::{RequestLatency, Summary, Timing};
 
@@ -77,6 +78,8 @@ pub struct ServerStatus {
     pub traffic: Traffic,
     /// The statistics of the log and snapshots.
     pub storage: StorageStatus,
+    /// The space on the volumes of the data and the log.
+    pub disks: Vec<DiskSpace>,
     /// The statistics of transactions.
     pub transactions: Transactions,
     /// The statistics of elections, synchronization and the broadcast of transactions.
@@ -234,6 +237,8 @@ pub struct Traffic {
     pub sessionless_expired: u64,
     /// The time from the arrival of a request to its response.
     pub latency: RequestLatency,
+    /// That time by operation.
+    pub operations: OperationLatencies,
     /// The number of connections closed because they were idle for too long.
     pub idle_closed: u64,
     /// The number of sessions that this server expired as leader.
@@ -462,6 +467,7 @@ pub(crate) mod tests {
                 ..Traffic::default()
             },
             storage: StorageStatus { fsync, ..StorageStatus::default() },
+            disks: vec![DiskSpace { directory: "data", free_bytes: 300, size_bytes: 1000 }],
             transactions: Transactions { proposed: 121, applied: 119, ..Transactions::default() },
             replication,
             memory: MemoryStatus::default(),

@@ -4,7 +4,7 @@ mod summary;
 
 use std::time::{Duration, Instant};
 
-use replica::shard::Tally;
+use replica::shard::{Histogram, Tally};
 
 pub use self::summary::Summary;
 
@@ -13,14 +13,10 @@ pub use self::summary::Summary;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Timing {
     micros: Summary,
-    buckets: [u64; Self::BUCKETS],
+    histogram: Histogram,
 }
 
 impl Timing {
-    /// The number of buckets. The first ends at 32 µs, and each bound doubles up to 34 s. The last
-    /// bucket is unbounded.
-    pub const BUCKETS: usize = 22;
-
     /// Adds one measurement. It reads the clock, so frequent callers use [`Self::record_at`].
     pub fn record(&mut self, duration: Duration) {
         self.record_many(duration, 1);
@@ -37,16 +33,14 @@ impl Timing {
     }
 
     fn record_micros(&mut self, now: Instant, values: impl IntoIterator<Item = (u64, u64)>) {
-        let add = |&(micros, count): &(u64, u64)| self.buckets[Self::bucket_of(micros)] += count;
+        let add = |&(micros, count): &(u64, u64)| self.histogram.add(micros, count);
         self.micros.record_all(now, values.into_iter().inspect(add));
     }
 
     /// Adds all measurements of `other`.
     pub fn merge(&mut self, other: &Self) {
         self.micros.merge(&other.micros);
-        for (bucket, count) in self.buckets.iter_mut().zip(other.buckets) {
-            *bucket += count;
-        }
+        self.histogram.merge(&other.histogram);
     }
 
     /// Returns the measurements in microseconds.
@@ -91,24 +85,10 @@ impl Timing {
         average(self.micros.totals(), 1000)
     }
 
-    /// Returns each bucket's upper bound in seconds, with the number of measurements up to that
-    /// bound. Measurements above the last bound appear only in [`Self::count`].
-    pub fn cumulative(&self) -> impl Iterator<Item = (f64, u64)> + '_ {
-        let mut below = 0;
-        (0..Self::BUCKETS - 1).map(move |bucket| {
-            below += self.buckets[bucket];
-            (Self::bound_micros(bucket) as f64 / 1e6, below)
-        })
-    }
-
-    fn bound_micros(bucket: usize) -> u64 {
-        32 << bucket
-    }
-
-    /// Returns the index of the bucket for a duration.
-    fn bucket_of(micros: u64) -> usize {
-        let doublings = micros.div_ceil(32).max(1).next_power_of_two().ilog2();
-        (doublings as usize).min(Self::BUCKETS - 1)
+    /// Returns the measurements in buckets.
+    #[must_use]
+    pub fn histogram(&self) -> &Histogram {
+        &self.histogram
     }
 }
 
@@ -191,7 +171,8 @@ pub fn average(tally: Tally, unit: u64) -> f64 {
     (average * 10_000.0).round() / 10_000.0
 }
 
-fn whole_micros(duration: Duration) -> u64 {
+/// Returns `duration` in whole microseconds.
+pub(crate) fn whole_micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
@@ -210,7 +191,7 @@ mod tests {
         timing.merge(&other);
         assert_eq!((timing.count(), timing.min_ms(), timing.max_ms()), (4, 0, 60_000));
         assert_eq!(timing.average_ms(), 15_000.76);
-        let buckets: Vec<_> = timing.cumulative().collect();
+        let buckets: Vec<_> = timing.histogram().cumulative().collect();
         assert_eq!(buckets[0], (0.000_032, 2));
         assert_eq!(buckets[6], (0.002_048, 2));
         assert_eq!(buckets[7], (0.004_096, 3));

@@ -55,6 +55,39 @@ fn standalone_server_reports_its_role() {
 }
 
 #[test]
+fn metrics_count_each_operation_and_measure_the_disk() {
+    let (scratch, server) = standalone("http-operations").unwrap();
+    let clients = Clients::new().unwrap();
+    let (client, _events) = clients.connect(&server.client_address().to_string()).unwrap();
+    clients.wait(client.create("/a", b"", &[Acl::OPEN], CreateMode::Persistent)).unwrap();
+    clients.wait(client.get_data("/a", Watch::No)).unwrap();
+    // These reads may wait behind a write, or go to the core with the next one.
+    let pair = || {
+        futures::future::try_join(client.set_data("/a", b"", -1), client.get_data("/a", Watch::No))
+    };
+    clients.wait(futures::future::try_join_all([pair(), pair(), pair()])).unwrap();
+    let size = Command::new("df").args(["-B1", "--output=size"]).arg(scratch.path()).output();
+    let size = String::from_utf8(size.unwrap().stdout).unwrap();
+    let size: f64 = size.lines().last().unwrap().trim().parse().unwrap();
+    poll_for(TIMEOUT, "the expected samples", || {
+        let (_, metrics) = server.http_get("/metrics")?;
+        let value = |name: String| {
+            metrics.lines().find_map(|line| line.strip_prefix(&name)?.trim().parse::<f64>().ok())
+        };
+        let counts = ["create_session", "create", "set_data", "get_data", "delete"]
+            .map(|it| value(format!("zab_operation_duration_seconds_count{{operation={it:?}}}")));
+        ensure!(counts == [Some(1.0), Some(1.0), Some(3.0), Some(4.0), None], "{counts:?}");
+        for directory in ["data", "log"] {
+            let bytes = |name| value(format!("zab_disk_{name}_bytes{{directory={directory:?}}}"));
+            let (free, found) = (bytes("free"), bytes("size"));
+            ensure!(found == Some(size) && free > Some(0.0) && free <= found, "{free:?} {found:?}");
+        }
+        Ok(Some(()))
+    })
+    .unwrap();
+}
+
+#[test]
 fn server_without_quorum_is_live_but_not_ready() {
     let mut ensemble = Ensemble::new("http-alone", &[Zab, Zab, Zab]).unwrap();
     ensemble.start(1).unwrap();

@@ -1,5 +1,5 @@
-//! Tests of zab-server as a local process: against Apache ZooKeeper, kazoo, Curator and promtool,
-//! and under network faults and abusive clients.
+//! Tests of zab-server as a local process: against Apache ZooKeeper, kazoo, Curator, promtool and
+//! Chromium, and under network faults and abusive clients.
 //!
 //! The tests can run concurrently. Each has its own ports and scratch directory, and downloads are
 //! locked. Select a module with a filter such as `reconfig::`.
@@ -28,6 +28,7 @@ mod quorum_tls;
 mod quorum_sasl;
 mod reconfig;
 mod session_passwords;
+mod status_page;
 
 mod sasl_clients;
 

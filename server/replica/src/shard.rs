@@ -17,6 +17,7 @@
 
 mod auth_settings;
 mod io;
+mod latency;
 mod tally;
 
 mod stats;
@@ -73,6 +74,7 @@ use crate::request::{ConnectionId, Request, SessionId, ShardId};
 
 pub use self::auth_settings::{AuthFailure, AuthSettings};
 pub use self::io::{ConnectionStatus, Micros, ProtocolError, Received};
+pub use self::latency::{Histogram, OperationLatencies};
 pub use self::limits::{Limits, Load, SharedUsage, TIMER_CALLS_PER_TICK};
 pub use self::pending::is_bulk_read;
 pub use self::stats::{
@@ -291,6 +293,19 @@ impl Shard {
         self.state.write_latencies_us.drain(..)
     }
 
+    /// Records `took_us` as the latency of the reads that were answered on arrival since the last
+    /// call.
+    #[inline]
+    pub fn end_read_batch(&mut self, took_us: u64) {
+        self.state.latency.end_batch(took_us);
+    }
+
+    /// Returns the latencies of all requests so far.
+    #[must_use]
+    pub fn operation_latencies(&self) -> &OperationLatencies {
+        &self.state.latency.totals
+    }
+
     /// Returns the number of frames sent so far.
     #[must_use]
     pub fn sent(&self) -> u64 {
@@ -426,6 +441,7 @@ impl ShardState {
                 if connection.pending.is_empty() {
                     let op = OpCode::from_code(header.op);
                     connection.traffic.record(op, header.xid, self.now, self.now);
+                    self.latency.add_to_batch(op);
                 }
             }
             _ => {

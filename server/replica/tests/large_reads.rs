@@ -14,7 +14,7 @@ use jute::response::{ListResponse, ReplyHeader};
 use jute::txn::{CreateTxn, DeleteTxn, SetDataTxn, Txn, TxnHeader};
 use jute::{Decode, Encode, OpCode, Reader};
 use replica::shard::{Limits, Micros};
-use replica::{Changes, Client, ConnectionId, SessionId, Shard, ShardId, ShardOutput};
+use replica::{Changes, Client, ConnectionId, Outcome, SessionId, Shard, ShardId, ShardOutput};
 use testkit::frames;
 use tree::{ApplyMode, DataTree};
 use zab::Zxid;
@@ -139,6 +139,22 @@ fn large_read_runs_in_chunks_against_one_snapshot() {
     let [(header, response)] = &fixture.responses(1)[..] else { panic!() };
     assert_eq!((header.zxid, values(response)), (1, vec![1; 7500]));
     assert!(fixture.shard.status(ConnectionId(1)).may_receive);
+}
+
+#[test]
+fn large_read_behind_another_request_is_measured_once_from_arrival_to_end() {
+    let mut fixture = Fixture::new();
+    fixture.request(1, OpCode::Sync, &PathRequest { path: "/".into() });
+    fixture.read_root(1, 7500);
+    let client = Client { shard: ShardId(0), connection: ConnectionId(1) };
+    let reply = ShardOutput::Reply { client, xid: 1, zxid: Zxid(1), outcome: Outcome::Synced };
+    fixture.shard.begin_batch();
+    fixture.shard.on_core(Micros(300), &fixture.tree, reply);
+    fixture.shard.resume(Micros(5000), &fixture.tree);
+    assert!(fixture.finish() > 0);
+    let latencies = fixture.shard.operation_latencies().used();
+    let totals = Vec::from_iter(latencies.map(|(name, it)| (name, it.count(), it.sum_us())));
+    assert_eq!(totals, [("create_session", 6, 0), ("sync", 1, 300), ("multi_read", 1, 5000)]);
 }
 
 #[test]

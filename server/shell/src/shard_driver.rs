@@ -14,8 +14,8 @@ use std::net::IpAddr;
 use bytes::BytesMut;
 use replica::shard::{
     Activity, AuthFailure, AuthSettings, ClosedForMemory, ConnectionCounters, ConnectionStatus,
-    Counters, Limits, Micros, ProtocolError, Received, SharedUsage, TIMER_CALLS_PER_TICK,
-    WatchCursor, WatchPage,
+    Counters, Limits, Micros, OperationLatencies, ProtocolError, Received, SharedUsage,
+    TIMER_CALLS_PER_TICK, WatchCursor, WatchPage,
 };
 use replica::{ConnectionId, DeferredDrop, Input, Shard, ShardId, ShardOutput};
 use tree::acl::Superuser;
@@ -274,6 +274,18 @@ impl ShardDriver {
     /// Returns the latency of each write that was answered since the last call, in microseconds.
     pub fn take_write_latencies_us(&mut self) -> impl Iterator<Item = u64> + '_ {
         self.shard.take_write_latencies_us()
+    }
+
+    /// Calls [`Shard::end_read_batch`].
+    #[inline]
+    pub fn end_read_batch(&mut self, took_us: u64) {
+        self.shard.end_read_batch(took_us);
+    }
+
+    /// Calls [`Shard::operation_latencies`].
+    #[must_use]
+    pub fn operation_latencies(&self) -> &OperationLatencies {
+        self.shard.operation_latencies()
     }
 
     /// Returns the number of frames sent so far.

@@ -5,6 +5,9 @@ use crate::status::build;
 /// What is shown in place of a secret.
 const HIDDEN: &str = "<hidden>";
 
+/// What Apache ZooKeeper shows in place of a value that it cannot determine.
+const UNKNOWN: &str = "<NA>";
+
 /// A setting is secret if its name or its value contains one of these words, in any case. Settings
 /// that zab-server ignores are covered too, because they may belong to a plugin.
 const SECRET_WORDS: &[&str] = &["superdigest", "pass", "pwd", "secret", "token", "credential"];
@@ -12,8 +15,8 @@ const SECRET_WORDS: &[&str] = &["superdigest", "pass", "pwd", "secret", "token",
 /// Returns the entries of `envi`.
 pub(crate) fn entries() -> Vec<(&'static str, String)> {
     let kernel = |name: &str| {
-        let text = std::fs::read_to_string(format!("/proc/sys/kernel/{name}")).unwrap_or_default();
-        text.trim().to_owned()
+        let text = std::fs::read_to_string(format!("/proc/sys/kernel/{name}"));
+        text.as_deref().map_or(UNKNOWN, str::trim).to_owned()
     };
     // Use the JVM's name for the architecture.
     let architecture = match std::env::consts::ARCH {

@@ -141,7 +141,7 @@ pub(super) async fn server_stats(sources: &Sources, json: &mut JsonWriter) {
 /// Counts the syncs above the bucket bound nearest to Apache ZooKeeper's threshold of one second.
 fn slow_syncs(status: &ServerStatus) -> u64 {
     let syncs = &status.storage.fsync;
-    let bucket = syncs.cumulative().find(|(bound_seconds, _)| *bound_seconds >= 1.0);
+    let bucket = syncs.histogram().cumulative().find(|(bound_seconds, _)| *bound_seconds >= 1.0);
     bucket.map_or(0, |(_, faster)| syncs.count() - faster)
 }
 

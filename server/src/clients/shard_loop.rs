@@ -12,7 +12,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use replica::shard::{ClosedForMemory, ConnectionStatus, Counters, Micros, ProtocolError};
+use replica::shard::{
+    ClosedForMemory, ConnectionStatus, Counters, Micros, OperationLatencies, ProtocolError,
+};
 use replica::{ConnectionId, Input, ShardOutput};
 use shell::{ShardDriver, Stream, Wait};
 use tokio::sync::Notify;
@@ -28,7 +30,7 @@ use crate::liveness::TaskTimer;
 use crate::reclaimer;
 use crate::stall_meter;
 use crate::status::ClientActivity;
-use crate::timing::{RequestLatency, Timing};
+use crate::timing::{RequestLatency, Timing, whole_micros};
 
 /// The statistics of one shard, readable from other threads.
 #[derive(Debug, Default)]
@@ -47,6 +49,8 @@ pub struct ShardStats {
     pub dropped: AtomicU64,
     /// The time from the arrival of a request to its response.
     pub latency: Mutex<RequestLatency>,
+    /// That time by operation, as of the last shard timer.
+    pub operations: Mutex<OperationLatencies>,
     /// The sizes of reads, responses and watch events, as of the last shard timer.
     pub activity: Mutex<ClientActivity>,
     /// The event-loop stalls of the shard's thread.
@@ -181,6 +185,7 @@ impl<C: CoreSink> ShardLoop<C> {
             };
             let answered = driver.sent() - sent_before;
             self.0.stats.latency.lock().record_reads(self.instant(since), took, answered);
+            driver.end_read_batch(whole_micros(took));
             result?;
             (took, driver.take_for_core())
         };
@@ -388,6 +393,7 @@ impl<C: CoreSink> ShardLoop<C> {
         let mut driver = self.0.driver.borrow_mut();
         self.0.stats.activity.lock().add(Instant::now(), driver.take_activity());
         *self.0.stats.counters.lock() = driver.counters();
+        self.0.stats.operations.lock().clone_from(driver.operation_latencies());
     }
 }
 

@@ -31,6 +31,7 @@ use crate::client_share;
 use crate::core_sink::CoreSink;
 use crate::cost::{BYTE_NS, WRITE_NS};
 use crate::handshake_slots::HandshakeSlot;
+use crate::tcp_timeout;
 
 /// The time within which a connection must establish a session, as in Apache ZooKeeper.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -252,7 +253,7 @@ impl<C: CoreSink> ClientStream<C> {
             return Ok(());
         }
         let timeout = status.timeout_ms.filter(|_| status.gets_heartbeats).map(milliseconds);
-        SockRef::from(&self.socket.tcp).set_tcp_user_timeout(timeout)
+        tcp_timeout::limit_unacknowledged(&self.socket.tcp, timeout)
     }
 
     /// Counts the TLS buffers toward the memory that the connection holds.

@@ -5,12 +5,13 @@ use std::time::Instant;
 
 use prometheus::TextEncoder;
 use prometheus::proto::{self, Bucket, LabelPair, Metric, MetricFamily, MetricType, Quantile};
+use replica::shard::Histogram;
 
 use super::series::{Kind, Samples, Series, Value};
 use super::table;
 use crate::process_stats::ProcessStats;
 use crate::status::ServerStatus;
-use crate::timing::{Summary, Timing};
+use crate::timing::Summary;
 
 /// The media type of the output of [`render`].
 pub const CONTENT_TYPE: &str = prometheus::TEXT_FORMAT;
@@ -77,9 +78,7 @@ fn metric(series: &Series, labels: Vec<String>, value: &Value, now: Instant) -> 
         Value::Integer(value) => metric.set_gauge(gauge(*value as f64)),
         Value::Float(value) => metric.set_gauge(gauge(*value)),
         Value::Amounts(amounts) => metric.set_summary(summary(series.kind, amounts, 1.0, now)),
-        Value::Durations(timing) if series.kind == Kind::Histogram => {
-            metric.set_histogram(histogram(timing));
-        }
+        Value::Buckets(buckets) => metric.set_histogram(histogram(buckets)),
         Value::Durations(timing) => {
             metric.set_summary(summary(series.kind, timing.micros(), 1000.0, now));
         }
@@ -93,8 +92,8 @@ fn gauge(value: f64) -> proto::Gauge {
     gauge
 }
 
-fn histogram(timing: &Timing) -> proto::Histogram {
-    let buckets = timing.cumulative().map(|(bound, count)| {
+fn histogram(durations: &Histogram) -> proto::Histogram {
+    let buckets = durations.cumulative().map(|(bound, count)| {
         let mut bucket = Bucket::default();
         bucket.set_upper_bound(bound);
         bucket.set_cumulative_count(count);
@@ -102,8 +101,8 @@ fn histogram(timing: &Timing) -> proto::Histogram {
     });
     let mut histogram = proto::Histogram::default();
     histogram.set_bucket(buckets.collect());
-    histogram.set_sample_count(timing.count());
-    histogram.set_sample_sum(timing.micros().totals().sum as f64 / 1e6);
+    histogram.set_sample_count(durations.count());
+    histogram.set_sample_sum(durations.sum_us() as f64 / 1e6);
     histogram
 }
 

@@ -64,6 +64,8 @@ pub fn mntr(status: &ServerStatus, process: &ProcessStats) -> Vec<(String, MntrV
                 Value::Durations(it) => {
                     values.extend(summary(&name, series.kind, it.micros(), 1000, now));
                 }
+                // Apache ZooKeeper has no histograms.
+                Value::Buckets(_) => {}
             }
         }
     }

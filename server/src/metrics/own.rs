@@ -6,6 +6,7 @@ use super::series::Kind::{Counter, Gauge, Histogram};
 use super::series::{Samples, Scope, Series, by_label, info, one, optional, zero};
 use crate::config::identity::HoldReason;
 use crate::status::{ServerStatus, Serving, build};
+use crate::timing::Timing;
 
 /// The help text of a released metric whose limit no longer exists.
 const REMOVED_LIMIT: &str = "Always 0: the server has no such limit.";
@@ -162,6 +163,21 @@ pub(super) const REPLICATION: &[Series] = &[
         "Snapshots that failed to be written. The transaction log keeps their data.",
         |it, _| one(it.storage.snapshot_failures),
     ),
+    Series::new(
+        "zab_disk_free_bytes",
+        Gauge,
+        "Bytes that the server can still write to the volume of a directory: data (dataDir) or \
+         log (dataLogDir).",
+        |it, _| by_label(it.disks.iter().map(|disk| (disk.directory, disk.free_bytes))),
+    )
+    .labels(&["directory"]),
+    Series::new(
+        "zab_disk_size_bytes",
+        Gauge,
+        "Size of the volume of a directory: data (dataDir) or log (dataLogDir).",
+        |it, _| by_label(it.disks.iter().map(|disk| (disk.directory, disk.size_bytes))),
+    )
+    .labels(&["directory"]),
 ];
 
 /// The histograms of durations, and the event-loop stalls.
@@ -170,26 +186,34 @@ pub(super) const LATENCY: &[Series] = &[
         "zab_request_duration_seconds",
         Histogram,
         "Time from the arrival of a client request to its response.",
-        |it, _| one(&it.traffic.latency.all()),
+        |it, _| one(it.traffic.latency.all().histogram()),
     ),
+    Series::new(
+        "zab_operation_duration_seconds",
+        Histogram,
+        "Time from the arrival of a client request to its response, by operation. An operation \
+         appears with its first request.",
+        |it, _| by_label(it.traffic.operations.used()),
+    )
+    .labels(&["operation"]),
     Series::new(
         "zab_fsync_duration_seconds",
         Histogram,
         "Duration of transaction log syncs.",
-        |it, _| one(&it.storage.fsync),
+        |it, _| one(it.storage.fsync.histogram()),
     ),
     Series::new(
         "zab_snapshot_duration_seconds",
         Histogram,
         "Duration of snapshot writes.",
-        |it, _| one(&it.storage.snapshot),
+        |it, _| one(it.storage.snapshot.histogram()),
     ),
     Series::new(
         "zab_core_held_seconds",
         Histogram,
         "Event-loop stalls of 2 ms or more on the core thread, during which no peer messages \
          are processed.",
-        |it, _| optional(it.stalls.first()),
+        |it, _| optional(it.stalls.first().map(Timing::histogram)),
     ),
     Series::new(
         "zab_longest_round_seconds",

@@ -1,5 +1,7 @@
 //! The row type of the metrics table, and the values that a row can have.
 
+use replica::shard::Histogram;
+
 use crate::process_stats::ProcessStats;
 use crate::status::{Role, ServerStatus};
 use crate::timing::{Summary, Timing};
@@ -97,9 +99,10 @@ pub(super) enum Value {
     Float(f64),
     /// A distribution of sizes or counts.
     Amounts(Summary),
-    /// A distribution of durations. A summary reports it in milliseconds, and a histogram in
-    /// seconds.
+    /// A distribution of durations, which a summary reports in milliseconds.
     Durations(Box<Timing>),
+    /// A histogram of durations, which is reported in seconds.
+    Buckets(Box<Histogram>),
 }
 
 impl From<u64> for Value {
@@ -147,6 +150,12 @@ impl From<&Summary> for Value {
 impl From<&Timing> for Value {
     fn from(value: &Timing) -> Self {
         Self::Durations(Box::new(value.clone()))
+    }
+}
+
+impl From<&Histogram> for Value {
+    fn from(value: &Histogram) -> Self {
+        Self::Buckets(Box::new(value.clone()))
     }
 }
 

@@ -37,6 +37,8 @@ fn leader_reports_which_voters_are_synced() {
         "znode_count 7",
         "election_time_count 1",
         "zab_snapshot_failures_total 0",
+        "zab_disk_free_bytes{directory=\"data\"} 300",
+        "zab_disk_size_bytes{directory=\"data\"} 1000",
         "quorum_size 4",
         "fsynctime{quantile=\"0.5\"} 1.5",
         "snapshottime{quantile=\"0.5\"} NaN",

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::config::{HostPort, QuorumListen};
 use crate::listening::Listener;
 use crate::resolver;
+use crate::tcp_timeout;
 
 /// The listen backlog of the peer ports, which exceeds the size of any ensemble.
 const BACKLOG: u32 = 1024;
@@ -192,7 +193,7 @@ pub fn configure_socket(stream: &TcpStream, idle_timeout: Duration) -> io::Resul
         .with_time(idle_timeout.max(second))
         .with_interval((idle_timeout / 3).max(second));
     socket.set_tcp_keepalive(&keepalive)?;
-    socket.set_tcp_user_timeout(Some(idle_timeout))
+    tcp_timeout::limit_unacknowledged(stream, Some(idle_timeout))
 }
 
 /// Waits for a step of a connection's handshake.

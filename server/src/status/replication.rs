@@ -61,6 +61,9 @@ pub struct Replication {
     pub age_when_acked: BTreeMap<ServerId, Timing>,
     /// The send queue of each connected learner.
     pub link_queues: BTreeMap<ServerId, LinkQueue>,
+    /// The members with which this server has no election connection, or `None` while its peer
+    /// ports are closed.
+    pub unconnected: Option<Vec<ServerId>>,
     /// The sizes of writes.
     pub writes: Namespaces,
 }

@@ -192,6 +192,13 @@ impl Disk for OsDisk {
 /// are multiples of it, which satisfies the alignment rules of any disk.
 const PAGE_BYTES: usize = 4096;
 
+/// The flag for direct I/O.
+#[cfg(target_os = "linux")]
+const DIRECT_IO: i32 = rustix::fs::OFlags::DIRECT.bits().cast_signed();
+/// macOS has no `O_DIRECT`, so the writes go through the page cache.
+#[cfg(not(target_os = "linux"))]
+const DIRECT_IO: i32 = 0;
+
 /// Preallocates a file with direct I/O. The zeros are never read, so bypassing the page cache saves
 /// both memory and a copy.
 fn fill_direct(path: &Path, head: &[u8], bytes: u64) -> io::Result<()> {
@@ -199,9 +206,8 @@ fn fill_direct(path: &Path, head: &[u8], bytes: u64) -> io::Result<()> {
     if !bytes.is_multiple_of(PAGE_BYTES as u64) || head.len() > first {
         return Err(io::ErrorKind::InvalidInput.into());
     }
-    let direct = rustix::fs::OFlags::DIRECT.bits().cast_signed();
     let mut options = OpenOptions::new();
-    options.write(true).create(true).truncate(true).custom_flags(direct);
+    options.write(true).create(true).truncate(true).custom_flags(DIRECT_IO);
     let file = open_with_retry(|| options.open(path))?;
     let mut buffer = vec![0; ZEROS_BYTES + PAGE_BYTES];
     let start = buffer.as_ptr().align_offset(PAGE_BYTES);
@@ -253,6 +259,7 @@ impl File for OsFile {
     }
 
     fn sync(&mut self) -> io::Result<()> {
+        // On macOS the standard library uses `F_FULLFSYNC`, which also flushes the drive's cache.
         self.0.sync_data()
     }
 }

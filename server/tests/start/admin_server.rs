@@ -6,7 +6,9 @@ use std::path::Path;
 
 use client::{Acl, Id, permission};
 
-use crate::harness::{Server, WAIT_TIMEOUT, block_on, client_of, enter_network_namespace};
+use crate::harness::{
+    Server, WAIT_TIMEOUT, block_on, client_of, enter_network_namespace, http_get,
+};
 
 const SUPERUSER: &str = "digest super:secret";
 const SNAPSHOT: &str = "GET /commands/snapshot";
@@ -65,6 +67,25 @@ fn root_acl_gives_access_to_a_command_only_if_its_key_is_set() {
             assert_eq!(*status, expected, "{lines}");
             assert_eq!(String::from_utf8_lossy(body).contains(key), expected == 403, "{lines}");
         }
+    }
+}
+
+#[test]
+fn status_page_leaves_the_routes_of_a_shared_port_to_the_admin_server() {
+    if !enter_network_namespace("") {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let (page, list) = ("status-page.js", "/server_stats");
+    for (id, base, at_root) in [(1, "/commands", page), (2, "", list)] {
+        let _server = start(home.path(), id, &format!("admin.commandURL={base}/"));
+        let get = |path: &str| http_get(&format!("127.0.0.1:{}", 7000 + id), path).unwrap();
+        assert!(get("/").contains(at_root), "{}", get("/"));
+        assert!(get(&format!("{base}/")).contains(list));
+        assert!(get(&format!("{base}/ruok")).contains(r#""command" : "ruok""#));
+        let response = get("/status-page");
+        assert!(response.contains(page), "{response}");
+        assert!(response.contains("content-security-policy: default-src 'none';"), "{response}");
     }
 }
 

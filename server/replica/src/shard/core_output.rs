@@ -43,6 +43,7 @@ impl Shard {
 
     /// Processes the backlog for one time slice.
     pub fn resume(&mut self, now: Micros, tree: &DataTree) {
+        self.state.now = now;
         self.state.slice_cost = 0;
         while self.state.has_slice_budget()
             && let Some(output) = self.backlog.pop_front()

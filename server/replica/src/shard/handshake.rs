@@ -97,7 +97,9 @@ impl Shard {
         let (arrived, now) = (connection.last_active, self.state.now);
         // Creating a session is a write, and resuming one is not.
         if matches!(connection.state, ConnectionState::Handshaking(SessionId(0), _)) {
-            self.state.write_latencies_us.push(now.0.saturating_sub(arrived.0));
+            let waited_us = now.0.saturating_sub(arrived.0);
+            self.state.write_latencies_us.push(waited_us);
+            self.state.latency.record(Some(OpCode::CreateSession), waited_us);
         }
         connection.state = ConnectionState::Ready;
         connection.traffic.record(Some(OpCode::CreateSession), 0, arrived, now);

@@ -7,7 +7,7 @@ use tree::{DataTree, TxnResult};
 use zab::Zxid;
 
 use super::connection::Connection;
-use super::io::REQUEST_HEADER_BYTES;
+use super::io::{Micros, REQUEST_HEADER_BYTES};
 use super::pending::{Pending, Responder};
 use super::state::ShardState;
 use crate::cost::{BYTES_PER_COST_UNIT, IDENTITY_BYTES_PER_COST_UNIT, READ_COST};
@@ -107,9 +107,10 @@ impl ShardState {
                 }) => {
                     self.forward_read_responses(tree, connection, frame, zxid, *responses);
                 }
-                Some(Pending::Read { frame, .. }) => {
+                Some(Pending::Read { frame, arrived, .. }) => {
                     self.wake(connection);
                     self.read_queued(tree, connection, &frame, tree.last_zxid());
+                    self.record_queued_read(connection, &frame, arrived);
                 }
                 Some(Pending::Write { xid, op, arrived, body, response: Some(response) }) => {
                     let (zxid, outcome) = *response;
@@ -118,6 +119,18 @@ impl ShardState {
                 }
                 Some(Pending::Write { response: None, .. }) | None => return,
             }
+        }
+    }
+
+    /// Records the latency of a queued read that the shard has just run. If the read continues in
+    /// chunks, it keeps its time of arrival and is recorded when it ends.
+    fn record_queued_read(&mut self, connection: &mut Connection, frame: &[u8], arrived: Micros) {
+        if let Some(Pending::Read { responder: Responder::Incremental, arrived: since, .. }) =
+            connection.pending.iter_mut().next()
+        {
+            *since = arrived;
+        } else if let Ok(header) = RequestHeader::decode(&mut Reader::new(frame)) {
+            self.latency.record(OpCode::from_code(header.op), self.now.0.saturating_sub(arrived.0));
         }
     }
 

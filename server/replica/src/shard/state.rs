@@ -10,12 +10,13 @@ use zab::Zxid;
 use super::auth_settings::{AuthFailure, AuthSettings};
 use super::connection::{Connection, ConnectionState};
 use super::io::Micros;
+use super::latency::LatencyMeter;
 use super::limits::admission::Admission;
 use super::limits::large_read_queue::LargeReads;
 use super::limits::memory_growth::MemoryGrowth;
 use super::limits::watch_delivery::WatchDelivery;
 use super::limits::{Limits, SharedUsage};
-use super::pending::Pending;
+use super::pending::{Pending, Responder};
 use super::stats::{ClosedForMemory, Counters};
 use super::tally::Activity;
 use crate::deferred_drop::DeferredDrop;
@@ -85,6 +86,7 @@ pub(super) struct ShardState {
     pub(super) auth_failures: Vec<AuthFailure>,
     pub(super) counters: Counters,
     pub(super) activity: Activity,
+    pub(super) latency: LatencyMeter,
     /// The latencies of the writes answered since the caller last collected them, in microseconds.
     pub(super) write_latencies_us: Vec<u64>,
 }
@@ -125,6 +127,7 @@ impl ShardState {
             auth_failures: Vec::new(),
             counters: Counters::default(),
             activity: Activity::default(),
+            latency: LatencyMeter::default(),
             write_latencies_us: Vec::new(),
         }
     }
@@ -186,6 +189,10 @@ impl ShardState {
         self.admission.remove(bytes);
         let (op, xid, arrived) = request.summary();
         connection.traffic.record(op, xid, arrived, self.now);
+        // A read that the shard has yet to run may be queued again, so the caller records it.
+        if !matches!(request, Pending::Read { responder: Responder::Shard, .. }) {
+            self.latency.record(op, self.now.0.saturating_sub(arrived.0));
+        }
         Some(request)
     }
 
