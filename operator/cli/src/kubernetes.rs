@@ -1,35 +1,193 @@
 //! The commands that operate an ensemble on Kubernetes.
 
-use anyhow::{Result, bail};
+mod ensemble;
+mod options;
+mod pods;
+mod redact;
+mod table;
 
-use crate::console::Console;
+mod kubeconfig;
+
+mod api_server;
+
+mod forward;
+mod operator;
+
+mod credentials;
+mod logs;
+mod servers;
+
+mod change;
+mod status;
+
+mod apply;
+mod recover;
+mod report;
+
+use anyhow::Result;
+use jiff::Timestamp;
+
+use self::api_server::ApiServer;
+use self::apply::Waiting;
+use self::change::Change;
+use self::ensemble::Ensemble;
+pub(crate) use self::options::Options;
+use self::options::{Target, pod_name};
+use self::status::{Source, Status};
+use crate::console::{Confirmation, Console};
 use crate::endpoint::Endpoint;
+use crate::exit::Code;
 
-/// The options that select a Kubernetes cluster and an ensemble.
-#[derive(Clone, Debug, clap::Args)]
-#[group(id = "kubernetes")]
-#[command(next_help_heading = "Kubernetes options")]
-pub(crate) struct Options {
-    /// The name of the ZabCluster
-    #[arg(long, global = true, value_name = "NAME")]
-    ensemble: Option<String>,
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// Show an ensemble's members, zones, lag, conditions and plan
+    Status(Target),
+    /// Restart the servers one at a time, the leader last
+    Restart(Disruptive),
+    /// Make another voter the leader
+    TransferLeader {
+        /// The new leader [default: a follower that is in sync]
+        #[arg(long, value_name = "POD", value_parser = pod_name)]
+        to: Option<String>,
+        #[command(flatten)]
+        common: Disruptive,
+    },
+    /// Take a voter out of service, and keep its pod and its volume for inspection
+    Fence {
+        /// The voter's pod
+        #[arg(value_parser = pod_name)]
+        pod: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
+        #[command(flatten)]
+        waiting: Waiting,
+    },
+    /// Return the fenced voter to service
+    Unfence(Restorative),
+    /// Stop all servers, and keep their volumes
+    Stop(Disruptive),
+    /// Start a stopped ensemble
+    Start(Restorative),
+    /// Rebuild an ensemble that has permanently lost its majority
+    Recover {
+        #[command(flatten)]
+        request: recover::Request,
+        #[command(flatten)]
+        common: Disruptive,
+    },
+    /// Print the logs of all servers in time order, or the operator's log
+    Logs(logs::Command),
+    /// Write a support bundle without secrets
+    Report(report::Command),
 }
 
-impl Options {
-    /// Whether any of the options was given.
-    pub(crate) fn is_given(&self) -> bool {
-        self.ensemble.is_some()
+/// The arguments of a command that interrupts clients.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Disruptive {
+    #[command(flatten)]
+    target: Target,
+    #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
+    waiting: Waiting,
+}
+
+/// The arguments of a command that brings servers back.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Restorative {
+    #[command(flatten)]
+    target: Target,
+    /// Has no effect, because this command does not ask
+    #[arg(short, long, hide = true)]
+    yes: bool,
+    #[command(flatten)]
+    waiting: Waiting,
+}
+
+pub(crate) async fn run(command: Command, options: &Options, console: &Console) -> Result<()> {
+    let api = &ApiServer::new(options).await?;
+    let find = async |target: &Target| api.ensemble(target.name(options)?).await;
+    let apply = async |ensemble, plan: &dyn Fn(&Ensemble) -> Result<Change>, yes, waiting| {
+        apply::run(api, ensemble, plan, Confirmation { yes }, waiting, console).await
+    };
+    let nonce = Timestamp::now().to_string();
+    match command {
+        Command::Status(target) => show_status(api, &find(&target).await?, console).await,
+        Command::Restart(Disruptive { target, confirmation, waiting }) => {
+            let plan = |ensemble: &Ensemble| change::restart(ensemble, &nonce);
+            apply(find(&target).await?, &plan, confirmation.yes, waiting).await
+        }
+        Command::TransferLeader { to, common: Disruptive { target, confirmation, waiting } } => {
+            let plan = |ensemble: &Ensemble| change::transfer_leader(ensemble, to.as_deref());
+            apply(find(&target).await?, &plan, confirmation.yes, waiting).await
+        }
+        Command::Fence { pod, confirmation, waiting } => {
+            let ensemble = match options.ensemble.as_deref() {
+                Some(name) => api.ensemble(Some(name)).await?,
+                None => api.ensemble_of(&pod).await?,
+            };
+            let plan = |ensemble: &Ensemble| change::fence(ensemble, &pod);
+            apply(ensemble, &plan, confirmation.yes, waiting).await
+        }
+        Command::Unfence(Restorative { target, yes, waiting }) => {
+            let ensemble = find_fenced(api, target.name(options)?).await?;
+            apply(ensemble, &change::unfence, yes, waiting).await
+        }
+        Command::Stop(Disruptive { target, confirmation, waiting }) => {
+            apply(find(&target).await?, &change::stop, confirmation.yes, waiting).await
+        }
+        Command::Start(Restorative { target, yes, waiting }) => {
+            apply(find(&target).await?, &change::start, yes, waiting).await
+        }
+        Command::Recover { request, common: Disruptive { target, confirmation, waiting } } => {
+            let ensemble = find(&target).await?;
+            let Some(survivor) = recover::preview(api, &ensemble, &request, console).await? else {
+                return Ok(());
+            };
+            let plan = |it: &Ensemble| recover::change(it, &request, &survivor, &nonce);
+            apply(ensemble, &plan, confirmation.yes, waiting).await
+        }
+        Command::Logs(command) => logs::run(api, &command, options, console).await,
+        Command::Report(command) => report::run(api, &command, options, console).await,
     }
 }
 
-#[derive(Debug, clap::Subcommand)]
-pub(crate) enum Command {}
-
-pub(crate) async fn run(command: Command, _options: &Options, _console: &Console) -> Result<()> {
-    match command {}
+/// Forwards a local port to the ensemble until the process ends.
+pub(crate) async fn connect(options: &Options, _console: &Console) -> Result<Endpoint> {
+    credentials::connect(options).await
 }
 
-/// Forwards a local port to the ensemble until the process ends.
-pub(crate) async fn connect(_options: &Options, _console: &Console) -> Result<Endpoint> {
-    bail!("this build cannot connect through Kubernetes")
+/// Also accepts the name of the fenced pod, because `fence` takes that name.
+async fn find_fenced(api: &ApiServer, name: Option<&str>) -> Result<Ensemble> {
+    match (api.ensemble(name).await, name) {
+        (Err(error), Some(pod)) if Code::of(&error) == Code::NotFound => {
+            let ensemble = api.ensemble_of(pod).await.ok();
+            ensemble.filter(|ensemble| ensemble.spec.maintenance.fenced == pod).ok_or(error)
+        }
+        (result, _) => result,
+    }
+}
+
+async fn show_status(api: &ApiServer, ensemble: &Ensemble, console: &Console) -> Result<()> {
+    let spinner = apply::spinner(console, "Asking the servers");
+    let (observations, liveness) = futures::join!(
+        servers::observe(api, &ensemble.name),
+        operator::liveness(api, ensemble.operator())
+    );
+    drop(spinner);
+    let observations = observations?;
+    let source = Source::of(&observations);
+    if source == Source::Operator {
+        console.warn(
+            "you may not open pods/portforward, so the roles are the operator's last view, and \
+             the lag is unknown",
+        );
+    }
+    let servers = servers::combine(ensemble, &observations);
+    let status = Status::new(ensemble, &servers, source, liveness, Timestamp::now());
+    console.show(&status, || status.to_string())?;
+    if !status.healthy {
+        return Err(Code::Unhealthy.error(format!("{} is not healthy", ensemble.name)));
+    }
+    Ok(())
 }

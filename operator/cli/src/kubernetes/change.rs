@@ -1,0 +1,310 @@
+//! Decides what a command asks, what it writes to the spec, and when the operator has done it.
+//!
+//! A command never touches a pod, so the operator's safety checks apply to every change. The checks
+//! here refuse a request that would wait in the spec and take effect at an unexpected time.
+
+use anyhow::Result;
+use planner::crd::status::{MemberStatus, Role, RolloutPhase};
+use planner::reasons::{ConditionType, Reason};
+use serde_json::{Value, json};
+
+use super::ensemble::Ensemble;
+use crate::exit::Code;
+
+/// An edit of the spec.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Change {
+    /// What the user must confirm. `None` if the change interrupts no client.
+    pub(super) question: Option<String>,
+    pub(super) warning: Option<String>,
+    /// A merge patch.
+    pub(super) spec: Value,
+    pub(super) goal: Goal,
+}
+
+/// The state that a change leads to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Goal {
+    /// All voters run another revision than `previous`.
+    Restarted {
+        previous: Option<String>,
+    },
+    /// `pod` leads an epoch after `epoch`.
+    Transferred {
+        pod: String,
+        epoch: i64,
+    },
+    Leads {
+        pod: String,
+    },
+    Fenced {
+        pod: String,
+    },
+    Unfenced {
+        pod: String,
+    },
+    Stopped,
+    Started,
+    Recovered,
+}
+
+/// How far the operator is with a [`Goal`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Pending,
+    Reached(String),
+    Failed(String),
+}
+
+impl Change {
+    pub(super) fn new(question: Option<String>, spec: Value, goal: Goal) -> Self {
+        Self { question, warning: None, spec, goal }
+    }
+
+    /// Whether the spec of `ensemble` has this change.
+    pub(super) fn is_in(&self, ensemble: &Ensemble) -> bool {
+        contains(&ensemble.stored_spec, &self.spec)
+    }
+
+    /// Returns the patch that removes a one-time request after its outcome. A remaining request
+    /// could take effect later, and a remaining `force` would apply to the next recovery.
+    pub(super) fn cleanup(&self, outcome: &Outcome) -> Option<Value> {
+        match (&self.goal, outcome) {
+            (Goal::Transferred { .. }, _) => Some(json!({ "leaderTransfer": null })),
+            // The operator needs the request until the survivor has restarted.
+            (Goal::Recovered, Outcome::Pending) => None,
+            (Goal::Recovered, _) => Some(json!({ "recovery": null })),
+            _ => None,
+        }
+    }
+}
+
+/// The API server replaces a removed field with its default.
+fn contains(stored: &Value, patch: &Value) -> bool {
+    match patch {
+        Value::Object(fields) => fields.iter().all(|(key, value)| contains(&stored[key], value)),
+        Value::Null => stored.is_null() || *stored == false || *stored == "",
+        value => stored == value,
+    }
+}
+
+pub(super) fn restart(ensemble: &Ensemble, nonce: &str) -> Result<Change> {
+    ensure_running(ensemble)?;
+    ensure_unfenced(ensemble)?;
+    if ensemble.spec.rollout.paused {
+        return Err(refusal(ensemble, "has spec.rollout.paused set. Set it to false first"));
+    }
+    let effect = match ensemble.spec.replicas {
+        1 => "It has only one voter, so it is unavailable meanwhile.",
+        _ => "They restart one at a time, and clients reconnect.",
+    };
+    let previous = ensemble.status.rollout.as_ref().map(|rollout| rollout.target.clone());
+    Ok(Change::new(
+        Some(format!("Restart the servers of {ensemble}? {effect}")),
+        json!({ "rollout": { "restartNonce": nonce } }),
+        Goal::Restarted { previous },
+    ))
+}
+
+pub(super) fn transfer_leader(ensemble: &Ensemble, to: Option<&str>) -> Result<Change> {
+    ensure_running(ensemble)?;
+    let named = to.map(|pod| ensemble.member(pod)).transpose()?;
+    let current = ensemble.status.membership.as_ref();
+    let Some(current) = current.filter(|_| ensemble.is(ConditionType::Ready)) else {
+        let summary = ensemble.summary();
+        let problem = format!("must be ready for a transfer, but its status is {summary}");
+        return Err(refusal(ensemble, &problem));
+    };
+    let zones = &ensemble.spec.preferred_leader_zones;
+    let is_preferred = |member: &MemberStatus| {
+        zones.is_empty() || member.zone.as_ref().is_some_and(|zone| zones.contains(zone))
+    };
+    let followers = ensemble.status.members.iter();
+    let followers = followers.filter(|member| member.role == Role::Follower && member.synced);
+    let next = named.or_else(|| followers.min_by_key(|member| !is_preferred(member)));
+    let next = next.ok_or_else(|| refusal(ensemble, "has no follower that could lead"))?;
+    let (pod, leader, epoch) = (next.pod.clone(), &current.leader, current.epoch);
+    if pod == *leader {
+        return Ok(Change::new(None, json!({}), Goal::Leads { pod }));
+    }
+    Ok(Change {
+        question: Some(format!(
+            "Transfer the leadership of {ensemble} from {leader} to {pod}? All clients reconnect."
+        )),
+        warning: (!is_preferred(next)).then(|| {
+            format!(
+                "{pod} is in none of spec.preferredLeaderZones, so the operator will transfer \
+                 leadership back"
+            )
+        }),
+        spec: json!({ "leaderTransfer": { "to": pod, "epoch": epoch } }),
+        goal: Goal::Transferred { pod, epoch },
+    })
+}
+
+pub(super) fn fence(ensemble: &Ensemble, pod: &str) -> Result<Change> {
+    ensure_running(ensemble)?;
+    ensemble.member(pod)?;
+    let (spec, goal) =
+        (json!({ "maintenance": { "fenced": pod } }), Goal::Fenced { pod: pod.into() });
+    if ensemble.spec.maintenance.fenced == pod {
+        return Ok(Change::new(None, spec, goal));
+    }
+    ensure_unfenced(ensemble)?;
+    let voters = usize::try_from(ensemble.status.replicas).unwrap_or_default();
+    let others = ensemble.status.members.iter().filter(|member| member.pod != pod);
+    let left = others.filter(|it| it.synced && it.role != Role::Observer).count();
+    let needed = planner::quorum::majority(voters);
+    let effect = match left.checked_sub(needed) {
+        Some(0) => "The ensemble then tolerates no further failure.",
+        Some(_) => "The ensemble then tolerates one failure less.",
+        None => {
+            let problem = format!(
+                "needs {needed} of its {voters} voters in sync, and would have {left} without \
+                 {pod}. To work on its volume, run `kubectl zab stop` instead"
+            );
+            return Err(refusal(ensemble, &problem));
+        }
+    };
+    Ok(Change::new(Some(format!("Fence {pod} of {ensemble}? {effect}")), spec, goal))
+}
+
+pub(super) fn unfence(ensemble: &Ensemble) -> Result<Change> {
+    ensure_not_paused(ensemble)?;
+    let goal = Goal::Unfenced { pod: ensemble.spec.maintenance.fenced.clone() };
+    Ok(Change::new(None, json!({ "maintenance": { "fenced": null } }), goal))
+}
+
+pub(super) fn stop(ensemble: &Ensemble) -> Result<Change> {
+    ensure_not_paused(ensemble)?;
+    let question = (!ensemble.spec.maintenance.stopped).then(|| {
+        format!("Stop all servers of {ensemble}? It serves no client until you start it again.")
+    });
+    Ok(Change::new(question, json!({ "maintenance": { "stopped": true } }), Goal::Stopped))
+}
+
+pub(super) fn start(ensemble: &Ensemble) -> Result<Change> {
+    ensure_not_paused(ensemble)?;
+    Ok(Change::new(None, json!({ "maintenance": { "stopped": null } }), Goal::Started))
+}
+
+pub(super) fn refusal(ensemble: &Ensemble, problem: &str) -> anyhow::Error {
+    Code::Conflict.error(format!("{ensemble} {problem}"))
+}
+
+fn ensure_not_paused(ensemble: &Ensemble) -> Result<()> {
+    if ensemble.spec.maintenance.paused {
+        let problem = "has spec.maintenance.paused set, so the operator would not act. Set it to \
+                       false first";
+        return Err(refusal(ensemble, problem));
+    }
+    Ok(())
+}
+
+pub(super) fn ensure_running(ensemble: &Ensemble) -> Result<()> {
+    ensure_not_paused(ensemble)?;
+    if ensemble.spec.maintenance.stopped {
+        return Err(refusal(ensemble, "is stopped. Run `kubectl zab start` first"));
+    }
+    Ok(())
+}
+
+pub(super) fn ensure_unfenced(ensemble: &Ensemble) -> Result<()> {
+    match ensemble.spec.maintenance.fenced.as_str() {
+        "" => Ok(()),
+        pod => {
+            let problem = format!("has the fenced server {pod}. Run `kubectl zab unfence` first");
+            Err(refusal(ensemble, &problem))
+        }
+    }
+}
+
+impl Goal {
+    pub(super) fn outcome(&self, ensemble: &Ensemble) -> Outcome {
+        if !ensemble.is_observed() {
+            return Outcome::Pending;
+        }
+        match (self.reached(ensemble), self.failure(ensemble)) {
+            (Some(result), _) => Outcome::Reached(result),
+            (None, Some(cause)) => Outcome::Failed(cause),
+            (None, None) => Outcome::Pending,
+        }
+    }
+
+    fn reached(&self, ensemble: &Ensemble) -> Option<String> {
+        let (name, status) = (&ensemble.name, &ensemble.status);
+        match self {
+            Self::Restarted { previous } => {
+                let rollout = status.rollout.as_ref()?;
+                let is_new = previous.as_ref() != Some(&rollout.target);
+                (is_new && rollout.phase == RolloutPhase::Complete && ensemble.is_settled())
+                    .then(|| format!("All voters of {name} have restarted."))
+            }
+            Self::Transferred { pod, .. } | Self::Leads { pod } => (ensemble.leader()? == pod
+                && ensemble.is_settled())
+            .then(|| format!("{pod} is the leader.")),
+            Self::Fenced { pod } => {
+                let is_fenced = ensemble.member(pod).ok()?.role == Role::Fenced;
+                (is_fenced && ensemble.is(ConditionType::Available))
+                    .then(|| format!("{pod} is fenced. `kubectl zab unfence` ends the fence."))
+            }
+            Self::Unfenced { pod } => match ensemble.member(pod) {
+                Ok(member) if !ensemble.spec.maintenance.stopped => {
+                    member.synced.then(|| format!("{pod} is back in sync."))
+                }
+                _ => Some(format!("No server of {name} is fenced.")),
+            },
+            Self::Stopped => ensemble
+                .shows(Reason::Stopped)
+                .then(|| format!("{name} is stopped. `kubectl zab start` starts it.")),
+            Self::Started | Self::Recovered => {
+                let (leader, summary) = (ensemble.leader()?, ensemble.summary());
+                ensemble.is_settled().then(|| match ensemble.is(ConditionType::Ready) {
+                    true => format!("{name} is ready, and {leader} is the leader."),
+                    false => format!("{name} serves clients. Its status is {summary}"),
+                })
+            }
+        }
+    }
+
+    /// Returns why waiting is pointless. `Stalled` alone is no such reason: the operator keeps
+    /// retrying, and the condition may be older than the change.
+    fn failure(&self, ensemble: &Ensemble) -> Option<String> {
+        if ensemble.shows(Reason::InvalidSpec) {
+            return Some(ensemble.summary());
+        }
+        match self {
+            Self::Restarted { previous } => {
+                let rollout = ensemble.status.rollout.as_ref()?;
+                let cause = rollout.halted_reason.as_ref()?;
+                (previous.as_ref() != Some(&rollout.target))
+                    .then(|| format!("the operator has halted the rollout: {cause}"))
+            }
+            Self::Transferred { pod, epoch } => {
+                let current = ensemble.status.membership.as_ref()?;
+                (current.epoch != *epoch && current.leader != *pod)
+                    .then(|| format!("an election made {} the leader, not {pod}", current.leader))
+            }
+            Self::Fenced { .. } => {
+                ensemble.shows(Reason::FenceInTheWay).then(|| ensemble.summary())
+            }
+            Self::Recovered => recovery_refusal(ensemble),
+            Self::Leads { .. } | Self::Unfenced { .. } | Self::Stopped | Self::Started => None,
+        }
+    }
+}
+
+/// The plan has the refusal too, because `Stalled` shows only one of several causes.
+fn recovery_refusal(ensemble: &Ensemble) -> Option<String> {
+    let mut waits = ensemble.status.plan.iter().filter_map(|line| line.strip_prefix("waiting: "));
+    let stalled = ensemble.true_condition(ConditionType::Stalled);
+    let stalled = stalled.filter(|stalled| stalled.reason == Reason::RecoveryRefused.as_str());
+    let message = waits
+        .find(|wait| wait.starts_with("The recovery (spec.recovery) is blocked"))
+        .or(stalled.map(|stalled| stalled.message.as_str()))?;
+    let message = message.replace("set spec.recovery.force", "pass --force");
+    Some(message.replace("Set spec.recovery.survivor to", "Pass --survivor"))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,106 @@
+//! The checks before a change, and the states that end the wait for it.
+
+use super::super::ensemble::tests::{example, set_condition};
+use super::*;
+
+#[track_caller]
+fn assert_refused(result: Result<Change>, expected: &str) {
+    let error = result.unwrap_err();
+    assert!(error.to_string().contains(expected), "{error}");
+    assert_eq!(Code::of(&error), Code::Conflict);
+}
+
+fn with_spec(spec: Value) -> Ensemble {
+    example(|object| object["spec"] = spec)
+}
+
+#[test]
+fn only_commands_that_interrupt_clients_ask() {
+    let ready = example(|_| ());
+    let transfer = transfer_leader(&ready, None);
+    for change in [restart(&ready, "1"), transfer, fence(&ready, "example-0"), stop(&ready)] {
+        assert!(change.unwrap().question.unwrap().contains("shop/example"));
+    }
+    let held = with_spec(json!({ "maintenance": { "stopped": true, "fenced": "example-0" } }));
+    let leads = transfer_leader(&ready, Some("example-2"));
+    for change in [start(&held), unfence(&held), stop(&held), leads] {
+        assert_eq!(change.unwrap().question, None);
+    }
+}
+
+#[test]
+fn request_that_would_take_effect_later_is_refused() {
+    let paused = with_spec(json!({ "maintenance": { "paused": true } }));
+    for change in [restart(&paused, "1"), stop(&paused), start(&paused), unfence(&paused)] {
+        assert_refused(change, "spec.maintenance.paused");
+    }
+    let stopped = with_spec(json!({ "maintenance": { "stopped": true } }));
+    assert_refused(restart(&stopped, "1"), "kubectl zab start");
+    assert_refused(fence(&stopped, "example-0"), "kubectl zab start");
+    let fenced = with_spec(json!({ "maintenance": { "fenced": "example-1" } }));
+    assert_refused(restart(&fenced, "1"), "kubectl zab unfence");
+    assert_refused(fence(&fenced, "example-0"), "kubectl zab unfence");
+    let frozen = with_spec(json!({ "rollout": { "paused": true } }));
+    assert_refused(restart(&frozen, "1"), "spec.rollout.paused");
+    let degraded = example(|object| set_condition(object, "Ready", "False", "MembersDown"));
+    assert_refused(transfer_leader(&degraded, None), "MembersDown");
+}
+
+#[test]
+fn fence_needs_a_majority_without_the_server() {
+    let degraded = example(|object| object["status"]["members"][0]["synced"] = json!(false));
+    assert_refused(fence(&degraded, "example-1"), "would have 1 without example-1");
+    assert!(fence(&degraded, "example-0").is_ok());
+    assert_eq!(Code::of(&fence(&degraded, "example-9").unwrap_err()), Code::NotFound);
+}
+
+#[test]
+fn transfer_goes_to_a_preferred_zone_unless_a_pod_is_named() {
+    let ensemble = with_spec(json!({ "preferredLeaderZones": ["b", "c"] }));
+    let chosen = transfer_leader(&ensemble, None).unwrap();
+    assert_eq!(chosen.spec, json!({ "leaderTransfer": { "to": "example-1", "epoch": 7 } }));
+    assert_eq!(chosen.warning, None);
+    assert!(transfer_leader(&ensemble, Some("example-0")).unwrap().warning.is_some());
+}
+
+#[test]
+fn transfer_fails_when_another_server_wins() {
+    let goal = transfer_leader(&example(|_| ()), Some("example-0")).unwrap().goal;
+    let led_by = |leader: &str, epoch: i64| {
+        let membership = json!({ "leader": leader, "leaderId": 1, "epoch": epoch });
+        goal.outcome(&example(|object| object["status"]["membership"] = membership))
+    };
+    assert_eq!(led_by("example-2", 7), Outcome::Pending);
+    assert!(matches!(led_by("example-0", 8), Outcome::Reached(_)));
+    assert!(matches!(led_by("example-1", 8), Outcome::Failed(_)));
+}
+
+#[test]
+fn restart_ends_only_with_the_new_revision() {
+    let at = |target: &str, phase: &str| {
+        let cause = (phase == "Halted").then_some("no image");
+        let rollout =
+            json!({ "phase": phase, "target": target, "updated": 3, "haltedReason": cause });
+        example(|object| object["status"]["rollout"] = rollout)
+    };
+    let goal = restart(&at("old", "Halted"), "1").unwrap().goal;
+    for (target, phase) in [("old", "Halted"), ("old", "Complete"), ("new", "Rolling")] {
+        assert_eq!(goal.outcome(&at(target, phase)), Outcome::Pending);
+    }
+    assert!(matches!(goal.outcome(&at("new", "Complete")), Outcome::Reached(_)));
+    assert!(matches!(goal.outcome(&at("new", "Halted")), Outcome::Failed(_)));
+}
+
+#[test]
+fn status_of_an_earlier_spec_ends_no_wait() {
+    let stale = example(|object| object["metadata"]["generation"] = json!(5));
+    assert_eq!(Goal::Started.outcome(&stale), Outcome::Pending);
+}
+
+#[test]
+fn removed_field_may_come_back_as_its_default() {
+    let with_stopped = |value: bool| with_spec(json!({ "maintenance": { "stopped": value } }));
+    let change = start(&with_stopped(true)).unwrap();
+    assert!(change.is_in(&with_stopped(false)) && change.is_in(&with_spec(json!({}))));
+    assert!(!change.is_in(&with_stopped(true)));
+}

@@ -1,0 +1,89 @@
+//! The text and the verdict of `status`.
+
+use serde_json::json;
+
+use super::super::ensemble::tests::{example, set_condition};
+use super::super::servers::combine;
+use super::super::servers::tests::{running, silent};
+use super::*;
+
+fn status(ensemble: &Ensemble, seen: &[Observation], source: Source, operator: Liveness) -> Status {
+    let now = "2026-01-01T03:00:00Z".parse().unwrap();
+    Status::new(ensemble, &combine(ensemble, seen), source, operator, now)
+}
+
+#[test]
+fn healthy_ensemble_shows_members_zones_and_lag() {
+    let seen = [
+        running("readers-observer-0", "observer", 7, 10),
+        running("example-0", "follower", 7, 14),
+        running("example-1", "follower", 7, 16),
+        running("example-2", "leader", 7, 16),
+    ];
+    let status = status(&example(|_| ()), &seen, Source::Servers, Liveness::Running);
+    let expected = "\
+Ensemble:  shop/example
+Status:    Ready: Details.
+Leader:    example-2 (epoch 7)
+Zones:     a 1/1, b 1/1, c 1/1 (voters that serve)
+Operator:  zab-system/zab-operator (running)
+
+POD                 ID   ROLE      STATE  ZONE  NODE      ZXID         LAG  CLIENTS  RESTARTS  VERSION
+example-0           1    Follower  Ready  a     node-1    0x70000000e  2    5        0         0.2.0
+example-1           2    Follower  Ready  b     node-2    0x700000010  0    5        0         0.2.0
+example-2           3    Leader    Ready  c     node-3    0x700000010  0    5        0         0.2.0
+readers-observer-0  100  Observer  Ready  -     node-100  0x70000000a  6    5        0         0.2.0
+
+CONDITION      STATUS  AGE  REASON        MESSAGE
+Ready          True    3h   Ready         -
+Available      True    3h   Serving       -
+QuorumHealthy  True    3h   QuorumServes  -
+";
+    assert_eq!(status.to_string(), expected);
+    assert!(status.healthy);
+}
+
+#[test]
+fn servers_overrule_the_status_of_an_operator_that_is_down() {
+    let seen = [running("example-0", "looking", 7, 14), silent("example-2")];
+    let status = status(&example(|_| ()), &seen, Source::Servers, Liveness::NotRunning);
+    assert!(!status.healthy);
+    assert_eq!(status.leader, None);
+    assert!(status.problems[0].starts_with("The operator is not running"));
+    let expected = [
+        "example-0 does not serve clients: no leader",
+        "example-1 is not ready: NoPod",
+        "example-2 did not answer: no response within 8 s",
+    ];
+    assert_eq!(status.problems[1..], expected);
+    assert!(status.to_string().contains("a 0/1, b 0/1, c 0/1"), "{status}");
+}
+
+#[test]
+fn operator_supplies_the_roles_when_servers_may_not_be_asked() {
+    let seen = ["example-0", "example-1", "example-2"].map(silent);
+    let status = status(&example(|_| ()), &seen, Source::Operator, Liveness::Unknown);
+    assert!(status.healthy, "{status}");
+    assert_eq!(status.leader.as_deref(), Some("example-2"));
+    assert_eq!(json!(status)["members"][2]["role"], "Leader");
+}
+
+#[test]
+fn halt_plan_and_unusual_conditions_are_explained() {
+    let ensemble = example(|object| {
+        set_condition(object, "Stalled", "True", "RolloutHalted");
+        object["metadata"]["generation"] = json!(5);
+        object["status"]["plan"] = json!(["waiting: a\n\u{1b}[2J"]);
+        object["status"]["rollout"] =
+            json!({ "phase": "Halted", "target": "ab", "updated": 1, "haltedReason": "no image" });
+    });
+    let text = status(&ensemble, &[], Source::Servers, Liveness::Running).to_string();
+    for expected in [
+        "Rollout:   Halted, 1 of 3 servers on revision ab: no image\n",
+        "RolloutHalted  Details.\n",
+        "Plan:\n  waiting: a\\n\\u001b[2J\n",
+        "  The operator has not seen the latest change of the spec.\n",
+    ] {
+        assert!(text.contains(expected), "{text}");
+    }
+}
