@@ -69,7 +69,7 @@ impl Console {
 
     /// Prints `value` as one line of JSON.
     pub(crate) fn json(&self, value: &impl Serialize) -> Result<()> {
-        // serde_json leaves C1 and bidirectional controls as they are. Their escapes are valid JSON.
+        // serde_json does not escape C1 and bidirectional controls. Their escapes are valid JSON.
         self.line(serde_json::to_string(value)?)
     }
 

@@ -35,6 +35,12 @@ pub(crate) fn byte_lines(data: &[u8]) -> String {
     decode(data, lines)
 }
 
+/// Whether `data` is text whose only control characters are tabs and line ends.
+pub(crate) fn is_plain_text(data: &[u8]) -> bool {
+    let is_plain = |line: &str| line.chars().all(|it| it == '\t' || !is_control(it));
+    str::from_utf8(data).is_ok_and(|text| text.lines().all(is_plain))
+}
+
 fn decode(data: &[u8], escape: fn(&str) -> String) -> String {
     let mut result = String::with_capacity(data.len());
     for chunk in data.utf8_chunks() {

@@ -57,6 +57,9 @@ fn reason(code: ErrorCode, action: &str) -> &'static str {
         ErrorCode::ReconfigDisabled => "the servers need reconfigEnabled=true",
         ErrorCode::ReconfigInProgress => "another reconfiguration is in progress",
         ErrorCode::NewConfigNoQuorum => "no majority of the new voters is in sync with the leader",
+        ErrorCode::BadArguments if action == "reconfigure" => {
+            "the member list is invalid. A new member needs server.N=host:port:port;clientPort"
+        }
         _ => "the server refused the request",
     }
 }

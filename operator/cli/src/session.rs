@@ -38,8 +38,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct Session {
     pub(crate) client: Client,
     chroot: String,
-    /// How long a read is repeated after the connection was lost.
-    retry_timeout: Duration,
+    pub(crate) settings: SessionSettings,
 }
 
 impl Session {
@@ -69,7 +68,7 @@ impl Session {
         }
         let (client, events) = connected.explain("connect to", &servers)?;
         let chroot = endpoint.chroot.clone();
-        Ok((Self { client, chroot, retry_timeout: settings.connect_timeout }, events))
+        Ok((Self { client, chroot, settings }, events))
     }
 
     /// Ends the session, which deletes its ephemeral znodes.
@@ -199,7 +198,7 @@ impl Session {
             match self.client.start(op, request).await {
                 Err(Error::ConnectionLoss)
                     if first_loss.get_or_insert_with(Instant::now).elapsed()
-                        < self.retry_timeout => {}
+                        < self.settings.connect_timeout => {}
                 result => return result.map(|reply| reply.body),
             }
         }

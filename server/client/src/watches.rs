@@ -94,8 +94,8 @@ impl Watches {
         }
     }
 
-    /// Returns the requests that restore the one-shot watches. The server immediately fires the watches
-    /// whose znodes changed after `zxid`.
+    /// Returns the requests that restore the one-shot watches. The server immediately fires the
+    /// watches whose znodes changed after `zxid`.
     pub(crate) fn to_requests(&self, zxid: i64) -> Vec<SetWatches<'_>> {
         let empty = || SetWatches {
             relative_zxid: zxid,

@@ -61,6 +61,8 @@ pub(crate) struct SessionSettings {
     pub(crate) connect_timeout: Duration,
     pub(crate) session_timeout: Duration,
     pub(crate) allows_read_only: bool,
+    /// Whether the command runs in a server's pod, where `kubectl exec` has started it.
+    pub(crate) is_in_server_pod: bool,
 }
 
 impl Options {
@@ -116,6 +118,8 @@ impl Options {
             connect_timeout: self.connect_timeout.unwrap_or(CONNECT_TIMEOUT),
             session_timeout: self.session_timeout.unwrap_or(SESSION_TIMEOUT),
             allows_read_only: self.read_only,
+            is_in_server_pod: std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
+                && (self.server_config.is_some() || Path::new(local_server::POD_CONFIG).exists()),
         }
     }
 

@@ -7,6 +7,7 @@ use super::context::{Context, Style};
 use super::value::{self, Encoding};
 use super::{path, stat_text};
 use crate::escape;
+use crate::exit::Code;
 use crate::request_error::Explain;
 
 #[derive(Debug, clap::Args)]
@@ -20,6 +21,9 @@ pub(crate) struct Get {
     /// Show the data as a hex dump
     #[arg(short = 'x', long, conflicts_with = "base64")]
     hex: bool,
+    /// In a server's pod, write binary data and control characters to a pipe too
+    #[arg(long, conflicts_with_all = ["base64", "hex"])]
+    raw: bool,
     /// Also show the znode's Stat
     #[arg(short, long)]
     stat: bool,
@@ -46,6 +50,14 @@ impl Get {
             Some(data) if self.hex => console.text(value::hex_dump(&data))?,
             Some(data) if console.is_terminal() => console.text(escape::byte_lines(&data))?,
             Some(data) => {
+                // `kubectl exec` without `-t` gives the command a pipe that ends at a terminal.
+                if session.settings.is_in_server_pod && !self.raw && !escape::is_plain_text(&data) {
+                    return Err(Code::Declined.error(format!(
+                        "{} has binary data or control characters, and the output of a pod may \
+                         be a terminal. Pass --hex, --base64 or --json, or --raw for the exact bytes",
+                        self.path
+                    )));
+                }
                 console.raw(&data)?;
                 if style == Style::Shell || self.stat {
                     console.raw(b"\n")?;

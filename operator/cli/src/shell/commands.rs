@@ -43,6 +43,7 @@ pub(super) struct OnePath {
 #[command(rename_all = "camelCase")]
 pub(super) enum Request {
     /// List the children of a znode
+    #[group(skip)]
     Ls {
         #[command(flatten)]
         command: list::List,
@@ -50,6 +51,7 @@ pub(super) enum Request {
         watch: WatchOption,
     },
     /// Print the data of a znode
+    #[group(skip)]
     Get {
         #[command(flatten)]
         command: read::Get,
@@ -57,6 +59,7 @@ pub(super) enum Request {
         watch: WatchOption,
     },
     /// Show the versions, times and owner of a znode
+    #[group(skip)]
     Stat {
         #[command(flatten)]
         command: read::ShowStat,
@@ -123,22 +126,16 @@ impl Request {
             Self::Get { command, watch } => {
                 if watch.is_set() {
                     let path = session.absolute(&command.path);
-                    session
-                        .client
-                        .get_data(&path, Watch::Set)
-                        .await
-                        .explain("read", &command.path)?;
+                    let read = session.client.get_data(&path, Watch::Set).await;
+                    read.explain("read", &command.path)?;
                 }
                 command.run(context).await
             }
             Self::Stat { command, watch } => {
                 if watch.is_set() {
                     let path = session.absolute(&command.path);
-                    session
-                        .client
-                        .exists(&path, Watch::Set)
-                        .await
-                        .explain("read", &command.path)?;
+                    let read = session.client.exists(&path, Watch::Set).await;
+                    read.explain("read", &command.path)?;
                 }
                 command.run(context).await
             }

@@ -73,3 +73,13 @@ impl Line {
         names.chain(["help"]).map(str::to_owned).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_of_all_commands_are_consistent() {
+        Line::command().debug_assert();
+    }
+}

@@ -78,10 +78,11 @@ fn control_characters_never_reach_the_terminal() {
     let (path, data) = ("/a\u{202e}b", "x\u{1b}]0;title\u{7}\u{9b}\u{202e}\r");
     let acl = format!("world:anyone:cdrwa,digest:{data}:hash:r");
     server.run(&["create", path, data, &acl]).success();
-    let commands: [(&[&str], i32); 11] = [
+    let commands: [(&[&str], i32); 12] = [
         (&["ls"], 0),
         (&["tree", "-d", "1"], 0),
         (&["get", path], 0),
+        (&["get", path, "--raw"], 0),
         (&["get", path, "--json"], 0),
         (&["acl", "get", path], 0),
         (&["export", path], 0),
@@ -99,6 +100,25 @@ fn control_characters_never_reach_the_terminal() {
         }
     }
     assert_eq!(server.run(&["get", path, "--json"]).json()[0]["data"], data);
+}
+
+#[test]
+fn get_in_a_server_pod_writes_control_characters_only_on_request() {
+    let server = Server::start("");
+    let config = server.directory().join("zoo.cfg").display().to_string();
+    let in_pod = |arguments: &[&str]| {
+        let mut command = server.command(&["--server-config", &config]);
+        run(command.args(arguments).env("KUBERNETES_SERVICE_HOST", "127.0.0.1"), b"")
+    };
+    server.run(&["create", "/text", "a\tb\r\n"]).success();
+    assert_eq!(in_pod(&["get", "/text"]).success(), "a\tb\r\n");
+    server.run(&["create", "/control", "\u{1b}[2J"]).success();
+    for arguments in [&["get", "/control"][..], &["shell", "get", "/control"]] {
+        let refused = in_pod(arguments);
+        assert_eq!(refused.stdout, "");
+        assert!(refused.failure(9).contains("--raw"));
+    }
+    assert_eq!(in_pod(&["get", "/control", "--raw"]).success(), "\u{1b}[2J");
 }
 
 #[test]
@@ -168,26 +188,26 @@ fn recursive_changes_ask_first() {
 #[test]
 fn watch_continues_after_a_reconnect() {
     let mut server = Server::start("");
-    server.run(&["create", "/root"]).success();
-    let address = format!("{}/root", server.address);
+    server.run(&["create", "/base"]).success();
+    let address = format!("{}/base", server.address);
     let arguments = ["watch", "/a", "-r", "--data", "--count", "2", "--server", &address];
     let mut terminal = Terminal::start(server.command(&arguments));
     terminal.expect("Watching /a, which does not exist yet");
-    server.run(&["create", "/root/a", "x\u{1b}"]).success();
+    server.run(&["create", "/base/a", "x\u{1b}"]).success();
     terminal.expect("NodeCreated /a x\\u001b");
     server.stop();
     server.resume();
     terminal.expect("Changes during the interruption are not shown");
-    server.run(&["create", "/root/a/b"]).success();
+    server.run(&["create", "/base/a/b"]).success();
     terminal.expect("NodeCreated /a/b").finish(0);
 
-    let mut child = spawn(&server, &["watch", "/root/a/b", "--count", "1", "--json"]);
+    let mut child = spawn(&server, &["watch", "/base/a/b", "--count", "1", "--json"]);
     let mut notes = BufReader::new(child.stderr.take().expect("it is a pipe"));
     notes.read_line(&mut String::new()).expect("the watch is set");
-    server.run(&["delete", "/root/a/b"]).success();
+    server.run(&["delete", "/base/a/b"]).success();
     let output = child.wait_with_output().expect("the command ends").stdout;
     let event: serde_json::Value = serde_json::from_slice(&output).expect("it is JSON");
-    assert_eq!((&event["event"], &event["path"]), (&json!("NodeDeleted"), &json!("/root/a/b")));
+    assert_eq!((&event["event"], &event["path"]), (&json!("NodeDeleted"), &json!("/base/a/b")));
 }
 
 #[test]

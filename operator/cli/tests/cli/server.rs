@@ -1,22 +1,23 @@
-//! A real standalone server in a thread of the test process.
+//! A real standalone server in a child process.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::thread::JoinHandle;
+use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
-use tokio::sync::oneshot;
 use zab_server::config::Config;
 
 use crate::command::{Outcome, run, zab};
+
+/// The variable that gives [`server_process`] its `zoo.cfg`.
+const CONFIG_VARIABLE: &str = "ZAB_TEST_SERVER_CONFIG";
 
 pub(crate) struct Server {
     /// The plaintext client port, as `host:port`.
     pub(crate) address: String,
     directory: TempDir,
-    running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+    running: Option<Child>,
 }
 
 impl Server {
@@ -43,20 +44,11 @@ impl Server {
 
     /// Starts the server again after [`Self::stop`].
     pub(crate) fn resume(&mut self) {
-        let config = Config::load(&self.directory().join("zoo.cfg"), &BTreeMap::new());
-        let config = config.expect("the configuration is valid");
-        let (stop, stopped) = oneshot::channel();
-        let thread = std::thread::spawn(move || {
-            tokio::task::LocalSet::new().block_on(&runtime(), async {
-                tokio::select! {
-                    ended = zab_server::server::run(config, BTreeMap::new()) => {
-                        ended.expect("the server runs");
-                    }
-                    _ = stopped => {}
-                }
-            });
-        });
-        self.running = Some((stop, thread));
+        let mut command = Command::new(std::env::current_exe().expect("the test has a binary"));
+        command.args(["--exact", "server::server_process", "--ignored", "--nocapture"]);
+        command.env(CONFIG_VARIABLE, self.directory().join("zoo.cfg"));
+        command.stdin(Stdio::piped()).stdout(Stdio::null());
+        self.running = Some(command.spawn().expect("the server's process starts"));
         let config =
             client::Config { connect_timeout_ms: 120_000, ..client::Config::new(&self.address) };
         runtime().block_on(async {
@@ -66,11 +58,11 @@ impl Server {
         });
     }
 
-    /// Stops the server without a graceful shutdown.
+    /// Kills the server, and waits until its ports and its directory are free.
     pub(crate) fn stop(&mut self) {
-        if let Some((stop, thread)) = self.running.take() {
-            let _ = stop.send(());
-            assert!(thread.join().is_ok() || std::thread::panicking(), "the server panicked");
+        if let Some(mut child) = self.running.take() {
+            let _ = child.kill();
+            let _ = child.wait();
         }
     }
 
@@ -112,6 +104,21 @@ impl Drop for Server {
     fn drop(&mut self) {
         self.stop();
     }
+}
+
+/// Cargo does not build another package's binary for a test, so the test binary runs the server.
+#[test]
+#[ignore = "not a test: `Server` runs it in a child process"]
+fn server_process() {
+    let Some(file) = std::env::var_os(CONFIG_VARIABLE) else { return };
+    // The pipe closes when the tests end, even if they are killed.
+    std::thread::spawn(|| {
+        let _ = std::io::stdin().read_line(&mut String::new());
+        std::process::exit(0);
+    });
+    let config = Config::load(Path::new(&file), &BTreeMap::new()).expect("zoo.cfg is valid");
+    let running = zab_server::server::run(config, BTreeMap::new());
+    tokio::task::LocalSet::new().block_on(&runtime(), running).expect("the server runs");
 }
 
 fn runtime() -> tokio::runtime::Runtime {

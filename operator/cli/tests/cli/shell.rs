@@ -84,12 +84,13 @@ fn quota_is_set_enforced_and_deleted() {
 
 #[test]
 fn reconfig_adds_and_removes_an_observer() {
-    let [first, second, third, fourth] = [(); 4].map(|()| testkit::free_port(Ipv4Addr::LOCALHOST));
+    let [first, second, third, fourth, fifth] =
+        [(); 5].map(|()| testkit::free_port(Ipv4Addr::LOCALHOST));
     let server = Server::start(&format!(
         "standaloneEnabled=false\nreconfigEnabled=true\nskipACL=yes\ninitLimit=10\nsyncLimit=5\n\
          server.1=127.0.0.1:{first}:{second}"
     ));
-    let observer = format!("server.2=127.0.0.1:{third}:{fourth}:observer");
+    let observer = format!("server.2=127.0.0.1:{third}:{fourth}:observer;127.0.0.1:{fifth}");
     assert!(server.shell(&format!("reconfig -add {observer}")).success().contains(&observer));
     server.shell("reconfig -v 7 -remove 2").failure(4);
     let config = server.shell("reconfig -remove 2\nconfig").success();
