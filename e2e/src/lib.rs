@@ -18,6 +18,7 @@ pub mod local;
 
 pub mod kdc;
 pub mod machine;
+pub mod prometheus;
 
 pub mod abuse;
 pub mod kubernetes;

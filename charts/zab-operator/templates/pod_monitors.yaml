@@ -17,6 +17,18 @@ spec:
   podMetricsEndpoints:
     - port: metrics
       interval: {{ $monitor.interval | default "30s" | quote }}
+      relabelings:
+        - targetLabel: zab_component
+          replacement: operator
+      metricRelabelings:
+        # A series about a resource gets the resource's namespace in place of the operator's. It keeps
+        # exported_namespace, which existing queries use.
+        - sourceLabels: [exported_namespace]
+          regex: (.+)
+          targetLabel: namespace
+        - sourceLabels: [__name__, name]
+          regex: zab_operator_(?:cluster|rollout|scrape)_.+;(.+)
+          targetLabel: ensemble
 ---
 # Scrapes the server pods directly, because a Service would omit those that are not ready.
 apiVersion: monitoring.coreos.com/v1
@@ -41,4 +53,14 @@ spec:
   podMetricsEndpoints:
     - port: metrics
       interval: {{ $monitor.interval | default "30s" | quote }}
+      relabelings:
+        - sourceLabels: [__meta_kubernetes_pod_label_zab_dev_ensemble]
+          targetLabel: ensemble
+        - sourceLabels: [__meta_kubernetes_pod_label_zab_dev_zone]
+          targetLabel: zone
+        - sourceLabels: [__meta_kubernetes_pod_label_zab_dev_pool]
+          targetLabel: pool
+        # voter or observer. A target label `role` would rename the label of the metric zab_role.
+        - sourceLabels: [__meta_kubernetes_pod_label_zab_dev_role]
+          targetLabel: zab_component
 {{- end }}

@@ -1,8 +1,11 @@
 //! Tests of the Helm-installed operator on the lab: rolling restart, zone loss, a bad image and a
-//! DNS outage.
+//! DNS outage. A Prometheus with the chart's alerts watches the first two.
 //!
 //! They share the operator and inject lab-wide faults, so they must run one at a time, inside
 //! `e2e/lab/lab exec`.
+
+#[path = "cluster/monitoring.rs"]
+mod monitoring;
 
 use std::time::Duration;
 
@@ -12,19 +15,26 @@ use e2e::commands::Kubectl;
 use e2e::kubernetes::lab::{self, Pod, in_namespace, lab_fault, pods};
 use e2e::kubernetes::rolling::{is_done, rolling_restart};
 use e2e::local::clients::Clients;
+use e2e::prometheus::Prometheus;
 use e2e::promtool;
 use e2e::wait::wait_for;
 use e2e::workload::Outcome;
+use monitoring::Panels;
 use serde_json::json;
 
 /// A rolling restart loses no acknowledged write. The leader restarts last and transfers
-/// leadership, so there is at most one election.
+/// leadership, so there is at most one election. No alert fires.
 #[test]
 fn rolling_restart_under_load_loses_no_write_and_needs_one_election() {
     lab::install_operator().unwrap();
     let report = in_namespace("cluster-rolling", |kubectl| {
+        let prometheus = Prometheus::start(&[])?;
         lab::deploy_three_zones(kubectl)?;
-        rolling_restart(kubectl, &mut |text| eprintln!("{text}"))
+        monitoring::wait_for_health(&prometheus, kubectl)?;
+        let report = rolling_restart(kubectl, &mut |text| eprintln!("{text}"))?;
+        monitoring::wait_for_health(&prometheus, kubectl)?;
+        monitoring::check_that_no_alert_fired(&prometheus, kubectl)?;
+        Ok(report)
     })
     .unwrap();
     eprintln!("{report:#?}");
@@ -51,12 +61,14 @@ fn promtool_accepts_the_metrics_of_the_operator() {
 }
 
 /// The loss of one zone leaves a quorum. The ensemble keeps accepting writes, and all voters are in
-/// sync again after the zone returns.
+/// sync again after the zone returns. The dashboards have data, and the alerts follow the zone.
 #[test]
 fn ensemble_survives_the_loss_of_a_zone() {
     lab::install_operator().unwrap();
     let outcome = in_namespace("cluster-zone", |kubectl| {
+        let prometheus = Prometheus::start(&monitoring::ZONE_ALERTS_WITHOUT_DELAY)?;
         lab::deploy_three_zones(kubectl)?;
+        kubectl.apply(monitoring::POOL_AND_USER)?;
         // Cut off a zone that does not host the writer pod.
         lab::start_writing(kubectl, "/cluster-zone")?;
         let writer = kubectl.get(&["pod", "writer"])?;
@@ -66,13 +78,19 @@ fn ensemble_survives_the_loss_of_a_zone() {
         let lost = lost
             .ok_or_else(|| anyhow::anyhow!("all servers are in the writer's zone {writer_node}"))?;
         std::thread::sleep(Duration::from_secs(3));
+        monitoring::wait_for_dashboards(&prometheus, kubectl, Panels::Metrics)?;
+        monitoring::wait_for_health(&prometheus, kubectl)?;
         lab_fault(&["cut", &lost])?;
         std::thread::sleep(Duration::from_secs(10));
+        monitoring::wait_for_zone_alerts(&prometheus, kubectl)?;
+        monitoring::wait_for_dashboards(&prometheus, kubectl, Panels::Alerts)?;
         lab_fault(&["heal"])?;
         wait_for(Duration::from_secs(120), "all three voters to be in sync again", || {
             let zab = kubectl.get(&["zab", "three-zones"])?;
             Ok((zab["status"]["readyReplicas"] == 3).then_some(()))
         })?;
+        monitoring::wait_for_health(&prometheus, kubectl)?;
+        monitoring::delete_pool_and_user(&prometheus, kubectl)?;
         lab::stop_writing(kubectl)
     });
     // Heal the fault even after a failure, so that the next test has all zones.
