@@ -58,13 +58,16 @@ impl Session {
             connected = connect(endpoint, settings) => connected,
             never = indicate => never,
         };
-        if let Err(error @ Error::NotConnected { last, .. }) = &connected
-            && endpoint.tls.is_none()
-            && ["closed the connection", "reset by peer"].iter().any(|it| last.contains(it))
-        {
-            return Err(Code::Unavailable.error(format!(
-                "{error}. The server may have no leader. If its port requires TLS, pass --tls-ca"
-            )));
+        if let Err(error @ Error::NotConnected { last, .. }) = &connected {
+            let has_any = |parts: &[&str]| parts.iter().any(|part| last.contains(part));
+            let advice = match &endpoint.tls {
+                None if has_any(&["closed the connection", "reset by peer"]) => {
+                    ". The server may have no leader. If its port requires TLS, pass --tls-ca"
+                }
+                Some(_) if has_any(&["CertificateRequired"]) => ". Pass --tls-cert",
+                _ => "",
+            };
+            return Err(Code::Unavailable.error(format!("{error}{advice}")));
         }
         let (client, events) = connected.explain("connect to", &servers)?;
         let chroot = endpoint.chroot.clone();

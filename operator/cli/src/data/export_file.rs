@@ -123,10 +123,14 @@ impl<R: BufRead> Reader<R> {
         let line = self.line()?.ok_or_else(|| {
             self.invalid("the file ends without its last line, so the export did not finish")
         })?;
-        let Ok(trailer) = serde_json::from_slice::<Trailer>(&line) else {
-            let record = self.parse(&line)?;
-            self.count += 1;
-            return self.check(record).map(Some).map_err(|problem| self.invalid(&problem));
+        let trailer: Trailer = match self.parse(&line) {
+            Ok(record) => {
+                self.count += 1;
+                return self.check(record).map(Some).map_err(|problem| self.invalid(&problem));
+            }
+            Err(_) if line.trim_ascii_start().starts_with(b"{\"znodes\"") => self.parse(&line)?,
+            // An editor may have reordered the trailer's keys.
+            Err(error) => self.parse(&line).map_err(|_| error)?,
         };
         if trailer.znodes != self.count {
             return Err(self.invalid(&format!(

@@ -67,6 +67,7 @@ fn damaged_file_changes_nothing() {
         (FILE.replace("\"version\":1", "\"version\":2"), "Use a newer zab"),
         (FILE.replace("{\"znodes\":4,\"incomplete\":0}", ""), "did not finish"),
         (FILE.replace("\"znodes\":4", "\"znodes\":5"), "the file has 4 znodes"),
+        (FILE.replace("\"znodes\":4", "\"znodes\":null"), "line 6: invalid type: null"),
         (FILE.replace("/app/empty/text", "/elsewhere"), "line 5: /elsewhere does not follow"),
         (FILE.replace("/app/empty/text", "/app/.."), "line 5: a path has no"),
         (FILE.replace("AP8K", "?"), "line 3: the data is not Base64"),

@@ -29,7 +29,7 @@ impl Server {
         let config = format!(
             "dataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\nforceSync=no\n\
              metricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpPort={http_port}\n\
-             admin.enableServer=false\n{settings}\n",
+             admin.enableServer=false\nmaxSessionTimeout=120000\n{settings}\n",
             server.data_directory().display()
         );
         server.write("zoo.cfg", config);
@@ -86,6 +86,8 @@ impl Server {
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         let mut command = zab(arguments);
         command.env("ZABCLI_SERVER", &self.address).env("ZABCLI_CONNECT_TIMEOUT", "2m");
+        // A session must outlast the server's restart on a busy machine.
+        command.env("ZABCLI_SESSION_TIMEOUT", "2m");
         command
     }
 
