@@ -239,6 +239,19 @@ tests:
         alertname: ZabZoneUnsafe
         exp_alerts: *ZabZoneUnsafe
 
+  - name: zone is lost during a rollout
+    interval: 1m
+    input_series:
+      - series: zab_voter_synced{id="3",namespace="ns",ensemble="x",zab_component="voter",instance="a",pod="x-a",zone="a"}
+        values: 1 0x12
+      - series: zab_operator_cluster_condition{condition="ZoneFailureTolerant",status="False",reason="RolloutInProgress",namespace="ns",ensemble="x",zab_component="operator"}
+        values: 1x13
+    alert_rule_test:
+      - { eval_time: 9m, alertname: ZabZoneUnsafe, exp_alerts: [] }
+      - eval_time: 12m
+        alertname: ZabZoneUnsafe
+        exp_alerts: *ZabZoneUnsafe
+
   - name: four voters without one tolerate no failure
     interval: 1m
     input_series:

@@ -54,12 +54,19 @@ groups:
           description: Server {{ $labels.id }} of {{ $labels.namespace }}/{{ $labels.ensemble }} is not in sync.
           runbook_url: docs/runbooks/no-fault-tolerance.md
 
-      # The other reasons of the condition are a chosen layout or a rollout. The operator may have been in the lost
-      # zone, so the second part counts the serving voters outside the largest zone.
+      # During a rollout, a voter counts only after five minutes out of sync. The condition's other reasons describe a
+      # chosen layout. The operator may have been in the lost zone, so the last part counts the serving voters outside
+      # the largest zone.
       - alert: ZabZoneUnsafe
         expr: |
           group by (namespace, ensemble) (
             zab_operator_cluster_condition{zab_component="operator", condition="ZoneFailureTolerant", reason="MembersDown"}
+            or (
+              zab_operator_cluster_condition{
+                zab_component="operator", condition="ZoneFailureTolerant", reason="RolloutInProgress"
+              }
+              and on (namespace, ensemble) (zab_voter_synced == 0 and max_over_time(zab_voter_synced[5m]) == 0)
+            )
           )
           or (
             count by (namespace, ensemble) (zab_serving{zab_component="voter", zone!=""} == 1)

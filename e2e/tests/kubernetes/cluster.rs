@@ -80,6 +80,10 @@ fn ensemble_survives_the_loss_of_a_zone() {
         std::thread::sleep(Duration::from_secs(3));
         monitoring::wait_for_dashboards(&prometheus, kubectl, Panels::Metrics)?;
         monitoring::wait_for_health(&prometheus, kubectl)?;
+        // A rollout would delay the alert about the zone.
+        wait_for(Duration::from_secs(180), "the initial rollout to complete", || {
+            Ok(is_done(&kubectl.get(&["zab", "three-zones"])?).then_some(()))
+        })?;
         lab_fault(&["cut", &lost])?;
         std::thread::sleep(Duration::from_secs(10));
         monitoring::wait_for_zone_alerts(&prometheus, kubectl)?;
