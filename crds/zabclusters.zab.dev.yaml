@@ -1,6 +1,10 @@
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    helm.sh/resource-policy: keep
+    kustomize.toolkit.fluxcd.io/prune: disabled
   name: zabclusters.zab.dev
 spec:
   group: zab.dev
@@ -160,6 +164,26 @@ spec:
                     pattern: ^[A-Za-z0-9_][A-Za-z0-9._-]*$
                     type: string
                 type: object
+              leaderTransfer:
+                description: |-
+                  Transfers leadership to one voter, once, when all servers are in sync and no other change is
+                  in progress. `kubectl zab transfer-leader` sets it.
+                properties:
+                  epoch:
+                    description: |-
+                      The current `status.membership.epoch`. The request applies only in this epoch, so it ends
+                      with the transfer or with any other election.
+                    format: int64
+                    type: integer
+                  to:
+                    description: Pod name of the voter that becomes the leader.
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                required:
+                - epoch
+                - to
+                type: object
               maintenance:
                 default:
                   paused: false
@@ -189,8 +213,9 @@ spec:
                 type: object
               networkPolicy:
                 description: |-
-                  Who may connect to the servers. Without this block, the quorum and election ports admit only
-                  the members, unless another NetworkPolicy already selects the pods.
+                  Who may connect to the servers. A new ensemble gets a NetworkPolicy whose quorum and
+                  election ports admit only the members. An ensemble that already runs without that policy
+                  gets it only once `spec.tls` or `spec.networkPolicy` is set.
                 properties:
                   clientFrom:
                     description: |-
@@ -277,7 +302,7 @@ spec:
                     maxItems: 64
                     type: array
                   enabled:
-                    description: Whether the operator creates the policy. Defaults to true.
+                    description: Whether the operator creates the policy. Defaults to true if this block is set.
                     type: boolean
                   metricsFrom:
                     description: |-
@@ -480,7 +505,9 @@ spec:
                     type: string
                   resources:
                     default: {}
-                    description: CPU and memory of each server.
+                    description: |-
+                      CPU and memory of each server. Without any request or limit, the servers of a new ensemble
+                      request 50m of CPU and 128Mi of memory.
                     properties:
                       limits:
                         additionalProperties:
@@ -742,8 +769,9 @@ spec:
                         type: string
                       storageClassName:
                         description: |-
-                          Storage class of the volumes. Defaults to the Kubernetes cluster's default class. It cannot
-                          be changed after the ensemble has bootstrapped.
+                          Storage class of the volumes. Defaults to the Kubernetes cluster's default class. Setting
+                          another class replaces the volumes one server at a time, which needs at least 3 voters.
+                          Removing the field keeps the existing volumes.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -778,8 +806,9 @@ spec:
                         type: string
                       storageClassName:
                         description: |-
-                          Storage class of the volumes. Defaults to the Kubernetes cluster's default class. It cannot
-                          be changed after the ensemble has bootstrapped.
+                          Storage class of the volumes. Defaults to the Kubernetes cluster's default class. Setting
+                          another class replaces the volumes one server at a time, which needs at least 3 voters.
+                          Removing the field keeps the existing volumes.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -1017,9 +1046,9 @@ spec:
             x-kubernetes-validations:
             - fieldPath: .replicas
               message: >-
-                replicas counts voters and must be 1, 3, 5, 7, 9 or 11; an even count tolerates
-                no more failures than the odd count below it (3 and 4 voters both tolerate one,
-                5 and 6 both tolerate two)
+                replicas counts voters and must be 1, 3, 5, 7, 9 or 11, because an even count
+                tolerates no more failures than the odd count below it; to stop all servers and
+                keep their data, set spec.maintenance.stopped to true
               rule: self.replicas in [1, 3, 5, 7, 9, 11]
             - fieldPath: .zones
               message: all zones are draining; set the state of at least one zone to Active
@@ -1067,6 +1096,11 @@ spec:
                 protocols and cipher suites can be set beside spec.tls)
               rule: "!has(self.tls) || self.config.all(k, !k.matches('^(zookeeper[.])?(sslQuorum|(client[.])?portUnification|secureClientPort(Address)?|zab[.]httpTls|ssl[.]quorum[.]hostnameVerification|ssl[.](quorum[.])?(clientAuth|clientHostnameVerification|(key|trust)Store[.].*))$'))"
           status:
+            default:
+              bootstrapped: false
+              observedGeneration: -1
+              readyReplicas: 0
+              replicas: 0
             description: |-
               The state of the ensemble as last observed, and what the operator is doing. Updated only when it
               changes.
@@ -1235,7 +1269,10 @@ spec:
                 - leaderId
                 type: object
               observedGeneration:
-                description: The `metadata.generation` that this status describes.
+                default: -1
+                description: |-
+                  The `metadata.generation` that this status describes, or -1 until the operator has seen the
+                  resource.
                 format: int64
                 type: integer
               operator:
@@ -1367,9 +1404,26 @@ spec:
               selector:
                 description: Label selector of the voter pods, for the scale subresource.
                 type: string
+              storage:
+                description: The storage classes in the spec, and whether the volumes are moving to them.
+                properties:
+                  changing:
+                    description: >-
+                      True from a change of these classes until all servers are up on volumes that
+                      have them.
+                    type: boolean
+                  dataClassName:
+                    description: Storage class of the data volumes. Unset for the default class.
+                    type: string
+                  logClassName:
+                    description: >-
+                      Storage class of the log volumes. Unset for the default class, or without log
+                      volumes.
+                    type: string
+                type: object
               storageRefused:
                 description: |-
-                  True if `spec.storage` asks for different volumes than the ensemble was bootstrapped with.
+                  True if `spec.storage` asks for volumes that the operator cannot give the ensemble.
                   While it is true, the otherwise immutable storage fields can be corrected.
                 type: boolean
               tls:
@@ -1430,15 +1484,16 @@ spec:
           reason: FieldValueInvalid
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
         - message: >-
-            spec.storage.data.storageClassName cannot be changed after the ensemble has
-            bootstrapped, because existing volumes keep their storage class
+            spec.storage.data.storageClassName cannot be changed while the only voter has
+            the only copy of the data; set replicas to 3 until the change is complete
           reason: FieldValueForbidden
-          rule: "!has(oldSelf.status) || !oldSelf.status.bootstrapped || has(oldSelf.status.storageRefused) || has(self.spec.storage.data.storageClassName) == has(oldSelf.spec.storage.data.storageClassName) && (!has(self.spec.storage.data.storageClassName) || self.spec.storage.data.storageClassName == oldSelf.spec.storage.data.storageClassName)"
+          rule: "!has(oldSelf.status) || !oldSelf.status.bootstrapped || has(oldSelf.status.storageRefused) || self.spec.replicas > 1 || has(self.spec.storage.data.storageClassName) == has(oldSelf.spec.storage.data.storageClassName) && (!has(self.spec.storage.data.storageClassName) || self.spec.storage.data.storageClassName == oldSelf.spec.storage.data.storageClassName)"
         - message: >-
-            spec.storage.log cannot be added, removed or given another storage class after
-            the ensemble has bootstrapped, because the transaction log cannot be moved
+            spec.storage.log cannot be added or removed after the ensemble has
+            bootstrapped, because the transaction log cannot be moved; changing its storage class needs
+            at least 3 replicas
           reason: FieldValueForbidden
-          rule: "!has(oldSelf.status) || !oldSelf.status.bootstrapped || has(oldSelf.status.storageRefused) || has(self.spec.storage.log) == has(oldSelf.spec.storage.log) && (!has(self.spec.storage.log) || has(self.spec.storage.log.storageClassName) == has(oldSelf.spec.storage.log.storageClassName) && (!has(self.spec.storage.log.storageClassName) || self.spec.storage.log.storageClassName == oldSelf.spec.storage.log.storageClassName))"
+          rule: "!has(oldSelf.status) || !oldSelf.status.bootstrapped || has(oldSelf.status.storageRefused) || has(self.spec.storage.log) == has(oldSelf.spec.storage.log) && (self.spec.replicas > 1 || !has(self.spec.storage.log) || has(self.spec.storage.log.storageClassName) == has(oldSelf.spec.storage.log.storageClassName) && (!has(self.spec.storage.log.storageClassName) || self.spec.storage.log.storageClassName == oldSelf.spec.storage.log.storageClassName))"
     served: true
     storage: true
     subresources:

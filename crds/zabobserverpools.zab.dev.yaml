@@ -1,6 +1,10 @@
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    helm.sh/resource-policy: keep
+    kustomize.toolkit.fluxcd.io/prune: disabled
   name: zabobserverpools.zab.dev
 spec:
   group: zab.dev
@@ -127,8 +131,8 @@ spec:
                 type: object
               storage:
                 description: |-
-                  Data volume of each observer. Defaults to the ZabCluster's `spec.storage.data`. Existing
-                  volumes keep their storage class.
+                  Data volume of each observer. Defaults to the ZabCluster's `spec.storage.data`. Changing
+                  the storage class replaces the volumes, one observer at a time.
                 properties:
                   size:
                     default: 10Gi
@@ -140,8 +144,9 @@ spec:
                     type: string
                   storageClassName:
                     description: |-
-                      Storage class of the volumes. Defaults to the Kubernetes cluster's default class. It cannot
-                      be changed after the ensemble has bootstrapped.
+                      Storage class of the volumes. Defaults to the Kubernetes cluster's default class. Setting
+                      another class replaces the volumes one server at a time, which needs at least 3 voters.
+                      Removing the field keeps the existing volumes.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -185,6 +190,10 @@ spec:
             - cluster
             type: object
           status:
+            default:
+              observedGeneration: -1
+              readyReplicas: 0
+              replicas: 0
             description: >-
               The state of the pool, as last observed by the operator. Updated only when it
               changes.
@@ -247,7 +256,10 @@ spec:
                 format: date-time
                 type: string
               observedGeneration:
-                description: The `metadata.generation` that this status describes.
+                default: -1
+                description: |-
+                  The `metadata.generation` that this status describes, or -1 until the operator has seen the
+                  resource.
                 format: int64
                 type: integer
               plan:
@@ -268,6 +280,23 @@ spec:
               selector:
                 description: Label selector of the observer pods, for autoscalers.
                 type: string
+              storage:
+                description: The storage classes in the spec, and whether the volumes are moving to them.
+                properties:
+                  changing:
+                    description: >-
+                      True from a change of these classes until all servers are up on volumes that
+                      have them.
+                    type: boolean
+                  dataClassName:
+                    description: Storage class of the data volumes. Unset for the default class.
+                    type: string
+                  logClassName:
+                    description: >-
+                      Storage class of the log volumes. Unset for the default class, or without log
+                      volumes.
+                    type: string
+                type: object
             type: object
         required:
         - spec

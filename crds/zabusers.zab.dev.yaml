@@ -1,6 +1,10 @@
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    helm.sh/resource-policy: keep
+    kustomize.toolkit.fluxcd.io/prune: disabled
   name: zabusers.zab.dev
 spec:
   group: zab.dev
@@ -145,6 +149,8 @@ spec:
                 remove them, and change the password in passwordSecret to rotate it
               rule: "!has(self.passwordSecret) || !has(self.rotation) || !has(self.rotation.nonce) && !has(self.rotation.intervalSeconds)"
           status:
+            default:
+              observedGeneration: -1
             description: >-
               The state of the user, as last observed by the operator. Updated only when it
               changes.
@@ -213,7 +219,10 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               observedGeneration:
-                description: The `metadata.generation` that this status describes.
+                default: -1
+                description: |-
+                  The `metadata.generation` that this status describes, or -1 until the operator has seen the
+                  resource.
                 format: int64
                 type: integer
               passwordChangeTime:

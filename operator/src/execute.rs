@@ -6,7 +6,9 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions};
+use kube::api::{
+    DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions, PropagationPolicy,
+};
 use kube::{Api, Client};
 use planner::inventory::Kind;
 use planner::names::FIELD_MANAGER;
@@ -158,6 +160,13 @@ impl Writer<'_> {
             Step::Replace { object, .. } => self.replace(object).await,
             Step::Delete { key, version } => {
                 let only = preconditions(&version.uid, Some(&version.resource_version));
+                self.objects(key.kind).delete(&key.name, &only).await.map(drop)
+            }
+            Step::Orphan { key, version } => {
+                let only = DeleteParams {
+                    propagation_policy: Some(PropagationPolicy::Orphan),
+                    ..preconditions(&version.uid, Some(&version.resource_version))
+                };
                 self.objects(key.kind).delete(&key.name, &only).await.map(drop)
             }
             Step::Patch { key, patch, .. } => {

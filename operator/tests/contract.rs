@@ -479,6 +479,7 @@ fn leadership_transfers_to_the_named_voter() {
     let leader = reports.into_iter().find(is_in_sync).unwrap();
     let next = ServerId(if leader.id == ServerId(1) { 2 } else { 1 });
     let transfer = LeaderTransfer {
+        cause: "as the test requests",
         leader: any_leader(),
         version: leader.configuration,
         next,

@@ -15,6 +15,7 @@ use axum::response::Response;
 use k8s_openapi::api::policy::v1::Eviction;
 use k8s_openapi::apimachinery::pkg::version::Info;
 use kube::{Client, Config};
+use planner::inventory::{Kind, ObjectKey};
 use planner::outcome::{FailureKind, Outcome};
 use planner::plan::step::{Restart, Step};
 use planner::quorum::ServerId;
@@ -200,6 +201,19 @@ async fn eviction_names_the_uid_of_the_pod() {
     let body: Eviction = serde_json::from_value(fake.bodies.lock().unwrap()[0].clone()).unwrap();
     assert_eq!(body.metadata.name.as_deref(), Some("x-a-0"));
     assert_eq!(body.delete_options.unwrap().preconditions.unwrap().uid.as_deref(), Some("u"));
+}
+
+#[tokio::test]
+async fn orphaning_keeps_the_pods_and_names_the_version_of_the_stateful_set() {
+    let (fake, client) = Fake::start("/statefulsets", Behavior::AcceptAfter(Duration::ZERO)).await;
+    let version = json!({ "uid": "u", "resourceVersion": "7" });
+    let key = ObjectKey { kind: Kind::StatefulSet, name: "x-a".to_owned() };
+    let steps = vec![Step::orphan(&key, &json!({ "metadata": version }))];
+    let outcome = execute_with_age(&client, &guard(&client).await, Duration::ZERO, steps).await;
+    assert_eq!(outcome.failed, vec![]);
+    assert_eq!(fake.seen("DELETE /apis/apps/v1/namespaces/ns/statefulsets/x-a"), 1);
+    let body = fake.bodies.lock().unwrap()[0].clone();
+    assert_eq!((&body["propagationPolicy"], &body["preconditions"]), (&json!("Orphan"), &version));
 }
 
 #[tokio::test]

@@ -18,7 +18,7 @@ pub mod user;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube_core::CustomResourceExt;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 pub use pool::{ZabObserverPool, ZabObserverPoolStatus};
 pub use spec::ZabCluster;
@@ -27,17 +27,17 @@ pub use user::{ZabUser, ZabUserStatus};
 
 /// Returns the CRD of `ZabCluster`.
 pub fn definition() -> CustomResourceDefinition {
-    without_nullable(&ZabCluster::crd())
+    never_pruned(completed(&ZabCluster::crd()))
 }
 
 /// Returns the CRD of `ZabObserverPool`.
 pub fn pool_definition() -> CustomResourceDefinition {
-    without_nullable(&ZabObserverPool::crd())
+    never_pruned(completed(&ZabObserverPool::crd()))
 }
 
 /// Returns the CRD of `ZabUser`.
 pub fn user_definition() -> CustomResourceDefinition {
-    without_nullable(&ZabUser::crd())
+    never_pruned(completed(&ZabUser::crd()))
 }
 
 /// Returns all CRDs.
@@ -45,14 +45,41 @@ pub fn definitions() -> [CustomResourceDefinition; 3] {
     [definition(), pool_definition(), user_definition()]
 }
 
-/// Removes `nullable` from a derived schema. The API server drops an explicit null from a field
-/// that is not nullable, so null then means "unset" everywhere, including in CEL rules.
-fn without_nullable(derived: &CustomResourceDefinition) -> CustomResourceDefinition {
-    let mut value = serde_json::to_value(derived).expect("a definition serializes to JSON");
-    drop_nullable(&mut value);
-    serde_json::from_value(value).expect("removing nullable leaves a valid CRD")
+/// Tells Helm, Argo CD and Flux to keep the CRD when its release or its manifest is removed.
+/// Deleting a CRD deletes all its resources.
+fn never_pruned(mut definition: CustomResourceDefinition) -> CustomResourceDefinition {
+    let annotations = [
+        ("argocd.argoproj.io/sync-options", "Prune=false,Delete=false"),
+        ("helm.sh/resource-policy", "keep"),
+        ("kustomize.toolkit.fluxcd.io/prune", "disabled"),
+    ];
+    let annotations = annotations.map(|(key, value)| (key.to_owned(), value.to_owned()));
+    definition.metadata.annotations = Some(annotations.into());
+    definition
 }
 
+/// Makes the changes to a derived CRD that the derive cannot express.
+fn completed(derived: &CustomResourceDefinition) -> CustomResourceDefinition {
+    let mut value = serde_json::to_value(derived).expect("a definition serializes to JSON");
+    drop_nullable(&mut value);
+    default_to_unobserved(&mut value);
+    serde_json::from_value(value).expect("the changes leave a valid CRD")
+}
+
+/// Gives a resource that no operator has seen an `observedGeneration` that matches no generation.
+/// Flux and Helm consider a resource without that field ready. The API server applies the default
+/// of a field only if its parent exists, so the status has a default too.
+fn default_to_unobserved(definition: &mut Value) {
+    let schema = &mut definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+    let status = &mut schema["properties"]["status"];
+    status["properties"]["observedGeneration"]["default"] = json!(-1);
+    let fields = status["properties"].as_object().into_iter().flatten();
+    let defaults = fields.filter_map(|(name, it)| Some((name.clone(), it.get("default")?.clone())));
+    status["default"] = Value::Object(defaults.collect());
+}
+
+/// Removes `nullable` from a derived schema. The API server drops an explicit null from a field
+/// that is not nullable, so null then means "unset" everywhere, including in CEL rules.
 fn drop_nullable(value: &mut Value) {
     match value {
         Value::Object(map) => {
@@ -98,15 +125,12 @@ fn compare(own: &Value, live: &Value, path: &str, missing: &mut Vec<String>) {
 }
 
 /// Returns all CRDs as a Helm template. The template renders only in the release that owns the
-/// CRDs, and annotates them so that `helm uninstall` keeps them.
+/// CRDs.
 ///
 /// # Errors
 /// Fails if [`yaml`] fails.
 pub fn chart_template() -> Result<String, serde_saphyr::ser::Error> {
-    let keep = "metadata:\n  annotations:\n    helm.sh/resource-policy: keep\n";
-    let kept =
-        |definition| yaml(&definition).map(|yaml: String| yaml.replacen("metadata:\n", keep, 1));
-    let all = definitions().map(kept).into_iter().collect::<Result<Vec<_>, _>>()?.join("---\n");
+    let all = definitions().iter().map(yaml).collect::<Result<Vec<_>, _>>()?.join("---\n");
     Ok(format!(
         "{{{{- if eq (include \"zab-operator.definition\" .) \"yes\" }}}}\n{all}{{{{- end }}}}\n"
     ))

@@ -99,6 +99,10 @@ impl Reason {
                 "check these servers' logs and nodes; replace a server that is permanently down",
             ),
             Self::TlsChanging => AfterRestart(START, "check the status of the observer pools"),
+            Self::StorageClassChanging => AfterRestart(
+                START,
+                "check the events of the PVCs and pods, or revert the storage class in the spec",
+            ),
             Self::TemplatePending => After(SHORT, "check that kube-controller-manager is running"),
             Self::Restoring => {
                 After(SHORT, "delete the pod, so that it starts with the current ConfigMap")

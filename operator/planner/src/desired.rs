@@ -9,10 +9,10 @@ use thiserror::Error;
 
 use crate::crd::ZabCluster;
 use crate::crd::spec::{
-    Auth, DataVolume, Disruption, Image, Mode, Recovery, Rollout, Services, Storage, Tls,
-    ZabClusterSpec, Zone, ZoneFailurePolicy, ZoneState,
+    Auth, DataVolume, Disruption, Image, LeaderTransferRequest, Mode, Recovery, Rollout, Services,
+    Storage, Tls, ZabClusterSpec, Zone, ZoneFailurePolicy, ZoneState,
 };
-use crate::crd::status::ImageDefaults;
+use crate::crd::status::{ImageDefaults, StorageStatus};
 use crate::ensemble::{Ensemble, Placement, ZoneVoters};
 use crate::names;
 use crate::quorum::{spread, zone_max};
@@ -80,6 +80,8 @@ pub struct Desired {
     pub counts: Vec<ZoneVoters>,
     /// The names of the preferred leader zones.
     pub leader_zones: BTreeSet<String>,
+    /// The request for a one-time transfer of leadership.
+    pub leader_transfer: Option<LeaderTransferRequest>,
     /// The settings that determine the server pods.
     pub servers: ServerSettings,
     /// `spec.image`, before defaults are applied.
@@ -90,10 +92,14 @@ pub struct Desired {
     pub image_defaults: ImageDefaults,
     /// The image that this operator's own defaults would select, if it differs from the one in use.
     pub newer_image: Option<String>,
+    /// Whether pods get default resource requests, as those of a new ensemble do.
+    pub has_pod_defaults: bool,
     /// The validation error, if the spec is invalid. An invalid spec changes nothing.
     pub problem: Option<SpecError>,
     /// `spec.storage`, without labels and annotations that are reserved for the operator.
     pub storage: Storage,
+    /// The storage classes in the spec, even if `storage` keeps those of the existing volumes.
+    pub classes: StorageStatus,
     /// `spec.tls`. [`ServerSettings::tls`] has the part that determines the pods.
     pub tls: Option<Tls>,
     /// The Service settings.
@@ -142,6 +148,7 @@ impl Desired {
                 .or_else(|| multiline_value(&config)),
             counts: counts.unwrap_or_default(),
             leader_zones: spec.preferred_leader_zones.iter().cloned().collect(),
+            leader_transfer: spec.leader_transfer.clone(),
             servers: ServerSettings {
                 image: image(&spec.image, spec.version.as_deref(), &image_defaults),
                 pull_policy: spec.image.pull_policy,
@@ -157,6 +164,8 @@ impl Desired {
             version: spec.version.clone(),
             image_defaults,
             newer_image: None,
+            has_pod_defaults: true,
+            classes: spec.storage.classes(),
             storage: Storage {
                 data: without_reserved_keys(spec.storage.data.clone()),
                 log: spec.storage.log.clone(),
@@ -179,8 +188,8 @@ impl Desired {
     }
 
     /// Returns a copy with different storage settings.
-    pub fn with_storage(&self, storage: &Storage) -> Self {
-        Self { storage: storage.clone(), ..self.clone() }
+    pub fn with_storage(&self, storage: &Storage, classes: &StorageStatus) -> Self {
+        Self { storage: storage.clone(), classes: classes.clone(), ..self.clone() }
     }
 
     /// Returns a copy whose image is resolved with `defaults`.

@@ -6,7 +6,7 @@ use crate::crd::ZabClusterStatus;
 use crate::crd::status::{HaltCause, MemberStatus, RolloutPhase};
 use crate::outcome::{Failure, Outcome};
 use crate::plan::recovery::SURVIVOR_RESTART_REASON;
-use crate::plan::step::{LeaderTransfer, Step};
+use crate::plan::step::{LeaderTransfer, RESTORE_REPLICAS, Step};
 use crate::reasons::{ConditionStatus, ConditionType, EventReason, Reason};
 
 /// A Kubernetes event to record.
@@ -46,26 +46,14 @@ pub fn events_for(
             let note = format!("Changed the membership to {}.", change.summary);
             events.push(normal(EventReason::MembersChanged, "Reconfigure", note));
         }
-        if let Step::TransferLeadership(LeaderTransfer { leader, pod, .. }) = step {
-            let note = format!(
-                "Transferring leadership from {} to {pod}, which is in one of \
-                 spec.preferredLeaderZones.",
-                leader.pod
-            );
+        if let Step::TransferLeadership(LeaderTransfer { leader, pod, cause, .. }) = step {
+            let note = format!("Transferring leadership from {} to {pod}, {cause}.", leader.pod);
             events.push(normal(EventReason::LeaderMoved, "HandOver", note));
         }
         if let Step::WriteCertificates(_) = step {
             events.push(normal(EventReason::CertificatesChanged, "Write", step.to_string()));
         }
-        if let Some(restart) = step.restart() {
-            events.push(Event {
-                type_: EventType::Normal,
-                reason: EventReason::ServerRestart,
-                action: "Restart",
-                note: step.to_string(),
-                pod: Some(restart.pod.clone()),
-            });
-        }
+        events.extend(for_server_step(step, "ZabCluster"));
     }
     let is_new =
         |failure: &&Failure| failure.kind.is_error() && !before.plan.contains(&failure.to_string());
@@ -98,6 +86,21 @@ pub fn events_for(
     events.extend(conditions(before, after));
     events.extend(stalled(before, after));
     events
+}
+
+/// Returns the event for a step that voters and observers have in common. `kind` is the kind of
+/// their resource.
+pub(crate) fn for_server_step(step: &Step, kind: &str) -> Option<Event> {
+    if let Step::Patch { key, purpose: RESTORE_REPLICAS, .. } = step {
+        let note = format!(
+            "{key} was scaled directly, and the operator has restored its replicas. To stop all \
+             servers, set spec.maintenance.stopped of the ZabCluster to true. To change their \
+             number, scale the {kind}."
+        );
+        return Some(warning(EventReason::ScaleReverted, "Scale", note));
+    }
+    let pod = Some(step.restart()?.pod.clone());
+    Some(Event { pod, ..normal(EventReason::ServerRestart, "Restart", step.to_string()) })
 }
 
 /// Returns a warning if `Stalled` became true or changed its reason.
@@ -157,11 +160,16 @@ fn members(before: &ZabClusterStatus, after: &ZabClusterStatus) -> Vec<Event> {
         after.members.iter().filter_map(|MemberStatus { id, pod, incarnation, .. }| {
             let old = before.members.iter().find(|old| old.id == *id)?.incarnation.as_ref()?;
             let new = incarnation.as_ref().filter(|new| *new != old)?;
-            let note = format!(
-                "Server {id} ({pod}) has lost its data (its incarnation changed from {old} to \
-                 {new}). It cannot vote until it has resynced from the leader."
-            );
-            let event = warning(EventReason::VolumeReplaced, "Observe", note);
+            let event = if before.storage.as_ref().is_some_and(|storage| storage.changing) {
+                let note = format!("Server {id} ({pod}) has new volumes, and resyncs.");
+                normal(EventReason::VolumeReplaced, "Observe", note)
+            } else {
+                let note = format!(
+                    "Server {id} ({pod}) has lost its data (its incarnation changed from {old} to \
+                     {new}). It cannot vote until it has resynced from the leader."
+                );
+                warning(EventReason::VolumeReplaced, "Observe", note)
+            };
             Some(Event { pod: Some(pod.clone()), ..event })
         });
     joining.into_iter().chain(removed).chain(replaced).collect()
@@ -247,6 +255,10 @@ fn rollout(before: &ZabClusterStatus, after: &ZabClusterStatus) -> Option<Event>
 fn conditions(before: &ZabClusterStatus, after: &ZabClusterStatus) -> Vec<Event> {
     // Planned restarts, membership changes and stops are expected, so they produce no warning.
     let planned = before.rollout.as_ref().is_some_and(|rollout| rollout.restarting.is_some());
+    let is_first_start = after.conditions.iter().any(|it| {
+        is(it, ConditionType::Degraded, ConditionStatus::False)
+            && it.reason == Reason::Founding.as_str()
+    });
     EventReason::REPORTED_CONDITIONS
         .iter()
         .filter_map(|(type_, warn)| {
@@ -259,6 +271,7 @@ fn conditions(before: &ZabClusterStatus, after: &ZabClusterStatus) -> Vec<Event>
                 None => Some(status) == *warn && *type_ != ConditionType::QuorumHealthy,
             };
             let expected = (planned && new.reason == Reason::MembersDown.as_str())
+                || (is_first_start && new.reason == Reason::NoLeader.as_str())
                 || new.reason == Reason::MembersChange.as_str()
                 || Reason::STOP.iter().any(|stop| new.reason == stop.as_str());
             changed.then(|| Event {

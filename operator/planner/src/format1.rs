@@ -102,6 +102,7 @@ pub fn revision(name: &str, text: &str, zoo_cfg: &str, context: Context<'_>) -> 
         restart_nonce: settings.restart_nonce,
         placement: settings.placement,
         tls: Stage::PLAINTEXT,
+        has_pod_defaults: false,
     };
     Some(Revision::from_format_1(name, rendered))
 }

@@ -299,6 +299,10 @@ pub struct Pod {
     pub content: Option<String>,
     /// The version of the mounted Secret that the kubelet was last told to fetch.
     pub certificates: Option<String>,
+    /// The time of the latest `kubectl rollout restart` before the pod was created.
+    pub restarted_at: Option<String>,
+    /// The name that the StatefulSet controller gave to the template of the pod.
+    pub controller_revision: Option<String>,
     /// The creation time.
     pub created: Option<Timestamp>,
     /// Whether the pod is being deleted.

@@ -40,6 +40,13 @@ pub const VOTERS_ANNOTATION: &str = "zab.dev/voters";
 
 /// The claim annotation with `<UID of the resource>/<last good revision>`.
 pub const LAST_GOOD_ANNOTATION: &str = "zab.dev/last-good";
+/// The claim annotation that says that the ensemble's pods have default resource requests.
+pub const POD_DEFAULTS_ANNOTATION: &str = "zab.dev/pod-defaults";
+/// The pod template annotation in which `kubectl rollout restart` writes the time.
+pub const RESTARTED_AT_ANNOTATION: &str = "kubectl.kubernetes.io/restartedAt";
+/// The StatefulSet annotation with the [`RESTARTED_AT_ANNOTATION`] that an earlier release ignored.
+/// It is empty if there was none.
+pub const IGNORED_RESTART_ANNOTATION: &str = "zab.dev/ignored-restart";
 /// The Secret annotation that lists the pods started before the password changed, as JSON.
 pub const PASSWORD_CHANGE_ANNOTATION: &str = "zab.dev/password-change";
 /// The annotation of the mounted Secret with the Unix time at which a CA was added. It is empty

@@ -3,6 +3,7 @@
 pub mod certificate;
 pub mod config_map;
 pub mod disruption_budget;
+mod pod_defaults;
 pub mod pods;
 pub mod secret;
 pub mod service;

@@ -12,6 +12,9 @@
 pub mod pool_state;
 
 pub mod members;
+mod restarts;
+mod volume_replacement;
+
 pub mod provision;
 mod stalled;
 

@@ -43,7 +43,13 @@ pub mod restore;
 
 pub mod rollout;
 
+pub mod gates;
+
 pub mod password;
+pub mod restart_requests;
+pub mod storage_class;
+
+pub mod volume_replacement;
 pub mod volumes;
 
 pub mod scaling;
@@ -175,7 +181,7 @@ impl Report {
 /// Plans one reconcile of the voters.
 pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Clock) -> Plan {
     let mut builder = PlanBuilder::default();
-    let desired = &tls_stages::checked(pods::checked(desired), inventory);
+    let desired = &checked(desired, inventory);
     let Some(state) = plan_bootstrap(desired, inventory, &mut builder) else {
         let (_, memory) = memory.observe(desired, &[], None, clock.uptime);
         return plan_without_ensemble(desired, inventory, builder, memory, clock);
@@ -194,7 +200,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
 
     let mut last_good = LastGood::find(desired, inventory, &servers);
     bootstrap::complete(desired, &state, view.leader_view(), &last_good, inventory, &mut builder);
-    let desired = &last_good.with_image_defaults(desired, inventory);
+    let desired = &last_good.with_defaults(desired, inventory);
     let inventory = &*revisions::with_asked(inventory, desired);
     let tls = TlsState::assess(desired, inventory, (&servers, &all), &mut last_good, clock.now);
     let target = last_good.target_revision(desired, ensemble, inventory, &servers, tls.stage);
@@ -248,6 +254,12 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
     }
 }
 
+/// Returns `desired` with what only the inventory shows: further problems, and a class change.
+fn checked(desired: &Desired, inventory: &Inventory) -> Desired {
+    let desired = tls_stages::checked(pods::checked(desired), inventory);
+    existing_volumes::with_class_change(desired, inventory)
+}
+
 /// Plans the bootstrap, and returns its state. A paused operator starts no new ensemble.
 fn plan_bootstrap(
     desired: &Desired,
@@ -299,7 +311,8 @@ fn next_steps(
             // Planned before `change_servers` and separately, so that a failed repair blocks none
             // of its steps.
             builder.steps.extend(password::repair(context));
-            change_servers(context, rollout, provisioned, builder);
+            let is_idle = change_servers(context, rollout, provisioned, builder);
+            volume_replacement::plan(context, rollout, is_idle, builder);
             provision::clean_up(context, rollout, builder);
             let volumes = volumes::plan(desired, ensemble, inventory, builder);
             volumes::plan_for_former_members(desired, inventory, rollout, builder);
@@ -312,13 +325,13 @@ fn next_steps(
 }
 
 /// Plans either a membership change or a restart, never both. Both require that the objects which
-/// pods depend on are up to date.
+/// pods depend on are up to date. Returns whether they are, and nothing was planned.
 fn change_servers(
     context: &PlanContext<'_>,
     rollout: &RolloutState,
     provisioned: Provisioned,
     builder: &mut PlanBuilder,
-) {
+) -> bool {
     let before = builder.steps.len();
     let recovery = recovery::plan(context, &rollout.templates, builder);
     let restore = restore::plan(context, builder);
@@ -346,14 +359,18 @@ fn change_servers(
     if may_restart {
         plan_restart(context, rollout, builder);
     }
+    may_proceed(builder)
 }
 
-/// Plans at most one restart: for a rollout, or else for a changed password.
+/// Plans at most one restart: for a rollout, for a changed password, or on request.
 fn plan_restart(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut PlanBuilder) {
     let before = builder.steps.len();
     restarting::plan(context, rollout, builder);
     if builder.steps.len() == before {
         password::restart(context, rollout, builder);
+    }
+    if builder.steps.len() == before {
+        restart_requests::plan(context, rollout, builder);
     }
 }
 

@@ -4,6 +4,7 @@ use kube_core::ResourceExt;
 
 use crate::crd::ZabObserverPool;
 use crate::crd::spec::{ClientService, Resources, Storage};
+use crate::crd::status::StorageStatus;
 use crate::desired::Desired;
 use crate::ensemble::{Placement, PodSlot, ZoneName};
 use crate::names;
@@ -28,6 +29,8 @@ pub struct DesiredPool {
     pub resources: Option<Resources>,
     /// The storage of each observer.
     pub storage: Storage,
+    /// The storage classes that the specs of the pool and of its ensemble ask for.
+    pub classes: StorageStatus,
     /// The client Service.
     pub service: ClientService,
 }
@@ -58,6 +61,11 @@ impl DesiredPool {
         }
         let mut storage = desired.storage.clone();
         storage.data.claim = spec.storage.clone().unwrap_or(storage.data.claim);
+        let mut classes = desired.classes.clone();
+        if let Some(own) = &spec.storage {
+            classes.data_class_name.clone_from(&own.storage_class_name);
+        }
+        let recorded = pool.status.as_ref().and_then(|status| status.storage.as_ref());
         Self {
             name,
             // The API server always sets the UID and the generation.
@@ -68,6 +76,7 @@ impl DesiredPool {
             slots,
             resources: spec.resources.clone(),
             storage,
+            classes: classes.following(recorded),
             service: spec.service.clone(),
         }
     }

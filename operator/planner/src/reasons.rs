@@ -219,7 +219,9 @@ string_enum! {
         Stopped,
         /// A stop is requested, but some servers may still be running.
         Stopping,
-        /// The spec asks for different volumes than the ensemble was bootstrapped with.
+        /// Volumes are being replaced by those of another storage class.
+        StorageClassChanging,
+        /// The spec asks for volumes that the operator cannot give the ensemble.
         StorageElsewhere,
         /// The StatefulSet controller has not observed a new pod template yet.
         TemplatePending,
@@ -268,7 +270,7 @@ pub enum EventReason {
     EnsembleFounding,
     /// A leader was elected or re-elected.
     LeaderElected,
-    /// Leadership is being transferred to a preferred zone.
+    /// Leadership is being transferred, on request or to a preferred zone.
     LeaderMoved,
     /// The voting configuration changed.
     MembersChanged,
@@ -296,6 +298,8 @@ pub enum EventReason {
     RolloutPaused,
     /// A rolling restart has started.
     RolloutStarted,
+    /// A StatefulSet was scaled directly, and the operator has restored its replica count.
+    ScaleReverted,
     /// A server is being restarted.
     ServerRestart,
     /// A step failed with an error.
@@ -340,6 +344,7 @@ impl EventReason {
             Self::RolloutHalted,
             Self::RolloutPaused,
             Self::RolloutStarted,
+            Self::ScaleReverted,
             Self::ServerRestart,
             Self::StepFailed,
             Self::Unreadable,

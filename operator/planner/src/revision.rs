@@ -116,6 +116,9 @@ pub struct Rendered {
     /// The TLS stage, which `zoo_cfg` and `pods` implement.
     #[serde(rename = "tls", default, skip_serializing_if = "Stage::is_plaintext")]
     pub tls: Stage,
+    /// Whether the ensemble has default resource requests. Its later revisions inherit this.
+    #[serde(rename = "podDefaults", default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_pod_defaults: bool,
 }
 
 impl Revision {

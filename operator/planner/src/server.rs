@@ -174,7 +174,10 @@ impl Server {
         let waits = |claim: &Volume| !claim.may_hold_data && claim.capacity.is_none();
         let (name, claim) = claims.find(|(_, claim)| waits(claim))?;
         Some(match &claim.storage_class {
-            // After bootstrap, editing the spec cannot change the claim's class.
+            Some(class) if inventory.recorded.storage.iter().any(|it| it.changing) => format!(
+                "; PVC {name} is waiting for a volume of storage class {class}: if there is \
+                 none of that name, create it or revert storageClassName"
+            ),
             Some(class) if inventory.recorded.bootstrapped => format!(
                 "; PVC {name} is waiting for a volume of storage class {class}: if there is \
                  none of that name, create it"

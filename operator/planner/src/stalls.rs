@@ -128,6 +128,11 @@ fn wait_cause(report: &Report, wait: &Wait) -> Option<Cause> {
             [(Milestone::Resized, i64::try_from(*resized).unwrap_or(i64::MAX))].into()
         }
         (Reason::TlsChanging, _) => report.observers.iter().flat_map(milestones).collect(),
+        // These restart servers on the same revision.
+        (Reason::RollingRestart | Reason::StorageClassChanging, _) => {
+            let pod = |it: &Server| Some(Milestone::Pod(it.member.id, it.live_pod()?.uid.clone()));
+            servers().filter_map(pod).map(|pod| (pod, 1)).chain(progress(report)).collect()
+        }
         _ if wait.server.is_some() => servers().flat_map(milestones).collect(),
         _ => progress(report),
     };

@@ -8,12 +8,12 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 use crate::crd::ZabClusterStatus;
-use crate::crd::status::{LeaderStatus, MemberStatus, Role};
+use crate::crd::status::{LeaderStatus, MemberStatus, Role, StorageStatus};
 use crate::inventory::Inventory;
 use crate::members_json::Fence;
 use crate::names;
 use crate::outcome::{Failure, Outcome};
-use crate::plan::{Plan, Report, rebuild_members};
+use crate::plan::{Plan, Report, rebuild_members, volume_replacement};
 use crate::reasons::{ConditionType, Reason};
 use crate::server::Server;
 use crate::server_report::HoldReason;
@@ -50,6 +50,10 @@ pub fn status(
         ready_replicas: recorded.ready_replicas,
         bootstrapped: recorded.bootstrapped || report.formed,
         storage_refused: report.waits.iter().any(|it| it.reason == Reason::StorageElsewhere),
+        storage: Some(StorageStatus {
+            changing: volume_replacement::change(desired, inventory, &report.servers).is_some(),
+            ..desired.classes.clone()
+        }),
         ensemble_id: recorded.ensemble_id.clone(),
         // Without the ensemble the planner has not looked up the defaults that it runs with.
         image_defaults: (recorded.image_defaults.clone())

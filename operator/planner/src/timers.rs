@@ -38,6 +38,8 @@ pub enum Milestone {
     Configuration,
     /// The server has a pod of this revision.
     Revision(ServerId, String),
+    /// The server has the pod with this UID.
+    Pod(ServerId, String),
     /// How far the server has come from a missing pod to serving.
     Start(ServerId),
     /// The percentage of its data that the server has loaded.

@@ -160,7 +160,7 @@ fn config_keys_of_optional_features_are_accepted() {
 }
 
 #[test]
-fn storage_class_is_immutable_after_bootstrap() {
+fn storage_class_of_a_single_voter_is_immutable_after_bootstrap() {
     let data = |size: &str, class: Option<&str>| {
         let mut data = json!({ "size": size });
         if let Some(class) = class {
@@ -204,6 +204,35 @@ fn log_volume_is_immutable_after_bootstrap() {
     let mut before = with(json!({ "log": { "size": "1Gi" } }));
     before["status"] = json!({ "bootstrapped": true });
     check(&with(json!({ "log": { "size": "2Gi" } })), Some(&before)).unwrap();
+}
+
+#[test]
+fn storage_classes_of_three_voters_can_change_but_their_volume_layout_cannot() {
+    let with = |storage: Value| cluster("x", json!({ "replicas": 3, "storage": storage }));
+    let mut before = with(json!({ "log": {} }));
+    before["status"] = json!({ "bootstrapped": true });
+    let fast = json!({ "storageClassName": "fast" });
+    check(&with(json!({ "data": fast, "log": fast })), Some(&before)).unwrap();
+    let error = check(&with(json!({ "data": fast })), Some(&before)).unwrap_err();
+    assert!(error.contains("cannot be added or removed"), "{error}");
+}
+
+#[test]
+fn zero_replicas_point_to_stopping_the_ensemble() {
+    refused(json!({ "replicas": 0 }), "set spec.maintenance.stopped");
+}
+
+#[test]
+fn status_of_a_new_resource_is_unobserved_and_readable() {
+    for definition in definitions() {
+        let definition = json!(definition);
+        let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+        let default = &schema["properties"]["status"]["default"];
+        assert_eq!(default["observedGeneration"], -1);
+        serde_json::from_value::<planner::crd::ZabClusterStatus>(default.clone()).unwrap();
+        serde_json::from_value::<planner::crd::ZabObserverPoolStatus>(default.clone()).unwrap();
+        serde_json::from_value::<planner::crd::ZabUserStatus>(default.clone()).unwrap();
+    }
 }
 
 #[test]
@@ -304,6 +333,15 @@ fn crds_contain_no_template_delimiters() {
     for definition in definitions() {
         let yaml = yaml(&definition).unwrap();
         assert!(!yaml.contains("{{") && !yaml.contains("}}"));
+    }
+}
+
+#[test]
+fn crds_are_not_pruned_by_argo_cd_or_flux() {
+    for definition in definitions() {
+        let annotations = definition.metadata.annotations.unwrap();
+        assert_eq!(annotations["argocd.argoproj.io/sync-options"], "Prune=false,Delete=false");
+        assert_eq!(annotations["kustomize.toolkit.fluxcd.io/prune"], "disabled");
     }
 }
 

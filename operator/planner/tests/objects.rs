@@ -151,7 +151,8 @@ fn servers_find_each_other_by_the_names_of_their_pods() {
         "config": { "tickTime": "1000" },
     }));
     let map = config_map::revision(&desired, &pods::revision(&desired)).value;
-    let expected = "dataDir=/data\ndynamicConfigFile=/conf/zoo.cfg.dynamic\nclientPort=2181\n\
+    let expected = "# Derived from the CPU request.\nzab.ioShards=1\n\
+        dataDir=/data\ndynamicConfigFile=/conf/zoo.cfg.dynamic\nclientPort=2181\n\
         metricsProvider.httpPort=7000\ndb.autocreate=false\nstandaloneEnabled=false\n\
         reconfigEnabled=true\n\
         quorumListenOnAllIPs=true\n\
@@ -443,7 +444,8 @@ fn voter_selectors_match_no_observer() {
     let voters = pods::revision(&desired);
     let revision = pods::pool_revision(&voters, "x", &pool);
     let zone = Some("far".to_owned());
-    let set = stateful_set::observers(&desired, &pool, &zone, 1, &revision, &pool.storage).value;
+    let one = (1, stateful_set::Updates::OnDelete);
+    let set = stateful_set::observers(&desired, &pool, &zone, one, &revision, &pool.storage).value;
     let template = &set["spec"]["template"];
     assert_eq!(template["spec"]["nodeSelector"]["topology.kubernetes.io/zone"], "eu-9");
     assert_eq!(template["spec"]["containers"][0]["resources"]["requests"]["cpu"], "2");
@@ -469,5 +471,53 @@ fn voter_selectors_match_no_observer() {
     for (of_voters, of_pool) in of_voters.into_iter().zip(of_pool) {
         assert!(selects(of_voters, voter) && !selects(of_voters, template), "{of_voters}");
         assert!(selects(of_pool, template) && !selects(of_pool, voter), "{of_pool}");
+    }
+}
+
+/// Returns the resources of the server container, and the thread count in `zoo.cfg`.
+fn sizing(revision: &Revision) -> (Value, Option<&str>) {
+    let mut shards = revision.zoo_cfg.lines().filter_map(|it| it.split_once("zab.ioShards="));
+    let found = shards.next().map(|(_, count)| count);
+    assert_eq!(shards.next(), None, "{}", revision.zoo_cfg);
+    (revision.pods["spec"]["containers"][0]["resources"].clone(), found)
+}
+
+#[test]
+fn pod_defaults_apply_only_without_resources_of_the_user() {
+    let default = json!({ "requests": { "cpu": "50m", "memory": "128Mi" } });
+    assert_eq!(sizing(&pods::revision(&desired(json!({})))), (default, Some("1")));
+    let cases = [
+        (json!({ "requests": {}, "limits": { "memory": "64Mi" } }), Some("1")),
+        (json!({ "requests": {}, "limits": { "cpu": "8" } }), None),
+        (json!({ "requests": { "cpu": "4500m" }, "limits": {} }), Some("3")),
+        (json!({ "requests": { "cpu": "0" }, "limits": {} }), Some("1")),
+    ];
+    for (resources, shards) in cases {
+        let server = json!({ "name": "server", "resources": resources });
+        let template = json!({ "spec": { "containers": [server] } });
+        for pods in [json!({ "resources": resources }), json!({ "template": template })] {
+            let revision = pods::revision(&desired(json!({ "pods": pods })));
+            assert_eq!(sizing(&revision), (resources.clone(), shards));
+        }
+    }
+}
+
+#[test]
+fn thread_count_of_a_pool_follows_its_own_request_unless_the_config_sets_it() {
+    let resource: ZabObserverPool = serde_json::from_value(json!({
+        "metadata": { "name": "reads" },
+        "spec": { "cluster": "x", "resources": { "requests": { "cpu": "9" } } },
+    }))
+    .unwrap();
+    let configs = [
+        (json!({}), ["1", "8"]),
+        (json!({ "zab.ioShards": 5 }), ["5", "5"]),
+        (json!({ "zookeeper.zab.ioShards": 5 }), ["5", "5"]),
+    ];
+    for (config, expected) in configs {
+        let desired = desired(json!({ "config": config, "tls": {} }));
+        let voters = pods::revision(&desired);
+        let pool = pods::pool_revision(&voters, "x", &DesiredPool::read(&resource, &desired));
+        assert_eq!([sizing(&voters).1, sizing(&pool).1], expected.map(Some));
     }
 }

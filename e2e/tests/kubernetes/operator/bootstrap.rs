@@ -28,8 +28,8 @@ fn run_suggested_command(message: &str, purpose: &str) -> Result<()> {
 }
 
 /// A single voter behaves like any other ensemble: its PVCs are annotated, a configuration change
-/// restarts it, and it is not bootstrapped again over existing data. Its transaction log is on a
-/// separate volume.
+/// or `kubectl rollout restart` restarts it, and it is not bootstrapped again over existing data.
+/// Its transaction log is on a separate volume.
 #[test]
 fn single_voter_restarts_and_protects_its_volumes() {
     with_operator("bootstrap-one", |fixture| {
@@ -46,7 +46,12 @@ fn single_voter_restarts_and_protects_its_volumes() {
             pods(kubectl)?[0].uid != before[0].uid,
             "the pod was not restarted for the new settings"
         );
-        ensure!(has_marker(kubectl)?, "the restart lost the marker znode");
+        let before = pods(kubectl)?.remove(0).uid;
+        kubectl.run(&["rollout", "restart", &format!("statefulset/{NAME}")])?;
+        wait_for(TIMEOUT, "kubectl rollout restart to replace the pod", || {
+            Ok(pods(kubectl)?.iter().any(|pod| pod.uid != before && pod.is_ready).then_some(()))
+        })?;
+        ensure!(has_marker(kubectl)?, "a restart lost the marker znode");
 
         // Remove the annotations, as if the PVCs had been created manually.
         fixture.delete(NAME)?;

@@ -24,5 +24,6 @@ mod restored;
 mod scaling;
 mod spread;
 mod stalled;
+mod storage;
 mod superuser;
 mod users;

@@ -1,4 +1,4 @@
-//! An observer pool is created, scaled and deleted while a client writes to the ensemble.
+//! An observer pool is created, scaled, restarted and deleted while a client writes.
 
 use anyhow::{Result, ensure};
 use client::{Acl, CreateMode, Watch};
@@ -50,6 +50,9 @@ fn observer_pool_scales_and_is_deleted_without_restarting_voters() {
         let kubectl = fixture.kubectl;
         fixture.apply(NAME, &spec(3, json!({})))?;
         fixture.wait_until_done(NAME)?;
+        let warnings =
+            kubectl.run(&["events", "--for", &format!("zab/{NAME}"), "--types=Warning"])?;
+        ensure!(!warnings.contains("Warning"), "the bootstrap caused warnings: {warnings}");
         let voters: Vec<String> = pods(kubectl)?.into_iter().map(|pod| pod.uid).collect();
         lab::start_writing_to(kubectl, NAME, "/observers")?;
         let pool = json!({
@@ -64,6 +67,11 @@ fn observer_pool_scales_and_is_deleted_without_restarting_voters() {
             wait_for_pool(kubectl, replicas)?;
             write_through_each_observer(kubectl, replicas + 1)?;
         }
+        let before = observers(kubectl)?.remove(0).uid;
+        kubectl.run(&["rollout", "restart", "statefulset/reads-observer"])?;
+        wait_for(TIMEOUT, "the observer to restart", || {
+            Ok(observers(kubectl)?.iter().any(|pod| pod.uid != before).then_some(()))
+        })?;
         kubectl.run(&["delete", "zabop", POOL])?;
         wait_for(TIMEOUT, "the observer pods to be deleted", || {
             Ok(observers(kubectl)?.is_empty().then_some(()))

@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::spec::{Claim, ClientService, Resources};
+use super::status::StorageStatus;
 
 /// The desired state of a pool of observers: servers that serve clients but do not vote.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -97,8 +98,8 @@ pub struct ZabObserverPoolSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
 
-    /// Data volume of each observer. Defaults to the ZabCluster's `spec.storage.data`. Existing
-    /// volumes keep their storage class.
+    /// Data volume of each observer. Defaults to the ZabCluster's `spec.storage.data`. Changing
+    /// the storage class replaces the volumes, one observer at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<Claim>,
 
@@ -126,7 +127,8 @@ pub struct PoolZone {
 #[x_kube(crates(kube_core = "::kube_core"))]
 #[serde(rename_all = "camelCase")]
 pub struct ZabObserverPoolStatus {
-    /// The `metadata.generation` that this status describes.
+    /// The `metadata.generation` that this status describes, or -1 until the operator has seen the
+    /// resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// Current number of observers.
@@ -138,6 +140,9 @@ pub struct ZabObserverPoolStatus {
     /// Label selector of the observer pods, for autoscalers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selector: Option<String>,
+    /// The storage classes in the spec, and whether the volumes are moving to them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage: Option<StorageStatus>,
     /// Failed steps and current waits, at most five lines.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub plan: Vec<String>,

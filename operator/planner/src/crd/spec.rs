@@ -6,6 +6,7 @@ mod auth;
 mod config;
 mod disruption;
 mod image;
+mod leader_transfer;
 mod maintenance;
 mod network_policy;
 mod pods;
@@ -30,6 +31,7 @@ pub use auth::Auth;
 pub use config::{ConfigValue, OWNED_CONFIG_KEYS};
 pub use disruption::{Budget, Disruption, UnhealthyPodEvictionPolicy};
 pub use image::{Image, PullPolicy};
+pub use leader_transfer::LeaderTransferRequest;
 pub use maintenance::{Maintenance, Mode};
 pub use network_policy::NetworkPolicySettings;
 pub use pods::{Pods, Resources};
@@ -125,22 +127,23 @@ pub use zones::{Zone, ZoneFailurePolicy, ZoneState};
         .message("metadata.name must start with a letter and contain only a-z, 0-9 and '-', \
                   because Service names are derived from it")
         .reason(Reason::FieldValueInvalid),
-    validation = Rule::new("!has(oldSelf.status) || !oldSelf.status.bootstrapped || has(oldSelf.status.storageRefused) || has(self.spec.storage.data.storageClassName) == has(oldSelf.spec.storage.data.storageClassName) && (!has(self.spec.storage.data.storageClassName) || self.spec.storage.data.storageClassName == oldSelf.spec.storage.data.storageClassName)")
-        .message("spec.storage.data.storageClassName cannot be changed after the ensemble has \
-                  bootstrapped, because existing volumes keep their storage class")
+    validation = Rule::new("!has(oldSelf.status) || !oldSelf.status.bootstrapped || has(oldSelf.status.storageRefused) || self.spec.replicas > 1 || has(self.spec.storage.data.storageClassName) == has(oldSelf.spec.storage.data.storageClassName) && (!has(self.spec.storage.data.storageClassName) || self.spec.storage.data.storageClassName == oldSelf.spec.storage.data.storageClassName)")
+        .message("spec.storage.data.storageClassName cannot be changed while the only voter has \
+                  the only copy of the data; set replicas to 3 until the change is complete")
         .reason(Reason::FieldValueForbidden),
-    validation = Rule::new("!has(oldSelf.status) || !oldSelf.status.bootstrapped || has(oldSelf.status.storageRefused) || has(self.spec.storage.log) == has(oldSelf.spec.storage.log) && (!has(self.spec.storage.log) || has(self.spec.storage.log.storageClassName) == has(oldSelf.spec.storage.log.storageClassName) && (!has(self.spec.storage.log.storageClassName) || self.spec.storage.log.storageClassName == oldSelf.spec.storage.log.storageClassName))")
-        .message("spec.storage.log cannot be added, removed or given another storage class after \
-                  the ensemble has bootstrapped, because the transaction log cannot be moved")
+    validation = Rule::new("!has(oldSelf.status) || !oldSelf.status.bootstrapped || has(oldSelf.status.storageRefused) || has(self.spec.storage.log) == has(oldSelf.spec.storage.log) && (self.spec.replicas > 1 || !has(self.spec.storage.log) || has(self.spec.storage.log.storageClassName) == has(oldSelf.spec.storage.log.storageClassName) && (!has(self.spec.storage.log.storageClassName) || self.spec.storage.log.storageClassName == oldSelf.spec.storage.log.storageClassName))")
+        .message("spec.storage.log cannot be added or removed after the ensemble has \
+                  bootstrapped, because the transaction log cannot be moved; changing its storage \
+                  class needs at least 3 replicas")
         .reason(Reason::FieldValueForbidden),
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     crates(kube_core = "::kube_core"),
     validation = Rule::new("self.replicas in [1, 3, 5, 7, 9, 11]")
-        .message("replicas counts voters and must be 1, 3, 5, 7, 9 or 11; an even count \
-                  tolerates no more failures than the odd count below it (3 and 4 voters both \
-                  tolerate one, 5 and 6 both tolerate two)")
+        .message("replicas counts voters and must be 1, 3, 5, 7, 9 or 11, because an even count \
+                  tolerates no more failures than the odd count below it; to stop all servers and \
+                  keep their data, set spec.maintenance.stopped to true")
         .field_path(".replicas"),
     validation = Rule::new("self.zones.size() == 0 || self.zones.exists(z, z.state == 'Active')")
         .message("all zones are draining; set the state of at least one zone to Active")
@@ -224,6 +227,11 @@ pub struct ZabClusterSpec {
     #[x_kube(merge_strategy = ListMerge::Set)]
     pub preferred_leader_zones: Vec<String>,
 
+    /// Transfers leadership to one voter, once, when all servers are in sync and no other change is
+    /// in progress. `kubectl zab transfer-leader` sets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_transfer: Option<LeaderTransferRequest>,
+
     /// Persistent volumes of the servers.
     #[serde(default)]
     pub storage: Storage,
@@ -271,8 +279,9 @@ pub struct ZabClusterSpec {
     #[serde(default)]
     pub services: Services,
 
-    /// Who may connect to the servers. Without this block, the quorum and election ports admit only
-    /// the members, unless another NetworkPolicy already selects the pods.
+    /// Who may connect to the servers. A new ensemble gets a NetworkPolicy whose quorum and
+    /// election ports admit only the members. An ensemble that already runs without that policy
+    /// gets it only once `spec.tls` or `spec.networkPolicy` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_policy: Option<NetworkPolicySettings>,
 

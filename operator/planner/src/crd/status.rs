@@ -2,7 +2,8 @@
 //!
 //! The status is not an instruction. The operator reads parts of it back: `bootstrapped` and
 //! [`RolloutStatus`], which can only make it do less; `operator` and `contender`, to settle which
-//! operator manages the resource; and the ids and image defaults, to rebuild lost ConfigMaps.
+//! operator manages the resource; the ids and image defaults, to rebuild lost ConfigMaps; and
+//! [`StorageStatus`], without which it replaces no volume.
 
 #![expect(unreachable_pub, reason = "the derive copies each struct into a function")]
 
@@ -21,7 +22,8 @@ use super::tls_mode::{ClientTlsMode, QuorumTlsMode};
 #[x_kube(crates(kube_core = "::kube_core"))]
 #[serde(rename_all = "camelCase")]
 pub struct ZabClusterStatus {
-    /// The `metadata.generation` that this status describes.
+    /// The `metadata.generation` that this status describes, or -1 until the operator has seen the
+    /// resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// The operator that manages this resource, as the namespace and name of its Lease. Other
@@ -45,10 +47,13 @@ pub struct ZabClusterStatus {
     /// may start as a voter with an empty database.
     #[serde(default)]
     pub bootstrapped: bool,
-    /// True if `spec.storage` asks for different volumes than the ensemble was bootstrapped with.
+    /// True if `spec.storage` asks for volumes that the operator cannot give the ensemble.
     /// While it is true, the otherwise immutable storage fields can be corrected.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub storage_refused: bool,
+    /// The storage classes in the spec, and whether the volumes are moving to them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage: Option<StorageStatus>,
     /// Unique id of the ensemble. Its PersistentVolumeClaims are annotated with it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ensemble_id: Option<String>,
@@ -94,6 +99,32 @@ impl ZabClusterStatus {
     /// Returns the CAs that clients must trust, as PEM.
     pub fn ca_bundle(&self) -> Option<&str> {
         self.tls.as_ref()?.ca_bundle.as_deref()
+    }
+}
+
+/// The storage classes that the operator last saw in the spec. It replaces volumes only after it
+/// has seen them change.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct StorageStatus {
+    /// Storage class of the data volumes. Unset for the default class.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_class_name: Option<String>,
+    /// Storage class of the log volumes. Unset for the default class, or without log volumes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_class_name: Option<String>,
+    /// True from a change of these classes until all servers are up on volumes that have them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub changing: bool,
+}
+
+impl StorageStatus {
+    /// Returns these classes, as changing if they differ from the `recorded` ones or those were
+    /// changing. Without a record they are not: an earlier release may have ignored an edit, and an
+    /// operator upgrade must delete no volume.
+    pub fn following(&self, recorded: Option<&Self>) -> Self {
+        let unchanged = Self { changing: false, ..self.clone() };
+        Self { changing: recorded.is_some_and(|recorded| *recorded != unchanged), ..unchanged }
     }
 }
 

@@ -161,7 +161,8 @@ pub struct Rotation {
 #[x_kube(crates(kube_core = "::kube_core"))]
 #[serde(rename_all = "camelCase")]
 pub struct ZabUserStatus {
-    /// The `metadata.generation` that this status describes.
+    /// The `metadata.generation` that this status describes, or -1 until the operator has seen the
+    /// resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// Name that the application authenticates with.

@@ -222,6 +222,8 @@ pub fn pod(pod: core::Pod) -> (String, Pod) {
         revision: pod.annotations().get(names::REVISION_ANNOTATION).cloned(),
         content: pod.annotations().get(names::REVISION_CONTENT_ANNOTATION).cloned(),
         certificates: pod.annotations().get(names::CERTIFICATES_ANNOTATION).cloned(),
+        restarted_at: pod.annotations().get(names::RESTARTED_AT_ANNOTATION).cloned(),
+        controller_revision: pod.labels().get("controller-revision-hash").cloned(),
         created,
         terminating: pod.metadata.deletion_timestamp.is_some(),
         is_orphan: pod.metadata.owner_references.iter().flatten().next().is_none(),

@@ -17,6 +17,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
+use super::pod_defaults;
 use crate::crd::spec::PullPolicy;
 use crate::desired::{Desired, SpecError};
 use crate::names::{self, DIGEST_KEY, DYNAMIC_CFG_KEY, INITIALIZE_KEY, ZOO_CFG_KEY, ports};
@@ -43,7 +44,7 @@ const HOST_KEY: &str = "kubernetes.io/hostname";
 /// Renders the revision for the spec's current settings.
 pub fn revision(desired: &Desired) -> Revision {
     let settings = &desired.servers;
-    Revision::new(Rendered {
+    let mut rendered = Rendered {
         settings: settings.hash(),
         restart_nonce: settings.restart_nonce.clone(),
         image_defaults: desired.image_defaults.clone(),
@@ -51,8 +52,10 @@ pub fn revision(desired: &Desired) -> Revision {
         zoo_cfg: zoo_cfg(settings),
         pods: pods(&desired.name, settings),
         tls: Stage::PLAINTEXT,
-    })
-    .with_tls(settings.tls)
+        has_pod_defaults: desired.has_pod_defaults,
+    };
+    pod_defaults::apply(&mut rendered);
+    Revision::new(rendered).with_tls(settings.tls)
 }
 
 /// Renders `zoo.cfg`: first the operator's settings (see `docs/internals/server-contract.md`), then
@@ -467,6 +470,7 @@ pub fn pool_revision(voters: &Revision, cluster: &str, pool: &DesiredPool) -> Re
     }
     if let Some(resources) = &pool.resources {
         pods["spec"]["containers"][0]["resources"] = json!(resources);
+        pod_defaults::apply(&mut rendered);
     }
     Revision::new(rendered)
 }

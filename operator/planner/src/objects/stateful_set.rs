@@ -22,12 +22,38 @@ use crate::names;
 use crate::pool::DesiredPool;
 use crate::revision::Revision;
 
+/// Who restarts the pods of a StatefulSet after its template has changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Updates {
+    /// Only the operator does.
+    OnDelete,
+    /// Kubernetes does, one pod at a time.
+    Rolling,
+}
+
+impl Updates {
+    /// Returns the strategy of the StatefulSet `live`.
+    pub fn of(live: &Value) -> Self {
+        match live["spec"]["updateStrategy"]["type"] == Self::OnDelete.as_str() {
+            true => Self::OnDelete,
+            false => Self::Rolling,
+        }
+    }
+
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::OnDelete => "OnDelete",
+            Self::Rolling => "RollingUpdate",
+        }
+    }
+}
+
 /// The settings that differ between voter and observer StatefulSets.
 struct SetParameters {
     name: String,
     selector: BTreeMap<String, String>,
     replicas: usize,
-    update: &'static str,
+    updates: Updates,
     min_ready_seconds: Option<i32>,
     claim_retention: &'static str,
 }
@@ -45,7 +71,7 @@ pub fn stateful_set(
         selector: names::zone_selector(&desired.name, zone.name.as_deref()),
         replicas: zone.voters,
         // The operator restarts the pods itself, one at a time across all zones.
-        update: "OnDelete",
+        updates: Updates::OnDelete,
         min_ready_seconds: None,
         claim_retention: "Retain",
     };
@@ -86,7 +112,7 @@ pub fn observers(
     desired: &Desired,
     pool: &DesiredPool,
     zone: &ZoneName,
-    replicas: usize,
+    (replicas, updates): (usize, Updates),
     revision: &Revision,
     storage: &Storage,
 ) -> Object {
@@ -96,7 +122,7 @@ pub fn observers(
         name: names::observer_set(&pool.name, zone.as_deref()),
         selector,
         replicas,
-        update: "RollingUpdate",
+        updates,
         // The API server omits a zero, which would look like permanent drift.
         min_ready_seconds: i32::try_from(desired.rollout.min_ready_seconds)
             .ok()
@@ -116,7 +142,7 @@ fn set(
     revision: &Revision,
     storage: &Storage,
 ) -> Object {
-    let SetParameters { name, selector, replicas, update, min_ready_seconds, claim_retention } =
+    let SetParameters { name, selector, replicas, updates, min_ready_seconds, claim_retention } =
         match desired.mode {
             Mode::Stopped => SetParameters { replicas: 0, claim_retention: "Retain", ..parameters },
             Mode::Running | Mode::Paused => parameters,
@@ -127,7 +153,7 @@ fn set(
             replicas: i32::try_from(replicas).ok(),
             service_name: Some(names::peers_service(&desired.name)),
             update_strategy: Some(StatefulSetUpdateStrategy {
-                type_: Some(update.to_owned()),
+                type_: Some(updates.as_str().to_owned()),
                 ..StatefulSetUpdateStrategy::default()
             }),
             min_ready_seconds,

@@ -5,6 +5,7 @@ use crate::drift;
 use crate::ensemble::{Ensemble, ZoneName};
 use crate::inventory::{Inventory, Kind, ObjectKey};
 use crate::names;
+use crate::objects::stateful_set::Updates;
 use crate::objects::{self, Object, config_map, disruption_budget, pods, service, stateful_set};
 use crate::plan::format::counted;
 use crate::plan::provision::correct_drift;
@@ -15,6 +16,7 @@ use crate::revision::{Revision, template_content};
 use crate::server::{Server, not_up_message};
 
 use super::pool_state::PoolState;
+use super::{restarts, volume_replacement};
 
 /// Plans the pool's objects. Returns the name of the revision that the observers should run, or
 /// `None` if the pool cannot be provisioned.
@@ -54,6 +56,7 @@ pub fn plan(
             false => name.to_owned(),
         });
     }
+    let before = builder.steps.len();
     if observed.voters.revisions.iter().all(|stored| !stored.contains_key(revision.name())) {
         let map = config_map::revision(desired, &revision).owned_by_pool(&state.pool);
         builder.step(Step::Apply(map));
@@ -66,15 +69,18 @@ pub fn plan(
         builder.steps.extend(live.map(|live| Step::delete(key, &objects::version(live))));
     }
     wanted.extend(budget);
-    wanted.extend(stateful_sets(desired, &revision, observed, state, builder));
+    wanted.extend(stateful_sets(voters, &revision, observed, state, builder));
     for object in wanted {
-        match objects.get(&object.key) {
-            None => builder.step(Step::Apply(object.if_absent())),
-            Some(live) => builder.steps.extend(correct_drift(object, live)),
+        match (objects.get(&object.key), volume_replacement::change(observed, state)) {
+            (None, None) => builder.step(Step::Apply(object.if_absent())),
+            (None, Some(change)) => builder.steps.extend(change.create(object)),
+            (Some(live), _) => builder.steps.extend(correct_drift(object, live)),
         }
     }
+    let is_idle = builder.steps.len() == before;
     plan_volumes(voters, observed, state, builder);
-    report_progress(voters, &revision, state);
+    report_progress(voters, &revision, observed, state);
+    volume_replacement::plan(voters, observed, (&revision, is_idle), state, builder);
     Some(revision.name().to_owned())
 }
 
@@ -88,8 +94,8 @@ pub fn stop(voters: &Report, observed: &Inventory, state: &mut PoolState) {
         let zone = (!zone.is_empty()).then(|| zone.to_owned());
         let revision = Revision::read(template_content(live)?).ok()?;
         let storage = stateful_set::claimed(&state.pool.storage, Some(live));
-        let set =
-            stateful_set::observers(&voters.desired, &state.pool, &zone, 0, &revision, &storage);
+        let (desired, none) = (&voters.desired, (0, Updates::OnDelete));
+        let set = stateful_set::observers(desired, &state.pool, &zone, none, &revision, &storage);
         Some(Step::Apply(set.updating(live)))
     });
     state.steps.extend(stop);
@@ -99,13 +105,13 @@ pub fn stop(voters: &Report, observed: &Inventory, state: &mut PoolState) {
 /// Returns the pool's desired StatefulSets. Deletes the StatefulSets of removed zones, and with
 /// them their pods.
 fn stateful_sets(
-    desired: &Desired,
+    voters: &Report,
     revision: &Revision,
     observed: &Inventory,
     state: &PoolState,
     builder: &mut PlanBuilder,
 ) -> Vec<Object> {
-    let pool = &state.pool;
+    let (desired, pool) = (&voters.desired, &state.pool);
     let live = |zone: &ZoneName| {
         let key = objects::observer_set_key(&pool.name, zone);
         observed.voters.objects.iter().find_map(|objects| objects.get(&key)).map(|live| (key, live))
@@ -158,7 +164,8 @@ fn stateful_sets(
             .filter(|it| it.tls == revision.tls || running > 0 && it.tls.is_next_to(revision.tls));
         let revision = before.as_ref().unwrap_or(revision);
         let storage = stateful_set::claimed(&pool.storage, live);
-        sets.push(stateful_set::observers(desired, pool, zone, replicas, revision, &storage));
+        let pods = (replicas, restarts::updates(voters, observed, state, (zone, revision)));
+        sets.push(stateful_set::observers(desired, pool, zone, pods, revision, &storage));
     }
     sets
 }
@@ -231,7 +238,7 @@ fn plan_volumes(
     let Some(ensemble) = &voters.ensemble else { return };
     let members = state.servers.iter().map(|server| server.member.clone()).collect();
     let ensemble = &Ensemble { members, ..ensemble.clone() };
-    let desired = &voters.desired.with_storage(&state.pool.storage);
+    let desired = &voters.desired.with_storage(&state.pool.storage, &state.pool.classes);
     builder.steps.extend(claim_annotations::annotate(
         desired,
         ensemble,
@@ -268,12 +275,18 @@ fn report_blocked_observers(voters: &Report, state: &mut PoolState) {
 }
 
 /// Reports observers that are down, outdated or being removed.
-fn report_progress(voters: &Report, revision: &Revision, state: &mut PoolState) {
+fn report_progress(
+    voters: &Report,
+    revision: &Revision,
+    observed: &Inventory,
+    state: &mut PoolState,
+) {
     report_blocked_observers(voters, state);
     let staying = || state.servers.iter().filter(|server| state.wants_pod(&server.member.pod));
     let down: Vec<String> = staying().filter_map(Server::problem).collect();
     let (all, new) = (staying().count(), staying().filter(|it| it.runs(revision.name())).count());
     let is_stale = staying().any(|server| server.runs_other_than(revision.name()));
+    let outdated = staying().filter(|it| restarts::is_outdated(observed, state, it)).count();
     let leaving_count = state.servers.len() - all;
     if !down.is_empty() {
         let message = not_up_message(&down);
@@ -285,6 +298,13 @@ fn report_progress(voters: &Report, revision: &Revision, state: &mut PoolState) 
              one zone at a time."
         );
         state.wait(Reason::RollingRestart, message);
+    } else if outdated > 0 {
+        let due = format!("A restart is pending for {}", counted(outdated, "observer"));
+        let (reason, detail) = match voters.desired.rollout.paused {
+            true => (Reason::RolloutPaused, "but spec.rollout.paused of the ZabCluster is true"),
+            false => (Reason::RollingRestart, "one at a time"),
+        };
+        state.wait(reason, format!("{due}, {detail}."));
     }
     if leaving_count > 0 {
         state.wait(

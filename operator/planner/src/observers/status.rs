@@ -5,7 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube_core::ResourceExt;
 
 use crate::crd::{ZabObserverPool, ZabObserverPoolStatus};
-use crate::events::{Event, EventType};
+use crate::events::{Event, EventType, for_server_step};
 use crate::names;
 use crate::outcome::{Failure, Outcome};
 use crate::plan::step::Step;
@@ -59,6 +59,7 @@ pub fn status(
         replicas: count(state.servers.len()),
         ready_replicas: count(up),
         selector: Some(names::selector(&names::pool_selector(cluster, &pool.name))),
+        storage: Some(pool.classes.clone()),
         plan: lines.chain(waits).take(PLAN_LINES_MAX).collect(),
         last_progress_time: waiting.map(|(_, since)| since),
         conditions: merge(&state.recorded.conditions, vec![finding, stalled], pool.generation, now),
@@ -111,7 +112,7 @@ pub fn events<'a>(
             let note = format!("The observers changed: {}.", change.summary);
             Some(event(EventReason::MembersChanged, "Reconfigure", &note))
         }
-        _ => None,
+        _ => for_server_step(step, "ZabObserverPool"),
     });
     let ready = |status: &ZabObserverPoolStatus| status.conditions.first().cloned();
     let is_unchanged = |old: &Condition, new: &Condition| old.status == new.status;

@@ -479,6 +479,7 @@ pub fn complete(
         let annotations = EnsembleAnnotations {
             voting: voting.as_ref(),
             last_good: persisted.or(last_good.name.as_deref()),
+            has_pod_defaults: last_good.has_pod_defaults(inventory),
         };
         builder.steps.extend(annotate(desired, ensemble, annotations, inventory));
     }

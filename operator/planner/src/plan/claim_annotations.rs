@@ -23,6 +23,8 @@ pub struct EnsembleAnnotations<'a> {
     pub voting: Option<&'a Configuration>,
     /// The name of the last good revision.
     pub last_good: Option<&'a str>,
+    /// Whether the pods have default resource requests. This annotation is never removed.
+    pub has_pod_defaults: bool,
 }
 
 /// Returns the last good revision that each member PVC is annotated with.
@@ -60,24 +62,25 @@ pub fn annotate<'a>(
         .map(|it| serde_json::to_string(it).expect("a configuration always serializes"));
     let last_good = annotations.last_good.map(|name| format!("{}/{name}", desired.uid));
     outdated_claims(desired, ensemble, annotations, inventory).map(move |(name, volume, member)| {
-        Step::Patch {
-            key: ObjectKey { kind: Kind::PersistentVolumeClaim, name: name.clone() },
-            patch: json!({ "metadata": {
-                "uid": volume.uid,
-                "resourceVersion": volume.resource_version,
-                // A restored PVC may lack this label, and the operator's watch would miss its
-                // changes.
-                "labels": { names::ENSEMBLE_LABEL: desired.name },
-                "annotations": {
-                    names::ENSEMBLE_ID_ANNOTATION: ensemble.id,
-                    names::MEMBER_ID_ANNOTATION: member.id.to_string(),
-                    names::LEFT_ANNOTATION: Value::Null,
-                    names::VOTERS_ANNOTATION: voting_json,
-                    names::LAST_GOOD_ANNOTATION: last_good,
-                },
-            }}),
-            purpose: "annotate",
+        let mut patch = json!({ "metadata": {
+            "uid": volume.uid,
+            "resourceVersion": volume.resource_version,
+            // A restored PVC may lack this label, and the operator's watch would miss its
+            // changes.
+            "labels": { names::ENSEMBLE_LABEL: desired.name },
+            "annotations": {
+                names::ENSEMBLE_ID_ANNOTATION: ensemble.id,
+                names::MEMBER_ID_ANNOTATION: member.id.to_string(),
+                names::LEFT_ANNOTATION: Value::Null,
+                names::VOTERS_ANNOTATION: voting_json,
+                names::LAST_GOOD_ANNOTATION: last_good,
+            },
+        }});
+        if annotations.has_pod_defaults {
+            patch["metadata"]["annotations"][names::POD_DEFAULTS_ANNOTATION] = json!("true");
         }
+        let key = ObjectKey { kind: Kind::PersistentVolumeClaim, name: name.clone() };
+        Step::Patch { key, patch, purpose: "annotate" }
     })
 }
 

@@ -1,8 +1,8 @@
 //! Handles PVCs that exist before bootstrap. They may come from an earlier bootstrap attempt, an
 //! earlier ensemble or a restore, or may have been created by hand.
 //!
-//! Also keeps the storage layout that the ensemble was bootstrapped with, regardless of later
-//! changes to the spec.
+//! Also keeps the storage layout of the existing volumes if the spec differs from it, unless the
+//! operator has seen an edit of the storage classes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -245,11 +245,31 @@ fn is_log(claim: &str) -> bool {
     names::pod(claim).is_some_and(|pod| names::log_claim(pod) == *claim)
 }
 
+/// Returns `desired` with whether its storage classes are changing. An edit before the ensemble has
+/// formed restarts the bootstrap instead.
+pub fn with_class_change(mut desired: Desired, inventory: &Inventory) -> Desired {
+    let recorded = &inventory.recorded;
+    let before = recorded.storage.as_ref().filter(|it| it.changing || recorded.bootstrapped);
+    desired.classes = desired.classes.following(before);
+    desired
+}
+
+/// Whether the volumes have moved to the data class in the spec. The bootstrap ConfigMap is
+/// immutable, so it still has the first class.
+fn has_moved(desired: &Desired, inventory: &Inventory) -> bool {
+    let (recorded, class) = (&inventory.recorded, &desired.classes.data_class_name);
+    let is_recorded = recorded.bootstrapped
+        && !recorded.storage_refused
+        && recorded.storage.as_ref() == Some(&desired.classes);
+    let mut volumes = inventory.voters.volumes.iter().flatten().filter(|(name, _)| !is_log(name));
+    is_recorded || volumes.any(|(_, it)| may_hold_member_data(it) && it.storage_class == *class)
+}
+
 /// Returns `desired` with the log placement and storage class that the servers actually have.
 ///
-/// The claim templates of a StatefulSet are immutable, and CRD validation cannot reject an edit
-/// made just as the ensemble forms. Such an edit must not take a server down, so it is ignored and
-/// reported until it is reverted.
+/// The spec can differ from them after an edit just as the ensemble formed, under an earlier
+/// release, or while the status was lost. Such an edit must not take a server down, so it is
+/// ignored and reported until it is reverted.
 pub fn with_existing_storage(
     desired: &Desired,
     inventory: &Inventory,
@@ -263,7 +283,10 @@ pub fn with_existing_storage(
             stateful_set::claim(set, names::DATA_VOLUME),
             stateful_set::claim(set, names::LOG_VOLUME),
         ),
-        (None, Some(initial)) => (Some(initial.data.claim.clone()), initial.log.clone()),
+        (None, Some(initial)) => {
+            let data = (!has_moved(desired, inventory)).then(|| initial.data.claim.clone());
+            (data, initial.log.clone())
+        }
         (None, None) => {
             let log = claimed_log(inventory).unwrap_or(requested.log.clone());
             (claimed_data(inventory, &requested.data.claim), log)
@@ -282,13 +305,14 @@ pub fn with_existing_storage(
     }
     // Until the ensemble has formed, a class change restarts the bootstrap with new PVCs.
     let has_claimed = initial.is_none() && owned_sets(desired, inventory).next().is_none();
-    let class =
-        data.filter(|_| inventory.has_formed() || has_claimed).map(|data| data.storage_class_name);
+    let is_fixed = (inventory.has_formed() || has_claimed) && !desired.classes.changing;
+    let class = data.filter(|_| is_fixed).map(|data| data.storage_class_name);
     if let Some(class) = class.filter(|class| *class != requested.data.claim.storage_class_name) {
         let class_name = class.as_deref().unwrap_or("(the cluster default)");
         let message = format!(
             "The change to spec.storage.data.storageClassName is ignored: existing and future \
-             volumes of this ensemble use storage class {class_name}. Revert the change."
+             volumes of this ensemble use storage class {class_name}. Revert the change. To move \
+             the volumes, make it again once the ensemble is ready."
         );
         builder.wait(Reason::StorageElsewhere, message);
         kept.storage.data.claim.storage_class_name = class;

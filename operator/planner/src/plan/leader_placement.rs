@@ -1,5 +1,5 @@
-//! Transfers leadership to a zone in `spec.preferredLeaderZones`, when that is safe and no other
-//! work is pending.
+//! Transfers leadership to the voter in `spec.leaderTransfer` or to a zone in
+//! `spec.preferredLeaderZones`, when that is safe and no other work is pending.
 //!
 //! Each transfer makes all clients reconnect, so leadership must not flap. It is transferred only
 //! in steady state, with exponential backoff if it does not stay in a preferred zone.
@@ -27,7 +27,7 @@ const BACKOFF_SECONDS_MIN: i64 = 600;
 /// The limit of the delay, which doubles with each transfer. Older transfers are ignored.
 const BACKOFF_SECONDS_MAX: i64 = 86_400;
 
-/// Plans a leadership transfer to a preferred zone, or adds a wait that explains the delay.
+/// Plans a leadership transfer, or adds a wait that explains the delay.
 pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut PlanBuilder) {
     let QuorumView::Healthy(leader_view) = context.view else { return };
     let is_steady = builder.steps.iter().all(Step::is_for_volume)
@@ -39,6 +39,38 @@ pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
     if !is_steady || leader_view.version == 0 {
         return;
     }
+    let request = context.desired.leader_transfer.as_ref();
+    match request.filter(|request| request.epoch == leader_view.epoch) {
+        Some(request) => plan_requested(context, leader_view, &request.to, builder),
+        None => plan_preferred(context, leader_view, builder),
+    }
+}
+
+/// Plans the transfer to `pod`. It starts a new epoch, which ends the request.
+fn plan_requested(
+    context: &PlanContext<'_>,
+    leader_view: &LeaderView,
+    pod: &str,
+    builder: &mut PlanBuilder,
+) {
+    let Some(next) = context.servers.iter().find(|server| server.member.pod == pod) else {
+        let pods: Vec<&str> = context.servers.iter().map(|it| it.member.pod.as_str()).collect();
+        let message = format!(
+            "Leadership is not transferred: spec.leaderTransfer.to is {pod:?}, but must be one of \
+             {}.",
+            pods.join(", ")
+        );
+        return builder.wait(Reason::LeaderElsewhere, message);
+    };
+    let Some(leader) = context.leader(leader_view).filter(|leader| leader.pod != pod) else {
+        return plan_preferred(context, leader_view, builder);
+    };
+    let (version, next, pod) = (leader_view.version, next.member.id, pod.to_owned());
+    let cause = "as spec.leaderTransfer requests";
+    builder.step(Step::TransferLeadership(LeaderTransfer { leader, version, next, pod, cause }));
+}
+
+fn plan_preferred(context: &PlanContext<'_>, leader_view: &LeaderView, builder: &mut PlanBuilder) {
     let (Some(stored), Some(leader), Some(next)) = (
         context.inventory.members(),
         context.leader(leader_view),
@@ -85,7 +117,8 @@ pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
     let purpose = format!("record the leadership transfer to server {}", next.member.id);
     builder.step(persisted_state::replace(context.desired, stored, &table, purpose));
     let (version, next, pod) = (leader_view.version, next.member.id, pod.clone());
-    builder.step(Step::TransferLeadership(LeaderTransfer { leader, version, next, pod }));
+    let cause = "which is in one of spec.preferredLeaderZones";
+    builder.step(Step::TransferLeadership(LeaderTransfer { leader, version, next, pod, cause }));
 }
 
 /// Returns an in-sync voter in a preferred zone, unless the leader is already in one.

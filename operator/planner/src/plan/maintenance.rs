@@ -10,6 +10,7 @@ use super::format::counted;
 use super::persisted_state::{self, StateUpdates};
 use super::provision;
 use super::recovery;
+use super::restart_requests;
 use super::restarting;
 use super::rollout::RolloutState;
 use super::step::{PlanBuilder, Step, Wait};
@@ -83,7 +84,8 @@ fn revert_to_last_good(
     }
     let zone = ZoneVoters { voters: drift::replicas(live), ..zone };
     let storage = stateful_set::claimed(&desired.storage, Some(live));
-    Some(Step::Apply(stateful_set::stateful_set(desired, &zone, good, &storage).updating(live)))
+    let set = stateful_set::stateful_set(desired, &zone, good, &storage);
+    Some(Step::Apply(restart_requests::with_ignored_request(set, Some(live)).updating(live)))
 }
 
 /// Plans a reconcile while `spec.maintenance.stopped` is true. The StatefulSets are scaled to zero

@@ -5,16 +5,15 @@
 //! restarts those pods one at a time, the leader last.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use super::context::PlanContext;
+use super::gates::{self, Blocker};
 use super::membership::Membership;
 use super::phase::Phase;
 use super::rollout::RolloutState;
 use super::step::{PlanBuilder, Step};
-use super::templates;
 use super::timing::{self, LOST_SECONDS};
 use crate::desired::Desired;
 use crate::inventory::{ContainerState, Kind, ObjectKey, Pod};
@@ -22,8 +21,6 @@ use crate::memory::LeaderRefusal;
 use crate::names::{self, DIGEST_KEY};
 use crate::objects::secret::{self, Digests, PasswordChange};
 use crate::objects::{self, Object};
-use crate::quorum::majority;
-use crate::quorum_view::QuorumView;
 use crate::reasons::Reason;
 use crate::server::Server;
 
@@ -97,41 +94,14 @@ pub fn restart(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut 
         return builder
             .wait(Reason::RolloutPaused, format!("{due}, but spec.rollout.paused is true."));
     }
-    match blocker(context, rollout, next) {
-        Some((left, detail)) => {
+    match gates::check_restart(context, rollout, next) {
+        Err(Blocker { left, detail }) => {
             builder.wait_until(left, Reason::RollingRestart, format!("{due}; {detail}."))
         }
-        None => builder.steps.extend(next.pod.as_ref().map(|pod| {
+        Ok(()) => builder.steps.extend(next.pod.as_ref().map(|pod| {
             Step::restart_pod(&next.member, pod, &format!("the password in {secret} has changed"))
         })),
     }
-}
-
-/// Returns the minimum remaining delay and the reason, if `next` cannot be restarted now.
-fn blocker(
-    context: &PlanContext<'_>,
-    rollout: &RolloutState,
-    next: &Server,
-) -> Option<(Duration, String)> {
-    let unknown = |detail: &str| Some((Duration::MAX, detail.to_owned()));
-    let voters = || context.servers.iter().filter(|server| server.has_vote);
-    if let Some(down) = voters().find(|server| !server.is_up()) {
-        return unknown(&format!("waiting for server {} to come up", down.member.id));
-    }
-    let QuorumView::Healthy(leader_view) = context.view else {
-        return unknown("waiting for the quorum to be confirmed");
-    };
-    let remaining = leader_view.synced.iter().filter(|id| **id != next.member.id).count();
-    if leader_view.voters.len() > 1 && remaining < majority(leader_view.voters.len()) {
-        return unknown("waiting until the other voters are a majority without it");
-    }
-    if !templates::is_applied(context, &rollout.templates, &next.member.zone) {
-        return unknown("waiting for Kubernetes to observe the template of its StatefulSet");
-    }
-    let seconds = context.desired.rollout.min_ready_seconds;
-    let left = voters().map(|server| seconds - timing::seconds_in_state(context, server)).max()?;
-    let detail = format!("waiting until all voters have been up for {seconds} s");
-    (left > 0).then(|| (Duration::from_secs(left.unsigned_abs()), detail))
 }
 
 /// Returns the servers whose pods were running when the password changed.

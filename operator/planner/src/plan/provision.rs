@@ -9,9 +9,11 @@ use serde_json::{Value, json};
 use super::claim_annotations;
 use super::context::PlanContext;
 use super::password;
+use super::restart_requests;
 use super::rollout::RolloutState;
-use super::step::{PlanBuilder, Step};
+use super::step::{PlanBuilder, RESTORE_REPLICAS, Step};
 use super::timing::{self, STUCK_SECONDS};
+use super::volume_replacement;
 use crate::crd::spec::Mode;
 use crate::desired::Desired;
 use crate::drift;
@@ -78,12 +80,13 @@ pub fn plan(
     builder.wait_if_some(Reason::InvalidSpec, unknown_zones_message(context, rollout, objects));
     let taken = wanted.iter().filter_map(|object| name_conflict(&object.key, objects, desired));
     let taken: Vec<(ObjectKey, String)> = taken.collect();
+    let mut lacks_set = false;
     for object in wanted {
         match objects.get(&object.key) {
-            None if object.key.kind == Kind::Secret => {
-                builder.steps.extend(password::generate(context, None))
+            None => {
+                lacks_set |= object.key.kind == Kind::StatefulSet;
+                builder.steps.extend(create(context, object));
             }
-            None => builder.step(Step::Apply(object.if_absent())),
             Some(live) if !objects::is_owned_by_cluster(live, desired) => {}
             Some(live) => builder.steps.extend(correct_drift(object, live)),
         }
@@ -100,12 +103,21 @@ pub fn plan(
         );
     }
     // Servers can start without a PodDisruptionBudget.
-    if taken.iter().any(|(key, _)| key.kind != Kind::PodDisruptionBudget) {
+    if lacks_set || taken.iter().any(|(key, _)| key.kind != Kind::PodDisruptionBudget) {
         return Provisioned::No;
     }
     match builder.steps.iter().skip(before).any(Step::blocks_restarts) {
         true => Provisioned::No,
         false => Provisioned::Yes,
+    }
+}
+
+/// Returns the next steps for a missing object.
+fn create(context: &PlanContext<'_>, object: Object) -> Vec<Step> {
+    match volume_replacement::change(context.desired, context.inventory, context.servers) {
+        _ if object.key.kind == Kind::Secret => Vec::from_iter(password::generate(context, None)),
+        Some(change) => change.create(object),
+        None => vec![Step::Apply(object.if_absent())],
     }
 }
 
@@ -130,7 +142,8 @@ fn desired_stateful_set(
     }
     let storage = stateful_set::claimed(&desired.storage, live);
     let zone = ZoneVoters { name: zone.name.clone(), voters: replica_count(context, zone, live) };
-    Some(stateful_set::stateful_set(desired, &zone, &revision, &storage))
+    let set = stateful_set::stateful_set(desired, &zone, &revision, &storage);
+    Some(restart_requests::with_ignored_request(set, live))
 }
 
 /// Returns the number of pods that the PodDisruptionBudget covers.
@@ -186,7 +199,23 @@ pub fn correct_drift(object: Object, live: &Value) -> Option<Step> {
         let purpose = "revert external changes to";
         return Some(Step::Patch { key: object.key, patch, purpose });
     }
+    if is_scaled_by_hand(&object, live) {
+        let spec = json!({ "replicas": object.value["spec"]["replicas"] });
+        let patch = json!({ "metadata": objects::version(live).metadata(), "spec": spec });
+        return Some(Step::Patch { key: object.key, patch, purpose: RESTORE_REPLICAS });
+    }
     (!object.is_covered_by(live)).then(|| Step::Apply(object.updating(live)))
+}
+
+/// Whether `live` differs from `object` only in its replica count. When the operator changes that
+/// count, the hash annotation differs too.
+fn is_scaled_by_hand(object: &Object, live: &Value) -> bool {
+    let wanted = &object.value["spec"]["replicas"];
+    object.key.kind == Kind::StatefulSet && live["spec"]["replicas"] != *wanted && {
+        let mut restored = live.clone();
+        restored["spec"]["replicas"] = wanted.clone();
+        object.is_covered_by(&restored)
+    }
 }
 
 /// Returns the key and a description with the owner, if the object exists and has another owner.

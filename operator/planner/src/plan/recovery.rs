@@ -322,6 +322,7 @@ fn restart_survivor(
 ) -> Vec<Step> {
     let Some((server, pod)) = survivor_awaiting_restart(context, table) else { return Vec::new() };
     let alone = EnsembleAnnotations {
+        has_pod_defaults: context.desired.has_pod_defaults,
         voting: table.configuration.as_ref(),
         last_good: table.last_good.as_deref(),
     };

@@ -6,6 +6,7 @@ use super::claim_annotations;
 use crate::desired::Desired;
 use crate::ensemble::{Ensemble, Placement, ZoneName};
 use crate::inventory::Inventory;
+use crate::names;
 use crate::objects::{self, pods};
 use crate::revision::{Revision, template_revision};
 use crate::server::Server;
@@ -34,15 +35,32 @@ impl LastGood {
         Self { stored_name: name.clone(), name, revision }
     }
 
-    /// Returns `desired` with the image defaults of the last good revision instead of this
-    /// operator's defaults.
-    pub fn with_image_defaults(&self, desired: &Desired, inventory: &Inventory) -> Desired {
+    /// Returns `desired` with the defaults of the last good revision instead of this operator's.
+    pub fn with_defaults(&self, desired: &Desired, inventory: &Inventory) -> Desired {
         let stored = self.revision.as_ref().map(|good| &good.image_defaults);
         // The status has a copy, in case the revision is lost or cannot be read right now.
         let recorded = || self.name.as_ref().and(inventory.recorded.image_defaults.as_ref());
-        stored
-            .or_else(recorded)
-            .map_or_else(|| desired.clone(), |it| desired.with_image_defaults(it))
+        let defaults = stored.or_else(recorded);
+        let mut desired =
+            defaults.map_or_else(|| desired.clone(), |it| desired.with_image_defaults(it));
+        desired.has_pod_defaults = self.has_pod_defaults(inventory);
+        desired
+    }
+
+    /// Whether the ensemble's pods have default resource requests. Its revisions say so, or else
+    /// its PVCs. A new ensemble has them.
+    pub fn has_pod_defaults(&self, inventory: &Inventory) -> bool {
+        let voters = &inventory.voters;
+        let stored = voters.revisions.iter().flatten().map(|(name, _)| name.as_str());
+        let sets = voters.objects.iter().flatten().filter_map(|(_, live)| template_revision(live));
+        let pods = voters.pods.iter().flatten().filter_map(|(_, pod)| pod.revision.as_deref());
+        let other = || stored.chain(sets).chain(pods).find_map(|name| inventory.revision(name));
+        if let Some(revision) = self.revision.clone().or_else(other) {
+            return revision.has_pod_defaults;
+        }
+        let volumes = || voters.volumes.iter().flatten().filter(|(_, it)| it.belongs_to_member());
+        volumes().any(|(_, it)| it.annotations.contains_key(names::POD_DEFAULTS_ANNOTATION))
+            || (!inventory.has_formed() && volumes().next().is_none())
     }
 
     /// Returns the last good revision in the TLS stage `stage`.

@@ -10,11 +10,14 @@ use crate::crd::spec::ClientTlsMode;
 use crate::ensemble::Member;
 use crate::inventory::{Kind, ObjectKey, ObjectVersion, Pod, Readiness, Volume};
 use crate::names;
-use crate::objects::Object;
+use crate::objects::{self, Object};
 use crate::quorum::ServerId;
 use crate::quorum_view::LeaderView;
 use crate::reasons::Reason;
 use crate::server::Server;
+
+/// The purpose of the patch that undoes `kubectl scale` on a StatefulSet.
+pub const RESTORE_REPLICAS: &str = "restore the replicas of";
 
 /// One write. Each step carries its own preconditions, which the API server or the leader checks.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,6 +37,13 @@ pub enum Step {
     /// Deletes an owned object, if it is unchanged since it was read.
     Delete {
         /// The object to delete.
+        key: ObjectKey,
+        /// The version that was read.
+        version: ObjectVersion,
+    },
+    /// Deletes a StatefulSet and keeps its pods, if it is unchanged since it was read.
+    Orphan {
+        /// The StatefulSet to delete.
         key: ObjectKey,
         /// The version that was read.
         version: ObjectVersion,
@@ -166,6 +176,8 @@ pub struct LeaderTransfer {
     pub next: ServerId,
     /// The pod of that voter.
     pub pod: String,
+    /// Why that voter was chosen, as a clause for messages.
+    pub cause: &'static str,
 }
 
 /// A pod to delete so that its StatefulSet recreates it.
@@ -197,6 +209,11 @@ impl Step {
     /// Returns the step that deletes an object at `version`.
     pub fn delete(key: ObjectKey, version: &ObjectVersion) -> Self {
         Self::Delete { key, version: version.clone() }
+    }
+
+    /// Returns the step that deletes the StatefulSet `live` and keeps its pods.
+    pub fn orphan(key: &ObjectKey, live: &Value) -> Self {
+        Self::Orphan { key: key.clone(), version: objects::version(live) }
     }
 
     /// Returns the step that deletes a PVC at the version that was read.
@@ -241,6 +258,7 @@ impl Step {
             | Self::Apply(_)
             | Self::Replace { .. }
             | Self::Delete { .. }
+            | Self::Orphan { .. }
             | Self::Patch { .. }
             | Self::GeneratePassword(_)
             | Self::WriteCertificates(_)
@@ -257,6 +275,7 @@ impl Step {
         match self {
             Self::Create(object) => !object.value["data"][names::INITIALIZE_KEY].is_null(),
             Self::Delete { .. }
+            | Self::Orphan { .. }
             | Self::Reconfigure(_)
             | Self::ChangeObservers(_)
             | Self::TransferLeadership(_)
@@ -275,6 +294,7 @@ impl Step {
     pub fn blocks_restarts(&self) -> bool {
         match self {
             Self::Create(_) | Self::Replace { .. } | Self::GeneratePassword(_) => true,
+            Self::Orphan { .. } => true,
             Self::Apply(object) => match object.key.kind {
                 Kind::StatefulSet | Kind::ConfigMap => true,
                 // Servers find each other through the headless Service.
@@ -334,7 +354,7 @@ impl Step {
             Self::Create(_) => "create",
             Self::Apply(_) => "apply",
             Self::Replace { .. } => "replace",
-            Self::Delete { .. } => "delete",
+            Self::Delete { .. } | Self::Orphan { .. } => "delete",
             Self::Patch { .. } => "patch",
             Self::GeneratePassword(_) => "make_password",
             Self::WriteCertificates(_) => "write_certificates",
@@ -355,6 +375,7 @@ impl fmt::Display for Step {
             Self::Apply(object) => write!(f, "apply {}", object.key),
             Self::Replace { object, purpose } => write!(f, "update {}: {purpose}", object.key),
             Self::Delete { key, .. } => write!(f, "delete {key}"),
+            Self::Orphan { key, .. } => write!(f, "delete {key} and keep its pods"),
             Self::Patch { key, purpose, .. } => write!(f, "{purpose} {key}"),
             Self::GeneratePassword(object) => write!(f, "generate a password in {}", object.key),
             Self::WriteCertificates(CertificateWrite { object, purpose, .. }) => {

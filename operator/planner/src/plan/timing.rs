@@ -65,6 +65,12 @@ pub fn is_settled(context: &PlanContext<'_>, server: &Server) -> bool {
     server.is_up() && seconds_to_settle(context, server) == 0
 }
 
+/// Whether the voter or observer has been up for `spec.rollout.minReadySeconds`.
+pub fn has_been_up(desired: &Desired, server: &Server, ages: &BTreeMap<ServerId, Age>) -> bool {
+    let seconds = whole_seconds(ages, server, |age| age.stage);
+    server.is_up() && seconds >= desired.rollout.min_ready_seconds
+}
+
 /// Returns how many seconds the server's pod has been observed unready, or `None` if it is ready or
 /// missing.
 pub fn not_ready_seconds(context: &PlanContext<'_>, server: &Server) -> Option<i64> {

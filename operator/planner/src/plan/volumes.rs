@@ -1,7 +1,7 @@
 //! Expands PVCs to the size in the spec, and cleans up the PVCs of removed servers.
 //!
 //! A removed server's PVCs are retained or deleted according to the `whenScaled` policy at the time
-//! of its removal. No other PVC with data is ever deleted.
+//! of its removal. Only a change of the storage class deletes any other PVC with data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 
 use super::rollout::RolloutState;
 use super::step::{PlanBuilder, Step};
-use crate::crd::spec::{Claim, WhenScaled};
+use super::storage_class::has_other_class;
+use crate::crd::spec::WhenScaled;
 use crate::desired::Desired;
 use crate::drift::quantity;
 use crate::ensemble::{Ensemble, Member};
@@ -48,11 +49,14 @@ pub fn plan(
     let mut resized = 0;
     let mut sizes = BTreeSet::new();
     let claims = ensemble.members.iter().flat_map(|member| desired.storage.claims(&member.pod));
-    for (name, Claim { size, .. }) in claims {
+    for (name, claim) in claims {
+        let size = &claim.size;
         let Some(wanted) = quantity(size) else {
             return Resize::Unknown;
         };
-        let Some(volume) = volumes.get(&name) else {
+        // The replacement of a volume gets the new size, even if the old class cannot expand.
+        let stays = |it: &&Volume| !desired.classes.changing || !has_other_class(it, claim);
+        let Some(volume) = volumes.get(&name).filter(stays) else {
             continue;
         };
         let key = ObjectKey { kind: Kind::PersistentVolumeClaim, name: name.clone() };

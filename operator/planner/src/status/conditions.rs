@@ -27,7 +27,7 @@ pub(super) fn findings(
     let report = &plan.report;
     let quorum = quorum::healthy(report);
     let progressing = progress::progressing(plan, outcome, status);
-    let degraded = progress::degraded(report, outcome);
+    let degraded = progress::degraded(report, outcome, &inventory.recorded);
     let membership = spec::membership(report);
     let stalled = progress::stalled(plan, outcome, &inventory.recorded);
     let storage = spec::storage(inventory, report, outcome);
@@ -102,6 +102,10 @@ fn ready(
         || matches!(report.rollout.phase, Phase::Paused(_))
     {
         return because(progressing);
+    }
+    let is_changing_class = status.storage.as_ref().is_some_and(|storage| storage.changing);
+    if let Some(wait) = report.wait(&[Reason::RolloutPaused]).filter(|_| is_changing_class) {
+        return Finding::from_wait(ConditionType::Ready, ConditionStatus::False, wait);
     }
     if let Some(not_yet) =
         [membership, storage].into_iter().find(|f| f.status == ConditionStatus::False)

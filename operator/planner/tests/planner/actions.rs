@@ -46,6 +46,10 @@ pub(crate) enum Action {
     Log(bool),
     /// Sets the storage class. A class whose name starts with "no-" provisions no volumes.
     Class(&'static str),
+    /// Gives the observer pool its own storage class.
+    PoolClass(&'static str),
+    /// Runs `kubectl rollout restart` for the nth StatefulSet.
+    RolloutRestart(usize),
     Crash(usize, i64),
     Depose,
     DeletePod(usize),
@@ -95,6 +99,27 @@ fn pool() -> impl Strategy<Value = Action> {
         .prop_map(|(replicas, zones)| Action::Pool(replicas, zones))
 }
 
+fn class() -> impl Strategy<Value = Action> {
+    let name = || prop::sample::select(vec!["fast", "slow", "no-such-class"]);
+    prop_oneof![3 => name().prop_map(Action::Class), 1 => name().prop_map(Action::PoolClass)]
+}
+
+/// Generates faults and edits that interrupt a change of the storage class. None of them removes
+/// the record of that change from the status.
+pub(crate) fn class_change_fault() -> impl Strategy<Value = Action> {
+    let keeps_record =
+        |action: &Action| !matches!(action, Action::WipeStatus("" | "/storage" | "/bootstrapped"));
+    prop_oneof![
+        30 => rollout_fault().prop_filter("keeps the record", keeps_record),
+        10 => Just(Action::Reconcile(usize::MAX)),
+        10 => Just(Action::Advance(10)),
+        2 => class(),
+        1 => (0..5_usize).prop_map(Action::LoseVolume),
+        1 => (0..4_usize).prop_map(Action::RolloutRestart),
+        1 => prop_oneof![Just(3), Just(5)].prop_map(Action::Voters),
+    ]
+}
+
 pub(crate) fn any_action() -> impl Strategy<Value = Action> {
     use Action::{
         ActOnStaleObservation, Advance, BlockServers, Crash, DeletePod, DeletePool, Depose, Grow,
@@ -127,6 +152,8 @@ pub(crate) fn any_action() -> impl Strategy<Value = Action> {
         4 => loss(),
         3 => slow_observation(),
         4 => maintenance(),
+        1 => class(),
+        1 => (0..4_usize).prop_map(Action::RolloutRestart),
         1 => (0..4_usize).prop_map(Action::ExchangeVolumes),
         1 => (prop::sample::select(vec![None, Some("one"), Some("two")]), any::<bool>())
             .prop_map(|(password, with_digest)| Action::Password(password, with_digest)),
@@ -154,6 +181,7 @@ fn loss() -> impl Strategy<Value = Action> {
         "/rollout/haltedServer",
         "/rollout/asked",
         "/plan",
+        "/storage",
     ];
     prop_oneof![
         (0..12_usize).prop_map(Action::DeleteObject),

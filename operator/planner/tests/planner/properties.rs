@@ -17,8 +17,10 @@ use planner::server::Server;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use crate::actions::{Action, any_action, bootstrap_action, first_start_action, rollout_fault};
-use crate::world::{World, WorldPod, key};
+use crate::actions::{
+    Action, any_action, bootstrap_action, class_change_fault, first_start_action, rollout_fault,
+};
+use crate::world::{World, WorldPod, key, restarted_at};
 
 /// The time in which the ensemble must converge after the last action. The worst case is a server
 /// timeout, then a halted rollout that a new spec resumes, then a full rollout.
@@ -75,6 +77,9 @@ impl Scenario {
                 if let Some(pod) = self.nth_pod(*nth) {
                     self.world.crash_for(&pod, *seconds);
                 }
+            }
+            Action::RolloutRestart(nth) => {
+                world.sets().get(*nth).into_iter().for_each(|set| world.rollout_restart(set));
             }
             Action::Depose => world.servers.depose(),
             Action::DeletePod(nth) => {
@@ -156,6 +161,7 @@ impl Scenario {
         let world = &self.world;
         world.servers.synced(world.now).len() == world.servers.voters()
             && world.pods.values().all(|pod| pod.gone_at.is_none())
+            && world.volumes.values().all(|volume| !volume.terminating)
             && world.status().bootstrapped
             && world.servers.voters() > 2 * volumes
     }
@@ -245,7 +251,12 @@ impl Scenario {
             if waits_for(Reason::UnmarkedVolumes) {
                 self.resolve_unannotated_volumes();
             }
-            if waits_for(Reason::StorageElsewhere) {
+            if advises("the only voter has the only copy") {
+                let claim = names::volume_claim(&plan.report.servers[0].member.pod);
+                let class = self.world.volumes[&claim].storage_class.clone();
+                self.world.edit(|spec| spec.storage.data.claim.storage_class_name = class);
+            }
+            if advises("spec.storage.log") {
                 let has_log = self.world.volumes.contains_key(&names::log_claim("x-0"));
                 self.apply(&Action::Log(has_log));
             }
@@ -275,6 +286,11 @@ impl Scenario {
             self.world.advance(pause);
         }
     }
+}
+
+/// Whether CRD validation rejects a change of the log volume, or of a single voter's storage class.
+fn is_storage_fixed(world: &World) -> bool {
+    world.status().bootstrapped && !world.status().storage_refused
 }
 
 /// Applies an action that edits the spec of the ensemble or of a pool.
@@ -310,9 +326,9 @@ fn edit_spec(world: &mut World, edit: &Action) {
         Action::Tick(tick) => world.edit(|spec| {
             spec.config.insert("tickTime".to_owned(), ConfigValue(tick.to_string()));
         }),
-        // CRD validation rejects both edits once the status says that the ensemble has formed.
-        Action::Log(_) | Action::Class(_)
-            if world.status().bootstrapped && !world.status().storage_refused => {}
+        Action::Log(_) if is_storage_fixed(world) => {}
+        Action::Class(_) if is_storage_fixed(world) && world.cluster.spec.replicas == 1 => {}
+        Action::PoolClass(class) => world.set_pool_class("reads", class),
         Action::Log(wanted) => world.edit(|spec| {
             spec.storage.log = wanted.then(Claim::default);
         }),
@@ -355,6 +371,12 @@ pub(crate) fn assert_converged(scenario: &mut Scenario) -> Result<(), TestCaseEr
     for pool in scenario.world.pools.values() {
         let ready = &pool.status.as_ref().unwrap().conditions[0];
         prop_assert_eq!(&ready.status, "True", "{}", ready.message);
+    }
+    for (name, pod) in &scenario.world.pods {
+        let set =
+            &scenario.world.objects[&key(Kind::StatefulSet, name.rsplit_once('-').unwrap().0)];
+        let request = restarted_at(&set["spec"]);
+        prop_assert!(request.is_none() || request == pod.restarted_at, "{name} was not restarted");
     }
     let images: Vec<_> = scenario.world.pods.values().map(|pod| pod.image.as_str()).collect();
     prop_assert!(images.iter().all(|image| image.ends_with(":final")), "{images:?}");
@@ -442,6 +464,28 @@ proptest! {
         faults in prop::collection::vec(rollout_fault(), 20..80),
     ) {
         try_bad_image(voters, image, &faults);
+    }
+
+    /// A change of the storage class loses no write, whatever else fails, and ends with every
+    /// server on volumes of the last class in its spec.
+    #[test]
+    fn class_change_loses_no_writes_and_moves_every_volume(
+        voters in prop_oneof![Just(3), Just(5)],
+        faults in prop::collection::vec(class_change_fault(), 20..120),
+    ) {
+        let mut scenario = Scenario::new(voters);
+        scenario.apply(&Action::Pool(2, &[]));
+        scenario.run_for(60);
+        scenario.apply(&Action::Class("slow"));
+        faults.iter().for_each(|fault| scenario.apply(fault));
+        scenario.apply(&Action::Class("last"));
+        scenario.apply(&Action::PoolClass("last"));
+        scenario.converge();
+        assert_converged(&mut scenario)?;
+        for pod in scenario.world.pods.keys() {
+            let class = &scenario.world.volumes[&names::volume_claim(pod)].storage_class;
+            prop_assert_eq!(class.as_deref(), Some("last"), "{}", pod);
+        }
     }
 
     /// A bad image that is set during bootstrap reaches no majority once the operator has recorded

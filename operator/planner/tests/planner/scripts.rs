@@ -72,6 +72,7 @@ impl Runner for Script {
             "pools" => print_pools(world, &mut output)?,
             "conditions" => print_conditions(world, &mut output)?,
             "tls" => writeln!(output, "{}", world.describe_tls().join("\n"))?,
+            "volumes" => writeln!(output, "{}", world.describe_volumes().join("\n"))?,
             "writes" => {
                 writeln!(output, "{} status writes", std::mem::take(&mut world.writes))?;
             }
@@ -157,6 +158,9 @@ fn edit(world: &mut World, key: &str, value: &str) -> Result<(), Box<dyn Error>>
             spec.recovery = serde_json::from_str(value).unwrap();
         }),
         "maintenance" => world.edit(|spec| spec.maintenance = serde_json::from_str(value).unwrap()),
+        "transfer" => {
+            world.edit(|spec| spec.leader_transfer = serde_json::from_str(value).unwrap())
+        }
         "tls" => world.edit(|spec| spec.tls = serde_json::from_str(value).unwrap()),
         "config" => world.edit(|spec| spec.config = serde_json::from_str(value).unwrap()),
         "layout" => world.edit(|spec| spec.zones = serde_json::from_str(value).unwrap()),
@@ -257,6 +261,16 @@ fn persistent_fault(
             let with_digest = args.take_key("digest").is_some();
             world.set_password(args.next_pos(), with_digest);
         }
+        "create-classes" => world.create_classes(),
+        "pool-class" => world.set_pool_class(pos(args)?, pos(args)?),
+        "upgrade-from-release" => {
+            world.memory = Memory::default();
+            world.forget_newer_records();
+        }
+        "rollout-restart" => match args.next_pos() {
+            Some(set) => world.rollout_restart(&key(Kind::StatefulSet, set)),
+            None => world.sets().iter().for_each(|set| world.rollout_restart(set)),
+        },
         "lock-image" => world.locked_image = Some(pos(args)?.to_owned()),
         "loaded" => world.loaded = Some(pos(args)?.parse::<f64>()? / 100.0),
         "skip-days" => world.skip_days(pos(args)?.parse()?),

@@ -39,6 +39,8 @@ fn harmless_edit() -> impl Strategy<Value = Action> {
         (0..3_u8).prop_map(Action::Nonce),
         prop::sample::select(vec![3, 5, 7]).prop_map(Action::Voters),
         (10..30_u16).prop_map(Action::Grow),
+        prop::sample::select(vec!["fast", "slow"]).prop_map(Action::Class),
+        (0..3_usize).prop_map(Action::RolloutRestart),
         any::<bool>().prop_map(Action::Paused),
         prop::sample::select(vec![Mode::Running, Mode::Paused, Mode::Stopped])
             .prop_map(Action::Maintain),

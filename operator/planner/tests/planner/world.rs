@@ -3,8 +3,10 @@
 
 mod password;
 
-mod api_server;
 mod checks;
+mod storage;
+
+mod api_server;
 mod controllers;
 mod observation;
 mod pools;
@@ -25,6 +27,7 @@ use planner::inventory::{
     Volume,
 };
 use planner::memory::Memory;
+use planner::names;
 use planner::objects::{config_map, stateful_set};
 use planner::observers;
 use planner::outcome::Outcome;
@@ -48,6 +51,10 @@ pub(crate) struct WorldPod {
     pub(crate) image: String,
     pub(crate) revision: String,
     pub(crate) content: String,
+    /// The annotation of `kubectl rollout restart`.
+    pub(crate) restarted_at: Option<String>,
+    /// The hash of the template that the pod was created from.
+    pub(crate) template: String,
     /// The names of the pod's PVCs.
     pub(crate) claims: Vec<String>,
     pub(crate) created: i64,
@@ -128,6 +135,8 @@ pub(crate) struct World {
     pub(crate) refused_image: Option<String>,
     /// Whether the missing storage classes have been created.
     pub(crate) has_all_classes: bool,
+    /// Whether a user has changed a storage class since this operator saw the running ensemble.
+    pub(crate) has_class_edit: bool,
     /// Whether PVCs without a storage class get a volume.
     pub(crate) has_default_class: bool,
     /// This image tag can no longer be pulled.
@@ -180,6 +189,7 @@ impl World {
             operator_version: "1.0".to_owned(),
             refused_image: None,
             has_all_classes: false,
+            has_class_edit: false,
             has_default_class: true,
             lost_image: None,
             is_client_port_closed: false,
@@ -214,6 +224,9 @@ impl World {
         if before != self.cluster.spec {
             *self.cluster.metadata.generation.get_or_insert(0) += 1;
         }
+        let status = self.cluster.status.as_ref();
+        self.has_class_edit |= before.storage.classes() != self.cluster.spec.storage.classes()
+            && status.is_some_and(|it| it.bootstrapped && it.storage.is_some());
         let recovery = &self.cluster.spec.recovery;
         if before.recovery != *recovery {
             let acknowledged = self.servers.acknowledged;
@@ -370,6 +383,37 @@ impl World {
         self.cluster.status = Some(status);
     }
 
+    /// Rewrites the StatefulSets and the status as release `5455eba` left them.
+    pub(crate) fn forget_newer_records(&mut self) {
+        self.wipe_status("/storage");
+        for status in self.pools.values_mut().filter_map(|pool| pool.status.as_mut()) {
+            status.storage = None;
+        }
+        self.has_class_edit = false;
+        for set in self.sets() {
+            self.change(&set, |live| {
+                let annotations = live["metadata"]["annotations"].as_object_mut().unwrap();
+                annotations.remove(names::IGNORED_RESTART_ANNOTATION);
+            });
+        }
+    }
+
+    /// Returns the keys of all StatefulSets.
+    pub(crate) fn sets(&self) -> Vec<ObjectKey> {
+        self.objects.keys().filter(|key| key.kind == Kind::StatefulSet).cloned().collect()
+    }
+
+    /// Runs `kubectl rollout restart` for a StatefulSet.
+    pub(crate) fn rollout_restart(&mut self, set: &ObjectKey) {
+        let time = self.unique().to_string();
+        self.change(set, |live| {
+            let annotations = &mut live["spec"]["template"]["metadata"]["annotations"];
+            annotations[names::RESTARTED_AT_ANNOTATION] = json!(time);
+            live["metadata"]["generation"] =
+                json!(live["metadata"]["generation"].as_i64().unwrap() + 1);
+        });
+    }
+
     fn can_pull(&self, image: &str) -> bool {
         let is_lost = self.lost_image.as_ref().is_some_and(|tag| image.ends_with(tag.as_str()));
         can_be_pulled(image) && !is_lost
@@ -392,6 +436,12 @@ impl World {
 
 pub(crate) fn key(kind: Kind, name: &str) -> ObjectKey {
     ObjectKey { kind, name: name.to_owned() }
+}
+
+/// Returns the annotation of `kubectl rollout restart` in the pod template of a StatefulSet's spec.
+pub(crate) fn restarted_at(spec: &Value) -> Option<String> {
+    let annotations = &spec["template"]["metadata"]["annotations"];
+    annotations[names::RESTARTED_AT_ANNOTATION].as_str().map(str::to_owned)
 }
 
 /// Whether a server never serves on `image`. Tags that start with "bad" cannot be pulled. With tags

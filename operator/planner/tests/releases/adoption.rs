@@ -134,6 +134,44 @@ fn spec_change_after_adoption_restarts_a_server_with_the_old_image() {
 }
 
 #[test]
+fn pod_defaults_never_reach_an_ensemble_of_a_release() {
+    let has_defaults = |fixture: &Fixture| json!(templates(fixture)).to_string().contains("128Mi");
+    for release in RELEASES {
+        let mut edited = Fixture::load(release, "zoned");
+        "second".clone_into(&mut edited.cluster.spec.rollout.restart_nonce);
+        edited.settle();
+        assert!(edited.done.iter().any(|step| step.restart().is_some()));
+        assert!(!has_defaults(&edited));
+
+        let mut restored = Fixture::load(release, "zoned");
+        restored.cluster.status = None;
+        restored.objects.retain(|it| it["kind"] == "PersistentVolumeClaim" || it["kind"] == "Pod");
+        // The fixture takes its clock from the pods.
+        for pod in restored.objects.iter_mut().filter(|it| it["kind"] == "Pod") {
+            pod["metadata"]["annotations"] = json!({});
+        }
+        restored.settle();
+        assert_eq!(templates(&restored).len(), 3);
+        assert!(!has_defaults(&restored));
+    }
+}
+
+#[test]
+fn requests_that_a_release_ignored_delete_and_restart_nothing() {
+    // Until an ensemble has bootstrapped, a class edit restarts the bootstrap in every release.
+    for mut fixture in healthy_fixtures().filter(|fixture| fixture.status().bootstrapped) {
+        fixture.cluster.spec.storage.data.claim.storage_class_name = Some("other".to_owned());
+        for set in fixture.objects.iter_mut().filter(|it| it["kind"] == "StatefulSet") {
+            let annotations = &mut set["spec"]["template"]["metadata"]["annotations"];
+            annotations[names::RESTARTED_AT_ANNOTATION] = json!("2025-01-01T00:00:00Z");
+        }
+        fixture.settle();
+        assert_eq!(fixture.disruptions(), [""; 0]);
+        assert!(fixture.status().storage_refused);
+    }
+}
+
+#[test]
 fn scaling_waits_while_the_pods_have_a_fixed_member_list() {
     let mut fixture = Fixture::load("eb5989e", "zoned");
     fixture.cluster.spec.replicas = 5;

@@ -146,7 +146,9 @@ impl Fixture {
 
     /// Returns the executed steps that stop a server or delete an object.
     pub(crate) fn disruptions(&self) -> Vec<String> {
-        let disrupts = |it: &&Step| it.restart().is_some() || matches!(it, Step::Delete { .. });
+        let disrupts = |it: &&Step| {
+            it.restart().is_some() || matches!(it, Step::Delete { .. } | Step::Orphan { .. })
+        };
         self.done.iter().filter(disrupts).map(ToString::to_string).collect()
     }
 }

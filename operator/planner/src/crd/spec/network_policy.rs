@@ -4,11 +4,12 @@ use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Settings of the NetworkPolicy `<name>-servers`.
+/// Settings of the NetworkPolicy `<name>-servers`. An ensemble that already runs without it gets it
+/// only once `spec.tls` or `spec.networkPolicy` is set.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NetworkPolicySettings {
-    /// Whether the operator creates the policy. Defaults to true.
+    /// Whether the operator creates the policy. Defaults to true if this block is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
     /// Who may connect to the client port and to the ports of sidecars, besides the operator.

@@ -12,7 +12,8 @@ use serde_json::Value;
 #[derive(JsonSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Pods {
-    /// CPU and memory of each server.
+    /// CPU and memory of each server. Without any request or limit, the servers of a new ensemble
+    /// request 50m of CPU and 128Mi of memory.
     #[serde(default)]
     pub resources: Resources,
     /// Labels that a node must have, in addition to the zone label.

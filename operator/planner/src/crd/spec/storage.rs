@@ -6,6 +6,7 @@ use kube_derive::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::crd::status::StorageStatus;
 use crate::names;
 
 /// The persistent volumes of the servers.
@@ -32,11 +33,18 @@ impl Storage {
         [data].into_iter().chain(log)
     }
 
+    /// Returns the storage classes.
+    pub fn classes(&self) -> StorageStatus {
+        StorageStatus {
+            data_class_name: self.data.claim.storage_class_name.clone(),
+            log_class_name: self.log.as_ref().and_then(|log| log.storage_class_name.clone()),
+            changing: false,
+        }
+    }
+
     /// Whether `other` has the same volumes in the same storage classes. Sizes are ignored.
     pub fn has_same_classes(&self, other: &Self) -> bool {
-        let class = |claim: &Claim| claim.storage_class_name.clone();
-        let classes = |it: &Self| (class(&it.data.claim), it.log.as_ref().map(class));
-        classes(self) == classes(other)
+        self.log.is_some() == other.log.is_some() && self.classes() == other.classes()
     }
 }
 
@@ -84,8 +92,9 @@ pub struct Claim {
     #[serde(default = "default_volume_size")]
     #[schemars(length(min = 1, max = 32))]
     pub size: String,
-    /// Storage class of the volumes. Defaults to the Kubernetes cluster's default class. It cannot
-    /// be changed after the ensemble has bootstrapped.
+    /// Storage class of the volumes. Defaults to the Kubernetes cluster's default class. Setting
+    /// another class replaces the volumes one server at a time, which needs at least 3 voters.
+    /// Removing the field keeps the existing volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,

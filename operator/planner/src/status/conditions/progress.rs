@@ -7,10 +7,15 @@ use crate::plan::format::counted;
 use crate::plan::membership::Membership;
 use crate::plan::phase::Phase;
 use crate::plan::step::Step;
+use crate::plan::timing::{LOST_SECONDS, STUCK_SECONDS};
 use crate::plan::{Plan, Report};
 use crate::reasons::{ConditionStatus, ConditionType, Reason};
 use crate::server::{Server, not_up_message};
 use crate::stalls;
+
+/// The waits of changes that continue although all servers run the target revision.
+const GRADUAL_CHANGES: [Reason; 3] =
+    [Reason::RollingRestart, Reason::StorageClassChanging, Reason::TlsChanging];
 
 pub(super) fn progressing(plan: &Plan, outcome: &Outcome, status: &ZabClusterStatus) -> Finding {
     let (type_, report) = (ConditionType::Progressing, &plan.report);
@@ -71,9 +76,7 @@ fn current_activity(report: &Report, outcome: &Outcome, status: &ZabClusterStatu
             Reason::Founding,
             "The servers are starting and electing their first leader.".to_owned(),
         ),
-        Phase::Complete
-            if let Some(wait) = report.wait(&[Reason::RollingRestart, Reason::TlsChanging]) =>
-        {
+        Phase::Complete if let Some(wait) = report.wait(&GRADUAL_CHANGES) => {
             Finding::from_wait(ConditionType::Progressing, ConditionStatus::True, wait)
         }
         Phase::Bootstrapping | Phase::Complete if is_applying => finding(
@@ -94,7 +97,7 @@ fn current_activity(report: &Report, outcome: &Outcome, status: &ZabClusterStatu
     }
 }
 
-pub(super) fn degraded(report: &Report, outcome: &Outcome) -> Finding {
+pub(super) fn degraded(report: &Report, outcome: &Outcome, recorded: &ZabClusterStatus) -> Finding {
     let finding =
         |status, reason, message| Finding::new(ConditionType::Degraded, status, reason, message);
     if let Phase::Halted(halt) = &report.rollout.phase {
@@ -126,9 +129,7 @@ pub(super) fn degraded(report: &Report, outcome: &Outcome) -> Finding {
     if let Some(unknown) = unknown_finding(ConditionType::Degraded, report) {
         return unknown;
     }
-    // During bootstrap, servers are expected to be down, unless they are stuck.
-    let starting = !report.formed && !report.servers.iter().any(Server::is_stuck);
-    if starting {
+    if is_first_start(report, recorded) {
         return finding(
             ConditionStatus::False,
             Reason::Founding,
@@ -143,6 +144,33 @@ pub(super) fn degraded(report: &Report, outcome: &Outcome) -> Finding {
     }
     let voters = report.servers.iter().filter(|server| server.has_vote).count();
     finding(ConditionStatus::False, Reason::AllUp, format!("{} up.", all_servers_are(voters)))
+}
+
+/// Whether servers are down only because they start for the first time. The ensemble forms with the
+/// first majority, so the other servers get some more time.
+fn is_first_start(report: &Report, recorded: &ZabClusterStatus) -> bool {
+    let down = || report.servers.iter().filter(|server| !server.is_up());
+    let seconds = |server: &Server| {
+        let age = report.ages.get(&server.member.id).map_or(0, |age| age.pod.as_secs());
+        i64::try_from(age).unwrap_or(i64::MAX)
+    };
+    // A pod briefly has no node while its volume is provisioned, and cannot be created until its
+    // namespace has a service account.
+    let is_waiting =
+        |it: &Server| (it.pod.is_none() || it.has_no_node()) && seconds(it) < STUCK_SECONDS;
+    let is_failing = |server: &Server| server.is_stuck() && !is_waiting(server);
+    if down().any(is_failing) || report.wait(&[Reason::CannotStart]).is_some() {
+        return false;
+    }
+    let was_starting = recorded.conditions.iter().any(|it| {
+        it.type_ == ConditionType::Degraded.as_str() && it.reason == Reason::Founding.as_str()
+    });
+    let is_new = |server: &Server| {
+        let was_in_sync =
+            recorded.members.iter().any(|it| it.pod == server.member.pod && it.synced);
+        !was_in_sync && seconds(server) < LOST_SECONDS
+    };
+    !report.formed || (was_starting && down().next().is_some() && down().all(is_new))
 }
 
 /// Lists the servers that are not up. A joining server is listed only if it is stuck.

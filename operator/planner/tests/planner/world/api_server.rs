@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use planner::crd::spec::WhenScaled;
 use planner::inventory::{Kind, ObjectKey, ObjectVersion};
 use planner::members_json::MemberTable;
 use planner::names;
@@ -14,7 +13,7 @@ use planner::quorum::{ServerId, majority};
 use serde_json::{Value, json};
 
 use super::password::REJECTED;
-use super::{World, key};
+use super::{World, key, restarted_at};
 use crate::ensemble::is_observer;
 
 /// Parses the server id from a configuration line.
@@ -88,6 +87,7 @@ impl World {
                 }
                 Ok(())
             }
+            Step::Orphan { key, version } => self.orphan(key, version),
             Step::Patch { key, patch, .. } => match key.kind {
                 Kind::PersistentVolumeClaim => self.patch_volume(&key.name, patch),
                 Kind::Secret => self.patch_secret(patch),
@@ -216,22 +216,6 @@ impl World {
         Ok(())
     }
 
-    fn delete_claim(&mut self, key: &ObjectKey, version: &ObjectVersion) -> Result<(), String> {
-        let claim = self.volumes.get(&key.name).ok_or("not found")?;
-        if claim.resource_version != version.resource_version {
-            return Err("the PVC has been modified".to_owned());
-        }
-        let pod = names::pod(&key.name).unwrap();
-        let may_go = claim.left == Some(WhenScaled::Delete) && !self.servers.is_voter(pod);
-        if claim.may_hold_data && !may_go {
-            self.violation = Some(format!("{key} was deleted although it may hold data"));
-        }
-        let pod = pod.to_owned();
-        self.servers.lose_volume(&key.name, &pod);
-        self.volumes.remove(&key.name);
-        Ok(())
-    }
-
     fn adopt(&mut self, key: &ObjectKey, patch: &Value) -> Result<(), String> {
         let live = self.objects.get(key).ok_or("not found")?;
         if patch["metadata"]["resourceVersion"] != live["metadata"]["resourceVersion"] {
@@ -243,6 +227,9 @@ impl World {
                 if let Some(new) = patch["metadata"].get(note) {
                     live["metadata"][note].clone_from(new);
                 }
+            }
+            if let Some(replicas) = patch["spec"].get("replicas") {
+                live["spec"]["replicas"].clone_from(replicas);
             }
         });
         Ok(())
@@ -287,6 +274,12 @@ impl World {
         if live.is_some_and(|live| claims(live) != claims(value)) {
             return Err("Forbidden: updates to statefulset spec".to_owned());
         }
+        let mut value = value.clone();
+        // An apply keeps the fields of other managers.
+        if let Some(time) = live.and_then(|live| restarted_at(&live["spec"])) {
+            let annotations = &mut value["spec"]["template"]["metadata"]["annotations"];
+            annotations[names::RESTARTED_AT_ANNOTATION] = json!(time);
+        }
         let uid =
             live.map_or(json!(format!("uid-{version}")), |live| live["metadata"]["uid"].clone());
         let generation = live.map_or(1, |live| {
@@ -294,7 +287,6 @@ impl World {
             generation + i64::from(live["spec"] != value["spec"])
         });
         let observed = live.map_or(Value::Null, |live| live["status"].clone());
-        let mut value = value.clone();
         value["metadata"]["uid"] = uid;
         value["metadata"]["resourceVersion"] = json!(version.to_string());
         value["metadata"]["generation"] = json!(generation);
@@ -357,14 +349,17 @@ impl World {
         Ok(())
     }
 
-    /// Whether the PodDisruptionBudget allows evicting the pod: enough other voter pods must be
-    /// ready.
+    /// Whether the PodDisruptionBudget allows evicting the pod: enough other pods of its kind must
+    /// be ready.
     fn may_evict(&self, name: &str) -> bool {
-        let budget = self.objects.get(&key(Kind::PodDisruptionBudget, "x"));
+        let budget = name.split_once("-observer").map(|(pool, _)| format!("{pool}-observer"));
+        let budget = key(Kind::PodDisruptionBudget, budget.as_deref().unwrap_or("x"));
+        let budget = self.objects.get(&budget);
         let Some(needed) = budget.and_then(|pdb| pdb["spec"]["minAvailable"].as_u64()) else {
             return true;
         };
-        let others = self.pods.iter().filter(|(pod, _)| !is_observer(pod) && *pod != name);
+        let is_other = |pod: &str| is_observer(pod) == is_observer(name) && pod != name;
+        let others = self.pods.iter().filter(|(pod, _)| is_other(pod));
         let healthy = others.filter(|(_, pod)| pod.ready == Some(true) && pod.gone_at.is_none());
         healthy.count() as u64 >= needed
     }

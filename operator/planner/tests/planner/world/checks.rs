@@ -85,11 +85,13 @@ impl World {
         self.comes_back_bad(pod) && others.any(|(_, it)| it.gone_at.is_some() || it.is_bad())
     }
 
-    /// Checks that leadership transfers are rare and happen only while all voters are in sync. The
-    /// time of the last transfer is lost with the members ConfigMap.
+    /// Checks that leadership transfers happen only while all voters are in sync, and are rare
+    /// unless requested. The time of the last transfer is lost with the members ConfigMap.
     pub(super) fn check_leader_transfer(&mut self) {
         let all = self.servers.synced(self.now).len() == self.servers.voters();
-        let last = self.leader_moved.replace(self.now);
+        let request = self.cluster.spec.leader_transfer.as_ref();
+        let is_requested = request.is_some_and(|request| request.epoch == self.servers.epoch);
+        let last = if is_requested { None } else { self.leader_moved.replace(self.now) };
         let is_soon = last.is_some_and(|last| self.now < last + MOVES_APART_SECONDS);
         if !all || is_soon {
             let now = self.now;

@@ -7,11 +7,10 @@ use std::sync::Arc;
 use planner::inventory::{BootstrapPermission, Kind, Volume};
 use planner::names::{self, DYNAMIC_CFG_KEY};
 use planner::quorum::ServerId;
-use planner::revision::template_revision;
 use planner::server_report::HoldReason;
 use serde_json::{Value, json};
 
-use super::{World, WorldPod, can_be_pulled, key, never_syncs};
+use super::{World, WorldPod, can_be_pulled, key, never_syncs, restarted_at};
 use crate::ensemble::{Server, Voting};
 use crate::pki::PodTls;
 
@@ -78,7 +77,7 @@ impl World {
     }
 
     fn remove_deleted_volumes(&mut self) {
-        let is_used = |claim: &String| self.pods.values().any(|pod| pod.claims.contains(claim));
+        let is_used = |claim: &String| self.is_claim_in_use(claim);
         let gone = self.volumes.iter().filter(|(claim, it)| it.terminating && !is_used(claim));
         for claim in gone.map(|(claim, _)| claim.clone()).collect::<Vec<_>>() {
             self.servers.lose_volume(&claim, names::pod(&claim).unwrap());
@@ -100,8 +99,10 @@ impl World {
         let (mut lacking, mut surplus) = (Vec::new(), Vec::new());
         for (key, set) in self.objects.iter_mut().filter(|(key, _)| key.kind == Kind::StatefulSet) {
             if set["status"]["observedGeneration"] != set["metadata"]["generation"] {
-                Arc::make_mut(set)["status"] =
-                    json!({ "observedGeneration": set["metadata"]["generation"] });
+                Arc::make_mut(set)["status"] = json!({
+                    "observedGeneration": set["metadata"]["generation"],
+                    "updateRevision": names::hash8(&set["spec"]["template"]),
+                });
                 continue;
             }
             let replicas = set["spec"]["replicas"].as_i64().unwrap_or(0);
@@ -138,11 +139,11 @@ impl World {
                 && set["spec"]["updateStrategy"]["type"] == "RollingUpdate"
         });
         let next = sets.filter_map(|(key, set)| {
-            let wanted = template_revision(set)?;
+            let wanted = set["status"]["updateRevision"].as_str()?;
             let last = set["spec"]["replicas"].as_i64()?;
             let pods = (0..last).rev().map(|ordinal| format!("{}-{ordinal}", key.name));
             let mut pods = pods.filter_map(|name| Some((self.pods.get(&name)?, name)));
-            let is_new = |pod: &WorldPod| pod.revision == wanted;
+            let is_new = |pod: &WorldPod| pod.template == wanted;
             let (pod, name) = pods.find(|(pod, _)| !is_new(pod) || pod.ready != Some(true))?;
             (!is_new(pod)).then_some(name)
         });
@@ -157,8 +158,8 @@ impl World {
         let templates = set["volumeClaimTemplates"].as_array().unwrap();
         let mut claims: Vec<String> =
             templates.iter().map(|template| self.claim(&name, template)).collect();
-        // A pending pod only gets its missing PVCs.
-        if self.pods.contains_key(&name) {
+        // A pending pod only gets its missing PVCs, and a new one waits for deleted PVCs to go.
+        if self.pods.contains_key(&name) || claims.iter().any(|it| self.volumes[it].terminating) {
             return;
         }
         let mounts = template["spec"]["containers"][0]["volumeMounts"].as_array().unwrap();
@@ -177,6 +178,8 @@ impl World {
             image: template["spec"]["containers"][0]["image"].as_str().unwrap().to_owned(),
             revision: annotation(names::REVISION_ANNOTATION),
             content: annotation(names::REVISION_CONTENT_ANNOTATION),
+            restarted_at: restarted_at(set),
+            template: names::hash8(template),
             claims,
             created: self.now,
             gone_at: None,

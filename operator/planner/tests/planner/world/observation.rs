@@ -150,6 +150,8 @@ impl World {
             revision: Some(pod.revision.clone()),
             content: Some(pod.content.clone()),
             certificates: pod.tls.annotation.clone(),
+            restarted_at: pod.restarted_at.clone(),
+            controller_revision: Some(pod.template.clone()),
             created: Some(self.timestamp(pod.created)),
             crashes: pod.crashes,
             terminating: pod.gone_at.is_some(),

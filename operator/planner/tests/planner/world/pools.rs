@@ -29,7 +29,16 @@ impl World {
             }))
             .unwrap()
         });
+        let storage = pool.spec.storage.take();
         pool.spec = serde_json::from_value(spec).unwrap();
+        pool.spec.storage = storage;
+    }
+
+    /// Gives a pool its own storage class.
+    pub(crate) fn set_pool_class(&mut self, name: &str, class: &str) {
+        let Some(pool) = self.pools.get_mut(name) else { return };
+        pool.spec.storage.get_or_insert_default().storage_class_name = Some(class.to_owned());
+        self.has_class_edit = true;
     }
 
     /// Deletes a pool and garbage-collects its objects.

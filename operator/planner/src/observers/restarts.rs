@@ -1,0 +1,72 @@
+//! Decides in which zone of a pool Kubernetes may restart observers.
+//!
+//! Kubernetes restarts the pods of a `RollingUpdate` StatefulSet as soon as its template changes,
+//! for example by `kubectl rollout restart`. A StatefulSet therefore has that strategy only during
+//! its zone's turn, and `OnDelete` otherwise.
+
+use serde_json::Value;
+
+use super::pool_state::PoolState;
+use crate::ensemble::ZoneName;
+use crate::inventory::Inventory;
+use crate::objects::{self, stateful_set::Updates};
+use crate::plan::Report;
+use crate::plan::timing;
+use crate::quorum_view::QuorumView;
+use crate::revision::Revision;
+use crate::server::Server;
+
+/// Returns the strategy for the StatefulSet of `zone`, whose template gets `revision`.
+pub(super) fn updates(
+    voters: &Report,
+    observed: &Inventory,
+    state: &PoolState,
+    (zone, revision): (&ZoneName, &Revision),
+) -> Updates {
+    // The caller gives a new revision to one zone at a time. The servers have canonical revision
+    // names, so their pods are read again.
+    let in_zone = state.servers.iter().filter(|server| server.member.zone == *zone);
+    let mut pods = in_zone.filter_map(|it| observed.voters.pods.as_ref().ok()?.get(&it.member.pod));
+    let has_new_revision = pods.any(|pod| pod.revision.as_deref() != Some(revision.name()));
+    match has_new_revision || zone_in_turn(voters, observed, state) == Some(zone) {
+        true => Updates::Rolling,
+        false => Updates::OnDelete,
+    }
+}
+
+/// Whether the server's pod was created from an earlier template of its StatefulSet.
+pub(super) fn is_outdated(observed: &Inventory, state: &PoolState, server: &Server) -> bool {
+    let set = set(observed, state, &server.member.zone);
+    let latest = set.and_then(|set| set["status"]["updateRevision"].as_str());
+    let own = server.live_pod().and_then(|pod| pod.controller_revision.as_deref());
+    latest.zip(own).is_some_and(|(latest, own)| latest != own)
+}
+
+/// Returns the zone whose outdated pods may restart: the one that has begun, or else the next one
+/// once all other observers are up.
+fn zone_in_turn<'a>(
+    voters: &Report,
+    observed: &Inventory,
+    state: &'a PoolState,
+) -> Option<&'a ZoneName> {
+    if voters.desired.rollout.paused {
+        return None;
+    }
+    let staying = || state.servers.iter().filter(|server| state.wants_pod(&server.member.pod));
+    let outdated = || staying().filter(|server| is_outdated(observed, state, server));
+    let has_begun = |server: &&Server| {
+        set(observed, state, &server.member.zone).map(Updates::of) == Some(Updates::Rolling)
+    };
+    let may_begin = matches!(voters.view, QuorumView::Healthy(_))
+        && staying().all(|server| {
+            is_outdated(observed, state, server)
+                || timing::has_been_up(&voters.desired, server, &voters.ages)
+        });
+    let next = || outdated().min_by_key(|server| server.is_up()).filter(|_| may_begin);
+    outdated().find(has_begun).or_else(next).map(|server| &server.member.zone)
+}
+
+fn set<'a>(observed: &'a Inventory, state: &PoolState, zone: &ZoneName) -> Option<&'a Value> {
+    let key = objects::observer_set_key(&state.pool.name, zone);
+    observed.voters.objects.as_ref().ok()?.get(&key).map(AsRef::as_ref)
+}

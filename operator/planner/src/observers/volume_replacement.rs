@@ -1,0 +1,97 @@
+//! Decides when an observer may give up its volumes for those of another storage class.
+//!
+//! An observer's volume may be the last copy of the data after the voters are lost. It is deleted
+//! only while the voters have a quorum. The voters move first, so that a class that does not work
+//! stops one server in total.
+
+use super::pool_state::PoolState;
+use super::restarts;
+use crate::inventory::Inventory;
+use crate::plan::Report;
+use crate::plan::gates::Blocker;
+use crate::plan::step::{PlanBuilder, Step};
+use crate::plan::storage_class::ClassChange;
+use crate::plan::timing;
+use crate::quorum_view::QuorumView;
+use crate::reasons::Reason;
+use crate::revision::Revision;
+use crate::server::Server;
+
+/// Returns the change of the pool's storage classes, if one is requested.
+pub(super) fn change<'a>(observed: &'a Inventory, state: &'a PoolState) -> Option<ClassChange<'a>> {
+    let PoolState { pool, servers, .. } = state;
+    let (owner, storage) = (&pool.uid, &pool.storage);
+    pool.classes.changing.then_some(ClassChange {
+        owner,
+        storage,
+        observed: &observed.voters,
+        servers,
+    })
+}
+
+/// Plans the next step of the change, and reports its progress. The observers should run
+/// `revision`. `is_idle` says that the pool's objects are up to date.
+pub(super) fn plan(
+    voters: &Report,
+    observed: &Inventory,
+    (revision, is_idle): (&Revision, bool),
+    state: &mut PoolState,
+    builder: &mut PlanBuilder,
+) {
+    let Some(change) = change(observed, state) else { return };
+    if change.is_complete() {
+        state.pool.classes.changing = false;
+        return;
+    }
+    // The status must have the change first. A revert would otherwise not look like an edit.
+    let may_act = is_idle && state.recorded.storage.as_ref() == Some(&state.pool.classes);
+    let repairs = change.repair(true);
+    let is_paused = voters.desired.rollout.paused;
+    let next = match repairs.is_empty() {
+        _ if !may_act => Err(Blocker::new("waiting for other changes")),
+        false => Ok(("replacing the PVCs that were never bound".to_owned(), repairs)),
+        true if is_paused => Err(Blocker::new("spec.rollout.paused of the ZabCluster is true")),
+        true => next_steps(voters, observed, revision, state, &change),
+    };
+    let (detail, steps) = next.unwrap_or_else(|blocker| (blocker.detail, Vec::new()));
+    builder.steps.extend(steps);
+    let message = change.message(&detail);
+    let reason = if is_paused { Reason::RolloutPaused } else { Reason::StorageClassChanging };
+    state.wait(reason, message);
+}
+
+/// Returns the next steps, and a clause that describes them.
+fn next_steps(
+    voters: &Report,
+    observed: &Inventory,
+    revision: &Revision,
+    state: &PoolState,
+    change: &ClassChange<'_>,
+) -> Result<(String, Vec<Step>), Blocker> {
+    // The classes that a pool inherits are uncertain in these states.
+    let uncertain = [Reason::StorageElsewhere, Reason::ObjectsUnknown, Reason::InvalidSpec];
+    if voters.desired.classes.changing || voters.wait(&uncertain).is_some() {
+        return Err(Blocker::new("waiting until the voters have their storage class"));
+    }
+    if !matches!(voters.view, QuorumView::Healthy(_)) || voters.rollout.suspects_write_loss() {
+        return Err(Blocker::new("waiting until the voters have a quorum and all their writes"));
+    }
+    let Some(next) = change.next(None) else {
+        return Err(Blocker::new("waiting for all observers to come up"));
+    };
+    let is_changing = |server: &Server| {
+        !state.wants_pod(&server.member.pod)
+            || server.runs_other_than(revision.name())
+            || restarts::is_outdated(observed, state, server)
+    };
+    if state.servers.iter().any(is_changing) {
+        return Err(Blocker::new("waiting for other changes"));
+    }
+    let mut others = state.servers.iter().filter(|server| server.member != next.member);
+    if let Some(other) = others.find(|it| !timing::has_been_up(&voters.desired, it, &voters.ages)) {
+        let (id, seconds) = (other.member.id, voters.desired.rollout.min_ready_seconds);
+        return Err(Blocker::new(format!("waiting until server {id} has been up for {seconds} s")));
+    }
+    let detail = format!("moving server {} ({})", next.member.id, next.member.pod);
+    Ok((detail, change.steps(next)?))
+}

@@ -1,0 +1,113 @@
+//! Decides when a voter may give up its volumes for those of another storage class.
+//!
+//! Volumes are deleted only while all other voters are in sync and are a majority. Each of them
+//! then has every acknowledged write. A server whose new volume never binds therefore blocks all
+//! others.
+
+use std::time::Duration;
+
+use super::context::PlanContext;
+use super::gates::{self, Blocker};
+use super::membership::Membership;
+use super::phase::Phase;
+use super::restart_requests;
+use super::rollout::RolloutState;
+use super::step::{PlanBuilder, Step};
+use super::storage_class::ClassChange;
+use super::timing;
+use crate::desired::Desired;
+use crate::inventory::Inventory;
+use crate::reasons::Reason;
+use crate::server::Server;
+
+/// Returns the change of the voters' storage classes, if one is requested and not complete.
+pub fn change<'a>(
+    desired: &'a Desired,
+    inventory: &'a Inventory,
+    servers: &'a [Server],
+) -> Option<ClassChange<'a>> {
+    let (owner, storage) = (&desired.uid, &desired.storage);
+    let change = ClassChange { owner, storage, observed: &inventory.voters, servers };
+    (desired.classes.changing && (servers.is_empty() || !change.is_complete())).then_some(change)
+}
+
+/// Plans the next step of the change, and reports its progress. `is_idle` says that the objects
+/// are up to date, and that this reconcile changes no other server.
+pub fn plan(
+    context: &PlanContext<'_>,
+    rollout: &RolloutState,
+    is_idle: bool,
+    builder: &mut PlanBuilder,
+) {
+    let Some(change) = change(context.desired, context.inventory, context.servers) else { return };
+    let may_act = may_act(context, rollout);
+    let repairs = change.repair(rollout.phase == Phase::Complete);
+    if may_act && !repairs.is_empty() {
+        builder.steps.extend(repairs);
+        let message = change.message("replacing the PVCs that were never bound");
+        return builder.wait(Reason::StorageClassChanging, message);
+    }
+    if let [only] = context.servers
+        && *context.membership == Membership::InSync
+        && change.needs_new_volumes(only)
+    {
+        let message = "The storage class cannot change: the only voter has the only copy of the \
+             data. Set spec.replicas to 3 until the change is complete, or revert the change.";
+        return builder.wait(Reason::StorageElsewhere, message);
+    }
+    if let Some(pause) = gates::pause(context) {
+        return builder.wait(Reason::RolloutPaused, change.message(pause));
+    }
+    let (left, detail) = match next_steps(context, rollout, &change, may_act && is_idle) {
+        Ok((next, steps)) => {
+            builder.steps.extend(steps);
+            (Duration::MAX, format!("moving server {} ({})", next.member.id, next.member.pod))
+        }
+        Err(Blocker { left, detail }) => (left, detail),
+    };
+    builder.wait_until(left, Reason::StorageClassChanging, change.message(&detail));
+}
+
+/// Whether the operator may delete anything for the change.
+fn may_act(context: &PlanContext<'_>, rollout: &RolloutState) -> bool {
+    let PlanContext { desired, inventory, last_good, .. } = *context;
+    // The status must have the change first. A revert would otherwise not look like an edit.
+    inventory.recorded.storage.as_ref() == Some(&desired.classes)
+        && context.formed
+        && desired.problem.is_none()
+        && !rollout.suspects_write_loss()
+        // A StatefulSet may be the last copy of the revision that it must be recreated with.
+        && last_good.stored_name.as_ref().is_none_or(|name| {
+            inventory.voters.revisions.as_ref().is_ok_and(|stored| stored.contains_key(name))
+        })
+}
+
+fn next_steps<'a>(
+    context: &PlanContext<'_>,
+    rollout: &RolloutState,
+    change: &ClassChange<'a>,
+    is_idle: bool,
+) -> Result<(&'a Server, Vec<Step>), Blocker> {
+    let leader = context.view.leader_view().map(|leader_view| leader_view.leader);
+    let Some(next) = change.next(leader) else {
+        return Err(Blocker::new("waiting for all servers to come up"));
+    };
+    if rollout.phase != Phase::Complete {
+        return Err(Blocker::new("waiting for the rollout"));
+    }
+    // In sync, the voters are one or at least three, so the majority below is one of other voters.
+    if *context.membership != Membership::InSync {
+        return Err(Blocker::new("waiting for the membership change"));
+    }
+    gates::check_restart(context, rollout, next)?;
+    let mut others = context.servers.iter().filter(|server| server.member != next.member);
+    if let Some(other) = others.find(|server| !timing::is_settled(context, server)) {
+        let (id, seconds) = (other.member.id, timing::settling_seconds(context.desired, other));
+        return Err(Blocker::new(format!("waiting until server {id} has been up for {seconds} s")));
+    }
+    // Recreating a StatefulSet would drop its request for a restart.
+    if !is_idle || context.servers.iter().any(|it| restart_requests::is_pending(context, it)) {
+        return Err(Blocker::new("waiting for other changes"));
+    }
+    Ok((next, change.steps(next)?))
+}

@@ -1,0 +1,89 @@
+//! Deletes PVCs and StatefulSets in the model, and checks that no needed data is deleted.
+
+use planner::crd::spec::WhenScaled;
+use planner::inventory::{ObjectKey, ObjectVersion};
+use planner::names;
+use planner::quorum::majority;
+
+use super::World;
+use crate::ensemble::is_observer;
+
+impl World {
+    /// Deletes a PVC. One that a scheduled pod uses remains until that pod is gone.
+    pub(super) fn delete_claim(
+        &mut self,
+        key: &ObjectKey,
+        version: &ObjectVersion,
+    ) -> Result<(), String> {
+        let claim = self.volumes.get(&key.name).ok_or("not found")?;
+        if claim.resource_version != version.resource_version {
+            return Err("the PVC has been modified".to_owned());
+        }
+        let pod = names::pod(&key.name).unwrap();
+        let has_left = claim.left == Some(WhenScaled::Delete) && !self.servers.is_voter(pod);
+        if claim.may_hold_data && !has_left && !self.may_replace_volumes(pod) {
+            self.violation = Some(format!("{key} was deleted although it may hold data"));
+        }
+        if self.is_claim_in_use(&key.name) {
+            let version = self.unique().to_string();
+            let claim = self.volumes.get_mut(&key.name).unwrap();
+            (claim.terminating, claim.resource_version) = (true, version);
+        } else {
+            self.servers.lose_volume(&key.name, pod);
+            self.volumes.remove(&key.name);
+        }
+        Ok(())
+    }
+
+    /// Whether a scheduled pod uses the PVC.
+    pub(super) fn is_claim_in_use(&self, claim: &String) -> bool {
+        self.pods.values().any(|pod| pod.claims.contains(claim) && self.has_volumes(pod))
+    }
+
+    /// Whether a user has changed a storage class, and enough other servers keep all writes: a
+    /// majority of the voters, and for a voter all others.
+    fn may_replace_volumes(&self, pod: &str) -> bool {
+        let servers = &self.servers;
+        let keeps_volumes = |name: &str| {
+            !self
+                .volumes
+                .iter()
+                .any(|(claim, it)| names::pod(claim) == Some(name) && it.terminating)
+        };
+        let others = servers.running.keys().filter(|name| *name != pod && servers.is_voter(name));
+        let copies = others.filter(|name| servers.serves(name, self.now));
+        let copies = copies.filter(|name| is_observer(pod) || keeps_volumes(name)).count();
+        self.has_class_edit
+            && copies >= majority(servers.voters())
+            && (is_observer(pod) || copies + 1 >= servers.voters())
+    }
+
+    /// Deletes a StatefulSet and keeps its pods.
+    pub(super) fn orphan(
+        &mut self,
+        key: &ObjectKey,
+        version: &ObjectVersion,
+    ) -> Result<(), String> {
+        let live = self.objects.get(key).ok_or("not found")?;
+        if live["metadata"]["resourceVersion"] != version.resource_version {
+            return Err("the object has been modified".to_owned());
+        }
+        if !self.has_class_edit {
+            self.violation = Some(format!("{key} was deleted although no class was changed"));
+        }
+        self.check_unused(key);
+        self.objects.remove(key);
+        Ok(())
+    }
+
+    /// Returns one line for each PVC, with its class, size and state.
+    pub(crate) fn describe_volumes(&self) -> Vec<String> {
+        let lines = self.volumes.iter().map(|(name, volume)| {
+            let class = volume.storage_class.as_deref().unwrap_or("default");
+            let size = volume.capacity.as_deref().unwrap_or("unbound");
+            let terminating = if volume.terminating { " terminating" } else { "" };
+            format!("{name}: {class} {size}{terminating}")
+        });
+        lines.collect()
+    }
+}
