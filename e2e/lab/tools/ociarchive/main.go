@@ -1,12 +1,13 @@
 // Command ociarchive packs static programs into a one-layer OCI image archive, with no registry and no container daemon.
 //
 // The same inputs give the same bytes: every time stamp is zero, and entries are in a fixed order.
-// The archive is what `ctr images import` and `docker load` read; its name travels in the annotations.
+// `ctr images import`, `docker load` and skopeo read the archive. The lab and `make dist` use this command.
 package main
 
 import (
 	"archive/tar"
 	"bytes"
+	"compress/gzip"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -14,6 +15,7 @@ import (
 	"flag"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"runtime"
@@ -36,6 +38,8 @@ func (r *repeated) Set(value string) error {
 type image struct {
 	output, name, user                string
 	files, links, entrypoint, environ repeated
+	architectures, labels             repeated
+	compression                       int
 }
 
 func main() {
@@ -47,7 +51,14 @@ func main() {
 	flag.Var(&wanted.links, "link", "PATH_IN_IMAGE=TARGET, a symbolic link; may be repeated")
 	flag.Var(&wanted.entrypoint, "entrypoint", "one word of the entry point; may be repeated")
 	flag.Var(&wanted.environ, "env", "NAME=VALUE; may be repeated")
+	flag.Var(&wanted.labels, "label", "NAME=VALUE; may be repeated")
+	flag.Var(&wanted.architectures, "architecture",
+		"such as arm64; replaces {architecture} in each FILE; may be repeated; the default is this host's")
+	flag.IntVar(&wanted.compression, "compression", 0, "the gzip level of the layer, from 1 to 9; 0 does not compress")
 	flag.Parse()
+	if len(wanted.architectures) == 0 {
+		wanted.architectures = repeated{runtime.GOARCH}
+	}
 	if err := wanted.write(); err != nil {
 		fmt.Fprintln(os.Stderr, "ociarchive:", err)
 		os.Exit(1)
@@ -70,62 +81,137 @@ func (i *image) check() error {
 	return nil
 }
 
+const (
+	indexType    = "application/vnd.oci.image.index.v1+json"
+	manifestType = "application/vnd.oci.image.manifest.v1+json"
+	configType   = "application/vnd.oci.image.config.v1+json"
+	layerType    = "application/vnd.oci.image.layer.v1.tar"
+)
+
+// descriptor is an OCI content descriptor.
+type descriptor map[string]any
+
+// layout holds the files of an OCI image layout by their paths.
+type layout map[string][]byte
+
+// add stores a blob under its digest.
+func (l layout) add(mediaType string, blob []byte) descriptor {
+	added := descriptor{"mediaType": mediaType, "digest": digest(blob), "size": len(blob)}
+	l[added.path()] = blob
+	return added
+}
+
+func (d descriptor) path() string {
+	return "blobs/" + strings.Replace(d["digest"].(string), ":", "/", 1)
+}
+
+func index(manifests ...descriptor) []byte {
+	return encode(map[string]any{"schemaVersion": 2, "mediaType": indexType, "manifests": manifests})
+}
+
 func (i *image) write() error {
 	if err := i.check(); err != nil {
 		return err
 	}
-	layer, err := i.layer()
-	if err != nil {
-		return err
+	files := layout{"oci-layout": encode(map[string]string{"imageLayoutVersion": "1.0.0"})}
+	var manifests []descriptor
+	for _, architecture := range i.architectures {
+		manifest, err := i.addImage(files, architecture)
+		if err != nil {
+			return err
+		}
+		manifests = append(manifests, manifest)
 	}
-	config := encode(map[string]any{
-		"architecture": runtime.GOARCH,
-		"os":           "linux",
-		"created":      "1970-01-01T00:00:00Z",
-		"config": map[string]any{
-			"Entrypoint": i.entrypoint,
-			"Env":        append([]string{"PATH=/usr/local/bin:/bin"}, i.environ...),
-			"User":       i.user,
-			"WorkingDir": "/",
-		},
-		"rootfs":  map[string]any{"type": "layers", "diff_ids": []string{digest(layer)}},
-		"history": []any{map[string]any{"created": "1970-01-01T00:00:00Z", "created_by": "ociarchive"}},
-	})
-	manifest := encode(map[string]any{
-		"schemaVersion": 2,
-		"mediaType":     "application/vnd.oci.image.manifest.v1+json",
-		"config":        descriptor("application/vnd.oci.image.config.v1+json", config),
-		"layers":        []any{descriptor("application/vnd.oci.image.layer.v1.tar", layer)},
-	})
-	listed := descriptor("application/vnd.oci.image.manifest.v1+json", manifest)
+	// Tools expect one entry in index.json, so several architectures get an index of their own.
+	listed := manifests[0]
+	if len(manifests) > 1 {
+		listed = files.add(indexType, index(manifests...))
+	}
 	_, tag, _ := strings.Cut(path.Base(i.name), ":")
 	listed["annotations"] = map[string]string{
 		"io.containerd.image.name":          i.name,
 		"org.opencontainers.image.ref.name": tag,
 	}
-	index := encode(map[string]any{
-		"schemaVersion": 2,
-		"mediaType":     "application/vnd.oci.image.index.v1+json",
-		"manifests":     []any{listed},
-	})
-	return i.archive(index, config, manifest, layer)
+	files["index.json"] = index(listed)
+	return files.write(i.output)
 }
 
-// archive writes the files of an OCI image layout: the index, and every blob under its own digest.
-func (i *image) archive(index []byte, blobs ...[]byte) error {
+// addImage adds the image of one architecture, and returns the descriptor of its manifest.
+func (i *image) addImage(files layout, architecture string) (descriptor, error) {
+	content, err := i.layer(architecture)
+	if err != nil {
+		return nil, err
+	}
+	labels := map[string]string{}
+	for _, label := range i.labels {
+		name, value, found := strings.Cut(label, "=")
+		if !found || name == "" {
+			return nil, fmt.Errorf("--label is %q; expected NAME=VALUE", label)
+		}
+		labels[name] = value
+	}
+	config := files.add(configType, encode(map[string]any{
+		"architecture": architecture,
+		"os":           "linux",
+		"created":      "1970-01-01T00:00:00Z",
+		"config": map[string]any{
+			"Entrypoint": i.entrypoint,
+			"Env":        append([]string{"PATH=/usr/local/bin:/bin"}, i.environ...),
+			"Labels":     labels,
+			"User":       i.user,
+			"WorkingDir": "/",
+		},
+		"rootfs":  map[string]any{"type": "layers", "diff_ids": []string{digest(content)}},
+		"history": []any{map[string]any{"created": "1970-01-01T00:00:00Z", "created_by": "ociarchive"}},
+	}))
+	mediaType := layerType
+	if i.compression > 0 {
+		mediaType += "+gzip"
+		if content, err = compress(content, i.compression); err != nil {
+			return nil, err
+		}
+	}
+	layer := files.add(mediaType, content)
+	// Docker's classic image store reads only this file, and keeps one architecture for each name.
+	if architecture == i.architectures[0] {
+		files["manifest.json"] = encode([]any{map[string]any{
+			"Config": config.path(), "RepoTags": []string{i.name}, "Layers": []string{layer.path()},
+		}})
+	}
+	manifest := files.add(manifestType, encode(map[string]any{
+		"schemaVersion": 2,
+		"mediaType":     manifestType,
+		"config":        config,
+		"layers":        []descriptor{layer},
+	}))
+	manifest["platform"] = map[string]string{"architecture": architecture, "os": "linux"}
+	return manifest, nil
+}
+
+func compress(content []byte, level int) ([]byte, error) {
+	var out bytes.Buffer
+	writer, err := gzip.NewWriterLevel(&out, level)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := writer.Write(content); err != nil {
+		return nil, err
+	}
+	err = writer.Close()
+	return out.Bytes(), err
+}
+
+// write packs the layout into the archive `output`.
+func (l layout) write(output string) error {
 	var out bytes.Buffer
 	archive := tar.NewWriter(&out)
-	add := func(name string, content []byte) error {
-		return entry(archive, tar.Header{Name: name, Mode: 0o644, Typeflag: tar.TypeReg}, content)
+	for _, name := range []string{"blobs/", "blobs/sha256/"} {
+		if err := entry(archive, tar.Header{Name: name, Mode: 0o755, Typeflag: tar.TypeDir}, nil); err != nil {
+			return err
+		}
 	}
-	if err := add("oci-layout", encode(map[string]string{"imageLayoutVersion": "1.0.0"})); err != nil {
-		return err
-	}
-	if err := add("index.json", index); err != nil {
-		return err
-	}
-	for _, blob := range blobs {
-		if err := add("blobs/sha256/"+strings.TrimPrefix(digest(blob), "sha256:"), blob); err != nil {
+	for _, name := range slices.Sorted(maps.Keys(l)) {
+		if err := entry(archive, tar.Header{Name: name, Mode: 0o644, Typeflag: tar.TypeReg}, l[name]); err != nil {
 			return err
 		}
 	}
@@ -133,15 +219,15 @@ func (i *image) archive(index []byte, blobs ...[]byte) error {
 		return err
 	}
 	// Another process may be importing the old archive: it keeps the old file, and sees the new one whole.
-	partial := i.output + ".partial"
+	partial := output + ".partial"
 	if err := os.WriteFile(partial, out.Bytes(), 0o644); err != nil {
 		return err
 	}
-	return os.Rename(partial, i.output)
+	return os.Rename(partial, output)
 }
 
 // layer packs the image's file system: parents before children, everything owned by root and dated 1970.
-func (i *image) layer() ([]byte, error) {
+func (i *image) layer(architecture string) ([]byte, error) {
 	entries := map[string]tar.Header{"tmp": {Name: "tmp/", Mode: 0o1777, Typeflag: tar.TypeDir}}
 	contents := map[string][]byte{
 		"etc/passwd": []byte("root:x:0:0:root:/:/bin/sh\nnonroot:x:65532:65532:nonroot:/:/bin/sh\n"),
@@ -155,7 +241,7 @@ func (i *image) layer() ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		content, mode, err := read(source)
+		content, mode, err := read(strings.ReplaceAll(source, "{architecture}", architecture))
 		if err != nil {
 			return nil, err
 		}
@@ -220,10 +306,6 @@ func entry(archive *tar.Writer, header tar.Header, content []byte) error {
 	}
 	_, err := archive.Write(content)
 	return err
-}
-
-func descriptor(mediaType string, blob []byte) map[string]any {
-	return map[string]any{"mediaType": mediaType, "digest": digest(blob), "size": len(blob)}
 }
 
 func digest(blob []byte) string {
