@@ -31,6 +31,20 @@ test-long: ## run the long tests that `make test` leaves out (root)
 docs: ## build the manual into target/book
 	@e2e/tool mdbook build
 
+# docs/releases.md describes these settings. Only the command line sets them, because other tools use the same names in
+# the environment.
+REGISTRY =
+VERSION =
+ARCHITECTURES =
+PROFILE =
+SOURCE_URL =
+DIST =
+
+.PHONY: dist
+dist: ## build the images, the chart, install.yaml and the archives into dist; set REGISTRY=registry.example.com/team
+	@e2e/release/build --registry '$(REGISTRY)' --version '$(VERSION)' --architectures '$(ARCHITECTURES)' \
+		--profile '$(PROFILE)' --source-url '$(SOURCE_URL)' --output '$(DIST)'
+
 .PHONY: lab-up
 lab-up: ## start the lab, a three-zone Kubernetes on this host (root)
 	@$(lab) up
