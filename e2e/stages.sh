@@ -17,21 +17,26 @@ PATH=$PATH:/usr/sbin
 declare -A package_of=(
   [javac]=openjdk-17-jdk-headless [mvn]=maven [python3]=python3 [promtool]=prometheus [jq]=jq [curl]=curl
   [podman]=podman [docker-registry]=docker-registry [faketime]=faketime [ss]=iproute2 [shellcheck]=shellcheck [g++]=g++
+  [skopeo]=skopeo [make]=make [lua5.1]=lua5.1 [chromium]=chromium
   [krb5kdc]=krb5-kdc [kadmin.local]=krb5-admin-server [kinit]=krb5-user [krb5-config]=libkrb5-dev
 )
 
 missing_for() { # STAGE: prints what the stage needs and does not have
   local needs=() need missing=()
   case $1 in
-    tools | lab | operator | cluster | installation | stories | fleet | faults | release_images | upgrade | fixtures)
-      needs=(root)
-      ;;
+    tools | lab | operator | stories | fleet | faults | upgrade | fixtures) needs=(root) ;;
+    cluster) needs=(root python3 promtool curl) ;;
+    installation) needs=(root go make skopeo docker-registry) ;;
+    release_images) needs=(root go make skopeo docker-registry podman) ;;
+    oldest_kubernetes) needs=(root micromamba) ;;
     scripts) needs=(go python3) ;;
-    chart) needs=(go jq) ;;
+    chart) needs=(go jq python3 promtool lua5.1) ;;
     curator | recipes | differential) needs=(javac mvn) ;;
     fuzz) needs=(g++) ;;
     kazoo) needs=(python3 g++ krb5kdc kadmin.local kinit krb5-config) ;;
-    interop | interop_long) needs=(javac mvn python3 promtool curl ss faketime g++ krb5kdc kadmin.local kinit krb5-config) ;;
+    interop | interop_long)
+      needs=(javac mvn python3 promtool curl ss faketime g++ krb5kdc kadmin.local kinit krb5-config chromium)
+      ;;
   esac
   for need in "${needs[@]}"; do
     if [[ $need = root ]]; then ((EUID == 0)); else command -v "$need" > /dev/null; fi || missing+=("$need")
@@ -73,6 +78,8 @@ stage_tools() { # install the Debian packages that the tests need
   # pip compiles kazoo's Kerberos binding.
   [[ -f $(python3 -c 'import sysconfig; print(sysconfig.get_path("include"))' 2> /dev/null)/Python.h ]] ||
     missing+=(python3-dev)
+  # Chromium needs a font to draw the status page.
+  [[ -n $(find /usr/share/fonts -name 'DejaVuSans.ttf' 2> /dev/null) ]] || missing+=(fonts-dejavu-core)
   ((${#missing[@]} > 0)) || return 0
   command -v apt-get > /dev/null || { echo "install the equivalents of these Debian packages: ${missing[*]}"; return 1; }
   DEBIAN_FRONTEND=noninteractive apt-get update -qq
@@ -87,10 +94,11 @@ stage_tools() { # install the Debian packages that the tests need
 stage_format() { # rustfmt
   cargo fmt --all --check
 }
-stage_scripts() { # lint the shell, Python and Go code
+stage_scripts() { # lint the shell, Python and Go code and the GitHub workflow
   local scripts
   mapfile -t scripts < <({ git grep --untracked -lE '^#!/(usr/bin/env |bin/)(ba)?sh$' -- ':!*.*'; git ls-files '*.sh'; } | sort -u)
   e2e/tool shellcheck --external-sources "${scripts[@]}" .ci/run
+  e2e/tool actionlint -shellcheck 'e2e/tool shellcheck'
   e2e/tool ruff check --no-cache .
   go -C e2e/lab/tools vet ./...
   go -C e2e/lab/policies vet ./...
@@ -115,7 +123,7 @@ stage_histories() { # 12,000 random operation sequences against the planner, in 
 stage_docs() { # build the manual
   e2e/tool mdbook build
 }
-stage_chart() { # lint and render the Helm chart, and upgrade it from each release
+stage_chart() { # lint and render the Helm chart, upgrade it from each release, and test its alert rules
   local values
   PATH=$("$lab" components):$PATH
   for values in charts/zab-operator/{values,ci/*-values}.yaml; do
@@ -123,6 +131,8 @@ stage_chart() { # lint and render the Helm chart, and upgrade it from each relea
     helm template zab-operator charts/zab-operator --values "$values" > /dev/null
   done
   e2e/check-chart-upgrades
+  e2e/monitoring/check.py
+  e2e/gitops/check-health
 }
 stage_interop() { # zab-server with Apache ZooKeeper, kazoo and promtool
   use_lab_binaries
@@ -151,7 +161,7 @@ stage_operator() { # scaling, recovery, maintenance and observers, each with its
 stage_cluster() { # rolling restart, zone loss, a bad image and a DNS outage, with the operator installed by Helm
   test_in_lab cluster --test-threads=1 --nocapture
 }
-stage_installation() { # the Kubernetes quick start, the chart's values, and several Helm releases
+stage_installation() { # the packages and the Kubernetes quick start, the chart's values, and several Helm releases
   ZAB_IMAGE_PROFILE=lab ZAB_IMAGE_TARGET=${CARGO_TARGET_DIR:-$cache/target} test_in_lab installation --test-threads=1 --nocapture
 }
 stage_stories() { # the stages operator, cluster and installation
@@ -186,8 +196,14 @@ stage_faults() { # the long operator tests, with faults between the operator and
   cargo test --workspace --test requests --no-run
   test_in_lab operator --ignored --test-threads=1 --nocapture
 }
-stage_release_images() { # the Kubernetes quick start with images of the release profile
-  ZAB_IMAGE_TARGET=$cache/target test_in_lab installation quick_start --nocapture
+stage_release_images() { # the Kubernetes quick start and the Dockerfiles, with the release profile
+  ZAB_IMAGE_PROFILE=release ZAB_IMAGE_TARGET=${CARGO_TARGET_DIR:-$cache/target} \
+    test_in_lab installation quick_start --include-ignored --test-threads=1 --nocapture
+}
+stage_oldest_kubernetes() { # the stage installation on the oldest supported Kubernetes; it removes a running lab
+  "$lab" down
+  # This run of e2e/check starts the lab, so it also removes it.
+  ZAB_LAB_KUBERNETES=oldest e2e/check lab installation
 }
 stage_upgrade() { # upgrade from each release and roll back, as local processes and on the lab
   use_lab_binaries
