@@ -1,6 +1,5 @@
-//! An image registry for the lab's nodes, and a `docker` shim that builds and pushes without
-//! internet access. The shim runs podman, and replaces the Dockerfiles' base image with this
-//! machine's toolchain.
+//! An image registry for the lab's nodes, and a `docker` shim that builds without internet access.
+//! The shim runs podman, and replaces the Dockerfiles' base image with this machine's toolchain.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -51,6 +50,17 @@ impl Registry {
     }
 }
 
+/// Lets skopeo push to the registry without TLS, for the user whose home directory is `home`.
+///
+/// # Errors
+/// Fails if the configuration file cannot be written.
+pub fn allow_plain_http(home: &Path) -> Result<()> {
+    let directory = home.join(".config/containers");
+    fs::create_dir_all(&directory)?;
+    let registries = format!("[[registry]]\nlocation = \"{ADDRESS}\"\ninsecure = true\n");
+    Ok(fs::write(directory.join("registries.conf"), registries)?)
+}
+
 /// Creates the `docker` shim and returns its directory, which belongs at the front of `PATH`. Image
 /// builds use `target` as Cargo's target directory, and the Cargo profile in
 /// `ZAB_IMAGE_PROFILE` if that is set.
@@ -81,8 +91,6 @@ pub fn docker(directory: &Path, target: &Path) -> Result<PathBuf> {
         target.display()
     );
     fs::write(directory.join("containers.conf"), volumes)?;
-    let registries = format!("[[registry]]\nlocation = \"{ADDRESS}\"\ninsecure = true\n");
-    fs::write(directory.join("registries.conf"), registries)?;
 
     let programs = directory.join("bin");
     fs::create_dir_all(&programs)?;
@@ -93,7 +101,7 @@ pub fn docker(directory: &Path, target: &Path) -> Result<PathBuf> {
     let script = format!(
         "#!/bin/sh\n\
          export BUILDAH_ISOLATION=chroot\n\
-         export CONTAINERS_CONF={shown}/containers.conf CONTAINERS_REGISTRIES_CONF={shown}/registries.conf\n\
+         export CONTAINERS_CONF={shown}/containers.conf\n\
          if [ \"$1\" = build ] && [ -n \"$ZAB_IMAGE_PROFILE\" ]; then\n\
          shift; set -- build --build-arg \"PROFILE=$ZAB_IMAGE_PROFILE\" \"$@\"\n\
          fi\n\

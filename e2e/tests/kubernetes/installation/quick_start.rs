@@ -1,10 +1,10 @@
-//! Tests the commands of the Kubernetes quick start.
+//! The packages of `make dist`, the commands of the Kubernetes quick start, and the Dockerfiles.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
-use e2e::commands::run_with_input;
+use anyhow::{Result, ensure};
+use e2e::commands::{Kubectl, run};
 use e2e::kubernetes::lab::{self, in_namespace};
 use e2e::kubernetes::registry::{self, Registry};
 use e2e::repository;
@@ -12,64 +12,223 @@ use e2e::scratch::Scratch;
 
 use crate::common::MINUTE;
 
-/// Returns the `sh` blocks in the part of the Kubernetes quick start that is marked as tested.
-fn quick_start_commands() -> String {
-    let text = fs::read_to_string(repository().join("docs/quickstart-kubernetes.md")).unwrap();
-    let (_, rest) = text.split_once("<!-- BEGIN tested -->").unwrap();
-    let (tested, _) = rest.split_once("<!-- END tested -->").unwrap();
-    tested.split("\n```sh\n").skip(1).map(|block| block.split_once("```").unwrap().0).collect()
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+const QUICK_START: &str = "docs/quickstart-kubernetes.md";
+/// The registry that the documents name.
+const EXAMPLE_REGISTRY: &str = "registry.example.com/team";
+/// The sections of the quick start that lead to a znode.
+const STEPS: [&str; 6] = [
+    "Get the packages",
+    "Push the images",
+    "Install the operator",
+    "Create an ensemble",
+    "Install the zab command",
+    "Write and read a znode",
+];
+const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
+
+/// Returns the `sh` blocks between a heading of a document and the next heading.
+fn commands_under(document: &str, heading: &str) -> String {
+    let text = fs::read_to_string(repository().join(document)).unwrap();
+    let section = text.split(&format!("# {heading}\n")).nth(1);
+    let section = section.unwrap_or_else(|| panic!("{document} has no heading {heading:?}"));
+    let blocks = section.split("\n##").next().unwrap().split("\n```sh\n").skip(1);
+    let commands: String = blocks.map(|block| block.split_once("```").unwrap().0).collect();
+    assert!(!commands.is_empty(), "{document} has no commands under {heading:?}");
+    commands
 }
 
-/// Runs the commands of the quick start verbatim, except for the registry name.
-#[test]
-fn quick_start_leads_from_a_clone_to_a_ready_ensemble() {
-    const REGISTRY: &str = "registry.example.com/team";
-    let commands = quick_start_commands();
-    assert!(commands.contains("--for=condition=Ready"), "{commands}");
-    assert!(commands.contains(REGISTRY), "{commands}");
-    // Nodes cache images by name, so each run pushes to a new repository.
-    let path = std::process::id();
-    let commands = commands.replace(REGISTRY, &format!("{}/{path}", registry::ADDRESS));
+fn steps() -> String {
+    STEPS.map(|heading| commands_under(QUICK_START, heading)).concat()
+}
 
+/// Runs `script` with bash in `directory`, and stops at the first command that fails.
+fn bash(directory: &Path, script: &str) -> Result<String> {
+    // Build scripts watch the variables that `cargo test` sets, and would be run again.
+    let script = format!(
+        "unset ${{!CARGO_PKG_@}} ${{!CARGO_MANIFEST_@}}\ncd '{}'\nset -x\n{script}",
+        directory.display()
+    );
+    run(90 * MINUTE, "bash", &["-euo", "pipefail", "-c", &script])
+}
+
+/// Returns Cargo's target directory for images. `ZAB_IMAGE_TARGET` names that of `lab images`, so
+/// that its build is reused.
+fn image_target() -> PathBuf {
+    let target = std::env::var_os("ZAB_IMAGE_TARGET").map(PathBuf::from);
+    target.unwrap_or_else(|| repository().join("target/images"))
+}
+
+/// A user with a home directory, a kubeconfig and a registry of their own.
+struct User {
+    home: PathBuf,
+    registry: String,
+}
+
+impl User {
+    fn new(home: &Path) -> Result<Self> {
+        registry::allow_plain_http(home)?;
+        // Nodes cache images by name, so each run pushes to a new repository.
+        let registry = format!("{}/{}", registry::ADDRESS, std::process::id());
+        Ok(Self { home: home.to_owned(), registry })
+    }
+
+    /// Runs a `make dist` command of the quick start, with `dist` in the user's home.
+    fn build(&self, command: &str) -> Result<String> {
+        let command = command.replace(EXAMPLE_REGISTRY, &self.registry);
+        let script = format!(
+            "CARGO_NET_OFFLINE=true CARGO_TARGET_DIR='{}' {command} DIST='{}/dist' \
+             ARCHITECTURES={ARCHITECTURE} PROFILE=\"${{ZAB_IMAGE_PROFILE:-}}\"",
+            image_target().display(),
+            self.home.display(),
+        );
+        bash(&repository(), &script)
+    }
+
+    /// Runs `commands` in the user's home, outside the repository.
+    fn run(&self, kubectl: &Kubectl, commands: &str) -> Result<String> {
+        let script = format!(
+            "cp \"$KUBECONFIG\" kubeconfig\nexport HOME=$PWD KUBECONFIG=$PWD/kubeconfig\n\
+             kubectl config set-context --current --namespace={}\n{}",
+            kubectl.namespace(),
+            commands.replace("amd64", ARCHITECTURE),
+        );
+        bash(&self.home, &script)
+    }
+}
+
+/// Runs the commands of the quick start verbatim, except for the registry, the architecture and the
+/// place of `dist`. Then it publishes the same packages and installs their chart.
+#[test]
+fn quick_start_leads_from_the_packages_to_a_znode() {
     lab::uninstall_operator().unwrap();
     lab::apply_crds().unwrap();
     let scratch = Scratch::new("quick-start").unwrap();
     let _registry = Registry::start(scratch.path()).unwrap();
-    // `ZAB_IMAGE_TARGET` lets the image builds reuse the target directory of `lab images`.
-    let target = std::env::var_os("ZAB_IMAGE_TARGET").map(PathBuf::from);
-    let target = target.unwrap_or_else(|| repository().join("target/images"));
-    let programs = registry::docker(scratch.path(), &target).unwrap();
-    let printed = in_namespace("quick-start", |kubectl| {
-        let kubeconfig = scratch.path().join("kubeconfig");
-        fs::copy(
-            std::env::var("KUBECONFIG")
-                .context("KUBECONFIG is not set: run this test in `lab exec`")?,
-            &kubeconfig,
-        )?;
-        let script = format!(
-            "export KUBECONFIG='{}' PATH='{}':$PATH\ncd '{}'\n\
-             kubectl config set-context --current --namespace={}\n{commands}\n",
-            kubeconfig.display(),
-            programs.display(),
-            repository().display(),
-            kubectl.namespace(),
-        );
-        run_with_input(30 * MINUTE, "bash", &["-euxo", "pipefail"], &script)
+    let user = User::new(scratch.path()).unwrap();
+    let steps = steps();
+    let (make, steps) = steps.split_once('\n').unwrap();
+    eprintln!("{}", user.build(make).unwrap());
+    in_namespace("quick-start", |kubectl| {
+        let outcome = check_steps(&user, kubectl, steps);
+        // Later tests install with Helm, which refuses to replace the objects of install.yaml.
+        let clean_up = commands_under(QUICK_START, "Clean up");
+        let cleaned = user.run(kubectl, &format!("cd dist\n{clean_up}"));
+        outcome.and(cleaned)?;
+        let crd = kubectl.get(&["customresourcedefinition", "zabclusters.zab.dev"])?;
+        ensure!(crd["metadata"]["deletionTimestamp"].is_null(), "uninstalling deletes the CRDs");
+        check_publishing(&user)?;
+        check_chart(&user, kubectl)
     })
     .unwrap();
-    eprintln!("{printed}");
-    check_example_in_notes(&printed);
 }
 
-/// Checks that the `ZabCluster` in the output of `helm install` names the cluster's zones and can
-/// be applied as printed.
-fn check_example_in_notes(printed: &str) {
-    let start = printed.find("kubectl apply --namespace").unwrap();
-    let command = &printed[start..];
+fn check_steps(user: &User, kubectl: &Kubectl, steps: &str) -> Result<()> {
+    let printed = user.run(kubectl, steps)?;
+    eprintln!("{printed}");
+    // The plugin and the command in the image each read the value.
+    ensure!(printed.lines().filter(|line| *line == "hello").count() == 2, "{printed}");
+    let images: Vec<_> = lab::pods(kubectl)?.into_iter().map(|pod| pod.image).collect();
+    ensure!(images == vec![format!("{}/zab-server:{VERSION}", user.registry); 3], "{images:?}");
+    for file in [
+        "bin/kubectl_complete-zab",
+        "share/bash-completion/completions/zab",
+        "share/zsh/site-functions/_zab",
+        "share/fish/vendor_completions.d/zab.fish",
+        "share/doc/zab/LICENSE",
+    ] {
+        ensure!(fs::metadata(user.home.join(".local").join(file))?.len() > 0, "{file} is empty");
+    }
+    let notices = fs::read_to_string(user.home.join(".local/share/doc/zab/THIRD-PARTY-LICENSES"))?;
+    ensure!(notices.contains("Tokio Contributors"), "the libraries' licenses are missing");
+    Ok(())
+}
+
+/// Runs the scripts of the release workflow.
+fn check_publishing(user: &User) -> Result<()> {
+    let script = format!(
+        "export HOME='{}'\ne2e/release/verify ~/dist\ne2e/release/publish ~/dist --plain-http\n\
+         helm show chart oci://{}/charts/zab-operator --version {VERSION} --plain-http",
+        user.home.display(),
+        user.registry,
+    );
+    let printed = bash(&repository(), &script)?;
+    ensure!(printed.contains(&format!("appVersion: {VERSION}")), "{printed}");
+    Ok(())
+}
+
+/// Installs the packaged chart. The `ZabCluster` in its notes must name the cluster's zones and be
+/// valid as printed.
+fn check_chart(user: &User, kubectl: &Kubectl) -> Result<()> {
+    let install = commands_under(QUICK_START, "With Helm");
+    let printed = user.run(kubectl, &format!("cd dist\n{install}"));
+    lab::uninstall_operator()?;
+    let printed = printed?;
+    let command = &printed[printed.find("kubectl apply --namespace").unwrap()..];
     let command = &command[..command.find("\nEOF\n").unwrap() + "\nEOF\n".len()];
     for zone in ["zone-a", "zone-b", "zone-c"] {
-        assert!(command.contains(&format!("topologyValue: \"{zone}\"")), "{command}");
+        ensure!(command.contains(&format!("topologyValue: \"{zone}\"")), "{command}");
     }
     let command = command.replace("kubectl apply", "kubectl apply --dry-run=server");
-    run_with_input(MINUTE, "bash", &["-euo", "pipefail"], &command).unwrap();
+    user.run(kubectl, &command).map(drop)
+}
+
+#[test]
+fn readme_files_use_only_the_tested_commands_of_the_quick_start() {
+    let steps = steps();
+    let readme = commands_under("README.md", "Run it on Kubernetes");
+    let packaged = commands_under("e2e/release/files/README.md", "zab @VERSION@");
+    for line in readme.lines().chain(packaged.lines()).filter(|line| !line.is_empty()) {
+        assert!(steps.lines().any(|step| step == line), "{QUICK_START} lacks: {line}");
+    }
+}
+
+#[test]
+fn make_dist_rejects_bad_settings_and_keeps_other_files() {
+    let scratch = Scratch::new("dist-settings").unwrap();
+    let file = scratch.path().join("notes.txt");
+    fs::write(&file, "keep").unwrap();
+    let directory = scratch.path().display();
+    for (setting, expected) in [
+        ("REGISTRY=team", "REGISTRY is 'team'"),
+        ("REGISTRY=https://example.com", "REGISTRY is 'https://example.com'"),
+        ("VERSION=1.2.3+4", "VERSION is '1.2.3+4'"),
+        ("PROFILE=dev", "PROFILE is 'dev'"),
+        ("", "notes.txt is not from an earlier 'make dist'"),
+    ] {
+        let error = bash(&repository(), &format!("make dist DIST='{directory}' {setting}"));
+        let error = error.unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+    assert_eq!(fs::read_to_string(file).unwrap(), "keep");
+}
+
+#[test]
+fn release_notes_exist_only_for_the_tag_of_the_version() {
+    let notes = bash(&repository(), &format!("e2e/release/notes v{VERSION}")).unwrap();
+    assert!(notes.contains("\n- ") && !notes.contains("\n## "), "{notes}");
+    let error = bash(&repository(), "e2e/release/notes v0.0.1").unwrap_err().to_string();
+    assert!(error.contains(&format!("expected the tag v{VERSION}")), "{error}");
+}
+
+#[test]
+#[ignore = "builds both images in a container; make test-long runs it"]
+fn dockerfiles_build_images_whose_binaries_run() {
+    let scratch = Scratch::new("dockerfiles").unwrap();
+    let programs = registry::docker(scratch.path(), &image_target()).unwrap();
+    let build = commands_under("docs/releases.md", "Build the images with Docker");
+    // A build step runs a binary of the image without a container runtime, and finds it on `PATH`.
+    let script = format!(
+        "export PATH='{}':$PATH\n{build}\n\
+         version() {{ printf 'FROM %s\\nRUN [\"%s\", \"--version\"]\\n' \"$@\" | \
+         docker build --file - '{}'; }}\n\
+         version zab-server /zab-server\nversion zab-server zab\n\
+         version zab-operator /zab-operator",
+        programs.display(),
+        programs.display(),
+    );
+    let printed = bash(&repository(), &script).unwrap();
+    for binary in ["zab-server", "zab", "zab-operator"] {
+        assert!(printed.contains(&format!("\n{binary} {VERSION}")), "{printed}");
+    }
 }
