@@ -1,6 +1,7 @@
 //! The packages of `make dist`, the commands of the Kubernetes quick start, and the Dockerfiles.
 
 use std::fs;
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
@@ -8,7 +9,7 @@ use e2e::commands::{Kubectl, run};
 use e2e::kubernetes::lab::{self, in_namespace};
 use e2e::kubernetes::registry::{self, Registry};
 use e2e::repository;
-use e2e::scratch::Scratch;
+use e2e::scratch::{Scratch, free_port};
 
 use crate::common::MINUTE;
 
@@ -124,12 +125,16 @@ fn quick_start_leads_from_the_packages_to_a_znode() {
 }
 
 fn check_steps(user: &User, kubectl: &Kubectl, steps: &str) -> Result<()> {
+    let private = user.home.join(".local/share");
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(&private)?;
     let printed = user.run(kubectl, steps)?;
     eprintln!("{printed}");
     // The plugin and the command in the image each read the value.
     ensure!(printed.lines().filter(|line| *line == "hello").count() == 2, "{printed}");
     let images: Vec<_> = lab::pods(kubectl)?.into_iter().map(|pod| pod.image).collect();
     ensure!(images == vec![format!("{}/zab-server:{VERSION}", user.registry); 3], "{images:?}");
+    let mode = fs::metadata(private)?.permissions().mode() & 0o777;
+    ensure!(mode == 0o700, "unpacking changed the mode of ~/.local/share to {mode:o}");
     for file in [
         "bin/kubectl_complete-zab",
         "share/bash-completion/completions/zab",
@@ -147,9 +152,11 @@ fn check_steps(user: &User, kubectl: &Kubectl, steps: &str) -> Result<()> {
 /// Runs the scripts of the release workflow.
 fn check_publishing(user: &User) -> Result<()> {
     let script = format!(
-        "export HOME='{}'\ne2e/release/verify ~/dist\ne2e/release/publish ~/dist --plain-http\n\
+        "export HOME='{}'\ne2e/release/verify ~/dist {}\n\
+         e2e/release/publish ~/dist --plain-http\n\
          helm show chart oci://{}/charts/zab-operator --version {VERSION} --plain-http",
         user.home.display(),
+        free_port(),
         user.registry,
     );
     let printed = bash(&repository(), &script)?;
