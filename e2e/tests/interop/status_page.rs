@@ -16,7 +16,7 @@ use e2e::wait::poll_for;
 
 use self::browser::{Browser, TIMEOUT};
 
-const DESKTOP: (u32, u32) = (1000, 760);
+const DESKTOP: (u32, u32) = (1000, 745);
 const PHONE: (u32, u32) = (360, 1000);
 
 /// The name and the value of a znode. The page must show neither.
@@ -77,6 +77,7 @@ fn check_traffic(browser: &mut Browser, ensemble: &Ensemble, id: u8) -> Result<(
     clients.wait(client.create(&path, PRIVATE.as_bytes(), &[Acl::OPEN], CreateMode::Persistent))?;
     clients.wait(client.get_data(&path, Watch::Set))?;
     wait_for_text(browser, ".totals", "Connections here 1 Watches here 1")?;
+    wait_for_text(browser, "#resources", "iB free of")?;
     for row in 1..=4 {
         wait_for_text(browser, &format!("#latencies tr:nth-child({row}) .p99"), "s")?;
     }

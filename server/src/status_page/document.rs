@@ -13,8 +13,12 @@ use crate::timing::Timing;
 
 /// Returns the document.
 pub(super) fn describe(status: &ServerStatus, process: &ProcessStats, now: Instant) -> Value {
+    let build = match build::REVISION {
+        "unknown" => build::VERSION.to_owned(),
+        revision => format!("{} ({revision})", build::VERSION),
+    };
     json!({
-        "build": format!("{} ({})", build::VERSION, build::REVISION),
+        "build": build,
         "server_id": status.server.to_string(),
         "role": status.role,
         "condition": Condition::of(status),
@@ -54,16 +58,26 @@ fn latencies(status: &ServerStatus, now: Instant) -> Vec<Value> {
 }
 
 fn resources(status: &ServerStatus, process: &ProcessStats) -> Vec<Value> {
-    let row = |name: &str, used: u64, limit: u64| json!({ "name": name, "used_bytes": used, "limit_bytes": limit });
+    let row = |name: &str, used: u64, limit: u64| {
+        json!({
+            "name": name,
+            "used_bytes": used,
+            "limit_bytes": limit,
+        })
+    };
     let tree = |budgets: &[(&str, u64)]| Some(budgets.iter().find(|it| it.0 == "tree")?.1);
     let memory = &status.memory;
     let mut rows = Vec::new();
     rows.extend(process.resident_bytes.map(|used| row("Memory", used, memory.limit)));
     let tree = tree(&memory.used).zip(tree(&memory.budgets));
     rows.extend(tree.map(|(used, budget)| row("Tree budget", used, budget)));
+    // A volume reports what is free. The rest includes reserved blocks, which are not in use.
     rows.extend(status.disks.iter().map(|disk| {
-        let name = if disk.directory == "log" { "Log volume" } else { "Data volume" };
-        row(name, disk.size_bytes.saturating_sub(disk.free_bytes), disk.size_bytes)
+        json!({
+            "name": if disk.directory == "log" { "Log volume" } else { "Data volume" },
+            "free_bytes": disk.free_bytes,
+            "limit_bytes": disk.size_bytes,
+        })
     }));
     rows
 }

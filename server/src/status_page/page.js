@@ -132,9 +132,11 @@ function showLatencies(status) {
 
 function showResources(status) {
   setRows(byId("resources"), "resource", status.resources, (row, resource) => {
-    const { name, used_bytes, limit_bytes } = resource;
+    const { name, free_bytes, limit_bytes, used_bytes = limit_bytes - free_bytes } = resource;
     const used = Math.min(used_bytes / limit_bytes, 1);
-    setFields(row, { name, amount: `${formatBytes(used_bytes)} of ${formatBytes(limit_bytes)}` });
+    const isVolume = "free_bytes" in resource;
+    const part = isVolume ? `${formatBytes(free_bytes)} free` : formatBytes(used_bytes);
+    setFields(row, { name, amount: `${part} of ${formatBytes(limit_bytes)}` });
     row.dataset.level = used >= USED_BAD ? "bad" : used >= USED_WARNING ? "warning" : "good";
     row.querySelector(".bar div").style.width = `${used * 100}%`;
   });

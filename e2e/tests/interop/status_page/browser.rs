@@ -18,10 +18,11 @@ use serde_json::{Value, json};
 /// The longest wait for the browser. Its first start on a busy machine is slow.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// These flags keep the browser from contacting any host but loopback.
+/// The later flags keep the browser from contacting any host but loopback.
 const FLAGS: &[&str] = &[
     "--headless",
     "--remote-debugging-pipe",
+    "--hide-scrollbars",
     "--disable-gpu",
     "--disable-quic",
     "--disable-dev-shm-usage",
