@@ -100,6 +100,7 @@ stage_scripts() { # lint the shell, Python and Go code and the GitHub workflow
   e2e/tool shellcheck --external-sources "${scripts[@]}" .ci/run
   e2e/tool actionlint -shellcheck 'e2e/tool shellcheck'
   e2e/tool ruff check --no-cache .
+  e2e/tool mypy --strict --cache-dir "$target/mypy" e2e/monitoring
   go -C e2e/lab/tools vet ./...
   go -C e2e/lab/policies vet ./...
 }
