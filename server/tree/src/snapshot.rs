@@ -12,8 +12,11 @@
 //! chunks, so that the writer can be throttled. A tree is read from chunks of any size, as a socket
 //! delivers them. Entries are written in sorted order, so equal trees produce equal bytes.
 
+mod entries;
+
 mod reader;
 mod writer;
 
-pub use reader::{FeedStatus, SnapshotError, TreeReader};
+pub use entries::{Entry, EntryReader, FeedStatus, SnapshotError};
+pub use reader::TreeReader;
 pub use writer::{Progress, TreeWriter};

@@ -1,0 +1,223 @@
+//! Splits a serialized tree into its entries, from chunks of any size.
+
+use std::fmt;
+
+use jute::data::{Acl, StatPersisted};
+use jute::{Decode, DecodeError, Reader};
+
+use crate::path;
+
+/// The maximum length of a string, buffer or vector in a snapshot. It is far above any
+/// `jute.maxbuffer` in use, but low enough to reject most garbage immediately.
+const LENGTH_MAX: usize = 1 << 28;
+
+/// The result of feeding a chunk to a reader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FeedStatus {
+    /// The whole chunk was consumed, and the stream continues.
+    NeedMore,
+    /// The stream is complete.
+    Done {
+        /// The number of bytes of this chunk that belong to the stream.
+        consumed: usize,
+    },
+}
+
+/// An error in a serialized tree.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SnapshotError {
+    /// The offset of the invalid entry, in bytes from the start of the stream.
+    pub offset: u64,
+    /// A description of the error, without a final period.
+    pub what: String,
+}
+
+impl fmt::Display for SnapshotError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "invalid snapshot entry at byte {}: {}", self.offset, self.what)
+    }
+}
+
+impl std::error::Error for SnapshotError {}
+
+/// One entry of a serialized tree.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Entry<'a> {
+    /// An open session.
+    Session {
+        /// The session id.
+        id: i64,
+        /// The granted session timeout.
+        timeout_ms: i32,
+    },
+    /// An ACL list, which znodes refer to by its number.
+    Acl {
+        /// The number of the list.
+        number: i64,
+        /// The entries of the list.
+        list: Vec<Acl<'a>>,
+    },
+    /// A znode.
+    Znode {
+        /// The full path, which is `/` for the root.
+        path: &'a str,
+        /// The data, or `None` for null data.
+        data: Option<&'a [u8]>,
+        /// The number of the znode's ACL list.
+        acl: i64,
+        /// The znode's metadata.
+        stat: StatPersisted,
+    },
+    /// The end marker.
+    End,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+enum State {
+    #[default]
+    SessionCount,
+    Session {
+        left: usize,
+    },
+    AclCount,
+    Acl {
+        left: usize,
+    },
+    Node,
+    Done,
+}
+
+/// Parses the entries of a stream. It keeps only the entry that has not fully arrived.
+#[derive(Debug, Default)]
+pub struct EntryReader {
+    state: State,
+    /// The start of an entry that has not fully arrived.
+    partial: Vec<u8>,
+    /// The number of stream bytes before `partial`.
+    offset: u64,
+}
+
+impl EntryReader {
+    /// Consumes the next chunk, and passes each complete entry to `visit`.
+    ///
+    /// # Errors
+    /// If the stream is invalid, or `visit` rejects an entry. The reader is then unusable.
+    pub fn feed(
+        &mut self,
+        chunk: &[u8],
+        mut visit: impl FnMut(Entry<'_>) -> Result<(), String>,
+    ) -> Result<FeedStatus, SnapshotError> {
+        if self.partial.is_empty() {
+            let used = self.take_entries(chunk, &mut visit)?;
+            if matches!(self.state, State::Done) {
+                return Ok(FeedStatus::Done { consumed: used });
+            }
+            self.partial.extend_from_slice(&chunk[used..]);
+        } else {
+            let had = self.partial.len();
+            let mut bytes = std::mem::take(&mut self.partial);
+            bytes.extend_from_slice(chunk);
+            let used = self.take_entries(&bytes, &mut visit)?;
+            if matches!(self.state, State::Done) {
+                return Ok(FeedStatus::Done { consumed: used - had });
+            }
+            bytes.drain(..used);
+            self.partial = bytes;
+        }
+        Ok(FeedStatus::NeedMore)
+    }
+
+    /// Checks that the stream is complete.
+    ///
+    /// # Errors
+    /// If the end marker has not arrived.
+    pub fn finish(&self) -> Result<(), SnapshotError> {
+        if matches!(self.state, State::Done) {
+            return Ok(());
+        }
+        Err(self.error(0, "the stream ends here, before the tree is complete".to_owned()))
+    }
+
+    /// Consumes all complete entries at the start of `bytes`, and returns their total size.
+    fn take_entries(
+        &mut self,
+        bytes: &[u8],
+        visit: &mut impl FnMut(Entry<'_>) -> Result<(), String>,
+    ) -> Result<usize, SnapshotError> {
+        let mut used = 0;
+        while !matches!(self.state, State::Done) {
+            let mut reader = Reader::with_length_limit(&bytes[used..], LENGTH_MAX);
+            let (entry, next) = match parse(self.state, &mut reader) {
+                Ok(parsed) => parsed,
+                Err(EntryError::Decode(error)) if error.is_truncated() => break,
+                Err(EntryError::Decode(error)) => return Err(self.error(used, error.to_string())),
+                Err(EntryError::Content(what)) => return Err(self.error(used, what)),
+            };
+            if let Some(entry) = entry {
+                visit(entry).map_err(|what| self.error(used, what))?;
+            }
+            self.state = next;
+            used += reader.offset();
+        }
+        self.offset += used as u64;
+        Ok(used)
+    }
+
+    fn error(&self, used: usize, what: String) -> SnapshotError {
+        SnapshotError { offset: self.offset + used as u64, what }
+    }
+}
+
+/// Parses one entry or count, and returns the next state.
+#[inline]
+fn parse<'a>(
+    state: State,
+    reader: &mut Reader<'a>,
+) -> Result<(Option<Entry<'a>>, State), EntryError> {
+    Ok(match state {
+        State::SessionCount => (None, sessions_left(count(reader)?)),
+        State::Session { left } => {
+            let (id, timeout_ms) = (i64::decode(reader)?, i32::decode(reader)?);
+            (Some(Entry::Session { id, timeout_ms }), sessions_left(left - 1))
+        }
+        State::AclCount => (None, acls_left(count(reader)?)),
+        State::Acl { left } => {
+            let (number, list) = (i64::decode(reader)?, Vec::decode(reader)?);
+            (Some(Entry::Acl { number, list }), acls_left(left - 1))
+        }
+        State::Node => match <&str>::decode(reader)? {
+            path::ROOT => (Some(Entry::End), State::Done),
+            path => {
+                let path = if path.is_empty() { path::ROOT } else { path };
+                let data = Option::<&[u8]>::decode(reader)?;
+                let (acl, stat) = (i64::decode(reader)?, StatPersisted::decode(reader)?);
+                (Some(Entry::Znode { path, data, acl, stat }), State::Node)
+            }
+        },
+        State::Done => (None, State::Done),
+    })
+}
+
+fn sessions_left(left: usize) -> State {
+    if left == 0 { State::AclCount } else { State::Session { left } }
+}
+
+fn acls_left(left: usize) -> State {
+    if left == 0 { State::Node } else { State::Acl { left } }
+}
+
+fn count(reader: &mut Reader<'_>) -> Result<usize, EntryError> {
+    let found = i32::decode(reader)?;
+    usize::try_from(found).map_err(|_| EntryError::Content(format!("negative count {found}")))
+}
+
+enum EntryError {
+    Decode(DecodeError),
+    Content(String),
+}
+
+impl From<DecodeError> for EntryError {
+    fn from(error: DecodeError) -> Self {
+        Self::Decode(error)
+    }
+}
