@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use anyhow::Context as _;
 use store::volume::{self, Incarnation};
-use store::{OsDisk, Store};
+use store::{ADVICE, OsDisk, Store};
 use zab::ServerId;
 
 use crate::admin::staged_restore;
@@ -21,7 +21,6 @@ pub(crate) async fn recover(
     id: ServerId,
     initialize: Initialize,
 ) -> anyhow::Result<(Store, store::Recovered)> {
-    let accepted_epoch = config.process.data_dir.join("version-2/acceptedEpoch");
     let bytes_max = config.process.memory.tree_bytes as u64;
     let config = config.clone();
     let start = Instant::now();
@@ -62,20 +61,15 @@ pub(crate) async fn recover(
     if let Some(note) = &recovered.report.quarantined {
         tracing::error!(
             "this server has no vote until it has resynced from a leader: the files {note}. \
-             Nothing was deleted; see docs/server/repair.md"
+             Nothing was deleted. {ADVICE}"
         );
-    } else if recovered.epochs.is_promise_implausible() {
-        let zab::Epochs { accepted, current } = recovered.epochs;
-        let what = format!(
-            "accepted epoch {accepted} is implausibly far ahead of currentEpoch {current}; see \
-             docs/server/repair.md"
-        );
-        return Err(store::Error::Refused { path: accepted_epoch, what }.into());
+    } else {
+        store.check_promise()?;
     }
     if recovered.report.digest_differs {
         tracing::warn!(
             "the digest of the data differs from the digest in the transaction log: another \
-             server computed it differently, or a log file is missing; see docs/server/repair.md"
+             server computed it differently, or a log file is missing. {ADVICE}"
         );
     }
     Ok((store, recovered))

@@ -46,8 +46,8 @@ pub(crate) fn read(files: &Files) -> Result<Option<EnsembleId>> {
             path: files.path(Dir::Data, NAME),
             offset: 0,
             what: format!(
-                "the file contains {text:?}, expected an ensemble id and its checksum. Remove the \
-                 file, and the server gets the id from its leader"
+                "the file contains {text:?}, expected an ensemble id and its checksum. \
+                 `zab repair` removes the file, and the server gets the id from its leader"
             ),
         }),
     }

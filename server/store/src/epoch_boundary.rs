@@ -22,7 +22,7 @@ pub(crate) const NAME_PATTERN: &str = "zab-*-after-*";
 /// The first transaction of a log file, and the transaction that preceded it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EpochBoundary {
-    first: Zxid,
+    pub(crate) first: Zxid,
     pub(crate) after: Zxid,
 }
 
@@ -40,7 +40,8 @@ impl EpochBoundary {
     }
 }
 
-fn list(files: &Files) -> Result<Vec<EpochBoundary>> {
+/// Returns the boundaries that the log directory records.
+pub(crate) fn list(files: &Files) -> Result<Vec<EpochBoundary>> {
     Ok(files.list(Dir::Log)?.iter().filter_map(|name| EpochBoundary::parse(name)).collect())
 }
 

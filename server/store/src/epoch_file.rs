@@ -8,7 +8,7 @@ use zab::{Epoch, Epochs};
 
 use crate::checksummed_line;
 use crate::disk::Dir;
-use crate::error::{Error, Result};
+use crate::error::{ADVICE, Error, Result};
 use crate::files::Files;
 
 pub(crate) const ACCEPTED: &str = "acceptedEpoch";
@@ -27,8 +27,7 @@ pub(crate) fn read(files: &Files, default: Epoch) -> Result<Epochs> {
             path: files.path(Dir::Data, ACCEPTED),
             what: format!(
                 "the file is missing, but {CURRENT} is {current}. This server may have accepted a \
-                 later epoch, and could break that promise by following an older leader. See \
-                 docs/server/repair.md"
+                 later epoch, and could break that promise by following an older leader. {ADVICE}"
             ),
         });
     }
@@ -39,7 +38,7 @@ pub(crate) fn read(files: &Files, default: Epoch) -> Result<Epochs> {
             path: files.path(Dir::Data, ACCEPTED),
             what: format!(
                 "the accepted epoch is {} but the current epoch {} (from {}) is later, although a \
-                 server always accepts an epoch before it adopts it. See docs/server/repair.md",
+                 server always accepts an epoch before it adopts it. {ADVICE}",
                 epochs.accepted,
                 epochs.current,
                 if current.is_some() { CURRENT } else { "the log" },
@@ -51,13 +50,27 @@ pub(crate) fn read(files: &Files, default: Epoch) -> Result<Epochs> {
             path: files.path(Dir::Data, ACCEPTED),
             what: format!(
                 "the accepted epoch is {} but the log ends in epoch {default}, although a server \
-                 always accepts an epoch before it logs transactions in it. See \
-                 docs/server/repair.md",
+                 always accepts an epoch before it logs transactions in it. {ADVICE}",
                 epochs.accepted,
             ),
         });
     }
     Ok(epochs)
+}
+
+/// Refuses an accepted epoch that every leader would reject. Two such servers would elect each
+/// other and use up the remaining epochs.
+pub(crate) fn check_promise(files: &Files, epochs: Epochs) -> Result<()> {
+    if !epochs.is_promise_implausible() {
+        return Ok(());
+    }
+    let Epochs { accepted, current } = epochs;
+    Err(Error::Refused {
+        path: files.path(Dir::Data, ACCEPTED),
+        what: format!(
+            "accepted epoch {accepted} is implausibly far ahead of {CURRENT} {current}. {ADVICE}"
+        ),
+    })
 }
 
 /// Whether both files exist and have valid checksums. If so, Apache ZooKeeper has not entered an
@@ -102,7 +115,8 @@ fn write(files: &Files, name: &str, epoch: Epoch) -> Result<()> {
     files.replace(Dir::Data, name, checksummed_line::contents(name, &epoch.to_string()).as_bytes())
 }
 
-fn read_one(files: &Files, name: &str) -> Result<Option<Epoch>> {
+/// Reads one epoch file. Returns `None` if it is missing.
+pub(crate) fn read_one(files: &Files, name: &str) -> Result<Option<Epoch>> {
     let Some(bytes) = files.read_small(Dir::Data, name)? else {
         return Ok(None);
     };

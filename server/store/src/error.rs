@@ -1,10 +1,13 @@
 //! Storage errors.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The result type of all file operations in this crate.
 pub type Result<T> = std::result::Result<T, Error>;
+
+/// The last sentence of every message about damaged files.
+pub const ADVICE: &str = "Run `zab verify` on the data directory, and see docs/server/repair.md";
 
 /// A storage error. The messages are written for an administrator, and retrying never helps.
 #[derive(Debug, thiserror::Error)]
@@ -22,7 +25,7 @@ pub enum Error {
         source: io::Error,
     },
     /// A file has damage that a crash cannot explain. Nothing was changed.
-    #[error("{} is damaged at offset {offset}: {what}. See docs/server/repair.md", path.display())]
+    #[error("{} is damaged at offset {offset}: {what}. {ADVICE}", path.display())]
     Corrupt {
         /// The damaged file.
         path: PathBuf,
@@ -52,6 +55,17 @@ pub enum Error {
 }
 
 impl Error {
+    /// Returns a function that describes the failure of `op` on `path`.
+    pub(crate) fn io(op: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |source| Self::Io { op, path: path.to_owned(), source }
+    }
+
+    /// Returns the message without [`ADVICE`], for the commands that the advice names.
+    #[must_use]
+    pub fn without_advice(&self) -> String {
+        self.to_string().replace(&format!(". {ADVICE}"), "")
+    }
+
     /// Whether the error means that the volume is full or its quota is exhausted.
     pub(crate) fn is_full(&self) -> bool {
         let full = [std::io::ErrorKind::StorageFull, std::io::ErrorKind::QuotaExceeded];

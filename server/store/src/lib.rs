@@ -15,6 +15,8 @@
 //! dataDir/version-2/zab-log-exists       records that the log marker must exist
 //! dataDir/version-2/zab-started          the time of the last startup
 //! dataDir/version-2/zab-set-aside        why damaged-* was quarantined; removed after a resync
+//! dataDir/version-2/zab-repairing        the steps of an unfinished `zab repair`
+//! */version-2/repair-backup.<n>          the files that `zab repair` removed or replaced
 //! dataDir/copied-logs.<n>                redundant log files that were also in dataLogDir
 //! ```
 //!
@@ -106,11 +108,13 @@ mod store;
 
 mod downgrade;
 
+pub mod offline;
+
 pub use compression::Compression;
 pub use disk::{Dir, Disk, File};
 pub use downgrade::downgrade;
 pub use ensemble_file::EnsembleId;
-pub use error::{Error, Result};
+pub use error::{ADVICE, Error, Result};
 pub use maintenance::{Maintenance, Removed, SnapshotOutcome, SnapshotProgress, SnapshotWriter};
 pub use members_file::SavedMembers;
 pub use os_disk::{OsDisk, volume_bytes};

@@ -15,7 +15,7 @@
 use zab::Zxid;
 
 use crate::disk::Dir;
-use crate::error::{Error, Result};
+use crate::error::{ADVICE, Error, Result};
 use crate::files::Files;
 use crate::reader::{Reader, logs};
 use crate::{epoch_boundary, epoch_file, segment, slot_file};
@@ -61,7 +61,7 @@ pub(crate) fn check(files: &Files, base: Zxid, last: Zxid, is_replaced: bool) ->
         what: format!(
             "the file is missing or has no records, but {MARKER} names it as the newest log file. \
              The history would end with {last}, and all later transactions would be lost. If no \
-             other server has them and you accept the loss, make {MARKER} an empty file"
+             other server has them and you accept the loss, use `zab repair --truncate`"
         ),
     })
 }
@@ -73,8 +73,8 @@ fn wrong_directory_error(files: &Files, last: Zxid) -> Error {
             "this is not the log directory that this server wrote to, because it has no {MARKER} \
              file. The history would end with {last}, and all later transactions would be lost. \
              Set dataLogDir to the correct directory. If you moved the log, also move {MARKER} \
-             and {}. If the log is lost and the other servers have all data, empty the data and \
-             log directories so that this server resyncs from the leader",
+             and {}. If the log is lost and the other servers have all data, use \
+             `zab repair --resync` so that this server resyncs from the leader. {ADVICE}",
             epoch_boundary::NAME_PATTERN
         ),
     }
@@ -86,15 +86,15 @@ fn stale_log_error(files: &Files, newest: Zxid, base: Zxid) -> Error {
         what: format!(
             "the log ends before the snapshot of {base}, so it is an older copy or belongs to \
              another server, and the transactions after the snapshot are missing. Restore the \
-             correct log, or empty the data and log directories so that this server resyncs from \
-             the leader. If no other server has the transactions and you accept the loss, make \
-             {MARKER} an empty file"
+             correct log, or use `zab repair --resync` so that this server resyncs from \
+             the leader. If no other server has the transactions and you accept the loss, use \
+             `zab repair --truncate`. {ADVICE}"
         ),
     }
 }
 
 /// Returns the first zxid of the log file that the marker names, if any.
-fn recorded_newest(files: &Files) -> Result<Option<Zxid>> {
+pub(crate) fn recorded_newest(files: &Files) -> Result<Option<Zxid>> {
     Ok(slot_file::read(files, Dir::Log, MARKER)?.as_deref().and_then(segment::zxid_of))
 }
 

@@ -31,8 +31,8 @@ pub(crate) fn read(files: &Files) -> Result<Option<SavedMembers>> {
             path: files.path(Dir::Data, NAME),
             offset: 0,
             what:
-                "expected the ensemble configurations and their checksum. If you remove the file, \
-                 the server takes the membership from its configuration file and its log"
+                "expected the ensemble configurations and their checksum. `zab repair` removes the \
+                 file, and the server takes the membership from its configuration and its log"
                     .to_owned(),
         }),
     }

@@ -19,8 +19,9 @@ pub(crate) fn read(files: &Files) -> Result<Option<SecretString>> {
         None => Err(Error::Corrupt {
             path: files.path(Dir::Data, NAME),
             offset: 0,
-            what: "expected the session key and its checksum. Remove the file. A member then gets \
-                   the key from the other members, and a standalone server's sessions expire"
+            what: "expected the session key and its checksum. `zab repair` removes the file. A \
+                   member then gets the key from the other members, and a standalone server's \
+                   sessions expire"
                 .to_owned(),
         }),
     }

@@ -37,6 +37,9 @@ pub(crate) const QUARANTINE_PENDING: &str = "zab-setting-aside";
 /// server does not vote while it exists, regardless of any setting.
 pub(crate) const QUARANTINED: &str = "zab-set-aside";
 
+/// The file that lists the steps of a repair until all of them are done.
+pub(crate) const REPAIRING: &str = "zab-repairing";
+
 /// The file that holds the directory's [`Incarnation`](crate::volume::Incarnation).
 pub(crate) const INCARNATION: &str = "zab-incarnation";
 
@@ -57,6 +60,7 @@ const NAMES: &[&str] = &[
     UNTRUSTED,
     QUARANTINE_PENDING,
     QUARANTINED,
+    REPAIRING,
     INCARNATION,
     OWNER,
     LOCK_NAME,
@@ -376,7 +380,7 @@ fn has_expected_header(path: &Path, name: &str) -> bool {
     }
 }
 
-fn is_same(one: &Path, other: &Path) -> bool {
+pub(crate) fn is_same(one: &Path, other: &Path) -> bool {
     match (fs::canonicalize(one), fs::canonicalize(other)) {
         (Ok(one), Ok(other)) => one == other,
         _ => one == other,

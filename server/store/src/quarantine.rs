@@ -23,7 +23,7 @@ use crate::{epoch_file, log_marker, segment, snapshot_file};
 
 /// The name prefixes, one per quarantined history. Quarantined files are never deleted
 /// automatically, and a disk that fails a third time needs an administrator.
-const PREFIXES: [&str; 2] = ["damaged-1.", "damaged-2."];
+pub(crate) const PREFIXES: [&str; 2] = ["damaged-1.", "damaged-2."];
 
 /// Makes the next [`Store::open`](crate::Store::open) quarantine the history, if `open_error` from
 /// the last one reports a damaged log file. `can_resync` returns whether the other servers can
@@ -54,14 +54,13 @@ pub fn quarantine_history(
     let Some(prefix) = PREFIXES.into_iter().find(is_free) else {
         let what = format!(
             "{what}. The history was not quarantined, because {} earlier histories are already in \
-             quarantine. Replace the disk, or move the damaged-* files out of the data and log \
-             directories so that the server can resync from the leader",
+             quarantine. Replace the disk, or use `zab repair --resync` so that the server can \
+             resync from the leader",
             PREFIXES.len()
         );
         return Err(Error::Corrupt { path: path.clone(), offset: *offset, what });
     };
-    // Every release reads the prefix from the start of the note, and the repair procedure takes the
-    // offset from "at offset N:".
+    // Every release reads the prefix from the start of the note.
     let path = path.display();
     let note = format!(
         "{prefix}* were quarantined because {path} is damaged at offset {offset}: {what}\n"
@@ -102,7 +101,8 @@ fn read_note_durably(files: &Files, name: &str) -> Result<Option<String>> {
     Ok(Some(String::from_utf8_lossy(&note).trim_end().to_owned()))
 }
 
-fn is_history_file(name: &str) -> bool {
+/// Whether a quarantine renames the file.
+pub(crate) fn is_history_file(name: &str) -> bool {
     segment::zxid_of(name).is_some()
         || EpochBoundary::parse(name).is_some()
         || snapshot_file::zxid_of(name).is_some()

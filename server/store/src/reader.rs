@@ -81,7 +81,11 @@ pub(crate) struct Reader {
 impl Reader {
     /// Opens a log file and reads its header.
     pub(crate) fn open(files: &Files, name: &str) -> Result<Self> {
-        let file = files.open(Dir::Log, name)?;
+        Self::new(files.open(Dir::Log, name)?, name)
+    }
+
+    /// Reads the header of an open log file.
+    pub(crate) fn new(file: OpenFile, name: &str) -> Result<Self> {
         let size = file.size()?;
         let mut header = [0; HEADER_BYTES as usize];
         let read = file.read_at(0, &mut header)?;
@@ -157,6 +161,30 @@ impl Reader {
             Ok(Origin::ZabServer { .. }) => self.tail_with_watermarks(data_end),
             Ok(Origin::ApacheZooKeeper) => self.tail_without_watermarks(data_end),
         }
+    }
+
+    /// Forgets all bytes that were read, so that `next` sees what a running server has written
+    /// since.
+    pub(crate) fn refresh(&mut self) -> Result<()> {
+        (self.size, self.stop) = (self.file.size()?, None);
+        self.chunk.clear();
+        Ok(())
+    }
+
+    /// Moves to the next valid record after damage, and returns its offset. Call it after `next`
+    /// has returned `None`.
+    pub(crate) fn skip_damage(&mut self) -> Result<Option<u64>> {
+        let data_end = self.data_end()?;
+        let Some(next) = self.record_after(self.offset, data_end)? else { return Ok(None) };
+        if self.origin.is_err() {
+            // Without a header, only a watermark shows which server wrote the file.
+            self.origin = Ok(match self.watermark_at(data_end - WATERMARK_BYTES)? {
+                Some(_) => Origin::ZabServer { closed_at: None },
+                None => Origin::ApacheZooKeeper,
+            });
+        }
+        (self.offset, self.stop) = (next, None);
+        Ok(Some(next))
     }
 
     /// Returns the end offset of the records according to the header, or `None` if the file is not

@@ -15,7 +15,7 @@ use tree::{ApplyMode, Change, DataTree};
 use zab::Zxid;
 
 use crate::disk::Dir;
-use crate::error::{Error, Result};
+use crate::error::{ADVICE, Error, Result};
 use crate::files::Files;
 use crate::reader::{Reader, Record, Tail, logs};
 use crate::snapshot_reader::{ReadError, SnapshotReader};
@@ -158,8 +158,7 @@ pub(crate) fn recover(
             path,
             what: format!(
                 "failed to read this snapshot ({what}), and the log after the older snapshot of \
-                 {base} ends with {}, so the transactions in between are lost. See \
-                 docs/server/repair.md",
+                 {base} ends with {}, so the transactions in between are lost. {ADVICE}",
                 history.last
             ),
         });
@@ -183,7 +182,7 @@ fn log_without_snapshot(files: &Files, first: Zxid) -> Error {
         path: files.path(Dir::Log, &segment::name(first)),
         what: format!(
             "found a log, but no snapshot in {} to replay it on. Either dataDir is wrong or the \
-             snapshots were lost. Check dataDir, and see docs/server/repair.md",
+             snapshots were lost. Check dataDir. {ADVICE}",
             files.path(Dir::Data, "").display()
         ),
     }
@@ -205,9 +204,9 @@ fn last_record(files: &Files, logs: &[Zxid]) -> Result<Option<Zxid>> {
 }
 
 /// The tree and zxid of the newest intact snapshot, and the unreadable newer ones, newest first.
-type NewestSnapshot = (DataTree, Zxid, Vec<(Zxid, PathBuf, String)>);
+pub(crate) type NewestSnapshot = (DataTree, Zxid, Vec<(Zxid, PathBuf, String)>);
 
-fn newest_snapshot(files: &Files, hash_seed: u64) -> Result<Option<NewestSnapshot>> {
+pub(crate) fn newest_snapshot(files: &Files, hash_seed: u64) -> Result<Option<NewestSnapshot>> {
     let mut snapshots = snapshot_file::list(files)?;
     snapshots.reverse();
     let mut skipped: Vec<(Zxid, PathBuf, String)> = Vec::new();
@@ -223,10 +222,7 @@ fn newest_snapshot(files: &Files, hash_seed: u64) -> Result<Option<NewestSnapsho
         None => Ok(None),
         Some((_, path, what)) => Err(Error::Refused {
             path,
-            what: format!(
-                "failed to read any snapshot. This is the newest one: {what}. See \
-                 docs/server/repair.md"
-            ),
+            what: format!("failed to read any snapshot. This is the newest one: {what}. {ADVICE}"),
         }),
     }
 }

@@ -80,6 +80,21 @@ pub(crate) fn closed(end: u64) -> (u64, [u8; 8]) {
     (HEADER_BYTES - 8, dbid)
 }
 
+/// Returns the bytes before and after `records_bytes` of records that make a complete log file.
+/// Without watermarks, the file has Apache ZooKeeper's plain format.
+pub(crate) fn frame(records_bytes: u64, has_watermarks: bool) -> (Vec<u8>, Vec<u8>) {
+    /// The distance of the guard. Readers accept any page size.
+    const PAGE_BYTES: u64 = 4096;
+    let (mut head, mut tail, end) = (header().to_vec(), Vec::new(), HEADER_BYTES + records_bytes);
+    let mut dbid = [0; 8];
+    if has_watermarks {
+        (_, dbid) = closed(end);
+        push_tail(&mut tail, end, end, PAGE_BYTES);
+    }
+    head[8..].copy_from_slice(&dbid);
+    (head, tail)
+}
+
 /// Returns a check byte that changes if any single byte of `end` changes.
 fn end_check(end: u32) -> u8 {
     end.to_be_bytes().iter().fold(0x80, |check, byte| check ^ byte)

@@ -31,9 +31,7 @@ pub fn newest_snapshot(data_dir: &Path) -> Result<Option<(Zxid, PathBuf)>> {
 /// # Errors
 /// `Refused` if the file is damaged or does not record its last zxid. `Io` if it cannot be read.
 pub fn check_snapshot(path: &Path) -> Result<(DataTree, String)> {
-    let fail = |source| Error::Io { op: "open", path: path.to_owned(), source };
-    let file = OsFile(fs::File::open(path).map_err(fail)?);
-    let file = OpenFile::new(Box::new(file), path.to_owned());
+    let file = open_read_only(path)?;
     let mut start = [0; 8];
     file.read_at(0, &mut start)?;
     let compression = Compression::of_file_start(&start);
@@ -45,4 +43,10 @@ pub fn check_snapshot(path: &Path) -> Result<(DataTree, String)> {
         Err(ReadError::Damaged(what)) => Err(Error::Refused { path: path.to_owned(), what }),
         Err(ReadError::Disk(error)) => Err(error),
     }
+}
+
+/// Opens a file that need not be in a server's directories.
+pub(crate) fn open_read_only(path: &Path) -> Result<OpenFile> {
+    let file = OsFile(fs::File::open(path).map_err(Error::io("open", path))?);
+    Ok(OpenFile::new(Box::new(file), path.to_owned()))
 }

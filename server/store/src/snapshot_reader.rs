@@ -6,7 +6,7 @@ use std::io::{self, Read};
 
 use simd_adler32::Adler32;
 use tree::DataTree;
-use tree::snapshot::{FeedStatus, TreeReader};
+use tree::snapshot::{FeedStatus, SnapshotError, TreeReader};
 use zab::Zxid;
 
 use crate::compression::{self, Compression};
@@ -89,28 +89,37 @@ impl SnapshotReader {
 
     /// Loads the tree as of `zxid`. With `None`, the snapshot itself must record its last zxid.
     pub(crate) fn load(&self, zxid: Option<Zxid>, hash_seed: u64) -> Result<DataTree, ReadError> {
-        let mut contents = self.contents();
-        let mut header = [0; HEADER_BYTES];
-        let read = contents.fill(&mut header)?;
-        if read < HEADER_BYTES || header[..4] != *MAGIC || header[4..8] != VERSION.to_be_bytes() {
-            let start = &header[..read.min(8)];
-            let what =
-                format!("the file starts with {start:02x?}, expected \"ZKSN\" and version 2");
-            return Err(what.into());
-        }
+        self.contents().header()?;
         // The extra pass is cheap compared with building the tree, and it ensures that the parser
         // never sees damaged bytes.
         self.verify(|_| Ok(()))?;
+        let mut reader = TreeReader::new(hash_seed);
+        let recorded = self.parse(|chunk| reader.feed(chunk))?;
+        let Some(zxid) = zxid.or(recorded) else {
+            let what = "the snapshot does not record its last zxid, expected one from Apache \
+                        ZooKeeper 3.9 with serializeLastProcessedZxid.enabled";
+            return Err(what.to_owned().into());
+        };
+        let tree = reader.finish(zxid.0);
+        Ok(tree.map_err(|error| format!("at offset {}: {}", error.offset, error.what))?)
+    }
+
+    /// Passes the serialized tree to `feed` in chunks, and then verifies the seals. Returns the
+    /// last zxid, if the snapshot records it.
+    pub(crate) fn parse(
+        &self,
+        mut feed: impl FnMut(&[u8]) -> Result<FeedStatus, SnapshotError>,
+    ) -> Result<Option<Zxid>, ReadError> {
+        let (mut contents, mut chunk) = (self.contents(), self.chunk_buffer()?);
         let mut adler = Adler32::new();
-        adler.write(&header);
-        let (mut reader, mut chunk) = (TreeReader::new(hash_seed), self.chunk_buffer()?);
+        adler.write(&contents.header()?);
         let mut seals = loop {
             let read = contents.fill(&mut chunk)?;
             if read == 0 {
                 let offset = contents.offset;
                 return Err(format!("the file ends at offset {offset}, inside the tree").into());
             }
-            let status = reader.feed(&chunk[..read]).map_err(|error| {
+            let status = feed(&chunk[..read]).map_err(|error| {
                 format!("at offset {}: {}", error.offset + HEADER_BYTES as u64, error.what)
             })?;
             match status {
@@ -125,15 +134,8 @@ impl SnapshotReader {
         let mut rest = [0; SEALS_BYTES_MAX + 1];
         let read = contents.fill(&mut rest)?;
         seals.extend(&rest[..read]);
-        let recorded = check_seals(&seals, &mut adler)
-            .map_err(|what| format!("after the tree, at offset {tree_end}: {what}"))?;
-        let Some(zxid) = zxid.or(recorded) else {
-            let what = "the snapshot does not record its last zxid, expected one from Apache \
-                        ZooKeeper 3.9 with serializeLastProcessedZxid.enabled";
-            return Err(what.to_owned().into());
-        };
-        let tree = reader.finish(zxid.0);
-        Ok(tree.map_err(|error| format!("at offset {}: {}", error.offset, error.what))?)
+        let recorded = check_seals(&seals, &mut adler);
+        Ok(recorded.map_err(|what| format!("after the tree, at offset {tree_end}: {what}"))?)
     }
 
     /// Passes the uncompressed contents to `sink`, except for the last `SEAL_BYTES`, which it
@@ -184,6 +186,19 @@ struct Contents<'a> {
 }
 
 impl Contents<'_> {
+    /// Reads and checks the file header.
+    fn header(&mut self) -> Result<[u8; HEADER_BYTES], ReadError> {
+        let mut header = [0; HEADER_BYTES];
+        let read = self.fill(&mut header)?;
+        if read < HEADER_BYTES || header[..4] != *MAGIC || header[4..8] != VERSION.to_be_bytes() {
+            let start = &header[..read.min(8)];
+            let what =
+                format!("the file starts with {start:02x?}, expected \"ZKSN\" and version 2");
+            return Err(what.into());
+        }
+        Ok(header)
+    }
+
     /// Reads until `buffer` is full or the contents end. Returns the number of bytes read.
     fn fill(&mut self, buffer: &mut [u8]) -> Result<usize, ReadError> {
         let mut filled = 0;

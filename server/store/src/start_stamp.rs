@@ -18,8 +18,7 @@ const STARTS_APART_MS: i64 = 60_000;
 
 /// Chooses and durably records the timestamp for a startup at `wall_ms`.
 pub(crate) fn stamp(files: &Files, wall_ms: i64) -> Result<i64> {
-    let before = slot_file::read(files, Dir::Data, NAME).map_err(add_remedy)?;
-    let before = before.and_then(|line| line.parse::<i64>().ok());
+    let before = read(files)?;
     let started_ms =
         before.map_or(wall_ms, |before| wall_ms.max(before.saturating_add(STARTS_APART_MS)));
     // Write both slots. Otherwise, damage to one slot would restore the previous timestamp, and
@@ -30,11 +29,18 @@ pub(crate) fn stamp(files: &Files, wall_ms: i64) -> Result<i64> {
     Ok(started_ms)
 }
 
+/// Returns the timestamp of the last startup.
+pub(crate) fn read(files: &Files) -> Result<Option<i64>> {
+    let line = slot_file::read(files, Dir::Data, NAME).map_err(add_remedy)?;
+    Ok(line.and_then(|line| line.parse().ok()))
+}
+
 fn add_remedy(error: Error) -> Error {
     match error {
         Error::Corrupt { path, what, .. } => {
             let what = format!(
-                "{what}. Check that this machine's clock is correct, and then remove the file"
+                "{what}. Check that this machine's clock is correct, and then remove the file \
+                 with `zab repair`"
             );
             Error::Refused { path, what }
         }

@@ -10,12 +10,12 @@ use zab::{Epoch, Epochs, Zxid};
 
 use crate::compression::Compression;
 use crate::disk::{Dir, Disk};
-use crate::error::{Error, Result};
+use crate::error::{ADVICE, Error, Result};
 use crate::files::Files;
 use crate::log_cursors::LogCursors;
 use crate::maintenance::{HistoryGeneration, Maintenance, SnapshotWriter};
 use crate::members_file::{self, SavedMembers};
-use crate::placement::{QUARANTINED, UNTRUSTED, is_store_file, is_temporary};
+use crate::placement::{QUARANTINED, REPAIRING, UNTRUSTED, is_store_file, is_temporary};
 use crate::reader::logs;
 use crate::recovery::{self, LoadTimes, RecoveredHistory, Report};
 use crate::snapshot_file::Source;
@@ -126,6 +126,7 @@ impl Store {
     /// nothing is changed. `Io` if the disk fails.
     pub fn open(disk: Arc<dyn Disk>, options: Options) -> Result<(Self, Recovered)> {
         let (files, began) = (Files::new(disk), Instant::now());
+        check_no_repair(&files)?;
         let quarantined = quarantine::finish(&files)?;
         let found = recovery::recover(&files, options.history_bytes, options.hash_seed)?;
         let history = match found {
@@ -178,6 +179,14 @@ impl Store {
             times: LoadTimes { total: began.elapsed(), ..history.times },
         };
         Ok((store, recovered))
+    }
+
+    /// Checks that a leader can accept this server's promise.
+    ///
+    /// # Errors
+    /// `Refused` if the accepted epoch is implausibly high.
+    pub fn check_promise(&self) -> Result<()> {
+        epoch_file::check_promise(&self.files, self.epochs)
     }
 
     /// Sets the compression of the snapshots that are written from now on. Snapshots of every
@@ -486,6 +495,17 @@ impl Store {
     }
 }
 
+/// Refuses the files of an interrupted repair, which may look like a complete history.
+fn check_no_repair(files: &Files) -> Result<()> {
+    if !files.exists(Dir::Data, REPAIRING)? {
+        return Ok(());
+    }
+    Err(Error::Refused {
+        path: files.path(Dir::Data, REPAIRING),
+        what: "a repair was interrupted. Run `zab repair` again to finish it".into(),
+    })
+}
+
 /// Initializes an empty directory with a snapshot of the empty tree. From then on, a log without a
 /// snapshot indicates data loss.
 fn initialize(files: &Files, options: &Options) -> Result<RecoveredHistory> {
@@ -496,7 +516,7 @@ fn initialize(files: &Files, options: &Options) -> Result<RecoveredHistory> {
             path: files.path(Dir::Data, ""),
             what: format!(
                 "epoch {} was accepted in this directory, but it has neither snapshot nor log, so \
-                 the data was lost. See docs/server/repair.md",
+                 the data was lost. {ADVICE}",
                 epochs.accepted
             ),
         });

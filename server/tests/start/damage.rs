@@ -1,14 +1,14 @@
-//! Tests members whose logs have lost acknowledged writes, and the repair steps in
-//! `docs/server/repair.md`.
+//! Tests members whose logs have lost acknowledged writes, and the repairs that `zab repair`
+//! makes.
 
 use std::fs;
-use std::ops::Range;
 use std::path::Path;
-use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
 
 use client::{Acl, CreateMode, Watch};
+use store::offline::{self, Directories, Plan, Repair};
+use zab::Epoch;
 
 use crate::harness::{
     Server, block_on, client_of, enter_network_namespace, start_three, status,
@@ -106,14 +106,16 @@ fn member_with_a_damaged_log_resyncs_like_one_that_lost_its_disk() {
 }
 
 #[test]
-fn ensemble_with_all_logs_damaged_waits_and_the_documented_repair_works() {
+fn ensemble_with_all_logs_damaged_waits_and_can_be_repaired() {
     if !enter_network_namespace("") {
         return;
     }
     let home = tempfile::tempdir().unwrap();
     let home = home.path();
     let ensemble = write_and_kill(home);
-    let files = [1, 2, 3].map(|id| damage(home, id));
+    for id in 1..=3 {
+        damage(home, id);
+    }
     for _ in 0..2 {
         let servers = start_three(home, |id| three_members_with_http(id) + "db.autocreate=true\n");
         servers.iter().for_each(|server| server.wait_for_line(NO_VOTE));
@@ -122,36 +124,23 @@ fn ensemble_with_all_logs_damaged_waits_and_the_documented_repair_works() {
     let mut standalone = Server::start(home, "1", None, "clientPort=2181\n");
     assert_eq!(standalone.wait_for_exit().code(), Some(3), "{}", standalone.log());
 
-    (1..).zip(files).for_each(|(id, file)| truncate_as_documented(home, id, &file));
+    (1..=3).for_each(|id| truncate(home, id));
     let _servers = start_three(home, three_members_with_http);
     assert!(has(1, "/first") && !has(1, "/last"));
 }
 
-fn between<'a>(text: &'a str, from: &str, to: &str) -> &'a str {
-    text.split_once(from).unwrap().1.split_once(to).unwrap().0
+fn repair(home: &Path, id: u64, plan: impl Fn(&Directories) -> Plan) {
+    let directories = Directories::configured(&home.join(id.to_string()), None);
+    let mut repair = Repair::start(&directories, &plan(&directories), "").unwrap();
+    while repair.advance().unwrap() {}
 }
 
-/// Returns a command that runs the given shell blocks of the documented repair in a server's
-/// `version-2` directory.
-fn repair_command(home: &Path, id: u64, steps: Range<usize>) -> Command {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/server/repair.md");
-    let page = fs::read_to_string(page).unwrap();
-    let text = between(&page, "<!-- BEGIN tested -->", "<!-- END tested -->");
-    let scripts = Vec::from_iter(text.split("```").filter_map(|it| it.strip_prefix("sh")));
-    let mut shell = Command::new("sh");
-    shell.args(["-ec", &scripts[steps].concat()]).current_dir(home.join(format!("{id}/version-2")));
-    shell
-}
-
-fn truncate_as_documented(home: &Path, id: u64, file: &str) {
-    let note = fs::read_to_string(home.join(format!("{id}/version-2/zab-set-aside"))).unwrap();
-    let offset = between(&note, "at offset ", ":");
-    let variables = [("FILE", file), ("SET", "damaged-1"), ("OFFSET", offset)];
-    assert!(repair_command(home, id, 0..2).envs(variables).status().unwrap().success());
+fn truncate(home: &Path, id: u64) {
+    repair(home, id, |directories| offline::plan_repair(directories, None).unwrap());
 }
 
 #[test]
-fn documented_repair_keeps_the_writes_of_an_intact_server_of_an_earlier_epoch() {
+fn truncation_keeps_the_writes_of_an_intact_server_of_an_earlier_epoch() {
     if !enter_network_namespace("") {
         return;
     }
@@ -164,13 +153,9 @@ fn documented_repair_keeps_the_writes_of_an_intact_server_of_an_earlier_epoch() 
     }
     drop(without_first);
     for id in [2, 3] {
-        let file = damage(home, id);
+        damage(home, id);
         start(home, id).wait_for_line(NO_VOTE);
-        truncate_as_documented(home, id, &file);
-    }
-    for id in [1, 2] {
-        let latest = home.join("3/version-2");
-        assert!(repair_command(home, id, 2..3).env("LATEST", latest).status().unwrap().success());
+        truncate(home, id);
     }
     let _servers = [start(home, 1), start(home, 2)];
     assert!(has(2, "/last"));
@@ -192,8 +177,16 @@ fn implausible_accepted_epoch_is_refused_at_startup_and_can_be_repaired() {
         assert_eq!(server.wait_for_exit().code(), Some(3), "{}", server.log());
         assert!(server.log().contains("is implausibly far ahead of currentEpoch"));
         let current = fs::read_to_string(file(id, "currentEpoch")).unwrap();
-        fs::write(file(id, "acceptedEpoch"), current.lines().next().unwrap()).unwrap();
+        let epoch = Epoch(current.lines().next().unwrap().parse().unwrap());
+        repair(home, id, |directories| offline::plan_repair(directories, Some(epoch)).unwrap());
     }
     let _servers = [start(home, 2), start(home, 3)];
     assert!(has(2, "/last"));
+
+    // With a leader, a resync is the repair.
+    fs::write(file(1, "acceptedEpoch"), "2147483645").unwrap();
+    repair(home, 1, |directories| offline::plan_resync(directories).unwrap());
+    let first = start(home, 1);
+    first.wait_for_line(&["no vote", "zab repair --resync"]);
+    assert!(has(1, "/last"));
 }

@@ -10,3 +10,4 @@ mod epoch_gap;
 mod log;
 mod missing;
 mod quarantine;
+mod repair;
