@@ -59,7 +59,9 @@ pub(super) async fn run(
     let mut ensemble = write(api, ensemble, &change, plan).await?;
     let show = |ensemble: &Ensemble, completed: bool, message: String| {
         let (name, namespace) = (&ensemble.name, &ensemble.namespace);
-        let result = json!({ "name": name, "namespace": namespace, "completed": completed, "message": message });
+        let result = json!({
+            "name": name, "namespace": namespace, "completed": completed, "message": message,
+        });
         console.show(&result, || message)
     };
     if waiting.no_wait {

@@ -130,7 +130,8 @@ pub(super) mod tests {
                 "replicas": 3, "conditions": [],
                 "membership": { "leader": "example-2", "leaderId": 3, "epoch": 7 },
                 "members": [
-                    member(1, "a", "Follower"), member(2, "b", "Follower"), member(3, "c", "Leader"),
+                    member(1, "a", "Follower"), member(2, "b", "Follower"),
+                    member(3, "c", "Leader"),
                 ],
             },
         });

@@ -1,7 +1,7 @@
 //! Removes the passwords that users may have written into a spec from the files of a report.
 //!
-//! The operator copies the spec into ConfigMaps, StatefulSets and annotations, partly as JSON within
-//! a string, so the same rules apply at every depth.
+//! The operator copies the spec into ConfigMaps, StatefulSets and annotations, partly as JSON
+//! within a string, so the same rules apply at every depth.
 
 use std::collections::BTreeSet;
 

@@ -1,1 +1,65 @@
-//! The commands that operate an ensemble on Kubernetes.
+//! How the Kubernetes commands find a cluster, and how they fail without one. The lab tests in
+//! `e2e/tests/kubernetes/operator` run them against real ensembles.
+
+use std::fs;
+use std::net::TcpListener;
+
+use tempfile::TempDir;
+
+use crate::command::{Outcome, run, zab};
+
+const TOKEN: &str = "token-of-the-user";
+
+fn kubeconfig(server: &str) -> String {
+    format!(
+        "apiVersion: v1\nkind: Config\ncurrent-context: test\n\
+         clusters: [{{name: test, cluster: {{server: \"http://{server}\"}}}}]\n\
+         contexts: [{{name: test, context: {{cluster: test, user: test, namespace: shop}}}}]\n\
+         users: [{{name: test, user: {{token: {TOKEN}}}}}]\n"
+    )
+}
+
+/// Runs the command with `KUBECONFIG` set to a missing file and a file with `content`.
+fn with_kubeconfig(content: &str, arguments: &[&str]) -> Outcome {
+    let directory = TempDir::new().unwrap();
+    let files = ["missing", "my config"].map(|name| directory.path().join(name));
+    fs::write(&files[1], content).unwrap();
+    let outcome = run(zab(arguments).env("KUBECONFIG", std::env::join_paths(files).unwrap()), b"");
+    assert!(!outcome.stderr.contains(TOKEN), "{}", outcome.stderr);
+    outcome
+}
+
+/// Returns the address of a server that closes every connection.
+fn closing_server() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    std::thread::spawn(move || listener.incoming().for_each(drop));
+    address
+}
+
+#[test]
+fn unusable_kubeconfig_is_explained_without_its_content() {
+    let content = kubeconfig(&closing_server());
+    let error = with_kubeconfig(&content, &["status", "--context", "other"]).failure(2);
+    assert!(error.contains("no context \"other\". Pass --context with one of [test]"), "{error}");
+    let error = with_kubeconfig(&content.replace("}}]\n", "\n"), &["status"]).failure(2);
+    assert!(error.contains("my config is not a valid kubeconfig file"), "{error}");
+}
+
+#[test]
+fn failed_request_names_the_namespace_and_the_api_server() {
+    let server = closing_server();
+    let with_crlf = kubeconfig(&server).replace('\n', "\r\n");
+    for (arguments, namespace) in [(&["stop"][..], "shop"), (&["ls", "-n", "other"], "other")] {
+        let error = with_kubeconfig(&with_crlf, arguments).failure(6);
+        let expected = format!("in namespace {namespace}: the connection to {server} failed");
+        assert!(error.contains(&expected), "{error}");
+    }
+}
+
+#[test]
+fn two_different_ensembles_are_refused() {
+    let content = kubeconfig(&closing_server());
+    let error = with_kubeconfig(&content, &["stop", "a", "--ensemble", "b", "--yes"]).failure(2);
+    assert!(error.contains("the argument names a, but --ensemble names b"), "{error}");
+}
