@@ -7,6 +7,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod common;
+mod plugin;
 
 mod bootstrap;
 mod certificates;
@@ -19,6 +20,7 @@ mod network_policy;
 mod observers;
 mod other_namespace;
 mod password;
+mod plugin_sessions;
 mod recovery;
 mod restored;
 mod scaling;

@@ -6,12 +6,13 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use e2e::commands::Kubectl;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::common::{
     NAME, has_marker, spec, under_load, volume, wait_for_events, wait_until_stalled, with_operator,
     write_marker,
 };
+use crate::plugin::{DECLINED, Plugin};
 
 /// Deletes these pods and their PVCs. The pods are recreated with empty volumes.
 fn lose_volumes(kubectl: &Kubectl, pods: &[&str]) -> Result<()> {
@@ -53,8 +54,11 @@ fn lost_majority_is_recovered_from_one_survivor() {
                 "the message does not name the survivor: {message}"
             );
             kubectl.run(&["wait", "zab", NAME, "--for=condition=RecoveryRequired"])?;
-            let recovery: Value = json!({ "recovery": { "nonce": "again" } });
-            fixture.apply(NAME, &spec(3, recovery))?;
+            let plugin = Plugin::install(kubectl)?;
+            ensure!(plugin.json(0, "recover --dry-run")?["survivor"] == survivor[0]);
+            plugin.expect(DECLINED, "recover")?;
+            ensure!(kubectl.get(&["zab", NAME])?["spec"]["recovery"]["nonce"].is_null());
+            plugin.run("recover --yes")?;
             fixture.wait_until_done(NAME)
         })?;
         wait_for_events(kubectl, "RecoveryStarted", 1)?;

@@ -9,6 +9,7 @@ use e2e::wait::wait_for;
 use serde_json::{Value, json};
 
 use crate::common::{NAME, servers, spec, wait_for_events, with_operator};
+use crate::plugin::{DENIED, Plugin};
 
 /// Applies a `ZabUser`, waits until it is ready, and returns its password.
 fn apply_user(kubectl: &Kubectl, name: &str, rotation: Value) -> Result<String> {
@@ -38,6 +39,15 @@ fn refusal<T>(result: Result<T>) -> Result<ErrorCode> {
         Error::Zookeeper(code) => Ok(code),
         other => Err(other.into()),
     }
+}
+
+/// The plugin takes the CA, the logins and a user's chroot from Kubernetes.
+fn check_plugin(kubectl: &Kubectl) -> Result<()> {
+    let plugin = Plugin::install(kubectl)?;
+    plugin.run("--zab-user a create /from-plugin hello")?;
+    ensure!(plugin.run("get /apps/a/from-plugin")?.trim_end() == "hello");
+    ensure!(!plugin.run("--zab-user b ls /")?.contains("from-plugin"));
+    plugin.expect(DENIED, "--anonymous ls /apps/a").map(drop)
 }
 
 #[test]
@@ -72,6 +82,7 @@ fn users_are_isolated_and_their_passwords_rotate_and_are_revoked() {
         refusal(login("a", &other))?;
         let anonymous = connect(tls.clone())?;
         ensure!(clients.wait(anonymous.get_children("/", Watch::No)).is_err());
+        check_plugin(kubectl)?;
 
         let second = apply_user(kubectl, "a", json!({ "nonce": "1", "overlapSeconds": 600 }))?;
         ensure!(second != first);
