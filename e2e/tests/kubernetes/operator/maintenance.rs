@@ -67,6 +67,7 @@ fn transfer_fence_pause_and_stop_lose_no_write() {
         let follower = follower.filter(|member| member["lagTransactions"].is_number());
         let leader = follower.and_then(|it| it["pod"].as_str()).context("no follower has a lag")?;
         check_logs_and_report(&plugin)?;
+        ensure!(kubectl.run(&["exec", leader, "--", "zab", "ls", "/"])?.contains("zookeeper"));
         for line in ["restart", "stop"] {
             plugin.expect(DECLINED, line)?;
         }

@@ -44,6 +44,8 @@ fn watch_and_logs_continue_across_a_restart_with_client_certificates() {
         fixture.apply(NAME, &spec(3, json!({ "tls": { "client": { "clientAuth": "Need" } } })))?;
         fixture.wait_until_done(NAME)?;
         plugin.run("create /watched")?;
+        let in_pod = kubectl.run(&["exec", &format!("{NAME}-0"), "--", "zab", "ls", "/"])?;
+        ensure!(in_pod.contains("zookeeper"), "{in_pod}");
         let watch = Running::start(&plugin, "watch", "watch /watched")?;
         let logs = Running::start(&plugin, "logs", "logs --follow --json")?;
         let wait_for_event = || {
