@@ -159,6 +159,10 @@ impl Shell<'_> {
             Line::Connect { servers } => {
                 if let Some(servers) = servers {
                     let Endpoint { servers, chroot, .. } = address::parse(&servers)?;
+                    // The digest scheme sends the password itself, which other servers must not get.
+                    if servers != self.endpoint.servers && self.endpoint.digest.take().is_some() {
+                        self.console.note("The digest login has ended. `addauth` logs in again.");
+                    }
                     (self.endpoint.servers, self.endpoint.chroot) = (servers, chroot);
                 }
                 self.connect()?;

@@ -25,7 +25,7 @@ pub(crate) enum AclCommand {
 #[derive(Debug, clap::Args)]
 pub(crate) struct GetAcl {
     /// The znode
-    #[arg(value_parser = path::parse)]
+    #[arg(value_parser = path::parse_for_reading)]
     path: String,
     /// Also show the znode's Stat
     #[arg(short, long)]

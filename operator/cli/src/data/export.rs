@@ -25,7 +25,7 @@ pub(super) const BATCH_BYTES: usize = 8 << 20;
 #[derive(Debug, clap::Args)]
 pub(crate) struct Export {
     /// The root of the subtree
-    #[arg(default_value = "/", value_parser = path::parse)]
+    #[arg(default_value = "/", value_parser = path::parse_for_reading)]
     path: String,
     /// Write to a new file that only you can read, instead of standard output
     #[arg(short, long, value_name = "FILE")]

@@ -13,7 +13,7 @@ use crate::request_error::Explain;
 #[derive(Debug, clap::Args)]
 pub(crate) struct List {
     /// The znode
-    #[arg(default_value = "/", value_parser = path::parse)]
+    #[arg(default_value = "/", value_parser = path::parse_for_reading)]
     pub(crate) path: String,
     /// Also show each child's size, number of children and modification time
     #[arg(short, long)]
@@ -80,7 +80,7 @@ impl List {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Tree {
     /// The root of the subtree
-    #[arg(default_value = "/", value_parser = path::parse)]
+    #[arg(default_value = "/", value_parser = path::parse_for_reading)]
     path: String,
     /// Show at most this many levels below the root
     #[arg(short, long, short_alias = 'L')]
@@ -123,7 +123,7 @@ impl Tree {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Usage {
     /// The root of the subtree
-    #[arg(default_value = "/", value_parser = path::parse)]
+    #[arg(default_value = "/", value_parser = path::parse_for_reading)]
     path: String,
     /// Show the totals of this many levels below the root
     #[arg(short, long, default_value_t = 1)]

@@ -13,7 +13,7 @@ use crate::request_error::Explain;
 #[derive(Debug, clap::Args)]
 pub(crate) struct Get {
     /// The znode
-    #[arg(value_parser = path::parse)]
+    #[arg(value_parser = path::parse_for_reading)]
     pub(crate) path: String,
     /// Show the data in Base64
     #[arg(short, long)]
@@ -71,7 +71,7 @@ impl Get {
 #[derive(Debug, clap::Args)]
 pub(crate) struct ShowStat {
     /// The znode
-    #[arg(value_parser = path::parse)]
+    #[arg(value_parser = path::parse_for_reading)]
     pub(crate) path: String,
 }
 

@@ -14,7 +14,7 @@ use crate::request_error::{self, Explain};
 #[derive(Debug, clap::Args)]
 pub(crate) struct Watch {
     /// The znode. It does not have to exist
-    #[arg(value_parser = path::parse)]
+    #[arg(value_parser = path::parse_for_reading)]
     path: String,
     /// Also watch the znodes below it
     #[arg(short, long, short_alias = 'R')]

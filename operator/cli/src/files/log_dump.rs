@@ -28,7 +28,7 @@ pub(crate) struct Dump {
     #[arg(long, value_name = "ZXID", value_parser = format::parse_zxid)]
     to: Option<Zxid>,
     /// Show only the transactions on this znode and its descendants
-    #[arg(long, value_name = "ZNODE", value_parser = path::parse)]
+    #[arg(long, value_name = "ZNODE", value_parser = path::parse_for_reading)]
     path: Option<String>,
     /// Show only the transactions of this session, such as 0x100a3f2c9d10000
     #[arg(long, value_name = "ID", value_parser = format::parse_id)]

@@ -26,7 +26,7 @@ pub(crate) struct Dump {
     #[arg(value_name = "PATH")]
     file: PathBuf,
     /// Show only this znode and its descendants
-    #[arg(long, value_name = "ZNODE", value_parser = path::parse)]
+    #[arg(long, value_name = "ZNODE", value_parser = path::parse_for_reading)]
     path: Option<String>,
     /// Also show the data of znodes
     #[arg(short, long)]

@@ -35,7 +35,7 @@ impl WatchOption {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct OnePath {
-    #[arg(value_parser = path::parse)]
+    #[arg(value_parser = path::parse_for_reading)]
     path: String,
 }
 
@@ -93,7 +93,7 @@ pub(super) enum Request {
     Removewatches(RemoveWatches),
     /// List the ephemeral znodes of this session
     GetEphemerals {
-        #[arg(default_value = "/", value_parser = path::parse)]
+        #[arg(default_value = "/", value_parser = path::parse_for_reading)]
         prefix: String,
     },
     /// Count the znodes below a znode

@@ -159,3 +159,12 @@ fn completion_serves_shells_and_kubectl() {
     assert!(help.contains("Usage: kubectl zab get") && help.contains("--server"), "{help}");
     assert!(!run(&mut zab(&["completion", "--help"]), b"").success().contains("--server"));
 }
+
+#[test]
+fn digest_password_is_not_sent_to_another_server() {
+    let (first, second) = (Server::start(""), Server::start(""));
+    let mut command = first.command(&["--digest", "--user", "alice", "shell"]);
+    let script = format!("connect {}\nwhoami\nconnect {}\nwhoami\n", first.address, second.address);
+    let output = run(command.env("ZABCLI_PASSWORD", "secret"), script.as_bytes()).success();
+    assert!(output.ends_with("digest: alice\nAuth scheme: User\nip: 127.0.0.1\n"), "{output}");
+}

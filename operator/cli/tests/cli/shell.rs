@@ -56,6 +56,17 @@ fn script_continues_after_a_failure_and_exits_with_its_code() {
 }
 
 #[test]
+fn final_slash_never_changes_the_parent() {
+    let server = Server::start("");
+    server.shell("create /a\ncreate /a/b\n").success();
+    for line in ["deleteall /a/", "set /a/ x", "setAcl -R /a/ world:anyone:r"] {
+        assert!(server.shell(line).failure(2).contains("does not end with /"));
+    }
+    assert!(server.run(&["delete", "-ry", "/a/"]).failure(2).contains("does not end with /"));
+    assert_eq!(server.shell("ls /a/").success(), "[b]\n");
+}
+
+#[test]
 fn watches_are_set_and_removed() {
     let server = Server::start("");
     let script = "create /a\nget -w /a\nls /a true\nset /a 1\nset /a 2\ncreate /a/b\n\
