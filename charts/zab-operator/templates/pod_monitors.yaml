@@ -1,6 +1,6 @@
 {{- include "zab-operator.upgradeValues" . }}
 {{- $monitor := (.Values.metrics).podMonitor | default dict }}
-{{- if $monitor.enabled }}
+{{- if and $monitor.enabled (not (.Values.crds).only) }}
 {{- $name := include "zab-operator.name" . }}
 {{- $labels := merge (include "zab-operator.labels" . | fromYaml) ($monitor.labels | default dict) }}
 apiVersion: monitoring.coreos.com/v1

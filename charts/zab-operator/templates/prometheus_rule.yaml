@@ -1,5 +1,5 @@
 {{- $options := (.Values.metrics).prometheusRule | default dict }}
-{{- if $options.enabled }}
+{{- if and $options.enabled (not (.Values.crds).only) }}
 {{- $name := include "zab-operator.name" . }}
 {{- $text := .Files.Get "files/alerts.yaml" }}
 
