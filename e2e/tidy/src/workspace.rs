@@ -140,11 +140,9 @@ fn read_directory(
         if kind.is_dir() {
             read_directory(root, &path, files)?;
         } else if kind.is_file() {
-            // Skip binary files.
+            // A binary file has no text to check, but a page may link to it.
             let bytes = fs::read(entry.path()).map_err(describe)?;
-            let Ok(text) = String::from_utf8(bytes) else {
-                continue;
-            };
+            let text = String::from_utf8(bytes).unwrap_or_default();
             let is_rust = path.ends_with(".rs");
             let lexed = is_rust.then(|| Lexed::new(&text)).transpose();
             let lexed = lexed.map_err(|error| format!("{path}: {error}"))?;
