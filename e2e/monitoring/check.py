@@ -20,6 +20,9 @@ def alerts_of(rule_file: Json) -> dict[str, Json]:
 
 
 class Monitoring(unittest.TestCase):
+    rendered: dict[str, list[Json]]
+    alerts: dict[str, Json]
+
     @classmethod
     def setUpClass(cls) -> None:
         cls.rendered = chart.render()

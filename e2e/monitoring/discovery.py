@@ -9,7 +9,8 @@ from chart import Json
 
 
 def list_pods() -> list[Json]:
-    return json.loads(chart.run("kubectl", "get", "--raw=/api/v1/pods", "--request-timeout=10s"))["items"]
+    pods: list[Json] = json.loads(chart.run("kubectl", "get", "--raw=/api/v1/pods", "--request-timeout=10s"))["items"]
+    return pods
 
 
 def is_selected(pod: Json, discovery: Json) -> bool:

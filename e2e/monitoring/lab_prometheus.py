@@ -57,7 +57,8 @@ def write_files(arguments: argparse.Namespace, directory: Path) -> dict[Path, Js
 def get(port: int, path: str) -> Json:
     without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with without_proxy.open(f"http://127.0.0.1:{port}/api/v1/{path}", timeout=10) as response:
-        return json.load(response)["data"]
+        data: Json = json.load(response)["data"]
+    return data
 
 
 def read_state(port: int) -> dict[str, tuple[str, str]]:

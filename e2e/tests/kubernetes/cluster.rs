@@ -15,7 +15,6 @@ use e2e::commands::Kubectl;
 use e2e::kubernetes::lab::{self, Pod, in_namespace, lab_fault, pods};
 use e2e::kubernetes::rolling::{is_done, rolling_restart};
 use e2e::local::clients::Clients;
-use e2e::prometheus::Prometheus;
 use e2e::promtool;
 use e2e::wait::wait_for;
 use e2e::workload::Outcome;
@@ -28,7 +27,7 @@ use serde_json::json;
 fn rolling_restart_under_load_loses_no_write_and_needs_one_election() {
     lab::install_operator().unwrap();
     let report = in_namespace("cluster-rolling", |kubectl| {
-        let prometheus = Prometheus::start(&[])?;
+        let prometheus = monitoring::start_prometheus(&[])?;
         lab::deploy_three_zones(kubectl)?;
         monitoring::wait_for_health(&prometheus, kubectl)?;
         let report = rolling_restart(kubectl, &mut |text| eprintln!("{text}"))?;
@@ -66,7 +65,7 @@ fn promtool_accepts_the_metrics_of_the_operator() {
 fn ensemble_survives_the_loss_of_a_zone() {
     lab::install_operator().unwrap();
     let outcome = in_namespace("cluster-zone", |kubectl| {
-        let prometheus = Prometheus::start(&monitoring::ZONE_ALERTS_WITHOUT_DELAY)?;
+        let prometheus = monitoring::start_prometheus(&monitoring::ZONE_ALERTS_WITHOUT_DELAY)?;
         lab::deploy_three_zones(kubectl)?;
         kubectl.apply(monitoring::POOL_AND_USER)?;
         // Cut off a zone that does not host the writer pod.

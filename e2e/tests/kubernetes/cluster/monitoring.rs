@@ -37,6 +37,13 @@ pub(crate) enum Panels {
     Alerts,
 }
 
+/// Starts Prometheus without the alerts that measure the host's disk, which may be slow or full.
+pub(crate) fn start_prometheus(values: &[&str]) -> Result<Prometheus> {
+    let disabled =
+        "metrics.prometheusRule.disabled={ZabDiskAlmostFull,ZabDiskFilling,ZabSlowFsync}";
+    Prometheus::start(&[&[disabled], values].concat())
+}
+
 fn matchers(kubectl: &Kubectl) -> String {
     format!(r#"namespace="{}",ensemble="three-zones""#, kubectl.namespace())
 }
