@@ -93,8 +93,10 @@ pub(super) fn change(
         return Err(refusal(ensemble, problem));
     }
     let question = format!("Recover {ensemble} from {survivor}? Acknowledged writes may be lost.");
-    // Without `--survivor`, the operator takes a server with newer data that appears meanwhile.
-    let recovery = json!({ "nonce": nonce, "survivor": request.survivor, "force": request.force });
+    // With `force`, the operator would take an older server if it cannot reach the confirmed one.
+    // Without `force` it checks all servers, and may take a newer one that appears meanwhile.
+    let survivor = if request.force { Some(survivor) } else { request.survivor.as_deref() };
+    let recovery = json!({ "nonce": nonce, "survivor": survivor, "force": request.force });
     let warning = "with --force, servers that still run behind a network partition continue as a \
                    second ensemble";
     Ok(Change {
@@ -216,6 +218,14 @@ mod tests {
     fn ensemble_with_a_quorum_is_not_recovered() {
         assert!(compared(&[running("example-2", "leader", 7, 3)], None).is_err());
         assert!(change(&example(|_| ()), &request(None), "example-2", "1").is_err());
+    }
+
+    #[test]
+    fn forced_request_names_the_confirmed_survivor() {
+        let lost = example(|object| set_condition(object, "QuorumHealthy", "False", "NoLeader"));
+        let forced = Request { force: true, ..request(None) };
+        let change = change(&lost, &forced, "example-1", "1").unwrap();
+        assert_eq!(change.spec["recovery"]["survivor"], "example-1");
     }
 
     #[test]
