@@ -30,12 +30,12 @@ use jiff::Timestamp;
 use self::api_server::ApiServer;
 use self::apply::Waiting;
 use self::change::Change;
+pub(crate) use self::credentials::connect;
 use self::ensemble::Ensemble;
 pub(crate) use self::options::Options;
 use self::options::{Target, pod_name};
 use self::status::{Source, Status};
 use crate::console::{Confirmation, Console};
-use crate::endpoint::Endpoint;
 use crate::exit::Code;
 
 #[derive(Debug, clap::Subcommand)]
@@ -150,11 +150,6 @@ pub(crate) async fn run(command: Command, options: &Options, console: &Console) 
         Command::Logs(command) => logs::run(api, &command, options, console).await,
         Command::Report(command) => report::run(api, &command, options, console).await,
     }
-}
-
-/// Forwards a local port to the ensemble until the process ends.
-pub(crate) async fn connect(options: &Options, _console: &Console) -> Result<Endpoint> {
-    credentials::connect(options).await
 }
 
 /// Also accepts the name of the fenced pod, because `fence` takes that name.

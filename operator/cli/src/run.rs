@@ -61,9 +61,8 @@ fn usage_error(error: &clap::Error) -> anyhow::Error {
 
 fn run(arguments: Arguments, is_plugin: bool, console: &Console) -> Result<()> {
     let Arguments { command, connection, kubernetes, .. } = arguments;
-    let locate = |runtime: &Handle| {
-        runtime.block_on(locate(connection.clone(), &kubernetes, is_plugin, console))
-    };
+    let locate =
+        |runtime: &Handle| runtime.block_on(locate(connection.clone(), &kubernetes, is_plugin));
     match command {
         Command::Data(command) => {
             let runtime = runtime()?;
@@ -101,7 +100,6 @@ async fn locate(
     mut options: connection::Options,
     kubernetes: &kubernetes::Options,
     is_plugin: bool,
-    console: &Console,
 ) -> Result<(Endpoint, SessionSettings)> {
     if kubernetes.is_given() && options.has_address() {
         return Err(Code::Usage.error(
@@ -109,7 +107,7 @@ async fn locate(
         ));
     }
     let endpoint = if kubernetes.is_given() || is_plugin && !options.has_address() {
-        kubernetes::connect(kubernetes, console).await?
+        kubernetes::connect(kubernetes, options.has_user()).await?
     } else {
         options = options.with_environment()?;
         options.locate()?

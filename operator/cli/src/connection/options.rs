@@ -75,6 +75,10 @@ impl Options {
         self.server.is_some() || self.binding.is_some() || self.server_config.is_some()
     }
 
+    pub(crate) fn has_user(&self) -> bool {
+        self.user.is_some()
+    }
+
     /// Takes the options that are not given from the environment. An address on the command line
     /// replaces all addresses in the environment, and a user replaces the environment's login.
     pub(crate) fn with_environment(mut self) -> Result<Self> {

@@ -15,16 +15,17 @@ use super::options::Options;
 use crate::endpoint::{Endpoint, Login};
 use crate::exit::Code;
 
-/// Forwards a local port to the ensemble until the process ends.
-pub(super) async fn connect(options: &Options) -> Result<Endpoint> {
+/// Forwards a local port to the ensemble until the process ends. A user who has a login needs no
+/// access to the superuser's Secret.
+pub(crate) async fn connect(options: &Options, has_login: bool) -> Result<Endpoint> {
     let api = ApiServer::new(options).await?;
     let (ensemble, mut endpoint) = match &options.zab_user {
         Some(name) => as_user(&api, name, options.ensemble.as_deref()).await?,
         None => (api.ensemble(options.ensemble.as_deref()).await?, Endpoint::default()),
     };
-    if options.zab_user.is_none() && !options.anonymous {
-        let advice = "the superuser's password is unavailable (--zab-user and --anonymous do not \
-                      need it)";
+    if options.zab_user.is_none() && !options.anonymous && !has_login {
+        let advice = "the superuser's password is unavailable (--zab-user, --user and \
+                      --anonymous do not need it)";
         let secret = api.get(&names::super_secret(&ensemble.name)).await.context(advice)?;
         let user = entry(&secret, USERNAME_KEY).unwrap_or("super").to_owned();
         endpoint.digest = Some(Login { user, password: entry(&secret, PASSWORD_KEY)?.into() });
