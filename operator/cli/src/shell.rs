@@ -159,7 +159,7 @@ impl Shell<'_> {
             Line::Connect { servers } => {
                 if let Some(servers) = servers {
                     let Endpoint { servers, chroot, .. } = address::parse(&servers)?;
-                    // The digest scheme sends the password itself, which other servers must not get.
+                    // Other servers must not get the password, which the digest scheme sends.
                     if servers != self.endpoint.servers && self.endpoint.digest.take().is_some() {
                         self.console.note("The digest login has ended. `addauth` logs in again.");
                     }
