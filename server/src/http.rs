@@ -130,7 +130,7 @@ async fn status_endpoint(State(client): State<StatusClient>) -> Result<Response,
 }
 
 async fn status_page_data(State(client): State<StatusClient>) -> Result<Response, Response> {
-    Ok(status_page::data(&client.status(Statistics::Current).await?, &ProcessStats::read()))
+    Ok(status_page::data(&client.status(Statistics::Current).await?))
 }
 
 /// Returns the `/livez` response, which is OK unless a thread has been stalled for longer than

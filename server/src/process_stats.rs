@@ -25,6 +25,16 @@ pub struct ProcessStats {
     pub cpu_seconds: Option<f64>,
 }
 
+/// Returns only the resident memory. [`ProcessStats::read`] is too slow to call every second on the
+/// core thread, because it lists all open files before Linux 6.2.
+pub(crate) fn resident_bytes() -> Option<u64> {
+    resident_bytes_in(&fs::read_to_string("/proc/self/status").ok()?)
+}
+
+fn resident_bytes_in(status: &str) -> Option<u64> {
+    number_after(status, "VmRSS:").map(|kib| kib * 1024)
+}
+
 impl ProcessStats {
     /// Reads the current values.
     #[must_use]
@@ -34,7 +44,7 @@ impl ProcessStats {
         Self {
             open_files: open_files(),
             open_files_max: getrlimit(Resource::Nofile).current,
-            resident_bytes: number_after(&status, "VmRSS:").map(|kib| kib * 1024),
+            resident_bytes: resident_bytes_in(&status),
             virtual_bytes: number_after(&status, "VmSize:").map(|kib| kib * 1024),
             start_seconds: *START_SECONDS.get_or_init(|| start_seconds(&stat)),
             cpu_seconds: cpu_seconds(&stat),

@@ -16,7 +16,7 @@ use axum::http::header;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodRouter, get};
 
-use crate::process_stats::ProcessStats;
+use crate::process_stats;
 use crate::status::ServerStatus;
 
 /// The path of the document. It is no interface: only the script of the same build reads it.
@@ -45,8 +45,9 @@ pub(crate) fn at_root() -> Router {
 }
 
 /// Returns the response for [`DATA_PATH`].
-pub(crate) fn data(status: &ServerStatus, process: &ProcessStats) -> Response {
-    respond("application/json", document::describe(status, process, Instant::now()).to_string())
+pub(crate) fn data(status: &ServerStatus) -> Response {
+    let document = document::describe(status, process_stats::resident_bytes(), Instant::now());
+    respond("application/json", document.to_string())
 }
 
 fn page<S: Clone + Send + Sync + 'static>() -> MethodRouter<S> {

@@ -7,12 +7,11 @@ use serde_json::{Value, json};
 
 use super::condition::Condition;
 use super::members;
-use crate::process_stats::ProcessStats;
 use crate::status::{Role, ServerStatus, build, whole_ms};
 use crate::timing::Timing;
 
 /// Returns the document.
-pub(super) fn describe(status: &ServerStatus, process: &ProcessStats, now: Instant) -> Value {
+pub(super) fn describe(status: &ServerStatus, resident_bytes: Option<u64>, now: Instant) -> Value {
     let build = match build::REVISION {
         "unknown" => build::VERSION.to_owned(),
         revision => format!("{} ({revision})", build::VERSION),
@@ -31,7 +30,7 @@ pub(super) fn describe(status: &ServerStatus, process: &ProcessStats, now: Insta
         "watches": status.tree.watches,
         "members": members::rows(status),
         "latencies": latencies(status, now),
-        "resources": resources(status, process),
+        "resources": resources(status, resident_bytes),
     })
 }
 
@@ -57,7 +56,7 @@ fn latencies(status: &ServerStatus, now: Instant) -> Vec<Value> {
     rows
 }
 
-fn resources(status: &ServerStatus, process: &ProcessStats) -> Vec<Value> {
+fn resources(status: &ServerStatus, resident_bytes: Option<u64>) -> Vec<Value> {
     let row = |name: &str, used: u64, limit: u64| {
         json!({
             "name": name,
@@ -68,7 +67,7 @@ fn resources(status: &ServerStatus, process: &ProcessStats) -> Vec<Value> {
     let tree = |budgets: &[(&str, u64)]| Some(budgets.iter().find(|it| it.0 == "tree")?.1);
     let memory = &status.memory;
     let mut rows = Vec::new();
-    rows.extend(process.resident_bytes.map(|used| row("Memory", used, memory.limit)));
+    rows.extend(resident_bytes.map(|used| row("Memory", used, memory.limit)));
     let tree = tree(&memory.used).zip(tree(&memory.budgets));
     rows.extend(tree.map(|(used, budget)| row("Tree budget", used, budget)));
     // A volume reports what is free. The rest includes reserved blocks, which are not in use.
