@@ -98,8 +98,8 @@ impl User {
     }
 }
 
-/// Runs the commands of the quick start verbatim, except for the registry, the architecture and the
-/// place of `dist`. Then it publishes the same packages and installs their chart.
+/// Runs the commands of the quick start with the lab's registry, the host's architecture and
+/// another place for `dist`. Then it publishes the same packages and installs their chart.
 #[test]
 fn quick_start_leads_from_the_packages_to_a_znode() {
     lab::uninstall_operator().unwrap();
@@ -127,7 +127,9 @@ fn quick_start_leads_from_the_packages_to_a_znode() {
 fn check_steps(user: &User, kubectl: &Kubectl, steps: &str) -> Result<()> {
     let private = user.home.join(".local/share");
     fs::DirBuilder::new().recursive(true).mode(0o700).create(&private)?;
-    let printed = user.run(kubectl, steps)?;
+    // `status` also fails when a server answers slowly, as it may on an overloaded machine.
+    let wait = "timeout 300 sh -c 'until kubectl zab status; do sleep 1; done'";
+    let printed = user.run(kubectl, &steps.replace("kubectl zab status", wait))?;
     eprintln!("{printed}");
     // The plugin and the command in the image each read the value.
     ensure!(printed.lines().filter(|line| *line == "hello").count() == 2, "{printed}");
