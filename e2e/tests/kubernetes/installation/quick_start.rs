@@ -131,8 +131,8 @@ fn check_steps(user: &User, kubectl: &Kubectl, steps: &str) -> Result<()> {
     let wait = "timeout 300 sh -c 'until kubectl zab status; do sleep 1; done'";
     let printed = user.run(kubectl, &steps.replace("kubectl zab status", wait))?;
     eprintln!("{printed}");
-    // The plugin and the command in the image each read the value.
-    ensure!(printed.lines().filter(|line| *line == "hello").count() == 2, "{printed}");
+    // The plugin and the command in the image each read the value. A pipe gets no line break.
+    ensure!(printed.ends_with("\nhellohello"), "{printed}");
     let images: Vec<_> = lab::pods(kubectl)?.into_iter().map(|pod| pod.image).collect();
     ensure!(images == vec![format!("{}/zab-server:{VERSION}", user.registry); 3], "{images:?}");
     let mode = fs::metadata(private)?.permissions().mode() & 0o777;
