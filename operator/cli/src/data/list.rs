@@ -46,7 +46,7 @@ impl List {
 
     async fn walk(&self, context: Context<'_>) -> Result<()> {
         let Context { session, console, .. } = context;
-        let mut walk = Walk::new(session, &self.path).to_depth((!self.recursive).then_some(1));
+        let mut walk = Walk::new(session, &self.path).with_depth((!self.recursive).then_some(1));
         let (mut skipped, mut root_stat) = (Skipped::new(console), None);
         while let Some(entries) = walk.next().await? {
             for entry in entries {
@@ -90,7 +90,7 @@ pub(crate) struct Tree {
 impl Tree {
     pub(crate) async fn run(&self, context: Context<'_>) -> Result<()> {
         let Context { session, console, .. } = context;
-        let mut walk = Walk::new(session, &self.path).to_depth(self.depth);
+        let mut walk = Walk::new(session, &self.path).with_depth(self.depth);
         let (mut skipped, mut indents) = (Skipped::new(console), Vec::new());
         while let Some(entries) = walk.next().await? {
             for entry in entries {

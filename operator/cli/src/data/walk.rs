@@ -47,7 +47,7 @@ impl<'a> Walk<'a> {
         Self { session, depth_max: usize::MAX, has_system_znodes: true, stack }
     }
 
-    pub(crate) fn to_depth(self, depth_max: Option<usize>) -> Self {
+    pub(crate) fn with_depth(self, depth_max: Option<usize>) -> Self {
         Self { depth_max: depth_max.unwrap_or(usize::MAX), ..self }
     }
 

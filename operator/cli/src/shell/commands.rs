@@ -249,7 +249,7 @@ impl RemoveWatches {
 
 /// Sets the watches of `ls -w`. The listing follows them, and reports unreadable znodes.
 async fn watch_children(Context { session, .. }: Context<'_>, list: &list::List) -> Result<()> {
-    let mut walk = Walk::new(session, &list.path).to_depth((!list.recursive).then_some(0));
+    let mut walk = Walk::new(session, &list.path).with_depth((!list.recursive).then_some(0));
     while let Some(entries) = walk.next().await? {
         let paths: Vec<String> = entries.iter().map(|it| session.absolute(&it.path)).collect();
         let reads = paths.iter().map(|path| session.client.get_children(path, Watch::Set));

@@ -128,7 +128,7 @@ impl Step {
             ["current", epoch] => Self::Write(NewFile::CurrentEpoch(Epoch(epoch.parse().ok()?))),
             ["marker"] => Self::Write(NewFile::EmptyMarker),
             ["quarantine", prefix] => {
-                Self::Write(NewFile::QuarantineNote(*PREFIXES.iter().find(|it| **it == prefix)?))
+                Self::Write(NewFile::QuarantineNote(PREFIXES.iter().find(|it| **it == prefix)?))
             }
             _ => return None,
         })
