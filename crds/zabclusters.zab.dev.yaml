@@ -1408,6 +1408,7 @@ spec:
                 description: The storage classes in the spec, and whether the volumes are moving to them.
                 properties:
                   changing:
+                    default: false
                     description: >-
                       True from a change of these classes until all servers are up on volumes that
                       have them.

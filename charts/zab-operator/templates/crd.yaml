@@ -1409,6 +1409,7 @@ spec:
                 description: The storage classes in the spec, and whether the volumes are moving to them.
                 properties:
                   changing:
+                    default: false
                     description: >-
                       True from a change of these classes until all servers are up on volumes that
                       have them.
@@ -1790,6 +1791,7 @@ spec:
                 description: The storage classes in the spec, and whether the volumes are moving to them.
                 properties:
                   changing:
+                    default: false
                     description: >-
                       True from a change of these classes until all servers are up on volumes that
                       have them.

@@ -313,6 +313,7 @@ fn next_steps(
             builder.steps.extend(password::repair(context));
             let is_idle = change_servers(context, rollout, provisioned, builder);
             volume_replacement::plan(context, rollout, is_idle, builder);
+            volume_replacement::protect_deleted_volumes(context, builder);
             provision::clean_up(context, rollout, builder);
             let volumes = volumes::plan(desired, ensemble, inventory, builder);
             volumes::plan_for_former_members(desired, inventory, rollout, builder);

@@ -217,6 +217,12 @@ fn storage_classes_of_three_voters_can_change_but_their_volume_layout_cannot() {
     assert!(error.contains("cannot be added or removed"), "{error}");
 }
 
+/// Server-side apply turns an object that loses its last field into null, which is invalid.
+#[test]
+fn storage_status_is_never_an_empty_object() {
+    assert_eq!(json!(planner::crd::status::StorageStatus::default()), json!({ "changing": false }));
+}
+
 #[test]
 fn zero_replicas_point_to_stopping_the_ensemble() {
     refused(json!({ "replicas": 0 }), "set spec.maintenance.stopped");

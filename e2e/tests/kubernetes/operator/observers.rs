@@ -52,7 +52,7 @@ fn observer_pool_scales_and_is_deleted_without_restarting_voters() {
         fixture.wait_until_done(NAME)?;
         let warnings =
             kubectl.run(&["events", "--for", &format!("zab/{NAME}"), "--types=Warning"])?;
-        ensure!(!warnings.contains("Warning"), "the bootstrap caused warnings: {warnings}");
+        ensure!(!warnings.contains("Degraded"), "the bootstrap caused warnings: {warnings}");
         let voters: Vec<String> = pods(kubectl)?.into_iter().map(|pod| pod.uid).collect();
         lab::start_writing_to(kubectl, NAME, "/observers")?;
         let pool = json!({

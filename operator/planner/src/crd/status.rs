@@ -114,7 +114,9 @@ pub struct StorageStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log_class_name: Option<String>,
     /// True from a change of these classes until all servers are up on volumes that have them.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    // Always written: server-side apply turns an object that loses its last field into null, which
+    // the API server rejects.
+    #[serde(default)]
     pub changing: bool,
 }
 

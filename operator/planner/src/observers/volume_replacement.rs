@@ -39,14 +39,16 @@ pub(super) fn plan(
     builder: &mut PlanBuilder,
 ) {
     let Some(change) = change(observed, state) else { return };
-    if change.is_complete() {
+    if change.is_complete() && has_all_servers(state) {
         state.pool.classes.changing = false;
         return;
     }
     // The status must have the change first. A revert would otherwise not look like an edit.
     let may_act = is_idle && state.recorded.storage.as_ref() == Some(&state.pool.classes);
-    let repairs = change.repair(true);
     let is_paused = voters.desired.rollout.paused;
+    // A recreated StatefulSet gets the newest revision, which would continue a paused rollout.
+    let is_rolling = state.servers.iter().any(|server| server.runs_other_than(revision.name()));
+    let repairs = if is_paused && is_rolling { Vec::new() } else { change.repair(true) };
     let next = match repairs.is_empty() {
         _ if !may_act => Err(Blocker::new("waiting for other changes")),
         false => Ok(("replacing the PVCs that were never bound".to_owned(), repairs)),
@@ -58,6 +60,12 @@ pub(super) fn plan(
     let message = change.message(&detail);
     let reason = if is_paused { Reason::RolloutPaused } else { Reason::StorageClassChanging };
     state.wait(reason, message);
+}
+
+/// Whether every observer in the spec is known. Some are not while the pool grows, or while the
+/// members ConfigMap is rebuilt.
+fn has_all_servers(state: &PoolState) -> bool {
+    state.pool.slots.iter().all(|slot| state.servers.iter().any(|it| it.member.pod == slot.pod))
 }
 
 /// Returns the next steps, and a clause that describes them.
@@ -84,7 +92,7 @@ fn next_steps(
             || server.runs_other_than(revision.name())
             || restarts::is_outdated(observed, state, server)
     };
-    if state.servers.iter().any(is_changing) {
+    if state.servers.iter().any(is_changing) || !has_all_servers(state) {
         return Err(Blocker::new("waiting for other changes"));
     }
     let mut others = state.servers.iter().filter(|server| server.member != next.member);

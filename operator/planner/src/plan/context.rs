@@ -66,6 +66,19 @@ pub fn is_for_same_servers(one: &str, other: &str) -> bool {
 }
 
 impl<'a> PlanContext<'a> {
+    /// Returns a warning if the server runs on a PVC that is being deleted. Kubernetes keeps such a
+    /// PVC only until the pod is gone.
+    pub fn deleted_volume_warning(&self, server: &Server) -> Option<String> {
+        let volumes = self.inventory.voters.volumes.as_ref().ok()?;
+        let pod = server.live_pod().map(|_| &server.member.pod)?;
+        let is_deleted = |name: &String| volumes.get(name).is_some_and(|it| it.terminating);
+        let claim = self.desired.storage.claims(pod).map(|(name, _)| name).find(is_deleted)?;
+        Some(format!(
+            "PVC {claim} is being deleted, so the data of {pod} is lost when that pod is deleted. \
+             To keep it, first set the reclaim policy of the pod's PersistentVolumes to Retain"
+        ))
+    }
+
     /// Returns the servers whose pods run the revision `hash`.
     pub fn servers_on(&self, hash: &'a str) -> impl Iterator<Item = &'a Server> + use<'a> {
         self.servers.iter().filter(move |server| server.runs(hash))

@@ -16,6 +16,7 @@ use super::rollout::RolloutState;
 use super::step::{PlanBuilder, Step, Wait};
 use super::templates;
 use super::timing;
+use super::volume_replacement;
 use crate::drift;
 use crate::ensemble::ZoneVoters;
 use crate::inventory::{Kind, ObservedServers};
@@ -91,6 +92,13 @@ fn revert_to_last_good(
 /// Plans a reconcile while `spec.maintenance.stopped` is true. The StatefulSets are scaled to zero
 /// and delete the pods.
 pub fn stop(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut PlanBuilder) {
+    if let Some((_, warning)) = volume_replacement::last_copy(context) {
+        let message = format!(
+            "spec.maintenance.stopped is true: waiting because there is no quorum, and {warning}. \
+             Delete the pod to continue."
+        );
+        return builder.waits.insert(0, Wait::new(Reason::Stopping, message));
+    }
     provision::plan(context, rollout, builder);
     // A fenced server starts fenced again, unless the fence was removed from the spec.
     let is_requested = context.fenced().map(|it| &it.member.pod) == context.desired.fenced.as_ref();

@@ -70,7 +70,7 @@ pub fn plan(
     match context.view {
         // A recovery in progress completes first, even if the nonce has changed again.
         QuorumView::NoQuorum { .. } if survivor_awaiting_restart(context, table).is_some() => {
-            builder.steps.extend(restart_survivor(context, templates, table));
+            restart_survivor(context, templates, table, builder);
             None
         }
         // An unnecessary request is consumed now, or it would trigger at the next loss of quorum.
@@ -109,7 +109,7 @@ pub fn plan(
             None
         }
         QuorumView::Unknown { .. } if force => {
-            builder.steps.extend(restart_survivor(context, templates, table));
+            restart_survivor(context, templates, table, builder);
             None
         }
         QuorumView::Healthy(_) | QuorumView::Unsettled { .. } | QuorumView::Unknown { .. } => None,
@@ -237,6 +237,10 @@ fn choose_survivor<'a>(context: &PlanContext<'a>) -> Result<(&'a Server, LogPosi
                    return without a recovery";
         return Err(detail.to_owned());
     }
+    // `force` does not override this either: the restart would delete the survivor's data.
+    if let Some(warning) = context.deleted_volume_warning(server) {
+        return Err(format!("{warning}. Then delete the pod, and bind new PVCs to those volumes"));
+    }
     if request.force {
         return Ok((server, position));
     }
@@ -319,8 +323,13 @@ fn restart_survivor(
     context: &PlanContext<'_>,
     templates: &Templates,
     table: &MemberTable,
-) -> Vec<Step> {
-    let Some((server, pod)) = survivor_awaiting_restart(context, table) else { return Vec::new() };
+    builder: &mut PlanBuilder,
+) {
+    let Some((server, pod)) = survivor_awaiting_restart(context, table) else { return };
+    if let Some(warning) = context.deleted_volume_warning(server) {
+        let message = format!("The recovery (spec.recovery) is blocked: {warning}.");
+        return builder.wait(Reason::RecoveryRefused, message);
+    }
     let alone = EnsembleAnnotations {
         has_pod_defaults: context.desired.has_pod_defaults,
         voting: table.configuration.as_ref(),
@@ -329,11 +338,11 @@ fn restart_survivor(
     let patches: Vec<Step> =
         annotate(context.desired, context.ensemble, alone, context.inventory).collect();
     if !patches.is_empty() {
-        return patches;
+        return builder.steps.extend(patches);
     }
     let restart = || Step::replace_idle(&server.member, pod, SURVIVOR_RESTART_REASON);
     let is_due = templates::is_applied(context, templates, &server.member.zone);
-    is_due.then(restart).into_iter().collect()
+    builder.steps.extend(is_due.then(restart));
 }
 
 /// Returns the survivor and its pod, if it is running and has not loaded the recovery

@@ -17,6 +17,7 @@ use super::storage_class::ClassChange;
 use super::timing;
 use crate::desired::Desired;
 use crate::inventory::Inventory;
+use crate::quorum_view::QuorumView;
 use crate::reasons::Reason;
 use crate::server::Server;
 
@@ -66,6 +67,33 @@ pub fn plan(
         Err(Blocker { left, detail }) => (left, detail),
     };
     builder.wait_until(left, Reason::StorageClassChanging, change.message(&detail));
+}
+
+/// Returns a server whose deleted PVCs may have the last copy of the data, with a warning. The
+/// other voters can fail between the deletion of a server's PVCs and its restart.
+pub fn last_copy<'a>(context: &PlanContext<'a>) -> Option<(&'a Server, String)> {
+    let has_quorum = matches!(context.view, QuorumView::Healthy(_) | QuorumView::Unsettled { .. });
+    on_deleted_volume(context).filter(|(server, _)| !has_quorum && server.may_have_formed())
+}
+
+fn on_deleted_volume<'a>(context: &PlanContext<'a>) -> Option<(&'a Server, String)> {
+    let mut servers = context.servers.iter().filter(|_| context.desired.classes.changing);
+    servers.find_map(|server| Some((server, context.deleted_volume_warning(server)?)))
+}
+
+/// Removes every restart that would delete the last copy of the data, and warns about a server
+/// that keeps running on deleted PVCs.
+pub fn protect_deleted_volumes(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
+    let restarts =
+        |step: &Step, server: &Server| step.restart().is_some_and(|it| it.pod == server.member.pod);
+    if let Some((server, _)) = last_copy(context) {
+        builder.steps.retain(|step| !restarts(step, server));
+    }
+    if let Some((server, warning)) = on_deleted_volume(context)
+        && !builder.steps.iter().any(|step| restarts(step, server))
+    {
+        builder.wait(Reason::StorageClassChanging, format!("{warning}."));
+    }
 }
 
 /// Whether the operator may delete anything for the change.

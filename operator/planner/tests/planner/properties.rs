@@ -245,7 +245,11 @@ impl Scenario {
             self.assert_invariants();
             let waits_for = |reason| plan.report.waits.iter().any(|wait| wait.reason == reason);
             let advises = |what| plan.report.waits.iter().any(|wait| wait.message.contains(what));
-            if advises("if there is none of that name, create it") {
+            let class = self.world.cluster.spec.storage.data.claim.storage_class_name.as_deref();
+            let wants_missing_class = class.is_some_and(|class| class.starts_with("no-"));
+            if advises("if there is none of that name, create it")
+                || (wants_missing_class && advises("is waiting for a volume of storage class"))
+            {
                 self.world.create_classes();
             }
             if waits_for(Reason::UnmarkedVolumes) {

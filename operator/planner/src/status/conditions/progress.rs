@@ -156,10 +156,12 @@ fn is_first_start(report: &Report, recorded: &ZabClusterStatus) -> bool {
     };
     // A pod briefly has no node while its volume is provisioned, and cannot be created until its
     // namespace has a service account.
-    let is_waiting =
-        |it: &Server| (it.pod.is_none() || it.has_no_node()) && seconds(it) < STUCK_SECONDS;
+    let is_waiting = |server: &Server| {
+        let lacks_account = server.create_error.iter().any(|it| it.contains("serviceaccount"));
+        (lacks_account || server.has_no_node()) && seconds(server) < STUCK_SECONDS
+    };
     let is_failing = |server: &Server| server.is_stuck() && !is_waiting(server);
-    if down().any(is_failing) || report.wait(&[Reason::CannotStart]).is_some() {
+    if down().any(is_failing) || report.wait(&[Reason::CannotStart, Reason::DataLost]).is_some() {
         return false;
     }
     let was_starting = recorded.conditions.iter().any(|it| {
@@ -168,7 +170,8 @@ fn is_first_start(report: &Report, recorded: &ZabClusterStatus) -> bool {
     let is_new = |server: &Server| {
         let was_in_sync =
             recorded.members.iter().any(|it| it.pod == server.member.pod && it.synced);
-        !was_in_sync && seconds(server) < LOST_SECONDS
+        // A server is in sync before its pod is ready, so only one that has stopped since counts.
+        !(was_in_sync && server.is_inactive()) && seconds(server) < LOST_SECONDS
     };
     !report.formed || (was_starting && down().next().is_some() && down().all(is_new))
 }
