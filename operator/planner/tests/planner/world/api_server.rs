@@ -75,18 +75,7 @@ impl World {
                 self.delete_claim(key, version)
             }
             Step::Delete { key, version } if key.kind == Kind::Pod => self.delete_pod(key, version),
-            Step::Delete { key, version } => {
-                let live = self.objects.get(key).ok_or("not found")?;
-                if live["metadata"]["resourceVersion"] != json!(version.resource_version) {
-                    return Err("the object has been modified".to_owned());
-                }
-                self.check_unused(key);
-                self.objects.remove(key);
-                if key.kind == Kind::StatefulSet {
-                    self.delete_pods_of(&key.name);
-                }
-                Ok(())
-            }
+            Step::Delete { key, version } => self.delete_object(key, version),
             Step::Orphan { key, version } => self.orphan(key, version),
             Step::Patch { key, patch, .. } => match key.kind {
                 Kind::PersistentVolumeClaim => self.patch_volume(&key.name, patch),
@@ -118,6 +107,19 @@ impl World {
                 Ok(())
             }
         }
+    }
+
+    fn delete_object(&mut self, key: &ObjectKey, version: &ObjectVersion) -> Result<(), String> {
+        let live = self.objects.get(key).ok_or("not found")?;
+        if live["metadata"]["resourceVersion"] != json!(version.resource_version) {
+            return Err("the object has been modified".to_owned());
+        }
+        self.check_unused(key);
+        self.objects.remove(key);
+        if key.kind == Kind::StatefulSet {
+            self.delete_pods_of(&key.name);
+        }
+        Ok(())
     }
 
     fn delete_pod(&mut self, key: &ObjectKey, version: &ObjectVersion) -> Result<(), String> {
