@@ -2,7 +2,7 @@
 # Set each `topologyValue` to a value of the node label topology.kubernetes.io/zone in your cluster.
 # The values below are the zones of the local cluster that `make demo` starts.
 #
-#   kubectl apply -f docs/examples/three-zones.yaml
+#   kubectl apply -f three-zones.yaml
 #   kubectl wait zab/three-zones --for=condition=Ready --timeout=3m
 #   kubectl get zab
 apiVersion: zab.dev/v1
