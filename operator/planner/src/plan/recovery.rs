@@ -261,11 +261,20 @@ fn choose_survivor<'a>(context: &PlanContext<'a>) -> Result<(&'a Server, LogPosi
             names::volume_claim(pod)
         ));
     }
+    check_all_data_seen(context, &unknown)?;
+    Ok((server, position))
+}
+
+/// Fails if a server that the operator cannot ask may have newer data.
+fn check_all_data_seen(
+    context: &PlanContext<'_>,
+    unknown: &BTreeSet<ServerId>,
+) -> Result<(), String> {
     if !unknown.is_empty() {
         return Err(format!(
             "the configuration has voters whose state is unknown ({}). If they are permanently \
              gone, set spec.recovery.force",
-            list_servers(&unknown)
+            list_servers(unknown)
         ));
     }
     // Non-voters count too: a joining or just removed server may be fully synced.
@@ -279,7 +288,7 @@ fn choose_survivor<'a>(context: &PlanContext<'a>) -> Result<(&'a Server, LogPosi
         ));
     }
     match context.servers.iter().find(|server| server.report.is_none() && !server.is_inactive()) {
-        None => Ok((server, position)),
+        None => Ok(()),
         Some(unreachable) => Err(format!(
             "server {} ({}) is unreachable but may be running. It may have newer data, or form a \
              quorum with other unreachable servers. If its node is permanently gone, set \
