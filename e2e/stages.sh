@@ -118,7 +118,10 @@ stage_units() { # unit, property and golden tests of all crates, and the reposit
 stage_simulator() { # 1000 simulated ensembles, and the injected bugs
   cargo test --no-fail-fast --workspace --test planted --test seeds
 }
-stage_histories() { # 12,000 random operation sequences against the planner, in a model of Kubernetes
+stage_histories() { # 400 random operation sequences for each property of the planner, in a model of Kubernetes
+  PROPTEST_CASES=400 cargo test --workspace --test planner -- properties disasters
+}
+stage_histories_long() { # the stage histories with 2,000 sequences for each property
   PROPTEST_CASES=2000 cargo test --workspace --test planner -- properties disasters
 }
 stage_docs() { # build the manual

@@ -425,7 +425,7 @@ pub(crate) fn voters() -> impl Strategy<Value = i32> {
 }
 
 proptest! {
-    // `e2e/check histories` raises the total to 12,000 sequences.
+    // The stages `histories` and `histories_long` of `e2e/check` run more cases.
     #![proptest_config(ProptestConfig { cases: 32, ..ProptestConfig::default() })]
 
     /// After every action, checks that the quorum and the data are safe and that bootstrap happens
