@@ -21,18 +21,19 @@ fn kubeconfig(server: &str) -> String {
 
 /// Runs the command with `KUBECONFIG` set to a missing file and a file with `content`.
 fn with_kubeconfig(content: &str, arguments: &[&str]) -> Outcome {
-    let directory = TempDir::new().unwrap();
+    let directory = TempDir::new().expect("a temporary directory");
     let files = ["missing", "my config"].map(|name| directory.path().join(name));
-    fs::write(&files[1], content).unwrap();
-    let outcome = run(zab(arguments).env("KUBECONFIG", std::env::join_paths(files).unwrap()), b"");
+    fs::write(&files[1], content).expect("the kubeconfig is written");
+    let paths = std::env::join_paths(files).expect("the paths have no colon");
+    let outcome = run(zab(arguments).env("KUBECONFIG", paths), b"");
     assert!(!outcome.stderr.contains(TOKEN), "{}", outcome.stderr);
     outcome
 }
 
 /// Returns the address of a server that closes every connection.
 fn closing_server() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap().to_string();
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let address = listener.local_addr().expect("the port is bound").to_string();
     std::thread::spawn(move || listener.incoming().for_each(drop));
     address
 }
