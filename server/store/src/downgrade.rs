@@ -17,7 +17,7 @@ use crate::reader::{Reader, Tail, logs};
 use crate::snapshot_file::{PacedFile, SnapshotName, Source};
 use crate::snapshot_reader::{ReadError, SnapshotReader};
 use crate::store::{EmptyDir, Options, Store};
-use crate::{epoch_file, log_marker, segment, snapshot_file, txn_log};
+use crate::{ensemble_file, epoch_file, log_marker, segment, snapshot_file, txn_log};
 
 /// Converts the files on `disk` in place, and returns their last zxid.
 ///
@@ -67,6 +67,11 @@ pub fn downgrade(disk: Arc<dyn Disk>) -> Result<Zxid> {
     }
     // Empty the log marker, because the older release does not keep it up to date.
     files.replace(Dir::Log, log_marker::MARKER, b"")?;
+    // Release `eb5989e` cannot report the id, so servers that are upgraded before this one may
+    // generate another.
+    if files.exists(Dir::Data, ensemble_file::NAME)? {
+        files.remove(Dir::Data, ensemble_file::NAME)?;
+    }
     let epochs = recovered.epochs;
     files.replace(Dir::Data, epoch_file::ACCEPTED, epochs.accepted.to_string().as_bytes())?;
     files.replace(Dir::Data, epoch_file::CURRENT, epochs.current.to_string().as_bytes())?;

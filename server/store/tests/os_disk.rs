@@ -220,6 +220,17 @@ fn downgrade_keeps_every_transaction_and_is_idempotent() {
 }
 
 #[test]
+fn downgrade_removes_the_ensemble_id() {
+    let home = tempfile::tempdir().unwrap();
+    let (data, log) = (home.path().join("data"), home.path().join("log"));
+    copy_apache_zookeeper_data(&data, &log);
+    let files = || open(&data, &log).unwrap().0.maintenance();
+    files().save_ensemble_id(store::EnsembleId(1)).unwrap();
+    store::downgrade(Arc::new(OsDisk::open(&data, &log).unwrap())).unwrap();
+    assert_eq!(files().ensemble_id().unwrap(), None);
+}
+
+#[test]
 fn volume_that_reports_no_blocks_has_unknown_size() {
     assert_eq!(store::volume_bytes(Path::new("/proc")), None);
     assert!(store::volume_bytes(Path::new(env!("CARGO_MANIFEST_DIR"))) > Some(0));
