@@ -1,0 +1,1 @@
+//! backup: archives of snapshots and transactions, in a directory or an object store.
