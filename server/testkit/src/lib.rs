@@ -1,6 +1,6 @@
 //! testkit: test support that several crates share. It has a seeded random generator, transaction
 //! generators, client frame helpers, the protocol conformance suite, port allocation, a certificate
-//! authority, and a disk with fault injection.
+//! authority, a disk with fault injection, and a real S3 server.
 //!
 //! Only tests and the simulator depend on this crate. All randomness comes from a seed, so every
 //! failure is reproducible.
@@ -18,6 +18,8 @@ pub mod disk;
 pub mod pki;
 
 mod ports;
+
+pub mod s3;
 
 pub use disk::CrashDisk;
 pub use ports::free_port;
