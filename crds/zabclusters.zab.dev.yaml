@@ -75,6 +75,279 @@ spec:
                       Changing it triggers a rolling restart.
                     type: boolean
                 type: object
+              backup:
+                description: |-
+                  Continuous archiving to a store, for a restore to any point in time. Changing it restarts no
+                  server, and removing it keeps the archive.
+                properties:
+                  archiveIntervalSeconds:
+                    default: 30
+                    description: |-
+                      Seconds between uploads of the latest transactions. A restore after the loss of the ensemble
+                      can lack the writes of this time.
+                    format: int64
+                    maximum: 3600.0
+                    minimum: 1.0
+                    type: integer
+                  pods:
+                    description: Settings of the archiver's pod and of the pods of ZabBackups.
+                    properties:
+                      affinity:
+                        description: Affinity, as in a pod spec.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Additional pod annotations.
+                        type: object
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Additional pod labels. Those that start with `zab.dev/` are ignored.
+                        type: object
+                      nodeSelector:
+                        additionalProperties:
+                          type: string
+                        description: >-
+                          Labels that a node must have. Defaults to those of the servers, without the
+                          zone.
+                        type: object
+                      priorityClassName:
+                        description: Priority class.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      resources:
+                        description: CPU and memory. Defaults to requests of 10m of CPU and 64Mi of memory.
+                        properties:
+                          limits:
+                            additionalProperties:
+                              x-kubernetes-int-or-string: true
+                            description: Resource limits, as in a container spec.
+                            type: object
+                          requests:
+                            additionalProperties:
+                              x-kubernetes-int-or-string: true
+                            description: Resource requests, as in a container spec.
+                            type: object
+                        type: object
+                      tolerations:
+                        description: Tolerations. Defaults to those of the servers.
+                        items:
+                          description: >-
+                            The pod this Toleration is attached to tolerates any taint that matches the
+                            triple <key,value,effect> using the matching operator <operator>.
+                          properties:
+                            effect:
+                              description: >-
+                                Effect indicates the taint effect to match. Empty means match all taint
+                                effects. When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
+                              type: string
+                            key:
+                              description: >-
+                                Key is the taint key that the toleration applies to. Empty means match all
+                                taint keys. If the key is empty, operator must be Exists; this combination means to
+                                match all values and all keys.
+                              type: string
+                            operator:
+                              description: >-
+                                Operator represents a key's relationship to the value. Valid operators are
+                                Exists and Equal. Defaults to Equal. Exists is equivalent to wildcard for value, so
+                                that a pod can tolerate all taints of a particular category.
+                              type: string
+                            tolerationSeconds:
+                              description: >-
+                                TolerationSeconds represents the period of time the toleration (which must be
+                                of effect NoExecute, otherwise this field is ignored) tolerates the taint. By
+                                default, it is not set, which means tolerate the taint forever (do not evict). Zero
+                                and negative values will be treated as 0 (evict immediately) by the system.
+                              format: int64
+                              type: integer
+                            value:
+                              description: >-
+                                Value is the taint value the toleration matches to. If the operator is Exists,
+                                the value should be empty, otherwise just a regular string.
+                              type: string
+                          type: object
+                        maxItems: 32
+                        type: array
+                    type: object
+                  retention:
+                    description: What the archiver deletes. If unset, it deletes nothing.
+                    properties:
+                      count:
+                        description: >-
+                          This many of the newest backups are kept, with the transactions that follow
+                          them.
+                        format: int64
+                        maximum: 100000.0
+                        minimum: 1.0
+                        type: integer
+                      days:
+                        description: Every moment of this many past days stays restorable.
+                        format: int64
+                        maximum: 36500.0
+                        minimum: 1.0
+                        type: integer
+                    type: object
+                  store:
+                    description: Where the archive is. Set exactly one of `s3`, `gcs`, `azure` and `volume`.
+                    properties:
+                      azure:
+                        description: A container in Azure Blob Storage.
+                        properties:
+                          account:
+                            description: Name of the storage account.
+                            maxLength: 63
+                            minLength: 1
+                            pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                            type: string
+                          caSecret:
+                            description: Name of a Secret whose key `ca.crt` has the CAs of the endpoint.
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          container:
+                            description: Name of the container. It must exist.
+                            maxLength: 63
+                            minLength: 1
+                            pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                            type: string
+                          credentialsSecret:
+                            description: >-
+                              Name of a Secret with the key `AZURE_STORAGE_ACCOUNT_KEY` or
+                              `AZURE_STORAGE_SAS_TOKEN`.
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          endpoint:
+                            description: >-
+                              URL of the blob service. Defaults to that of the account in Azure's public
+                              cloud.
+                            maxLength: 512
+                            pattern: ^https?://[^@?#\s]+$
+                            type: string
+                          prefix:
+                            description: Path in the container. Each ensemble has its own directory below it.
+                            maxLength: 512
+                            pattern: ^/?([A-Za-z0-9_][A-Za-z0-9._=-]*/?)*$
+                            type: string
+                        required:
+                        - account
+                        - container
+                        type: object
+                      gcs:
+                        description: A bucket in Google Cloud Storage.
+                        properties:
+                          bucket:
+                            description: Name of the bucket. It must exist.
+                            maxLength: 222
+                            minLength: 1
+                            pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                            type: string
+                          credentialsSecret:
+                            description: |-
+                              Name of a Secret whose key `GOOGLE_SERVICE_ACCOUNT_KEY` has the JSON key of a Google service
+                              account.
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          prefix:
+                            description: Path in the bucket. Each ensemble has its own directory below it.
+                            maxLength: 512
+                            pattern: ^/?([A-Za-z0-9_][A-Za-z0-9._=-]*/?)*$
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                      s3:
+                        description: A bucket in Amazon S3 or in a compatible store.
+                        properties:
+                          bucket:
+                            description: Name of the bucket. It must exist.
+                            maxLength: 222
+                            minLength: 1
+                            pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                            type: string
+                          caSecret:
+                            description: Name of a Secret whose key `ca.crt` has the CAs of the endpoint.
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          credentialsSecret:
+                            description: |-
+                              Name of a Secret with the keys `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and, optionally,
+                              `AWS_SESSION_TOKEN`.
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          endpoint:
+                            description: URL of a compatible store, such as `https://minio.example.org:9000`.
+                            maxLength: 512
+                            pattern: ^https?://[^@?#\s]+$
+                            type: string
+                          prefix:
+                            description: Path in the bucket. Each ensemble has its own directory below it.
+                            maxLength: 512
+                            pattern: ^/?([A-Za-z0-9_][A-Za-z0-9._=-]*/?)*$
+                            type: string
+                          region:
+                            description: Region of the bucket. Defaults to `us-east-1`.
+                            maxLength: 63
+                            minLength: 1
+                            pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                      volume:
+                        description: An existing PersistentVolumeClaim. Deleting the namespace deletes it too.
+                        properties:
+                          claimName:
+                            description: >-
+                              Name of the claim, in the same namespace. The operator never changes or deletes
+                              it.
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          prefix:
+                            description: Path in the volume. Each ensemble has its own directory below it.
+                            maxLength: 512
+                            pattern: ^/?([A-Za-z0-9_][A-Za-z0-9._=-]*/?)*$
+                            type: string
+                        required:
+                        - claimName
+                        type: object
+                      workloadIdentity:
+                        description: Uses the cloud identity of a service account instead of `credentialsSecret`.
+                        properties:
+                          serviceAccountName:
+                            description: Name of the service account, in the same namespace.
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                        required:
+                        - serviceAccountName
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: set exactly one of s3, gcs, azure and volume
+                      rule: "[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet, isSet)"
+                    - message: set exactly one of credentialsSecret and workloadIdentity
+                      rule: "!has(self.s3) && !has(self.gcs) && !has(self.azure) || has(self.workloadIdentity) != (has(self.s3) && has(self.s3.credentialsSecret) || has(self.gcs) && has(self.gcs.credentialsSecret) || has(self.azure) && has(self.azure.credentialsSecret))"
+                    - message: a volume needs no credentials; remove workloadIdentity
+                      rule: "!has(self.volume) || !has(self.workloadIdentity)"
+                required:
+                - store
+                type: object
               config:
                 additionalProperties:
                   description: "The value of a setting: a single-line string or an integer."
@@ -1105,6 +1378,89 @@ spec:
               The state of the ensemble as last observed, and what the operator is doing. Updated only when it
               changes.
             properties:
+              backup:
+                description: What the archive can restore. Unset without `spec.backup`.
+                properties:
+                  ensembleId:
+                    description: Id under which the store has this ensemble's archive.
+                    type: string
+                  gaps:
+                    description: "The periods between those points that cannot be restored: the latest ten, oldest first."
+                    items:
+                      description: A period that cannot be restored.
+                      properties:
+                        from:
+                          description: The last restorable time before the gap.
+                          format: date-time
+                          type: string
+                        until:
+                          description: The first restorable time after the gap.
+                          format: date-time
+                          type: string
+                      required:
+                      - from
+                      - until
+                      type: object
+                    type: array
+                  lastBackup:
+                    description: The newest backup.
+                    properties:
+                      id:
+                        description: Id of the backup in the archive.
+                        type: string
+                      sizeBytes:
+                        description: Size of the backup in the store.
+                        format: int64
+                        type: integer
+                      time:
+                        description: Time at which the backup was taken.
+                        format: date-time
+                        type: string
+                      zxid:
+                        description: Zxid of the last transaction in the backup, in hexadecimal.
+                        type: string
+                    required:
+                    - id
+                    - sizeBytes
+                    - time
+                    - zxid
+                    type: object
+                  location:
+                    description: URL of the store.
+                    type: string
+                  restorableFrom:
+                    description: The earliest restorable point.
+                    properties:
+                      time:
+                        description: Time of the point.
+                        format: date-time
+                        type: string
+                      zxid:
+                        description: Zxid of the last transaction at that time, in hexadecimal.
+                        type: string
+                    required:
+                    - time
+                    - zxid
+                    type: object
+                  restorableUntil:
+                    description: |-
+                      The latest restorable point. While archiving works, it is updated once in ten archive
+                      intervals, so the archive usually reaches further.
+                    properties:
+                      time:
+                        description: Time of the point.
+                        format: date-time
+                        type: string
+                      zxid:
+                        description: Zxid of the last transaction at that time, in hexadecimal.
+                        type: string
+                    required:
+                    - time
+                    - zxid
+                    type: object
+                required:
+                - location
+                type: object
               binding:
                 description: |-
                   The Secret that tells applications how to connect. It has no credentials. Unset while the

@@ -116,7 +116,7 @@ serviceAccount:
   annotations: {}
 
 rbac:
-  # Extend the built-in ClusterRoles `view`, `edit` and `admin` to ZabClusters, ZabObserverPools and ZabUsers.
+  # Extend the built-in ClusterRoles `view`, `edit` and `admin` to all resources of the group zab.dev.
   # Has no effect if watchNamespaces is set and the release does not install the CRDs.
   aggregate: true
   # Names of the only Secrets that the operator may read, change and delete. If empty, it may do so with every Secret

@@ -9,10 +9,8 @@ use crate::api_server::{RequestError, with_timeout};
 
 /// The OpenAPI document of the group `zab.dev`. Any authenticated user may read it.
 const OPENAPI_PATH: &str = "/openapi/v3/apis/zab.dev/v1";
-/// The names of the schemas in that document.
-const CLUSTER: &str = "dev.zab.v1.ZabCluster";
-const POOL: &str = "dev.zab.v1.ZabObserverPool";
-const USER: &str = "dev.zab.v1.ZabUser";
+/// The start of the name of each kind's schema in that document.
+const SCHEMA_PREFIX: &str = "dev.zab.v1.";
 
 /// Returns the fields that this operator knows and the installed CRDs lack.
 ///
@@ -23,11 +21,13 @@ pub async fn missing_fields(client: &Client) -> Result<Vec<String>, RequestError
     let request = request.expect("the request is well-formed");
     let description: Value = with_timeout(client.request(request)).await?;
     let schemas = &description["components"]["schemas"];
-    let mut missing = crd::missing_fields(&crd::definition(), &schemas[CLUSTER]);
-    let of_pools = crd::missing_fields(&crd::pool_definition(), &schemas[POOL]);
-    missing.extend(of_pools.iter().map(|field| format!("{field} of ZabObserverPool")));
-    let of_users = crd::missing_fields(&crd::user_definition(), &schemas[USER]);
-    missing.extend(of_users.iter().map(|field| format!("{field} of ZabUser")));
+    let mut missing = Vec::new();
+    for definition in crd::definitions() {
+        let kind = &definition.spec.names.kind;
+        let fields = crd::missing_fields(&definition, &schemas[format!("{SCHEMA_PREFIX}{kind}")]);
+        let suffix = if kind == "ZabCluster" { String::new() } else { format!(" of {kind}") };
+        missing.extend(fields.iter().map(|field| format!("{field}{suffix}")));
+    }
     Ok(missing)
 }
 

@@ -28,7 +28,7 @@ struct Arguments {
 enum Command {
     /// Run the controller.
     Run(RunArguments),
-    /// Print the CRDs of ZabCluster, ZabObserverPool and ZabUser as YAML.
+    /// Print the CRDs as YAML.
     Crd {
         /// Print them as the Helm chart's template.
         #[arg(long)]

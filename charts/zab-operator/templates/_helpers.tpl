@@ -120,7 +120,7 @@ no
 {{- define "zab-operator.readCrds: if you may not read CRDs, set crds.install=false" -}}
 {{- $own := printf "%s/%s" .Release.Namespace .Release.Name -}}
 {{- $answer := "yes" -}}
-{{- range list "zabusers.zab.dev" "zabobserverpools.zab.dev" "zabclusters.zab.dev" -}}
+{{- range list "zabbackupschedules.zab.dev" "zabbackups.zab.dev" "zabusers.zab.dev" "zabobserverpools.zab.dev" "zabclusters.zab.dev" -}}
 {{- $live := lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" . -}}
 {{- $annotations := ($live.metadata).annotations | default dict -}}
 {{- $owner := printf "%s/%s" (index $annotations "meta.helm.sh/release-namespace" | default "") (index $annotations "meta.helm.sh/release-name" | default "") -}}
@@ -148,13 +148,17 @@ The operator's RBAC rules in the watched namespaces. docs/kubernetes/install.md 
 A namespace admin can grant only what the role `admin` has. Add every rule that it lacks to user_roles.yaml.
 */}}
 {{- define "zab-operator.rules" -}}
-# Read the custom resources. The operator never writes their spec.
+# Read the custom resources. The operator never changes their spec.
 - apiGroups: [zab.dev]
-  resources: [zabclusters, zabobserverpools, zabusers]
+  resources: [zabclusters, zabobserverpools, zabusers, zabbackups, zabbackupschedules]
   verbs: [get, list, watch]
+# Create the ZabBackups of a schedule, and delete those beyond its history limit.
+- apiGroups: [zab.dev]
+  resources: [zabbackups]
+  verbs: [create, delete]
 # Write their status, with server-side apply.
 - apiGroups: [zab.dev]
-  resources: [zabclusters/status, zabobserverpools/status, zabusers/status]
+  resources: [zabclusters/status, zabobserverpools/status, zabusers/status, zabbackups/status, zabbackupschedules/status]
   verbs: [patch]
 # Set owner references with blockOwnerDeletion, in clusters that enforce this permission.
 - apiGroups: [zab.dev]
@@ -166,6 +170,14 @@ A namespace admin can grant only what the role `admin` has. Add every rule that 
 - apiGroups: [apps]
   resources: [statefulsets]
   verbs: [get, list, watch, create, patch, delete]
+# Manage the archiver of each ensemble that has spec.backup.
+- apiGroups: [apps]
+  resources: [deployments]
+  verbs: [get, list, watch, create, patch, delete]
+# Run the Jobs that take and restore backups.
+- apiGroups: [batch]
+  resources: [jobs]
+  verbs: [get, list, watch, create, delete]
 # Manage the peer and client Services. The operator deletes none, but the admission plugin
 # OwnerReferencesPermissionEnforcement requires `delete` to adopt one.
 - apiGroups: [""]
@@ -210,11 +222,12 @@ A namespace admin can grant only what the role `admin` has. Add every rule that 
   resources: [pods/eviction]
   verbs: [create]
 # Annotate and expand PVCs. Delete claims that were never bound, and claims of removed servers if
-# spec.storage.data.whenScaled is Delete. Replace claims when the storage class changes.
+# spec.storage.data.whenScaled is Delete. Replace claims when the storage class changes. Create the claims
+# that a backup is restored to.
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
-  verbs: [get, list, watch, patch, delete]
-# Read StatefulSet events, the only source for why a pod could not be created.
+  verbs: [get, list, watch, create, patch, delete]
+# Read the events of StatefulSets and Jobs, the only source for why a pod could not be created.
 - apiGroups: [""]
   resources: [events]
   verbs: [list]

@@ -19,7 +19,12 @@ spec:
       - apiGroups: [apiextensions.k8s.io]
         apiVersions: [v1]
         resources: [customresourcedefinitions]
-        resourceNames: [zabclusters.zab.dev, zabobserverpools.zab.dev, zabusers.zab.dev]
+        resourceNames:
+          - zabclusters.zab.dev
+          - zabobserverpools.zab.dev
+          - zabusers.zab.dev
+          - zabbackups.zab.dev
+          - zabbackupschedules.zab.dev
         operations: [DELETE]
   validations:
     - expression: oldObject.metadata.?annotations[?'zab.dev/allow-deletion'].orValue('') == 'true'

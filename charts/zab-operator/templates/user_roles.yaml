@@ -3,7 +3,7 @@
 {{- if and (.Values.rbac).aggregate (or (not .Values.watchNamespaces) (eq (include "zab-operator.definition" .) "yes")) }}
 {{- $global := include "zab-operator.globalName" . }}
 {{- $labels := include "zab-operator.labels" . }}
-# Users who may view or edit a namespace get the same access to the ensembles and ZabUsers in it.
+# Users who may view or edit a namespace get the same access to the ensembles, users and backups in it.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -14,6 +14,9 @@ metadata:
 rules:
   - apiGroups: [zab.dev]
     resources: [zabclusters, zabclusters/status, zabobserverpools, zabobserverpools/status, zabusers, zabusers/status]
+    verbs: [get, list, watch]
+  - apiGroups: [zab.dev]
+    resources: [zabbackups, zabbackups/status, zabbackupschedules, zabbackupschedules/status]
     verbs: [get, list, watch]
   - apiGroups: [zab.dev]
     resources: [zabclusters/scale, zabobserverpools/scale]
@@ -29,7 +32,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [zab.dev]
-    resources: [zabclusters, zabobserverpools, zabusers]
+    resources: [zabclusters, zabobserverpools, zabusers, zabbackups, zabbackupschedules]
     verbs: [create, update, patch, delete, deletecollection]
   - apiGroups: [zab.dev]
     resources: [zabclusters/scale, zabobserverpools/scale]
@@ -46,7 +49,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [zab.dev]
-    resources: [zabclusters/status, zabobserverpools/status, zabusers/status]
+    resources: [zabclusters/status, zabobserverpools/status, zabusers/status, zabbackups/status, zabbackupschedules/status]
     verbs: [patch]
   - apiGroups: [zab.dev]
     resources: [zabclusters/finalizers, zabobserverpools/finalizers, zabusers/finalizers]

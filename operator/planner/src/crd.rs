@@ -1,18 +1,22 @@
 //! The custom resources: types, defaults and validation rules.
 //!
 //! [`spec`] and [`status`] define the two halves of a `ZabCluster`. [`pool`] defines
-//! `ZabObserverPool`, and [`user`] defines `ZabUser`. Doc comments in these modules become the
+//! `ZabObserverPool`, [`user`] defines `ZabUser`, [`backup`] defines `ZabBackup`, and
+//! [`backup_schedule`] defines `ZabBackupSchedule`. Doc comments in these modules become the
 //! descriptions that `kubectl explain` prints.
 //!
 //! Every check that the API server can make is a CEL rule, so an invalid resource is rejected when
 //! it is applied. Checks that need the state of a running ensemble are reported as conditions.
 
+pub mod backup_status;
 mod tls_mode;
 
 pub mod status;
 
 pub mod spec;
 
+pub mod backup;
+pub mod backup_schedule;
 pub mod pool;
 pub mod user;
 
@@ -20,6 +24,8 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube_core::CustomResourceExt;
 use serde_json::{Value, json};
 
+pub use backup::{ZabBackup, ZabBackupStatus};
+pub use backup_schedule::{ZabBackupSchedule, ZabBackupScheduleStatus};
 pub use pool::{ZabObserverPool, ZabObserverPoolStatus};
 pub use spec::ZabCluster;
 pub use status::ZabClusterStatus;
@@ -40,9 +46,19 @@ pub fn user_definition() -> CustomResourceDefinition {
     never_pruned(completed(&ZabUser::crd()))
 }
 
+/// Returns the CRD of `ZabBackup`.
+pub fn backup_definition() -> CustomResourceDefinition {
+    never_pruned(completed(&ZabBackup::crd()))
+}
+
+/// Returns the CRD of `ZabBackupSchedule`.
+pub fn schedule_definition() -> CustomResourceDefinition {
+    never_pruned(completed(&ZabBackupSchedule::crd()))
+}
+
 /// Returns all CRDs.
-pub fn definitions() -> [CustomResourceDefinition; 3] {
-    [definition(), pool_definition(), user_definition()]
+pub fn definitions() -> [CustomResourceDefinition; 5] {
+    [definition(), pool_definition(), user_definition(), backup_definition(), schedule_definition()]
 }
 
 /// Tells Helm, Argo CD and Flux to keep the CRD when its release or its manifest is removed.

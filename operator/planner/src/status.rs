@@ -22,11 +22,12 @@ pub(crate) use conditions::finding::Finding;
 /// The maximum number of lines in `status.plan`.
 pub(crate) const PLAN_LINES_MAX: usize = 5;
 
-/// Removes the conditions that other controllers have added, so that they do not count as a status
-/// change. They remain on the resource.
+/// Removes the conditions that other controllers have added, and the part that the backup
+/// controller writes, so that they do not count as a status change. They remain on the resource.
 pub fn without_foreign_conditions(mut status: ZabClusterStatus) -> ZabClusterStatus {
     let is_known = |type_: &str| ConditionType::ALL.iter().any(|own| own.as_str() == type_);
     status.conditions.retain(|condition| is_known(&condition.type_));
+    status.backup = None;
     status
 }
 
@@ -65,6 +66,7 @@ pub fn status(
         members: recorded.members.clone(),
         rollout: recorded.rollout.clone(),
         tls: tls::status(report, inventory),
+        backup: None,
         plan: plan_lines(plan, outcome),
         conditions: Vec::new(),
     };

@@ -7,7 +7,7 @@ use kube_core::cel::Validator;
 use planner::crd::spec::OWNED_CONFIG_KEYS;
 use planner::crd::{
     ZabCluster, ZabObserverPool, chart_template, definition, definitions, missing_fields,
-    pool_definition, user_definition, yaml,
+    pool_definition, yaml,
 };
 use serde_json::{Value, json};
 
@@ -320,17 +320,15 @@ fn crd_is_small_enough_for_client_side_apply() {
 /// After changing the types, regenerate the files with `UPDATE_GOLDENFILES=1`.
 #[test]
 fn committed_crds_match_the_types() {
-    let files = [
-        ("crds/zabclusters.zab.dev.yaml", yaml(&definition()).unwrap()),
-        ("crds/zabobserverpools.zab.dev.yaml", yaml(&pool_definition()).unwrap()),
-        ("crds/zabusers.zab.dev.yaml", yaml(&user_definition()).unwrap()),
-        ("charts/zab-operator/templates/crd.yaml", chart_template().unwrap()),
-    ];
-    for (path, text) in files {
+    let files = definitions().map(|it| {
+        (format!("crds/{}.yaml", it.metadata.name.as_ref().unwrap()), yaml(&it).unwrap())
+    });
+    let chart = ("charts/zab-operator/templates/crd.yaml".to_owned(), chart_template().unwrap());
+    for (path, text) in files.iter().chain([&chart]) {
         if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
-            std::fs::write(repository_path(path), &text).unwrap();
+            std::fs::write(repository_path(path), text).unwrap();
         }
-        assert!(read(path) == text, "{path} is out of date; rerun with UPDATE_GOLDENFILES=1");
+        assert!(read(path) == *text, "{path} is out of date; rerun with UPDATE_GOLDENFILES=1");
     }
 }
 
@@ -356,7 +354,7 @@ fn crds_are_not_pruned_by_argo_cd_or_flux() {
 #[test]
 fn crds_survive_helm_uninstall() {
     let template = chart_template().unwrap();
-    assert_eq!(template.matches("helm.sh/resource-policy: keep").count(), 3, "{template}");
+    assert_eq!(template.matches("helm.sh/resource-policy: keep").count(), 5, "{template}");
 }
 
 /// The API server drops empty lists, so tools that diff the CRD would report permanent drift.

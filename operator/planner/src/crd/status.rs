@@ -14,6 +14,7 @@ use kube_derive::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::backup_status::ArchiveStatus;
 use super::tls_mode::{ClientTlsMode, QuorumTlsMode};
 
 /// The state of the ensemble as last observed, and what the operator is doing. Updated only when it
@@ -81,6 +82,9 @@ pub struct ZabClusterStatus {
     /// TLS as it is in effect. Unset if neither the spec nor any server uses TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsStatus>,
+    /// What the archive can restore. Unset without `spec.backup`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<ArchiveStatus>,
     /// Failed steps, restarts that were just started, and current waits, at most five lines.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub plan: Vec<String>,
