@@ -117,7 +117,7 @@ fn certificates(pem: &[u8], what: &str) -> Result<Vec<CertificateDer<'static>>, 
 }
 
 /// A plaintext or TLS stream.
-pub(crate) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
@@ -136,6 +136,15 @@ pub(crate) async fn open(server: &str, tls: Option<&Tls>) -> io::Result<Socket> 
             "TLS handshake failed: {error}; check that the port serves TLS"
         ))),
     }
+}
+
+/// Connects to `server`, given as `host:port`, without starting a session. This is for four-letter
+/// words and HTTP on the client port. With `tls`, it returns after the server has been verified.
+///
+/// # Errors
+/// If the connection or the TLS handshake fails.
+pub async fn open_socket(server: &str, tls: Option<&Tls>) -> io::Result<Box<dyn Duplex>> {
+    open(server, tls).await.map_err(|error| io::Error::new(error.kind(), describe(&error)))
 }
 
 /// Describes a TLS error. rustls would print the reason of a custom verifier in its `Debug` form.

@@ -61,7 +61,8 @@ impl Compression {
     }
 
     /// Recognizes the compression of a file by its first eight bytes.
-    pub(crate) fn of_file_start(start: &[u8]) -> Self {
+    #[must_use]
+    pub fn of_file_start(start: &[u8]) -> Self {
         if start.starts_with(&GZIP_MAGIC) {
             Self::Gzip
         } else if start.starts_with(SNAPPY_MAGIC) {
@@ -72,7 +73,7 @@ impl Compression {
     }
 
     /// Returns a reader of the uncompressed contents of `file`.
-    pub(crate) fn decoder<'a>(self, file: impl Read + 'a) -> Box<dyn Read + 'a> {
+    pub fn decoder<'a>(self, file: impl Read + 'a) -> Box<dyn Read + 'a> {
         match self {
             Self::None => Box::new(file),
             Self::Gzip => Box::new(MultiGzDecoder::new(file)),

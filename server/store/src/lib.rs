@@ -16,6 +16,8 @@
 //! dataDir/version-2/zab-started          the time of the last startup
 //! dataDir/version-2/zab-set-aside        why damaged-* was quarantined; removed after a resync
 //! dataDir/version-2/zab-repairing        the steps of an unfinished `zab repair`
+//! dataDir/version-2/zab-restoring        marks an unfinished `zab restore`
+//! dataDir/version-2/zab-restored         what `zab restore` has restored
 //! */version-2/repair-backup.<n>          the files that `zab repair` removed or replaced
 //! dataDir/copied-logs.<n>                redundant log files that were also in dataLogDir
 //! ```
@@ -92,6 +94,7 @@ mod quarantine;
 
 mod os_disk;
 
+pub mod formats;
 pub mod provenance;
 mod snapshot_export;
 
@@ -104,6 +107,9 @@ mod log_repair;
 
 mod maintenance;
 
+mod fingerprint;
+mod log_follower;
+
 mod store;
 
 mod downgrade;
@@ -115,6 +121,8 @@ pub use disk::{Dir, Disk, File};
 pub use downgrade::downgrade;
 pub use ensemble_file::EnsembleId;
 pub use error::{ADVICE, Error, Result};
+pub use fingerprint::Fingerprint;
+pub use log_follower::{FollowError, LogFollower};
 pub use maintenance::{Maintenance, Removed, SnapshotOutcome, SnapshotProgress, SnapshotWriter};
 pub use members_file::SavedMembers;
 pub use os_disk::{OsDisk, volume_bytes};

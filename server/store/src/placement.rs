@@ -21,10 +21,10 @@ use crate::{
 
 /// The subdirectory that holds the store's files. Apache ZooKeeper names it after the format
 /// version.
-pub(crate) const VERSION_DIR: &str = "version-2";
+pub const VERSION_DIR: &str = "version-2";
 
 /// The file that a server locks while it uses a directory. Apache ZooKeeper ignores it.
-pub(crate) const LOCK_NAME: &str = "zab.lock";
+pub const LOCK_NAME: &str = "zab.lock";
 
 /// The file that marks a server that started without data and has not yet adopted a leader's
 /// history.
@@ -39,6 +39,12 @@ pub(crate) const QUARANTINED: &str = "zab-set-aside";
 
 /// The file that lists the steps of a repair until all of them are done.
 pub(crate) const REPAIRING: &str = "zab-repairing";
+
+/// The file that exists until `zab restore` has written all other files.
+pub const RESTORING: &str = "zab-restoring";
+
+/// The file in which `zab restore` records what it has restored.
+pub const RESTORED: &str = "zab-restored";
 
 /// The file that holds the directory's [`Incarnation`](crate::volume::Incarnation).
 pub(crate) const INCARNATION: &str = "zab-incarnation";
@@ -61,6 +67,8 @@ const NAMES: &[&str] = &[
     QUARANTINE_PENDING,
     QUARANTINED,
     REPAIRING,
+    RESTORING,
+    RESTORED,
     INCARNATION,
     OWNER,
     LOCK_NAME,
@@ -68,7 +76,8 @@ const NAMES: &[&str] = &[
 
 /// Whether a file with this name in `version-2` belongs to zab-server or Apache ZooKeeper. The
 /// store modifies no other file.
-pub(crate) fn is_store_file(name: &str) -> bool {
+#[must_use]
+pub fn is_store_file(name: &str) -> bool {
     let is_final_name = |name: &str| {
         NAMES.contains(&name) || zxid_of(name).is_some() || EpochBoundary::parse(name).is_some()
     };
@@ -265,7 +274,7 @@ pub(crate) fn quarantine_copied_logs(data_dir: &Path, log_dir: &Path) -> Result<
 /// `Io` if an existing directory cannot be read.
 pub fn lacks_log(data_dir: &Path, log_dir: &Path) -> Result<bool> {
     let (data, log) = (data_dir.join(VERSION_DIR), log_dir.join(VERSION_DIR));
-    let is_known = data.join(log_marker::MARKER_REQUIRED).exists();
+    let is_known = [log_marker::MARKER_REQUIRED, RESTORED].iter().any(|it| data.join(it).exists());
     if is_known || HistoryFiles::find(&log)?.log.is_some() {
         return Ok(false);
     }

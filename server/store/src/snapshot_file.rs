@@ -44,6 +44,27 @@ const CHUNK_BYTES: usize = 1024 * 1024;
 /// flush gigabytes of dirty pages, and the log's syncs would queue behind it.
 const SYNC_BYTES: usize = 4 * 1024 * 1024;
 
+/// Returns the bytes before the tree.
+pub(crate) fn header() -> Vec<u8> {
+    [&MAGIC[..], &VERSION.to_be_bytes(), &DBID.to_be_bytes()].concat()
+}
+
+/// Returns the three seals and the two sections between them. `checksum` covers the header and
+/// the tree.
+pub(crate) fn pieces_after_tree(checksum: u32, zxid: Zxid, digest: i64) -> Vec<Vec<u8>> {
+    let seal = |adler: &Adler32| [&i64::from(adler.finish()).to_be_bytes()[..], &SEAL_END].concat();
+    let zxid = zxid.0.to_be_bytes();
+    let digest = [&zxid[..], &tree::DIGEST_VERSION.to_be_bytes(), &digest.to_be_bytes()].concat();
+    let mut adler = Adler32::from_checksum(checksum);
+    let mut pieces = vec![seal(&adler)];
+    for section in [digest, zxid.to_vec()] {
+        adler.write(&seal(&adler));
+        adler.write(&section);
+        pieces.extend([section, seal(&adler)]);
+    }
+    pieces
+}
+
 /// Returns the file name of the snapshot as of `zxid`.
 pub(crate) fn name(zxid: Zxid, compression: Compression) -> String {
     match compression {
@@ -157,9 +178,7 @@ impl PendingSnapshot {
         let name = source.temporary_name(zxid);
         let file = files.create(Dir::Data, &name)?;
         let mut buffer = BytesMut::with_capacity(CHUNK_BYTES + 4096);
-        buffer.extend_from_slice(MAGIC);
-        buffer.extend_from_slice(&VERSION.to_be_bytes());
-        buffer.extend_from_slice(&DBID.to_be_bytes());
+        buffer.extend_from_slice(&header());
         let writer = TreeWriter::new(tree.clone());
         let sink = ChecksumWriter {
             file: PacedFile::new(file),
@@ -193,16 +212,11 @@ impl PendingSnapshot {
     }
 
     fn finish(&mut self) -> Result<()> {
-        let (zxid, sink) = (self.zxid.0.to_be_bytes(), &mut self.sink);
-        sink.seal()?;
-        let mut digest = Vec::with_capacity(DIGEST_BYTES);
-        digest.extend_from_slice(&zxid);
-        digest.extend_from_slice(&tree::DIGEST_VERSION.to_be_bytes());
-        digest.extend_from_slice(&self.tree.digest().to_be_bytes());
-        sink.put(&digest)?;
-        sink.seal()?;
-        sink.put(&zxid)?;
-        sink.seal()?;
+        let sink = &mut self.sink;
+        // The last seal is a piece of its own, so that Snappy stores it unchanged.
+        for piece in pieces_after_tree(sink.adler.finish(), self.zxid, self.tree.digest()) {
+            sink.put(&piece)?;
+        }
         sink.file.append(&sink.encoder.finish())?;
         sink.file.sync()
     }
@@ -260,11 +274,6 @@ impl ChecksumWriter {
     fn put(&mut self, bytes: &[u8]) -> Result<()> {
         self.adler.write(bytes);
         self.file.append(self.encoder.encode(bytes, &mut self.encoded))
-    }
-
-    fn seal(&mut self) -> Result<()> {
-        let checksum = i64::from(self.adler.finish()).to_be_bytes();
-        self.put(&[&checksum[..], &SEAL_END].concat())
     }
 }
 

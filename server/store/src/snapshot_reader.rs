@@ -87,6 +87,21 @@ impl SnapshotReader {
         Ok(sink(&seal)?)
     }
 
+    /// Returns the digest of the tree, or `None` if the snapshot does not end with a digest of this
+    /// server's version and a zxid. This verifies no checksum.
+    pub(crate) fn digest(&self) -> Result<Option<i64>, ReadError> {
+        const END_BYTES: usize = DIGEST_BYTES + SEAL_BYTES + LAST_ZXID_BYTES;
+        let mut end = Vec::new();
+        self.scan(|bytes| {
+            end.extend(&bytes[bytes.len().saturating_sub(END_BYTES)..]);
+            end.drain(..end.len().saturating_sub(END_BYTES));
+            Ok(())
+        })?;
+        Ok(end
+            .get(END_BYTES - LAST_ZXID_BYTES..END_BYTES)
+            .and_then(|zxid| parse_digest(&end, zxid)))
+    }
+
     /// Loads the tree as of `zxid`. With `None`, the snapshot itself must record its last zxid.
     pub(crate) fn load(&self, zxid: Option<Zxid>, hash_seed: u64) -> Result<DataTree, ReadError> {
         self.contents().header()?;
@@ -95,47 +110,15 @@ impl SnapshotReader {
         self.verify(|_| Ok(()))?;
         let mut reader = TreeReader::new(hash_seed);
         let recorded = self.parse(|chunk| reader.feed(chunk))?;
-        let Some(zxid) = zxid.or(recorded) else {
-            let what = "the snapshot does not record its last zxid, expected one from Apache \
-                        ZooKeeper 3.9 with serializeLastProcessedZxid.enabled";
-            return Err(what.to_owned().into());
-        };
-        let tree = reader.finish(zxid.0);
-        Ok(tree.map_err(|error| format!("at offset {}: {}", error.offset, error.what))?)
+        Ok(finish_tree(reader, zxid.or(recorded.zxid))?)
     }
 
-    /// Passes the serialized tree to `feed` in chunks, and then verifies the seals. Returns the
-    /// last zxid, if the snapshot records it.
+    /// Passes the serialized tree to `feed` in chunks, and then verifies the seals.
     pub(crate) fn parse(
         &self,
-        mut feed: impl FnMut(&[u8]) -> Result<FeedStatus, SnapshotError>,
-    ) -> Result<Option<Zxid>, ReadError> {
-        let (mut contents, mut chunk) = (self.contents(), self.chunk_buffer()?);
-        let mut adler = Adler32::new();
-        adler.write(&contents.header()?);
-        let mut seals = loop {
-            let read = contents.fill(&mut chunk)?;
-            if read == 0 {
-                let offset = contents.offset;
-                return Err(format!("the file ends at offset {offset}, inside the tree").into());
-            }
-            let status = feed(&chunk[..read]).map_err(|error| {
-                format!("at offset {}: {}", error.offset + HEADER_BYTES as u64, error.what)
-            })?;
-            match status {
-                FeedStatus::NeedMore => adler.write(&chunk[..read]),
-                FeedStatus::Done { consumed } => {
-                    adler.write(&chunk[..consumed]);
-                    break chunk[consumed..read].to_vec();
-                }
-            }
-        };
-        let tree_end = contents.offset - seals.len() as u64;
-        let mut rest = [0; SEALS_BYTES_MAX + 1];
-        let read = contents.fill(&mut rest)?;
-        seals.extend(&rest[..read]);
-        let recorded = check_seals(&seals, &mut adler);
-        Ok(recorded.map_err(|what| format!("after the tree, at offset {tree_end}: {what}"))?)
+        feed: impl FnMut(&[u8]) -> Result<FeedStatus, SnapshotError>,
+    ) -> Result<Recorded, ReadError> {
+        self.contents().parse(self.chunk_buffer()?, feed)
     }
 
     /// Passes the uncompressed contents to `sink`, except for the last `SEAL_BYTES`, which it
@@ -160,9 +143,17 @@ impl SnapshotReader {
     }
 
     fn contents(&self) -> Contents<'_> {
-        let decoder = self.compression.decoder(FileStream { file: &self.file, offset: 0 });
-        Contents { decoder, offset: 0 }
+        Contents::new(self.compression.decoder(FileStream { file: &self.file, offset: 0 }))
     }
+}
+
+/// Returns the tree that `reader` was fed, as of `zxid`. The error describes the damage.
+pub(crate) fn finish_tree(reader: TreeReader, zxid: Option<Zxid>) -> Result<DataTree, String> {
+    let zxid = zxid.ok_or(
+        "the snapshot does not record its last zxid, expected one from Apache ZooKeeper 3.9 with \
+         serializeLastProcessedZxid.enabled",
+    )?;
+    reader.finish(zxid.0).map_err(|error| format!("at offset {}: {}", error.offset, error.what))
 }
 
 /// The bytes of a file, in order. Its errors wrap an [`Error`].
@@ -180,12 +171,49 @@ impl Read for FileStream<'_> {
 }
 
 /// The uncompressed bytes of a snapshot, in order.
-struct Contents<'a> {
+pub(crate) struct Contents<'a> {
     decoder: Box<dyn Read + 'a>,
     offset: u64,
 }
 
-impl Contents<'_> {
+impl<'a> Contents<'a> {
+    pub(crate) fn new(decoder: Box<dyn Read + 'a>) -> Self {
+        Self { decoder, offset: 0 }
+    }
+
+    /// Does the work of [`SnapshotReader::parse`], with `chunk` as the read buffer.
+    pub(crate) fn parse(
+        mut self,
+        mut chunk: Vec<u8>,
+        mut feed: impl FnMut(&[u8]) -> Result<FeedStatus, SnapshotError>,
+    ) -> Result<Recorded, ReadError> {
+        let mut adler = Adler32::new();
+        adler.write(&self.header()?);
+        let mut seals = loop {
+            let read = self.fill(&mut chunk)?;
+            if read == 0 {
+                let offset = self.offset;
+                return Err(format!("the file ends at offset {offset}, inside the tree").into());
+            }
+            let status = feed(&chunk[..read]).map_err(|error| {
+                format!("at offset {}: {}", error.offset + HEADER_BYTES as u64, error.what)
+            })?;
+            match status {
+                FeedStatus::NeedMore => adler.write(&chunk[..read]),
+                FeedStatus::Done { consumed } => {
+                    adler.write(&chunk[..consumed]);
+                    break chunk[consumed..read].to_vec();
+                }
+            }
+        };
+        let tree_end = self.offset - seals.len() as u64;
+        let mut rest = [0; SEALS_BYTES_MAX + 1];
+        let read = self.fill(&mut rest)?;
+        seals.extend(&rest[..read]);
+        let recorded = check_seals(&seals, &mut adler);
+        Ok(recorded.map_err(|what| format!("after the tree, at offset {tree_end}: {what}"))?)
+    }
+
     /// Reads and checks the file header.
     fn header(&mut self) -> Result<[u8; HEADER_BYTES], ReadError> {
         let mut header = [0; HEADER_BYTES];
@@ -220,20 +248,38 @@ impl Contents<'_> {
     }
 }
 
-/// Verifies the one to three seals that follow the tree. Returns the last zxid, if it is recorded.
-fn check_seals(bytes: &[u8], adler: &mut Adler32) -> Result<Option<Zxid>, String> {
-    let mut rest = check_seal(bytes, adler, "first")?;
+/// What a snapshot records after its tree.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Recorded {
+    /// The last zxid.
+    pub(crate) zxid: Option<Zxid>,
+    /// The digest of the tree at that zxid.
+    pub(crate) digest: Option<i64>,
+}
+
+/// Verifies the one to three seals that follow the tree.
+fn check_seals(bytes: &[u8], adler: &mut Adler32) -> Result<Recorded, String> {
+    let (mut rest, mut digest) = (check_seal(bytes, adler, "first")?, [0; DIGEST_BYTES]);
     // Apache ZooKeeper omits the digest with `digest.enabled=false`.
     if !rest.is_empty() && rest.len() != LAST_ZXID_BYTES + SEAL_BYTES {
-        (_, rest) = check_section::<DIGEST_BYTES>(rest, adler, "second")?;
+        (digest, rest) = check_section::<DIGEST_BYTES>(rest, adler, "second")?;
     }
     if rest.is_empty() {
-        return Ok(None);
+        return Ok(Recorded::default());
     }
     match check_section::<LAST_ZXID_BYTES>(rest, adler, "third")? {
-        (zxid, []) => Ok(Some(Zxid(i64::from_be_bytes(zxid))).filter(|it| *it >= Zxid::ZERO)),
+        (zxid, []) => Ok(Recorded {
+            zxid: Some(Zxid(i64::from_be_bytes(zxid))).filter(|it| *it >= Zxid::ZERO),
+            digest: parse_digest(&digest, &zxid),
+        }),
         _ => Err("data follows the third checksum, expected the end of the file".into()),
     }
+}
+
+/// Returns the digest in `section`, if it has this server's version and is that of `zxid`.
+fn parse_digest(section: &[u8], zxid: &[u8]) -> Option<i64> {
+    let digest = section.strip_prefix(zxid)?.strip_prefix(&tree::DIGEST_VERSION.to_be_bytes())?;
+    digest.first_chunk().copied().map(i64::from_be_bytes)
 }
 
 /// Verifies `N` bytes and the seal after them. Returns those bytes, and the bytes after the seal.

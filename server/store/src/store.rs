@@ -15,7 +15,7 @@ use crate::files::Files;
 use crate::log_cursors::LogCursors;
 use crate::maintenance::{HistoryGeneration, Maintenance, SnapshotWriter};
 use crate::members_file::{self, SavedMembers};
-use crate::placement::{QUARANTINED, REPAIRING, UNTRUSTED, is_store_file, is_temporary};
+use crate::placement::{QUARANTINED, REPAIRING, RESTORING, UNTRUSTED, is_store_file, is_temporary};
 use crate::reader::logs;
 use crate::recovery::{self, LoadTimes, RecoveredHistory, Report};
 use crate::snapshot_file::Source;
@@ -126,7 +126,7 @@ impl Store {
     /// nothing is changed. `Io` if the disk fails.
     pub fn open(disk: Arc<dyn Disk>, options: Options) -> Result<(Self, Recovered)> {
         let (files, began) = (Files::new(disk), Instant::now());
-        check_no_repair(&files)?;
+        check_not_interrupted(&files)?;
         let quarantined = quarantine::finish(&files)?;
         let found = recovery::recover(&files, options.history_bytes, options.hash_seed)?;
         let history = match found {
@@ -495,15 +495,17 @@ impl Store {
     }
 }
 
-/// Refuses the files of an interrupted repair, which may look like a complete history.
-fn check_no_repair(files: &Files) -> Result<()> {
-    if !files.exists(Dir::Data, REPAIRING)? {
-        return Ok(());
+/// Refuses the files of an interrupted repair or restore, which may look like a complete history.
+fn check_not_interrupted(files: &Files) -> Result<()> {
+    let repair = "a repair was interrupted. Run `zab repair` again to finish it";
+    let restore = "a restore did not finish. Run `zab restore` again, or remove this directory to \
+                   start without its data";
+    for (name, what) in [(REPAIRING, repair), (RESTORING, restore)] {
+        if files.exists(Dir::Data, name)? {
+            return Err(Error::Refused { path: files.path(Dir::Data, name), what: what.into() });
+        }
     }
-    Err(Error::Refused {
-        path: files.path(Dir::Data, REPAIRING),
-        what: "a repair was interrupted. Run `zab repair` again to finish it".into(),
-    })
+    Ok(())
 }
 
 /// Initializes an empty directory with a snapshot of the empty tree. From then on, a log without a

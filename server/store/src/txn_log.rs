@@ -37,7 +37,8 @@ const FALLBACK_BYTES: u64 = 1024 * 1024;
 /// Zxids are contiguous within an epoch. A new epoch starts at counter 1, and epochs may be
 /// skipped. A standalone Apache ZooKeeper has no epochs and simply increments the zxid, so 1:0
 /// follows 0:4294967295.
-pub(crate) fn may_follow(last: Zxid, next: Zxid) -> bool {
+#[must_use]
+pub fn may_follow(last: Zxid, next: Zxid) -> bool {
     next == last.next() || (next.epoch() > last.epoch() && next.counter() == 1)
 }
 

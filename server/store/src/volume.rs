@@ -6,12 +6,12 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use zab::ServerId;
+use zab::{Epoch, ServerId};
 
 use crate::disk::Dir;
 use crate::ensemble_file::{self, EnsembleId};
 use crate::error::{Error, Result};
-use crate::placement::{INCARNATION, OWNER, TEMPORARY, VERSION_DIR};
+use crate::placement::{INCARNATION, OWNER, RESTORED, TEMPORARY, VERSION_DIR};
 
 /// Identifies one lifetime of a member's data. An emptied directory gets a new incarnation, which
 /// shows administrators that a volume was lost. Voting does not depend on it, and a copy of a
@@ -134,6 +134,13 @@ pub fn replace(path: &Path, content: &[u8], mode: Option<u32>) -> io::Result<()>
 fn rename(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     fs::File::open(to.parent().expect("the path has a parent"))?.sync_all()
+}
+
+/// Returns the epoch that `zab restore` gave to the data in `data_dir`, if it wrote that data.
+#[must_use]
+pub fn restored_epoch(data_dir: &Path) -> Option<Epoch> {
+    let text = fs::read_to_string(data_dir.join(VERSION_DIR).join(RESTORED)).ok()?;
+    text.lines().next()?.parse().ok().map(Epoch)
 }
 
 #[cfg(test)]

@@ -1,0 +1,17 @@
+//! Reads snapshots and committed transactions from the servers of a running ensemble.
+//!
+//! A server answers HTTP on its client port. [`store::formats::stream`] has the routes and formats.
+
+mod types;
+
+mod request;
+
+mod snapshot;
+mod transactions;
+
+mod servers;
+
+pub use servers::Source;
+pub use snapshot::Snapshot;
+pub use transactions::{Event, Transaction, Transactions};
+pub use types::{Error, Login, Position, ServerInfo, Settings};

@@ -1,0 +1,216 @@
+//! One HTTP request to one server.
+
+use std::io;
+use std::str::FromStr;
+use std::time::Duration;
+
+use base64::Engine as _;
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Empty, Limited};
+use hyper::body::Incoming;
+use hyper::header::{AUTHORIZATION, HOST, HeaderMap, HeaderValue};
+use hyper::{Request, StatusCode};
+use hyper_util::rt::TokioIo;
+use secrecy::ExposeSecret as _;
+use store::formats::stream::header;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::types::{Error, Login, ServerInfo, Settings};
+
+/// The most bytes of an error message that are read from a server.
+const MESSAGE_BYTES_MAX: usize = 4096;
+
+/// A successful response.
+pub(super) struct Response {
+    pub(super) server: ServerInfo,
+    pub(super) headers: Headers,
+    pub(super) body: Body,
+}
+
+/// The headers of a response.
+pub(super) struct Headers {
+    address: String,
+    values: HeaderMap,
+}
+
+impl Headers {
+    pub(super) fn parse<T: FromStr>(&self, name: &str) -> Result<T, Error> {
+        self.parse_with(name, |text| text.parse().ok())
+    }
+
+    pub(super) fn parse_with<T>(
+        &self,
+        name: &str,
+        parse: impl FnOnce(&str) -> Option<T>,
+    ) -> Result<T, Error> {
+        let value = self.values.get(name).and_then(|value| parse(value.to_str().ok()?));
+        value.ok_or_else(|| {
+            Error::Unsupported(format!(
+                "{}: the response has no valid header {name}; check that this is the client port \
+                 of a zab-server",
+                self.address
+            ))
+        })
+    }
+
+    fn server(&self) -> Result<ServerInfo, Error> {
+        let has_id = self.values.contains_key(header::ENSEMBLE);
+        Ok(ServerInfo {
+            address: self.address.clone(),
+            version: self.parse(header::VERSION)?,
+            ensemble: has_id.then(|| self.parse(header::ENSEMBLE)).transpose()?,
+            role: self.parse(header::ROLE)?,
+            epoch: self.parse(header::EPOCH)?,
+        })
+    }
+}
+
+/// The task that drives a connection. Dropping it closes the connection.
+#[derive(Debug)]
+struct Connection(JoinHandle<hyper::Result<()>>);
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// The body of a response.
+#[derive(Debug)]
+pub(super) struct Body {
+    address: String,
+    incoming: Incoming,
+    timeout: Duration,
+    /// The end of the current wait. It outlives a cancelled call, so a caller that also waits for
+    /// a short timer still detects a silent server.
+    deadline: Option<Instant>,
+    _connection: Connection,
+}
+
+impl Body {
+    /// Returns the next bytes, or `None` after a complete body. Cancel-safe.
+    pub(super) async fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
+        let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + self.timeout);
+        let frame = timeout_at(deadline, self.incoming.frame()).await;
+        self.deadline = None;
+        let why = match frame {
+            Ok(None) => return Ok(None),
+            Ok(Some(Ok(frame))) => return Ok(frame.into_data().ok()),
+            Ok(Some(Err(error))) => format!("the response was interrupted: {}", cause(&error)),
+            Err(_) => format!("the server sent nothing for {:?}", self.timeout),
+        };
+        Err(self.unavailable(&why))
+    }
+
+    pub(super) fn unavailable(&self, why: &str) -> Error {
+        unavailable(&self.address, why)
+    }
+}
+
+fn unavailable(address: &str, why: &str) -> Error {
+    Error::Unavailable(format!("{address}: {why}"))
+}
+
+/// Returns the innermost error, since hyper's own text says only in which step it occurred.
+fn cause(mut error: &(dyn std::error::Error + 'static)) -> String {
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    error.to_string()
+}
+
+/// Requests `target`, which is a path with its query.
+pub(super) async fn get(
+    settings: &Settings,
+    address: &str,
+    target: &str,
+) -> Result<Response, Error> {
+    timeout(settings.timeout, exchange(settings, address, target)).await.unwrap_or_else(|_| {
+        Err(unavailable(address, &format!("no response within {:?}", settings.timeout)))
+    })
+}
+
+async fn exchange(settings: &Settings, address: &str, target: &str) -> Result<Response, Error> {
+    let failed = |why: String| unavailable(address, &why);
+    let mut request = Request::get(target).header(HOST, address);
+    if let Some(login) = &settings.login {
+        request = request.header(AUTHORIZATION, authorization(login));
+    }
+    let request = request.body(Empty::<Bytes>::new()).map_err(|error| failed(error.to_string()))?;
+    let socket = client::open_socket(address, settings.tls.as_ref()).await;
+    let socket = socket.map_err(|error| failed(format!("failed to connect: {error}")))?;
+    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(socket)).await;
+    let (mut sender, connection) = handshake.map_err(|error| failed(cause(&error)))?;
+    let connection = Connection(tokio::spawn(connection));
+    let (head, incoming) = match sender.send_request(request).await {
+        Ok(response) => response.into_parts(),
+        Err(error) => return Err(explain_no_response(settings, address, &error).await),
+    };
+    let headers = Headers { address: address.to_owned(), values: head.headers };
+    if head.status != StatusCode::OK {
+        headers.parse::<String>(header::VERSION)?;
+        return Err(refusal(address, head.status, incoming).await);
+    }
+    let (address, timeout) = (address.to_owned(), settings.timeout);
+    let body = Body { address, incoming, timeout, deadline: None, _connection: connection };
+    Ok(Response { server: headers.server()?, headers, body })
+}
+
+fn authorization(login: &Login) -> HeaderValue {
+    let credentials = format!("{}:{}", login.user, login.password.expose_secret());
+    let encoded = base64::engine::general_purpose::STANDARD.encode(credentials);
+    let mut value = HeaderValue::try_from(format!("Basic {encoded}")).expect("Base64 is ASCII");
+    value.set_sensitive(true);
+    value
+}
+
+async fn refusal(address: &str, status: StatusCode, body: Incoming) -> Error {
+    let body = Limited::new(body, MESSAGE_BYTES_MAX).collect().await;
+    let text = body.map(|body| String::from_utf8_lossy(&body.to_bytes()).into_owned());
+    let text = text.unwrap_or_else(|_| format!("HTTP status {status}"));
+    let message = format!("{address}: {}", text.trim().replace(char::is_control, " "));
+    match status {
+        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Error::Denied(message),
+        StatusCode::GONE => Error::Purged(message),
+        StatusCode::CONFLICT => Error::Diverged(message),
+        StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND => Error::Unsupported(message),
+        _ => Error::Unavailable(message),
+    }
+}
+
+/// Finds out why a server closed the connection. One without backups takes `GET ` for the length
+/// of an oversized frame, but answers a four-letter word.
+async fn explain_no_response(settings: &Settings, address: &str, error: &hyper::Error) -> Error {
+    let why = match answer_to_srvr(settings, address).await.unwrap_or_default() {
+        answer if answer.contains("-zab-") => {
+            "this release of zab-server cannot be backed up while it runs; upgrade it"
+        }
+        answer if answer.contains("eeper") || answer.contains("whitelist") => {
+            "the server is Apache ZooKeeper or an older zab-server; back up through a current \
+             zab-server, which can join the ensemble as an observer"
+        }
+        _ => {
+            let hint = match settings.tls {
+                None => "it may require TLS, be stopping, or have too many connections",
+                Some(_) => {
+                    "it may refuse this certificate, be stopping, or have too many connections"
+                }
+            };
+            let why = format!("the server did not respond ({}); {hint}", cause(error));
+            return unavailable(address, &why);
+        }
+    };
+    Error::Unsupported(format!("{address}: {why}"))
+}
+
+async fn answer_to_srvr(settings: &Settings, address: &str) -> io::Result<String> {
+    let mut socket = client::open_socket(address, settings.tls.as_ref()).await?;
+    socket.write_all(b"srvr").await?;
+    socket.flush().await?;
+    let mut answer = Vec::new();
+    // Apache ZooKeeper may reset the connection after its answer.
+    let _ = socket.take(MESSAGE_BYTES_MAX as u64).read_to_end(&mut answer).await;
+    Ok(String::from_utf8_lossy(&answer).into_owned())
+}

@@ -1,0 +1,16 @@
+//! Reads and writes Apache ZooKeeper's file formats as streams, for backup and restore.
+//!
+//! All functions block. They report damage as [`std::io::ErrorKind::InvalidData`], with offsets
+//! that count uncompressed bytes.
+
+mod compressor;
+mod log;
+mod snapshot;
+
+pub mod stream;
+
+pub use compressor::Compressor;
+pub use log::{LogReader, LogWriter};
+pub use snapshot::{SnapshotChunks, read_snapshot, scan_snapshot};
+
+pub use crate::txn_log::may_follow;
