@@ -646,6 +646,158 @@ tests:
     alert_rule_test:
       - { eval_time: 20m, alertname: ZabCertificateExpiring, exp_alerts: [] }
 
+  - name: archiver has no pod, so only the status knows the age of the archive
+    interval: 1m
+    input_series:
+      - series: zab_operator_cluster_condition{condition="BackupReady",status="False",reason="ArchiverUnavailable",namespace="ns",ensemble="x",zab_component="operator"}
+        values: 1x80
+      - series: zab_operator_cluster_backup_restorable_until_timestamp_seconds{namespace="ns",ensemble="x",zab_component="operator"}
+        values: 60x80
+    alert_rule_test:
+      - { eval_time: 9m, alertname: ZabBackupFailing, exp_alerts: [] }
+      - eval_time: 10m
+        alertname: ZabBackupFailing
+        exp_alerts:
+          - exp_labels: { namespace: ns, ensemble: x, severity: warning }
+            exp_annotations:
+              summary: The writes of an ensemble are not being archived.
+              description: The backup of ns/x does not work (ArchiverUnavailable).
+              runbook_url: docs/runbooks/backup-failing.md
+      - { eval_time: 76m, alertname: ZabBackupLate, exp_alerts: [] }
+      - eval_time: 77m
+        alertname: ZabBackupLate
+        exp_alerts:
+          - exp_labels: { namespace: ns, ensemble: x, severity: critical }
+            exp_annotations:
+              summary: The latest restorable point of an ensemble is over an hour old.
+              description: A restore of ns/x would lose the writes of the last 1h 16m 0s.
+              runbook_url: docs/runbooks/backup-failing.md
+
+  - name: store fails without an operator, and returns
+    interval: 1m
+    input_series:
+      - series: zab_backup_ready{namespace="ns",ensemble="x",zab_component="archiver",pod="x-backup-1"}
+        values: 0x79 1x5
+      - series: zab_backup_lag_seconds{namespace="ns",ensemble="x",zab_component="archiver",pod="x-backup-1"}
+        values: 0+60x79 10x5
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: ZabBackupFailing
+        exp_alerts:
+          - exp_labels: { namespace: ns, ensemble: x, severity: warning }
+            exp_annotations:
+              summary: The writes of an ensemble are not being archived.
+              description: The backup of ns/x does not work.
+              runbook_url: docs/runbooks/backup-failing.md
+      - eval_time: 76m
+        alertname: ZabBackupLate
+        exp_alerts:
+          - exp_labels: { namespace: ns, ensemble: x, severity: critical }
+            exp_annotations:
+              summary: The latest restorable point of an ensemble is over an hour old.
+              description: A restore of ns/x would lose the writes of the last 1h 16m 0s.
+              runbook_url: docs/runbooks/backup-failing.md
+      - { eval_time: 81m, alertname: ZabBackupFailing, exp_alerts: [] }
+      - { eval_time: 81m, alertname: ZabBackupLate, exp_alerts: [] }
+
+  - name: working archiver is silent although the status is old
+    interval: 1m
+    input_series:
+      - series: zab_operator_cluster_condition{condition="BackupReady",status="True",reason="Archiving",namespace="ns",ensemble="x",zab_component="operator"}
+        values: 1x90
+      - series: zab_operator_cluster_backup_restorable_until_timestamp_seconds{namespace="ns",ensemble="x",zab_component="operator"}
+        values: 60x90
+      - series: zab_backup_ready{namespace="ns",ensemble="x",zab_component="archiver",pod="x-backup-1"}
+        values: 1x90
+      - series: zab_backup_lag_seconds{namespace="ns",ensemble="x",zab_component="archiver",pod="x-backup-1"}
+        values: 20x90
+    alert_rule_test:
+      - { eval_time: 90m, alertname: ZabBackupFailing, exp_alerts: [] }
+      - { eval_time: 90m, alertname: ZabBackupLate, exp_alerts: [] }
+
+  - name: backup of a stopped ensemble is silent
+    interval: 1m
+    input_series:
+      - series: zab_operator_cluster_condition{condition="BackupReady",status="False",reason="Stopped",namespace="ns",ensemble="x",zab_component="operator"}
+        values: 1x90
+      - series: zab_operator_cluster_backup_restorable_until_timestamp_seconds{namespace="ns",ensemble="x",zab_component="operator"}
+        values: 60x90
+      - series: zab_backup_ready{namespace="ns",ensemble="x",zab_component="archiver",pod="x-backup-1"}
+        values: 0x90
+    alert_rule_test:
+      - { eval_time: 90m, alertname: ZabBackupFailing, exp_alerts: [] }
+      - { eval_time: 90m, alertname: ZabBackupLate, exp_alerts: [] }
+
+  - name: one of three schedules needs help
+    interval: 1m
+    input_series:
+      - series: zab_operator_backup_schedule_condition{name="daily",condition="Ready",status="False",reason="LastBackupFailed",namespace="ns",ensemble="x",zab_component="operator"}
+        values: 1x15
+      - series: zab_operator_backup_schedule_condition{name="weekly",condition="Ready",status="True",reason="Scheduled",namespace="ns",ensemble="x",zab_component="operator"}
+        values: 1x15
+      - series: zab_operator_backup_schedule_condition{name="hourly",condition="Ready",status="False",reason="Suspended",namespace="ns",ensemble="x",zab_component="operator"}
+        values: 1x15
+    alert_rule_test:
+      - { eval_time: 14m, alertname: ZabBackupScheduleFailing, exp_alerts: [] }
+      - eval_time: 15m
+        alertname: ZabBackupScheduleFailing
+        exp_alerts:
+          - exp_labels: { namespace: ns, ensemble: x, name: daily, severity: warning }
+            exp_annotations:
+              summary: A schedule does not produce backups.
+              description: The ZabBackupSchedule ns/daily is not ready.
+              runbook_url: docs/runbooks/backup-failing.md
+
+  - name: healthy standby is silent, although its backup and its users wait
+    interval: 1m
+    input_series:
+      - series: up{namespace="ns",ensemble="x",zab_component="voter",instance="a",pod="x-a",zone="a"}
+        values: 1x30
+      - series: zab_serving{namespace="ns",ensemble="x",zab_component="voter",instance="a",pod="x-a",zone="a"}
+        values: 1x30
+      - series: zab_standby_info{phase="following",namespace="ns",ensemble="x",zab_component="voter",instance="a",pod="x-a",zone="a"}
+        values: 1x30
+      - series: zab_operator_cluster_quorum_expected{namespace="ns",ensemble="x",zab_component="operator"}
+        values: 1x30
+      - series: zab_operator_cluster_condition{condition="BackupReady",status="False",reason="Standby",namespace="ns",ensemble="x",zab_component="operator"}
+        values: 1x30
+      - series: zab_operator_user_condition{name="orders",condition="Ready",status="False",reason="EnsembleUnavailable",namespace="ns",ensemble="x",zab_component="operator"}
+        values: 1x30
+    alert_rule_test:
+      - { eval_time: 30m, alertname: ZabStandbySourceLost, exp_alerts: [] }
+      - { eval_time: 30m, alertname: ZabQuorumLost, exp_alerts: [] }
+      - { eval_time: 30m, alertname: ZabNoFaultTolerance, exp_alerts: [] }
+      - { eval_time: 30m, alertname: ZabZoneUnsafe, exp_alerts: [] }
+      - { eval_time: 30m, alertname: ZabServerDown, exp_alerts: [] }
+      - { eval_time: 30m, alertname: ZabBackupFailing, exp_alerts: [] }
+      - { eval_time: 30m, alertname: ZabUserNotReady, exp_alerts: [] }
+
+  - name: standby loses its source, and syncs again
+    interval: 1m
+    input_series:
+      - series: up{namespace="ns",ensemble="x",zab_component="voter",instance="a",pod="x-a",zone="a"}
+        values: 1x15
+      - series: zab_serving{namespace="ns",ensemble="x",zab_component="voter",instance="a",pod="x-a",zone="a"}
+        values: 1x2 0x12
+      - series: zab_standby_info{phase="following",namespace="ns",ensemble="x",zab_component="voter",instance="a",pod="x-a",zone="a"}
+        values: 1x2 stale
+      - series: zab_standby_info{phase="searching",namespace="ns",ensemble="x",zab_component="voter",instance="a",pod="x-a",zone="a"}
+        values: _ _ _ 1x4 stale
+      - series: zab_standby_info{phase="syncing",namespace="ns",ensemble="x",zab_component="voter",instance="a",pod="x-a",zone="a"}
+        values: _x8 1x7
+    alert_rule_test:
+      - { eval_time: 4m, alertname: ZabStandbySourceLost, exp_alerts: [] }
+      - eval_time: 5m
+        alertname: ZabStandbySourceLost
+        exp_alerts:
+          - exp_labels: { namespace: ns, ensemble: x, severity: critical }
+            exp_annotations:
+              summary: A standby has lost its source.
+              description: No server of the standby ns/x follows a leader of its source.
+              runbook_url: docs/runbooks/standby-source-lost.md
+      - { eval_time: 7m, alertname: ZabQuorumLost, exp_alerts: [] }
+      - { eval_time: 15m, alertname: ZabStandbySourceLost, exp_alerts: [] }
+
   - name: one of three users needs help
     interval: 1m
     input_series:

@@ -2,7 +2,7 @@
 """Writes the chart's Grafana dashboards. Run it after a change to this file."""
 
 import json
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +13,7 @@ SOURCE = {"type": "prometheus", "uid": "${datasource}"}
 # Grafana's grid has 24 columns.
 COLUMNS = 24
 RED, ORANGE, GREEN = "red", "orange", "green"
+YES_OR_NO: Json = {"type": "value", "options": {"0": {"text": "No"}, "1": {"text": "Yes"}}}
 
 
 @dataclass
@@ -44,9 +45,13 @@ def stat(title: str, description: str, query: str, steps: tuple[str, ...] = ("te
     return Panel("stat", title, description, "short", {title: query}, 4, 4, defaults, {"options": options})
 
 
+def measure(title: str, description: str, unit: str, query: str) -> Panel:
+    return replace(stat(title, description, query), unit=unit)
+
+
 def yes_or_no(title: str, description: str, query: str, color_of_no: str) -> Panel:
     mappings = [
-        {"type": "value", "options": {"0": {"text": "No"}, "1": {"text": "Yes"}}},
+        YES_OR_NO,
         {"type": "special", "options": {"match": "null+nan", "result": {"text": "Unknown", "color": ORANGE}}},
     ]
     return stat(title, description, query, (color_of_no, GREEN), mappings=mappings)
@@ -70,6 +75,13 @@ def table(title: str, description: str, query: str, columns: list[str], width: i
     return Panel("table", title, description, "none", queries, width, 8, {"noValue": "-"}, settings)
 
 
+def optional(no_value: str, panels: list[Panel]) -> list[Panel]:
+    """Returns panels that show the text `no_value` for an ensemble without their feature."""
+    for panel in panels:
+        panel.defaults["noValue"] = no_value
+    return panels
+
+
 def rate(metric: str, by: str = "pod", matchers: str = "") -> str:
     return f"sum by ({by}) (rate({metric}{{@{matchers}}}[$__rate_interval]))"
 
@@ -83,13 +95,70 @@ BY_ENSEMBLE = "namespace, ensemble"
 ALERTS = 'ALERTS{@, alertname=~"Zab.+"}'
 DISK_USED = "1 - zab_disk_free_bytes{@} / zab_disk_size_bytes{@}"
 TREE_USED = 'zab_memory_used_bytes{@, budget="tree"} / zab_memory_budget_bytes{@}'
+# The archiver's pod has the ensemble's labels too.
+SERVERS_UP = 'up{@, zab_component=~"voter|observer"}'
+
+BACKUP_PANELS = [
+    stat(
+        "Archiving",
+        "Whether the archive keeps up with the ensemble. The condition BackupReady has the cause if it does not.",
+        "max(zab_backup_ready{@})",
+        (RED, GREEN),
+        mappings=[YES_OR_NO],
+    ),
+    measure(
+        "Earliest restorable point",
+        "Age of the oldest point that a restore can reach.",
+        "dtdurations",
+        "time() - max(zab_backup_restorable_from_timestamp_seconds{@} > 0)",
+    ),
+    measure(
+        "Latest backup",
+        "Age of the newest snapshot in the archive.",
+        "dtdurations",
+        "time() - max(zab_backup_last_backup_timestamp_seconds{@} > 0)",
+    ),
+    stat("Backups", "Snapshots in the archive.", "max(zab_backup_backups{@})"),
+    stat("Gaps", "Periods in the archive that cannot be restored.", "max(zab_backup_gaps{@})", (GREEN, ORANGE)),
+    measure("Archive size", "Bytes in the store.", "bytes", "max(zab_backup_stored_bytes{@})"),
+    graph(
+        "Writes at risk",
+        "Age of the latest restorable point. A restore would lose the writes of this period.",
+        "s",
+        {"age": "min(zab_backup_lag_seconds{@})", "archive interval": "max(zab_backup_interval_seconds{@})"},
+    ),
+    graph("Uploads", "Bytes written to the store.", "Bps", {POD: rate("zab_backup_uploaded_bytes_total")}),
+    graph(
+        "Backup failures",
+        "Failed operations of the archiver, which retries them. Its log has each error.",
+        "ops",
+        {OPERATION: rate("zab_backup_failures_total", "operation")},
+    ),
+]
+
+STANDBY_PANELS = [
+    graph(
+        "Standby lag",
+        "How far each server is behind its source. It grows while the server follows no leader.",
+        "s",
+        {POD: "zab_standby_lag_seconds{@}"},
+        12,
+    ),
+    graph(
+        "Standby servers",
+        "Servers by their phase. Only those that follow serve clients.",
+        "short",
+        {"{{phase}}": "count by (phase) (zab_standby_info{@})"},
+        12,
+    ),
+]
 
 ENSEMBLE_ROWS = {
     "Health": [
         yes_or_no(
             "Quorum",
             "Whether any voter serves clients.",
-            'max(zab_serving{@, zab_component="voter"} or 0 * up{@})',
+            'max(zab_serving{@, zab_component="voter"} or 0 * up{@, zab_component="voter"})',
             RED,
         ),
         yes_or_no(
@@ -153,7 +222,7 @@ ENSEMBLE_ROWS = {
             "Serving",
             "1 while a server serves clients. 0 if it has no leader or is unreachable.",
             "short",
-            {POD: "max by (pod) (zab_serving{@} or 0 * up{@})"},
+            {POD: f"max by (pod) (zab_serving{{@}} or 0 * {SERVERS_UP})"},
             6,
         ),
         graph("Epoch", "Rises with each new leader.", "none", {POD: "zab_epoch{@}"}, 6),
@@ -216,6 +285,8 @@ ENSEMBLE_ROWS = {
             {POD: rate("zab_core_held_seconds_sum")},
         ),
     ],
+    "Backup": optional("No backup", BACKUP_PANELS),
+    "Standby": optional("Not a standby", STANDBY_PANELS),
 }
 
 

@@ -17,7 +17,7 @@ groups:
           )
 
       # The servers' own metrics decide. The operator's view counts only if Prometheus reaches no voter.
-      # An ensemble has two more minutes after a stop, for its pods to start.
+      # An ensemble has two more minutes after a stop, for its pods to start. A standby has an alert of its own.
       - alert: ZabQuorumLost
         expr: |
           group by (namespace, ensemble) (
@@ -29,6 +29,7 @@ groups:
             unless on (namespace, ensemble) zab_serving{zab_component="voter"}
           )
           unless on (namespace, ensemble) min_over_time(ensemble:zab_quorum_expected:last[2m]) == 0
+          unless on (namespace, ensemble) zab_standby_info
         for: 1m
         labels:
           severity: critical
@@ -277,12 +278,92 @@ groups:
             {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}.
           runbook_url: docs/runbooks/certificate-expiring.md
 
+      # The archiver's own gauge covers the time in which the operator is down.
+      - record: ensemble:zab_backup_not_ready:group
+        expr: |
+          group by (namespace, ensemble, job, zab_component) (
+            zab_operator_cluster_condition{zab_component="operator", condition="BackupReady", status!="True"}
+            or zab_backup_ready{zab_component="archiver"} == 0
+          )
+          unless on (namespace, ensemble) zab_operator_cluster_condition{
+            condition="BackupReady", reason=~"Standby|Stopped|WaitingForEnsemble"
+          }
+          unless on (namespace, ensemble) ensemble:zab_quorum_expected:last == 0
+
+      - alert: ZabBackupFailing
+        expr: |
+          group by (namespace, ensemble) (
+            ensemble:zab_backup_not_ready:group{zab_component="operator"}
+            or ensemble:zab_backup_not_ready:group{zab_component="archiver"}
+          )
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: The writes of an ensemble are not being archived.
+          description: >-
+            The backup of {{ $labels.namespace }}/{{ $labels.ensemble }} does not work
+            {{- range printf "zab_operator_cluster_condition{namespace=%q,ensemble=%q,condition='BackupReady',status!='True'}"
+            $labels.namespace $labels.ensemble | query }} ({{ .Labels.reason }}){{ end }}.
+          runbook_url: docs/runbooks/backup-failing.md
+
+      # The status outlives the archiver's pod, but is updated rarely while archiving works. An archiver that cannot
+      # read its store counts from its own start.
+      - alert: ZabBackupLate
+        expr: |
+          max by (namespace, ensemble) (
+            zab_backup_lag_seconds{zab_component="archiver"}
+            or time() - zab_operator_cluster_backup_restorable_until_timestamp_seconds{zab_component="operator"}
+          ) > 3600
+          and on (namespace, ensemble) ensemble:zab_backup_not_ready:group
+        for: 15m
+        labels:
+          severity: critical
+        annotations:
+          summary: The latest restorable point of an ensemble is over an hour old.
+          description: >-
+            A restore of {{ $labels.namespace }}/{{ $labels.ensemble }} would lose the writes of the last
+            {{ $value | humanizeDuration }}.
+          runbook_url: docs/runbooks/backup-failing.md
+
+      - alert: ZabBackupScheduleFailing
+        expr: |
+          group by (namespace, ensemble, name) (
+            zab_operator_backup_schedule_condition{
+              zab_component="operator", condition="Ready", status!="True", reason!="Suspended"
+            }
+          )
+          unless on (namespace, ensemble) ensemble:zab_quorum_expected:last == 0
+          unless on (namespace, ensemble) zab_standby_info
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: A schedule does not produce backups.
+          description: The ZabBackupSchedule {{ $labels.namespace }}/{{ $labels.name }} is not ready.
+          runbook_url: docs/runbooks/backup-failing.md
+
+      # A server that loads or syncs makes progress. A detached one waits for a promotion, which takes seconds.
+      - alert: ZabStandbySourceLost
+        expr: |
+          group by (namespace, ensemble) (zab_standby_info{zab_component="voter", phase=~"searching|detached"})
+          unless on (namespace, ensemble) zab_standby_info{phase=~"syncing|following"}
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: A standby has lost its source.
+          description: >-
+            No server of the standby {{ $labels.namespace }}/{{ $labels.ensemble }} follows a leader of its source.
+          runbook_url: docs/runbooks/standby-source-lost.md
+
       - alert: ZabUserNotReady
         expr: |
           group by (namespace, ensemble, name) (
             zab_operator_user_condition{zab_component="operator", condition="Ready", status!="True", reason!="Paused"}
           )
           unless on (namespace, ensemble) ensemble:zab_quorum_expected:last == 0
+          unless on (namespace, ensemble) zab_standby_info
         for: 15m
         labels:
           severity: warning

@@ -63,4 +63,33 @@ spec:
         # voter or observer. A target label `role` would rename the label of the metric zab_role.
         - sourceLabels: [__meta_kubernetes_pod_label_zab_dev_role]
           targetLabel: zab_component
+---
+# Scrapes the archiver of each ensemble that has spec.backup.
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ $name }}-archivers
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- toYaml $labels | nindent 4 }}
+spec:
+  selector:
+    matchLabels:
+      app.kubernetes.io/managed-by: zab-operator
+      app.kubernetes.io/component: archiver
+  namespaceSelector:
+    {{- if .Values.watchNamespaces }}
+    matchNames:
+      {{- toYaml .Values.watchNamespaces | nindent 6 }}
+    {{- else }}
+    any: true
+    {{- end }}
+  podMetricsEndpoints:
+    - port: metrics
+      interval: {{ $monitor.interval | default "30s" | quote }}
+      relabelings:
+        - sourceLabels: [__meta_kubernetes_pod_label_zab_dev_backup_of]
+          targetLabel: ensemble
+        - targetLabel: zab_component
+          replacement: archiver
 {{- end }}

@@ -8,6 +8,7 @@
 {{- $job := printf "%s/%s" .Release.Namespace $name }}
 {{- $text = regexReplaceAll `zab_component="operator"` $text (printf `${0}, job="%s"` $job) }}
 {{- $text = regexReplaceAll `zab_component=~?"voter[^"]*"` $text (printf `${0}, job="%s-servers"` $job) }}
+{{- $text = regexReplaceAll `zab_component="archiver"` $text (printf `${0}, job="%s-archivers"` $job) }}
 {{- end }}
 
 {{- $base := $options.runbookBaseUrl | default (get (.Chart.Annotations | toJson | fromJson) "zab.dev/runbooks") }}
