@@ -1,3 +1,31 @@
 //! backup: archives of snapshots and transactions, in a directory or an object store.
+//!
+//! A *store* holds one *archive* for each ensemble. An archive has *backups*, which are snapshots,
+//! and *log segments*, which continue them. `docs/reference/backup-format.md` describes the objects.
+//!
+//! The decisions are pure: [`catalog::Catalog`] knows what can be restored, [`target`] chooses the
+//! objects of a restore, and [`retention`] chooses the objects to delete.
 
 pub mod source;
+
+pub mod error;
+pub mod time;
+
+pub mod layout;
+
+pub mod log_segment;
+pub mod manifest;
+pub mod object_storage;
+
+pub mod catalog;
+
+pub mod report;
+pub mod retention;
+pub mod target;
+
+mod history;
+
+pub mod create;
+pub mod prune;
+
+pub mod archiver;

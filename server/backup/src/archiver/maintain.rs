@@ -1,0 +1,131 @@
+//! Takes the archiver's backups, notices those of other writers, and prunes.
+
+use std::time::{Duration, Instant};
+
+use super::schedule::{self, Backoff};
+use super::session::{Session, wait_until_set};
+use super::status::Operation;
+use crate::create::Pending;
+use crate::error::Result;
+use crate::layout::format_zxid;
+use crate::{catalog, history, prune, retention, time};
+
+/// The time between full listings. Two weeks of log segments need about 40 requests.
+const PRUNE_INTERVAL: Duration = Duration::from_secs(60 * 60);
+
+/// The longest time until the status shows a backup of another writer.
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(30);
+
+/// Runs until the session has ended. `first` is the backup that starts a new timeline.
+///
+/// A running backup outlasts the session. Otherwise a store that is too slow for the log would
+/// never get a backup either.
+pub(super) async fn maintain(session: &Session<'_>, mut first: Option<Pending>) {
+    let (context, mut backoff, mut pruned) = (session.context, Backoff::SNAPSHOT, None);
+    loop {
+        let mut delay = context.settings.interval.min(CHECK_INTERVAL_MAX);
+        if let Some(reason) = backup_reason(session) {
+            tracing::info!(reason, "taking a backup");
+            match take_backup(session, first.take()).await {
+                Ok(()) => (backoff, pruned) = (Backoff::SNAPSHOT, None),
+                Err(error) => {
+                    context.failed(Operation::Backup, &error);
+                    delay = backoff.delay();
+                }
+            }
+        } else {
+            context.monitor.succeeded(Operation::Backup);
+        }
+        let prune_and_wait = async {
+            let started = tokio::time::Instant::now();
+            if let Err(error) = prune_if_due(session, &mut pruned).await {
+                context.failed(Operation::Prune, &error);
+            }
+            tokio::time::sleep_until(started + delay).await;
+        };
+        tokio::select! {
+            biased;
+            () = context.stopping() => return,
+            () = wait_until_set(&session.has_ended) => return,
+            () = prune_and_wait => {}
+        }
+    }
+}
+
+fn backup_reason(session: &Session<'_>) -> Option<&'static str> {
+    let (catalog, head) = (session.catalog.borrow(), session.head.borrow());
+    let interval = session.context.settings.backup_interval;
+    schedule::backup_reason(&catalog.ranges(), &head, interval, time::now_ms())
+}
+
+async fn take_backup(session: &Session<'_>, first: Option<Pending>) -> Result<()> {
+    let context = session.context;
+    let pending = match first {
+        Some(pending) => pending,
+        None => tokio::select! {
+            pending = start_backup(session) => pending?,
+            () = context.stopping() => return Ok(()),
+        },
+    };
+    let (store, labels) = (context.store(), &context.settings.naming.labels);
+    let written = pending.write(&store, labels, context.stopping(), |_, _| {}).await?;
+    let Some(backup) = written else { return Ok(()) };
+    let (zxid, bytes) = (format_zxid(backup.position.zxid), backup.snapshot.bytes);
+    tracing::info!(id = backup.id, zxid, bytes, backup.duration_ms, "stored a backup");
+    context.monitor.succeeded(Operation::Backup);
+    context.monitor.update(|status| status.counters.uploaded_bytes += bytes);
+    session.catalog.borrow_mut().add_backup(backup);
+    session.publish();
+    Ok(())
+}
+
+async fn start_backup(session: &Session<'_>) -> Result<Pending> {
+    let (source, position) = ((session.context.connect)()?, session.buffer.borrow().position());
+    // A snapshot of another history must not join the timeline.
+    history::check(&source, &position).await?;
+    let timeline = Some(session.head.borrow().timeline.clone());
+    Pending::start(&source, session.server.ensemble, session.ensemble(), timeline).await
+}
+
+/// Prunes when the backups have changed, and periodically. `pruned` is the time of the last run.
+async fn prune_if_due(session: &Session<'_>, pruned: &mut Option<Instant>) -> Result<()> {
+    let (store, ensemble) = (session.context.store(), session.ensemble());
+    let known = session.catalog.borrow().backups.clone();
+    if pruned.is_some_and(|pruned| pruned.elapsed() < PRUNE_INTERVAL) {
+        let stored = catalog::reload(&store, &ensemble, "backups", &known).await;
+        if stored.is_ok_and(|stored| stored.backups == known) {
+            return Ok(());
+        }
+    }
+    *pruned = None;
+    let listed_segments = session.catalog.borrow().segments.len();
+    let mut catalog = catalog::reload(&store, &ensemble, "", &known).await?;
+    // The listing may lack what was uploaded while it ran.
+    let older = session.catalog.take();
+    for segment in older.segments.into_iter().skip(listed_segments) {
+        if !catalog.segments.contains(&segment) {
+            catalog.segments.push(segment);
+        }
+    }
+    catalog
+        .markers
+        .extend(older.markers.last().filter(|it| !catalog.markers.contains(it)).cloned());
+    let missing = catalog.missing().into_iter().map(|missing| missing.to_string());
+    for problem in missing.chain(catalog.backup_problems()) {
+        tracing::warn!(problem, "the archive is damaged");
+    }
+    let removal = retention::plan(&catalog, session.context.settings.retention, time::now_ms());
+    session.catalog.replace(catalog);
+    session.publish();
+    // A store that refuses deletions is not listed again until the next period.
+    *pruned = Some(Instant::now());
+    prune::prune(&store, &ensemble, &removal, || {}).await?;
+    if !removal.backups.is_empty() || !removal.segments.is_empty() {
+        let (backups, segments) = (removal.backups.len(), removal.segments.len());
+        tracing::info!(backups, segments, bytes = removal.bytes(), "pruned the archive");
+    }
+    session.context.monitor.succeeded(Operation::Prune);
+    removal.apply(&mut session.catalog.borrow_mut());
+    session.publish();
+    Ok(())
+}

@@ -1,0 +1,109 @@
+//! Receives transactions into the session's buffer, and changes servers when one fails.
+
+use std::cell::Cell;
+use std::time::{Duration, Instant};
+
+use super::schedule::Backoff;
+use super::session::Session;
+use super::status::Operation;
+use crate::error::{Error, Result};
+use crate::source::{self, Event, ServerInfo};
+use crate::time;
+
+/// How long a stopping archiver waits for the transactions that were committed before the signal.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long an ensemble may take to generate its id, which needs all voters to connect once.
+pub(super) const ENSEMBLE_ID_WAIT: Duration = Duration::from_secs(60);
+
+/// Whether the server's ensemble has no id, and may still generate one.
+pub(super) fn may_get_id(server: &ServerInfo) -> bool {
+    server.ensemble.is_none() && server.role != "standalone"
+}
+
+/// Receives until the archiver stops, or until the servers cannot continue the timeline.
+pub(super) async fn receive(session: &Session<'_>) {
+    let stop_ms = Cell::new(None);
+    let give_up = async {
+        session.context.stopping().await;
+        stop_ms.set(Some(time::now_ms()));
+        tokio::time::sleep(CATCH_UP_TIMEOUT).await;
+    };
+    let follow_any = async {
+        let mut backoff = Backoff::REQUEST;
+        loop {
+            match follow(session, &stop_ms, &mut backoff).await {
+                Ok(Next::Reconnect) => {}
+                Ok(Next::End) => return,
+                Err(Error::Source(
+                    source::Error::Purged(reason) | source::Error::Diverged(reason),
+                )) => {
+                    return tracing::warn!(reason, "the servers cannot continue the stream");
+                }
+                Err(_) if stop_ms.get().is_some() => return,
+                Err(error) => {
+                    session.context.failed(Operation::Source, &error);
+                    tokio::select! {
+                        () = tokio::time::sleep(backoff.delay()) => {}
+                        () = session.context.stopping() => {}
+                    }
+                }
+            }
+        }
+    };
+    tokio::select! {
+        () = give_up => {}
+        () = follow_any => {}
+    }
+    session.has_ended.send_replace(true);
+}
+
+enum Next {
+    Reconnect,
+    End,
+}
+
+/// Receives from one server.
+async fn follow(
+    session: &Session<'_>,
+    stop_ms: &Cell<Option<i64>>,
+    backoff: &mut Backoff,
+) -> Result<Next> {
+    let position = session.buffer.borrow().position();
+    let mut stream = (session.context.connect)()?.transactions(&position).await?;
+    if stream.server.ensemble.is_some_and(|id| Some(id) != session.server.ensemble) {
+        tracing::warn!(server = stream.server.address, "the server has a new ensemble id");
+        return Ok(Next::End);
+    }
+    let (connected, mut has_caught_up) = (Instant::now(), false);
+    loop {
+        match stream.next().await? {
+            Event::Transactions(transactions) => {
+                for transaction in transactions {
+                    while session.is_buffer_full() {
+                        session.upload_now.notify_one();
+                        session.emptied.notified().await;
+                    }
+                    session.buffer.borrow_mut().push(&transaction.payload);
+                    session.received_until_ms.update(|it| it.max(transaction.time_ms));
+                }
+                session.publish_buffer();
+            }
+            Event::Heartbeat { time_ms } => {
+                session.received_until_ms.update(|it| it.max(time_ms));
+                if stop_ms.get().is_some_and(|stop_ms| time_ms > stop_ms) {
+                    return Ok(Next::End);
+                }
+                // What was committed during an interruption is at risk for longer than planned.
+                if !std::mem::replace(&mut has_caught_up, true) {
+                    session.upload_now.notify_one();
+                }
+                if may_get_id(&session.server) && connected.elapsed() > ENSEMBLE_ID_WAIT {
+                    return Ok(Next::Reconnect);
+                }
+            }
+        }
+        session.context.monitor.succeeded(Operation::Source);
+        *backoff = Backoff::REQUEST;
+    }
+}

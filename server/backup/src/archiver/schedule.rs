@@ -1,0 +1,106 @@
+//! Decides when the archiver takes a backup, and how long it waits after a failure.
+
+use std::time::Duration;
+
+use crate::catalog::Range;
+use crate::history::Head;
+
+/// A log of this compressed size replays in a few seconds, so a smaller one needs no new backup.
+const REPLAY_BYTES_MIN: u64 = 64 * 1024 * 1024;
+
+/// A restore needs one request for each segment. This allows three days at the default interval.
+const REPLAY_SEGMENTS_MAX: usize = 10_000;
+
+/// Whether a backup together with the log reaches the archived position `head`.
+pub(super) fn is_continued(ranges: &[Range<'_>], head: &Head) -> bool {
+    current(ranges, head).is_some()
+}
+
+/// A backup from `zab backup create` can be ahead of the log, which then reaches it soon.
+fn current<'a>(ranges: &'a [Range<'a>], head: &Head) -> Option<&'a Range<'a>> {
+    ranges.iter().rfind(|it| it.timeline == head.timeline && it.to.zxid >= head.position.zxid)
+}
+
+/// Returns the reason for a new backup, if one is due.
+pub(super) fn backup_reason(
+    ranges: &[Range<'_>],
+    head: &Head,
+    backup_interval: Duration,
+    now_ms: i64,
+) -> Option<&'static str> {
+    let Some(range) = current(ranges, head) else { return Some("no backup precedes the log") };
+    let backup = range.newest_backup();
+    let replay = range.segments_after(backup.position.zxid);
+    let replay_bytes: u64 = replay.iter().map(|segment| segment.object.bytes).sum();
+    if i128::from(now_ms - backup.time_ms) >= backup_interval.as_millis().cast_signed() {
+        Some("the backup interval has passed")
+    } else if replay_bytes > backup.snapshot.bytes.max(REPLAY_BYTES_MIN)
+        || replay.len() > REPLAY_SEGMENTS_MAX
+    {
+        Some("the log after the last backup is long")
+    } else {
+        None
+    }
+}
+
+/// A delay that doubles with each failure.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Backoff {
+    next: Duration,
+    longest: Duration,
+}
+
+impl Backoff {
+    /// For a request that costs little. The limit keeps the recovery from an outage quick.
+    pub(super) const REQUEST: Self =
+        Self { next: Duration::from_millis(100), longest: Duration::from_secs(5) };
+
+    /// For work that makes a server send its whole tree.
+    pub(super) const SNAPSHOT: Self =
+        Self { next: Duration::from_millis(500), longest: Duration::from_secs(120) };
+
+    pub(super) fn delay(&mut self) -> Duration {
+        let delay = self.next;
+        self.next = self.longest.min(2 * delay);
+        delay
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zab::Zxid;
+
+    use super::*;
+    use crate::catalog::Point;
+    use crate::layout::{Object, Segment};
+    use crate::manifest::Backup;
+    use crate::source::Position;
+
+    #[test]
+    fn backup_is_due_when_none_continues_or_the_last_is_old_or_the_log_is_long() {
+        let position = |zxid| Position { zxid: Zxid(zxid), fingerprint: "f".to_owned() };
+        let manifest = br#"{"format":1,"id":"","ensemble":"","timeline":"t","zxid":"0x1","fingerprint":"f","time":"1970-01-01T00:00:00Z","bytes":9,"sha256":"","uncompressedBytes":9,"znodes":1,"durationMs":1,"serverVersion":"","labels":{}}"#;
+        let backup = Backup::decode("e", "b", manifest).unwrap();
+        let reason = |head_zxid, log_bytes, now_ms| {
+            let segment = Segment {
+                timeline: "t".to_owned(),
+                after: position(1),
+                last: position(2),
+                complete_until_ms: 0,
+                object: Object { key: String::new(), bytes: log_bytes, sha256: String::new() },
+            };
+            let [from, to] = [1, 2].map(|zxid| Point { zxid: Zxid(zxid), time_ms: 0 });
+            let (backups, segments) = (vec![&backup], vec![&segment]);
+            let range = Range { timeline: "t", from, to, backups, segments, is_continuous: true };
+            let head = Head { timeline: "t".to_owned(), position: position(head_zxid), time_ms: 0 };
+            backup_reason(&[range], &head, Duration::from_secs(1), now_ms)
+        };
+        assert_eq!(reason(2, REPLAY_BYTES_MIN, 999), None);
+        assert_eq!(reason(3, 1, 0), Some("no backup precedes the log"));
+        assert_eq!(reason(2, 1, 1000), Some("the backup interval has passed"));
+        assert_eq!(
+            reason(2, REPLAY_BYTES_MIN + 1, 0),
+            Some("the log after the last backup is long")
+        );
+    }
+}

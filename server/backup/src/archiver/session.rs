@@ -1,0 +1,118 @@
+//! The state that the archiver's loops share while they write one timeline.
+
+use std::cell::{Cell, RefCell};
+
+use tokio::sync::{Notify, watch};
+
+use super::settings::Settings;
+use super::status::{Monitor, Operation};
+use crate::catalog::Catalog;
+use crate::error::{Error, Result};
+use crate::history::Head;
+use crate::log_segment::Builder;
+use crate::object_storage::Store;
+use crate::source::{ServerInfo, Source};
+
+/// The size at which a segment is stored before its time. At most two segments are in memory.
+const SEGMENT_BYTES: usize = 16 * 1024 * 1024;
+
+/// What lasts as long as the archiver.
+pub(super) struct Context<'a> {
+    pub(super) settings: &'a Settings,
+    pub(super) monitor: &'a Monitor,
+    /// Returns the servers with the current password and certificates.
+    pub(super) connect: &'a dyn Fn() -> Result<Source>,
+    pub(super) store: RefCell<Store>,
+    /// Whether the archiver was told to stop.
+    pub(super) is_stopping: watch::Sender<bool>,
+}
+
+impl Context<'_> {
+    pub(super) fn store(&self) -> Store {
+        self.store.borrow().clone()
+    }
+
+    /// Records a failure. If the store failed, its credentials are read again.
+    pub(super) fn failed(&self, operation: Operation, error: &Error) {
+        self.monitor.failed(operation, error);
+        if matches!(error, Error::Store { .. } | Error::Denied { .. }) {
+            match Store::open(&self.settings.store) {
+                Ok(store) => *self.store.borrow_mut() = store,
+                Err(error) => self.monitor.failed(operation, &error),
+            }
+        }
+    }
+
+    /// Waits until the archiver is told to stop.
+    pub(super) async fn stopping(&self) {
+        wait_until_set(&self.is_stopping).await;
+    }
+}
+
+/// Waits until `flag` is true.
+pub(super) async fn wait_until_set(flag: &watch::Sender<bool>) {
+    let _ = flag.subscribe().wait_for(|is_set| *is_set).await;
+}
+
+/// One timeline that is being written.
+pub(super) struct Session<'a> {
+    pub(super) context: &'a Context<'a>,
+    /// The server that identified the ensemble.
+    pub(super) server: ServerInfo,
+    pub(super) catalog: RefCell<Catalog>,
+    /// The state up to which the log is stored.
+    pub(super) head: RefCell<Head>,
+    /// The transactions that are received and not yet being uploaded.
+    pub(super) buffer: RefCell<Builder>,
+    /// The time up to which all transactions are received.
+    pub(super) received_until_ms: Cell<i64>,
+    /// The size of the transactions that are being uploaded.
+    pub(super) uploading_bytes: Cell<usize>,
+    /// Asks for an upload before the interval ends.
+    pub(super) upload_now: Notify,
+    /// Signals that the buffer was emptied.
+    pub(super) emptied: Notify,
+    /// Whether no more transactions will be received.
+    pub(super) has_ended: watch::Sender<bool>,
+}
+
+impl<'a> Session<'a> {
+    pub(super) fn new(
+        context: &'a Context<'a>,
+        server: ServerInfo,
+        catalog: Catalog,
+        head: Head,
+    ) -> Self {
+        Self {
+            context,
+            server,
+            catalog: RefCell::new(catalog),
+            buffer: RefCell::new(Builder::new(head.position.clone())),
+            received_until_ms: Cell::new(head.time_ms),
+            head: RefCell::new(head),
+            uploading_bytes: Cell::new(0),
+            upload_now: Notify::new(),
+            emptied: Notify::new(),
+            has_ended: watch::Sender::new(false),
+        }
+    }
+
+    pub(super) fn ensemble(&self) -> String {
+        self.catalog.borrow().ensemble.clone()
+    }
+
+    pub(super) fn is_buffer_full(&self) -> bool {
+        self.buffer.borrow().payload_bytes() >= SEGMENT_BYTES
+    }
+
+    /// Shows the catalog and the head in the status.
+    pub(super) fn publish(&self) {
+        self.context.monitor.publish(&self.catalog.borrow(), &self.head.borrow());
+    }
+
+    /// Shows the size of the transactions in memory in the status.
+    pub(super) fn publish_buffer(&self) {
+        let bytes = self.buffer.borrow().payload_bytes() + self.uploading_bytes.get();
+        self.context.monitor.update(|status| status.buffered_bytes = bytes);
+    }
+}

@@ -1,0 +1,152 @@
+//! Takes a backup: streams a snapshot from a server into the store, and then writes its manifest.
+
+use std::collections::BTreeMap;
+use std::io::Write as _;
+use std::time::Instant;
+
+use store::formats::Compressor;
+use store::{Compression, EnsembleId};
+
+use crate::error::{Error, Result};
+use crate::history::{self, Destination};
+use crate::layout::{self, Object};
+use crate::manifest::Backup;
+use crate::object_storage::{Store, Upload};
+use crate::retention::LEFTOVER_AGE_MS;
+use crate::source::{self, Snapshot, Source};
+use crate::time;
+
+/// What a user can say about the backups of an ensemble.
+#[derive(Clone, Debug, Default)]
+pub struct Naming {
+    /// The archive for a server that has no ensemble id. Any other server must have this id.
+    pub ensemble: Option<String>,
+    /// The labels for the manifests.
+    pub labels: BTreeMap<String, String>,
+}
+
+/// Takes a backup. Returns `None` if `cancelled` completes first.
+///
+/// `on_progress` gets the uncompressed bytes so far, and an estimate of their total.
+pub async fn create(
+    store: &Store,
+    source: &Source,
+    naming: &Naming,
+    cancelled: impl Future<Output = ()>,
+    on_progress: impl FnMut(u64, u64),
+) -> Result<Option<Backup>> {
+    let prepare = async {
+        let server = source.info().await?;
+        let Destination { catalog, head } =
+            history::destination(store, source, &server, naming.ensemble.as_deref()).await?;
+        let timeline = head.map(|head| head.timeline);
+        Pending::start(source, server.ensemble, catalog.ensemble, timeline).await
+    };
+    tokio::pin!(cancelled);
+    let pending = tokio::select! {
+        pending = prepare => pending?,
+        () = &mut cancelled => return Ok(None),
+    };
+    pending.write(store, &naming.labels, cancelled, on_progress).await
+}
+
+/// A backup whose snapshot a server has started to send.
+#[derive(Debug)]
+pub(crate) struct Pending {
+    pub(crate) snapshot: Snapshot,
+    pub(crate) timeline: String,
+    ensemble: String,
+    id: String,
+    started: Instant,
+}
+
+impl Pending {
+    /// Requests a snapshot for the archive `ensemble`. Without a timeline, it starts a new one.
+    pub(crate) async fn start(
+        source: &Source,
+        expected: Option<EnsembleId>,
+        ensemble: String,
+        timeline: Option<String>,
+    ) -> Result<Self> {
+        let (started, snapshot) = (Instant::now(), source.snapshot().await?);
+        if snapshot.server.ensemble != expected {
+            return Err(Error::Source(source::Error::Unavailable(format!(
+                "{} has another ensemble id than the server that answered before it. Check that all addresses belong to one ensemble",
+                snapshot.server.address
+            ))));
+        }
+        let id = layout::new_id(snapshot.time_ms);
+        Ok(Self {
+            snapshot,
+            timeline: timeline.unwrap_or_else(|| id.clone()),
+            ensemble,
+            id,
+            started,
+        })
+    }
+
+    /// Uploads the snapshot and the manifest. Returns `None` if `cancelled` completes first.
+    pub(crate) async fn write(
+        mut self,
+        store: &Store,
+        labels: &BTreeMap<String, String>,
+        cancelled: impl Future<Output = ()>,
+        on_progress: impl FnMut(u64, u64),
+    ) -> Result<Option<Backup>> {
+        let name = layout::snapshot_name(self.snapshot.position.zxid);
+        let mut upload = store.upload(&layout::backup_key(&self.ensemble, &self.id, &name));
+        let copied = tokio::select! {
+            copied = copy(&mut self.snapshot, &mut upload, on_progress) => copied.map(Some),
+            () = cancelled => Ok(None),
+        };
+        let Ok(Some((object, uncompressed_bytes))) = copied else {
+            upload.abort().await;
+            return copied.map(|_| None);
+        };
+        let duration_ms = self.started.elapsed().as_millis() as u64;
+        if duration_ms.cast_signed() > LEFTOVER_AGE_MS / 2 {
+            let hours = duration_ms.cast_signed() / time::HOUR_MS;
+            let message = format!("the upload took {hours} hours, so pruning may remove it");
+            return Err(Error::Store {
+                action: "finish",
+                location: store.location(&object.key),
+                message,
+            });
+        }
+        let backup = Backup {
+            id: self.id,
+            ensemble: self.ensemble,
+            timeline: self.timeline,
+            position: self.snapshot.position,
+            time_ms: self.snapshot.time_ms,
+            snapshot: object,
+            uncompressed_bytes,
+            znodes: self.snapshot.znodes,
+            duration_ms,
+            server_version: self.snapshot.server.version,
+            labels: labels.clone(),
+        };
+        store.put(&backup.manifest_key(), backup.encode().into()).await?;
+        Ok(Some(backup))
+    }
+}
+
+/// Returns the stored object, and its size before compression.
+async fn copy(
+    snapshot: &mut Snapshot,
+    upload: &mut Upload,
+    mut on_progress: impl FnMut(u64, u64),
+) -> Result<(Object, u64)> {
+    const IN_MEMORY: &str = "writing to memory does not fail";
+    let (mut compressor, mut bytes) = (Compressor::new(Compression::Gzip, Vec::new()), 0);
+    while let Some(chunk) = snapshot.chunk().await? {
+        compressor.write_all(&chunk).expect(IN_MEMORY);
+        upload.write(&std::mem::take(compressor.get_mut())).await?;
+        bytes += chunk.len() as u64;
+        on_progress(bytes, snapshot.estimated_bytes.max(bytes));
+        // The archiver receives transactions on this thread too.
+        tokio::task::yield_now().await;
+    }
+    upload.write(&compressor.finish().expect(IN_MEMORY)).await?;
+    Ok((upload.finish().await?, bytes))
+}

@@ -1,0 +1,95 @@
+//! Finds the archive of a running ensemble, and the timeline that its history continues.
+
+use crate::catalog::{self, Catalog, Range};
+use crate::error::{Error, Result};
+use crate::layout::{self, NO_ID_PREFIX};
+use crate::object_storage::Store;
+use crate::source::{self, Position, ServerInfo, Source};
+
+/// A load balancer chooses a server for each request, and another one may still have the log.
+const PURGED_ATTEMPTS: usize = 3;
+
+/// The newest archived state of a timeline.
+#[derive(Clone, Debug)]
+pub(crate) struct Head {
+    pub(crate) timeline: String,
+    pub(crate) position: Position,
+    pub(crate) time_ms: i64,
+}
+
+/// Where the data of an ensemble goes.
+#[derive(Debug)]
+pub(crate) struct Destination {
+    pub(crate) catalog: Catalog,
+    /// The timeline that the servers can continue. Without one, a backup starts a new timeline.
+    pub(crate) head: Option<Head>,
+}
+
+/// Returns the archive of the ensemble of `server`.
+///
+/// A server without an ensemble id gets the archive `chosen`. Without that, it gets an existing
+/// archive only if its history provably continues it, and a new one otherwise.
+pub(crate) async fn destination(
+    store: &Store,
+    source: &Source,
+    server: &ServerInfo,
+    chosen: Option<&str>,
+) -> Result<Destination> {
+    let own = server.ensemble.map(|id| id.to_string());
+    if let Some((own, chosen)) = own.as_deref().zip(chosen).filter(|(own, chosen)| own != chosen) {
+        return Err(Error::Config(format!(
+            "{} belongs to the ensemble {own}, but --ensemble-id is {chosen:?}. Remove the option, or connect to that ensemble",
+            server.address
+        )));
+    }
+    if let Some(id) = own.as_deref().or(chosen) {
+        let catalog = catalog::load(store, id).await?;
+        return Ok(Destination { head: head(source, &catalog).await?, catalog });
+    }
+    for id in catalog::ensembles(store).await?.iter().filter(|id| id.starts_with(NO_ID_PREFIX)) {
+        let catalog = catalog::load(store, id).await?;
+        if let Some(head) = head(source, &catalog).await? {
+            return Ok(Destination { catalog, head: Some(head) });
+        }
+    }
+    let ensemble = format!("{NO_ID_PREFIX}{}", layout::random_digits());
+    let location = store.location(&ensemble);
+    Ok(Destination { catalog: Catalog { ensemble, location, ..Catalog::default() }, head: None })
+}
+
+/// Prefers the archiver's newest range to a later backup, because continuing it leaves no gap.
+async fn head(source: &Source, catalog: &Catalog) -> Result<Option<Head>> {
+    let ranges = catalog.ranges();
+    let archived = ranges.iter().rfind(|range| range.is_continuous);
+    let is_candidate = |range: &&Range<'_>| {
+        !range.is_continuous && archived.is_none_or(|it| it.timeline != range.timeline)
+    };
+    for range in archived.into_iter().chain(ranges.last().filter(is_candidate)) {
+        match check(source, range.end()).await {
+            Ok(()) => {
+                let (timeline, position) = (range.timeline.to_owned(), range.end().clone());
+                return Ok(Some(Head { timeline, position, time_ms: range.to.time_ms }));
+            }
+            Err(source::Error::Purged(reason) | source::Error::Diverged(reason)) => {
+                let (archive, timeline) = (&catalog.location, range.timeline);
+                tracing::warn!(archive, timeline, reason, "the servers cannot continue a timeline");
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(None)
+}
+
+/// Checks that the servers have the transactions after `position`.
+pub(crate) async fn check(
+    source: &Source,
+    position: &Position,
+) -> std::result::Result<(), source::Error> {
+    for _ in 1..PURGED_ATTEMPTS {
+        match source.transactions(position).await {
+            Err(source::Error::Purged(_)) => {}
+            result => return result.map(drop),
+        }
+    }
+    source.transactions(position).await.map(drop)
+}

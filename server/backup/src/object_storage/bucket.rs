@@ -1,0 +1,150 @@
+//! A store below a prefix of a bucket.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+use object_store::path::Path;
+use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt as _};
+
+use super::backend::{Backend, Chunks, Entry, Failure, Parts, Reply};
+
+/// A shorter secret is a placeholder, and hiding it would garble ordinary words.
+const SECRET_BYTES_MIN: usize = 6;
+
+pub(super) struct Bucket {
+    pub(super) client: Box<dyn ObjectStore>,
+    pub(super) errors: ErrorFilter,
+}
+
+/// Turns the client's errors into messages without secrets.
+#[derive(Clone)]
+pub(super) struct ErrorFilter {
+    pub(super) secrets: Arc<[String]>,
+}
+
+impl ErrorFilter {
+    pub(super) fn describe(&self, error: &dyn std::error::Error) -> String {
+        let mut text = error.to_string();
+        for cause in std::iter::successors(error.source(), |cause| cause.source()) {
+            let cause = cause.to_string();
+            if !text.contains(&cause) {
+                text = format!("{text}: {cause}");
+            }
+        }
+        // The start repeats the URL and the client's retry settings.
+        if let Some((_, cause)) = text.split_once(" - ").filter(|it| it.0.contains("performing")) {
+            text = cause.to_owned();
+        }
+        // The rest of an XML response can repeat the request's headers, with the session token.
+        if let Some((start, _)) = text.split_once('<') {
+            let element = |name: &str| {
+                let (_, rest) = text.split_once(&format!("<{name}>"))?;
+                rest.split(['<', '\n']).next()
+            };
+            let parts = Vec::from_iter(["Code", "Message"].into_iter().filter_map(element));
+            text = format!("{start}{}", parts.join(": "));
+        }
+        for secret in self.secrets.iter().filter(|secret| secret.len() >= SECRET_BYTES_MIN) {
+            text = text.replace(secret, "[hidden]");
+        }
+        let text = text.replace("Server returned non-2xx status code:", "the store answered");
+        text.trim_end_matches([' ', '\n', ':', '.']).to_owned()
+    }
+
+    fn failure(&self, error: &object_store::Error) -> Failure {
+        let text = self.describe(error);
+        // The client reports the status of a failed listing only in its text.
+        let is_denied = ["401 Unauthorized", "403 Forbidden"].iter().any(|it| text.contains(it));
+        match error {
+            object_store::Error::NotFound { .. } => Failure::NotFound(text),
+            _ if is_denied => Failure::Denied(text),
+            _ => Failure::Other(text),
+        }
+    }
+
+    fn reply<'a, T>(
+        &'a self,
+        request: impl Future<Output = object_store::Result<T>> + Send + 'a,
+    ) -> Reply<'a, T> {
+        request.map(|result| result.map_err(|error| self.failure(&error))).boxed()
+    }
+}
+
+impl Backend for Bucket {
+    fn directories<'a>(&'a self, prefix: &'a str) -> Reply<'a, Vec<String>> {
+        self.errors.reply(async move {
+            let listing = self.client.list_with_delimiter(Some(&Path::parse(prefix)?)).await?;
+            let names = listing.common_prefixes.iter().filter_map(Path::filename);
+            Ok(names.map(str::to_owned).collect())
+        })
+    }
+
+    fn list<'a>(&'a self, prefix: &'a str) -> Reply<'a, Vec<Entry>> {
+        self.errors.reply(async move {
+            let entries = self.client.list(Some(&Path::parse(prefix)?)).map_ok(|object| Entry {
+                key: object.location.into(),
+                bytes: object.size,
+                modified_ms: object.last_modified.timestamp_millis(),
+            });
+            entries.try_collect().await
+        })
+    }
+
+    fn get<'a>(&'a self, key: &'a str) -> Reply<'a, Chunks> {
+        self.errors.reply(async move {
+            let chunks = self.client.get(&Path::parse(key)?).await?.into_stream();
+            let errors = self.errors.clone();
+            Ok(chunks.map_err(move |error| errors.failure(&error)).boxed())
+        })
+    }
+
+    fn put<'a>(&'a self, key: &'a str, contents: Bytes) -> Reply<'a, ()> {
+        self.errors.reply(async move {
+            self.client.put(&Path::parse(key)?, contents.into()).await.map(drop)
+        })
+    }
+
+    fn start_upload<'a>(&'a self, key: &'a str) -> Reply<'a, Box<dyn Parts>> {
+        self.errors.reply(async move {
+            let upload = self.client.put_multipart(&Path::parse(key)?).await?;
+            Ok(Box::new(Multipart { upload, errors: self.errors.clone() }) as Box<dyn Parts>)
+        })
+    }
+
+    fn delete<'a>(&'a self, key: &'a str) -> Reply<'a, ()> {
+        self.errors.reply(async move { self.client.delete(&Path::parse(key)?).await })
+    }
+}
+
+struct Multipart {
+    upload: Box<dyn MultipartUpload>,
+    errors: ErrorFilter,
+}
+
+impl Parts for Multipart {
+    fn append(&mut self, part: Bytes) -> Reply<'_, ()> {
+        self.errors.reply(self.upload.put_part(part.into()))
+    }
+
+    fn complete(&mut self) -> Reply<'_, ()> {
+        self.errors.reply(self.upload.complete().map(|result| result.map(drop)))
+    }
+
+    fn abort(&mut self) -> Reply<'_, ()> {
+        self.errors.reply(self.upload.abort())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn error_has_the_code_and_the_message_but_no_secret() {
+        let errors = ErrorFilter { secrets: ["the-key".to_owned()].into() };
+        let response = "Error performing GET http://127.0.0.1/b in 1ms - Server returned non-2xx status code: 403 Forbidden: <?xml?><Error><Code>Refused</Code><Message>the-key is wrong.</Message><CanonicalRequest>x-amz-security-token:temporary</CanonicalRequest></Error>";
+        let text = errors.describe(&std::io::Error::other(response));
+        assert_eq!(text, "the store answered 403 Forbidden: Refused: [hidden] is wrong");
+    }
+}

@@ -1,0 +1,155 @@
+//! Builds the client of a provider. Building sends no request.
+
+use std::path::Path;
+use std::time::Duration;
+
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::prefix::PrefixStore;
+use object_store::{Certificate, ClientOptions, ObjectStore, RetryConfig};
+
+use super::bucket::{Bucket, ErrorFilter};
+use super::credentials::Variables;
+use super::options::{Provider, StoreOptions};
+use crate::error::{Error, Result};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The wait for a response includes the upload, so this allows a full segment at about 1 Mbit/s.
+const READ_TIMEOUT: Duration = Duration::from_secs(120);
+/// A few quick retries hide throttling and closed connections. An outage is reported instead.
+const RETRIES_MAX: usize = 5;
+
+/// What the builders of all providers need.
+struct Common<'a> {
+    bucket: &'a str,
+    endpoint: Option<&'a str>,
+    variables: &'a Variables,
+    http: ClientOptions,
+    retry: RetryConfig,
+}
+
+pub(super) fn open(
+    provider: Provider,
+    bucket: &str,
+    prefix: &str,
+    options: &StoreOptions,
+) -> Result<Bucket> {
+    let environment = std::env::vars_os()
+        .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+    let directory = options.credentials_directory.as_deref();
+    let variables = Variables::read(provider, environment, directory)?;
+    if !options.uses_identity {
+        variables.require_keys()?;
+    }
+    let endpoints = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"].into_iter();
+    let mut endpoints = endpoints.chain(["AZURE_STORAGE_ENDPOINT", "GOOGLE_BASE_URL"]);
+    let endpoint =
+        options.endpoint.as_deref().or_else(|| endpoints.find_map(|it| variables.get(it)));
+    let is_plaintext = endpoint.map(is_plaintext).transpose()?.unwrap_or(false);
+    let ca_file = options.ca_file.as_deref().or(variables.get("AWS_CA_BUNDLE").map(Path::new));
+    let common = Common {
+        bucket,
+        endpoint: endpoint.map(|endpoint| endpoint.trim_end_matches('/')),
+        variables: &variables,
+        http: http_options(ca_file)?.with_allow_http(is_plaintext),
+        retry: RetryConfig { max_retries: RETRIES_MAX, ..RetryConfig::default() },
+    };
+    let errors = ErrorFilter { secrets: variables.secrets().into() };
+    let client = match provider {
+        Provider::S3 => s3(common, options.region.as_deref()),
+        Provider::Google => google(common),
+        Provider::Azure => azure(common),
+    };
+    let invalid = |error: object_store::Error| {
+        Error::Config(format!("invalid settings for {}: {}", options.url, errors.describe(&error)))
+    };
+    let prefix = object_store::path::Path::parse(prefix).map_err(|error| invalid(error.into()))?;
+    let client = Box::new(PrefixStore::new(client.map_err(invalid)?, prefix));
+    Ok(Bucket { client, errors })
+}
+
+/// Checks an endpoint, and returns whether it uses HTTP without TLS.
+fn is_plaintext(endpoint: &str) -> Result<bool> {
+    let is_clean = endpoint.bytes().all(|byte| byte.is_ascii_graphic() && !b"@?#".contains(&byte));
+    let is_valid = is_clean && endpoint.parse::<hyper::Uri>().is_ok();
+    match reqwest::Url::parse(endpoint) {
+        Ok(url) if is_valid && ["http", "https"].contains(&url.scheme()) => {
+            Ok(url.scheme() == "http")
+        }
+        _ => Err(Error::Config(
+            "invalid store endpoint: expected https://HOST[:PORT] or http://HOST[:PORT], without a login or a query".to_owned(),
+        )),
+    }
+}
+
+/// The public CAs are compiled in, because the container image has no CA bundle.
+fn http_options(ca_file: Option<&Path>) -> Result<ClientOptions> {
+    // This fails only if a provider is installed already.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let public = webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter();
+    let mut roots = Vec::from_iter(public.filter_map(|root| Certificate::from_der(root).ok()));
+    if let Some(path) = ca_file {
+        let unusable = |problem: String| {
+            Error::Config(format!("cannot use the store's CA file {}: {problem}", path.display()))
+        };
+        let pem = std::fs::read(path).map_err(|error| unusable(error.to_string()))?;
+        let pem = pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&pem);
+        match Certificate::from_pem_bundle(pem) {
+            Ok(private) if !private.is_empty() => roots.extend(private),
+            _ => return Err(unusable("expected certificates in PEM format".to_owned())),
+        }
+    }
+    // A download takes as long as its reader needs, so only silence is limited.
+    let options = ClientOptions::new()
+        .with_no_system_certificates(true)
+        .with_timeout_disabled()
+        .with_connect_timeout(CONNECT_TIMEOUT)
+        .with_read_timeout(READ_TIMEOUT);
+    Ok(roots.into_iter().fold(options, ClientOptions::with_root_certificate))
+}
+
+fn s3(common: Common<'_>, region: Option<&str>) -> object_store::Result<Box<dyn ObjectStore>> {
+    // Several S3-compatible stores lack bulk deletes. A dot in a host name breaks its certificate.
+    let mut builder = AmazonS3Builder::new()
+        .with_client_options(common.http)
+        .with_retry(common.retry)
+        .with_disable_bulk_delete(true)
+        .with_virtual_hosted_style_request(
+            common.endpoint.is_none() && !common.bucket.contains('.'),
+        );
+    for (key, value) in common.variables.settings() {
+        builder = builder.with_config(key, value);
+    }
+    if let Some(endpoint) = common.endpoint {
+        builder = builder.with_config(AmazonS3ConfigKey::S3Endpoint, endpoint);
+    }
+    if let Some(region) = region {
+        builder = builder.with_region(region);
+    }
+    Ok(Box::new(builder.with_bucket_name(common.bucket).build()?))
+}
+
+fn google(common: Common<'_>) -> object_store::Result<Box<dyn ObjectStore>> {
+    let mut builder =
+        GoogleCloudStorageBuilder::new().with_client_options(common.http).with_retry(common.retry);
+    for (key, value) in common.variables.settings() {
+        builder = builder.with_config(key, value);
+    }
+    if let Some(endpoint) = common.endpoint {
+        builder = builder.with_base_url(endpoint);
+    }
+    Ok(Box::new(builder.with_bucket_name(common.bucket).build()?))
+}
+
+fn azure(common: Common<'_>) -> object_store::Result<Box<dyn ObjectStore>> {
+    let mut builder =
+        MicrosoftAzureBuilder::new().with_client_options(common.http).with_retry(common.retry);
+    for (key, value) in common.variables.settings() {
+        builder = builder.with_config(key, value);
+    }
+    if let Some(endpoint) = common.endpoint {
+        builder = builder.with_endpoint(endpoint.to_owned());
+    }
+    Ok(Box::new(builder.with_container_name(common.bucket).build()?))
+}
