@@ -2,7 +2,7 @@
 
 use clap::{CommandFactory, Subcommand};
 
-use crate::{completion, connection, data, files, kubernetes, shell};
+use crate::{backup, completion, connection, data, files, kubernetes, shell};
 
 /// Reads and changes znodes, inspects a server's files, and operates ensembles on Kubernetes
 #[derive(Debug, clap::Parser)]
@@ -25,6 +25,9 @@ pub(crate) enum Command {
     Data(data::Command),
     /// Run zkCli's commands, from a terminal or from standard input
     Shell(shell::Command),
+    /// Take, list, verify and prune backups
+    #[command(subcommand)]
+    Backup(backup::Command),
     #[command(flatten)]
     Files(files::Command),
     #[command(flatten)]
@@ -40,6 +43,10 @@ pub(crate) fn definition(name: &'static str) -> clap::Command {
     definition.build();
     definition.mut_subcommands(|command| match command.get_name() {
         name if name == "shell" || data::Command::has_subcommand(name) => command,
+        "backup" => command.mut_subcommands(|command| match command.get_name() {
+            "create" | "run" => command,
+            _ => hide(command, |_| true),
+        }),
         name if kubernetes::Command::has_subcommand(name) => {
             hide(command, |heading| heading == connection::HEADING)
         }

@@ -7,6 +7,7 @@ mod exit;
 mod console;
 mod endpoint;
 mod request_error;
+mod result_file;
 
 mod completion;
 mod connection;
@@ -17,7 +18,10 @@ mod data;
 mod files;
 mod kubernetes;
 
+mod invocation;
 mod shell;
+
+mod backup;
 
 mod arguments;
 mod run;

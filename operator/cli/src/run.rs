@@ -4,20 +4,18 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::FromArgMatches;
 use clap::error::ErrorKind;
 use clap_complete::CompleteEnv;
-use tokio::runtime::{Builder, Handle};
 
 use crate::arguments::{self, Arguments, Command};
-use crate::connection::{self, SessionSettings};
 use crate::console::Console;
 use crate::data::context::{Context, Style};
-use crate::endpoint::Endpoint;
 use crate::exit::{Code, OutputClosed};
+use crate::invocation::Invocation;
 use crate::session::Session;
-use crate::{completion, data, files, kubernetes, shell};
+use crate::{backup, completion, data, files, kubernetes, shell};
 
 /// Runs the command that the process's arguments name.
 #[must_use]
@@ -61,12 +59,12 @@ fn usage_error(error: &clap::Error) -> anyhow::Error {
 
 fn run(arguments: Arguments, is_plugin: bool, console: &Console) -> Result<()> {
     let Arguments { command, connection, kubernetes, .. } = arguments;
-    let locate =
-        |runtime: &Handle| runtime.block_on(locate(connection.clone(), &kubernetes, is_plugin));
+    let invocation = Invocation { console, connection, kubernetes, is_plugin };
+    let Invocation { connection, kubernetes, .. } = &invocation;
     match command {
         Command::Data(command) => {
-            let runtime = runtime()?;
-            let (endpoint, settings) = locate(&runtime)?;
+            let runtime = invocation.runtime()?;
+            let (endpoint, settings) = invocation.locate(&runtime)?;
             runtime.block_on(async {
                 let (session, events) = Session::open(&endpoint, settings, console).await?;
                 let context = Context { session: &session, console, style: Style::Zab };
@@ -76,15 +74,16 @@ fn run(arguments: Arguments, is_plugin: bool, console: &Console) -> Result<()> {
             })
         }
         Command::Shell(command) => {
-            let runtime = runtime()?;
-            let (endpoint, settings) = locate(&runtime)?;
+            let runtime = invocation.runtime()?;
+            let (endpoint, settings) = invocation.locate(&runtime)?;
             shell::run(&command, endpoint, settings, &runtime, console)
         }
+        Command::Backup(command) => backup::run(command, &invocation),
         // Ignoring an option could make the command act on something else than the user meant.
         _ if connection.is_given() => Err(Code::Usage
             .error("the connection options apply only to the commands that read or change znodes")),
         Command::Kubernetes(command) => {
-            runtime()?.block_on(kubernetes::run(command, &kubernetes, console))
+            invocation.runtime()?.block_on(kubernetes::run(command, kubernetes, console))
         }
         Command::Files(_) if kubernetes.is_given() => Err(Code::Usage.error(
             "this command reads local files. For a pod's files, run it with `kubectl exec`",
@@ -92,35 +91,4 @@ fn run(arguments: Arguments, is_plugin: bool, console: &Console) -> Result<()> {
         Command::Files(command) => files::run(command, console),
         Command::Completion { shell } => completion::print_script(shell, console),
     }
-}
-
-/// Finds the ensemble. The environment is ignored for an ensemble on Kubernetes, so that a variable
-/// cannot send a command to another ensemble.
-async fn locate(
-    mut options: connection::Options,
-    kubernetes: &kubernetes::Options,
-    is_plugin: bool,
-) -> Result<(Endpoint, SessionSettings)> {
-    if kubernetes.is_given() && options.has_address() {
-        return Err(Code::Usage.error(
-            "the Kubernetes options cannot be combined with --server, --binding or --server-config",
-        ));
-    }
-    let endpoint = if kubernetes.is_given() || is_plugin && !options.has_address() {
-        kubernetes::connect(kubernetes, options.has_user()).await?
-    } else {
-        options = options.with_environment()?;
-        options.locate()?
-    };
-    Ok((options.secure(endpoint)?, options.settings()))
-}
-
-/// Starts a runtime on a thread of its own. Its tasks keep sessions and forwarded ports alive while
-/// the command blocks on a prompt or a full pipe.
-fn runtime() -> Result<Handle> {
-    let runtime = Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.context("cannot start the runtime")?;
-    let handle = runtime.handle().clone();
-    std::thread::spawn(move || runtime.block_on(std::future::pending::<()>()));
-    Ok(handle)
 }

@@ -1,0 +1,61 @@
+//! What a command gets from the global options: the console, and a way to find the ensemble.
+
+use anyhow::{Context as _, Result};
+use tokio::runtime::{Builder, Handle};
+
+use crate::connection::{self, SessionSettings};
+use crate::console::Console;
+use crate::endpoint::Endpoint;
+use crate::exit::Code;
+use crate::kubernetes;
+
+#[derive(Debug)]
+pub(crate) struct Invocation<'a> {
+    pub(crate) console: &'a Console,
+    pub(crate) connection: connection::Options,
+    pub(crate) kubernetes: kubernetes::Options,
+    /// Whether the command runs as `kubectl zab`.
+    pub(crate) is_plugin: bool,
+}
+
+impl Invocation<'_> {
+    /// Starts a runtime on a thread of its own. Its tasks keep sessions and forwarded ports alive
+    /// while the command blocks on a prompt or a full pipe.
+    pub(crate) fn runtime(&self) -> Result<Handle> {
+        let runtime = Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.context("cannot start the runtime")?;
+        let handle = runtime.handle().clone();
+        std::thread::spawn(move || runtime.block_on(std::future::pending::<()>()));
+        Ok(handle)
+    }
+
+    /// Finds the ensemble. The environment is ignored for an ensemble on Kubernetes, so that a
+    /// variable cannot send a command to another ensemble.
+    pub(crate) fn locate(&self, runtime: &Handle) -> Result<(Endpoint, SessionSettings)> {
+        let (mut options, kubernetes) = (self.connection.clone(), &self.kubernetes);
+        if kubernetes.is_given() && options.has_address() {
+            return Err(Code::Usage.error(
+                "the Kubernetes options cannot be combined with --server, --binding or --server-config",
+            ));
+        }
+        let endpoint = if kubernetes.is_given() || self.is_plugin && !options.has_address() {
+            runtime.block_on(kubernetes::connect(kubernetes, options.has_user()))?
+        } else {
+            options = options.with_environment()?;
+            options.locate()?
+        };
+        Ok((options.secure(endpoint)?, options.settings()))
+    }
+
+    /// Fails if an option selects an ensemble, for a command that connects to none. Ignoring the
+    /// option could make the command act on something else than the user meant.
+    pub(crate) fn reject_connection(&self) -> Result<()> {
+        if !self.connection.is_given() && !self.kubernetes.is_given() {
+            return Ok(());
+        }
+        Err(Code::Usage.error(
+            "this command connects to no server, so the connection and Kubernetes options do not \
+             apply. To choose an archive in the store, pass --ensemble-id",
+        ))
+    }
+}
