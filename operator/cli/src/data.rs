@@ -17,6 +17,8 @@ pub(crate) mod read;
 pub(crate) mod watch;
 pub(crate) mod write;
 
+pub(crate) mod import_source;
+
 mod export_file;
 
 mod export;
@@ -25,6 +27,8 @@ mod import_acl;
 mod import_plan;
 
 mod import_writer;
+
+pub(crate) mod import_run;
 
 mod import;
 

@@ -1,9 +1,9 @@
 //! The commands that read and repair a server's files.
 
-mod format;
+pub(crate) mod format;
 mod location;
 
-mod transaction;
+pub(crate) mod transaction;
 
 mod log_dump;
 mod snapshot_dump;

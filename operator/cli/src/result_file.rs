@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::exit::Code;
 
-/// The kubelet keeps only the last 4,096 bytes of a termination message, which would break the JSON.
+/// The kubelet cuts a termination message to 4,096 bytes, which would break the JSON.
 const BYTES_MAX: usize = 4000;
 
 #[derive(Clone, Debug, clap::Args)]

@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use bytes::Bytes;
-use client::{Answer, Client, CreateMode, Error, Events, OwnedAcl, Stat};
+use client::{Acl, Answer, Client, CreateMode, Error, Events, OwnedAcl, Stat};
+use jute::multi::MultiOp;
 use jute::request::{
     CreateRequest, CreateTtlRequest, DeleteRequest, GivenAcl, GivenId, PathRequest, ReadRequest,
     SetAclRequest, SetDataRequest,
@@ -181,6 +182,28 @@ impl Session {
     pub(crate) fn delete(&self, path: &str, version: i32) -> Answer {
         let path = self.absolute(path);
         self.client.start(OpCode::Delete, &DeleteRequest { path: path.as_str().into(), version })
+    }
+
+    /// Raises the number of the next sequential child of `parent` by `count`. No request sets that
+    /// number, so one transaction creates and deletes the child `name` that many times.
+    pub(crate) async fn advance_sequence(
+        &self,
+        parent: &str,
+        name: &str,
+        count: usize,
+    ) -> client::Result<()> {
+        let path = format!("{}/{name}", self.absolute(parent).trim_end_matches('/'));
+        let (acl, flags) = ([OwnedAcl::from(&Acl::OPEN)], CreateMode::Persistent.code());
+        let pair = |_| {
+            let path = || path.as_str().into();
+            let create = CreateRequest { path: path(), data: None, acl: given(&acl), flags };
+            let delete = DeleteRequest { path: path(), version: ANY_VERSION };
+            [MultiOp::Create(create), MultiOp::Delete(delete)]
+        };
+        match self.client.multi((0..count).flat_map(pair).collect()).await {
+            Err(Error::MultiFailed { code, .. }) => Err(Error::Zookeeper(code)),
+            result => result.map(|_| ()),
+        }
     }
 
     async fn read_znode(&self, op: OpCode, path: &str) -> client::Result<Bytes> {

@@ -138,6 +138,11 @@ impl DataTree {
         self.replace_data(path::CONFIG, Some(text), CONFIG_VERSION, version, wall_ms);
     }
 
+    /// Empties the configuration znode, for data that starts another ensemble.
+    pub fn clear_config(&mut self) {
+        self.replace_data(path::CONFIG, Some(b""), 0, 0, 0);
+    }
+
     /// Returns the ensemble configuration from its znode. Returns `None` if a client has
     /// overwritten the znode, because its data may then be anything.
     #[must_use]

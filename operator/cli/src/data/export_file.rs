@@ -8,8 +8,10 @@ use anyhow::{Context, Result};
 use client::OwnedAcl;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tree::Owner;
 
 use super::acl_text::JsonEntry;
+use super::import_source::{Source, Znode};
 use super::path;
 use super::value::Encoding;
 use crate::escape;
@@ -70,22 +72,12 @@ pub(crate) fn encode(value: &impl Serialize) -> Result<String> {
     Ok(escape::line(&serde_json::to_string(value)?) + "\n")
 }
 
-/// A checked record.
-#[derive(Debug)]
-pub(crate) struct Znode {
-    pub(crate) path: String,
-    /// The distance from the file's root.
-    pub(crate) depth: usize,
-    pub(crate) data: Option<Vec<u8>>,
-    pub(crate) acl: Vec<OwnedAcl>,
-}
-
 /// Reads and checks a file, one znode at a time.
 pub(crate) struct Reader<R> {
     input: R,
     name: String,
     line_number: u64,
-    pub(crate) root: String,
+    root: String,
     /// The path of the last znode, and its ancestors in the file.
     ancestors: Vec<String>,
     count: u64,
@@ -116,7 +108,57 @@ impl<R: BufRead> Reader<R> {
         Ok(reader)
     }
 
-    pub(crate) fn next(&mut self) -> Result<Option<Znode>> {
+    fn check(&mut self, record: Record) -> Result<Znode, String> {
+        let Record { path, data, encoding, acl } = record;
+        path::check(&path)?;
+        let depth = if self.ancestors.is_empty() {
+            (path == self.root).then_some(0).ok_or("the first znode must be the header's root")?
+        } else {
+            let is_parent = |it: &String| Some(it.as_str()) == tree::path::parent(&path);
+            let parent = self.ancestors.iter().rposition(is_parent);
+            1 + parent.ok_or_else(|| format!("{path} does not follow its parent or a sibling"))?
+        };
+        self.ancestors.truncate(depth);
+        self.ancestors.push(path.clone());
+        let data = data.map(|text| encoding.decode(text)).transpose()?;
+        let acl: Vec<_> = acl.into_iter().map(JsonEntry::into_entry).collect::<Result<_, _>>()?;
+        if acl.is_empty() {
+            return Err("the ACL is empty".to_owned());
+        }
+        Ok(Znode { path, depth, data, acl, owner: Owner::Persistent })
+    }
+
+    /// Returns the next line that is not blank.
+    fn line(&mut self) -> Result<Option<Vec<u8>>> {
+        let mut line = Vec::new();
+        while line.trim_ascii().is_empty() {
+            line.clear();
+            self.line_number += 1;
+            let count = self.input.read_until(b'\n', &mut line);
+            if count.with_context(|| format!("cannot read {}", self.name))? == 0 {
+                return Ok(None);
+            }
+        }
+        Ok(Some(line))
+    }
+
+    fn parse<T: DeserializeOwned>(&self, line: &[u8]) -> Result<T> {
+        serde_json::from_slice(line.trim_ascii_end())
+            .map_err(|error| self.invalid(&error.to_string().replace("line 1 column", "column")))
+    }
+
+    fn invalid(&self, problem: &str) -> anyhow::Error {
+        let message = format!("{}, line {}: {problem}", self.name, self.line_number);
+        Code::Usage.error(escape::line(&message))
+    }
+}
+
+impl<R: BufRead> Source for Reader<R> {
+    fn root(&self) -> &str {
+        &self.root
+    }
+
+    fn next(&mut self) -> Result<Option<Znode>> {
         if self.trailer.is_some() {
             return Ok(None);
         }
@@ -144,49 +186,5 @@ impl<R: BufRead> Reader<R> {
         }
         self.trailer = Some(trailer);
         Ok(None)
-    }
-
-    fn check(&mut self, record: Record) -> Result<Znode, String> {
-        let Record { path, data, encoding, acl } = record;
-        path::check(&path)?;
-        let depth = if self.ancestors.is_empty() {
-            (path == self.root).then_some(0).ok_or("the first znode must be the header's root")?
-        } else {
-            let is_parent = |it: &String| Some(it.as_str()) == tree::path::parent(&path);
-            let parent = self.ancestors.iter().rposition(is_parent);
-            1 + parent.ok_or_else(|| format!("{path} does not follow its parent or a sibling"))?
-        };
-        self.ancestors.truncate(depth);
-        self.ancestors.push(path.clone());
-        let data = data.map(|text| encoding.decode(text)).transpose()?;
-        let acl: Vec<_> = acl.into_iter().map(JsonEntry::into_entry).collect::<Result<_, _>>()?;
-        if acl.is_empty() {
-            return Err("the ACL is empty".to_owned());
-        }
-        Ok(Znode { path, depth, data, acl })
-    }
-
-    /// Returns the next line that is not blank.
-    fn line(&mut self) -> Result<Option<Vec<u8>>> {
-        let mut line = Vec::new();
-        while line.trim_ascii().is_empty() {
-            line.clear();
-            self.line_number += 1;
-            let count = self.input.read_until(b'\n', &mut line);
-            if count.with_context(|| format!("cannot read {}", self.name))? == 0 {
-                return Ok(None);
-            }
-        }
-        Ok(Some(line))
-    }
-
-    fn parse<T: DeserializeOwned>(&self, line: &[u8]) -> Result<T> {
-        serde_json::from_slice(line.trim_ascii_end())
-            .map_err(|error| self.invalid(&error.to_string().replace("line 1 column", "column")))
-    }
-
-    fn invalid(&self, problem: &str) -> anyhow::Error {
-        let message = format!("{}, line {}: {problem}", self.name, self.line_number);
-        Code::Usage.error(escape::line(&message))
     }
 }

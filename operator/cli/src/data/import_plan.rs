@@ -1,20 +1,18 @@
-//! Compares an export file with the ensemble, one batch of znodes at a time.
-
-use std::io::BufRead;
+//! Compares the znodes of a source with the ensemble, one batch of znodes at a time.
 
 use anyhow::Result;
 use client::{Error, ErrorCode, OwnedAcl};
 use futures::future::{join, join_all};
 
 use super::export::BATCH_BYTES;
-use super::export_file::{Reader, Znode};
+use super::import_source::{Source, Znode};
 use super::walk::WINDOW;
 use super::{acl_text, import_acl, path};
 use crate::exit::Code;
 use crate::request_error::Explain;
 use crate::session::{ANY_VERSION, Session};
 
-/// How a znode of the file relates to the ensemble.
+/// How a znode of the source relates to the ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
     Missing,
@@ -34,36 +32,36 @@ pub(super) struct Item {
     pub(super) state: State,
 }
 
-pub(super) struct Plan<'a, R> {
+pub(super) struct Plan<'a> {
     session: &'a Session,
-    pub(super) reader: Reader<R>,
-    /// The path of the file's root in the ensemble.
+    source: &'a mut dyn Source,
+    /// The path of the source's root in the ensemble.
     pub(super) target: String,
-    /// The ACL that new znodes get instead of the file's. Existing znodes then keep theirs.
+    /// The ACL that new znodes get instead of the source's. Existing znodes then keep theirs.
     acl: Option<&'a [OwnedAcl]>,
     upcoming: Option<Znode>,
 }
 
-impl<'a, R: BufRead> Plan<'a, R> {
+impl<'a> Plan<'a> {
     pub(super) fn new(
         session: &'a Session,
-        mut reader: Reader<R>,
+        source: &'a mut dyn Source,
         target: Option<&str>,
         acl: Option<&'a [OwnedAcl]>,
     ) -> Result<Self> {
-        let target = target.unwrap_or(&reader.root).to_owned();
-        let upcoming = reader.next()?;
-        Ok(Self { session, reader, target, acl, upcoming })
+        let target = target.unwrap_or(source.root()).to_owned();
+        let upcoming = source.next()?;
+        Ok(Self { session, source, target, acl, upcoming })
     }
 
-    /// Returns the next znodes, or none at the end of the file.
+    /// Returns the next znodes, or none at the end of the source.
     pub(super) async fn next(&mut self) -> Result<Vec<Item>> {
         let (mut items, mut bytes) = (Vec::new(), 0);
         while items.len() < WINDOW
             && bytes < BATCH_BYTES
             && let Some(znode) = self.upcoming.take()
         {
-            self.upcoming = self.reader.next()?;
+            self.upcoming = self.source.next()?;
             let has_children = self.upcoming.as_ref().is_some_and(|next| next.depth > znode.depth);
             bytes += znode.data.as_ref().map_or(0, Vec::len);
             items.push(Item { znode: self.adapt(znode)?, has_children, state: State::Missing });
@@ -84,7 +82,7 @@ impl<'a, R: BufRead> Plan<'a, R> {
                 znode.path
             )));
         }
-        let path = match path::below(&self.reader.root, &znode.path) {
+        let path = match path::below(self.source.root(), &znode.path) {
             None | Some("") => self.target.clone(),
             Some(rest) => path::join(&self.target, rest),
         };

@@ -1,11 +1,12 @@
 //! Sends the writes of an import.
 
 use anyhow::Result;
-use client::{Answer, OwnedAcl};
+use client::{Answer, CreateMode, Error, ErrorCode, OwnedAcl};
+use tree::Owner;
 
-use super::export_file::Znode;
 use super::import_acl::{self, Importer};
 use super::import_plan::{Item, State};
+use super::import_source::Znode;
 use crate::request_error::Explain;
 use crate::session::{ANY_VERSION, Session};
 
@@ -19,24 +20,42 @@ struct Ancestor {
     final_acl: Option<Vec<OwnedAcl>>,
 }
 
+/// A write in flight.
+struct Sent {
+    answer: Answer,
+    action: &'static str,
+    path: String,
+    /// Whether the import can continue if another client has created the znode in the meantime.
+    may_exist: bool,
+}
+
+impl Sent {
+    fn change(answer: Answer, action: &'static str, path: String) -> Self {
+        Self { answer, action, path, may_exist: false }
+    }
+}
+
 pub(super) struct Writer<'a> {
     session: &'a Session,
     importer: Importer,
     ancestors: Vec<Ancestor>,
-    /// The writes in flight, each with its action and path.
-    sent: Vec<(Answer, &'static str, String)>,
+    keeps_existing: bool,
+    sent: Vec<Sent>,
+    /// The znodes that another client created after they were found missing.
+    pub(super) preempted: Vec<String>,
 }
 
 impl<'a> Writer<'a> {
-    pub(super) async fn new(session: &'a Session) -> Result<Self> {
+    pub(super) async fn new(session: &'a Session, keeps_existing: bool) -> Result<Self> {
         let identities = session.identities().await.explain("read", "the session's identities")?;
         let importer = Importer { identities };
-        Ok(Self { session, importer, ancestors: Vec::new(), sent: Vec::new() })
+        let (ancestors, sent, preempted) = (Vec::new(), Vec::new(), Vec::new());
+        Ok(Self { session, importer, ancestors, keeps_existing, sent, preempted })
     }
 
-    /// Starts the writes that give a znode the file's data and ACL.
+    /// Starts the writes that give a znode the source's data and ACL.
     pub(super) fn start(&mut self, item: Item) {
-        let Znode { path, depth, data, acl } = item.znode;
+        let Znode { path, depth, data, acl, owner } = item.znode;
         self.close_to(depth);
         let parent_inherits = self.ancestors.last().is_some_and(|parent| parent.inherits);
         let mut temporary = None;
@@ -45,19 +64,26 @@ impl<'a> Writer<'a> {
             State::Missing => {
                 temporary = self.importer.temporary_acl(&acl, item.has_children, parent_inherits);
                 let first = temporary.as_ref().unwrap_or(&acl);
-                let answer = self.session.create(&path, data.as_deref(), first);
-                self.sent.push((answer, "create", path.clone()));
+                let (mode, ttl_ms) = match owner {
+                    Owner::Container => (CreateMode::Container, 0),
+                    Owner::Ttl { ttl_ms } => (CreateMode::PersistentTtl, ttl_ms),
+                    Owner::Persistent | Owner::Session(_) => (CreateMode::Persistent, 0),
+                };
+                let answer =
+                    self.session.create_with_mode(&path, data.as_deref(), first, mode, ttl_ms);
+                let may_exist = self.keeps_existing && temporary.is_none();
+                self.sent.push(Sent { answer, action: "create", path: path.clone(), may_exist });
             }
             State::Different { data: data_version, acl: acl_version } => {
                 if let Some(version) = data_version {
                     let answer = self.session.set_data(&path, data.as_deref(), version);
-                    self.sent.push((answer, "set", path.clone()));
+                    self.sent.push(Sent::change(answer, "set", path.clone()));
                 }
                 if let Some(version) = acl_version {
                     temporary = self.importer.temporary_acl(&acl, item.has_children, false);
                     let first = temporary.as_ref().unwrap_or(&acl);
                     let answer = self.session.set_acl(&path, first, version);
-                    self.sent.push((answer, SET_ACL, path.clone()));
+                    self.sent.push(Sent::change(answer, SET_ACL, path.clone()));
                 }
             }
         }
@@ -68,14 +94,19 @@ impl<'a> Writer<'a> {
     /// Waits for all writes in flight, and returns the first failure.
     pub(super) async fn wait(&mut self) -> Result<()> {
         let mut result = Ok(());
-        for (answer, action, path) in self.sent.drain(..) {
-            result = result.and(answer.await.map(|_| ()).explain(action, &path));
+        for Sent { answer, action, path, may_exist } in self.sent.drain(..) {
+            match answer.await {
+                Err(Error::Zookeeper(ErrorCode::NodeExists)) if may_exist => {
+                    self.preempted.push(path);
+                }
+                answer => result = result.and(answer.map(|_| ()).explain(action, &path)),
+            }
         }
         result
     }
 
     /// Replaces the remaining temporary ACLs. It is needed after a failure too.
-    pub(super) async fn finish(mut self) -> Result<()> {
+    pub(super) async fn finish(&mut self) -> Result<()> {
         self.close_to(0);
         self.wait().await
     }
@@ -83,7 +114,8 @@ impl<'a> Writer<'a> {
     fn close_to(&mut self, depth: usize) {
         for Ancestor { path, final_acl, .. } in self.ancestors.drain(depth..).rev() {
             if let Some(acl) = final_acl {
-                self.sent.push((self.session.set_acl(&path, &acl, ANY_VERSION), SET_ACL, path));
+                let answer = self.session.set_acl(&path, &acl, ANY_VERSION);
+                self.sent.push(Sent::change(answer, SET_ACL, path));
             }
         }
     }

@@ -15,7 +15,7 @@ use crate::data::value::Encoding;
 pub(super) const SPINNER_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Returns a zxid or a session id in hexadecimal. JSON parsers would round it as a number.
-pub(super) fn id(id: i64) -> String {
+pub(crate) fn id(id: i64) -> String {
     format!("{id:#x}")
 }
 
@@ -36,13 +36,13 @@ pub(super) fn parse_zxid(text: &str) -> Result<Zxid, String> {
 }
 
 /// Requires `0x`, because the digits in a file name would otherwise be taken as decimal.
-pub(super) fn parse_id(text: &str) -> Result<i64, String> {
+pub(crate) fn parse_id(text: &str) -> Result<i64, String> {
     let id = text.strip_prefix("0x").and_then(|digits| u64::from_str_radix(digits, 16).ok());
     id.map(u64::cast_signed).ok_or("expected a hexadecimal number that starts with 0x".to_owned())
 }
 
 /// Returns "1 file" or "N files".
-pub(super) fn count(count: u64, noun: &str) -> String {
+pub(crate) fn count(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 

@@ -9,7 +9,7 @@ use crate::data::stat_text;
 
 /// Returns one line, or one for each operation of a multi. Every line starts with the zxid, so that
 /// it can be understood in the output of `grep`.
-pub(super) fn lines(payload: &LogPayload<'_>, with_data: bool) -> Vec<String> {
+pub(crate) fn lines(payload: &LogPayload<'_>, with_data: bool) -> Vec<String> {
     let head = header(payload);
     let line = |op, txn| operation(op, txn, with_data).text;
     match &payload.txn {
@@ -25,7 +25,7 @@ pub(super) fn lines(payload: &LogPayload<'_>, with_data: bool) -> Vec<String> {
     }
 }
 
-pub(super) fn json(payload: &LogPayload<'_>, with_data: bool) -> Value {
+pub(crate) fn json(payload: &LogPayload<'_>, with_data: bool) -> Value {
     let mut object = header(payload).json;
     object.extend(operation(payload.header.op, &payload.txn, with_data).json);
     object.insert("cxid".to_owned(), json!(payload.header.cxid));
@@ -39,7 +39,7 @@ pub(super) fn json(payload: &LogPayload<'_>, with_data: bool) -> Value {
 }
 
 /// Whether the transaction names a path that matches.
-pub(super) fn has_path(txn: &Txn<'_>, matches: &impl Fn(&str) -> bool) -> bool {
+pub(crate) fn has_path(txn: &Txn<'_>, matches: &impl Fn(&str) -> bool) -> bool {
     match txn {
         Txn::Multi(members) => members.iter().any(|member| has_path(&member.txn, matches)),
         Txn::CloseSession { paths } => paths.iter().flatten().any(|path| matches(path)),

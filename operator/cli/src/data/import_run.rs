@@ -1,0 +1,197 @@
+//! Checks and writes the znodes of a source, for `import` and `restore --path`.
+
+use std::fmt;
+
+use anyhow::Result;
+use client::{Error, ErrorCode, OwnedAcl};
+use serde::Serialize;
+use serde_json::json;
+
+use super::context::Context;
+use super::import_plan::{Item, Plan, State};
+use super::import_source::Source;
+use super::import_writer::Writer;
+use crate::console::{Console, Progress};
+use crate::exit::Code;
+
+/// What happens to an existing znode that differs from the source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Existing {
+    Overwrite,
+    Keep,
+    Conflict,
+}
+
+#[derive(Debug)]
+pub(crate) struct Run<'a> {
+    pub(crate) context: Context<'a>,
+    /// The name of the command, for messages.
+    pub(crate) verb: &'static str,
+    /// The path that the source's root gets, if it is not its own.
+    pub(crate) target: Option<&'a str>,
+    /// The ACL that new znodes get instead of the source's.
+    pub(crate) acl: Option<&'a [OwnedAcl]>,
+    pub(crate) existing: Existing,
+    pub(crate) is_dry_run: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Action {
+    Create,
+    Overwrite,
+    Skip,
+    Conflict,
+    None,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Counts {
+    created: u64,
+    overwritten: u64,
+    pub(crate) skipped: u64,
+    pub(crate) conflicts: u64,
+    unchanged: u64,
+}
+
+impl Counts {
+    fn add(&mut self, action: Action) {
+        *match action {
+            Action::Create => &mut self.created,
+            Action::Overwrite => &mut self.overwritten,
+            Action::Skip => &mut self.skipped,
+            Action::Conflict => &mut self.conflicts,
+            Action::None => &mut self.unchanged,
+        } += 1;
+    }
+
+    pub(crate) fn total(&self) -> u64 {
+        self.created + self.overwritten + self.skipped + self.conflicts + self.unchanged
+    }
+}
+
+impl fmt::Display for Counts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { created, overwritten, skipped, unchanged, .. } = self;
+        write!(
+            f,
+            "{created} created, {overwritten} overwritten, {skipped} skipped, {unchanged} unchanged"
+        )
+    }
+}
+
+impl Run<'_> {
+    fn action(&self, state: State) -> Action {
+        match (state, self.existing) {
+            (State::Missing, _) => Action::Create,
+            (State::Same, _) => Action::None,
+            (State::Different { .. }, Existing::Overwrite) => Action::Overwrite,
+            (State::Different { .. }, Existing::Keep) => Action::Skip,
+            (State::Different { .. }, Existing::Conflict) => Action::Conflict,
+        }
+    }
+
+    /// Reads the whole source and compares it with the ensemble. A dry run prints each action.
+    pub(crate) async fn check(&self, source: &mut dyn Source) -> Result<Counts> {
+        let Context { session, console, .. } = self.context;
+        let mut plan = Plan::new(self.context.session, source, self.target, self.acl)?;
+        let target = session.absolute(&plan.target);
+        if let Some(parent) = tree::path::parent(&target)
+            && session.at_root().stat(parent).await == Err(Error::Zookeeper(ErrorCode::NoNode))
+        {
+            return Err(Code::NotFound.error(format!(
+                "cannot {} {target}: its parent does not exist. Create it with `zab create -p`",
+                self.verb
+            )));
+        }
+        let (bar, mut counts) =
+            (console.progress("Checking", Progress::Counter), Counts::default());
+        while let items = plan.next().await?
+            && !items.is_empty()
+        {
+            for item in &items {
+                let action = self.action(item.state);
+                counts.add(action);
+                if self.is_dry_run && action != Action::None {
+                    console.show(&to_json(item, action), || describe(item, action))?;
+                } else if action == Action::Conflict {
+                    report(console, item, action);
+                }
+            }
+            bar.inc(items.len() as u64);
+        }
+        Ok(counts)
+    }
+
+    /// Compares again, and writes. `total` is the number of znodes that the check counted.
+    pub(crate) async fn write(&self, source: &mut dyn Source, total: u64) -> Result<Counts> {
+        let context = self.context;
+        let bar = context.console.progress("Writing", Progress::Items(total));
+        let mut plan = Plan::new(self.context.session, source, self.target, self.acl)?;
+        let mut writer = Writer::new(context.session, self.existing == Existing::Keep).await?;
+        let mut counts = Counts::default();
+        let written = async {
+            while let items = plan.next().await?
+                && !items.is_empty()
+            {
+                for mut item in items {
+                    let action = self.action(item.state);
+                    match action {
+                        Action::Create | Action::None => {}
+                        Action::Overwrite => report(context.console, &item, action),
+                        Action::Skip => {
+                            report(context.console, &item, action);
+                            item.state = State::Same;
+                        }
+                        Action::Conflict => {
+                            let message = format!("another client has changed {}", item.znode.path);
+                            return Err(Code::Conflict.error(message));
+                        }
+                    }
+                    counts.add(action);
+                    writer.start(item);
+                }
+                writer.wait().await?;
+                bar.set_position(counts.total());
+            }
+            Ok(())
+        };
+        let written = written.await;
+        written.and(writer.finish().await)?;
+        for path in &writer.preempted {
+            context
+                .console
+                .warn(format_args!("kept {path}, which another client has just created"));
+            (counts.created, counts.skipped) = (counts.created - 1, counts.skipped + 1);
+        }
+        Ok(counts)
+    }
+}
+
+/// Uses standard error, so that a closed pipe cannot stop an import halfway.
+fn report(console: &Console, item: &Item, action: Action) {
+    match console.is_json() {
+        true => console.note(to_json(item, action)),
+        false => console.note(describe(item, action)),
+    }
+}
+
+fn differences(item: &Item) -> Vec<&'static str> {
+    let State::Different { data, acl } = item.state else { return Vec::new() };
+    [data.map(|_| "data"), acl.map(|_| "acl")].into_iter().flatten().collect()
+}
+
+fn verb(action: Action) -> String {
+    format!("{action:?}").to_lowercase()
+}
+
+fn describe(item: &Item, action: Action) -> String {
+    let text = format!("{} {}", verb(action), item.znode.path);
+    match differences(item).join(" and ") {
+        parts if parts.is_empty() => text,
+        parts => format!("{text} (different {parts})"),
+    }
+}
+
+fn to_json(item: &Item, action: Action) -> serde_json::Value {
+    json!({"path": item.znode.path, "action": verb(action), "differences": differences(item)})
+}
