@@ -10,6 +10,7 @@ mod error;
 mod host;
 mod key;
 mod secret;
+mod source;
 
 mod security_keys;
 
@@ -77,4 +78,5 @@ pub use process::{
     EmptyDatabase, FourLetterWords, HttpPort, PortSource, ProcessConfig, QuorumListen,
 };
 pub use secret::Secret;
+pub use source::{SourceCredentials, SourceSecurity};
 pub use startup_members::StartupMembers;

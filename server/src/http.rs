@@ -204,6 +204,7 @@ fn describe(status: &ServerStatus) -> Value {
         "connections": status.traffic.counters.connections,
         "outstanding_requests": status.traffic.counters.outstanding,
         "tls": status.tls,
+        "standby": status.standby,
         "session_passwords": { "mode": status.session_passwords.name(), "needed_by": needed_by },
         // The operator creates no `ZabUser` on a server that lacks this field.
         "stored_users": true,

@@ -65,5 +65,6 @@ mod recovery;
 mod endpoints;
 mod replica_setup;
 mod shards;
+mod standby;
 
 pub mod server;

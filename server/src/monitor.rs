@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use membership::Members;
 use replica::shard::{Counters, Tally};
-use replica::{PasswordMode, Replica};
+use replica::{PasswordMode, Replica, Source};
 use store::provenance::Provenance;
 use store::volume::Incarnation;
 use zab::{Epochs, MemberStatus, Phase, ServerId, Zxid};
@@ -30,8 +30,8 @@ use crate::liveness::{Heartbeat, Stall};
 use crate::log_thread::{LogCounters, LogThread};
 use crate::peers::identity::EnsembleIdentity;
 use crate::status::{
-    AdminCounters, MemoryStatus, Replication, Role, ServerStatus, Serving, Startup,
-    StartupSummaries, StorageStatus, Traffic, Transactions, TreeStatus,
+    AdminCounters, MemoryStatus, Replication, Role, ServerStatus, Serving, StandbyPhase,
+    StandbyStatus, Startup, StartupSummaries, StorageStatus, Traffic, Transactions, TreeStatus,
 };
 
 /// Produces a [`ServerStatus`] on demand.
@@ -48,6 +48,10 @@ pub struct Monitor {
     startup: RefCell<StartupSummaries>,
     admin: RefCell<AdminCounters>,
     certificates: RefCell<Certificates>,
+    /// The part of a standby's state that the replica does not know.
+    standby: RefCell<Option<StandbyStatus>>,
+    /// Why the server does not use the data that it has loaded.
+    hold: Cell<Option<HoldReason>>,
     /// The counters of the shards at the last reset.
     at_reset: Cell<Counters>,
 }
@@ -79,6 +83,8 @@ impl Monitor {
             startup: RefCell::default(),
             admin: RefCell::default(),
             certificates: RefCell::default(),
+            standby: RefCell::default(),
+            hold: Cell::default(),
             at_reset: Cell::default(),
         })
     }
@@ -92,6 +98,21 @@ impl Monitor {
     #[must_use]
     pub fn certificates(&self) -> Certificates {
         self.certificates.borrow().clone()
+    }
+
+    /// Replaces the state of a standby. `None` means that the server is not one.
+    pub fn set_standby(&self, standby: Option<StandbyStatus>) {
+        self.standby.replace(standby);
+    }
+
+    /// Changes the state of a standby, if the server is one.
+    pub fn update_standby(&self, update: impl FnOnce(&mut StandbyStatus)) {
+        self.standby.borrow_mut().as_mut().map(update);
+    }
+
+    /// Records why the server does not use the data that it has loaded.
+    pub fn set_hold(&self, hold: Option<HoldReason>) {
+        self.hold.set(hold);
     }
 
     /// Records how the data was loaded.
@@ -153,7 +174,43 @@ impl Monitor {
             let replication = self.core.replication();
             self.core.inspect(|replica| self.running_status(replica, components, replication))
         });
-        status.unwrap_or_else(|| self.recovering_status())
+        let status = status.unwrap_or_else(|| match self.hold.get() {
+            Some(hold) => self.held_status(hold),
+            None => self.recovering_status(),
+        });
+        match self.standby.borrow().clone() {
+            Some(standby) => self.as_standby(status, standby),
+            None => status,
+        }
+    }
+
+    /// Adds the state of a standby to `status`. The ensemble id moves there, because it is the
+    /// source's.
+    fn as_standby(&self, mut status: ServerStatus, mut standby: StandbyStatus) -> ServerStatus {
+        let now = self.core.now().monotonic;
+        self.core.inspect(|replica| {
+            standby.phase = match (&status.serving, status.phase) {
+                (Serving::Yes, _) => StandbyPhase::Following,
+                (_, Phase::Election | Phase::Discovery) => StandbyPhase::Searching,
+                (_, Phase::Synchronization | Phase::Broadcast) => StandbyPhase::Syncing,
+            };
+            standby.accepted_epoch = status.epochs.accepted.0;
+            standby.lag_ms = replica.source_lag_ms(now);
+            standby.source_ensemble_id = status.ensemble.take().map(|id| id.to_string());
+            let unlisted = replica.source().map(Source::unlisted_voters).unwrap_or_default();
+            standby.unlisted_voters = unlisted.iter().map(|id| id.0).collect();
+        });
+        match (standby.phase, &mut status.serving) {
+            (StandbyPhase::Searching, Serving::No(reason)) => {
+                "the standby has found no leader in its source".clone_into(reason);
+            }
+            (StandbyPhase::Detached, Serving::No(reason)) => {
+                "the standby has detached and waits for its promotion".clone_into(reason);
+                status.recovery_progress = 1.0;
+            }
+            _ => {}
+        }
+        ServerStatus { standby: Some(standby), ..status }
     }
 
     /// Returns the status of a held server, which does not load its data.
@@ -183,6 +240,7 @@ impl Monitor {
             ensemble: None,
             incarnation: None,
             hold: None,
+            standby: None,
             serving: Serving::No("the server is loading its data".to_owned()),
             epochs: Epochs::default(),
             last_logged: Zxid::ZERO,
@@ -243,6 +301,7 @@ impl Monitor {
             ensemble: components.identity.id(),
             incarnation: components.incarnation,
             hold: None,
+            standby: None,
             serving,
             epochs: zab.epochs,
             last_logged: zab.last_logged,

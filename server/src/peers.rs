@@ -5,6 +5,7 @@ pub mod identity;
 pub mod net;
 
 mod allowed_hosts;
+mod logins;
 mod stream;
 
 mod sasl_exchange;
@@ -118,7 +119,11 @@ impl<S: CoreSink> Peers<S> {
         let connect_timeout = Duration::from_millis(process.connect_timeout_ms);
         let ticks = |ticks| Duration::from_millis(ensemble.tick_ms.saturating_mul(ticks));
         let joiners = config.joiners();
-        let members = reachable(&known.configurations);
+        let mut members = reachable(&known.configurations);
+        // The servers of a standby have nothing to tell each other.
+        if config.follows_source() {
+            members.retain(|other, _| *other == id || known.configurations.is_voter(*other));
+        }
         security.set_members(&members);
         let election = election_links::ElectionSettings {
             me: id,
@@ -284,6 +289,12 @@ impl<S: CoreSink> Peers<S> {
         self.election.unconnected()
     }
 
+    /// Returns why a connection was last refused or closed, if one was since the previous call.
+    #[must_use]
+    pub fn take_failure(&self) -> Option<String> {
+        self.security.take_failure()
+    }
+
     /// Returns the number of quorum links that were closed because their queue overflowed.
     #[must_use]
     pub fn links_overflowed(&self) -> u64 {
@@ -315,7 +326,10 @@ impl<S: CoreSink> Peers<S> {
             PeerTask::Send { link, message } => self.quorum.send(link, &message),
             PeerTask::SendSnapshot { link, to, tree } => self.quorum.send_snapshot(link, to, *tree),
             PeerTask::Flush { link } => self.quorum.flush(link),
-            PeerTask::Close { link, reason } => self.quorum.close(link, &reason),
+            PeerTask::Close { link, reason } => {
+                self.security.record_failure(&reason);
+                self.quorum.close(link, &reason);
+            }
         }
     }
 }

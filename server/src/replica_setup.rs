@@ -4,7 +4,7 @@ use replica::{Features, LocalSessions, Mode, PasswordConfig, PasswordState, Reap
 use tree::acl::Providers;
 use zab::{Configuration, Configurations, Ensemble, Membership, ServerId};
 
-use crate::config::{Config, ProcessConfig, StartupMembers};
+use crate::config::{Config, StartupMembers};
 use crate::random::random_session_key;
 use crate::{limits, peers};
 
@@ -26,7 +26,7 @@ pub(crate) fn replica_config(
     replica::Config {
         zab: config.zab_config(id, configurations),
         mode,
-        reconfig: ensemble.reconfig,
+        reconfig: config.reconfig(),
         session_timeout_ms_min: ensemble.min_session_timeout_ms,
         session_timeout_ms_max: ensemble.max_session_timeout_ms,
         superuser: config.process.superuser.clone(),
@@ -40,11 +40,12 @@ pub(crate) fn replica_config(
             true => 0,
             false => limits::SNAPSHOT_GAP_MS_MIN,
         },
-        features: features(&config.process, mode, passwords),
+        features: features(config, mode, passwords),
     }
 }
 
-fn features(process: &ProcessConfig, mode: Mode, saved: PasswordState) -> Features {
+fn features(config: &Config, mode: Mode, saved: PasswordState) -> Features {
+    let (process, standby) = (&config.process, config.follows_source());
     let (given, auth) = (&process.features, &process.auth);
     // As in Apache ZooKeeper, a standalone server ignores the keys for local sessions.
     let has_local_sessions = given.local_sessions && mode == Mode::Ensemble;
@@ -67,9 +68,11 @@ fn features(process: &ProcessConfig, mode: Mode, saved: PasswordState) -> Featur
         audit: given.audit,
         snapshot_on_leading: true,
         passwords: Some(PasswordConfig {
-            needs_derived: auth.derived_session_passwords,
+            // A standby that needed them would change the source's kind at each reconnection.
+            needs_derived: auth.derived_session_passwords && !standby,
             new_key: random_session_key(),
             saved,
         }),
+        standby,
     }
 }

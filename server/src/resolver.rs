@@ -28,6 +28,16 @@ const RECHECK_EVERY: Duration = Duration::from_millis(500);
 /// Names that are remembered. Joiners choose their own names, so the table needs a bound.
 const NAMES_MAX: usize = 1024;
 
+/// The texts of `EAI_NONAME` and `EAI_NODATA` in glibc, musl and macOS. The standard library does
+/// not return the code.
+const MISSING_NAME_ERRORS: [&str; 5] = [
+    "Name or service not known",
+    "No address associated with hostname",
+    "Name does not resolve",
+    "Name has no usable address",
+    "nodename nor servname provided",
+];
+
 static SYSTEM: LazyLock<Resolver> =
     LazyLock::new(|| Resolver::new(|host| Ok((host, 0).to_socket_addrs()?.collect())));
 
@@ -111,6 +121,14 @@ impl Resolver {
     #[must_use]
     pub fn is_failing(&self, name: &HostPort) -> bool {
         self.names.lock().get(&name.host).is_some_and(|it| it.state.borrow().error.is_some())
+    }
+
+    /// Whether the last lookup found that a name does not exist, as opposed to getting no answer.
+    #[must_use]
+    pub fn is_missing(&self, name: &HostPort) -> bool {
+        let error =
+            self.names.lock().get(&name.host).and_then(|it| it.state.borrow().error.clone());
+        error.is_some_and(|error| MISSING_NAME_ERRORS.iter().any(|it| error.contains(it)))
     }
 
     /// Repeats the lookup of a name until the name has none of the `old` addresses any more.

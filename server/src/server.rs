@@ -5,8 +5,10 @@
 //! that is [`replica::shard::Limits`], and learners apply the same limits to their own clients.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::Path;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
@@ -27,7 +29,7 @@ use crate::clients::listener::{
 };
 use crate::clients::ports::BoundPorts;
 use crate::config::identity::{self, HoldReason};
-use crate::config::{Config, HostPort, StartupMembers};
+use crate::config::{Config, HostPort, SourceSecurity, StartupMembers};
 use crate::core_loop::{CoreHandle, OutputSinks};
 use crate::descriptors;
 use crate::endpoints::{Commands, serve_held_http};
@@ -45,7 +47,7 @@ use crate::recovery::{incarnation, recover, startup};
 use crate::replica_setup::replica_config;
 use crate::shards::start_shards;
 use crate::shutdown::Shutdown;
-use crate::stall_meter;
+use crate::{stall_meter, standby};
 
 /// The time that clients have to get their last responses during shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -141,22 +143,20 @@ async fn run_member(
     let config = Rc::new(config);
     let certificates = Certificates::start(&config, id)?;
     let authentication = Authentication::start(&config.process.auth)?;
-    let initialize = identity::initialize(&config.process, &environment);
     let mut shutdown = Shutdown::listen().context("failed to install the signal handlers")?;
     let core = CoreHandle::new();
     // Start the HTTP server first, so that probes see a live server while a large data set loads.
     let monitor = Monitor::new(config.clone(), id, core.clone());
     monitor.watch_certificates(certificates.clone());
+    monitor.set_standby(standby::initial_status(&config));
     tokio::task::spawn_local(run_heartbeat(monitor.heartbeat(), core.clone()));
     let commands = Commands::new(&config, &monitor, &core);
     let http = commands.serve_http();
     let Some(http) = unless_stopped(&mut shutdown, BINDING, http).await else { return Ok(()) };
     http?;
-    let recovering = recover(&config, id, initialize);
-    let recovered = unless_stopped(&mut shutdown, "loading data", recovering).await;
-    let Some(recovered) = recovered else { return Ok(()) };
-    let (store, recovered) = recovered?;
-    monitor.loaded(startup(&recovered));
+    let loading = load(config, &environment, id, &monitor);
+    let loaded = unless_stopped(&mut shutdown, "loading data", loading).await;
+    let Some((config, store, recovered)) = loaded.transpose()? else { return Ok(()) };
 
     let members = StartupMembers::find(&config, id, &recovered)?;
     if members.is_some() && config.process.data_log_dir != config.process.data_dir {
@@ -173,18 +173,11 @@ async fn run_member(
     let shards = start_shards(&config, &core, &recovered.tree, &authentication);
     let incarnation = incarnation(&config);
     monitor.recovered(&log, housekeeping.clone(), shards.stats, identity.clone(), incarnation);
-    let peers = match &members {
-        None => None,
-        Some(members) => {
-            let stores = certificates.quorum.clone();
-            let security = PeerSecurity::start(&config.process, stores, authentication.clone())?;
-            let start = Peers::start(&config, members, identity.clone(), security, core.clone());
-            // Binding may retry for as long as `electionPortBindRetry` allows.
-            let peers = unless_stopped(&mut shutdown, BINDING, start).await;
-            let Some(peers) = peers else { return Ok(()) };
-            Some(peers?)
-        }
-    };
+    let security = || peer_security(&config, &certificates, &authentication);
+    let start = start_peers(&config, members.as_ref(), &identity, security, &core);
+    // Binding may retry for as long as `electionPortBindRetry` allows.
+    let peers = unless_stopped(&mut shutdown, BINDING, start).await;
+    let Some(peers) = peers.transpose()? else { return Ok(()) };
     let client = client_address(&config, members.as_ref());
     let bind = BoundPorts::bind(&config.process, &client, certificates.client.as_ref());
     let Some(bound) = unless_stopped(&mut shutdown, BINDING, bind).await else { return Ok(()) };
@@ -199,6 +192,7 @@ async fn run_member(
     let sinks = OutputSinks { peers: peers.clone(), log, shards: shards.ports };
     core.start(sinks, |now| CoreDriver::start(replica_config, recovered, now));
     spawn_core_tasks(&core, reported, peers.clone(), identity);
+    let supervised = standby::supervise(&config, &environment, &core, peers.clone(), &monitor);
     let four_letter = commands.start(Components { shards: shards.inspectors, peers, housekeeping });
     let acceptor = acceptor(&config, shards.inboxes, four_letter, &monitor);
     let (gate, slots) = (acceptor.gate.clone(), acceptor.slots.clone());
@@ -209,7 +203,43 @@ async fn run_member(
     let (ports, file) = (bound.open(&acceptor), config.rewritable_file().map(Path::to_owned));
     let watch = reconfigured::watch_configurations(configured, id, file, acceptor, ports);
     tokio::task::spawn_local(watch);
-    serve_until_stopped(shutdown, &commands, &core, &gate, &slots).await
+    serve_until_stopped(shutdown, supervised, &commands, &core, &gate, &slots).await
+}
+
+/// Loads the data. A standby then waits until it may use the data, and returns the configuration
+/// that allowed it.
+async fn load(
+    config: Rc<Config>,
+    environment: &BTreeMap<String, String>,
+    id: ServerId,
+    monitor: &Monitor,
+) -> anyhow::Result<(Rc<Config>, store::Store, store::Recovered)> {
+    let loaded = recover(&config, id, identity::initialize(&config.process, environment)).await?;
+    monitor.loaded(startup(&loaded.1));
+    let config = standby::wait_for_start(config, environment, id, &loaded, monitor).await?;
+    Ok((config, loaded.0, loaded.1))
+}
+
+fn peer_security(
+    config: &Config,
+    certificates: &Certificates,
+    authentication: &Arc<Authentication>,
+) -> io::Result<PeerSecurity> {
+    let source = if config.follows_source() { &config.source } else { &SourceSecurity::default() };
+    let stores = certificates.quorum.clone();
+    PeerSecurity::start(&config.process, source, stores, authentication.clone())
+}
+
+/// Binds the peer ports and connects to the other members. A standalone server has none.
+async fn start_peers(
+    config: &Config,
+    members: Option<&StartupMembers>,
+    identity: &EnsembleIdentity,
+    security: impl FnOnce() -> io::Result<PeerSecurity>,
+    core: &CoreHandle,
+) -> io::Result<Option<Peers<CoreHandle>>> {
+    let Some(members) = members else { return Ok(None) };
+    Peers::start(config, members, identity.clone(), security()?, core.clone()).await.map(Some)
 }
 
 /// Finds the id of this server, and applies its `server.N` line to `config`.
@@ -251,9 +281,10 @@ fn client_address(config: &Config, members: Option<&StartupMembers>) -> HostPort
 }
 
 /// Shuts down gracefully on the first signal, and immediately on the second. Restarts the process
-/// after a restore.
+/// after a restore. Stops at once if `failure` completes.
 async fn serve_until_stopped(
     mut shutdown: Shutdown,
+    failure: impl Future<Output = anyhow::Error>,
     commands: &Commands,
     core: &CoreHandle,
     gate: &AcceptGate,
@@ -261,6 +292,7 @@ async fn serve_until_stopped(
 ) -> anyhow::Result<()> {
     let signal = tokio::select! {
         signal = shutdown.requested() => signal,
+        error = failure => return Err(error),
         admin = commands.restore_staged() => {
             tracing::warn!("restarting to restore an uploaded snapshot");
             let respond = async {

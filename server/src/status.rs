@@ -6,6 +6,7 @@
 mod certificates;
 mod clients;
 mod replication;
+mod standby;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -22,6 +23,7 @@ use zab::{Epochs, LearnerStatus, MemberStatus, Membership, Phase, ServerId, Zxid
 pub use self::certificates::{StoreStatus, TlsStatus};
 pub use self::clients::{ClientActivity, Namespaces};
 pub use self::replication::{LinkQueue, Replication};
+pub use self::standby::{FinalHistory, Reachability, SourceVoter, StandbyPhase, StandbyStatus};
 use crate::config::identity::HoldReason;
 use crate::disk_space::DiskSpace;
 use crate::liveness::Stall;
@@ -45,6 +47,8 @@ pub struct ServerStatus {
     pub incarnation: Option<Incarnation>,
     /// The reason why the server is held and does not use its data, if it is.
     pub hold: Option<HoldReason>,
+    /// The state of a standby, or `None` on any other server.
+    pub standby: Option<StandbyStatus>,
     /// Whether the server is serving clients.
     pub serving: Serving,
     /// The accepted and current epochs.
@@ -442,6 +446,7 @@ pub(crate) mod tests {
             recovery_progress: 1.0,
             incarnation: Some(Incarnation(0x1c)),
             hold: None,
+            standby: None,
             stalls: vec![Timing::default()],
             longest_stall: Stall {
                 what: "the core event loop has been stalled".to_owned(),

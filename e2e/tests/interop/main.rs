@@ -28,6 +28,7 @@ mod quorum_tls;
 mod quorum_sasl;
 mod reconfig;
 mod session_passwords;
+mod standby;
 mod status_page;
 
 mod sasl_clients;

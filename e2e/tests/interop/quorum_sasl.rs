@@ -11,14 +11,14 @@ use crate::quorum_tls::scenarios::{
 
 const ENABLED: &str = "quorum.auth.enableSasl=true\n";
 const LOGGING_IN: &str = "quorum.auth.enableSasl=true\nquorum.auth.learnerRequireSasl=true\n";
-const REQUIRED: &str = "quorum.auth.enableSasl=true\nquorum.auth.learnerRequireSasl=true\n\
+pub(crate) const REQUIRED: &str = "quorum.auth.enableSasl=true\nquorum.auth.learnerRequireSasl=true\n\
                         quorum.auth.serverRequireSasl=true\n";
 
-const PASSWORD: &str = "c0rrect-h0rse";
+pub(crate) const PASSWORD: &str = "c0rrect-h0rse";
 
 /// Writes a member's JAAS file, with sections that do not have the default names. Returns the
 /// `zoo.cfg` lines that select them.
-fn write_jaas(ensemble: &Ensemble, id: u8, password: &str) -> Result<String> {
+pub(crate) fn write_jaas(ensemble: &Ensemble, id: u8, password: &str) -> Result<String> {
     let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
     let text = format!(
         "Accepting {{ {module} user_zk=\"{password}\"; }};\n\

@@ -73,6 +73,9 @@ pub struct Features {
     /// The settings of secret session passwords. With `None`, the replica knows only derived
     /// passwords, like Apache ZooKeeper.
     pub passwords: Option<PasswordConfig>,
+    /// Whether the server is a standby: an observer with fixed members, whose voters belong to a
+    /// source ensemble that does not list it.
+    pub standby: bool,
 }
 
 /// The settings of session passwords.

@@ -38,6 +38,7 @@ mod deferred;
 mod peer_passwords;
 mod reaper;
 mod snapshot_schedule;
+mod standby;
 
 pub mod proposal_queue;
 
@@ -60,3 +61,4 @@ pub use reads::{PipelinedReads, ReadResponses};
 pub use replica::{Recovered, Replica, SessionDeadlines};
 pub use request::{AuthIds, Client, Connect, ConnectionId, Order, Request, SessionId, ShardId};
 pub use shard::Shard;
+pub use standby::Source;

@@ -63,6 +63,7 @@ use crate::peer_passwords::Passwords;
 use crate::request::{Client, Connect, Origin, Request, SessionId, ShardId};
 use crate::session_tracker::{SessionIds, SessionTracker};
 use crate::snapshot_schedule::SnapshotSchedule;
+use crate::standby::Source;
 
 /// The current role and its state.
 #[derive(Debug)]
@@ -179,6 +180,8 @@ pub struct Replica {
     is_tree_unloaded: bool,
     session_ids: SessionIds,
     passwords: Passwords,
+    /// The source, if this server is a standby.
+    source: Option<Box<Source>>,
     /// The handshakes with a wrong password that wait for a `sync` before they are checked again.
     unconfirmed_refusals: BTreeMap<Client, Connect>,
     /// The handshakes whose `sync` is complete. Empty between calls.
@@ -206,7 +209,9 @@ impl Replica {
         let snapshots =
             SnapshotSchedule::new(&config, now.monotonic, replayed_txns, replayed_bytes);
         let prep = Prep::with_options(prep_options(&config));
+        let source = || Box::new(Source::new(config.zab.id, &config.zab.configurations.current));
         let mut replica = Self {
+            source: config.features.standby.then(source),
             budget: Budget::new(config.chunk_operations),
             preparing_budget: Budget::new(config.chunk_operations),
             applying: None,
@@ -287,7 +292,7 @@ impl Replica {
             Input::Touched { sessions } => self.touch_sessions(now, &sessions),
             Input::ShardLag { shard, lag } => self.set_shard_lag(shard, lag),
             Input::Notification { from, notification } => {
-                self.step_zab(now, zab::Input::Notification { from, notification }, outputs);
+                self.on_notification(now, from, notification, outputs);
             }
             Input::LinkAccepted { link } => {
                 self.step_zab(now, zab::Input::LinkAccepted { link }, outputs);
@@ -347,6 +352,18 @@ impl Replica {
             Role::Leader(leader) => leader.outstanding_len(),
             Role::Learner(learner) => learner.forwarded_len(),
         }
+    }
+
+    /// Returns what a standby knows about its source, or `None` on any other server.
+    #[must_use]
+    pub fn source(&self) -> Option<&Source> {
+        self.source.as_deref()
+    }
+
+    /// Returns how far a standby may be behind its source, once it has served.
+    #[must_use]
+    pub fn source_lag_ms(&self, now: zab::Millis) -> Option<u64> {
+        self.source.as_ref()?.lag_ms(now, self.config.zab.tick_ms)
     }
 
     /// Returns the counters for monitoring.

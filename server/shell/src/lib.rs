@@ -31,6 +31,7 @@ mod housekeeping;
 mod known_members;
 
 mod log_worker;
+mod standby;
 mod startup_recovery;
 
 mod core_backpressure;
@@ -49,5 +50,8 @@ pub use link_queue::{LinkQueue, Outgoing, history_bytes_max, proposed_bytes_max}
 pub use link_reader::{LinkDecodeError, LinkReader};
 pub use log_worker::{LogWorker, Step, StepOutcome};
 pub use shard_driver::{ShardDriver, shard_timer_interval_ms};
+pub use standby::{
+    History, StandbyDirective, StandbyHold, StandbyStep, apply_standby_directive, most_advanced,
+};
 pub use startup_recovery::{open_store, saved_passwords};
 pub use stream::{Stream, Wait};

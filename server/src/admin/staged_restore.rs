@@ -56,14 +56,14 @@ pub(crate) fn last_restore_ms(data_dir: &Path) -> Option<i64> {
     names.filter_map(|name| name.to_str()?.strip_prefix(REPLACED_PREFIX)?.parse().ok()).max()
 }
 
-/// Replaces this process with a new run of the same command, which installs the staged snapshot.
+/// Replaces this process with a new run of the same command. That run installs a staged snapshot.
 /// Returns only if that fails.
 pub(crate) fn restart_process() -> anyhow::Error {
     let mut arguments = std::env::args_os();
     let name = arguments.next().unwrap_or_default();
     let restart = |program| Command::new(program).arg0(name).args(arguments).exec();
     let error = std::env::current_exe().map_or_else(|error| error, restart);
-    anyhow::Error::new(error).context("failed to restart; start the server to finish the restore")
+    anyhow::Error::new(error).context("failed to restart; start the server again to continue")
 }
 
 /// Installs the staged snapshot, if there is one. Call it before the store is opened.

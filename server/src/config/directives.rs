@@ -6,13 +6,24 @@
 use std::path::Path;
 
 use membership::{EXPECTED_ID, parse_id};
+use shell::StandbyDirective;
 use store::EnsembleId;
 use zab::{Epoch, ServerId};
 
 use super::error::{Error, Location};
+use super::source::SourceSecurity;
 
 /// The prefix of the directive line.
 const LINE_PREFIX: &str = "# operator:";
+
+/// Makes a standby's directive from its attempt.
+type WithAttempt = fn(u32) -> StandbyDirective;
+
+const STANDBY_KEYS: [(&str, WithAttempt); 3] = [
+    ("follow=", StandbyDirective::Follow),
+    ("detach=", StandbyDirective::Detach),
+    ("promote=", StandbyDirective::Promote),
+];
 
 /// The parsed `# operator:` line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,6 +34,8 @@ pub struct StartupDirectives {
     pub resync: Option<ServerId>,
     /// `restore=…`: data restored from another `ZabCluster` gets a new ensemble id.
     pub restore: Option<Restore>,
+    /// `follow=A`, `detach=A` or `promote=A`: what a standby does.
+    pub standby: Option<StandbyDirective>,
 }
 
 /// `restore=<old id>:<new id>:<epoch>`. The old id is empty if the data had none.
@@ -50,9 +63,7 @@ impl StartupDirectives {
     /// no directive line.
     pub(super) fn find(path: &Path, content: &[u8]) -> Result<Option<Self>, Error> {
         let text = String::from_utf8_lossy(content);
-        let Some(line) = text.lines().find_map(|line| line.strip_prefix(LINE_PREFIX)) else {
-            return Ok(None);
-        };
+        let Some(line) = directive_line(&text) else { return Ok(None) };
         // Ignore unknown directives, so that a newer operator does not stop older servers from
         // starting.
         let value = |key: &str| line.split_whitespace().find_map(|word| word.strip_prefix(key));
@@ -69,8 +80,29 @@ impl StartupDirectives {
             Restore::parse(value).ok_or_else(|| malformed("restore=", expected, value))
         });
         let (fenced, resync) = (server("fenced=")?, server("anew=")?);
-        Ok(Some(Self { fenced, resync, restore: restore.transpose()? }))
+        let mut standby = None;
+        for (key, directive) in STANDBY_KEYS {
+            let Some(value) = value(key) else { continue };
+            let attempt = value.parse().map_err(|_| malformed(key, "an attempt number", value))?;
+            if standby.replace(directive(attempt)).is_some() {
+                return Err(malformed(
+                    key,
+                    "only one of follow=, detach= and promote=",
+                    line.trim(),
+                ));
+            }
+        }
+        Ok(Some(Self { fenced, resync, restore: restore.transpose()?, standby }))
     }
+}
+
+/// Returns the credentials for a standby's source that the directive line in `content` names.
+pub(super) fn source_security(content: &[u8]) -> SourceSecurity {
+    directive_line(&String::from_utf8_lossy(content)).map(SourceSecurity::parse).unwrap_or_default()
+}
+
+fn directive_line(text: &str) -> Option<&str> {
+    text.lines().find_map(|line| line.strip_prefix(LINE_PREFIX))
 }
 
 #[cfg(test)]
@@ -90,5 +122,9 @@ mod tests {
         assert_eq!(find("# operator: restore=:b2:7").unwrap().unwrap().restore, Some(restore));
         let refused = find("# operator: restore=b2").unwrap_err().to_string();
         assert!(refused.contains("restore=: expected <old ensemble id>"), "{refused}");
+        let standby = find("# operator: detach=2\r\n").unwrap().unwrap().standby;
+        assert_eq!(standby, Some(StandbyDirective::Detach(2)));
+        let refused = find("# operator: follow=1 promote=1").unwrap_err().to_string();
+        assert!(refused.contains("expected only one of"), "{refused}");
     }
 }

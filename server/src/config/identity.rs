@@ -13,7 +13,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use membership::{EXPECTED_ID, parse_id};
-use zab::ServerId;
+use shell::{StandbyDirective, StandbyHold};
+use zab::{Membership, ServerId};
 
 use super::encoding::wide_encoding_problem;
 use super::error::{Error, Location};
@@ -30,6 +31,8 @@ pub enum HoldReason {
     Misplaced(ServerId),
     /// The data or the member list was restored from another `ZabCluster`.
     Restored,
+    /// The member list and its directive do not fit the data of a standby.
+    Standby(StandbyHold),
 }
 
 impl std::fmt::Display for HoldReason {
@@ -37,6 +40,7 @@ impl std::fmt::Display for HoldReason {
         match self {
             Self::Fenced => write!(f, "the server is fenced"),
             Self::Misplaced(owner) => write!(f, "the volume contains data of server {owner}"),
+            Self::Standby(hold) => hold.fmt(f),
             Self::Restored => write!(
                 f,
                 "the data or the member list was restored from another ZabCluster; waiting for \
@@ -192,7 +196,12 @@ fn id_from_environment(
 /// Returns the id of the only server whose host is `name` or starts with `name.`.
 fn id_of_host(config: &Config, name: &str) -> Option<ServerId> {
     let members = config.ensemble.members.as_ref()?;
-    let mut found = members.servers().iter().filter(|(_, member)| {
+    // The servers of a standby's source may have the same names in another namespace.
+    let has_source =
+        config.standby_directive().and_then(StandbyDirective::attempt_before_promotion).is_some();
+    let own = members.servers().iter();
+    let own = own.filter(|(_, it)| !has_source || it.membership == Membership::Observer);
+    let mut found = own.filter(|(_, member)| {
         member.addresses.iter().any(|address| {
             let rest = address.host.strip_prefix(name);
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))

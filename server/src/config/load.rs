@@ -7,15 +7,17 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use membership::HostPort;
+use shell::StandbyDirective;
 use zab::ServerId;
 
-use super::directives::StartupDirectives;
+use super::directives::{StartupDirectives, source_security};
 use super::ensemble::EnsembleConfig;
 use super::error::{Error, Location};
 use super::host::Host;
 use super::legacy::{self, LegacyKeys, Readings};
 use super::process::ProcessConfig;
 use super::settings::{Setting, Settings};
+use super::source::SourceSecurity;
 use super::{jvm_flags, keys};
 
 /// The prefixed keys with which a file for release `eb5989e` could list its members. Release
@@ -33,6 +35,8 @@ pub struct Config {
     pub dynamic_file: Option<PathBuf>,
     /// The startup directives, if an operator manages this server.
     pub directives: Option<StartupDirectives>,
+    /// The credentials with which a standby connects to its source.
+    pub source: SourceSecurity,
     /// The warnings to log, one message each.
     pub warnings: Vec<String>,
     /// `dataDir` and `dataLogDir` as the first release reads them from the main file.
@@ -81,6 +85,47 @@ impl Config {
         Self::interpret(readings.merge_text(), None, Host::EXAMPLE)
     }
 
+    /// Reads the files again, and returns this configuration with their members and directives.
+    pub(crate) fn reload_members(
+        &self,
+        environment: &BTreeMap<String, String>,
+    ) -> Result<Self, Error> {
+        let Self { ensemble, directives, source, .. } =
+            Self::load(&self.process.file, environment)?;
+        if ensemble.is_standalone() {
+            let problem = "expected an ensemble, found a standalone server; set \
+                           standaloneEnabled=false";
+            return Err(Error::new(Location::File(self.process.file.clone()), problem));
+        }
+        let ensemble = EnsembleConfig { members: ensemble.members, ..self.ensemble.clone() };
+        Ok(Self { ensemble, directives, source, ..self.clone() })
+    }
+
+    pub(crate) fn standby_directive(&self) -> Option<StandbyDirective> {
+        self.directives?.standby
+    }
+
+    /// Whether the server is told to follow a source, whose voters are those in the member list.
+    pub(crate) fn follows_source(&self) -> bool {
+        matches!(self.standby_directive(), Some(StandbyDirective::Follow(_)))
+    }
+
+    /// Returns the rules for `reconfig`, or `None` if the members are fixed. A standby's members
+    /// are fixed, because it must keep the addresses that it was given and never get a vote.
+    pub(crate) fn reconfig(&self) -> Option<membership::ReconfigRules> {
+        self.ensemble.reconfig.filter(|_| !self.follows_source())
+    }
+
+    /// Returns the error for a standby whose id conflicts with the source's member `other`.
+    pub(crate) fn id_used_by_source(&self, id: ServerId, other: ServerId) -> Error {
+        let problem = format!(
+            "server.{id}: the source has a server {other}, and both would generate the same session \
+             ids. Give the standby ids below 255 that the source does not use, and empty its data \
+             directories"
+        );
+        Error::new(Location::File(self.members_file().to_owned()), problem)
+    }
+
     fn has_client_port(&self) -> bool {
         self.accepts_clients() || !self.ensemble.is_standalone()
     }
@@ -103,6 +148,7 @@ impl Config {
         let legacy_directories = readings.legacy_directories();
         readings.overlay(environment)?;
         let (mut version, mut name_warning, mut directives) = (None, None, None);
+        let mut source = SourceSecurity::default();
         if let Some(setting) = readings.dynamic_file() {
             let key = keys::DYNAMIC_CONFIG_FILE.name;
             let path = PathBuf::from(&setting.value);
@@ -118,6 +164,7 @@ impl Config {
             }
             readings.add_dynamic_file(&path, &content)?;
             directives = StartupDirectives::find(&path, &content)?;
+            source = source_security(&content);
             // The environment overrides the dynamic file too.
             readings.overlay(environment)?;
         }
@@ -145,7 +192,7 @@ impl Config {
                  deprecated. Remove myid from dataDir"
             ));
         }
-        Ok(Self { directives, legacy_directories, ..config })
+        Ok(Self { directives, source, legacy_directories, ..config })
     }
 
     /// Builds the configuration from raw settings. `version`, if given, overrides the `version`
@@ -189,6 +236,7 @@ impl Config {
             process,
             dynamic_file,
             directives: None,
+            source: SourceSecurity::default(),
             warnings,
             legacy_directories: BTreeMap::new(),
         })
@@ -244,7 +292,7 @@ impl Config {
     }
 
     /// Returns the file that lists the members.
-    pub(super) fn members_file(&self) -> &Path {
+    pub(crate) fn members_file(&self) -> &Path {
         self.dynamic_file.as_ref().unwrap_or(&self.process.file)
     }
 

@@ -43,7 +43,11 @@ impl StartupMembers {
         let Some(files) = &config.ensemble.members else {
             return check_standalone(config, recovered).map(|()| None);
         };
-        let configurations = match config.ensemble.reconfig {
+        let configurations = match config.reconfig() {
+            // Apache ZooKeeper would adopt a list with a higher version than its own.
+            _ if config.follows_source() => {
+                Configurations::new(files.clone().with_version(Zxid::ZERO).configuration())
+            }
             Some(_) => dynamic_members(config, files, recovered),
             None => fixed_members(config, files.configuration(), recovered)?,
         };
@@ -232,14 +236,14 @@ impl Config {
     /// Returns whether servers that are not in the configuration may connect in order to join.
     #[must_use]
     pub fn joiners(&self) -> Joiners {
-        if self.ensemble.reconfig.is_some() { Joiners::Accepted } else { Joiners::Refused }
+        if self.reconfig().is_some() { Joiners::Accepted } else { Joiners::Refused }
     }
 
     /// Returns the codec for membership changes. Without `reconfigEnabled`, changes are not decoded
     /// at all.
     #[must_use]
     pub fn codec(&self) -> &'static dyn zab::ConfigurationCodec {
-        if self.ensemble.reconfig.is_some() { &TextCodec } else { &FixedMembership }
+        if self.reconfig().is_some() { &TextCodec } else { &FixedMembership }
     }
 
     /// Returns the settings of the consensus protocol for server `id`.

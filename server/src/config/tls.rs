@@ -206,6 +206,7 @@ fn store(settings: &Settings, [location, kind, password, file]: [&Key; 4]) -> Op
         path: value(location)?.into(),
         kind: value(kind).map(str::to_owned),
         password: from_file.or_else(|| value(password).map(Password::text)),
+        private_key: None,
     })
 }
 

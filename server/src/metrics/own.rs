@@ -99,6 +99,35 @@ pub(super) const STATE: &[Series] = &[
     .labels(&["reason", "owner"]),
 ];
 
+/// The metrics of a standby. Other servers do not have them.
+pub(super) const STANDBY: &[Series] = &[
+    Series::new(
+        "zab_standby_info",
+        Gauge,
+        "Phase of this standby: loading, searching, syncing, following or detached. Always 1; \
+         absent if not a standby.",
+        |it, _| by_label(it.standby.iter().map(|standby| (standby.phase.name(), true))),
+    )
+    .labels(&["phase"]),
+    Series::new(
+        "zab_standby_lag_seconds",
+        Gauge,
+        "Age of the source's newest write when this standby applied it. It grows while the \
+         source's leader is silent. Absent until the first synchronization.",
+        |it, _| optional(it.standby.as_ref().and_then(|it| Some(it.lag_ms? as f64 / 1000.0))),
+    ),
+    Series::new(
+        "zab_standby_source_voter_info",
+        Gauge,
+        "State of a source's voter: unknown, answers, refuses, unresolved or silent. Always 1.",
+        |it, _| {
+            let voters = it.standby.iter().flat_map(|standby| &standby.source);
+            voters.flat_map(|voter| info(&[&voter.id.to_string(), voter.state.name()])).collect()
+        },
+    )
+    .labels(&["id", "state"]),
+];
+
 /// The metrics about replication and storage.
 pub(super) const REPLICATION: &[Series] = &[
     Series::new(
@@ -384,6 +413,7 @@ fn hold_info(hold: HoldReason) -> Samples {
     match hold {
         HoldReason::Fenced => info(&["fenced"]),
         HoldReason::Restored => info(&["restored"]),
+        HoldReason::Standby(_) => info(&["standby"]),
         HoldReason::Misplaced(owner) => info(&["misplaced", &owner.to_string()]),
     }
 }

@@ -10,6 +10,7 @@ pub(super) type Group = (&'static str, &'static [Series]);
 pub(super) const OWN: &[Group] = &[
     ("State", own::STATE),
     ("Replication and storage", own::REPLICATION),
+    ("Standby", own::STANDBY),
     ("Latency", own::LATENCY),
     ("Memory and limits", own::LIMITS),
     ("Security", own::SECURITY),

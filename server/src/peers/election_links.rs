@@ -363,6 +363,7 @@ async fn maintain_connection(shared: Rc<Shared>, peer: Rc<Peer>, sink: impl Core
             Ok(()) => {}
             Err(error) if is_refusal(&error) => {
                 tracing::warn!(server = %id, %error, "election connection refused");
+                shared.settings.security.record_failure(&error);
             }
             Err(error) if outage_logged => {
                 tracing::debug!(

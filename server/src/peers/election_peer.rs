@@ -136,6 +136,14 @@ pub(super) fn connect(peer: &Rc<Peer>, channel: Channel, sink: impl CoreSink, or
         } else {
             tracing::debug!(server = %peer.id, reason = %end, "election connection closed");
         }
+        if is_refusal(&end) || end.kind() == io::ErrorKind::InvalidData {
+            peer.security.record_failure(&end);
+        } else if !peer.has_received.get() {
+            peer.security.record_failure(
+                "a server closed the election connection without an answer; check its log, and \
+                 whether it requires TLS or SASL",
+            );
+        }
         peer.connection.take();
         peer.disconnected.notify_one();
     });

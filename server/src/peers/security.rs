@@ -19,14 +19,18 @@ use tokio::time::timeout;
 use zab::ServerId;
 
 use crate::authentication::Authentication;
-use crate::config::{Member, ProcessConfig};
+use crate::config::{Member, ProcessConfig, SourceCredentials, SourceSecurity};
 use crate::handshake_thread::HandshakeThread;
 use crate::peers::allowed_hosts::{AllowedHosts, Trust};
+use crate::peers::logins::Logins;
 use crate::peers::sasl_exchange::{self, MAGIC};
 use crate::peers::stream::PeerStream;
 
 /// The first byte of a TLS connection. No plaintext message of either port starts with it.
 const TLS_HANDSHAKE: u8 = 0x16;
+
+/// How often a standby reads the stores for its source.
+const SOURCE_RELOAD_EVERY: Duration = Duration::from_secs(1);
 
 /// The TLS and SASL settings of the peer ports. The default has neither. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -37,6 +41,7 @@ struct Inner {
     tls: Option<Tls>,
     sasl: Option<Sasl>,
     hosts: RefCell<AllowedHosts>,
+    failure: RefCell<Option<String>>,
 }
 
 #[derive(Debug)]
@@ -52,7 +57,7 @@ struct Tls {
 
 #[derive(Debug)]
 struct Sasl {
-    authentication: Arc<Authentication>,
+    logins: Logins,
     /// `quorum.auth.learnerRequireSasl`.
     logs_in: bool,
     /// `quorum.auth.serverRequireSasl`.
@@ -80,19 +85,31 @@ impl Channel {
 
 impl PeerSecurity {
     /// Applies the settings, and warns of those that weaken authentication. `context` holds the
-    /// `ssl.quorum.*` stores.
+    /// `ssl.quorum.*` stores. The credentials in `source` replace the server's own.
     pub(crate) fn start(
         process: &ProcessConfig,
+        source: &SourceSecurity,
         context: Option<tls::Context>,
         authentication: Arc<Authentication>,
     ) -> io::Result<Self> {
         let (settings, login) = (&process.tls, &process.auth.quorum);
-        let sasl = login.enabled.then(|| Sasl {
-            authentication,
-            logs_in: login.learner_requires,
-            requires_login: login.server_requires,
-        });
-        let tls = if settings.ssl_quorum || settings.quorum_port_unification {
+        let sasl = match &source.sasl {
+            SourceCredentials::Own => login.enabled.then(|| Sasl {
+                logins: Logins::Jaas(authentication),
+                logs_in: login.learner_requires,
+                requires_login: login.server_requires,
+            }),
+            SourceCredentials::Off => None,
+            SourceCredentials::Directory(directory) => {
+                let logins = Logins::Directory(directory.clone());
+                logins.login()?;
+                Some(Sasl { logins, logs_in: true, requires_login: true })
+            }
+        };
+        let uses_own_tls = settings.ssl_quorum || settings.quorum_port_unification;
+        let tls = if let SourceCredentials::Directory(directory) = &source.tls {
+            Some(Tls::for_source(&source.tls_settings(directory))?)
+        } else if source.tls == SourceCredentials::Own && uses_own_tls {
             let context = context.expect("the stores are loaded if the peer ports use TLS");
             Some(Tls {
                 client_auth: client_auth(context.settings(), login.server_requires),
@@ -105,11 +122,21 @@ impl PeerSecurity {
             None
         };
         let hosts = RefCell::new(AllowedHosts::new(settings.unlisted_observer_hosts.clone()));
-        let security = Inner { tls, sasl, hosts };
+        let security = Inner { tls, sasl, hosts, failure: RefCell::default() };
         for warning in security.warnings() {
             tracing::warn!("{warning}");
         }
         Ok(Self(Rc::new(security)))
+    }
+
+    /// Records why this server and a peer did not accept each other.
+    pub(super) fn record_failure(&self, reason: impl std::fmt::Display) {
+        self.0.failure.replace(Some(reason.to_string()));
+    }
+
+    /// Returns the last reason that was recorded since the previous call.
+    pub(super) fn take_failure(&self) -> Option<String> {
+        self.0.failure.take()
     }
 
     /// Replaces the members against which certificates are checked.
@@ -170,8 +197,7 @@ impl PeerSecurity {
     /// Logs in on a dialed connection, if `quorum.auth.learnerRequireSasl` is on.
     pub(super) async fn log_in(&self, channel: &mut Channel) -> io::Result<()> {
         let Some(sasl) = self.0.sasl.as_ref().filter(|it| it.logs_in) else { return Ok(()) };
-        let login = sasl.authentication.quorum_login();
-        let login = login.ok_or_else(|| refusal("the JAAS file has no login for the quorum"))?;
+        let login = sasl.logins.login()?;
         sasl_exchange::log_in(&mut channel.stream, &login).await.map_err(|error| {
             refusal(format!(
                 "SASL authentication as {:?} failed: {error}; check that the peer has \
@@ -201,7 +227,7 @@ impl PeerSecurity {
             return if sasl.requires_login { Err(refusal(reason)) } else { Ok(()) };
         }
         channel.read.clear();
-        let passwords = sasl.authentication.quorum_passwords();
+        let passwords = sasl.logins.passwords()?;
         let Err(failure) = sasl_exchange::check_login(&mut channel.stream, &passwords).await?
         else {
             return Ok(());
@@ -233,6 +259,20 @@ async fn read_first_bytes(Channel { stream, read, .. }: &mut Channel) -> io::Res
 }
 
 impl Tls {
+    /// Loads the stores for a standby's source, and keeps reloading them. Must run on a `LocalSet`.
+    fn for_source(settings: &tls::Settings) -> io::Result<Self> {
+        let context = tls::Context::load(settings)
+            .map_err(|error| io::Error::other(format!("source-tls: {error}")))?;
+        tokio::task::spawn_local(reload_source_stores(context.clone()));
+        Ok(Self {
+            context,
+            thread: HandshakeThread::start("peer-handshake")?,
+            dials_with_tls: true,
+            accepts_plaintext: false,
+            client_auth: ClientAuth::Need,
+        })
+    }
+
     async fn accept(&self, socket: TcpStream) -> io::Result<Channel> {
         socket.set_nodelay(true)?;
         let (context, client_auth) = (self.context.clone(), self.client_auth);
@@ -265,6 +305,26 @@ impl Tls {
         let is_checked = self.context.settings().hostname_verification;
         let certificate = checked_certificate(&stream, is_checked, ClientAuth::Need)?;
         Ok(Channel::new(PeerStream::Tls(stream), certificate))
+    }
+}
+
+async fn reload_source_stores(context: tls::Context) {
+    let mut failure = None;
+    loop {
+        tokio::time::sleep(SOURCE_RELOAD_EVERY).await;
+        let context = context.clone();
+        let Ok(reloaded) = tokio::task::spawn_blocking(move || context.reload()).await else {
+            return;
+        };
+        match &reloaded {
+            Ok(true) => tracing::info!("reloaded the TLS certificates for the source"),
+            Err(error) if failure.as_ref() != Some(error) => tracing::warn!(
+                %error,
+                "failed to reload the TLS certificates for the source; the previous ones stay in use"
+            ),
+            Ok(false) | Err(_) => {}
+        }
+        failure = reloaded.err();
     }
 }
 

@@ -81,7 +81,8 @@ impl Server {
         let config = Config::load(write("zoo.cfg", &text).as_ref(), &BTreeMap::new()).unwrap();
         let context = config.process.tls.quorum.as_ref().map(|it| tls::Context::load(it).unwrap());
         let authentication = Authentication::start(&config.process.auth).unwrap();
-        let security = PeerSecurity::start(&config.process, context, authentication).unwrap();
+        let security =
+            PeerSecurity::start(&config.process, &config.source, context, authentication).unwrap();
 
         let ports = [(); 2].map(|()| free_port(Ipv4Addr::new(127, 0, 0, 2)));
         let leader_port = TcpListener::bind("127.0.0.1:0").await.unwrap();

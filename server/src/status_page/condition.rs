@@ -7,7 +7,7 @@ use zab::{Phase, ServerId};
 
 use super::members::{Level, unconnected_voters};
 use crate::metrics::voter_is_synced;
-use crate::status::{Role, ServerStatus, Serving};
+use crate::status::{Role, ServerStatus, Serving, StandbyPhase};
 
 /// The shortest stall that is shown. A busy disk causes shorter ones.
 const STALL_MIN: Duration = Duration::from_secs(3);
@@ -46,6 +46,7 @@ fn serving(status: &ServerStatus) -> (Level, &'static str, String) {
             let synced = status.voters().filter(|id| voter_is_synced(status, *id)).count();
             (synced == voters, format!("This server leads. Voters in sync: {synced} of {voters}."))
         }
+        (_, Some(leader)) if status.standby.is_some() => return following_source(status, leader),
         (role, Some(leader)) => {
             let verb = if role == Role::Observer { "observes" } else { "follows" };
             let missing = missing_connections(status);
@@ -60,10 +61,20 @@ fn serving(status: &ServerStatus) -> (Level, &'static str, String) {
     }
 }
 
+fn following_source(status: &ServerStatus, leader: ServerId) -> (Level, &'static str, String) {
+    let lag_ms = status.standby.as_ref().and_then(|it| it.lag_ms).unwrap_or_default();
+    let missing = missing_connections(status);
+    let level = if missing.is_empty() { Level::Good } else { Level::Warning };
+    let state = format!("This server follows server {leader} of its source, {lag_ms} ms behind.");
+    (level, "Standby", state + &missing)
+}
+
 fn not_serving(status: &ServerStatus, reason: &str) -> (Level, &'static str, String) {
     let detail = format!("Clients cannot connect: {reason}.");
     if status.hold.is_some() {
         (Level::Warning, "Held", detail)
+    } else if status.standby.as_ref().is_some_and(|it| it.phase == StandbyPhase::Detached) {
+        (Level::Warning, "Detached", detail)
     } else if status.recovery_progress < 1.0 {
         let percent = status.recovery_progress * 100.0;
         (Level::Warning, "Starting", format!("{detail} About {percent:.0} % is loaded."))
@@ -92,6 +103,7 @@ fn missing_connections(status: &ServerStatus) -> String {
 mod tests {
     use super::*;
     use crate::config::identity::HoldReason;
+    use crate::status::StandbyStatus;
     use crate::status::tests::{leader, looking};
 
     #[test]
@@ -102,7 +114,14 @@ mod tests {
         stalled.longest_stall.duration = Duration::from_secs(4);
         let read_only = ServerStatus { serving: Serving::ReadOnly, ..looking() };
         let held = ServerStatus { hold: Some(HoldReason::Fenced), ..looking() };
+        let standby = |phase, status| {
+            let standby = StandbyStatus { phase, lag_ms: Some(7), ..StandbyStatus::default() };
+            ServerStatus { standby: Some(standby), ..status }
+        };
+        let observer = ServerStatus { role: Role::Observer, ..leader() };
         for (status, title, words) in [
+            (standby(StandbyPhase::Following, observer), "Standby", "its source, 7 ms behind"),
+            (standby(StandbyPhase::Detached, looking()), "Detached", "cannot connect"),
             (leader(), "Degraded", "in sync: 2 of 4"),
             (stalled, "Stalled", "event loop has been stalled for 4 s"),
             (alone, "No quorum", "in progress. There is no connection to servers 1, 2."),

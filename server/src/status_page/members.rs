@@ -82,6 +82,10 @@ fn state(status: &ServerStatus, id: ServerId) -> (Level, &'static str) {
             None => (Level::Bad, "Not connected"),
         };
     }
+    // A standby has no connection to the other servers of the standby.
+    if status.standby.is_some() && status.voters().all(|voter| voter != id) {
+        return (Level::Unknown, "Unknown");
+    }
     let is_followed = status.serving == Serving::Yes && status.leader == Some(id);
     match &status.replication.unconnected {
         Some(unconnected) if is_followed || !unconnected.contains(&id) => {

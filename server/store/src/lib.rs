@@ -8,6 +8,7 @@
 //! dataDir/version-2/zab-ensemble         the ensemble id, once there is one
 //! dataDir/version-2/zab-members          the membership, once it has changed
 //! dataDir/version-2/zab-session-key      the key and the mode of session passwords
+//! dataDir/version-2/zab-standby          whether a standby follows, is detached or is promoted
 //! dataLogDir/version-2/log.<zxid>        transactions, starting with that one
 //! dataLogDir/version-2/prepared-log      the preallocated next log file
 //! dataLogDir/version-2/zab-log           the log marker: the name of the newest log file
@@ -72,6 +73,7 @@ mod epoch_file;
 mod members_file;
 mod passwords_file;
 mod snapshot_file;
+mod standby_file;
 
 mod snapshot_reader;
 
@@ -130,4 +132,5 @@ pub use quarantine::quarantine_history;
 pub use recovery::{LoadTimes, Report, TornTail};
 pub use retention::SNAPSHOTS_MIN;
 pub use snapshot_export::{check_snapshot, newest_snapshot};
+pub use standby_file::StandbyState;
 pub use store::{EmptyDir, Options, Recovered, Store};

@@ -20,6 +20,7 @@ use crate::reader::logs;
 use crate::retention::SNAPSHOTS_MIN;
 use crate::snapshot_file::{PendingSnapshot, Source};
 use crate::snapshot_reader::SnapshotReader;
+use crate::standby_file::{self, StandbyState};
 use crate::{retention, segment, snapshot_file, txn_log};
 
 /// The number of times that the history was truncated or replaced, behind a lock.
@@ -185,6 +186,33 @@ impl Maintenance {
     /// If the file cannot be written.
     pub fn save_ensemble_id(&self, id: EnsembleId) -> Result<()> {
         ensemble_file::write(&self.files, id)
+    }
+
+    /// Durably removes the ensemble id, so that the server adopts or generates another.
+    ///
+    /// # Errors
+    /// If the file cannot be removed.
+    pub fn remove_ensemble_id(&self) -> Result<()> {
+        self.files.remove(Dir::Data, ensemble_file::NAME)?;
+        self.files.sync_dir(Dir::Data)
+    }
+
+    /// Returns the state of a standby's data, or `None` if the server was never a standby.
+    ///
+    /// # Errors
+    /// If the file is damaged or cannot be read.
+    pub fn standby_state(&self) -> Result<Option<StandbyState>> {
+        let state = standby_file::read(&self.files)?;
+        // The process that wrote the file may have crashed before its name was durable.
+        state.map(|state| self.files.sync_dir(Dir::Data).map(|()| state)).transpose()
+    }
+
+    /// Durably records the state of a standby's data.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn save_standby_state(&self, state: StandbyState) -> Result<()> {
+        standby_file::write(&self.files, state)
     }
 
     /// Purges the files that recovery no longer needs: all but the newest `keep` snapshots (at

@@ -57,6 +57,7 @@ const NAMES: &[&str] = &[
     ensemble_file::NAME,
     members_file::NAME,
     passwords_file::NAME,
+    crate::standby_file::NAME,
     epoch_file::ACCEPTED,
     epoch_file::CURRENT,
     log_marker::MARKER,

@@ -18,6 +18,7 @@ mod regenerated_config;
 mod released_data;
 mod released_interfaces;
 mod restore;
+mod standby;
 mod tls_access;
 mod tls_ports;
 mod unwritable_config;

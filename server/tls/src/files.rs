@@ -27,7 +27,11 @@ impl Source {
 
     fn read(key: &str, store: &Store) -> Result<Self, Error> {
         let place = format!("{key}.location={}", store.path.display());
-        let bytes = read(&store.path).map_err(|error| error.at(&place))?;
+        let mut bytes = read(&store.path).map_err(|error| error.at(&place))?;
+        if let Some(path) = &store.private_key {
+            let key = read(path).map_err(|error| error.at(path.display()))?;
+            bytes = Zeroizing::new([&bytes[..], b"\n", &key[..]].concat());
+        }
         let password = match &store.password {
             None => "".into(),
             Some(Password::Text(text)) => text.clone(),

@@ -72,12 +72,14 @@ pub struct Store {
     pub kind: Option<String>,
     /// The password of the store and of its private key.
     pub password: Option<Password>,
+    /// A PEM file with the private key, if `path` has only the certificates.
+    pub private_key: Option<PathBuf>,
 }
 
 impl Store {
     /// Returns a store without a type or a password.
     pub fn new(path: impl Into<PathBuf>) -> Self {
-        Self { path: path.into(), kind: None, password: None }
+        Self { path: path.into(), kind: None, password: None, private_key: None }
     }
 }
 

@@ -7,8 +7,8 @@
 //! delivered but not applied looks like one that is committed but not yet durable locally.
 
 use bytes::Bytes;
-use jute::DecodeError;
 use jute::txn::{decode_log_payload, op_of};
+use jute::{DecodeError, OpCode};
 use tree::{ApplyMode, Budget, IncrementalApply};
 use zab::Zxid;
 
@@ -157,6 +157,14 @@ impl Replica {
         let mut tree = self.tree.write();
         let result = tree.apply(&decoded.header, &decoded.txn, mode, &mut self.changes);
         let digest = tree.digest();
+        if let Some(source) = &mut self.source
+            && decoded.header.op == OpCode::Reconfig
+        {
+            // Clients that track this znode would otherwise move to the source's servers.
+            source.on_members(tree.config().unwrap_or_default());
+            let own = &self.zab.configurations().current;
+            tree.set_config(&own.text, own.version.0, now.wall_ms);
+        }
         drop(tree);
         // A tree from a fuzzy snapshot is ahead of the transactions that are replayed.
         if mode == ApplyMode::Live

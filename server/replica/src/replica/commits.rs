@@ -154,6 +154,9 @@ impl Replica {
                 Role::Leader(Box::new(leader))
             }
             MemberStatus::Following { .. } => {
+                if let Some(source) = &mut self.source {
+                    source.on_serving(now.monotonic);
+                }
                 let link = self.dialed.expect("a learner has dialed its leader");
                 Role::Learner(Box::new(LearnerState::new(link)))
             }
@@ -205,6 +208,9 @@ impl Replica {
         self.refuse_clients(zxid, outputs);
         self.answer_learner_syncs(outputs);
         self.counters.applied += 1;
+        if let (Some(source), Role::Learner(_)) = (&mut self.source, &self.role) {
+            source.on_applied(now.wall_ms.saturating_sub(header.time_ms));
+        }
         self.snapshots.count_transaction();
         self.take_snapshot_if_due(now, outputs);
     }

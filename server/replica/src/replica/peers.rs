@@ -4,7 +4,7 @@
 use bytes::{Bytes, BytesMut};
 use jute::quorum::{SessionTouch, decode_touches};
 use jute::{DecodeError, Encode};
-use zab::{LinkId, Message};
+use zab::{LinkId, Message, Notification, ServerId};
 
 use super::reconfig::missed_change;
 use super::{Replica, Role};
@@ -14,6 +14,25 @@ use crate::request::{Origin, SessionId};
 use crate::session_tracker::Owner;
 
 impl Replica {
+    /// Passes a vote to Zab. A standby follows no leader while the source uses its id.
+    pub(super) fn on_notification(
+        &mut self,
+        now: Now,
+        from: ServerId,
+        notification: Notification,
+        outputs: &mut Vec<Output>,
+    ) {
+        if let Some(source) = &mut self.source {
+            if self.zab.configurations().is_voter(from) {
+                source.on_members(&notification.configuration);
+            }
+            if source.conflicting_member().is_some() {
+                return;
+            }
+        }
+        self.step_zab(now, zab::Input::Notification { from, notification }, outputs);
+    }
+
     pub(super) fn handle_peer_message(
         &mut self,
         now: Now,
@@ -133,10 +152,13 @@ impl Replica {
         &mut self,
         now: Now,
         link: LinkId,
-        message: Message,
+        mut message: Message,
         outputs: &mut Vec<Output>,
     ) {
-        if let Some(version) = missed_change(&self.config, &message)
+        if let Some(source) = &mut self.source {
+            let is_serving = matches!(&self.role, Role::Learner(it) if it.link == link);
+            message = source.on_message(now.monotonic, is_serving, message);
+        } else if let Some(version) = missed_change(&self.config, &message)
             && self.zab.avoid_leader(link)
         {
             outputs.push(Output::Report(Report::CannotFollowChange { version }));

@@ -1,0 +1,107 @@
+//! The state of a standby. It is the `standby` field of `/status`, which the operator reads.
+
+use serde::Serialize;
+
+/// The state of a server that follows a source ensemble, or that has detached from it.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct StandbyStatus {
+    /// What the server is doing.
+    pub phase: StandbyPhase,
+    /// The attempt of the directive that is in effect.
+    pub attempt: u32,
+    /// The final history of a detached server, unless it has never synchronized.
+    pub history: Option<FinalHistory>,
+    /// The last epoch of the source that the server has accepted.
+    pub accepted_epoch: u32,
+    /// How far the server may be behind the source, once it has synchronized.
+    pub lag_ms: Option<u64>,
+    /// Why the last connection to the source failed, unless the server follows it.
+    pub error: Option<String>,
+    /// The ensemble id of the source, if it has one.
+    pub source_ensemble_id: Option<String>,
+    /// The voters that the source reports and the member list lacks.
+    pub unlisted_voters: Vec<u64>,
+    /// The source's voters in the member list.
+    pub source: Vec<SourceVoter>,
+}
+
+/// What a standby is doing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum StandbyPhase {
+    /// It loads its data.
+    #[default]
+    Loading,
+    /// It looks for the source's leader.
+    Searching,
+    /// It copies the source's history.
+    Syncing,
+    /// It follows the source and serves clients.
+    Following,
+    /// It waits for the promotion.
+    Detached,
+}
+
+impl StandbyPhase {
+    /// Returns the name in `/status` and in the metrics.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Loading => "loading",
+            Self::Searching => "searching",
+            Self::Syncing => "syncing",
+            Self::Following => "following",
+            Self::Detached => "detached",
+        }
+    }
+}
+
+/// The values by which detached servers are compared, in this order.
+#[derive(Clone, Debug, Serialize)]
+pub struct FinalHistory {
+    /// The last epoch whose history the server has adopted.
+    pub epoch: u32,
+    /// The last zxid in the log, in hexadecimal.
+    pub zxid: String,
+}
+
+/// One voter of the source.
+#[derive(Clone, Debug, Serialize)]
+pub struct SourceVoter {
+    /// The server id.
+    pub id: u64,
+    /// The address of the election port.
+    pub address: String,
+    /// The result of the last probe.
+    pub state: Reachability,
+}
+
+/// What the election port of a voter does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Reachability {
+    /// No probe has finished yet.
+    Unknown,
+    /// It accepts connections.
+    Answers,
+    /// Its host refuses connections, so the server is stopped.
+    Refuses,
+    /// Its name does not exist, and its last address does not answer.
+    Unresolved,
+    /// The connection or the lookup failed in a way that proves nothing.
+    Silent,
+}
+
+impl Reachability {
+    /// Returns the name in `/status` and in the metrics.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Unknown => "unknown",
+            Self::Answers => "answers",
+            Self::Refuses => "refuses",
+            Self::Unresolved => "unresolved",
+            Self::Silent => "silent",
+        }
+    }
+}
