@@ -29,3 +29,7 @@ pub mod create;
 pub mod prune;
 
 pub mod archiver;
+
+pub mod restore;
+
+pub mod verify;

@@ -1,0 +1,17 @@
+//! Reads an archive back: rebuilds the tree at one point, and writes it as a data directory.
+//!
+//! These functions block, because decoding and replay take most of the time. Downloads run ahead on
+//! the runtime that the [`Reader`] is given.
+
+mod reader;
+
+mod deletion;
+mod directory;
+mod new_ensemble;
+mod replay;
+
+pub use deletion::{Deletion, find_deletion};
+pub use directory::{Directory, DirectoryError, Record};
+pub use new_ensemble::{EPOCH_MAX, Start, default_epoch, start_ensemble};
+pub use reader::{Reader, Segments, decode};
+pub use replay::{DigestMismatch, Event, Replayed, replay};

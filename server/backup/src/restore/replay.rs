@@ -1,0 +1,218 @@
+//! Rebuilds the tree of one point: loads a backup, and applies the transactions that follow it.
+
+use std::fmt;
+use std::hash::{BuildHasher as _, RandomState};
+
+use bytes::Bytes;
+use store::Fingerprint;
+use store::formats::read_snapshot;
+use tree::{ApplyMode, Change, DataTree};
+use zab::Zxid;
+
+use super::reader::{Reader, decode};
+use crate::catalog::{Catalog, Range};
+use crate::error::{Error, Result};
+use crate::layout::{Segment, format_zxid};
+use crate::manifest::Backup;
+use crate::source::Position;
+use crate::target::{self, Plan, Stop, Target};
+
+/// An error lists only the newest ranges, so that it stays readable.
+const LISTED_RANGES_MAX: usize = 8;
+
+/// The progress of a replay.
+#[derive(Clone, Copy, Debug)]
+pub enum Event<'a> {
+    /// An attempt starts. There is one more after each damaged object that can be avoided.
+    Started {
+        /// The size of the objects that it may read.
+        bytes: u64,
+    },
+    /// A part of those objects was read.
+    Read {
+        /// The size of that part.
+        bytes: u64,
+    },
+    /// The archive has this damage, which the restore can avoid.
+    Avoided(&'a str),
+}
+
+/// The tree of one point in an archive.
+#[derive(Debug)]
+pub struct Replayed {
+    /// The tree, with the sessions of that time.
+    pub tree: DataTree,
+    /// The backup that was loaded.
+    pub backup: Backup,
+    /// The number of transactions that were applied to it.
+    pub transactions: u64,
+    /// The time of the last of them, or else that of the backup.
+    pub time_ms: i64,
+    /// Set if the tree differs from the one that the ensemble had.
+    pub digest_mismatch: Option<DigestMismatch>,
+}
+
+/// The place from which the tree's digest differs from the recorded one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DigestMismatch {
+    /// The first transaction with a difference.
+    pub zxid: Zxid,
+    /// The object that records its digest.
+    pub location: String,
+}
+
+impl fmt::Display for DigestMismatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (zxid, location) = (format_zxid(self.zxid), &self.location);
+        write!(f, "from zxid {zxid} on, the tree's digest differs from the one in {location}")
+    }
+}
+
+/// Returns the tree at `target`. After a damaged object, it tries to reach the same point without
+/// that object. It never returns an earlier point.
+///
+/// # Errors
+/// `NotRestorable` if the catalog lacks the point. `Damaged` if the point needs an unreadable
+/// object. Both list the ranges that can be restored.
+pub fn replay(
+    reader: &Reader,
+    catalog: &Catalog,
+    target: &Target,
+    timeline: Option<&str>,
+    observe: &dyn Fn(Event<'_>),
+) -> Result<Replayed> {
+    let mut plan = target::select(catalog, target, timeline)?;
+    catalog.backup_problems().iter().for_each(|problem| observe(Event::Avoided(problem)));
+    let timeline = plan.backup.timeline.clone();
+    // Without the damaged object, the latest point may be an earlier one.
+    let fixed = match target {
+        Target::Latest => {
+            Target::Zxid(plan.segments.last().map_or(&plan.backup.position, |it| &it.last).zxid)
+        }
+        other => other.clone(),
+    };
+    let mut intact = None;
+    loop {
+        let (location, problem) = match run(reader, &plan, observe) {
+            Err(Error::Damaged { location, problem }) => (location, problem),
+            Err(Error::Missing { location }) => (location, "it no longer exists".to_owned()),
+            result => return result,
+        };
+        let intact = intact.get_or_insert_with(|| catalog.clone());
+        let has_changed = reader.exclude(intact, &location);
+        match target::select(intact, &fixed, Some(&timeline)) {
+            Ok(next) if has_changed => plan = next,
+            _ => {
+                let problem = format!("{problem}. {}", describe_ranges(intact));
+                return Err(Error::Damaged { location, problem });
+            }
+        }
+        observe(Event::Avoided(&Error::Damaged { location, problem }.to_string()));
+    }
+}
+
+fn describe_ranges(catalog: &Catalog) -> String {
+    let ranges = catalog.ranges();
+    let newest = Vec::from_iter(ranges.iter().rev().take(LISTED_RANGES_MAX).map(Range::to_string));
+    match newest.is_empty() {
+        true => "Nothing is restorable without it".to_owned(),
+        false => format!("Restorable without it: {}", newest.join("; ")),
+    }
+}
+
+fn run(reader: &Reader, plan: &Plan, observe: &dyn Fn(Event<'_>)) -> Result<Replayed> {
+    let Plan { backup, segments, stop } = plan;
+    let log_bytes: u64 = segments.iter().map(|segment| segment.object.bytes).sum();
+    observe(Event::Started { bytes: backup.snapshot.bytes + log_bytes });
+    let progress = |bytes| observe(Event::Read { bytes });
+    let replayed = load(reader, backup, &progress)?;
+    let mut replay = Replay { reader, stop: *stop, replayed, changes: Vec::new() };
+    for (segment, transactions) in reader.segments(segments) {
+        let is_finished = replay.apply(segment, &transactions?)?;
+        progress(segment.object.bytes);
+        if is_finished {
+            break;
+        }
+    }
+    let last = Zxid(replay.replayed.tree.last_zxid());
+    match *stop {
+        // A range also spans the unused zxids at the end of each epoch.
+        Stop::Zxid(zxid) if zxid != last => Err(Error::NotRestorable(format!(
+            "no transaction has the zxid {}. The last one before it is {}",
+            format_zxid(zxid),
+            format_zxid(last)
+        ))),
+        _ => Ok(replay.replayed),
+    }
+}
+
+fn load(reader: &Reader, backup: &Backup, progress: &dyn Fn(u64)) -> Result<Replayed> {
+    let (object, hash_seed) = (&backup.snapshot, RandomState::new().hash_one(0));
+    let (tree, digest) = reader.snapshot(object, progress, |it| read_snapshot(it, hash_seed))?;
+    let zxid = Zxid(tree.last_zxid());
+    reader.check_zxid(backup, Some(zxid))?;
+    let digest_mismatch = digest
+        .is_some_and(|digest| digest != tree.digest())
+        .then(|| DigestMismatch { zxid, location: reader.location(object) });
+    let (backup, time_ms) = (backup.clone(), backup.time_ms);
+    Ok(Replayed { tree, backup, transactions: 0, time_ms, digest_mismatch })
+}
+
+struct Replay<'a> {
+    reader: &'a Reader,
+    stop: Stop,
+    replayed: Replayed,
+    /// A scratch buffer for `DataTree::apply`.
+    changes: Vec<Change>,
+}
+
+impl Replay<'_> {
+    /// Applies the transactions of one segment. Returns whether the target has been reached.
+    fn apply(&mut self, segment: &Segment, transactions: &[(Zxid, Bytes)]) -> Result<bool> {
+        let Self { reader, stop, replayed, changes } = self;
+        let start = replayed.backup.position.zxid;
+        for (zxid, payload) in transactions {
+            if *zxid == start && contradicts(payload, &replayed.backup.position) {
+                let problem = format!(
+                    "its transaction {} is not the one that the backup {} ends with",
+                    format_zxid(start),
+                    replayed.backup.id
+                );
+                return Err(reader.damaged(&segment.object, problem));
+            }
+            if *zxid <= start {
+                continue;
+            }
+            let payload = decode(reader, segment, payload)?;
+            match *stop {
+                Stop::Zxid(last) if *zxid > last => return Ok(true),
+                Stop::Time(time_ms) if payload.header.time_ms > time_ms => return Ok(true),
+                _ => {}
+            }
+            changes.clear();
+            // Live mode would panic on a difference that the digest reports.
+            replayed.tree.apply(&payload.header, &payload.txn, ApplyMode::Replay, changes);
+            replayed.transactions += 1;
+            replayed.time_ms = payload.header.time_ms;
+            match payload.digest.filter(|recorded| recorded.version == tree::DIGEST_VERSION) {
+                // A digest covers the whole tree, so an earlier difference no longer matters.
+                Some(recorded) if recorded.digest == replayed.tree.digest() => {
+                    replayed.digest_mismatch = None;
+                }
+                Some(_) if replayed.digest_mismatch.is_none() => {
+                    let location = reader.location(&segment.object);
+                    replayed.digest_mismatch = Some(DigestMismatch { zxid: *zxid, location });
+                }
+                Some(_) | None => {}
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// Whether a transaction is known to differ from the one at `position`. A server may know too little
+/// about the last transaction of a snapshot to tell.
+fn contradicts(payload: &[u8], position: &Position) -> bool {
+    let recorded = position.fingerprint.parse::<Fingerprint>().ok();
+    recorded.and_then(|it| it.matches(Fingerprint::of_transaction(payload))) == Some(false)
+}
