@@ -1,12 +1,42 @@
 //! The commands that write and inspect archives.
 
+pub(crate) mod failure;
+pub(crate) mod store_options;
+
+mod options;
+mod servers;
+mod table;
+
+mod metrics;
+
+mod http;
+
+mod archiver;
+mod create;
+mod list;
+mod prune;
+
 use anyhow::Result;
 
 use crate::invocation::Invocation;
 
 #[derive(Debug, clap::Subcommand)]
-pub(crate) enum Command {}
+pub(crate) enum Command {
+    /// Take a backup of a running ensemble
+    Create(create::Create),
+    /// Archive transactions continuously, take backups and prune, until stopped
+    Run(archiver::Run),
+    /// Show the backups in a store, and the times that can be restored
+    List(list::List),
+    /// Delete old backups, and the log that only they need
+    Prune(prune::Prune),
+}
 
-pub(crate) fn run(command: Command, _invocation: &Invocation<'_>) -> Result<()> {
-    match command {}
+pub(crate) fn run(command: Command, invocation: &Invocation<'_>) -> Result<()> {
+    match command {
+        Command::Create(command) => command.run(invocation),
+        Command::Run(command) => command.run(invocation),
+        Command::List(command) => command.run(invocation),
+        Command::Prune(command) => command.run(invocation),
+    }
 }

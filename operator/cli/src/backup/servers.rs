@@ -1,0 +1,43 @@
+//! Turns the connection options into the source of a backup, and waits for stop signals.
+
+use ::backup::source::{Login, Settings, Source};
+use anyhow::{Context as _, Result};
+use tokio::runtime::Handle;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::exit::Code;
+use crate::invocation::Invocation;
+
+/// A server waits 10 s for its leader before it says that it has none.
+const TIMEOUT_MIN: std::time::Duration = std::time::Duration::from_secs(30);
+
+/// Returns the servers. It reads the files with passwords and certificates.
+pub(super) fn source(invocation: &Invocation<'_>, runtime: &Handle) -> Result<Source> {
+    let (endpoint, settings) = invocation.locate(runtime)?;
+    if !endpoint.chroot.is_empty() {
+        return Err(Code::Usage.error(format!(
+            "a backup holds the whole ensemble, but the address has the chroot {:?}. Remove it. To copy a subtree, use `zab export`",
+            endpoint.chroot
+        )));
+    }
+    let login = endpoint.digest.or(endpoint.sasl);
+    Ok(Source::new(Settings {
+        servers: endpoint.servers,
+        tls: endpoint.tls,
+        login: login.map(|login| Login { user: login.user, password: login.password }),
+        timeout: settings.connect_timeout.max(TIMEOUT_MIN),
+    }))
+}
+
+/// Returns a future that completes on SIGTERM or SIGINT. The signals no longer end the process.
+pub(super) fn stop_signal(runtime: &Handle) -> Result<impl Future<Output = ()> + use<>> {
+    let _context = runtime.enter();
+    let mut terminate = signal(SignalKind::terminate()).context("cannot handle SIGTERM")?;
+    let mut interrupt = signal(SignalKind::interrupt()).context("cannot handle SIGINT")?;
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    })
+}

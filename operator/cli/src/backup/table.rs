@@ -1,0 +1,20 @@
+//! The tables of `zab backup list`.
+
+use comfy_table::{Table, presets};
+
+use crate::escape;
+
+/// Returns aligned columns without borders. An empty cell shows a dash.
+pub(super) fn table<const N: usize>(
+    header: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+) -> String {
+    let cell = |text: String| if text.is_empty() { "-".to_owned() } else { escape::line(&text) };
+    let mut table = Table::new();
+    table.load_style(presets::NOTHING).set_header(header);
+    table.add_rows(rows.into_iter().map(|row| row.map(cell)));
+    for column in table.column_iter_mut() {
+        column.set_padding((0, 2));
+    }
+    table.trim_fmt()
+}
