@@ -4,7 +4,7 @@ mod ensemble;
 mod options;
 mod pods;
 mod redact;
-mod table;
+pub(crate) mod table;
 
 mod kubeconfig;
 

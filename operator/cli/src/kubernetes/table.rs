@@ -5,7 +5,7 @@ use comfy_table::{Table, presets};
 use crate::escape;
 
 /// Returns aligned columns without borders. An empty cell shows a dash.
-pub(super) fn table<const N: usize>(
+pub(crate) fn table<const N: usize>(
     header: [&str; N],
     rows: impl IntoIterator<Item = [String; N]>,
 ) -> String {
@@ -20,6 +20,6 @@ pub(super) fn table<const N: usize>(
 }
 
 /// Returns the cell for a value that may be unknown.
-pub(super) fn cell(value: Option<impl ToString>) -> String {
+pub(crate) fn cell(value: Option<impl ToString>) -> String {
     value.map(|value| value.to_string()).unwrap_or_default()
 }
