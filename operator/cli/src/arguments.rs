@@ -2,9 +2,10 @@
 
 use clap::{CommandFactory, Subcommand};
 
-use crate::{backup, completion, connection, data, files, kubernetes, shell};
+use crate::{backup, completion, connection, data, files, kubernetes, restore, shell};
 
-/// Reads and changes znodes, inspects a server's files, and operates ensembles on Kubernetes
+/// Reads and changes znodes, takes and restores backups, inspects a server's files, and operates
+/// ensembles on Kubernetes
 #[derive(Debug, clap::Parser)]
 #[command(name = "zab", version)]
 pub(crate) struct Arguments {
@@ -28,6 +29,8 @@ pub(crate) enum Command {
     /// Take, list, verify and prune backups
     #[command(subcommand)]
     Backup(backup::Command),
+    /// Restore a backup into a data directory, or a subtree into a running ensemble
+    Restore(Box<restore::Options>),
     #[command(flatten)]
     Files(files::Command),
     #[command(flatten)]
@@ -42,7 +45,8 @@ pub(crate) fn definition(name: &'static str) -> clap::Command {
     let mut definition = Arguments::command().bin_name(name);
     definition.build();
     definition.mut_subcommands(|command| match command.get_name() {
-        name if name == "shell" || data::Command::has_subcommand(name) => command,
+        "shell" | "restore" => command,
+        name if data::Command::has_subcommand(name) => command,
         "backup" => command.mut_subcommands(|command| match command.get_name() {
             "create" | "run" => command,
             _ => hide(command, |_| true),

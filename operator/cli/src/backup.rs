@@ -14,7 +14,9 @@ mod http;
 mod archiver;
 mod create;
 mod list;
+mod log;
 mod prune;
+mod verify;
 
 use anyhow::Result;
 
@@ -28,6 +30,10 @@ pub(crate) enum Command {
     Run(archiver::Run),
     /// Show the backups in a store, and the times that can be restored
     List(list::List),
+    /// Check every object in a store, and show what can be restored
+    Verify(verify::Verify),
+    /// Print archived transactions, to find the point to restore
+    Log(log::Log),
     /// Delete old backups, and the log that only they need
     Prune(prune::Prune),
 }
@@ -37,6 +43,8 @@ pub(crate) fn run(command: Command, invocation: &Invocation<'_>) -> Result<()> {
         Command::Create(command) => command.run(invocation),
         Command::Run(command) => command.run(invocation),
         Command::List(command) => command.run(invocation),
+        Command::Verify(command) => command.run(invocation),
+        Command::Log(command) => command.run(invocation),
         Command::Prune(command) => command.run(invocation),
     }
 }

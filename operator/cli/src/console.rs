@@ -25,8 +25,6 @@ pub(crate) struct Confirmation {
 pub(crate) enum Progress {
     /// A number of bytes.
     Bytes(u64),
-    /// An unknown number of bytes.
-    Transferred,
     /// A number of items.
     Items(u64),
     /// An unknown number of items.
@@ -119,7 +117,6 @@ impl Console {
     pub(crate) fn progress(&self, label: &str, progress: Progress) -> ProgressBar {
         let (length, template) = match progress {
             Progress::Bytes(total) => (Some(total), "{msg} {wide_bar} {bytes}/{total_bytes} {eta}"),
-            Progress::Transferred => (None, "{spinner} {msg} {bytes} ({elapsed})"),
             Progress::Items(total) => (Some(total), "{msg} {wide_bar} {pos}/{len} {eta}"),
             Progress::Counter => (None, "{spinner} {msg} {human_pos} ({elapsed})"),
             Progress::Waiting => (None, "{spinner} {wide_msg} {elapsed}"),

@@ -1,11 +1,12 @@
-//! The `zab` command: reads and changes znodes, inspects a server's files, and operates ensembles
-//! on Kubernetes.
+//! The `zab` command: reads and changes znodes, takes and restores backups, inspects a server's
+//! files, and operates ensembles on Kubernetes.
 
 mod escape;
 mod exit;
 
 mod console;
 mod endpoint;
+mod point;
 mod request_error;
 mod result_file;
 
@@ -22,6 +23,8 @@ mod invocation;
 mod shell;
 
 mod backup;
+
+mod restore;
 
 mod arguments;
 mod run;

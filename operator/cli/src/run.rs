@@ -15,7 +15,7 @@ use crate::data::context::{Context, Style};
 use crate::exit::{Code, OutputClosed};
 use crate::invocation::Invocation;
 use crate::session::Session;
-use crate::{backup, completion, data, files, kubernetes, shell};
+use crate::{backup, completion, data, files, kubernetes, restore, shell};
 
 /// Runs the command that the process's arguments name.
 #[must_use]
@@ -79,6 +79,7 @@ fn run(arguments: Arguments, is_plugin: bool, console: &Console) -> Result<()> {
             shell::run(&command, endpoint, settings, &runtime, console)
         }
         Command::Backup(command) => backup::run(command, &invocation),
+        Command::Restore(options) => restore::run(&options, &invocation),
         // Ignoring an option could make the command act on something else than the user meant.
         _ if connection.is_given() => Err(Code::Usage
             .error("the connection options apply only to the commands that read or change znodes")),

@@ -1,0 +1,26 @@
+//! `restore`: rebuilds the data of one point in an archive, as a data directory or as a subtree of a
+//! running ensemble.
+
+mod options;
+mod source;
+
+mod load;
+mod sequence;
+
+mod directory;
+mod subtree;
+
+use anyhow::Result;
+
+pub(crate) use self::options::Options;
+use crate::invocation::Invocation;
+
+pub(crate) fn run(options: &Options, invocation: &Invocation<'_>) -> Result<()> {
+    let result = match (&options.directory.data_dir, &options.subtree.path) {
+        (Some(data_dir), _) => directory::run(options, data_dir, invocation),
+        (None, Some(path)) => subtree::run(options, path, invocation),
+        (None, None) => unreachable!("clap requires --data-dir or --path"),
+    };
+    options.result_file.write(&result)?;
+    result.map(|_| ())
+}

@@ -1,0 +1,64 @@
+//! Presents a subtree of a restored tree as the source of an import.
+
+use anyhow::Result;
+use client::OwnedAcl;
+use tree::{ChildNames, DataTree, Owner};
+
+use crate::data::import_source::{Source, Znode};
+use crate::data::path;
+
+/// Iterates over a subtree in depth-first order, with the depth of each znode. It leaves out
+/// ephemeral znodes and `/zookeeper`, which belong to the sessions and servers of the archived time.
+pub(super) struct Walk<'a> {
+    tree: &'a DataTree,
+    root: &'a str,
+    first: Option<&'a tree::Znode>,
+    /// The ancestors of the next znode, each with its remaining children.
+    stack: Vec<(&'a str, ChildNames<'a>)>,
+    /// The number of ephemeral znodes that were left out so far.
+    pub(super) ephemerals: u64,
+}
+
+impl<'a> Walk<'a> {
+    pub(super) fn new(tree: &'a DataTree, root: &'a tree::Znode) -> Self {
+        Self { tree, root: root.path(), first: Some(root), stack: Vec::new(), ephemerals: 0 }
+    }
+
+    pub(super) fn advance(&mut self) -> Option<(&'a tree::Znode, usize)> {
+        loop {
+            let node = self.first.take().or_else(|| self.next_child())?;
+            if matches!(node.owner(), Owner::Session(_)) {
+                self.ephemerals += 1;
+            } else if node.path() != tree::path::ZOOKEEPER {
+                self.stack.push((node.path(), node.children()));
+                return Some((node, self.stack.len() - 1));
+            }
+        }
+    }
+
+    fn next_child(&mut self) -> Option<&'a tree::Znode> {
+        loop {
+            let (parent, names) = self.stack.last_mut()?;
+            match names.next() {
+                Some(name) => return self.tree.get(&path::join(parent, name)),
+                None => self.stack.pop(),
+            };
+        }
+    }
+}
+
+impl Source for Walk<'_> {
+    fn root(&self) -> &str {
+        self.root
+    }
+
+    fn next(&mut self) -> Result<Option<Znode>> {
+        Ok(self.advance().map(|(node, depth)| Znode {
+            path: node.path().to_owned(),
+            depth,
+            data: node.data().map(<[u8]>::to_vec),
+            acl: self.tree.acl(node).to_wire().iter().map(OwnedAcl::from).collect(),
+            owner: node.owner(),
+        }))
+    }
+}

@@ -1,0 +1,156 @@
+//! `restore --path`.
+
+use ::backup::catalog::Catalog;
+use ::backup::restore::{self, Reader, Replayed};
+use ::backup::target::Target;
+use anyhow::{Context as _, Result};
+use serde_json::{Value, json};
+use tree::{DataTree, Owner};
+
+use super::load;
+use super::options::Options;
+use super::sequence::Counters;
+use super::source::Walk;
+use crate::backup::failure::convert;
+use crate::console::{Console, Progress};
+use crate::data::context::{Context, Style};
+use crate::data::import_run::{Existing, Run};
+use crate::data::{path, stat_text};
+use crate::exit::Code;
+use crate::files::format::{self, count};
+use crate::invocation::Invocation;
+use crate::session::Session;
+
+pub(super) fn run(options: &Options, path: &str, invocation: &Invocation<'_>) -> Result<Value> {
+    let (target, console) = (options.target()?, invocation.console);
+    let runtime = invocation.runtime()?;
+    let (store, catalog) = runtime.block_on(options.store.load())?;
+    let reader = Reader::new(store, runtime.clone());
+    // A wrong address or login should not be reported only after a long download.
+    let (endpoint, settings) = invocation.locate(&runtime)?;
+    let (session, _events) = runtime.block_on(Session::open(&endpoint, settings, console))?;
+    let context = Context { session: &session, console, style: Style::Zab };
+    let (root, into) = (session.absolute(path), options.subtree.into.as_deref().unwrap_or(path));
+    let restore = || {
+        refuse_system_path(&root).and(refuse_system_path(&session.absolute(into)))?;
+        let (target, timeline) = match target {
+            Some(target) => (target, options.timeline.clone()),
+            None => before_delete(options, (&reader, &catalog), &root, console)?,
+        };
+        let point = (&target, timeline.as_deref());
+        let replayed = load::load(options, (&reader, &catalog), point, console)?;
+        let result = load::point_json(&catalog, &replayed);
+        check_root(&replayed, &root, &result)?;
+        runtime.block_on(write(options, context, (&replayed.tree, &root), into, result))
+    };
+    let result = restore();
+    runtime.block_on(session.close());
+    result
+}
+
+fn refuse_system_path(path: &str) -> Result<()> {
+    if path::below(tree::path::ZOOKEEPER, path).is_none() {
+        return Ok(());
+    }
+    Err(Code::Usage.error(format!(
+        "cannot restore {path}: the servers manage /zookeeper. Only --data-dir restores it"
+    )))
+}
+
+/// Returns the point before the latest deletion of `root`, and its timeline.
+fn before_delete(
+    options: &Options,
+    (reader, catalog): (&Reader, &Catalog),
+    root: &str,
+    console: &Console,
+) -> Result<(Target, Option<String>)> {
+    let bytes = catalog.segments.iter().map(|segment| segment.object.bytes).sum();
+    let bar = console.progress("Searching the archive", Progress::Bytes(bytes));
+    let timeline = options.timeline.as_deref();
+    let found = restore::find_deletion(reader, catalog, timeline, root, &|bytes| bar.inc(bytes));
+    let end = catalog.ranges().iter().map(|range| range.to.time_ms).max();
+    let end =
+        end.map_or_else(|| "is empty".to_owned(), |it| format!("ends at {}", stat_text::time(it)));
+    let Some((deletion, timeline)) = found.map_err(convert)? else {
+        return Err(Code::NotFound.error(format!(
+            "the archive has no deletion of {root}. It {end}, so try again if the deletion was \
+             later. If only descendants were deleted, find the zxid with `zab backup log --path`, \
+             and pass --to"
+        )));
+    };
+    let who = deletion.session.map(|session| format!("Session {}", format::id(session)));
+    console.note(format_args!(
+        "{} deleted {root} ({}) at {}. The archive {end}.",
+        who.as_deref().unwrap_or("The server"),
+        path::znodes(deletion.znodes),
+        stat_text::time(deletion.time_ms),
+    ));
+    Ok((Target::Zxid(deletion.before), Some(timeline)))
+}
+
+fn check_root(replayed: &Replayed, root: &str, result: &Value) -> Result<()> {
+    let problem = match replayed.tree.get(root).map(tree::Znode::owner) {
+        None => "did not exist",
+        Some(Owner::Session(_)) => "was an ephemeral znode",
+        Some(_) => return Ok(()),
+    };
+    Err(Code::NotFound.error(format!(
+        "{root} {problem} at {}. If it was deleted earlier, pass --before-delete instead",
+        load::point_text(result)
+    )))
+}
+
+async fn write(
+    options: &Options,
+    context: Context<'_>,
+    (tree, root): (&DataTree, &str),
+    into: &str,
+    mut result: Value,
+) -> Result<Value> {
+    const STOPPED: &str = "the restore stopped, and its earlier writes remain. It can be run again";
+    let (subtree, is_dry_run) = (&options.subtree, options.dry_run);
+    let walk = || Walk::new(tree, tree.get(root).expect("the root was checked"));
+    let run = Run {
+        context,
+        verb: "restore",
+        target: Some(into),
+        acl: subtree.acl.as_ref().map(|acl| acl.0.as_slice()),
+        existing: if subtree.overwrite { Existing::Overwrite } else { Existing::Keep },
+        is_dry_run,
+    };
+    let mut checked = walk();
+    let mut counts = run.check(&mut checked).await?;
+    if !is_dry_run {
+        counts = run.write(&mut walk(), counts.total()).await.context(STOPPED)?;
+    }
+    let counters =
+        Counters { context, target: into, steps_max: subtree.max_sequence_steps, is_dry_run };
+    let sequences = counters.raise(walk()).await.context(STOPPED)?;
+    for (name, value) in json!(counts).as_object().into_iter().flatten() {
+        result[name] = value.clone();
+    }
+    result["ephemeralsLeftOut"] = json!(checked.ephemerals);
+    result["sequenceCountersRaised"] = json!(sequences.raised);
+    result["dryRun"] = json!(is_dry_run);
+    context.console.show(&result, || {
+        let heading = if is_dry_run { "Dry run: would restore" } else { "Restored" };
+        let mut text = format!("{heading} {into} from {}\n{counts}", load::point_text(&result));
+        for (number, noun, verb) in [
+            (checked.ephemerals, "ephemeral znode", "left out"),
+            (sequences.raised, "sequence counter", "raised"),
+        ] {
+            text.extend((number > 0).then(|| format!(", {} {verb}", count(number, noun))));
+        }
+        text
+    })?;
+    if counts.skipped > 0 && !subtree.overwrite {
+        context.console.note("Pass --overwrite to replace the skipped znodes.");
+    }
+    match sequences.failed {
+        0 => Ok(result),
+        failed => Err(Code::Incomplete.error(format!(
+            "{} cannot be raised. Creating a sequential znode there can fail",
+            count(failed, "sequence counter")
+        ))),
+    }
+}
