@@ -7,7 +7,7 @@ pub(crate) mod output;
 
 mod json;
 
-mod auth;
+pub(crate) mod auth;
 mod catalog;
 pub(crate) mod environment;
 mod rate_limit;

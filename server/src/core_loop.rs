@@ -85,6 +85,8 @@ struct Core {
     sinks: OutputSinks,
     meter: Meter,
     handed_off: Arc<Notify>,
+    /// The id of the newest `Input::Sync` that is complete.
+    synced: watch::Sender<u64>,
     configured: watch::Sender<Option<Configurations>>,
 }
 
@@ -109,6 +111,8 @@ struct Handle {
     unfinished: Notify,
     /// Whether the last time slice completed a transaction that spanned several slices.
     finished_large_transaction: Cell<bool>,
+    /// The id of the newest `Input::Sync`.
+    last_sync: Cell<u64>,
     configured: watch::Sender<Option<Configurations>>,
 }
 
@@ -130,6 +134,7 @@ impl CoreHandle {
             rearmed: Notify::new(),
             unfinished: Notify::new(),
             finished_large_transaction: Cell::new(false),
+            last_sync: Cell::new(0),
             configured: watch::Sender::new(None),
         }))
     }
@@ -156,6 +161,7 @@ impl CoreHandle {
             routed: RoutedOutputs::new(sinks.shards.len()),
             sinks,
             handed_off: Arc::new(Notify::new()),
+            synced: watch::Sender::new(0),
             configured: self.0.configured.clone(),
         }));
         let mut inputs = match self.0.state.replace(core) {
@@ -269,6 +275,19 @@ impl CoreHandle {
         let done = handed_off.notified();
         self.inputs(&mut vec![Input::HandOff]);
         done.await;
+    }
+
+    /// Waits until the tree has every transaction that was committed before the first poll. The
+    /// wait may never end if the server has no leader, or loses it.
+    pub async fn sync(&self) {
+        let Some(mut synced) = self.with(|core| core.synced.subscribe()) else {
+            return std::future::pending().await;
+        };
+        let id = self.0.last_sync.get() + 1;
+        self.0.last_sync.set(id);
+        self.inputs(&mut vec![Input::Sync { id }]);
+        // A later sync covers this one. The wait cannot fail, because `self` keeps the sender.
+        let _ = synced.wait_for(|newest| *newest >= id).await;
     }
 
     /// Makes the shards close each client connection after its last response.
@@ -402,6 +421,7 @@ impl Core {
                 Report::ConfigurationsChanged { configurations } => {
                     self.configured.send_replace(Some(*configurations));
                 }
+                Report::Synced { id } => self.synced.send_modify(|it| *it = id.max(*it)),
                 Report::HandedOff => self.handed_off.notify_one(),
                 report => log_report(report),
             }

@@ -13,6 +13,7 @@ use zab::ServerId;
 
 use crate::admin::server::AdminServer;
 use crate::admin::sources::{Components, Sources};
+use crate::backup_source::{BackupSource, REQUEST_START};
 use crate::certificates::Certificates;
 use crate::clients::listener::FourLetterHandler;
 use crate::config::identity::HoldReason;
@@ -224,12 +225,15 @@ fn warn_of_disabled_admin_server(error: &io::Error) {
 }
 
 fn four_letter_handler(sources: Rc<Sources>) -> FourLetterHandler {
+    let backups = Rc::new(BackupSource::new(sources.clone()));
     FourLetterHandler {
-        recognises: |first| four_letter::recognise(first).is_some(),
-        serve: Rc::new(move |stream, received| {
-            let sources = sources.clone();
+        recognises: |first| first == REQUEST_START || four_letter::recognise(first).is_some(),
+        serve: Rc::new(move |stream, start| {
+            let (sources, backups) = (sources.clone(), backups.clone());
             Box::pin(async move {
-                if let Err(error) = four_letter::serve(&sources, stream, &received).await {
+                if start.received.starts_with(&REQUEST_START) {
+                    backups.serve(stream, start).await;
+                } else if let Err(error) = four_letter::serve(&sources, stream, start).await {
                     tracing::debug!(%error, "failed to answer a four-letter word");
                 }
             })

@@ -44,8 +44,10 @@ pub(crate) fn recognise(first: [u8; 4]) -> Option<&'static str> {
 }
 
 /// Answers the word at the start of `received`, and closes the connection.
-pub(crate) async fn serve(sources: &Sources, mut socket: Socket, start: &Word) -> io::Result<()> {
-    let Some((word, rest)) = start.received.split_first_chunk() else { return Ok(()) };
+pub(crate) async fn serve(sources: &Sources, mut socket: Socket, start: Word) -> io::Result<()> {
+    let Word { received, is_secure_port, handshake_slot, .. } = start;
+    drop(handshake_slot);
+    let Some((word, rest)) = received.split_first_chunk() else { return Ok(()) };
     let Some(word) = recognise(*word) else { return Ok(()) };
     let is_allowed = sources.config.process.four_letter_words.allow(word);
     if is_allowed && word == "stmk" {
@@ -53,7 +55,7 @@ pub(crate) async fn serve(sources: &Sources, mut socket: Socket, start: &Word) -
         timeout(CLIENT_TIMEOUT, socket.fill(&mut mask, size_of::<i64>())).await??;
         sources.trace_mask.set(mask.get_i64());
     }
-    let asker = Asker { address: socket.tcp.peer_addr()?, is_secure_port: start.is_secure_port };
+    let asker = Asker { address: socket.tcp.peer_addr()?, is_secure_port };
     let (mut output, chunks) = Output::new();
     let produce = async move {
         match is_allowed {

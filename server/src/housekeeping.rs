@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 use shell::{Housekeeper, SnapshotJob, SnapshotResult};
-use store::SnapshotOutcome;
+use store::{Maintenance, SnapshotOutcome};
 use tokio::sync::watch;
 use zab::Zxid;
 
@@ -49,6 +49,7 @@ pub struct Housekeeping {
     segments: Sender<()>,
     counters: Arc<SnapshotCounters>,
     ends: watch::Sender<Option<SnapshotEnd>>,
+    files: Maintenance,
 }
 
 impl Housekeeping {
@@ -60,14 +61,14 @@ impl Housekeeping {
         let (segments, requests) = channel();
         let (counted, other) = (counters.clone(), housekeeper.clone());
         let ends = watch::Sender::new(None);
-        let reported = ends.clone();
+        let (reported, files) = (ends.clone(), housekeeper.maintenance().clone());
         spawn("snapshot", move || {
             for job in jobs {
                 reported.send_replace(Some(write_snapshot(job, &other, &counted)));
             }
         });
         spawn("segment", move || prepare_segments(&requests, &housekeeper));
-        Self { snapshots, segments, counters, ends }
+        Self { snapshots, segments, counters, ends, files }
     }
 
     /// Returns a receiver that changes whenever a snapshot ends after this call. The next snapshot
@@ -85,6 +86,12 @@ impl Housekeeping {
     /// Requests preallocation of the next log file.
     pub fn prepare_segment(&self) {
         self.segments.send(()).expect("the segment thread runs while its sender exists");
+    }
+
+    /// Returns the handle to the store's files.
+    #[must_use]
+    pub fn files(&self) -> &Maintenance {
+        &self.files
     }
 
     /// Returns the snapshot statistics.

@@ -59,6 +59,7 @@ pub mod reconfigured;
 
 mod admin;
 
+mod backup_source;
 mod four_letter;
 mod recovery;
 

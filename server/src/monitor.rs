@@ -134,6 +134,12 @@ impl Monitor {
             Some(Components { log, housekeeping, shards, identity, incarnation });
     }
 
+    /// Returns the ensemble id, if it is known.
+    #[must_use]
+    pub fn ensemble_id(&self) -> Option<store::EnsembleId> {
+        self.components.borrow().as_ref()?.identity.id()
+    }
+
     /// Returns the heartbeat that the core's event loop must update.
     #[must_use]
     pub fn heartbeat(&self) -> Heartbeat {

@@ -52,7 +52,7 @@ pub(crate) fn log_report(report: Report) {
             log_password_mode(&mode, derived_sessions)
         }
         Report::Audit(event) => audit_log::log_event(&event),
-        Report::ConfigurationsChanged { .. } | Report::HandedOff => {}
+        Report::ConfigurationsChanged { .. } | Report::HandedOff | Report::Synced { .. } => {}
     }
 }
 

@@ -190,6 +190,12 @@ pub enum Input {
     /// An administrator asks for a snapshot. It is ignored unless the server leads or follows,
     /// because the tree may otherwise contain uncommitted transactions.
     TakeSnapshot,
+    /// A `sync` without a session. `Report::Synced` follows, unless the server has no leader or
+    /// loses it first.
+    Sync {
+        /// The id to report.
+        id: u64,
+    },
 }
 
 /// An action that a replica requests, grouped by the component that executes it. Each component
@@ -562,6 +568,11 @@ pub enum Report {
         session: SessionId,
         /// The reason, for the log.
         reason: String,
+    },
+    /// The tree has every transaction that was committed before an `Input::Sync`.
+    Synced {
+        /// The id of that input.
+        id: u64,
     },
     /// `Input::HandOff` is complete, and the server may stop.
     HandedOff,

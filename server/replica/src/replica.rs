@@ -321,6 +321,7 @@ impl Replica {
             }
             Input::Drain => outputs.push(Output::Shard(ShardOutput::Draining)),
             Input::TakeSnapshot => self.request_snapshot(now, outputs),
+            Input::Sync { id } => self.sync_for_server(now, id, outputs),
             Input::HandOff => self.step_zab(now, zab::Input::HandOff, outputs),
         }
     }

@@ -12,7 +12,7 @@ use jute::request::{
     CheckVersionRequest, CreateRequest, CreateTtlRequest, DeleteRequest, ReconfigRequest,
     SetAclRequest, SetDataRequest,
 };
-use jute::{Decode, OpCode, Reader};
+use jute::{Decode, Encode as _, OpCode, Reader};
 use zab::LinkId;
 
 /// The id of a client session. Its first byte is the id of the server that created it.
@@ -29,6 +29,11 @@ impl fmt::Display for SessionId {
 /// The index of an I/O shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ShardId(pub u16);
+
+impl ShardId {
+    /// Marks the `sync`s that the server itself has started. No shard has this id.
+    pub(crate) const SERVER: Self = Self(u16::MAX);
+}
 
 /// The id of a client connection on a shard. Never reused within a process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -84,6 +89,12 @@ pub struct Request {
 }
 
 impl Request {
+    /// Returns a `sync` that belongs to no session.
+    pub(crate) fn sync_without_session() -> Self {
+        let (session, op, body) = (SessionId(0), OpCode::Sync, "/".to_bytes());
+        Self { session, xid: 0, op, body, auth: Arc::from([]) }
+    }
+
     /// Replaces the request with one that the leader refuses with `SessionMoved`.
     pub(crate) fn mark_session_moved(&mut self) {
         (self.op, self.body) = (OpCode::Error, Bytes::new());

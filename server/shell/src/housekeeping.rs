@@ -89,6 +89,12 @@ impl Housekeeper {
         Self { maintenance: store.maintenance(), snapshots_max }
     }
 
+    /// Returns the handle to the store's files.
+    #[must_use]
+    pub fn maintenance(&self) -> &Maintenance {
+        &self.maintenance
+    }
+
     /// Writes a whole snapshot and then purges obsolete files.
     #[must_use]
     pub fn write(&self, mut job: SnapshotJob) -> SnapshotResult {

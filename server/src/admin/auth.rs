@@ -11,6 +11,8 @@ use jute::data::{Acl, permission};
 use subtle::ConstantTimeEq as _;
 use tree::{AclList, acl};
 
+use crate::config::ProcessConfig;
+
 /// The reason why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Denied {
@@ -32,9 +34,25 @@ pub(super) struct Client {
 
 /// The identities that need no ACL entry.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Superusers<'a> {
-    pub(super) digest: Option<&'a str>,
-    pub(super) subject: Option<&'a str>,
+pub(crate) struct Superusers<'a> {
+    pub(crate) digest: Option<&'a str>,
+    pub(crate) subject: Option<&'a str>,
+}
+
+impl<'a> Superusers<'a> {
+    pub(crate) fn of(process: &'a ProcessConfig) -> Self {
+        let digest = process.super_digest.as_deref();
+        Self { digest, subject: process.auth.x509_superuser.as_deref() }
+    }
+
+    /// Whether `id`, which must be authenticated, is one of them.
+    pub(crate) fn include(self, id: &OwnedId) -> bool {
+        match id.scheme.as_str() {
+            "digest" => self.digest.is_some_and(|it| is_same(it, &id.id)),
+            "x509" => self.subject == Some(&id.id),
+            _ => false,
+        }
+    }
 }
 
 /// Checks `header`, which came from `client`. Returns the administrator's name for the log.
@@ -45,14 +63,9 @@ pub(super) fn authorize(
     root_acl: &[Acl<'_>],
 ) -> Result<String, Denied> {
     let id = authenticate(header.ok_or(Denied::NoCredentials)?, client)?;
-    let is_superuser = match id.scheme.as_str() {
-        "digest" => superusers.digest.is_some_and(|it| is_same(it, &id.id)),
-        "x509" => superusers.subject == Some(&id.id),
-        _ => false,
-    };
     let entries = root_acl.iter().filter(|entry| matches(entry, &id));
     let granted = entries.fold(0, |granted, entry| granted | entry.perms);
-    if is_superuser || granted & permission::ALL == permission::ALL {
+    if superusers.include(&id) || granted & permission::ALL == permission::ALL {
         return Ok(acl::user_name(&id).to_owned());
     }
     Err(Denied::NotAuthorized)

@@ -180,10 +180,7 @@ impl AdminServer {
         let root = root.filter(|_| unset_key.is_none());
         let root_acl = root.as_ref().map(tree::AclList::to_wire).unwrap_or_default();
         let header = head.headers.get(header::AUTHORIZATION).map(|value| value.as_bytes());
-        let superusers = Superusers {
-            digest: process.super_digest.as_deref(),
-            subject: process.auth.x509_superuser.as_deref(),
-        };
+        let superusers = Superusers::of(process);
         let address = peer.remote;
         let client = Client { address: address.ip(), subject: self.subject(peer) };
         let (status, message) = match auth::authorize(header, client, superusers, &root_acl) {

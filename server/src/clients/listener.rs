@@ -3,7 +3,7 @@
 
 use std::cell::Cell;
 use std::collections::HashMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use super::stream::{self, NewConnection};
 use super::tls_records::TlsRecords;
 use super::transport::{Transport, WORD_BYTES};
 use crate::core_sink::CoreSink;
-use crate::handshake_slots::HandshakeSlots;
+use crate::handshake_slots::{HandshakeSlot, HandshakeSlots};
 use crate::listening::Listener;
 
 /// The most connections that may be waiting to send their handshake. Real clients send it
@@ -146,7 +146,8 @@ impl AcceptGate {
         self.0.send_if_modified(|last| last.as_mut().map(|last| *last = Instant::now()).is_some())
     }
 
-    async fn closed(&self) {
+    /// Waits until the gate is closed.
+    pub async fn closed(&self) {
         // This cannot fail, because `self` is a sender.
         let _ = self.0.subscribe().wait_for(Option::is_some).await;
     }
@@ -166,19 +167,27 @@ impl AcceptGate {
     }
 }
 
-/// The start of a connection that sent a four-letter word.
+/// The start of a connection that sent a four-letter word or an HTTP request.
 #[derive(Debug)]
 pub struct Word {
     /// All plaintext that was read so far.
     pub received: BytesMut,
     /// Whether the client connected to `secureClientPort`.
     pub is_secure_port: bool,
+    /// The client's address.
+    pub address: SocketAddr,
+    /// The subject of the client's verified certificate.
+    pub subject: Option<String>,
+    /// The slot that the connection holds until its request is complete.
+    pub handshake_slot: HandshakeSlot,
+    /// The gate, which closes when the server stops.
+    pub gate: AcceptGate,
 }
 
 /// Serves a connection that starts with a four-letter word. The function enforces its own timeouts.
 pub type ServeWord = Rc<dyn Fn(Socket, Word) -> Pin<Box<dyn Future<Output = ()>>>>;
 
-/// The handler of four-letter words.
+/// The handler of four-letter words, and of the HTTP requests of backups.
 #[derive(Clone)]
 pub struct FourLetterHandler {
     /// Whether the first bytes of a connection are a word.
@@ -271,10 +280,10 @@ impl<C: CoreSink> Acceptor<C> {
         number: usize,
     ) {
         if arrival.first.first_chunk().is_some_and(|word| (self.four_letter.recognises)(*word)) {
-            let NewConnection { first, is_secure_port, handshake_slot, .. } = arrival;
-            drop(handshake_slot);
-            return (self.four_letter.serve)(socket, Word { received: first, is_secure_port })
-                .await;
+            let NewConnection { address, first, handshake_slot, subject, is_secure_port } = arrival;
+            let (received, gate) = (first, self.gate.clone());
+            let word = Word { received, is_secure_port, address, subject, handshake_slot, gate };
+            return (self.four_letter.serve)(socket, word).await;
         }
         match &self.inboxes[number % self.inboxes.len()] {
             ShardInbox::Local(shard) => {

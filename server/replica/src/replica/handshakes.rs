@@ -1,10 +1,7 @@
 //! Creates and resumes sessions for the handshakes of local clients.
 
-use std::sync::Arc;
-
-use bytes::BytesMut;
+use jute::OpCode;
 use jute::password::session_password as derived_password;
-use jute::{Encode as _, OpCode};
 use subtle::ConstantTimeEq as _;
 
 use super::{Replica, Role, close_session_request, create_session_request};
@@ -102,10 +99,7 @@ impl Replica {
             outputs.push(Output::Shard(ShardOutput::Undecided { client }));
         } else {
             self.unconfirmed_refusals.insert(client, connect);
-            let mut path = BytesMut::new();
-            "/".encode(&mut path);
-            let (session, op, body) = (SessionId(0), OpCode::Sync, path.freeze());
-            let sync = Request { session, xid: 0, op, body, auth: Arc::from([]) };
+            let sync = Request::sync_without_session();
             self.submit(now, Origin::Client(client), None, sync, outputs);
         }
     }

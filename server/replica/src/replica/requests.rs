@@ -15,7 +15,7 @@ use crate::leader_state::{InFlightProposal, Preparing, ProposalCost};
 use crate::learner_state::{Forwarded, Handling};
 use crate::proposal_queue::QueuedRequest;
 use crate::reads::PipelinedReads;
-use crate::request::{Client, Order, Origin, Request, SessionId};
+use crate::request::{Client, ConnectionId, Order, Origin, Request, SessionId, ShardId};
 use crate::session_tracker::{Owner, SessionTracker};
 
 impl Replica {
@@ -55,6 +55,20 @@ impl Replica {
                     leader.enqueue(next);
                 }
             }
+        }
+    }
+
+    /// Starts the `sync` of an `Input::Sync`.
+    pub(super) fn sync_for_server(&mut self, now: Now, id: u64, outputs: &mut Vec<Output>) {
+        if !matches!(self.role, Role::Looking) {
+            let client = Client { shard: ShardId::SERVER, connection: ConnectionId(id) };
+            self.submit(
+                now,
+                Origin::Client(client),
+                None,
+                Request::sync_without_session(),
+                outputs,
+            );
         }
     }
 
@@ -365,10 +379,13 @@ impl Replica {
         outcome: Outcome,
         outputs: &mut Vec<Output>,
     ) {
-        if matches!(outcome, Outcome::Synced)
-            && let Some(connect) = self.unconfirmed_refusals.remove(&client)
-        {
-            return self.rechecks.push((client, connect));
+        if matches!(outcome, Outcome::Synced) {
+            if client.shard == ShardId::SERVER {
+                return outputs.push(Output::Report(Report::Synced { id: client.connection.0 }));
+            }
+            if let Some(connect) = self.unconfirmed_refusals.remove(&client) {
+                return self.rechecks.push((client, connect));
+            }
         }
         outputs.push(Output::Shard(ShardOutput::Reply { client, xid, zxid, outcome }));
     }

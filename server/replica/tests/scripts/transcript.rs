@@ -68,6 +68,7 @@ pub(crate) fn report_text(report: Report) -> String {
             let servers = mode.needed_by().iter().map(|id| format!(" for s{id}"));
             format!("uses {} passwords{}", mode.name(), servers.collect::<String>())
         }
+        Report::Synced { id } => format!("finished sync {id}"),
         Report::HandedOff => "finished the leadership transfer".to_owned(),
         Report::ConfigurationsChanged { configurations } => {
             let Configurations { current, next } = &*configurations;

@@ -1,0 +1,39 @@
+//! Admits only the superuser.
+//!
+//! A backup holds every znode and every ACL. The ACL of `/` therefore grants nothing here, since
+//! any client can change it by default. The superuser also passes `enforce.auth` in a session.
+
+use axum::http::StatusCode;
+use jute::OwnedId;
+use secrecy::{ExposeSecret as _, SecretString};
+use tree::acl;
+
+use super::response::Refusal;
+use crate::admin::auth::Superusers;
+
+/// Returns the superuser's name for the log. `subject` is that of a verified client certificate.
+pub(super) fn authorize(
+    superusers: Superusers<'_>,
+    credentials: Option<&SecretString>,
+    subject: Option<&str>,
+) -> Result<String, Refusal> {
+    let id = |scheme: &str, id| OwnedId { scheme: scheme.to_owned(), id };
+    let digest = credentials.map(|it| id("digest", acl::digest_id(it.expose_secret())));
+    let certificate = subject.map(|subject| id("x509", subject.to_owned()));
+    if let Some(id) = digest.iter().chain(&certificate).find(|id| superusers.include(id)) {
+        return Ok(acl::user_name(id).to_owned());
+    }
+    let why = if superusers.digest.is_none() && superusers.subject.is_none() {
+        "this server has none; set DigestAuthenticationProvider.superDigest or \
+         X509AuthenticationProvider.superUser"
+    } else if digest.is_some() {
+        "the user or the password does not match DigestAuthenticationProvider.superDigest"
+    } else if certificate.is_some() {
+        "the certificate is not that of X509AuthenticationProvider.superUser; give the \
+         superuser's password or certificate"
+    } else {
+        "the request has no credentials; give the superuser's password or certificate"
+    };
+    let message = format!("only the superuser may take backups, but {why}");
+    Err(Refusal::new(StatusCode::UNAUTHORIZED, message))
+}
