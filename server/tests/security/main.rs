@@ -10,5 +10,8 @@ mod session;
 
 mod acls;
 mod administration;
+mod backup_source;
+
+mod backup_access;
 mod secrets;
 mod users;

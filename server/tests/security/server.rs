@@ -8,11 +8,12 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tempfile::TempDir;
 use testkit::free_port;
 
 /// The timeout for any wait. It is far above the normal duration, to allow for a busy machine.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The credentials of every server's superuser.
 pub(crate) const SUPERUSER: &str = "super:kestrel-password";
@@ -35,13 +36,24 @@ impl Server {
 
     /// Starts a server that has `directory` as its working directory.
     pub(crate) fn spawn(directory: TempDir, lines: &str, variables: &[(&str, &str)]) -> Self {
+        let digest = tree::acl::digest_id(SUPERUSER);
+        let lines = format!("DigestAuthenticationProvider.superDigest={digest}\n{lines}");
+        Self::spawn_with_only(directory, &lines, variables)
+    }
+
+    pub(crate) fn start_without_superuser() -> Self {
+        let mut server = Self::spawn_with_only(tempfile::tempdir().unwrap(), "", &[]);
+        server.wait_until_serving();
+        server
+    }
+
+    fn spawn_with_only(directory: TempDir, lines: &str, variables: &[(&str, &str)]) -> Self {
         let [client_port, http_port] = [(); 2].map(|()| free_port(Ipv4Addr::LOCALHOST));
         let zoo_cfg = format!(
             "dataDir=data\npreAllocSize=1024\nclientPortAddress=127.0.0.1\nclientPort={client_port}\n\
              metricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpPort={http_port}\n\
              admin.serverAddress=127.0.0.1\nadmin.serverPort={http_port}\n\
-             admin.rateLimiterIntervalInMS=0\nDigestAuthenticationProvider.superDigest={}\n{lines}",
-            tree::acl::digest_id(SUPERUSER)
+             admin.rateLimiterIntervalInMS=0\n{lines}"
         );
         fs::write(directory.path().join("zoo.cfg"), zoo_cfg).unwrap();
         let log = fs::File::create(directory.path().join("server.log")).unwrap();
@@ -58,6 +70,17 @@ impl Server {
             answers(server.client_port, "srvr").contains("Mode: ")
                 && answers(server.http_port, "GET /commands HTTP/1.0\r\n\r\n").contains("ruok")
         });
+    }
+
+    pub(crate) fn terminate(&self) {
+        kill_process(Pid::from_child(&self.process), Signal::TERM).unwrap();
+    }
+
+    /// Stops all threads of the server. Its connections stay open.
+    pub(crate) fn pause(&self) {
+        let process = Pid::from_child(&self.process);
+        kill_process(process, Signal::STOP).unwrap();
+        waitpid(Some(process), WaitOptions::UNTRACED).unwrap();
     }
 
     pub(crate) fn wait_for_exit(&mut self) {

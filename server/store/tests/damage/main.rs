@@ -7,6 +7,8 @@ mod fixture;
 mod apache_zookeeper_log;
 mod compressed;
 mod epoch_gap;
+mod follower;
+mod formats;
 mod log;
 mod missing;
 mod quarantine;
