@@ -8,13 +8,16 @@
 //! nothing about trees or sessions, and callers of the replica deal with one flat input type. A new
 //! `zab` input therefore needs a variant here too.
 
+mod changes;
+
 use bytes::Bytes;
 use jute::ErrorCode;
-use tree::{Change, DataTree, FrozenTree, TxnResult};
+use tree::{DataTree, FrozenTree, TxnResult};
 use zab::{
     AppendId, Configurations, Epoch, Epochs, LinkId, Message, Millis, Notification, ServerId, Zxid,
 };
 
+pub use self::changes::Changes;
 use crate::audit::AuditEvent;
 use crate::password::{PasswordMode, PasswordState};
 use crate::reads::{PipelinedReads, ReadResponses};
@@ -476,44 +479,6 @@ impl ShardOutput {
             | Self::Halted
             | Self::Draining => None,
         }
-    }
-}
-
-/// The changes made by one transaction. Most transactions make one change, which needs no
-/// allocation.
-#[derive(Clone, Debug)]
-pub enum Changes {
-    /// At most one change.
-    Few(Option<Change>),
-    /// The changes of a multi or of a session close.
-    Many(Vec<Change>),
-}
-
-impl Changes {
-    /// Takes all elements of `changes` and leaves it empty.
-    pub fn take(changes: &mut Vec<Change>) -> Self {
-        match changes.len() {
-            0 | 1 => Self::Few(changes.pop()),
-            _ => Self::Many(std::mem::take(changes)),
-        }
-    }
-
-    /// Returns the changes in order.
-    #[must_use]
-    pub fn as_slice(&self) -> &[Change] {
-        match self {
-            Self::Few(change) => change.as_slice(),
-            Self::Many(changes) => changes,
-        }
-    }
-
-    /// Returns the changes after the first `count`, or `None` if there are no more.
-    pub(crate) fn after(mut self, count: usize) -> Option<Self> {
-        let has_rest = count < self.as_slice().len();
-        if let (true, Self::Many(changes)) = (has_rest, &mut self) {
-            changes.drain(..count);
-        }
-        has_rest.then_some(self)
     }
 }
 
