@@ -77,7 +77,7 @@ fn follower_keeps_up_across_files_and_epochs_and_stops_at_the_committed_zxid() {
         let committed = writer.store.last();
         writer.append(epoch, counter..=counter);
         followed.extend(read(&mut follower, committed).0);
-        assert_eq!(followed, writer.written[..writer.written.len() - 1]);
+        assert!(followed == writer.written[..writer.written.len() - 1], "{epoch}:{counter}");
         if counter % 15 == 0 {
             writer.snapshot();
         }
@@ -111,7 +111,7 @@ fn position_without_a_logged_transaction_is_identified_by_the_digest() {
         writer.store.install_snapshot(start, &writer.tree.freeze()).unwrap();
         writer.append(3, 1..=2);
         let rest = read(&mut writer.open(start, digest).unwrap(), zxid(3, 2)).0;
-        assert_eq!(rest, writer.written[3..]);
+        assert!(rest == writer.written[3..], "read {} transactions", rest.len());
         let other = writer.open(start, Fingerprint::of_tree(1));
         assert!(matches!(other, Err(FollowError::Diverged(_))));
         assert!(matches!(writer.open_after(1), Err(FollowError::Purged(_))));
@@ -127,18 +127,17 @@ fn follower_never_skips_the_purged_or_damaged_end_of_an_epoch() {
         writer.snapshot();
         writer.append(1, 6..=10);
         let mut follower = writer.open_after(0).unwrap();
-        for counter in 1..=3 {
-            writer.snapshot();
-            writer.append(2, counter..=counter);
-        }
+        // This starts a new log file.
+        drop(writer.store.begin_snapshot(writer.tree.freeze()).unwrap());
+        writer.append(2, 1..=3);
         if is_purged {
-            writer.store.maintenance().remove_old(3, None).unwrap();
+            writer.disk.remove(Dir::Log, "log.100000006").unwrap();
         } else {
             let mut file = writer.disk.open(Dir::Log, "log.100000006").unwrap();
             file.write_at(100, b"damage").unwrap();
         }
         let (rest, error) = read(&mut follower, zxid(2, 3));
-        assert_eq!(rest, writer.written[1..5]);
+        assert!(rest == writer.written[1..5], "read {} transactions", rest.len());
         assert!(matches!(error, Some(FollowError::Purged(_))), "{error:?}");
     }
 }
