@@ -20,7 +20,7 @@ use planner::observers;
 use planner::outcome::Outcome;
 use planner::ownership::{Contention, Ownership, decide_ownership};
 use planner::plan::step::Step;
-use planner::plan::{Clock, Plan, plan};
+use planner::plan::{Clock, Plan, plan, promotion};
 use planner::reasons::Reason;
 use planner::stalls::memory_after;
 use planner::status::{status, without_foreign_conditions};
@@ -47,6 +47,8 @@ use crate::write_window::WriteWindow;
 const POOL_REQUEUE: Duration = Duration::from_secs(5);
 /// The requeue delay after a transient failure. A new observation usually resolves it.
 const CONFLICT_REQUEUE: Duration = Duration::from_secs(2);
+/// How long one reconcile polls for a promotion before it returns to the controller.
+const POLLING_MAX: Duration = Duration::from_secs(3);
 
 /// The running reconciles, with their start times.
 #[derive(Clone, Debug, Default)]
@@ -239,6 +241,18 @@ async fn is_secret_unchanged(
 /// # Errors
 /// Fails if the resource cannot be read, a step fails, or the status cannot be written.
 pub async fn reconcile(context: &Context, watched: &ZabCluster) -> Result<Action, Error> {
+    let start = Instant::now();
+    loop {
+        let action = reconcile_once(context, watched).await?;
+        // The controller would add its debounce delay to each round, while clients are waiting.
+        if action != Action::requeue(promotion::POLL) || start.elapsed() > POLLING_MAX {
+            return Ok(action);
+        }
+        tokio::time::sleep(promotion::POLL).await;
+    }
+}
+
+async fn reconcile_once(context: &Context, watched: &ZabCluster) -> Result<Action, Error> {
     let key = (watched.namespace().unwrap_or_default(), watched.name_any());
     if let Some(action) = reconcile_from_cache(context, watched, &key).await {
         return Ok(action);
@@ -305,8 +319,8 @@ pub async fn reconcile(context: &Context, watched: &ZabCluster) -> Result<Action
         Some(failure) if failure.kind.is_error() => {
             Err(Error::Execute { step: failure.step.to_string(), message: failure.message })
         }
-        Some(_) => Ok(Action::requeue(CONFLICT_REQUEUE)),
-        None => Ok(Action::requeue(wake)),
+        Some(_) if wake != promotion::POLL => Ok(Action::requeue(CONFLICT_REQUEUE)),
+        Some(_) | None => Ok(Action::requeue(wake)),
     }
 }
 

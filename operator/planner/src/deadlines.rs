@@ -56,6 +56,7 @@ impl Reason {
             | Self::LeaderElsewhere
             | Self::Paused
             | Self::RolloutPaused
+            | Self::Standby
             | Self::Stopped => Requested,
 
             Self::CertificateInvalid
@@ -122,7 +123,25 @@ impl Reason {
                 "check the events of the PVCs; if one reports FileSystemResizePending, \
                  restart the servers with a new spec.rollout.restartNonce",
             ),
-            Self::Founding | Self::Starting => After(START, CHECK_SERVERS),
+            Self::Founding | Self::StandbySyncing | Self::Starting => After(START, CHECK_SERVERS),
+            Self::SourceUnreachable => After(
+                SHORT,
+                "check spec.bootstrap.fromZooKeeper, and that the pods can reach the source's \
+                 quorum and election ports; if the source is permanently lost, promote the standby",
+            ),
+            Self::SourceRefuses => After(
+                SHORT,
+                "check that the source has a leader, and read its log; if it uses TLS or SASL \
+                 between its servers, check tls and sasl in spec.bootstrap.fromZooKeeper",
+            ),
+            Self::PromotionRefused => {
+                After(START, "remove the obstacle, or unset spec.bootstrap.fromZooKeeper.promote")
+            }
+            Self::Promoting => After(
+                RETRIES,
+                "bring up the pod; if it is permanently lost, set \
+                 spec.bootstrap.fromZooKeeper.force, or use spec.recovery if it is the first voter",
+            ),
             Self::Stopping => AfterRestart(SHORT, "check why the pods do not terminate"),
             Self::Confirming => AfterRestart(
                 SHORT,
@@ -140,6 +159,7 @@ impl Reason {
             // These reasons describe states and are not used for waits. If one were, it would stall
             // too.
             Self::AllUp
+            | Self::AlreadyBootstrapped
             | Self::AnyZoneMayFail
             | Self::AsSpecified
             | Self::CertificateExpiring

@@ -17,6 +17,8 @@ use crate::ensemble::{Ensemble, Placement, ZoneVoters};
 use crate::names;
 use crate::quorum::{spread, zone_max};
 use crate::revision::ServerSettings;
+use crate::standby_json::SourceSecrets;
+use crate::standby_request::StandbyRequest;
 use crate::tls::Stage;
 
 /// The minimum time for which quorum samples must agree.
@@ -48,6 +50,9 @@ pub enum SpecError {
     /// `spec.tls` cannot be applied to the running servers.
     #[error("spec.tls: {0}")]
     Tls(String),
+    /// The source of a standby is invalid.
+    #[error("spec.bootstrap.fromZooKeeper: {0}")]
+    Source(String),
     /// A `spec.config` value is invalid.
     #[error("spec.config.{key}: {problem}")]
     Config {
@@ -110,6 +115,8 @@ pub struct Desired {
     pub rollout: Rollout,
     /// The disaster recovery request.
     pub recovery: Recovery,
+    /// `spec.bootstrap.fromZooKeeper`, if it is set and valid.
+    pub standby: Option<StandbyRequest>,
     /// Whether the ensemble is running, paused or stopped.
     pub mode: Mode,
     /// The pod name of the server to fence.
@@ -122,11 +129,7 @@ impl Desired {
     pub fn read(cluster: &ZabCluster, settings: &Settings) -> Self {
         let spec = &cluster.spec;
         let counts = counts(spec);
-        let value = |zone: &Zone| zone.topology_value.as_ref().unwrap_or(&zone.name).clone();
-        let placement = Placement {
-            topology_key: spec.topology_key.clone(),
-            values: spec.zones.iter().map(|zone| (zone.name.clone(), value(zone))).collect(),
-        };
+        let standby = standby_request(cluster);
         let mut config: BTreeMap<String, String> =
             spec.config.iter().map(|(key, value)| (key.clone(), value.0.clone())).collect();
         Auth::configure(spec.auth.as_ref(), &mut config);
@@ -145,7 +148,8 @@ impl Desired {
                 .err()
                 .cloned()
                 .or_else(|| tick_ms(&config).err())
-                .or_else(|| multiline_value(&config)),
+                .or_else(|| multiline_value(&config))
+                .or_else(|| standby.clone().err()),
             counts: counts.unwrap_or_default(),
             leader_zones: spec.preferred_leader_zones.iter().cloned().collect(),
             leader_transfer: spec.leader_transfer.clone(),
@@ -154,10 +158,11 @@ impl Desired {
                 pull_policy: spec.image.pull_policy,
                 pull_secrets: spec.image.pull_secrets.clone(),
                 config,
-                placement,
+                placement: placement(spec),
                 has_log_volume: spec.storage.log.is_some(),
                 pods: spec.pods.clone(),
                 restart_nonce: spec.rollout.restart_nonce.clone(),
+                source_secrets: SourceSecrets::default(),
                 tls: Stage::requested(spec.tls.as_ref()),
             },
             image: spec.image.clone(),
@@ -175,6 +180,7 @@ impl Desired {
             disruption: spec.disruption.clone(),
             rollout: spec.rollout.clone(),
             recovery: spec.recovery.clone(),
+            standby: standby.unwrap_or_default(),
             mode: spec.maintenance.mode(),
             fenced: Some(spec.maintenance.fenced.clone()).filter(|pod| !pod.is_empty()),
         }
@@ -206,6 +212,21 @@ impl Desired {
         let tick = tick_ms(&self.servers.config).unwrap_or(TICK_DEFAULT_MS);
         AGREEMENT_MIN.max(Duration::from_millis(tick.saturating_mul(2)))
     }
+}
+
+fn placement(spec: &ZabClusterSpec) -> Placement {
+    let value = |zone: &Zone| zone.topology_value.as_ref().unwrap_or(&zone.name).clone();
+    Placement {
+        topology_key: spec.topology_key.clone(),
+        values: spec.zones.iter().map(|zone| (zone.name.clone(), value(zone))).collect(),
+    }
+}
+
+fn standby_request(cluster: &ZabCluster) -> Result<Option<StandbyRequest>, SpecError> {
+    let spec = cluster.spec.bootstrap.as_ref().and_then(|it| it.from_zoo_keeper.as_ref());
+    let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
+    let request = spec.map(|spec| StandbyRequest::read(spec, &name, &namespace));
+    request.transpose().map_err(SpecError::Source)
 }
 
 fn counts(spec: &ZabClusterSpec) -> Result<Vec<ZoneVoters>, SpecError> {

@@ -1,5 +1,7 @@
 //! Derives Kubernetes events from status changes and executed steps.
 
+mod standby;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use crate::crd::ZabClusterStatus;
@@ -66,13 +68,15 @@ pub fn events_for(
             pod: None,
         });
     }
+    events.extend(standby::events(before, after));
     if before.ensemble_id.is_none()
+        && after.standby.is_none()
         && let Some(id) = &after.ensemble_id
     {
         let note = format!("Bootstrapping ensemble {id} (voters: {}).", after.members.len());
         events.push(normal(EventReason::EnsembleFounding, "Found", note));
     }
-    if after.bootstrapped && !before.bootstrapped {
+    if after.bootstrapped && !before.bootstrapped && after.standby.is_none() {
         events.push(normal(
             EventReason::EnsembleFormed,
             "Found",
@@ -273,6 +277,7 @@ fn conditions(before: &ZabClusterStatus, after: &ZabClusterStatus) -> Vec<Event>
             let expected = (planned && new.reason == Reason::MembersDown.as_str())
                 || (is_first_start && new.reason == Reason::NoLeader.as_str())
                 || new.reason == Reason::MembersChange.as_str()
+                || new.reason == Reason::Promoting.as_str()
                 || Reason::STOP.iter().any(|stop| new.reason == stop.as_str());
             changed.then(|| Event {
                 type_: match Some(status) == *warn && !expected {

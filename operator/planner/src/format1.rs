@@ -14,6 +14,7 @@ use crate::crd::status::ImageDefaults;
 use crate::desired::Desired;
 use crate::ensemble::{Ensemble, Member, Placement};
 use crate::revision::{Rendered, Revision, ServerSettings};
+use crate::standby_json::SourceSecrets;
 use crate::tls::Stage;
 
 /// The content of `ensemble.json`.
@@ -92,6 +93,7 @@ pub fn revision(name: &str, text: &str, zoo_cfg: &str, context: Context<'_>) -> 
         has_log_volume: false,
         pods: stored.pods,
         restart_nonce: stored.restart_nonce,
+        source_secrets: SourceSecrets::default(),
         tls: Stage::PLAINTEXT,
     };
     let rendered = Rendered {

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::inventory::Inventory;
 use crate::members_json::MemberTable;
 use crate::quorum::ServerId;
+use crate::standby_json::Source;
 
 /// The number of ids that observers never take. It equals the maximum number of voters.
 const RESERVED_FOR_VOTERS: usize = 11;
@@ -71,6 +72,22 @@ impl IdAllocator {
         previous: impl IntoIterator<Item = ServerId>,
     ) -> Option<ServerId> {
         let new = self.unused().next().filter(|_| self.unused().count() > RESERVED_FOR_VOTERS);
+        let id = self.previous_id(pod, previous).or(new)?;
+        self.taken.insert(id);
+        Some(id)
+    }
+
+    /// Allocates an id for a server of a standby in `pod`: the first of its `previous` ids that no
+    /// other server has, or else a new one that lies above those of `source`.
+    pub fn for_standby(
+        &mut self,
+        pod: &str,
+        previous: impl IntoIterator<Item = ServerId>,
+        source: &Source,
+    ) -> Option<ServerId> {
+        self.taken.extend(source.voters.iter().map(|voter| voter.id));
+        let new =
+            source.standby_ids().find(|id| self.is_free(*id) && !self.former.contains_key(id));
         let id = self.previous_id(pod, previous).or(new)?;
         self.taken.insert(id);
         Some(id)

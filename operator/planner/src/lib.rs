@@ -20,10 +20,14 @@ pub mod timers;
 pub mod crd;
 
 pub mod ensemble;
+pub mod standby_json;
+
 pub mod members_json;
 pub mod tls;
 
 pub mod revision;
+pub mod standby_report;
+pub mod standby_request;
 
 pub mod desired;
 pub mod server_report;
@@ -42,6 +46,7 @@ pub mod server;
 pub mod network_policy;
 pub mod pod_problems;
 pub mod quorum_view;
+pub mod source_view;
 
 pub mod memory;
 

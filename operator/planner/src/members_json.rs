@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::crd::status::{HaltCause, Position};
 use crate::ensemble::{Configuration, Ensemble, Member, Observer};
 use crate::quorum::ServerId;
+use crate::standby_json::Standby;
 
 /// The *member table*: the id, pod and volume of each member, and the operator state that must
 /// survive the loss of the status.
@@ -49,6 +50,9 @@ pub struct MemberTable {
     /// The new ensemble id for restored volumes, until all servers have adopted it.
     #[serde(rename = "restored", default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<Restored>,
+    /// The source and the promotion, if the ensemble started as a standby.
+    #[serde(rename = "standby", default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<Standby>,
     /// The startup directives.
     #[serde(flatten)]
     pub directives: StartupDirectives,
@@ -106,6 +110,7 @@ impl MemberTable {
             recovered: None,
             leader_moved: None,
             restored: None,
+            standby: None,
             directives: StartupDirectives::default(),
         }
     }

@@ -58,6 +58,10 @@ pub const RENEWAL_ANNOTATION: &str = "zab.dev/renewal-nonce";
 pub const CA_ROTATION_ANNOTATION: &str = "zab.dev/ca-rotation-nonce";
 /// The pod annotation with the version of the mounted Secret that its kubelet was told to fetch.
 pub const CERTIFICATES_ANNOTATION: &str = "zab.dev/certificates";
+/// The pod annotation whose change makes the kubelet fetch a new directive for a standby.
+pub const DIRECTIVE_ANNOTATION: &str = "zab.dev/directive";
+/// The claim annotation with the source of a standby, as JSON. It stays after the promotion.
+pub const SOURCE_ANNOTATION: &str = "zab.dev/source";
 
 /// The name of the data volume in pods, and of its claim template.
 pub const DATA_VOLUME: &str = "data";
@@ -70,6 +74,8 @@ pub const CONTAINER: &str = "server";
 pub const ENSEMBLE_KEY: &str = "ensemble.json";
 /// The bootstrap ConfigMap key with the storage settings at bootstrap, as JSON.
 pub const STORAGE_KEY: &str = "storage.json";
+/// The bootstrap ConfigMap key with the source of an ensemble that started as a standby, as JSON.
+pub const SOURCE_KEY: &str = "source.json";
 /// The bootstrap ConfigMap key that exists while servers may start as voters with an empty
 /// database. Pods receive its value as `ZAB_DB_AUTOCREATE`.
 pub const INITIALIZE_KEY: &str = "initialize";

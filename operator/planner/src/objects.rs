@@ -1,5 +1,7 @@
 //! Builds Kubernetes objects from the desired state, with one file per kind.
 
+mod standby;
+
 pub mod certificate;
 pub mod config_map;
 pub mod disruption_budget;

@@ -34,6 +34,7 @@ use crate::pool::DesiredPool;
 use crate::reasons::Reason;
 use crate::revision::{Revision, template_content, template_revision};
 use crate::server::Server;
+use crate::standby_json::Directive;
 use pool_state::PoolState;
 
 /// The plan for all observer pools of an ensemble.
@@ -80,6 +81,11 @@ pub fn plan(voters: &Report, inventory: &Inventory) -> Plan {
                 builder.steps.extend_from_slice(&state.steps);
             }
             provision::delete_orphaned_pods(&[], observed, &mut builder);
+        }
+        _ if voters.standby.as_ref().is_some_and(|it| it.directive != Directive::Done) => {
+            let message =
+                format!("ZabCluster {name} is a standby. The pool starts after its promotion.");
+            pools.iter_mut().for_each(|it| it.wait(Reason::Standby, &message));
         }
         (None, None) => {
             let message = format!("Waiting for all voters of ZabCluster {name} to come up.");

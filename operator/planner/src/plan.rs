@@ -14,6 +14,7 @@ pub mod revisions;
 
 pub mod existing_volumes;
 pub mod rebuild_members;
+pub mod standby_record;
 
 pub mod bootstrap;
 
@@ -39,6 +40,7 @@ pub mod templates;
 
 pub mod recovery;
 
+pub mod promotion;
 pub mod restore;
 
 pub mod rollout;
@@ -53,6 +55,8 @@ pub mod volume_replacement;
 pub mod volumes;
 
 pub mod scaling;
+
+pub mod standby;
 
 pub mod directives;
 pub mod persisted_state;
@@ -74,9 +78,10 @@ use crate::inventory::Inventory;
 use crate::memory::{Age, LeaderRefusal, Memory};
 use crate::objects::pods;
 use crate::quorum::ServerId;
-use crate::quorum_view::{self, QuorumView};
+use crate::quorum_view::{self, LeaderView, QuorumView};
 use crate::reasons::Reason;
 use crate::server::Server;
+use crate::standby_json::{Directive, Standby};
 use context::PlanContext;
 use membership::Membership;
 use provision::Provisioned;
@@ -151,6 +156,8 @@ pub struct Report {
     pub ensemble: Option<Ensemble>,
     /// Whether the ensemble has completed bootstrap.
     pub formed: bool,
+    /// The source and the promotion, if the ensemble started as a standby.
+    pub standby: Option<Standby>,
     /// The state of the quorum.
     pub view: QuorumView,
     /// The state of the rollout.
@@ -187,9 +194,8 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
         return plan_without_ensemble(desired, inventory, builder, memory, clock);
     };
     let ensemble = &state.ensemble;
-    let desired = &existing_volumes::with_existing_storage(desired, inventory, &mut builder)
-        .applied_to(ensemble);
-    let (mut servers, leader_view) = quorum_view::servers(ensemble, inventory);
+    let desired = &applied_to(desired, &state, inventory, &mut builder);
+    let (mut servers, leader_view) = observe_servers(&state, inventory);
     let observers = quorum_view::observers(inventory, leader_view.as_ref());
     let all = [&servers[..], &observers].concat();
     let (past, mut memory) = memory.observe(desired, &all, leader_view.as_ref(), clock.uptime);
@@ -214,6 +220,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
         spec_hash: &desired.servers.spec_hash(),
         ensemble,
         formed: state.formed,
+        standby: state.standby.as_ref(),
         inventory,
         servers: &servers,
         view: &view,
@@ -233,11 +240,12 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
     report_pod_problems(&context, &mut memory, clock, &mut builder);
 
     Plan {
-        requeue_after: requeue_delay(&builder, &view, &servers),
+        requeue_after: requeue_delay(&context, &builder),
         steps: builder.steps,
         report: Report {
             desired: desired.clone(),
             formed: state.formed,
+            standby: state.standby,
             ensemble: Some(state.ensemble),
             view,
             rollout,
@@ -258,6 +266,28 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
 fn checked(desired: &Desired, inventory: &Inventory) -> Desired {
     let desired = tls_stages::checked(pods::checked(desired), inventory);
     existing_volumes::with_class_change(desired, inventory)
+}
+
+/// Returns `desired`, adjusted for what the existing ensemble determines.
+fn applied_to(
+    desired: &Desired,
+    state: &bootstrap::BootstrapState,
+    inventory: &Inventory,
+    builder: &mut PlanBuilder,
+) -> Desired {
+    let desired = existing_volumes::with_existing_storage(desired, inventory, builder);
+    standby_record::with_secrets(desired.applied_to(&state.ensemble), state.standby.as_ref())
+}
+
+/// Returns the servers and their leader, which for a standby is the source's.
+fn observe_servers(
+    state: &bootstrap::BootstrapState,
+    inventory: &Inventory,
+) -> (Vec<Server>, Option<LeaderView>) {
+    match state.standby.as_ref().is_some_and(Standby::belongs_to_source) {
+        true => quorum_view::standby_servers(&state.ensemble, inventory),
+        false => quorum_view::servers(&state.ensemble, inventory),
+    }
 }
 
 /// Plans the bootstrap, and returns its state. A paused operator starts no new ensemble.
@@ -321,6 +351,7 @@ fn next_steps(
             volumes
         }
     };
+    standby::explain(context, builder);
     context.tls.plan_rest(desired, rollout.phase == phase::Phase::Complete, builder);
     volumes
 }
@@ -337,7 +368,14 @@ fn change_servers(
     let recovery = recovery::plan(context, &rollout.templates, builder);
     let restore = restore::plan(context, builder);
     let directives = directives::plan(context, rollout, builder);
+    let standby = standby::plan(context, builder);
+    let refreshes = standby.as_ref().map(|next| &next.standby).or(context.standby);
+    let refreshes = refreshes.map(|standby| promotion::refresh_volumes(context, standby));
+    // Clients are waiting, and every server must report its history.
+    let is_detaching = context.standby.is_some_and(|it| it.directive == Directive::Detach);
     let is_prepared = provisioned == Provisioned::Yes
+        && standby.is_none()
+        && !is_detaching
         && context.tls.may_start_servers()
         && directives == context.directives();
     let may_proceed = |builder: &PlanBuilder| is_prepared && builder.steps.len() == before;
@@ -346,20 +384,22 @@ fn change_servers(
     }
     // An invalid spec does not define the desired members.
     let may_scale = context.desired.problem.is_none() && !restart_comes_first(context, rollout);
-    let entries = match may_proceed(builder) && may_scale {
-        true => scaling::plan(context, rollout, builder),
-        false => scaling::MemberUpdates::default(),
+    let entries = match (may_proceed(builder) && may_scale, context.unpromoted()) {
+        (true, None) => scaling::plan(context, rollout, builder),
+        (true, Some(standby)) => standby::scale(context, standby, builder),
+        (false, _) => scaling::MemberUpdates::default(),
     };
     let may_restart = may_proceed(builder) && entries.is_empty();
     persisted_state::plan(
         context,
         rollout,
-        persisted_state::StateUpdates { members: entries, recovery, restore, directives },
+        persisted_state::StateUpdates { members: entries, recovery, restore, standby, directives },
         builder,
     );
     if may_restart {
         plan_restart(context, rollout, builder);
     }
+    builder.steps.extend(refreshes.into_iter().flatten());
     may_proceed(builder)
 }
 
@@ -398,7 +438,11 @@ fn restart_comes_first(context: &PlanContext<'_>, rollout: &RolloutState) -> boo
 }
 
 /// Returns the delay until the next reconcile.
-fn requeue_delay(builder: &PlanBuilder, view: &QuorumView, servers: &[Server]) -> Duration {
+fn requeue_delay(context: &PlanContext<'_>, builder: &PlanBuilder) -> Duration {
+    let PlanContext { desired, view, servers, .. } = *context;
+    if desired.mode == Mode::Running && promotion::is_urgent(context) {
+        return promotion::POLL;
+    }
     let is_healthy = builder.waits.is_empty()
         && builder.steps.is_empty()
         && matches!(view, QuorumView::Healthy(_))
@@ -428,6 +472,7 @@ fn plan_without_ensemble(
             desired: desired.clone(),
             ensemble: None,
             formed: inventory.recorded.bootstrapped,
+            standby: None,
             view: QuorumView::Unknown { seen: 0 },
             rollout: RolloutState::unknown(),
             servers: Vec::new(),

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::crd::standby::StandbyState;
 use crate::crd::status::{Position, Role};
 use crate::ensemble::{Ensemble, Observer};
 use crate::inventory::Inventory;
@@ -114,6 +115,39 @@ pub fn servers(ensemble: &Ensemble, inventory: &Inventory) -> (Vec<Server>, Opti
         server.state = server.evaluate_state(in_sync, inventory);
     }
     (servers, leader_view)
+}
+
+/// Returns the servers of a standby, sorted by id, and a view of the source's leader if a majority
+/// of them follows it. In that view they count as its voters, so that they are restarted with the
+/// same care. The version is 0, which rules out every reconfiguration.
+pub fn standby_servers(
+    ensemble: &Ensemble,
+    inventory: &Inventory,
+) -> (Vec<Server>, Option<LeaderView>) {
+    let mut servers: Vec<Server> =
+        ensemble.members.iter().map(|member| Server::join(member, inventory)).collect();
+    let leader_view = source_leader_view(&servers);
+    for server in &mut servers {
+        let in_sync = leader_view.as_ref().map(|leader_view| is_in_sync(server, leader_view));
+        server.state = server.evaluate_state(in_sync, inventory);
+    }
+    (servers, leader_view)
+}
+
+fn source_leader_view(servers: &[Server]) -> Option<LeaderView> {
+    let following = servers.iter().filter(|it| it.is_standby_in(StandbyState::Following));
+    let following = following.filter_map(|it| Some((it, it.live_pod()?, it.report.as_ref()?)));
+    let (_, _, newest) = following.clone().max_by_key(|(_, _, report)| report.epoch)?;
+    let following = following.filter(|(_, _, report)| report.epoch == newest.epoch);
+    let leader_view = LeaderView {
+        leader: newest.leader?,
+        epoch: newest.epoch,
+        version: 0,
+        voters: servers.iter().map(|server| server.member.id).collect(),
+        synced: following.clone().map(|(server, _, _)| server.member.id).collect(),
+        pods: following.map(|(_, pod, _)| pod.uid.clone()).collect(),
+    };
+    (leader_view.synced.len() >= majority(servers.len())).then_some(leader_view)
 }
 
 /// Returns the observers in the member table, each evaluated against `leader_view`.

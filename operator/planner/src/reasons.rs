@@ -63,6 +63,8 @@ string_enum! {
         Encrypted,
         /// Whether the servers' certificate, and the one that the spec asks for, are usable.
         CertificatesValid,
+        /// Whether `spec.bootstrap.fromZooKeeper` has no effect because the ensemble existed before.
+        BootstrapIgnored,
     }
 }
 
@@ -89,6 +91,8 @@ string_enum! {
     Reason {
         /// All servers are up.
         AllUp,
+        /// The ensemble or its PVCs existed before the spec named a source.
+        AlreadyBootstrapped,
         /// The quorum would survive the loss of any one zone.
         AnyZoneMayFail,
         /// Objects are being updated to match the spec.
@@ -173,6 +177,10 @@ string_enum! {
         PodsUnknown,
         /// Observers still exist although their pool was deleted.
         PoolMissing,
+        /// A standby is taking over from its source.
+        Promoting,
+        /// A promotion is requested, but could lose writes or leave two ensembles.
+        PromotionRefused,
         /// A majority follows one leader.
         QuorumServes,
         /// Too few servers are observable to determine whether there is a quorum.
@@ -211,6 +219,14 @@ string_enum! {
         SharedNode,
         /// The size in the spec is not a valid quantity.
         SizeUnknown,
+        /// The source of a standby is running, but no leader accepts the standby.
+        SourceRefuses,
+        /// A standby reaches no majority of its source.
+        SourceUnreachable,
+        /// The ensemble is a standby of another ensemble.
+        Standby,
+        /// The servers of a standby do not follow the source yet.
+        StandbySyncing,
         /// The servers are starting.
         Starting,
         /// A step was rejected, or keeps failing.
@@ -258,6 +274,8 @@ impl Reason {
 /// The reason of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventReason {
+    /// The spec names a source for an ensemble that existed before.
+    BootstrapIgnored,
     /// A certificate was issued, or the servers' certificates were changed.
     CertificatesChanged,
     /// The ensemble lost committed transactions.
@@ -284,6 +302,16 @@ pub enum EventReason {
     RolloutComplete,
     /// Another operator manages the resource.
     OtherOperator,
+    /// A server of a standby becomes the first voter.
+    Promoted,
+    /// The servers of a standby follow the source again.
+    PromotionCanceled,
+    /// A requested promotion cannot proceed yet.
+    PromotionRefused,
+    /// The servers of a standby detach from the source.
+    PromotionStarted,
+    /// The ensemble starts as a standby.
+    StandbyStarted,
     /// Reconciles fail before they can write the status.
     ReconcileFailed,
     /// A wait or an error has passed its deadline.
@@ -325,6 +353,7 @@ impl EventReason {
     /// Returns all event reasons.
     pub fn all() -> Vec<Self> {
         let mut all = vec![
+            Self::BootstrapIgnored,
             Self::CertificatesChanged,
             Self::CommittedWentBack,
             Self::EnsembleFormed,
@@ -336,10 +365,15 @@ impl EventReason {
             Self::MembersRemoved,
             Self::NetworkPolicyFailed,
             Self::OtherOperator,
+            Self::Promoted,
+            Self::PromotionCanceled,
+            Self::PromotionRefused,
+            Self::PromotionStarted,
             Self::ReconcileFailed,
             Self::RecoveryRequired,
             Self::RecoveryStarted,
             Self::Stalled,
+            Self::StandbyStarted,
             Self::RolloutComplete,
             Self::RolloutHalted,
             Self::RolloutPaused,

@@ -11,6 +11,7 @@ use crate::crd::spec::{Pods, PullPolicy};
 use crate::crd::status::ImageDefaults;
 use crate::ensemble::{Placement, ZoneName};
 use crate::names;
+use crate::standby_json::SourceSecrets;
 use crate::tls::{self, Stage};
 
 /// The JSON pointer to the server image in a pod template.
@@ -43,6 +44,10 @@ pub struct ServerSettings {
     /// `spec.rollout.restartNonce`.
     #[serde(rename = "restartNonce", skip_serializing_if = "String::is_empty")]
     pub restart_nonce: String,
+    /// The credentials for the source of a standby. The planner sets them once it knows that the
+    /// ensemble is one.
+    #[serde(rename = "sourceSecrets", skip_serializing_if = "SourceSecrets::is_empty")]
+    pub source_secrets: SourceSecrets,
     /// The TLS stage that the spec asks for. It is not hashed, because a revision with the same
     /// other settings can be moved from one stage to another.
     #[serde(skip)]

@@ -1,6 +1,7 @@
 //! [`Server`]: a member joined with its pod and its report, and the state derived from them. It is
 //! built once per reconcile and used by all other planning code.
 
+use crate::crd::standby::StandbyState;
 use crate::crd::status::{Position, Role};
 use crate::drift;
 use crate::ensemble::{Member, ZoneName};
@@ -10,6 +11,7 @@ use crate::names;
 use crate::quorum::{ServerId, majority};
 use crate::revision::template_revision;
 use crate::server_report::{HoldReason, ServerReport};
+use crate::standby_report::StandbyReport;
 
 /// The length at which kubelet messages are truncated. They can be long, and the cause comes first.
 const DETAIL_CHARS_MAX: usize = 160;
@@ -235,6 +237,9 @@ impl Server {
                 "its data was restored from another ZabCluster and has no new ensemble id yet"
                     .to_owned()
             }
+            (Some(HoldReason::Standby), _) => {
+                "its data does not fit this standby, and its log says why".to_owned()
+            }
             (None, Some(Err(detail))) => format!("not responding: {detail}"),
             (None, Some(Ok(report))) => format!("it reports the wrong server id, {}", report.id),
             (None, None) => "not responding".to_owned(),
@@ -246,6 +251,16 @@ impl Server {
     pub fn is_empty(&self) -> bool {
         let report = self.report.as_ref().filter(|report| report.loading().is_none());
         report.is_some_and(|report| report.epoch == 0 && report.committed == Position::default())
+    }
+
+    /// Returns the report of a server that belongs to a standby.
+    pub fn standby(&self) -> Option<&StandbyReport> {
+        self.report.as_ref()?.standby.as_ref()
+    }
+
+    /// Whether the server belongs to a standby and reports this state.
+    pub fn is_standby_in(&self, state: StandbyState) -> bool {
+        self.standby().is_some_and(|report| report.state == state)
     }
 
     /// Whether the server reports that it is fenced.

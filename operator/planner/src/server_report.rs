@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use crate::crd::status::{Position, Role};
 use crate::quorum::ServerId;
+use crate::standby_report::StandbyReport;
 
 /// The state that a server reports about itself.
 #[derive(Clone, Debug, PartialEq)]
@@ -47,6 +48,8 @@ pub struct ServerReport {
     pub client_tls: Option<LoadedCertificates>,
     /// The certificates of the quorum and election ports, if they serve TLS.
     pub quorum_tls: Option<LoadedCertificates>,
+    /// The state of a server that belongs to a standby.
+    pub standby: Option<StandbyReport>,
 }
 
 /// The certificates that a server uses now.
@@ -72,6 +75,8 @@ pub enum HoldReason {
     Misplaced(ServerId),
     /// The server's volume or member list was restored from another `ZabCluster`.
     Restored,
+    /// The directive of a standby does not fit the server's data.
+    Standby,
 }
 
 impl HoldReason {
@@ -80,6 +85,7 @@ impl HoldReason {
         match (sample.label("reason").as_deref(), owner) {
             (Some("fenced"), _) => Ok(Self::Fenced),
             (Some("restored"), _) => Ok(Self::Restored),
+            (Some("standby"), _) => Ok(Self::Standby),
             (Some("misplaced"), Some(owner)) => Ok(Self::Misplaced(owner)),
             _ => Err(format!("zab_hold_info has unknown labels: {}", sample.labels)),
         }
@@ -93,13 +99,14 @@ impl ServerReport {
         self.epoch > 0 || self.committed.counter > 0
     }
 
-    /// Adds the ensemble id, incarnation, certificates and last logged zxid from `/status`.
+    /// Adds the ensemble id, incarnation, certificates, standby state and last zxid from `/status`.
     pub fn with_status(mut self, body: &str) -> Self {
         let status: Value = serde_json::from_str(body).unwrap_or_default();
         self.ensemble_id = status["ensemble_id"].as_str().map(str::to_owned).or(self.ensemble_id);
         self.incarnation = status["incarnation"].as_str().map(str::to_owned);
         self.client_tls = LoadedCertificates::deserialize(&status["tls"]["client"]).ok();
         self.quorum_tls = LoadedCertificates::deserialize(&status["tls"]["quorum"]).ok();
+        self.standby = StandbyReport::read(&status["standby"]);
         let zxid = status["last_logged"].as_str().and_then(|zxid| zxid.strip_prefix("0x"));
         if let Some(zxid) = zxid.and_then(|zxid| i64::from_str_radix(zxid, 16).ok()) {
             self.logged = Position { epoch: zxid >> 32, counter: zxid & 0xffff_ffff };
@@ -168,6 +175,7 @@ impl ServerReport {
             hold: series("zab_hold_info").map(HoldReason::read).transpose()?,
             client_tls: None,
             quorum_tls: None,
+            standby: None,
         })
     }
 

@@ -2,6 +2,7 @@
 
 mod conditions;
 mod rollout;
+mod standby;
 mod tls;
 
 use jiff::Timestamp;
@@ -67,6 +68,7 @@ pub fn status(
         rollout: recorded.rollout.clone(),
         tls: tls::status(report, inventory),
         backup: None,
+        standby: standby::status(report, inventory),
         plan: plan_lines(plan, outcome),
         conditions: Vec::new(),
     };
@@ -143,7 +145,7 @@ fn members(report: &Report, inventory: &Inventory) -> Vec<MemberStatus> {
             Some(HoldReason::Fenced) => Role::Fenced,
             Some(HoldReason::Misplaced(_)) => Role::Misplaced,
             // Older operators cannot read a status with a role that they do not know.
-            Some(HoldReason::Restored) | None => match &server.report {
+            Some(HoldReason::Restored | HoldReason::Standby) | None => match &server.report {
                 Some(reported) => reported.role,
                 None if fence == Some(Fence::confirmed(server.member.id)) => Role::Fenced,
                 None => Role::Unknown,

@@ -102,6 +102,20 @@ fn explicit_zone_voters_must_be_complete_add_up_and_leave_a_majority() {
 }
 
 #[test]
+fn source_of_a_standby_is_named_once_and_has_lower_ids() {
+    let from = |source: Value| json!({ "bootstrap": { "fromZooKeeper": source } });
+    let set = json!({ "name": "zk", "replicas": 3 });
+    let servers = |second: &str| json!([{ "id": 1, "host": "a" }, { "id": 7, "host": second }]);
+    accepted(from(json!({ "statefulSet": set, "firstServerId": 4, "promote": true })));
+    accepted(from(json!({ "servers": servers("b"), "firstServerId": 8 })));
+    refused(from(json!({ "promote": true })), "exactly one of servers and statefulSet");
+    refused(from(json!({ "servers": servers("b"), "statefulSet": set })), "exactly one");
+    refused(from(json!({ "servers": servers("a") })), "the same host");
+    refused(from(json!({ "servers": servers("b"), "firstServerId": 7 })), "must be greater");
+    refused(from(json!({ "statefulSet": set, "firstServerId": 3 })), "must be greater");
+}
+
+#[test]
 fn draining_zone_is_not_counted() {
     let mut zones = zones(&[None, None, None, None]);
     zones[3]["state"] = json!("Draining");

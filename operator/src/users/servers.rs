@@ -44,6 +44,12 @@ pub(super) async fn connect(
         return Err(Problem::new(UserReason::Paused, message));
     }
     let recorded = cluster.status.clone().unwrap_or_default();
+    if recorded.is_standby() {
+        return Err(unavailable(
+            cluster,
+            "it is a standby, and users are created after its promotion",
+        ));
+    }
     let leader = recorded.membership.as_ref().filter(|_| recorded.bootstrapped);
     let leader = &leader.ok_or_else(|| unavailable(cluster, "it has no leader"))?.leader;
     let api: Api<Pod> = Api::namespaced(client.clone(), &namespace);

@@ -3,6 +3,7 @@
 #![expect(unreachable_pub, reason = "the derive copies each struct into a function")]
 
 mod auth;
+mod bootstrap;
 mod config;
 mod disruption;
 mod image;
@@ -28,6 +29,9 @@ use tls::TLS_CONFIG_RULE;
 
 pub use super::tls_mode::{ClientTlsMode, QuorumTlsMode};
 pub use auth::Auth;
+pub use bootstrap::{
+    Bootstrap, FromZooKeeper, SourceSasl, SourceServer, SourceStatefulSet, SourceTls,
+};
 pub use config::{ConfigValue, OWNED_CONFIG_KEYS};
 pub use disruption::{Budget, Disruption, UnhealthyPodEvictionPolicy};
 pub use image::{Image, PullPolicy};
@@ -231,6 +235,10 @@ pub struct ZabClusterSpec {
     /// in progress. `kubectl zab transfer-leader` sets it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_transfer: Option<LeaderTransferRequest>,
+
+    /// Where a new ensemble gets its data. If unset, it starts empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bootstrap: Option<Bootstrap>,
 
     /// Persistent volumes of the servers.
     #[serde(default)]

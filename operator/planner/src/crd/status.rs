@@ -15,6 +15,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::backup_status::ArchiveStatus;
+use super::standby::{StandbyPhase, StandbyStatus};
 use super::tls_mode::{ClientTlsMode, QuorumTlsMode};
 
 /// The state of the ensemble as last observed, and what the operator is doing. Updated only when it
@@ -85,6 +86,9 @@ pub struct ZabClusterStatus {
     /// What the archive can restore. Unset without `spec.backup`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<ArchiveStatus>,
+    /// The source and the promotion of an ensemble that started as a standby.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<StandbyStatus>,
     /// Failed steps, restarts that were just started, and current waits, at most five lines.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub plan: Vec<String>,
@@ -98,6 +102,11 @@ impl ZabClusterStatus {
     /// Returns the client TLS mode that works on every server now.
     pub fn client_tls(&self) -> ClientTlsMode {
         self.tls.as_ref().map_or(ClientTlsMode::Disabled, |tls| tls.client)
+    }
+
+    /// Whether the ensemble follows a source, or is still being promoted.
+    pub fn is_standby(&self) -> bool {
+        self.standby.as_ref().is_some_and(|standby| standby.phase != StandbyPhase::Promoted)
     }
 
     /// Returns the CAs that clients must trust, as PEM.

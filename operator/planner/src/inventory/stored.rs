@@ -10,6 +10,7 @@ use crate::crd::spec::Storage;
 use crate::ensemble::Ensemble;
 use crate::members_json::MemberTable;
 use crate::revision::Revision;
+use crate::standby_json::Source;
 
 /// The identity and version of an object at the time it was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +37,8 @@ pub struct StoredBootstrap {
     pub ensemble: Ensemble,
     /// The storage settings at bootstrap. Older operators did not store them.
     pub storage: Option<Storage>,
+    /// The source at bootstrap, if the ensemble started as a standby.
+    pub source: Option<Source>,
     /// Whether servers may still start as voters with an empty database.
     pub permission: BootstrapPermission,
     /// The version of the ConfigMap.

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use super::Object;
+use super::{Object, standby};
 use crate::crd::spec::Storage;
 use crate::desired::Desired;
 use crate::ensemble::{Ensemble, Member};
@@ -17,6 +17,7 @@ use crate::names::{
     ZOO_CFG_KEY, ports,
 };
 use crate::revision::Revision;
+use crate::standby_json::Source;
 
 /// Builds the bootstrap ConfigMap. Closing the permission also makes the ConfigMap immutable, so
 /// that even an operator with stale observations cannot reopen it.
@@ -26,6 +27,15 @@ pub fn bootstrap(
     storage: &Storage,
     permission: BootstrapPermission,
 ) -> Object {
+    Object::new(desired, Kind::ConfigMap, &bootstrap_map(desired, ensemble, storage, permission))
+}
+
+fn bootstrap_map(
+    desired: &Desired,
+    ensemble: &Ensemble,
+    storage: &Storage,
+    permission: BootstrapPermission,
+) -> ConfigMap {
     let ensemble = serde_json::to_string_pretty(ensemble).expect("an ensemble serializes to JSON");
     let storage = serde_json::to_string_pretty(storage).expect("storage serializes to JSON");
     let mut data =
@@ -33,7 +43,7 @@ pub fn bootstrap(
     if permission == BootstrapPermission::Open {
         data.insert(INITIALIZE_KEY.to_owned(), "true".to_owned());
     }
-    let map = ConfigMap {
+    ConfigMap {
         metadata: ObjectMeta {
             name: Some(names::bootstrap_config_map(&desired.name)),
             ..ObjectMeta::default()
@@ -41,7 +51,19 @@ pub fn bootstrap(
         data: Some(data),
         immutable: (permission == BootstrapPermission::Closed).then_some(true),
         ..ConfigMap::default()
-    };
+    }
+}
+
+/// Builds the bootstrap ConfigMap of a standby, whose servers never start with an empty database.
+pub fn standby_bootstrap(
+    desired: &Desired,
+    ensemble: &Ensemble,
+    storage: &Storage,
+    source: &Source,
+) -> Object {
+    let source = serde_json::to_string_pretty(source).expect("a source serializes to JSON");
+    let mut map = bootstrap_map(desired, ensemble, storage, BootstrapPermission::Closed);
+    map.data.get_or_insert_default().insert(names::SOURCE_KEY.to_owned(), source);
     Object::new(desired, Kind::ConfigMap, &map)
 }
 
@@ -93,10 +115,12 @@ pub fn members(desired: &Desired, table: &MemberTable) -> Object {
 /// majority among themselves. The version is one below the committed version, so the file overrides
 /// all earlier configurations and yields to the committed one.
 fn dynamic_config(desired: &Desired, table: &MemberTable) -> String {
-    let mut text = String::new();
+    let follower = table.standby.as_ref().filter(|standby| standby.belongs_to_source());
+    let mut text = follower.map(standby::source_lines).unwrap_or_default();
     let known = table.configuration.as_ref();
     for member in &table.members {
-        let has_vote = known.is_none_or(|known| known.voters.contains(&member.id));
+        let has_vote =
+            follower.is_none() && known.is_none_or(|known| known.voters.contains(&member.id));
         let role = if has_vote { "participant" } else { "observer" };
         let _ = writeln!(text, "{}", line(desired, member, role));
     }
@@ -114,7 +138,8 @@ fn dynamic_config(desired: &Desired, table: &MemberTable) -> String {
     let restore = table.restored.iter().map(|Restored { from, to, epoch, .. }| {
         format!(" restore={}:{to}:{epoch}", from.as_deref().unwrap_or_default())
     });
-    let _ = writeln!(text, "# operator:{}", directives.chain(restore).collect::<String>());
+    let all = directives.chain(restore).chain(table.standby.iter().map(standby::directives));
+    let _ = writeln!(text, "# operator:{}", all.collect::<String>());
     text
 }
 

@@ -17,7 +17,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use super::pod_defaults;
+use super::{pod_defaults, standby};
 use crate::crd::spec::PullPolicy;
 use crate::desired::{Desired, SpecError};
 use crate::names::{self, DIGEST_KEY, DYNAMIC_CFG_KEY, INITIALIZE_KEY, ZOO_CFG_KEY, ports};
@@ -104,6 +104,7 @@ fn pods(cluster: &str, settings: &ServerSettings) -> Value {
             pods["spec"][field] = value;
         }
     }
+    standby::mount_secrets(&mut pods, &settings.source_secrets);
     if let Some(overlay) = &requested.template {
         merge_template(&mut pods, overlay);
     }

@@ -47,13 +47,21 @@ pub fn client(desired: &Desired, formed: bool) -> Object {
         // No pod has this role. The value is part of released Services, so it must not change.
         selector.insert(names::ROLE_LABEL.to_owned(), "nobody-yet".to_owned());
     }
-    clients(desired, name, selector, &desired.services.client)
+    clients(desired, name, selector, &desired.services.client, None)
+}
+
+/// Builds the client Service for the time of a promotion. It keeps unready pods, so that clients
+/// need not wait for a readiness probe afterwards. A server that does not serve closes connections.
+pub fn client_during_promotion(desired: &Desired) -> Object {
+    let (name, selector) =
+        (names::client_service(&desired.name), names::voter_selector(&desired.name));
+    clients(desired, name, selector, &desired.services.client, Some(true))
 }
 
 /// Builds the client Service of a pool.
 pub fn observers(desired: &Desired, pool: &DesiredPool) -> Object {
     let selector = names::pool_selector(&desired.name, &pool.name);
-    clients(desired, pool.name.clone(), selector, &pool.service).owned_by_pool(pool)
+    clients(desired, pool.name.clone(), selector, &pool.service, None).owned_by_pool(pool)
 }
 
 fn clients(
@@ -61,6 +69,7 @@ fn clients(
     name: String,
     selector: BTreeMap<String, String>,
     settings: &ClientService,
+    publish_not_ready_addresses: Option<bool>,
 ) -> Object {
     let type_ = match settings.type_ {
         ServiceType::ClusterIP => "ClusterIP",
@@ -72,6 +81,7 @@ fn clients(
         name,
         ServiceSpec {
             selector: Some(selector),
+            publish_not_ready_addresses,
             type_: Some(type_.to_owned()),
             ports: Some(vec![ServicePort {
                 node_port: settings.node_port,

@@ -32,7 +32,7 @@ use super::format::counted;
 use super::membership::{self, Membership};
 use super::revisions::LastGood;
 use super::step::{PlanBuilder, Step};
-use super::{existing_volumes, rebuild_members, revisions};
+use super::{existing_volumes, rebuild_members, revisions, standby_record};
 use crate::desired::Desired;
 use crate::ensemble::{Configuration, Ensemble, pod_slots};
 use crate::inventory::parse::REBUILD_HINT;
@@ -48,6 +48,7 @@ use crate::quorum_view::{self, LeaderView};
 use crate::reasons::Reason;
 use crate::server::Server;
 use crate::server_report::ServerReport;
+use crate::standby_json::{Directive, Source, Standby};
 
 /// The ensemble that the bootstrap ConfigMap records, or is about to record.
 #[derive(Clone, Debug, PartialEq)]
@@ -56,6 +57,8 @@ pub struct BootstrapState {
     pub ensemble: Ensemble,
     /// Whether the ensemble has formed. If so, a server with an empty database must not vote.
     pub formed: bool,
+    /// The source and the promotion, if the ensemble started as a standby.
+    pub standby: Option<Standby>,
 }
 
 /// Reads the bootstrap and members ConfigMaps, or plans their creation. Returns `None` if they are
@@ -89,10 +92,11 @@ pub fn plan(
         restart_bootstrap(desired, bootstrap, inventory, builder);
         return None;
     }
-    let mut state = match bootstrap {
+    let state = match bootstrap {
         Some(bootstrap) => BootstrapState {
             ensemble: bootstrap.ensemble.clone(),
             formed: bootstrap.permission == BootstrapPermission::Closed,
+            standby: bootstrap.source.clone().map(Standby::new),
         },
         None => create_bootstrap_config_map(desired, inventory, builder)?,
     };
@@ -104,9 +108,21 @@ pub fn plan(
         builder.wait(Reason::RecordDamaged, message);
         return None;
     }
+    with_members(desired, state, table, inventory, builder)
+}
+
+/// Completes `state` from the members ConfigMap, or plans the creation of that ConfigMap.
+fn with_members(
+    desired: &Desired,
+    mut state: BootstrapState,
+    table: Option<&MemberTable>,
+    inventory: &Inventory,
+    builder: &mut PlanBuilder,
+) -> Option<BootstrapState> {
     match table {
         Some(table) if table.ensemble_id == state.ensemble.id => {
             state.ensemble.members.clone_from(&table.members);
+            state.standby.clone_from(&table.standby);
         }
         Some(table) => {
             builder.wait(
@@ -130,7 +146,9 @@ pub fn plan(
                 state.ensemble.members =
                     known.map_err(|detail| report_unknown_members(&detail, builder)).ok()?;
             }
-            let table = new_member_table(desired, &state.ensemble, inventory);
+            state.standby = state.standby.map(|it| standby_record::rebuild(it.source, inventory));
+            let mut table = new_member_table(desired, &state.ensemble, inventory);
+            table.standby.clone_from(&state.standby);
             builder.step(Step::Create(config_map::members(desired, &table)));
         }
     }
@@ -345,7 +363,8 @@ fn create_bootstrap_config_map(
         builder.wait(Reason::StorageElsewhere, message);
         return None;
     }
-    let ensemble = initial_members(desired, inventory, &id, formed);
+    let source = standby_record::initial_source(desired, inventory, formed);
+    let ensemble = initial_members(desired, inventory, &id, formed, source.as_ref());
     let ensemble = ensemble.map_err(|detail| report_unknown_members(&detail, builder)).ok()?;
     let unannotated = existing_volumes::unannotated_volumes_message(desired, volumes, &ensemble);
     if let Some(message) = unannotated.filter(|_| !formed) {
@@ -362,12 +381,22 @@ fn create_bootstrap_config_map(
         }
         return None;
     }
-    let permission = if formed { BootstrapPermission::Closed } else { BootstrapPermission::Open };
-    let storage =
+    let formed = formed || source.is_some();
+    let state = BootstrapState { ensemble, formed, standby: source.map(Standby::new) };
+    builder.step(create_step(desired, &state, inventory));
+    Some(state)
+}
+
+/// Returns the step that creates the bootstrap ConfigMap for `state`.
+fn create_step(desired: &Desired, state: &BootstrapState, inventory: &Inventory) -> Step {
+    let BootstrapState { ensemble, formed, standby } = state;
+    let permission = if *formed { BootstrapPermission::Closed } else { BootstrapPermission::Open };
+    let kept =
         existing_volumes::with_existing_storage(desired, inventory, &mut PlanBuilder::default());
-    let bootstrap = config_map::bootstrap(desired, &ensemble, &storage.storage, permission);
-    builder.step(Step::Create(bootstrap));
-    Some(BootstrapState { ensemble, formed })
+    Step::Create(match standby {
+        Some(it) => config_map::standby_bootstrap(desired, ensemble, &kept.storage, &it.source),
+        None => config_map::bootstrap(desired, ensemble, &kept.storage, permission),
+    })
 }
 
 /// Returns the PVCs that conflict with ensemble `id` because they belong to another ensemble. The
@@ -401,6 +430,7 @@ fn initial_members(
     inventory: &Inventory,
     id: &str,
     formed: bool,
+    source: Option<&Source>,
 ) -> Result<Ensemble, String> {
     let placement = &desired.servers.placement;
     if let Ok(Some(StoredMemberTable { table, .. })) = &inventory.table
@@ -414,6 +444,12 @@ fn initial_members(
     let observers = inventory.pools.observers.volumes.iter().flatten();
     taken
         .extend(observers.filter_map(|(claim, it)| Some((claim.clone(), ServerId(it.member_id?)))));
+    for slot in pod_slots(&desired.name, &desired.counts) {
+        let mut ids = source.into_iter().flat_map(Source::standby_ids);
+        if let Some(free) = ids.find(|id| !taken.values().any(|taken| taken == id)) {
+            taken.entry(slot.pod).or_insert(free);
+        }
+    }
     let mut ensemble = Ensemble::bootstrap(id, &desired.name, &desired.counts, placement, &taken);
     if formed {
         ensemble.members = rebuild_members::members(desired, &ensemble, inventory)?;
@@ -469,17 +505,20 @@ pub fn complete(
         return builder.wait(Reason::VolumesUnknown, format!("Failed to list the PVCs: {detail}."));
     }
     // Without a leader, all volumes may be empty with no server to sync from, so they are not
-    // annotated.
-    if let Some(leader_view) = leader_view {
+    // annotated. Those of a standby are, so that they never pass for an ordinary ensemble's.
+    let standby = state.standby.as_ref().filter(|it| it.directive != Directive::Done);
+    if leader_view.is_some() || standby.is_some() {
         let voting =
-            Configuration { version: leader_view.version, voters: leader_view.voters.clone() };
-        let voting = Some(voting).filter(|it| it.version > 0);
+            leader_view.map(|it| Configuration { version: it.version, voters: it.voters.clone() });
+        let voting = voting.or_else(|| rebuild_members::recorded_configuration(inventory));
+        let voting = voting.filter(|it| it.version > 0);
         // Prefer the members ConfigMap. The status may be older, and the annotations would flap.
         let persisted = inventory.members().and_then(|stored| stored.table.last_good.as_deref());
         let annotations = EnsembleAnnotations {
             voting: voting.as_ref(),
             last_good: persisted.or(last_good.name.as_deref()),
             has_pod_defaults: last_good.has_pod_defaults(inventory),
+            source: standby.map(|standby| &standby.source),
         };
         builder.steps.extend(annotate(desired, ensemble, annotations, inventory));
     }

@@ -7,6 +7,7 @@ use crate::crd::spec::Claim;
 use crate::desired::Desired;
 use crate::ensemble::{Configuration, Ensemble, Member};
 use crate::inventory::{Inventory, Kind, ObjectKey, Volume};
+use crate::standby_json::Source;
 use crate::{names, objects};
 
 /// Returns what the spec requests for the PVC `name`, or `None` if no server would use such a PVC.
@@ -25,6 +26,8 @@ pub struct EnsembleAnnotations<'a> {
     pub last_good: Option<&'a str>,
     /// Whether the pods have default resource requests. This annotation is never removed.
     pub has_pod_defaults: bool,
+    /// The source of a standby. This annotation is never removed.
+    pub source: Option<&'a Source>,
 }
 
 /// Returns the last good revision that each member PVC is annotated with.
@@ -79,9 +82,16 @@ pub fn annotate<'a>(
         if annotations.has_pod_defaults {
             patch["metadata"]["annotations"][names::POD_DEFAULTS_ANNOTATION] = json!("true");
         }
+        if let Some(source) = source_json(annotations) {
+            patch["metadata"]["annotations"][names::SOURCE_ANNOTATION] = json!(source);
+        }
         let key = ObjectKey { kind: Kind::PersistentVolumeClaim, name: name.clone() };
         Step::Patch { key, patch, purpose: "annotate" }
     })
+}
+
+fn source_json(annotations: EnsembleAnnotations<'_>) -> Option<String> {
+    annotations.source.map(|it| serde_json::to_string(it).expect("a source serializes to JSON"))
 }
 
 fn outdated_claims<'a>(
@@ -97,6 +107,8 @@ fn outdated_claims<'a>(
         let is_current = volume.ensemble_id.as_ref() == Some(&ensemble.id)
             && volume.member_id == Some(member.id.0)
             && volume.left.is_none()
+            && source_json(annotations)
+                .is_none_or(|it| volume.annotations.get(names::SOURCE_ANNOTATION) == Some(&it))
             && last_good(volume) == annotations.last_good.map(|name| (desired.uid.as_str(), name))
             && volume.voters.as_ref().map(|it| &it.voters)
                 == annotations.voting.map(|it| &it.voters);

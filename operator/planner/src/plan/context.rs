@@ -19,6 +19,7 @@ use crate::quorum::ServerId;
 use crate::quorum_view::{LeaderView, QuorumView};
 use crate::revision::Revision;
 use crate::server::Server;
+use crate::standby_json::Standby;
 
 /// The desired state, the observed state and the time of one reconcile.
 #[derive(Clone, Copy)]
@@ -32,6 +33,8 @@ pub struct PlanContext<'a> {
     pub ensemble: &'a Ensemble,
     /// Whether the ensemble has completed bootstrap.
     pub formed: bool,
+    /// The source and the promotion, if the ensemble started as a standby.
+    pub standby: Option<&'a Standby>,
     /// The observed state.
     pub inventory: &'a Inventory,
     /// The ensemble's servers without observers, ordered by id.
@@ -118,6 +121,11 @@ impl<'a> PlanContext<'a> {
     pub fn fenced(&self) -> Option<&'a Server> {
         let directed = self.directives().fenced();
         self.servers.iter().find(|server| server.is_fenced() || directed == Some(server.member.id))
+    }
+
+    /// Returns the standby, unless a promotion has given the ensemble its own voters.
+    pub fn unpromoted(&self) -> Option<&'a Standby> {
+        self.standby.filter(|standby| standby.belongs_to_source())
     }
 
     /// Returns the server with this id.

@@ -9,6 +9,7 @@ use super::context::PlanContext;
 use super::format::list_servers;
 use super::halting::Halt;
 use super::phase::Phase;
+use super::promotion::Transition;
 use super::recovery::{self, Recovery};
 use super::restore::{self, Restore};
 use super::rollout::RolloutState;
@@ -32,6 +33,8 @@ pub struct StateUpdates {
     pub recovery: Option<Recovery>,
     /// The new ensemble id for restored volumes.
     pub restore: Option<Restore>,
+    /// The next state of a standby.
+    pub standby: Option<Transition>,
     /// The complete set of startup directives.
     pub directives: StartupDirectives,
 }
@@ -69,6 +72,7 @@ pub fn plan(
         // The id is recorded again when the servers agree on the new one.
         table.server_ensemble_id = None;
     }
+    purposes.extend(updates.standby.map(|transition| record_standby(&mut table, transition)));
     if let Some(leader_view) = leader_view {
         purposes.extend(record_quorum(context, &mut table, leader_view));
     }
@@ -104,6 +108,13 @@ pub fn plan(
         purposes.push("record the ensemble id that the servers report".to_owned());
     }
     builder.step(replace(context.desired, stored, &table, purposes.join("; ")));
+}
+
+/// Records the next state of a standby. Returns a description of the change.
+fn record_standby(table: &mut MemberTable, transition: Transition) -> String {
+    table.standby = Some(transition.standby);
+    table.configuration = transition.configuration.or(table.configuration.take());
+    transition.purpose
 }
 
 /// Records what a serving quorum reports. Returns a description of each change.

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::claim_annotations;
 use super::context::PlanContext;
 use super::password;
+use super::promotion;
 use super::restart_requests;
 use super::rollout::RolloutState;
 use super::step::{PlanBuilder, RESTORE_REPLICAS, Step};
@@ -61,8 +62,8 @@ pub fn plan(
         // Its name is derived from its content, so overwriting is safe.
         builder.step(Step::Apply(config_map::revision(desired, revision)));
     }
-    let mut wanted = vec![service::peers(desired), service::client(desired, context.formed)];
-    wanted.push(secret::password(desired));
+    let mut wanted =
+        vec![service::peers(desired), client_service(context), secret::password(desired)];
     let budget = disruption_budget::budget(desired, budget_pod_count(context));
     if budget.is_none() {
         let key = ObjectKey { kind: Kind::PodDisruptionBudget, name: desired.name.clone() };
@@ -109,6 +110,13 @@ pub fn plan(
     match builder.steps.iter().skip(before).any(Step::blocks_restarts) {
         true => Provisioned::No,
         false => Provisioned::Yes,
+    }
+}
+
+fn client_service(context: &PlanContext<'_>) -> Object {
+    match promotion::is_pending(context) {
+        true => service::client_during_promotion(context.desired),
+        false => service::client(context.desired, context.formed),
     }
 }
 

@@ -93,6 +93,12 @@ pub fn configuration(inventory: &Inventory) -> Option<Configuration> {
     configurations.max_by_key(|configuration| configuration.version)
 }
 
+/// Returns the configuration in the members ConfigMap, or else that of the PVCs.
+pub fn recorded_configuration(inventory: &Inventory) -> Option<Configuration> {
+    let stored = inventory.members().and_then(|stored| stored.table.configuration.clone());
+    stored.or_else(|| configuration(inventory))
+}
+
 /// Returns the removed members whose PVCs still exist.
 pub fn former(desired: &Desired, ensemble: &Ensemble, inventory: &Inventory) -> Vec<Member> {
     let left = inventory.voters.volumes.iter().flatten().filter(|(_, volume)| {

@@ -64,6 +64,9 @@ pub fn plan(
     if !context.formed {
         return None;
     }
+    if context.unpromoted().is_some() {
+        return decline(context);
+    }
     let table = &context.inventory.members()?.table;
     let nonce = &context.desired.recovery.nonce;
     let (is_requested, force) = (is_requested(context, table), context.desired.recovery.force);
@@ -122,8 +125,8 @@ fn is_requested(context: &PlanContext<'_>, table: &MemberTable) -> bool {
     !nonce.is_empty() && table.recovered.as_ref().is_none_or(|done| done.nonce != *nonce)
 }
 
-/// Consumes a nonce that is set while the ensemble is paused or stopped. Otherwise it would trigger
-/// when the servers next start, and the first one up would look like the only survivor.
+/// Consumes a nonce that is set while the ensemble is paused, stopped or a standby. Otherwise it
+/// would trigger when the servers next start, and the first one would look like the only survivor.
 pub fn decline(context: &PlanContext<'_>) -> Option<Recovery> {
     let nonce = context.desired.recovery.nonce.clone();
     is_requested(context, &context.inventory.members()?.table)
@@ -138,6 +141,7 @@ pub fn is_in_progress(context: &PlanContext<'_>) -> bool {
         QuorumView::Unknown { .. } => context.formed && context.desired.recovery.force,
         QuorumView::Healthy(_) | QuorumView::Unsettled { .. } => false,
     };
+    let is_possible = is_possible && context.unpromoted().is_none();
     let Some(stored) = context.inventory.members().filter(|_| is_possible) else { return false };
     survivor_awaiting_restart(context, &stored.table).is_some()
         || (is_requested(context, &stored.table) && choose_survivor(context).is_ok())
@@ -343,6 +347,7 @@ fn restart_survivor(
         has_pod_defaults: context.desired.has_pod_defaults,
         voting: table.configuration.as_ref(),
         last_good: table.last_good.as_deref(),
+        source: None,
     };
     let patches: Vec<Step> =
         annotate(context.desired, context.ensemble, alone, context.inventory).collect();
@@ -371,6 +376,9 @@ fn survivor_awaiting_restart<'a>(
 /// Reports `DataLost` if so many voters are empty that the rest are not a majority. Empty servers
 /// cannot vote, so the quorum cannot return without intervention.
 pub fn report_data_loss(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
+    if context.unpromoted().is_some() {
+        return;
+    }
     let was_reported = context.inventory.has_condition_reason(Reason::DataLost);
     let has_lasted = |server: &Server| {
         was_reported

@@ -79,6 +79,10 @@ fn next_to_try(
     if let Some(server) = tried.find(is_stuck) {
         return Some(server.member.id);
     }
+    // The servers of a standby do not need each other, so one that is up proves the revision.
+    if context.unpromoted().is_some() && context.servers_on(target).any(Server::is_up) {
+        return stuck.first().copied();
+    }
     let voters = || context.servers.iter().filter(|server| server.has_vote);
     // An empty server cannot vote until it has synced from a leader.
     let running = voters().filter(|server| server.report.is_some() && !server.is_empty()).count();
@@ -145,6 +149,8 @@ fn stuck(context: &PlanContext<'_>, wanted: &str, last_good: Option<&str>) -> BT
         let is_loading = server.report.as_ref().is_some_and(|report| report.loading().is_some());
         // A single voter cannot be waiting for its peers.
         let is_alone = context.servers.iter().all(|it| it.has_vote == (it.member == server.member));
+        // Neither can a server of a standby, and it may lack the credentials for its source.
+        let is_alone = is_alone || context.unpromoted().is_some();
         !is_loading && (is_unproven(server, last_good) || last_good.is_none() || is_alone)
     };
     context

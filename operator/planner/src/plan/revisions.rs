@@ -58,9 +58,11 @@ impl LastGood {
         if let Some(revision) = self.revision.clone().or_else(other) {
             return revision.has_pod_defaults;
         }
+        // A standby counts as formed before it has any revision.
+        let is_standby = inventory.bootstrap.iter().flatten().any(|it| it.source.is_some());
         let volumes = || voters.volumes.iter().flatten().filter(|(_, it)| it.belongs_to_member());
         volumes().any(|(_, it)| it.annotations.contains_key(names::POD_DEFAULTS_ANNOTATION))
-            || (!inventory.has_formed() && volumes().next().is_none())
+            || ((is_standby || !inventory.has_formed()) && volumes().next().is_none())
     }
 
     /// Returns the last good revision in the TLS stage `stage`.

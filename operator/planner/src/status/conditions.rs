@@ -2,6 +2,8 @@
 
 pub(super) mod finding;
 
+mod standby;
+
 mod nodes;
 mod progress;
 mod quorum;
@@ -17,7 +19,7 @@ use crate::plan::{Plan, Report};
 use crate::reasons::{ConditionStatus, ConditionType, Reason};
 use finding::{Finding, all_servers_are};
 
-/// Returns all conditions. All but `CertificatesValid` are present from the first reconcile on.
+/// Returns all conditions. Most are present from the first reconcile on.
 pub(super) fn findings(
     inventory: &Inventory,
     plan: &Plan,
@@ -25,7 +27,7 @@ pub(super) fn findings(
     status: &ZabClusterStatus,
 ) -> Vec<Finding> {
     let report = &plan.report;
-    let quorum = quorum::healthy(report);
+    let quorum = standby::quorum(report).unwrap_or_else(|| quorum::healthy(report));
     let progressing = progress::progressing(plan, outcome, status);
     let degraded = progress::degraded(report, outcome, &inventory.recorded);
     let membership = spec::membership(report);
@@ -33,7 +35,8 @@ pub(super) fn findings(
     let storage = spec::storage(inventory, report, outcome);
     let spec_findings = [&membership, &storage];
     let ready = ready(report, &quorum, &stalled, [&progressing, &degraded], spec_findings, status);
-    let recovery = quorum::recovery_required(report, &quorum);
+    let recovery = standby::recovery_required(report)
+        .unwrap_or_else(|| quorum::recovery_required(report, &quorum));
     let mut findings = vec![
         ready,
         quorum::available(report, &quorum),
@@ -50,6 +53,7 @@ pub(super) fn findings(
         tls::encrypted(report),
     ];
     findings.extend(tls::certificates_valid(inventory, report, status));
+    findings.extend(standby::ignored(report));
     findings
 }
 
@@ -74,7 +78,9 @@ fn ready(
         return Finding::from_wait(ConditionType::Ready, ConditionStatus::False, wait);
     }
     // The STATUS column shows this reason, and `NoLeader` would look like an ordinary election.
-    if let Some(wait) = report.wait(&[Reason::DataLost, Reason::Restoring]) {
+    if let Some(wait) =
+        report.wait(&[Reason::DataLost, Reason::Restoring]).or(standby::promotion(report))
+    {
         return Finding::from_wait(ConditionType::Ready, ConditionStatus::False, wait);
     }
     if matches!(report.rollout.phase, Phase::Halted(_)) {
@@ -112,8 +118,13 @@ fn ready(
     {
         return because(not_yet);
     }
+    standby::ready(report).unwrap_or_else(|| all_is_well(report, status))
+}
+
+fn all_is_well(report: &Report, status: &ZabClusterStatus) -> Finding {
     let leader = status.membership.as_ref().map_or("", |membership| membership.leader.as_str());
-    finding(
+    Finding::new(
+        ConditionType::Ready,
         ConditionStatus::True,
         Reason::Ready,
         format!("{} up, and {leader} is the leader.", all_servers_are(report.servers.len())),

@@ -5,9 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use planner::crd::standby::StandbyState;
 use planner::crd::status::{Position, Role};
 use planner::quorum::{ServerId, majority};
 use planner::server_report::{HoldReason, ServerReport};
+
+use crate::source::{SOURCE_EPOCH, Source};
 
 /// The seconds that a server needs to sync after it connects to a leader.
 const SYNC_SECONDS: i64 = 2;
@@ -85,6 +88,8 @@ pub(crate) struct Servers {
     pub(crate) accepted_loss: AcceptedLoss,
     /// Pods whose servers never sync, each with the ensemble id of its data.
     pub(crate) isolated: BTreeMap<String, &'static str>,
+    /// The source of a standby, and the servers that follow it.
+    pub(crate) source: Source,
     /// A description of a safety violation, if one occurred.
     pub(crate) violation: Option<String>,
 }
@@ -106,6 +111,7 @@ impl Servers {
         self.data.remove(pod);
         self.known.remove(pod);
         self.owners.remove(pod);
+        self.source.detached.remove(pod);
         *self.losses.entry(pod.to_owned()).or_default() += 1;
     }
 
@@ -125,7 +131,9 @@ impl Servers {
 
     /// Whether `pod` has a server process, including one that is on hold.
     pub(crate) fn has_process(&self, pod: &str) -> bool {
-        self.running.contains_key(pod) || self.held.contains_key(pod)
+        self.running.contains_key(pod)
+            || self.held.contains_key(pod)
+            || self.source.followers.contains_key(pod)
     }
 
     /// Removes all volumes, as when an administrator discards the data.
@@ -327,6 +335,7 @@ impl Servers {
     pub(crate) fn stop(&mut self, pod: &str) {
         self.running.remove(pod);
         self.held.remove(pod);
+        self.source.followers.remove(pod);
     }
 
     /// Makes the leader step down, which triggers an election.
@@ -345,11 +354,36 @@ impl Servers {
     /// Whether the server in `pod` serves clients.
     pub(crate) fn serves(&self, pod: &str, now: i64) -> bool {
         self.running.get(pod).is_some_and(|server| self.in_sync(now).contains(&server.id))
+            || self.source.state(pod, now) == Some(StandbyState::Following)
+    }
+
+    /// Returns the report of the server in `pod`, if it is part of a standby.
+    fn standby_report(&self, pod: &str, now: i64) -> Option<ServerReport> {
+        let last = self.data.get(pod).map(|writes| i64::try_from(*writes).unwrap());
+        let standby = self.source.report(pod, last, now)?;
+        let position = last.map(|counter| Position { epoch: SOURCE_EPOCH, counter });
+        let (position, serving) = (position.unwrap_or_default(), self.serves(pod, now));
+        Some(ServerReport {
+            role: if serving { Role::Observer } else { Role::Looking },
+            leader: serving.then_some(ServerId(2)),
+            epoch: position.epoch,
+            committed: position,
+            logged: position,
+            serving,
+            recovery_progress: 1.0,
+            ensemble_id: None,
+            incarnation: Some(format!("i{}", self.losses.get(pod).unwrap_or(&0))),
+            hold: None,
+            standby: Some(standby),
+            ..held(&(self.source.followers[pod].id, HoldReason::Standby))
+        })
     }
 
     /// Returns the report of the server in `pod`.
     pub(crate) fn report(&self, pod: &str, now: i64) -> Option<ServerReport> {
-        let Some(server) = self.running.get(pod) else { return self.held.get(pod).map(held) };
+        let Some(server) = self.running.get(pod) else {
+            return self.held.get(pod).map(held).or_else(|| self.standby_report(pod, now));
+        };
         let leads = self.leader.as_deref() == Some(pod);
         let isolated = self.isolated.get(pod).copied();
         let leader = self.leader.as_ref().filter(|_| isolated.is_none() && !server.never_syncs);
@@ -382,6 +416,7 @@ impl Servers {
             hold: None,
             client_tls: None,
             quorum_tls: None,
+            standby: None,
         })
     }
 }
@@ -406,5 +441,6 @@ fn held((id, hold): &(ServerId, HoldReason)) -> ServerReport {
         hold: Some(*hold),
         client_tls: None,
         quorum_tls: None,
+        standby: None,
     }
 }

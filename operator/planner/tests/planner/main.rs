@@ -7,12 +7,15 @@
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+mod source;
+
 mod ensemble;
 mod pki;
 
 mod world;
 
 mod actions;
+mod standby;
 
 mod disasters;
 mod properties;

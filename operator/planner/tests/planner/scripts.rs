@@ -16,6 +16,7 @@ use planner::quorum::ServerId;
 use serde_json::json;
 
 use crate::ensemble::is_observer;
+use crate::standby;
 use crate::world::{ApiRead, CRASH_SECONDS, World, key};
 
 /// The number of threads that run scripts in parallel.
@@ -26,6 +27,8 @@ fn scripts() {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/plan");
     let list = |path: PathBuf| std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
     let mut files: Vec<_> = list(directory.into()).flat_map(list).collect();
+    let wanted = std::env::var("PLAN_SCRIPTS").unwrap_or_default();
+    files.retain(|file| file.to_string_lossy().contains(&format!("plan/{wanted}")));
     files.sort();
     assert!(!files.is_empty());
     std::thread::scope(|scope| {
@@ -69,6 +72,7 @@ impl Runner for Script {
                 }
             }
             "status" => print_status(world, &mut output)?,
+            "standby" => standby::command(world, &mut args, &mut output)?,
             "pools" => print_pools(world, &mut output)?,
             "conditions" => print_conditions(world, &mut output)?,
             "tls" => writeln!(output, "{}", world.describe_tls().join("\n"))?,

@@ -10,6 +10,7 @@ mod api_server;
 mod controllers;
 mod observation;
 mod pools;
+mod standby;
 mod tls;
 
 use std::cell::RefCell;
@@ -151,6 +152,8 @@ pub(crate) struct World {
     pub(crate) stop_causes: BTreeMap<String, (String, String)>,
     /// The progress of servers that are loading their data, from 0 to 1.
     pub(crate) loaded: Option<f64>,
+    /// Whether a server has received writes as part of a standby.
+    pub(crate) has_followed: bool,
     pub(crate) pki: Pki,
     pub(crate) parse_cache: ParseCache,
 }
@@ -197,6 +200,7 @@ impl World {
             conflicting: None,
             stop_causes: BTreeMap::new(),
             loaded: None,
+            has_followed: false,
             pki: Pki::default(),
             parse_cache: ParseCache::default(),
         }
@@ -327,6 +331,8 @@ impl World {
         let mut servers = self.servers.clone();
         servers.running.clear();
         servers.held.clear();
+        servers.source.followers.clear();
+        fresh.has_followed = self.has_followed;
         servers.leader = None;
         if volumes.values().all(|volume| volume.left.is_some()) {
             // No member volume is left, so the administrator has discarded the data.

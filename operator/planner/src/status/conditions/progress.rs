@@ -1,6 +1,7 @@
 //! The `Progressing`, `Degraded` and `Stalled` conditions.
 
 use super::finding::{Finding, all_servers_are, unknown_finding};
+use super::standby;
 use crate::crd::ZabClusterStatus;
 use crate::outcome::Outcome;
 use crate::plan::format::counted;
@@ -22,7 +23,9 @@ pub(super) fn progressing(plan: &Plan, outcome: &Outcome, status: &ZabClusterSta
     if let Some(wait) = report.wait(&Reason::SUSPENDED) {
         return Finding::from_wait(type_, (wait.reason == Reason::Stopping).into(), wait);
     }
-    unknown_finding(type_, report).unwrap_or_else(|| current_activity(report, outcome, status))
+    unknown_finding(type_, report)
+        .or_else(|| standby::progressing(report))
+        .unwrap_or_else(|| current_activity(report, outcome, status))
 }
 
 fn current_activity(report: &Report, outcome: &Outcome, status: &ZabClusterStatus) -> Finding {
@@ -126,8 +129,10 @@ pub(super) fn degraded(report: &Report, outcome: &Outcome, recorded: &ZabCluster
             wait.map_or_else(String::new, |wait| wait.message.clone()),
         );
     }
-    if let Some(unknown) = unknown_finding(ConditionType::Degraded, report) {
-        return unknown;
+    if let Some(found) =
+        unknown_finding(ConditionType::Degraded, report).or_else(|| standby::degraded(report))
+    {
+        return found;
     }
     if is_first_start(report, recorded) {
         return finding(
@@ -165,7 +170,8 @@ fn is_first_start(report: &Report, recorded: &ZabClusterStatus) -> bool {
         return false;
     }
     let was_starting = recorded.conditions.iter().any(|it| {
-        it.type_ == ConditionType::Degraded.as_str() && it.reason == Reason::Founding.as_str()
+        let starting = [Reason::Founding, Reason::StandbySyncing].map(Reason::as_str);
+        it.type_ == ConditionType::Degraded.as_str() && starting.contains(&it.reason.as_str())
     });
     let is_new = |server: &Server| {
         let was_in_sync =

@@ -2,6 +2,7 @@
 //! `UpdateAvailable`.
 
 use super::finding::{Finding, unknown_finding};
+use super::standby;
 use crate::desired::Desired;
 use crate::inventory::Inventory;
 use crate::outcome::Outcome;
@@ -29,7 +30,10 @@ pub(super) fn membership(report: &Report) -> Finding {
         (Some(ensemble), Membership::InSync) => finding(
             ConditionStatus::True,
             Reason::AsSpecified,
-            format!("The ensemble has {}, as specified.", counted(ensemble.members.len(), "voter")),
+            standby::describe_members(report).unwrap_or_else(|| {
+                let voters = counted(ensemble.members.len(), "voter");
+                format!("The ensemble has {voters}, as specified.")
+            }),
         ),
         (_, Membership::Changing(change)) => {
             finding(ConditionStatus::False, Reason::MembersChange, change.message())

@@ -61,6 +61,7 @@ impl World {
             self.kubelets();
             self.stateful_sets();
             self.has_clients |= self.client_service_selects_voters();
+            self.follow_source();
             self.servers.tick(self.now, self.has_clients);
             self.probes();
             self.check_tls();
@@ -323,10 +324,11 @@ impl World {
     }
 
     /// Starts the server in a pod, if both ConfigMaps exist and the pod is listed as a member.
-    fn start_server(&mut self, name: &str) {
+    pub(super) fn start_server(&mut self, name: &str) {
         let Some(record) = self.record().transpose().unwrap() else { return };
         let Some(map) = self.objects.get(&key(Kind::ConfigMap, "x-members")) else { return };
-        let config = parse_dynamic_config(map["data"][DYNAMIC_CFG_KEY].as_str().unwrap());
+        let file = map["data"][DYNAMIC_CFG_KEY].as_str().unwrap().to_owned();
+        let config = parse_dynamic_config(&file);
         let Some(id) = config.members.get(name).copied() else { return };
         let has_directive =
             |directive: &str| config.directives.contains(&format!("{directive}={id}"));
@@ -341,6 +343,10 @@ impl World {
             self.servers.held.insert(name.to_owned(), (id, hold));
             return;
         }
+        if self.start_follower(name, id, &file) {
+            return;
+        }
+        self.check_promotion(name, &file, &config.voting);
         let empty = !self.servers.data.contains_key(name);
         if empty && record.permission == BootstrapPermission::Open {
             self.servers.data.insert(name.to_owned(), 0);

@@ -134,6 +134,12 @@ impl World {
         if metadata["resourceVersion"] != json!(pod.version.to_string()) {
             return Err("the pod has been modified".to_owned());
         }
+        if metadata["annotations"][names::DIRECTIVE_ANNOTATION].is_string() {
+            pod.version = version;
+            let follower = self.servers.source.followers.get_mut(name);
+            follower.into_iter().for_each(|follower| follower.is_refresh_due = true);
+            return Ok(());
+        }
         let annotation = metadata["annotations"][names::CERTIFICATES_ANNOTATION].as_str();
         (pod.version, pod.tls.refresh_at) = (version, self.now + 1);
         pod.tls.annotation = annotation.map(str::to_owned);

@@ -1,0 +1,84 @@
+//! [`SourceView`]: what the servers of a standby observe of their source, combined.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::crd::standby::StandbyState;
+use crate::quorum::{ServerId, majority};
+use crate::server::Server;
+use crate::standby_json::{Source, SourceVoter};
+use crate::standby_report::Response;
+
+/// The observed state of the source. The operator never connects to the source itself, because it
+/// may have no route to it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SourceView<'a> {
+    source: &'a Source,
+    /// How each listed voter responds.
+    responses: BTreeMap<ServerId, Response>,
+    /// The voters that the source reports, and that the spec does not list.
+    pub unlisted: BTreeSet<ServerId>,
+    /// The number of the standby's servers that follow the source.
+    pub following: usize,
+    /// The leader that they follow.
+    pub leader: Option<ServerId>,
+}
+
+impl<'a> SourceView<'a> {
+    /// Combines the reports of `servers`.
+    pub fn new(source: &'a Source, servers: &[Server]) -> Self {
+        let reports = || servers.iter().filter_map(Server::standby);
+        let response = |voter: &SourceVoter| {
+            let address = voter.address();
+            let responses = reports().filter_map(|report| report.source.get(&address).copied());
+            (voter.id, responses.max().unwrap_or(Response::Unknown))
+        };
+        let responses: BTreeMap<_, _> = source.voters.iter().map(response).collect();
+        let unlisted = reports().flat_map(|report| &report.unlisted_voters).copied();
+        let following = || servers.iter().filter(|it| it.is_standby_in(StandbyState::Following));
+        let newest = following().filter_map(|it| it.report.as_ref()).max_by_key(|it| it.epoch);
+        Self {
+            source,
+            unlisted: unlisted.filter(|id| !responses.contains_key(id)).collect(),
+            responses,
+            following: following().count(),
+            leader: newest.and_then(|report| report.leader),
+        }
+    }
+
+    /// Whether so many voters are provably stopped that the others are no majority.
+    pub fn is_stopped(&self) -> bool {
+        let stopped = self.responses.values().filter(|response| response.is_stopped()).count();
+        self.voters() - stopped < majority(self.voters())
+    }
+
+    /// Whether a majority of the voters accepts connections.
+    pub fn answers(&self) -> bool {
+        let answering = self.responses.values().filter(|it| **it == Response::Answers).count();
+        answering >= majority(self.responses.len())
+    }
+
+    /// Whether every listed voter has been tried.
+    pub fn is_known(&self) -> bool {
+        self.responses.values().all(|response| *response != Response::Unknown)
+    }
+
+    /// Lists each voter with its response, for messages.
+    pub fn describe(&self) -> String {
+        let listed = self.source.voters.iter().map(|voter| {
+            let what = match self.responses.get(&voter.id) {
+                Some(Response::Answers) => "is running",
+                Some(Response::Refuses) => "refuses connections",
+                Some(Response::Unresolved) => "is not in DNS",
+                Some(Response::Silent) => "does not respond",
+                Some(Response::Unknown) | None => "has not been tried",
+            };
+            format!("{} {what}", voter.address())
+        });
+        let unlisted = self.unlisted.iter().map(|id| format!("server {id} is not in the spec"));
+        listed.chain(unlisted).collect::<Vec<_>>().join("; ")
+    }
+
+    fn voters(&self) -> usize {
+        self.responses.len() + self.unlisted.len()
+    }
+}
