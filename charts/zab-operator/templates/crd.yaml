@@ -349,6 +349,161 @@ spec:
                 required:
                 - store
                 type: object
+              bootstrap:
+                description: Where a new ensemble gets its data. If unset, it starts empty.
+                properties:
+                  fromZooKeeper:
+                    description: |-
+                      Follows a running Apache ZooKeeper ensemble or `ZabCluster`, the source, as a standby. The
+                      servers serve clients and forward writes to the source until they are promoted.
+                    properties:
+                      firstServerId:
+                        description: |-
+                          Lowest id for new servers of the standby. Defaults to 101, or to the highest id of the
+                          source plus 11 if that is greater. Two standbys of one source need different ids.
+                        format: int32
+                        maximum: 244.0
+                        minimum: 2.0
+                        type: integer
+                      force:
+                        default: false
+                        description: |-
+                          Lets `promote` proceed although the source may still run, or a server of the standby does
+                          not report its data. Writes can be lost, and two ensembles can accept writes.
+                        type: boolean
+                      promote:
+                        default: false
+                        description: |-
+                          Makes the standby an independent ensemble as soon as the source is stopped. Set it before
+                          you stop the source, to keep the pause short. A promotion cannot be undone.
+                        type: boolean
+                      sasl:
+                        description: The password for a source that uses SASL between its servers.
+                        properties:
+                          secretName:
+                            description: |-
+                              Name of a Secret with the keys `username` and `password`, as in the `QuorumLearner` section
+                              of the source's JAAS file.
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                        required:
+                        - secretName
+                        type: object
+                      servers:
+                        description: All voters of the source, as in the `server.N` lines of its configuration.
+                        items:
+                          description: A voter of the source.
+                          properties:
+                            electionPort:
+                              default: 3888
+                              description: Port for leader election.
+                              format: int32
+                              maximum: 65535.0
+                              minimum: 1.0
+                              type: integer
+                            host:
+                              description: DNS name or IP address, without a port.
+                              maxLength: 253
+                              minLength: 1
+                              pattern: >-
+                                ^([A-Za-z0-9]([-._A-Za-z0-9]*[.A-Za-z0-9])?|[0-9A-Fa-f]*:[0-9A-Fa-f]*:[0-9A-Fa-f:.]*)$
+                              type: string
+                            id:
+                              description: "Server id: the `N` of `server.N`."
+                              format: int32
+                              maximum: 233.0
+                              minimum: 1.0
+                              type: integer
+                            quorumPort:
+                              default: 2888
+                              description: Port on which the server accepts followers when it leads.
+                              format: int32
+                              maximum: 65535.0
+                              minimum: 1.0
+                              type: integer
+                          required:
+                          - host
+                          - id
+                          type: object
+                        maxItems: 15
+                        minItems: 1
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - id
+                        x-kubernetes-list-type: map
+                      statefulSet:
+                        description: |-
+                          The StatefulSet that runs the voters of the source, instead of `servers`. The defaults fit
+                          the Bitnami chart and the Pravega operator.
+                        properties:
+                          firstId:
+                            default: 1
+                            description: Server id of the pod with ordinal 0. Each further pod has the next id.
+                            format: int32
+                            maximum: 219.0
+                            minimum: 1.0
+                            type: integer
+                          name:
+                            description: Name of the StatefulSet.
+                            maxLength: 61
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                            type: string
+                          namespace:
+                            description: Namespace of the StatefulSet. Defaults to that of the `ZabCluster`.
+                            maxLength: 63
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                            type: string
+                          replicas:
+                            description: Number of voters. Leave it unchanged when you scale the StatefulSet to zero.
+                            format: int32
+                            maximum: 15.0
+                            minimum: 1.0
+                            type: integer
+                          serviceName:
+                            description: Name of its headless Service. Defaults to `<name>-headless`.
+                            maxLength: 63
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                            type: string
+                        required:
+                        - name
+                        - replicas
+                        type: object
+                      tls:
+                        description: The certificate for a source that uses TLS between its servers.
+                        properties:
+                          secretName:
+                            description: |-
+                              Name of a Secret with a certificate that the source trusts, in the keys `tls.crt` and
+                              `tls.key`, and with the CA of the source in `ca.crt`.
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          verifyHostnames:
+                            default: true
+                            description: Whether the certificate of each server of the source must name its host.
+                            type: boolean
+                        required:
+                        - secretName
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: set exactly one of servers and statefulSet to name the voters of the source
+                      rule: has(self.servers) != has(self.statefulSet)
+                    - fieldPath: .servers
+                      message: >-
+                        two servers have the same host and electionPort; list each voter of the source
+                        once
+                      rule: "!has(self.servers) || self.servers.all(a, self.servers.exists_one(b, a.host == b.host && a.electionPort == b.electionPort))"
+                    - fieldPath: .firstServerId
+                      message: firstServerId must be greater than every server id of the source
+                      rule: "!has(self.firstServerId) || (has(self.servers) ? self.servers.all(s, s.id < self.firstServerId) : !has(self.statefulSet) || self.statefulSet.firstId + self.statefulSet.replicas <= self.firstServerId)"
+                type: object
               config:
                 additionalProperties:
                   description: "The value of a setting: a single-line string or an integer."
@@ -1761,6 +1916,77 @@ spec:
               selector:
                 description: Label selector of the voter pods, for the scale subresource.
                 type: string
+              standby:
+                description: The source and the promotion of an ensemble that started as a standby.
+                properties:
+                  following:
+                    description: Number of servers that follow the source.
+                    format: int32
+                    type: integer
+                  lagSeconds:
+                    description: The smallest `lagSeconds` of the members.
+                    format: int64
+                    type: integer
+                  members:
+                    description: The servers, until they are promoted.
+                    items:
+                      description: One server of a standby.
+                      properties:
+                        lagSeconds:
+                          description: |-
+                            How far the server is behind the source, rounded down to 0, 1, 2, 5, 10, 20, 50 and so on.
+                            It grows while the server has no leader.
+                          format: int64
+                          type: integer
+                        pod:
+                          description: Name of the server's pod.
+                          type: string
+                        state:
+                          description: "`Loading`, `Searching`, `Syncing`, `Following`, `Detached` or `Unknown`."
+                          enum:
+                          - Loading
+                          - Searching
+                          - Syncing
+                          - Following
+                          - Detached
+                          - Unknown
+                          type: string
+                        zxid:
+                          description: >-
+                            Last transaction of the server, in hexadecimal. Set only while it receives no
+                            transactions.
+                          type: string
+                      required:
+                      - pod
+                      - state
+                      type: object
+                    type: array
+                  phase:
+                    description: "`Syncing`, `Following`, `Detaching`, `Promoting` or `Promoted`."
+                    enum:
+                    - Syncing
+                    - Following
+                    - Detaching
+                    - Promoting
+                    - Promoted
+                    type: string
+                  promotedFrom:
+                    description: Pod whose server became the first voter.
+                    type: string
+                  promotedZxid:
+                    description: Last transaction of the source that the ensemble has, in hexadecimal.
+                    type: string
+                  source:
+                    description: The first voter of the source, and the number of further voters.
+                    type: string
+                  sourceLeader:
+                    description: Server id of the source's leader.
+                    format: int32
+                    type: integer
+                required:
+                - phase
+                - source
+                type: object
               storage:
                 description: The storage classes in the spec, and whether the volumes are moving to them.
                 properties:

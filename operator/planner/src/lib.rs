@@ -40,6 +40,7 @@ pub mod inventory;
 
 pub mod ids;
 
+pub mod backup_pods;
 pub mod objects;
 pub mod server;
 
@@ -63,6 +64,7 @@ pub mod events;
 pub mod connection;
 pub mod observers;
 
+pub mod backups;
 pub mod users;
 
 pub mod unreadable;

@@ -3,6 +3,7 @@
 #![expect(unreachable_pub, reason = "the derive copies each struct into a function")]
 
 mod auth;
+mod backup_store;
 mod bootstrap;
 mod config;
 mod disruption;
@@ -18,6 +19,8 @@ mod storage;
 mod tls;
 mod zones;
 
+mod backup;
+
 use std::collections::BTreeMap;
 
 use kube_derive::{CustomResource, KubeSchema};
@@ -29,6 +32,8 @@ use tls::TLS_CONFIG_RULE;
 
 pub use super::tls_mode::{ClientTlsMode, QuorumTlsMode};
 pub use auth::Auth;
+pub use backup::{Backup, BackupPods, Retention};
+pub use backup_store::{AzureStore, BackupStore, GcsStore, S3Store, VolumeStore, WorkloadIdentity};
 pub use bootstrap::{
     Bootstrap, FromZooKeeper, SourceSasl, SourceServer, SourceStatefulSet, SourceTls,
 };
@@ -270,6 +275,11 @@ pub struct ZabClusterSpec {
     /// Client authentication. If unset, clients need no credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<Auth>,
+
+    /// Continuous archiving to a store, for a restore to any point in time. Changing it restarts no
+    /// server, and removing it keeps the archive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<Backup>,
 
     /// Controls rolling restarts, and requests one on demand.
     #[serde(default)]

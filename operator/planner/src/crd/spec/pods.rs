@@ -98,7 +98,7 @@ pub struct Resources {
 
 /// Returns the schema of an object that is passed through unchanged. The API server validates it
 /// when the object is used in a pod.
-fn opaque_object(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+pub(super) fn opaque_object(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
     schemars::json_schema!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })
 }
 
