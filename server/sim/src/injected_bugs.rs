@@ -214,6 +214,8 @@ injected_bugs! {
         ["SecretPassword"];
     SessionKeyForgotten: "A server does not load the key of the session passwords.",
         ["FalseExpiry"];
+    LaggingServerPromoted: "The operator promotes the least advanced server of a standby.",
+        ["StandbyDurability"];
 
     WatchForgotten: "`getData` and `exists` set no watch.",
         ["EventBeforeData", "EventLost", "EventOrder", "WatchesKnown"], Feature OneShotWatches;

@@ -27,6 +27,9 @@ struct Arguments {
     /// Start some servers without `reconfigEnabled` while the members change.
     #[arg(long)]
     mixed_reconfig: bool,
+    /// Serve the clients from a standby of the ensemble, and promote it.
+    #[arg(long)]
+    standby: bool,
     /// Inject the bug with this name, to find the seeds that expose it.
     #[arg(long, value_parser = parse_bug)]
     planted: Option<InjectedBug>,
@@ -45,7 +48,9 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let without = arguments.fixed_members.then_some(Feature::Reconfigure);
     let (injected_bug, mixes_reconfig) = (arguments.planted, arguments.mixed_reconfig);
-    let options = Options { injected_bug, without, mixes_reconfig, ..Options::default() };
+    let has_standby = arguments.standby;
+    let options =
+        Options { injected_bug, without, mixes_reconfig, has_standby, ..Options::default() };
     match arguments.seed {
         Some(seed) => run_one(seed, options),
         None if arguments.refresh => refresh(arguments.planted),

@@ -18,17 +18,24 @@ pub struct Options {
     pub without_faults: &'static [Fault],
     /// Whether some servers run without `reconfigEnabled` while the members change.
     pub mixes_reconfig: bool,
+    /// Whether the clients use a standby of the ensemble, which is promoted during the run.
+    pub has_standby: bool,
 }
 
 impl Options {
+    pub(crate) fn runs_standby(&self) -> bool {
+        self.has_standby || self.injected_bug == Some(InjectedBug::LaggingServerPromoted)
+    }
+
     /// Returns the command that replays `seed` with its trace.
     #[must_use]
     pub fn replay(&self, seed: u64) -> String {
         let is_fixed = self.without == Some(Feature::Reconfigure);
         let fixed = if is_fixed { " --fixed-members" } else { "" };
         let mixed = if self.mixes_reconfig { " --mixed-reconfig" } else { "" };
+        let standby = if self.has_standby { " --standby" } else { "" };
         let bug_flag = self.injected_bug.map(|it| format!(" --planted {it:?}")).unwrap_or_default();
-        format!("make sim SEED='{seed}{fixed}{mixed}{bug_flag}'")
+        format!("make sim SEED='{seed}{fixed}{mixed}{standby}{bug_flag}'")
     }
 }
 
@@ -40,6 +47,7 @@ impl Default for Options {
             without: None,
             without_faults: &[],
             mixes_reconfig: false,
+            has_standby: false,
         }
     }
 }

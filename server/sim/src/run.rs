@@ -114,6 +114,7 @@ fn run_phases(world: &mut World) -> Time {
     // reconfiguration here.
     run_while(world, SETTLING_US_MAX, |world| {
         world.profile.administrators > 0
+            && !world.is_promoted()
             && world.check.coverage.runs(RunProperty::Reconfigured) == 0
     });
     world.phase = Phase::Quiet;
@@ -213,6 +214,7 @@ fn has_recovered(world: &World) -> bool {
         match it.process.as_ref().map(|process| process.member_status) {
             Some(MemberStatus::Leading { .. }) => leaders += 1,
             Some(MemberStatus::Following { .. }) => {}
+            None if world.is_retired(host) => {}
             Some(MemberStatus::Looking) if awaits_epoch(world, host) => {}
             Some(MemberStatus::Looking) | None => return false,
         }
@@ -222,8 +224,9 @@ fn has_recovered(world: &World) -> bool {
     // Each new leader restarts all session timeouts, so no session expires if epochs are shorter
     // than the timeout. An administrator that lost the response to a reconfig then waits forever
     // for its old session to end.
-    let may_wait = world.profile.has_short_epochs();
+    let may_wait = world.profile.has_short_epochs() || world.is_promoted();
     leaders == 1
+        && !world.awaits_promotion()
         && all_clients_committed(world)
         && (may_wait || world.clients.iter().all(has_reconfigured))
 }
@@ -249,7 +252,7 @@ fn has_settled(world: &World) -> bool {
     };
     let mut hosts = 0..world.hosts.len();
     world.clients.iter().all(|client| client.sent.is_empty())
-        && hosts.all(|host| has_all(host) || awaits_epoch(world, host))
+        && hosts.all(|host| has_all(host) || world.is_retired(host) || awaits_epoch(world, host))
 }
 
 /// Returns a live session that has no client.
@@ -288,7 +291,7 @@ fn describe_state(world: &World) -> String {
 /// loss.
 fn read_back(world: &mut World) {
     for host in 0..world.hosts.len() {
-        if awaits_epoch(world, host) {
+        if world.is_retired(host) || awaits_epoch(world, host) {
             continue;
         }
         if let Some(message) = difference(world, host) {

@@ -10,6 +10,8 @@ mod passwords;
 
 mod servers;
 
+mod standby;
+
 mod reconfiguration;
 
 mod clients;
@@ -33,6 +35,7 @@ use zab::{
     ServerId,
 };
 
+use self::standby::{STANDBY_HOSTS, Standby};
 use crate::check::Check;
 use crate::client::{Client, ClientEvent};
 use crate::coverage::RunProperty;
@@ -94,6 +97,8 @@ pub(crate) enum Event {
     DiskFreed { host: usize },
     /// The next fault is injected.
     Fault,
+    /// The operator of a standby takes its next step.
+    Operator,
     /// An event of a client.
     Client { client: usize, attempt: u32, event: ClientEvent },
 }
@@ -169,6 +174,7 @@ pub(crate) struct World {
     mixes_reconfig: bool,
     /// Whether some servers need derived session passwords.
     mixes_passwords: bool,
+    standby: Option<Standby>,
     pub(crate) trace: Trace,
     network: Network,
     pub(crate) hosts: Vec<Host>,
@@ -202,14 +208,12 @@ impl World {
         profile.history_bytes_max =
             shell::history_bytes_max(profile.history_bytes_max, shards.link_queue_bytes_max);
         let members = initial_members(&profile, &mut random.fork());
-        let ids = 1..=profile.voters + profile.observers + profile.joiners;
+        let count = profile.voters + profile.observers + profile.joiners;
+        let standby = options.runs_standby().then(|| Standby::new(count as usize, &members));
+        let ids = 1..=count + standby.as_ref().map_or(0, |_| STANDBY_HOSTS);
         let mut host = |id| new_host(id, &members, &profile, &shards, &mut random);
         let hosts: Vec<_> = ids.map(|id| host(ServerId(id))).collect();
-        let value_bytes_max = profile.value_bytes_max();
-        let new_client = |_| Client::new(random.fork(), without, value_bytes_max);
-        let mut clients: Vec<_> = (0..profile.clients).map(new_client).collect();
-        let new_administrator = |_| Client::administrator(random.fork(), without);
-        clients.extend((0..profile.administrators).map(new_administrator));
+        let clients = new_clients(&profile, without, &mut random);
         // As in production, a link queue must hold several of the largest frames.
         let longest = clients.iter().map(Client::value_bytes_max).max().unwrap_or(0);
         shards.link_queue_bytes_max =
@@ -234,6 +238,7 @@ impl World {
             without,
             mixes_reconfig,
             mixes_passwords: false,
+            standby,
             trace: Trace::new(show),
             hosts,
             clients,
@@ -282,6 +287,11 @@ impl World {
         }
         let at = self.random.below(2 * self.profile.fault_every_us);
         self.schedule(at, Event::Fault);
+        if self.standby.is_some() {
+            self.check.model.has_standby = true;
+            self.check.source_hosts = self.source_hosts();
+            self.schedule(0, Event::Operator);
+        }
     }
 
     fn schedule(&mut self, at: Time, event: Event) {
@@ -342,6 +352,7 @@ impl World {
             Event::Heal => self.heal_due(),
             Event::DiskFreed { host } => self.free_disk(host),
             Event::Fault => self.fault(),
+            Event::Operator => self.operate(),
             Event::Client { client, attempt, event } => self.client_event(client, attempt, event),
         }
     }
@@ -375,7 +386,21 @@ fn draw_profile(random: &mut Random, options: Options, features: &replica::Featu
         profile.observers = 0;
     }
     profile.has_groups &= without != Some(Feature::Groups);
+    // A promotion needs the volumes of all servers of the standby.
+    if options.runs_standby() {
+        (profile.is_standalone, profile.has_minority_faults) = (false, false);
+        profile.faults.retain(|fault| *fault != Fault::SwappedVolumes);
+    }
     profile
+}
+
+fn new_clients(profile: &Profile, without: Option<Feature>, random: &mut Random) -> Vec<Client> {
+    let value_bytes_max = profile.value_bytes_max();
+    let new_client = |_| Client::new(random.fork(), without, value_bytes_max);
+    let mut clients: Vec<_> = (0..profile.clients).map(new_client).collect();
+    let new_administrator = |_| Client::administrator(random.fork(), without);
+    clients.extend((0..profile.administrators).map(new_administrator));
+    clients
 }
 
 /// Returns the membership at the start of a run.
@@ -479,6 +504,7 @@ fn kind(event: &Event) -> u64 {
         Event::Heal => 10,
         Event::DiskFreed { host } => (*host as u64) << 8 | 13,
         Event::Fault => 11,
+        Event::Operator => 15,
         Event::Client { client, attempt, .. } => {
             (*client as u64) << 40 | u64::from(*attempt) << 8 | 12
         }

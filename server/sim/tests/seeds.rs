@@ -103,6 +103,14 @@ fn ensembles_stay_correct_while_some_servers_lack_reconfig_enabled() {
 }
 
 #[test]
+fn promoted_standbys_keep_every_write_that_they_acknowledged() {
+    let options = Options { has_standby: true, ..Options::default() };
+    let (failures, sum) = run_all(number("SIM_FROM", 0), number("SIM_SEEDS", SEEDS) / 10, options);
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert!(sum.faults > 0 && sum.responses > 0, "the seeds must inject faults and serve clients");
+}
+
+#[test]
 fn seed_runs_are_deterministic() {
     for seed in 0..10 {
         let first = sim::run(seed, Options::default());

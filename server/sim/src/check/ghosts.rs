@@ -188,6 +188,10 @@ pub(crate) struct Check {
     pub(super) proposals: BTreeSet<NodeId>,
     /// Whether the server is standalone and therefore has no leader epochs.
     pub(super) is_standalone: bool,
+    /// The number of hosts whose commits do not count, because a standby serves the clients.
+    pub(crate) source_hosts: usize,
+    /// Whether that standby is promoted. The source's membership changes then no longer apply.
+    pub(super) is_promoted: bool,
     pub(crate) model: Model,
     /// The hosts that were asked in read-only mode for a session that they cannot know.
     pub(super) unknown_to_read_only: BTreeSet<(usize, i64)>,
@@ -219,6 +223,8 @@ impl Check {
             leaders: BTreeMap::new(),
             proposals: BTreeSet::new(),
             is_standalone,
+            source_hosts: 0,
+            is_promoted: false,
             model: Model::new(&members),
             initial_members: members.clone(),
             members,

@@ -20,7 +20,7 @@ pub(crate) enum Side {
 impl Check {
     /// Records a logged transaction if it is a reconfiguration. `node` is the history that it ends.
     pub(super) fn on_change(&mut self, zxid: Zxid, payload: &Bytes, node: NodeId) {
-        if let Some(after) = members_in(payload) {
+        if let Some(after) = members_in(payload).filter(|_| !self.is_promoted) {
             let before = self.members_of(self.histories.parent(node)).clone();
             self.changes.insert(zxid, ProposedChange { before, after, node });
         }
@@ -39,7 +39,7 @@ impl Check {
         let before = std::mem::replace(&mut self.servers[host].configured, version);
         // The version `epoch:0` is the initial configuration from the files, which is never
         // proposed.
-        if before == version || version.counter() == 0 {
+        if before == version || version.counter() == 0 || self.is_promoted {
             return;
         }
         let is_committed = self.changes.get(&version).is_some_and(|change| {
@@ -54,6 +54,14 @@ impl Check {
             let message = format!("{} uses uncommitted configuration {version}", name(host));
             self.fail("ConfigurationCommitted", message);
         }
+    }
+
+    /// StandbyDurability: the first voter of a promoted standby has every transaction that any
+    /// server of the standby has applied, and so every write that one has acknowledged.
+    pub(crate) fn on_promoted(&mut self, host: usize, members: ModelMembers) {
+        (self.initial_members, self.members, self.is_promoted) = (members.clone(), members, true);
+        self.changes.clear();
+        self.check_quorum("StandbyDurability", || format!("{} is promoted", name(host)));
     }
 
     /// Records the version of the current configuration that a server has saved.

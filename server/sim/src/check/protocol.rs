@@ -185,6 +185,9 @@ impl Check {
             }
             return;
         }
+        if host < self.source_hosts {
+            return;
+        }
         if len > self.committed.len() + 1 {
             self.commit(host, self.histories.parent(node));
         }

@@ -96,6 +96,8 @@ pub(crate) struct Model {
     pub(super) last: i64,
     /// Whether a leader may lack `reconfigEnabled` and refuse changes for that reason.
     pub(crate) mixes_reconfig: bool,
+    /// Whether a standby serves the clients. It shows its own members in `/zookeeper/config`.
+    pub(crate) has_standby: bool,
     /// The optional features that the servers should have.
     pub(crate) features: replica::Features,
     /// The sessions that started as local sessions.
@@ -140,6 +142,7 @@ impl Model {
             digest: 0,
             last: 0,
             mixes_reconfig: false,
+            has_standby: false,
             features: replica::Features::default(),
             local: BTreeMap::new(),
             quotas: BTreeMap::new(),
@@ -273,7 +276,9 @@ impl Model {
         let voters = |text: Option<&[u8]>| {
             Some(Vec::from_iter(ModelMembers::read(str::from_utf8(text?).ok()?)?.voters()))
         };
-        expected == found || (self.mixes_reconfig && voters(expected) == voters(found))
+        expected == found
+            || self.has_standby
+            || (self.mixes_reconfig && voters(expected) == voters(found))
     }
 
     /// Compares a server's tree with the model as of the tree's last zxid. Returns a description of

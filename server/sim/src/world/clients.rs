@@ -104,7 +104,8 @@ impl World {
     }
 
     fn client_dials(&mut self, client: usize) {
-        let mut host = self.random.below(self.hosts.len() as u64) as usize;
+        let hosts = self.client_hosts();
+        let mut host = hosts.start + self.random.below(hosts.len() as u64) as usize;
         let timeout_ms = self.profile.session_timeout_ms;
         let it = &mut self.clients[client];
         let model = &self.check.model;

@@ -22,6 +22,7 @@ impl World {
     /// Whether the ensemble can tolerate the loss of this server's disk.
     fn may_lose(&self, host: usize) -> bool {
         self.hosts[host].is_bootstrapped
+            && !self.is_standby(host)
             && !self.check.servers[host].is_untrusted
             && self.has_quorum_without(|it| it == host, None)
     }

@@ -26,7 +26,8 @@ impl World {
         if self.injected_bug != Some(InjectedBug::SessionKeyForgotten) {
             passwords.saved = shell::saved_passwords(recovered);
         }
-        if !self.mixes_passwords || self.phase != Phase::Safety || !self.random.one_in(4) {
+        let may_mix = self.mixes_passwords && !self.is_standby(host);
+        if !may_mix || self.phase != Phase::Safety || !self.random.one_in(4) {
             return;
         }
         self.check.has_needed_derived = true;

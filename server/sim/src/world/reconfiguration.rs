@@ -77,9 +77,10 @@ impl World {
 
     /// Draws an administrator's next request.
     pub(super) fn draw_change(&mut self, client: usize) -> ClientRequest {
+        let is_promoted = self.is_promoted();
         let it = &mut self.clients[client];
         let has_reconfigured = self.phase != Phase::Safety && it.changes_since_heal > 0;
-        if !has_reconfigured && it.random.one_in(4) {
+        if !has_reconfigured && !is_promoted && it.random.one_in(4) {
             let body = match self.now > self.profile.safety_us + DRAWING_US_MAX {
                 true => self.same_members(),
                 false => self.draw_members(client),
@@ -102,7 +103,7 @@ impl World {
     /// Draws a reconfig. It adds, removes or changes a member, or replaces the whole list, with or
     /// without groups. It sometimes names the next leader.
     fn draw_members(&mut self, client: usize) -> Bytes {
-        let hosts = self.hosts.len() as u64;
+        let hosts = self.source_hosts() as u64;
         let Client { random, members_version, .. } = &mut self.clients[client];
         let servers: Vec<_> = (1..=hosts).map(|id| (id, draw_member(random))).collect();
         let (id, member) = random.pick(&servers);

@@ -64,7 +64,7 @@ impl World {
         if self.hosts[host].process.is_some() || self.hosts[host].is_held_down {
             return;
         }
-        if !self.mount(host) {
+        if self.is_retired(host) || !self.mount(host) {
             return;
         }
         self.hosts[host].clock.start(self.now);
@@ -73,7 +73,7 @@ impl World {
         self.hosts[host].is_bootstrapped = true;
         self.trace_start(host, &recovered);
         self.check.on_recovered(host, recovered.last, &recovered.recent, recovered.epochs);
-        let config = self.configured(host, &recovered);
+        let Some(config) = self.configured(host, &store, &recovered) else { return };
         bug_injection::recovered(self.injected_bug, &mut recovered);
         self.check.on_tree_found(host, &recovered.tree);
         let history = zab::Recovered {
@@ -152,8 +152,16 @@ impl World {
     }
 
     /// Returns the settings of a starting server, with the membership from its files and its
-    /// history.
-    fn configured(&mut self, host: usize, recovered: &Recovered) -> replica::Config {
+    /// history. Returns `None` if the server does not start.
+    fn configured(
+        &mut self,
+        host: usize,
+        store: &Store,
+        recovered: &Recovered,
+    ) -> Option<replica::Config> {
+        if self.is_standby(host) {
+            return self.standby_config(host, store, recovered);
+        }
         let (mut config, from_files) = (self.hosts[host].config.clone(), self.files(host));
         config.zab.configured_ids = from_files.ensemble.members().map(|(id, _)| id).collect();
         if config.zab.joiners == Joiners::Accepted {
@@ -168,7 +176,7 @@ impl World {
         }
         self.draw_reconfig_key(host, &mut config, recovered);
         self.draw_passwords(host, &mut config, recovered);
-        config
+        Some(config)
     }
 
     fn new_shard(&self, shard: usize, tree: &SharedTree, usage: &SharedUsage) -> HostShard {
