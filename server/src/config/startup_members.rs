@@ -166,7 +166,10 @@ fn fixed_members(
 fn check_standalone(config: &Config, recovered: &Recovered) -> Result<(), Error> {
     let saved = recovered.members.as_ref().map(|it| &it.current[..]);
     let texts = saved.into_iter().chain(recovered.tree.config());
-    let Some(evidence) = ensemble_evidence(config, texts, recovered.epochs.accepted) else {
+    // `zab restore` sets an epoch without an election.
+    let restored = store::volume::restored_epoch(&config.process.data_dir);
+    let elected = Some(recovered.epochs.accepted).filter(|epoch| Some(*epoch) != restored);
+    let Some(evidence) = ensemble_evidence(config, texts, elected.unwrap_or_default()) else {
         return Ok(());
     };
     if !has_ensemble_settings(config) {
