@@ -40,6 +40,7 @@ mod shards;
 mod members;
 
 mod network;
+mod standby;
 
 mod model;
 

@@ -35,7 +35,6 @@ use zab::{
     ServerId,
 };
 
-use self::standby::{STANDBY_HOSTS, Standby};
 use crate::check::Check;
 use crate::client::{Client, ClientEvent};
 use crate::coverage::RunProperty;
@@ -48,6 +47,7 @@ use crate::options::Options;
 use crate::profile::{Fault, Profile};
 use crate::server_features;
 use crate::shards::ShardProfile;
+use crate::standby::{STANDBY_HOSTS, Standby};
 use crate::trace::{Time, Trace};
 
 /// The seed of all hash tables. It affects no output.

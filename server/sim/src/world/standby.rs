@@ -8,97 +8,19 @@
 use std::ops::Range;
 
 use membership::{ReconfigRules, TextCodec};
-use shell::{History, StandbyDirective, StandbyStep};
+use shell::{StandbyDirective, StandbyStep};
 use store::{Recovered, Store};
-use zab::{
-    ConfigurationCodec as _, Configurations, Epoch, FixedMembership, Joiners, MemberStatus,
-    Membership, ServerId,
-};
+use zab::{Configurations, Epoch, FixedMembership, Joiners, MemberStatus, Membership, ServerId};
 
 use super::servers::StopKind;
 use super::{Event, Phase, World};
 use crate::check::name;
 use crate::injected_bugs::InjectedBug;
-use crate::members::{ModelMember, ModelMembers, QUORUM_PORT};
 use crate::profile::MS;
-
-/// The number of servers in a standby.
-pub(super) const STANDBY_HOSTS: u64 = 3;
+use crate::standby::{File, Report, Standby, configuration, members};
 
 /// The number of epochs that a promotion skips, as in the operator.
 const EPOCH_GAP: u32 = 10_000;
-
-/// One version of the dynamic configuration file.
-#[derive(Clone, Debug)]
-struct File {
-    members: zab::Configuration,
-    directive: Option<StandbyDirective>,
-}
-
-/// What a detached server has reported.
-#[derive(Clone, Copy, Debug)]
-struct Report {
-    attempt: u32,
-    history: Option<History>,
-    accepted: Epoch,
-}
-
-/// What the simulation knows about one server of the standby.
-#[derive(Clone, Copy, Debug, Default)]
-struct StandbyHost {
-    /// The index of the file version that the host has.
-    file: usize,
-    /// Whether its process started as a follower of the source.
-    follows: bool,
-    /// The operator's last observation, which may be outdated.
-    report: Option<Report>,
-}
-
-/// The standby of a run, and its operator.
-#[derive(Debug)]
-pub(super) struct Standby {
-    /// The first host of the standby. The hosts before it are the source.
-    first: usize,
-    hosts: [StandbyHost; STANDBY_HOSTS as usize],
-    /// All versions of the file, oldest first.
-    files: Vec<File>,
-    /// The first voter, once it is chosen.
-    chosen: Option<usize>,
-}
-
-impl Standby {
-    /// Creates a standby that follows the voters of `source`.
-    pub(super) fn new(first: usize, source: &ModelMembers) -> Self {
-        let voters = source.voters().map(|host| (host, Membership::Voter));
-        let own = (first..first + STANDBY_HOSTS as usize).map(|host| (host, Membership::Observer));
-        let members = configuration(&members(voters.chain(own)), 0);
-        let files = vec![File { members, directive: Some(StandbyDirective::Follow(1)) }];
-        Self { first, hosts: Default::default(), files, chosen: None }
-    }
-
-    fn range(&self) -> Range<usize> {
-        self.first..self.first + self.hosts.len()
-    }
-
-    fn newest(&self) -> &File {
-        self.files.last().expect("there is a first version")
-    }
-
-    /// Publishes the newest member list with another directive.
-    fn direct(&mut self, directive: Option<StandbyDirective>) {
-        self.files.push(File { directive, ..self.newest().clone() });
-    }
-}
-
-fn members(roles: impl Iterator<Item = (usize, Membership)>) -> ModelMembers {
-    let member = |membership| ModelMember { membership, quorum_port: QUORUM_PORT };
-    ModelMembers::new(roles.map(|(host, membership)| (host as u64 + 1, member(membership))))
-}
-
-fn configuration(members: &ModelMembers, version: i64) -> zab::Configuration {
-    let decoded = TextCodec.decode_text(&members.text(version).into());
-    decoded.expect("the model's configuration text must be valid")
-}
 
 /// The servers.
 impl World {
@@ -232,8 +154,8 @@ impl World {
         }
     }
 
-    /// Chooses the first voter once all servers are detached. Returns the directive that cancels the
-    /// attempt if none of them has data.
+    /// Chooses the first voter once all servers are detached. Returns the directive that cancels
+    /// the attempt if none of them has data.
     fn try_to_promote(&mut self, attempt: u32) -> Option<Option<StandbyDirective>> {
         let standby = self.standby.as_mut()?;
         let reports = standby.hosts.iter().map(|it| it.report.filter(|it| it.attempt == attempt));
