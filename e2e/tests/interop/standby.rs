@@ -160,7 +160,7 @@ impl Standby {
     fn new(source: &Ensemble) -> Self {
         let line = |id: u8| {
             let [quorum, election] = source.peer_addresses(id);
-            format!("server.{id}={quorum}:{}\n", election.port())
+            format!("server.{id}={quorum}:{};2181\n", election.port())
         };
         Self {
             servers: Vec::new(),

@@ -5,8 +5,8 @@ use membership::{Member, Members, TextCodec};
 use shell::{known_members, missed_change};
 use store::Recovered;
 use zab::{
-    Configuration, Configurations, EPOCH_LENGTH_MAX, Epoch, FixedMembership, Joiners, ServerId,
-    Zxid,
+    Configuration, Configurations, EPOCH_LENGTH_MAX, Epoch, FixedMembership, Joiners, Membership,
+    ServerId, Zxid,
 };
 
 use super::dynamic_file;
@@ -44,10 +44,7 @@ impl StartupMembers {
             return check_standalone(config, recovered).map(|()| None);
         };
         let configurations = match config.reconfig() {
-            // Apache ZooKeeper would adopt a list with a higher version than its own.
-            _ if config.follows_source() => {
-                Configurations::new(files.clone().with_version(Zxid::ZERO).configuration())
-            }
+            _ if config.follows_source() => Configurations::new(standby_members(files)),
             Some(_) => dynamic_members(config, files, recovered),
             None => fixed_members(config, files.configuration(), recovered)?,
         };
@@ -107,6 +104,19 @@ impl StartupMembers {
             },
         )
     }
+}
+
+/// Returns the members of a standby that follows its source.
+///
+/// The version is 0, because Apache ZooKeeper would adopt a list with a higher version than its
+/// own. The source's voters have no client address, so that clients that track `/zookeeper/config`
+/// stay with the standby.
+fn standby_members(files: &Members) -> Configuration {
+    let mut servers = files.servers().clone();
+    let voters = servers.values_mut().filter(|it| it.membership == Membership::Voter);
+    voters.for_each(|voter| voter.client = None);
+    let members = Members::new(Zxid::ZERO, servers, files.groups().clone());
+    members.expect("the voters and groups are those of a valid list").configuration()
 }
 
 /// Returns the members for a server with `reconfigEnabled`.

@@ -7,6 +7,7 @@ use std::path::Path;
 use client::{Acl, Client, CreateMode, Watch};
 use serde_json::Value;
 use tempfile::TempDir;
+use testkit::pki::Authority;
 use tokio::runtime::Runtime;
 
 use crate::harness::{
@@ -16,6 +17,16 @@ use crate::harness::{
 
 /// The ids of the standby.
 const STANDBY: [u64; 3] = [11, 12, 13];
+
+/// The names of a source and of a standby in another namespace. No other name exists.
+const HOSTS: &str = "file=$(mktemp)
+echo 127.0.0.1 x-0.x-peers.old.svc x-0.x-peers.new.svc > $file
+mount --bind $file /etc/hosts
+rm $file
+file=$(mktemp)
+echo 'hosts: files' > $file
+mount --bind $file /etc/nsswitch.conf
+rm $file";
 
 /// The version of a promoted member list. It is far above any epoch of the source.
 const PROMOTED_VERSION: &str = "version=2719ffffffff\n";
@@ -33,17 +44,23 @@ impl Fixture {
         let lines = |id| three_members_with_http(id) + "maxSessionTimeout=120000\n";
         let source = start_three(home.path(), lines);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let authority = Authority::new("Standby CA");
+        authority.write_trust_store(home.path().join("ca.pem"));
+        authority.issue("CN=standby", &["127.0.0.1"]).write_key_store(home.path().join("key.pem"));
         wait_for_ensemble_id(1);
         Self { source, runtime, home }
     }
 
+    /// Starts a server that uses TLS with its own peers, unlike the source.
     fn start(&self, id: u64) -> Server {
+        let home = self.home.path().display();
         let settings = format!(
             "tickTime=500\ninitLimit=20\nsyncLimit=10\nreconfigEnabled=true\ndb.autocreate=false\n\
              standaloneEnabled=false\nmaxSessionTimeout=120000\nzab.sessionPasswords={}\n\
-             dynamicConfigFile={}/{id}.members\nmetricsProvider.httpPort={}\n",
+             dynamicConfigFile={home}/{id}.members\nmetricsProvider.httpPort={}\nsslQuorum=true\n\
+             ssl.quorum.keyStore.location={home}/key.pem\n\
+             ssl.quorum.trustStore.location={home}/ca.pem\n",
             if id == 13 { "derived" } else { "auto" },
-            self.home.path().display(),
             7000 + id
         );
         Server::start(self.home.path(), &id.to_string(), Some(id), &settings)
@@ -55,7 +72,11 @@ impl Fixture {
         for id in 1..=3 {
             writeln!(text, "server.{id}=127.0.0.1:{}:{}", 2280 + id, 2380 + id).unwrap();
         }
-        write_members(self.home.path(), ids, &(text + &lines(None) + directive));
+        write_members(
+            self.home.path(),
+            ids,
+            &(text + &lines(None) + directive + " source-tls=off"),
+        );
     }
 
     /// Gives `ids` the promoted member list, in which `voter` is the only voter.
@@ -203,6 +224,34 @@ fn cancelled_promotion_follows_again_and_probes_report_the_stopped_source() {
     wait_for_phase(11, "detached");
     fixture.promote(&[11], 11, "# operator: promote=2");
     assert_eq!(fixture.children(11), ["written"]);
+}
+
+#[test]
+fn standby_keeps_its_addresses_for_the_source_and_reports_why_it_cannot_follow() {
+    if !enter_network_namespace(HOSTS) {
+        return;
+    }
+    let home = TempDir::new().unwrap();
+    let home = home.path();
+    let common = "initLimit=20\nsyncLimit=10\nreconfigEnabled=true\nstandaloneEnabled=false\n";
+    let listed = "server.1=x-0:2281:2381;2181\nquorumListenOnAllIPs=true\n";
+    let _source = Server::start(home, "1", Some(1), &format!("{common}{listed}"));
+    let members = "server.1=x-0.x-peers.old.svc:2281:2381\n\
+                   server.11=x-0.x-peers.new.svc:2291:2391:observer;2191\n";
+    let write = |lines: &str| write_members(home, &[11], &format!("{members}{lines}"));
+    write("# operator: follow=1");
+    let own = "dataDir=data\ndynamicConfigFile=11.members\nmetricsProvider.httpPort=7011\n";
+    fs::write(home.join("zoo.cfg"), format!("{common}{own}")).unwrap();
+    let variables = [("ZAB_SERVER_NAME", "x-0"), ("ZAB_SERVER_NAMESPACE", "new")];
+    let _standby = Server::start_in(env!("CARGO_BIN_EXE_zab-server").as_ref(), home, &variables);
+    assert!(wait_for_phase(11, "following")["lag_ms"].is_u64());
+
+    for name in ["username", "password"] {
+        fs::write(home.join(name), "zk").unwrap();
+    }
+    write("server.2=gone.x-peers.old.svc:2282:2382\n# operator: follow=1 source-sasl=.");
+    wait_for_standby(11, "a missing name", |it| it["source"][1]["state"] == "unresolved");
+    wait_for_standby(11, "an error", |it| it["error"].to_string().contains("SASL"));
 }
 
 #[test]
