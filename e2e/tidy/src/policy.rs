@@ -138,6 +138,7 @@ const PURE: &[Pure] = &[
     Pure {
         directory: "operator/planner",
         dependencies: &[
+            "cronexpr",
             "jiff",
             "k8s_openapi",
             "kube_core",
