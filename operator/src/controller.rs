@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use futures::future::{join_all, join3};
+use futures::future::{join_all, join4};
 use futures::{FutureExt, StreamExt};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service};
@@ -26,6 +26,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tracing::{Instrument, error, info, info_span, warn};
 
 use crate::api_server::{self, with_timeout};
+use crate::backups;
 use crate::definition;
 use crate::error::Error;
 use crate::events::EventRecorder;
@@ -210,8 +211,14 @@ async fn control(
             watcher::Config::default().page_size(LIST_PAGE_SIZE),
             stopped.clone(),
         );
+        let of_backups = backups::controller::watch(
+            backups::reconcile::Context::new(operator.clone(), guard.clone(), recorder.clone()),
+            scope.api(),
+            watcher::Config::default().page_size(LIST_PAGE_SIZE),
+            stopped.clone(),
+        );
         let conditions = export_conditions(scope.clone(), &context, stopped.clone());
-        join3(watch(scope, context.clone(), stopped.clone()), of_users, conditions)
+        join4(watch(scope, context.clone(), stopped.clone()), of_users, of_backups, conditions)
     });
     join_all(controllers).await;
 }

@@ -39,6 +39,7 @@ pub mod connection;
 pub mod execute;
 pub mod network_policies;
 
+pub mod backups;
 pub mod pools;
 pub mod users;
 

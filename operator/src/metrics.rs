@@ -1,5 +1,7 @@
 //! The operator's Prometheus metrics.
 
+mod archive;
+
 pub mod conditions;
 
 use std::time::Duration;

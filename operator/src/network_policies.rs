@@ -1,4 +1,4 @@
-//! Watches the NetworkPolicies, and writes the one of each ensemble.
+//! Watches the NetworkPolicies, and writes those of each ensemble.
 //!
 //! The watch is separate from the controller's, and a failure here never fails a reconcile. An
 //! operator without the RBAC rule therefore still manages its ensembles.
@@ -11,6 +11,7 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::api::{DeleteParams, PostParams, Preconditions};
 use kube::runtime::{WatchStreamExt as _, watcher};
 use kube::{Api, ResourceExt as _};
+use planner::backup_pods;
 use planner::crd::ZabCluster;
 use planner::desired::Desired;
 use planner::events::{Event, EventType};
@@ -84,7 +85,7 @@ impl NetworkPolicies {
         }
     }
 
-    /// Writes the policy of `cluster` if necessary. A problem is reported as an event.
+    /// Writes one policy of `cluster` if necessary. A problem is reported as an event.
     pub async fn reconcile(
         &self,
         recorder: &EventRecorder,
@@ -92,7 +93,8 @@ impl NetworkPolicies {
         (cluster, desired): (&ZabCluster, &Desired),
         operator_namespace: &str,
     ) {
-        let result = match self.plan(cluster, desired, operator_namespace) {
+        let (name, planned) = self.plan(cluster, desired, operator_namespace);
+        let result = match planned {
             Ok(Some(change)) if guard.is_held() => {
                 write(&Api::namespaced(recorder.client.clone(), &desired.namespace), change).await
             }
@@ -108,7 +110,6 @@ impl NetworkPolicies {
             if reported.insert(key, problem.clone()).as_ref() == Some(&problem) {
                 return;
             }
-            let name = network_policy::name(&desired.name);
             format!("The NetworkPolicy {name} is not up to date: {problem}.")
         };
         let reason = EventReason::NetworkPolicyFailed;
@@ -121,12 +122,14 @@ impl NetworkPolicies {
         self.reported.lock().expect("the mutex is not poisoned").remove(key);
     }
 
+    /// Returns the name of a policy, and the next write to it.
     fn plan(
         &self,
         cluster: &ZabCluster,
         desired: &Desired,
         operator_namespace: &str,
-    ) -> Result<Option<Change>, String> {
+    ) -> (String, Result<Option<Change>, String>) {
+        let servers = network_policy::name(&desired.name);
         let scopes = self.scopes();
         let is_disabled =
             cluster.spec.network_policy.as_ref().is_some_and(|it| it.enabled == Some(false));
@@ -134,10 +137,16 @@ impl NetworkPolicies {
             Some(Known::Policies(known)) => {
                 let policies = known.get(&desired.namespace).into_iter().flat_map(|it| it.values());
                 let policies = Vec::from_iter(policies);
-                Ok(network_policy::plan(desired, cluster, operator_namespace, &policies))
+                match network_policy::plan(desired, cluster, operator_namespace, &policies) {
+                    Some(change) => (servers, Ok(Some(change))),
+                    None => (
+                        backup_pods::archiver_name(&desired.name),
+                        Ok(network_policy::plan_archiver(desired, cluster, &policies)),
+                    ),
+                }
             }
-            Some(Known::Failed(error)) if !is_disabled => Err(error.clone()),
-            Some(Known::Failed(_)) | None => Ok(None),
+            Some(Known::Failed(error)) if !is_disabled => (servers, Err(error.clone())),
+            Some(Known::Failed(_)) | None => (servers, Ok(None)),
         }
     }
 }

@@ -1,16 +1,25 @@
 //! Renders the pods that run the `zab` command against a store: the archiver's, and those of the
 //! Jobs that take and restore backups.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 
 use crate::crd::spec::BackupStore;
-use crate::names::CA_KEY;
+use crate::names::{self, CA_KEY};
 use crate::revision::Revision;
 
 /// The name of the container that runs the command.
 pub const CONTAINER: &str = "backup";
 /// The `zab` command in the server image.
-const COMMAND: &str = "/usr/local/bin/zab";
+pub const COMMAND: &str = "/usr/local/bin/zab";
+
+/// The label with the name of the `ZabCluster`, on all objects that back it up. They lack the label
+/// of the servers, which Services, policies and the operator's inventory select by.
+pub const BACKUP_LABEL: &str = "zab.dev/backup-of";
+/// The label that tells the archiver from the pods of Jobs, and the archiver's value.
+const COMPONENT_LABEL: &str = "app.kubernetes.io/component";
+pub(crate) const ARCHIVER_COMPONENT: &str = "archiver";
 
 /// The names of the store's volumes. Each is mounted under its name.
 const CREDENTIALS_VOLUME: &str = "store-credentials";
@@ -40,10 +49,6 @@ pub enum Access {
 /// What a container needs to reach a store.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StoreAccess {
-    /// The URL of the store, as the container sees it.
-    pub url: String,
-    /// The URL and the store's flags, [`escaped`].
-    pub arguments: Vec<String>,
     /// The container's environment.
     pub env: Vec<Value>,
     /// The pod's volumes.
@@ -53,8 +58,8 @@ pub struct StoreAccess {
 }
 
 impl StoreAccess {
-    fn add_option(&mut self, flag: &str, value: Option<&str>) {
-        self.arguments.extend(value.map(|value| escaped(&format!("{flag}={value}"))));
+    fn add_variable(&mut self, name: &str, value: Option<&str>) {
+        self.env.extend(value.map(|value| variable(name, value)));
     }
 
     fn add_volume(&mut self, name: &str, mut source: Value, access: Access) {
@@ -66,9 +71,39 @@ impl StoreAccess {
     }
 }
 
+/// Returns the name of the archiver's Deployment and of its NetworkPolicy.
+pub fn archiver_name(cluster: &str) -> String {
+    format!("{cluster}-backup")
+}
+
+/// Returns the selector for the archiver's pod. It must never change.
+pub fn archiver_selector(cluster: &str) -> BTreeMap<String, String> {
+    [(BACKUP_LABEL, cluster), (COMPONENT_LABEL, ARCHIVER_COMPONENT)]
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .into()
+}
+
+/// Returns the labels of an object that backs up `cluster`.
+pub(crate) fn labels(cluster: &str, component: &str) -> BTreeMap<String, String> {
+    let mut labels = names::labels(cluster);
+    labels.remove(names::ENSEMBLE_LABEL);
+    let own = [
+        ("app.kubernetes.io/name", "zab-backup"),
+        (COMPONENT_LABEL, component),
+        (BACKUP_LABEL, cluster),
+    ];
+    labels.extend(own.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    labels
+}
+
 /// Protects `text` from the kubelet, which expands `$(NAME)` in arguments and variables.
 pub fn escaped(text: &str) -> String {
     text.replace('$', "$$")
+}
+
+/// Returns an environment variable with exactly this value.
+pub(crate) fn variable(name: &str, value: &str) -> Value {
+    json!({ "name": name, "value": escaped(value) })
 }
 
 /// Returns the URL of `store`, as a container sees it.
@@ -100,18 +135,18 @@ pub fn location(store: &BackupStore) -> String {
 }
 
 /// Returns what a container needs to reach `store`. Credentials are mounted, so that the command
-/// can read changed ones without a restart.
+/// can read changed ones without a restart. The settings are variables, so that they also apply to
+/// a command that `kubectl exec` starts.
 pub fn store_access(store: &BackupStore, access: Access) -> StoreAccess {
-    let url = url(store);
-    let mut result = StoreAccess { arguments: vec![escaped(&url)], url, ..StoreAccess::default() };
+    let mut result = StoreAccess::default();
+    result.add_variable("ZABCLI_STORE", Some(&url(store)));
     if let Some(s3) = &store.s3 {
-        result.add_option("--store-endpoint", s3.endpoint.as_deref());
-        result.add_option("--store-region", s3.region.as_deref());
+        result.add_variable("ZABCLI_STORE_ENDPOINT", s3.endpoint.as_deref());
+        result.add_variable("ZABCLI_STORE_REGION", s3.region.as_deref());
     }
     if let Some(azure) = &store.azure {
-        result.add_option("--store-endpoint", azure.endpoint.as_deref());
-        let account = escaped(&azure.account);
-        result.env.push(json!({ "name": "AZURE_STORAGE_ACCOUNT_NAME", "value": account }));
+        result.add_variable("ZABCLI_STORE_ENDPOINT", azure.endpoint.as_deref());
+        result.add_variable("AZURE_STORAGE_ACCOUNT_NAME", Some(&azure.account));
     }
     if let Some(volume) = &store.volume {
         let source = json!({ "persistentVolumeClaim": { "claimName": volume.claim_name } });
@@ -120,14 +155,14 @@ pub fn store_access(store: &BackupStore, access: Access) -> StoreAccess {
     if let Some(name) = store.credentials_secret() {
         let source = json!({ "secret": { "secretName": name } });
         result.add_volume(CREDENTIALS_VOLUME, source, Access::ReadOnly);
-        result.arguments.push(format!("--store-credentials=/{CREDENTIALS_VOLUME}"));
+        result.add_variable("ZABCLI_STORE_CREDENTIALS", Some(&format!("/{CREDENTIALS_VOLUME}")));
     }
     if let Some(name) = store.ca_secret() {
         result.add_volume(CA_VOLUME, secret_keys(name, &[CA_KEY]), Access::ReadOnly);
-        result.arguments.push(format!("--store-ca=/{CA_VOLUME}/{CA_KEY}"));
+        result.add_variable("ZABCLI_STORE_CA", Some(&format!("/{CA_VOLUME}/{CA_KEY}")));
     }
     if store.workload_identity.is_some() {
-        result.arguments.push("--store-identity".to_owned());
+        result.add_variable("ZABCLI_STORE_IDENTITY", Some("true"));
     }
     result
 }
@@ -139,7 +174,7 @@ pub(crate) fn secret_keys(name: &str, keys: &[&str]) -> Value {
     json!({ "secret": { "secretName": name, "items": items } })
 }
 
-/// Returns a pod template that runs `zab <command> <store> <options>` from the image of `revision`.
+/// Returns a pod template that runs `zab <command> <options>` from the image of `revision`.
 /// Its `env`, `volumeMounts` and `volumes` are always lists. The caller adds its labels and the
 /// restart policy.
 pub fn pod_template(
@@ -150,9 +185,8 @@ pub fn pod_template(
     options: &[String],
 ) -> Value {
     let servers = &revision.pods["spec"];
-    let StoreAccess { arguments, env, volumes, mounts, .. } = store_access(store, access);
+    let StoreAccess { env, volumes, mounts } = store_access(store, access);
     let arguments = (command.iter().map(|word| (*word).to_owned()))
-        .chain(arguments)
         .chain(options.iter().map(|option| escaped(option)));
     let server = &servers["containers"][0];
     let mut spec = json!({

@@ -11,6 +11,7 @@ use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyPeer};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use serde_json::{Value, json};
 
+use crate::backup_pods::{self, BACKUP_LABEL};
 use crate::crd::ZabCluster;
 use crate::crd::spec::{Mode, NetworkPolicySettings, ZabClusterSpec};
 use crate::desired::Desired;
@@ -82,7 +83,47 @@ pub fn plan(
     if is_narrowed {
         (settings.client_from, settings.metrics_from) = (Some(Vec::new()), Some(Vec::new()));
     }
-    let mut policy = render(desired, &settings, operator_namespace);
+    change(render(desired, &settings, spec.backup.is_some(), operator_namespace), own, live)
+}
+
+/// Returns the next write to the archiver's policy. It admits the same peers to the metrics port as
+/// the servers' policy does, so the operator reaches the archiver wherever it reaches the servers.
+pub fn plan_archiver(
+    desired: &Desired,
+    cluster: &ZabCluster,
+    policies: &[&NetworkPolicy],
+) -> Option<Change> {
+    if desired.problem.is_some() || desired.mode == Mode::Paused {
+        return None;
+    }
+    let named =
+        |name: &str| policies.iter().copied().find(|it| it.metadata.name.as_deref() == Some(name));
+    let is_own = |policy: &&NetworkPolicy| objects::is_owned_by_cluster(&json!(policy), desired);
+    let own_name = backup_pods::archiver_name(&desired.name);
+    let (live, servers) = (named(&own_name), named(&name(&desired.name)).filter(is_own));
+    let own = live.filter(is_own);
+    let Some(servers) = servers.filter(|_| cluster.spec.backup.is_some()) else {
+        return own.cloned().map(Change::Delete);
+    };
+    let rules = servers.spec.iter().flat_map(|spec| spec.ingress.iter().flatten());
+    let metrics = rules.filter(|rule| json!(rule.ports) == json!([tcp(ports::METRICS)]));
+    let policy = json!({
+        "metadata": metadata(desired, &own_name),
+        "spec": {
+            "podSelector": { "matchLabels": backup_pods::archiver_selector(&desired.name) },
+            "policyTypes": ["Ingress"],
+            "ingress": Vec::from_iter(metrics),
+        },
+    });
+    change(parsed(policy), own, live)
+}
+
+/// Returns the write that leads to `policy`. `live` has its name, and `own` also its owner.
+fn change(
+    mut policy: NetworkPolicy,
+    own: Option<&NetworkPolicy>,
+    live: Option<&NetworkPolicy>,
+) -> Option<Change> {
     let Some(own) = own else {
         return Some(if live.is_some() { Change::NameTaken } else { Change::Create(policy) });
     };
@@ -99,6 +140,7 @@ pub fn plan(
 fn render(
     desired: &Desired,
     settings: &NetworkPolicySettings,
+    has_backup: bool,
     operator_namespace: &str,
 ) -> NetworkPolicy {
     let members = json!({ "matchLabels": { names::ENSEMBLE_LABEL: desired.name } });
@@ -108,32 +150,43 @@ fn render(
         "podSelector": { "matchLabels": { "app.kubernetes.io/name": "zab-operator" } },
     });
     // A rule without `from` admits everyone.
-    let rule = |ports: Vec<Value>, always: &Value, from: Option<&[NetworkPolicyPeer]>| match from {
+    let rule = |ports: Vec<Value>, always: &[Value], from: Option<&[NetworkPolicyPeer]>| match from
+    {
         None => json!({ "ports": ports }),
         Some(from) => {
-            let from = [always.clone()].into_iter().chain(from.iter().map(|peer| json!(peer)));
+            let from = always.iter().cloned().chain(from.iter().map(|peer| json!(peer)));
             json!({ "ports": ports, "from": Vec::from_iter(from) })
         }
     };
     let peer_ports = vec![tcp(ports::QUORUM), tcp(ports::ELECTION)];
     let peers = settings.peers_from.as_deref().unwrap_or_default();
-    let policy = json!({
-        "metadata": {
-            "name": name(&desired.name),
-            "namespace": desired.namespace,
-            "labels": names::labels(&desired.name),
-            "ownerReferences": objects::owner_references(desired),
-        },
+    let backups = json!({ "podSelector": { "matchLabels": { BACKUP_LABEL: desired.name } } });
+    let clients =
+        Vec::from_iter([operator.clone()].into_iter().chain(has_backup.then_some(backups)));
+    parsed(json!({
+        "metadata": metadata(desired, &name(&desired.name)),
         "spec": {
             "podSelector": members,
             "policyTypes": ["Ingress"],
             "ingress": [
-                rule(peer_ports, &json!({ "podSelector": members }), Some(peers)),
-                rule(client_ports(), &operator, settings.client_from.as_deref()),
-                rule(vec![tcp(ports::METRICS)], &operator, settings.metrics_from.as_deref()),
+                rule(peer_ports, &[json!({ "podSelector": members })], Some(peers)),
+                rule(client_ports(), &clients, settings.client_from.as_deref()),
+                rule(vec![tcp(ports::METRICS)], &[operator], settings.metrics_from.as_deref()),
             ],
         },
-    });
+    }))
+}
+
+fn metadata(desired: &Desired, name: &str) -> Value {
+    json!({
+        "name": name,
+        "namespace": desired.namespace,
+        "labels": names::labels(&desired.name),
+        "ownerReferences": objects::owner_references(desired),
+    })
+}
+
+fn parsed(policy: Value) -> NetworkPolicy {
     serde_json::from_value(policy).expect("the JSON has the fields of a NetworkPolicy")
 }
 
@@ -190,7 +243,7 @@ fn restricts_all(policy: &NetworkPolicy, labels: &BTreeMap<String, String>) -> b
 
 fn may_select(selector: &LabelSelector, labels: &BTreeMap<String, String>) -> bool {
     let may_hold = |key: &str, operator: &str, values: &[String]| match labels.get(key) {
-        None if VARYING_LABELS.iter().any(|prefix| key.starts_with(prefix)) => true,
+        None if key != BACKUP_LABEL && VARYING_LABELS.iter().any(|it| key.starts_with(it)) => true,
         value => match operator {
             "In" => value.is_some_and(|it| values.contains(it)),
             "NotIn" => value.is_none_or(|it| !values.contains(it)),

@@ -5,7 +5,7 @@
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use planner::crd::{ZabCluster, ZabClusterStatus};
 use planner::desired::{Desired, Settings};
-use planner::network_policy::{Change, plan};
+use planner::network_policy::{Change, plan, plan_archiver};
 use serde_json::{Value, json};
 
 fn change(spec: Value, policies: &[&NetworkPolicy]) -> Option<Change> {
@@ -17,6 +17,11 @@ fn change_with_status(
     status: Option<ZabClusterStatus>,
     policies: &[&NetworkPolicy],
 ) -> Option<Change> {
+    let (desired, cluster) = read(spec, status);
+    plan(&desired, &cluster, "system", policies)
+}
+
+fn read(spec: Value, status: Option<ZabClusterStatus>) -> (Desired, ZabCluster) {
     let mut cluster: ZabCluster = serde_json::from_value(json!({
         "apiVersion": "zab.dev/v1",
         "kind": "ZabCluster",
@@ -27,7 +32,7 @@ fn change_with_status(
     cluster.status = status;
     let settings =
         Settings { server_image_repository: "example.org/s".into(), server_version: "1".into() };
-    plan(&Desired::read(&cluster, &settings), &cluster, "system", policies)
+    (Desired::read(&cluster, &settings), cluster)
 }
 
 fn created(spec: Value) -> NetworkPolicy {
@@ -143,4 +148,44 @@ fn policy_is_restored_and_removed_but_a_foreign_one_is_left_alone() {
 fn pods_on_the_host_network_get_no_default_policy() {
     let spec = json!({ "pods": { "template": { "spec": { "hostNetwork": true } } } });
     assert_eq!(change(spec, &[]), None);
+}
+
+fn with_backup() -> Value {
+    let backup = json!({ "store": { "volume": { "claimName": "c" } } });
+    json!({ "networkPolicy": { "clientFrom": [], "metricsFrom": [] }, "backup": backup })
+}
+
+#[test]
+fn backup_pods_are_admitted_only_to_the_client_port() {
+    let policy = created(with_backup());
+    let pods = json!({ "podSelector": { "matchLabels": { "zab.dev/backup-of": "x" } } });
+    for (port, is_admitted) in [(2181, true), (2888, false), (7000, false)] {
+        assert_eq!(admitted(&policy, port).as_array().unwrap().contains(&pods), is_admitted);
+    }
+}
+
+#[test]
+fn archiver_has_a_policy_exactly_while_the_servers_have_one() {
+    let change = |spec, policies: &[&NetworkPolicy]| {
+        let (desired, cluster) = read(spec, None);
+        plan_archiver(&desired, &cluster, policies)
+    };
+    let servers = created(with_backup());
+    assert_eq!(change(with_backup(), &[]), None);
+    let Some(Change::Create(own)) = change(with_backup(), &[&servers]) else { panic!() };
+    assert_eq!(admitted(&own, 7000), admitted(&servers, 7000));
+    assert_eq!(change(with_backup(), &[&servers, &own]), None);
+    assert_eq!(change(with_backup(), &[&own]), Some(Change::Delete(own.clone())));
+    assert_eq!(change(json!({}), &[&servers, &own]), Some(Change::Delete(own)));
+}
+
+#[test]
+fn policy_of_the_archiver_does_not_count_as_one_of_the_user() {
+    let mut spec = with_backup();
+    spec["networkPolicy"].take();
+    let (servers, (desired, cluster)) = (created(spec.clone()), read(spec.clone(), None));
+    let Some(Change::Create(own)) = plan_archiver(&desired, &cluster, &[&servers]) else {
+        panic!()
+    };
+    assert_eq!(change(spec, &[&servers, &own]), None);
 }

@@ -1,5 +1,5 @@
-//! The metrics that mirror the custom resources: their conditions, and whether an ensemble should
-//! have a quorum.
+//! The metrics that mirror the custom resources: their conditions, whether an ensemble should have
+//! a quorum, and what its archive can restore.
 //!
 //! Each scrape builds the series from a watch's copy of the resources. A series therefore ends with
 //! its resource, its reason or the watch, and a process on standby has none.
@@ -12,12 +12,13 @@ use futures::{Stream, StreamExt};
 use kube::ResourceExt;
 use kube::api::{ApiResource, DynamicObject};
 use kube::runtime::watcher::{self, Event};
-use planner::crd::{ZabCluster, ZabObserverPool, ZabUser};
+use planner::crd::{ZabBackupSchedule, ZabCluster, ZabObserverPool, ZabUser};
 use prometheus::proto::MetricFamily;
 use prometheus::{IntGaugeVec, Opts, Registry};
 use serde_json::Value;
 use tracing::debug;
 
+use super::archive;
 use crate::inventory_cache::Key;
 
 /// A kind of custom resource.
@@ -29,11 +30,13 @@ pub enum Kind {
     Pool,
     /// `ZabUser`
     User,
+    /// `ZabBackupSchedule`
+    Schedule,
 }
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 3] = [Self::Cluster, Self::Pool, Self::User];
+    pub const ALL: [Self; 4] = [Self::Cluster, Self::Pool, Self::User, Self::Schedule];
 
     /// Returns the API of the kind. Its objects are untyped, so that the watch also reports a
     /// resource that the operator cannot parse.
@@ -42,6 +45,7 @@ impl Kind {
             Self::Cluster => ApiResource::erase::<ZabCluster>(&()),
             Self::Pool => ApiResource::erase::<ZabObserverPool>(&()),
             Self::User => ApiResource::erase::<ZabUser>(&()),
+            Self::Schedule => ApiResource::erase::<ZabBackupSchedule>(&()),
         }
     }
 
@@ -50,6 +54,7 @@ impl Kind {
             Self::Cluster => "zab_operator_cluster_condition",
             Self::Pool => "zab_operator_pool_condition",
             Self::User => "zab_operator_user_condition",
+            Self::Schedule => "zab_operator_backup_schedule_condition",
         };
         let kind = self.resource().kind;
         Opts::new(name, format!("Status and reason of each condition of a {kind}. Always 1."))
@@ -66,6 +71,8 @@ struct Summary {
     is_foreign: bool,
     /// Whether the resource is a `ZabCluster` that has bootstrapped and is meant to run.
     expects_quorum: bool,
+    /// The values of the archive's metrics.
+    archive: archive::Values,
 }
 
 impl Summary {
@@ -76,7 +83,7 @@ impl Summary {
         Self {
             ensemble: match kind {
                 Kind::Cluster => object.name_any(),
-                Kind::Pool | Kind::User => text(&spec["cluster"]),
+                Kind::Pool | Kind::User | Kind::Schedule => text(&spec["cluster"]),
             },
             conditions: conditions
                 .map(|condition| ["type", "status", "reason"].map(|key| text(&condition[key])))
@@ -85,6 +92,7 @@ impl Summary {
             expects_quorum: status["bootstrapped"] == true
                 && spec["maintenance"]["stopped"] != true
                 && object.metadata.deletion_timestamp.is_none(),
+            archive: archive::values(&status["backup"]),
         }
     }
 }
@@ -146,6 +154,10 @@ impl Conditions {
         let help = "Whether the ensemble has bootstrapped and is not stopped by its spec: 1 or 0.";
         let options = Opts::new("zab_operator_cluster_quorum_expected", help);
         let expected = gauge(options, &["namespace", "name", "ensemble"])?;
+        let of_archives = archive::METRICS
+            .iter()
+            .map(|(name, help)| gauge(Opts::new(*name, *help), &["namespace", "name", "ensemble"]))
+            .collect::<Result<Vec<_>, _>>()?;
         let mut foreign = BTreeSet::new();
         // Ensembles come first, because they decide whose pools and users are left out.
         for kind in Kind::ALL {
@@ -164,6 +176,10 @@ impl Conditions {
                     if kind == Kind::Cluster {
                         let series = expected.with_label_values(&[namespace, name, ensemble]);
                         series.set(i64::from(summary.expects_quorum));
+                    }
+                    for (gauge, value) in of_archives.iter().zip(summary.archive) {
+                        let Some(value) = value else { continue };
+                        gauge.with_label_values(&[namespace, name, ensemble]).set(value);
                     }
                     for [type_, status, reason] in &summary.conditions {
                         let values = [namespace, name, ensemble, type_, status, reason];
@@ -223,7 +239,9 @@ mod tests {
 
     #[test]
     fn condition_has_one_series_that_ends_with_its_resource() {
-        for (kind, word) in Kind::ALL.into_iter().zip(["cluster", "pool", "user"]) {
+        for (kind, word) in
+            Kind::ALL.into_iter().zip(["cluster", "pool", "user", "backup_schedule"])
+        {
             let conditions = Conditions::default();
             let mut watch = Watch::new(&conditions, kind);
             watch.send(Event::Apply(stalled("x", "False", "NotStalled")));
@@ -249,6 +267,20 @@ mod tests {
         watch.send(Event::InitDone);
         assert_eq!(series(&conditions, "deleted").len(), 0);
         assert_eq!(series(&conditions, "kept").len(), 1);
+    }
+
+    #[test]
+    fn archive_has_series_only_for_what_its_status_knows() {
+        let conditions = Conditions::default();
+        let mut watch = Watch::new(&conditions, Kind::Cluster);
+        watch.send(Event::Apply(object("x", json!({}), json!({}))));
+        assert!(series(&conditions, "_backup_").is_empty());
+        let backup = json!({ "restorableUntil": { "time": "1970-01-01T00:01:00Z" }, "gaps": [{}] });
+        watch.send(Event::Apply(object("x", json!({}), json!({ "backup": backup }))));
+        let labels = r#"{ensemble="x",name="x",namespace="ns"}"#;
+        let expected = [("gaps", 1), ("restorable_until_timestamp_seconds", 60)]
+            .map(|(name, value)| format!("zab_operator_cluster_backup_{name}{labels} {value}"));
+        assert_eq!(series(&conditions, "_backup_"), expected);
     }
 
     #[test]

@@ -15,6 +15,8 @@ use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kube::{Client, Config};
+use planner::backups::archive_status::FIELD_MANAGER as BACKUP_MANAGER;
+use planner::backups::reasons::BACKUP_READY;
 use planner::names::ports;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -76,6 +78,11 @@ impl FakeApiServer {
     /// Returns a stored object, or null.
     pub(crate) fn get(&self, path: &str) -> Value {
         self.state().objects.get(path).cloned().unwrap_or_default()
+    }
+
+    /// Returns the address for the HTTP endpoints of an archiver.
+    pub(crate) fn archiver_address(&self) -> SocketAddr {
+        address(self.state().nth, 7)
     }
 
     /// Stops responding to requests whose path contains `part`.
@@ -196,14 +203,8 @@ impl Store {
             ("PUT" | "PATCH", _, Some(live)) if is_other(&live) => (409, Value::Null),
             ("PUT", _, Some(_)) => (200, self.put(&object_path, body)),
             ("PATCH", 5, Some(mut live)) if kind == "application/apply-patch+yaml" => {
-                let conditions =
-                    |status: &Value| status["conditions"].as_array().cloned().unwrap_or_default();
-                let mut all = conditions(&body["status"]);
-                let theirs = conditions(&live["status"]).into_iter();
-                let theirs = theirs.filter(|it| !all.iter().any(|own| own["type"] == it["type"]));
-                all.extend(theirs.collect::<Vec<_>>());
-                live["status"] = body["status"].clone();
-                live["status"]["conditions"] = json!(all);
+                let is_backup_part = query.contains(BACKUP_MANAGER) && live["kind"] == "ZabCluster";
+                apply_status(&mut live, &body, is_backup_part);
                 (200, self.put(&object_path, live))
             }
             ("PATCH", _, live) => {
@@ -233,6 +234,25 @@ impl Store {
         let items: Vec<&Value> = here.map(|(_, object)| object).filter(selected).collect();
         json!({ "metadata": { "resourceVersion": self.version.to_string() }, "items": items })
     }
+}
+
+/// Applies the status in `body`, and keeps the fields of other field managers.
+fn apply_status(live: &mut Value, body: &Value, is_backup_part: bool) {
+    let conditions = |status: &Value| status["conditions"].as_array().cloned().unwrap_or_default();
+    let mut all = conditions(&body["status"]);
+    let theirs = conditions(&live["status"]).into_iter();
+    let theirs = theirs.filter(|it| !all.iter().any(|own| own["type"] == it["type"]));
+    all.extend(theirs.collect::<Vec<_>>());
+    // The backup controller is another field manager, and owns only its part.
+    if is_backup_part {
+        all.retain(|it| it["type"] != BACKUP_READY || body["status"]["backup"].is_object());
+        live["status"]["backup"] = body["status"]["backup"].clone();
+    } else {
+        let backup = live["status"]["backup"].take();
+        live["status"] = body["status"].clone();
+        merge(&mut live["status"], json!({ "backup": backup }));
+    }
+    live["status"]["conditions"] = json!(all);
 }
 
 /// Applies a JSON merge patch: lists are replaced, and null removes a field.

@@ -4,8 +4,11 @@
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 
 mod fake_api_server;
+
+mod ensemble_fixture;
 mod users_fixture;
 
+mod backups;
 mod users;
 
 use std::collections::HashMap;
@@ -26,63 +29,11 @@ use zab_operator::reconcile::{
 };
 use zab_operator::reconcile_limiter::ReconcileLimiter;
 
+use ensemble_fixture::{RESOURCE, condition, operator, reconcile_once, setup};
 use fake_api_server::{FakeApiServer, NAMESPACE};
-
-const RESOURCE: &str = "/apis/zab.dev/v1/namespaces/ns/zabclusters/x";
 
 /// The number of reconciles within which the operator must reach steady state.
 const RECONCILES_MAX: usize = 200;
-
-/// Returns the context of a newly started operator.
-fn operator(client: &Client, guard: &Guard) -> Context {
-    Context {
-        operator: "ns/lease".to_owned(),
-        client: client.clone(),
-        settings: Settings {
-            server_image_repository: "zab-server".to_owned(),
-            server_version: "1.0".to_owned(),
-        },
-        metrics: Metrics::new(),
-        guard: guard.clone(),
-        recorder: EventRecorder { client: client.clone(), identity: "me".to_owned() },
-        memories: Mutex::new(HashMap::new()),
-        contentions: Mutex::new(HashMap::new()),
-        network_policies: Default::default(),
-        cache: InventoryCache::default(),
-        active_reconciles: ActiveReconciles::default(),
-        limiter: ReconcileLimiter::default(),
-        start: Instant::now(),
-        failures: Mutex::new(HashMap::new()),
-        failing_since: Mutex::new(HashMap::new()),
-    }
-}
-
-/// Starts a fake API server, creates a resource with `spec`, and acquires the lease.
-async fn setup(spec: Value) -> (FakeApiServer, Client, Guard) {
-    let (api_server, client) = FakeApiServer::start().await;
-    let resource =
-        json!({ "apiVersion": "zab.dev/v1", "kind": "ZabCluster", "metadata": {}, "spec": spec });
-    api_server.create(RESOURCE, resource);
-    let election = Election::new(client.clone(), NAMESPACE, "lease", "me".to_owned());
-    let (guard, lease) = election.acquire().await;
-    let renewed = guard.clone();
-    tokio::spawn(async move { election.keep_renewing(&renewed, lease).await });
-    (api_server, client, guard)
-}
-
-/// Advances the operator's uptime by ten seconds and runs one reconcile.
-async fn reconcile_once(operator: &mut Context, api_server: &FakeApiServer) {
-    operator.start -= Duration::from_secs(10);
-    let watched: ZabCluster = serde_json::from_value(api_server.get(RESOURCE)).unwrap();
-    // The next reconcile retries any failure.
-    let _ = reconcile(operator, &watched).await;
-}
-
-fn condition(api_server: &FakeApiServer, type_: &str) -> Value {
-    let resource = api_server.get(RESOURCE);
-    let conditions = resource["status"]["conditions"].as_array().cloned().unwrap_or_default();
-    conditions.into_iter().find(|it| it["type"] == type_).unwrap_or_default()
-}
 
 /// A condition that another controller added must not count as a change either.
 #[tokio::test]

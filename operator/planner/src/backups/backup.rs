@@ -1,0 +1,168 @@
+//! Takes a `ZabBackup` from `Pending` to `Completed` or `Failed`.
+//!
+//! The Job's name follows from the resource, and its pod holds the result until the status has it.
+//! The operator can therefore crash at any point.
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube_core::ResourceExt;
+use serde_json::Value;
+
+use super::pod_state::{self, condition, text};
+use super::reasons::{BackupReason, Finding, is_own};
+use super::report::ReportedBackup;
+use super::source::Source;
+use super::workloads::{self, BACKUP_UID_LABEL, LOCATION_ANNOTATION};
+use crate::crd::backup::BackupPhase;
+use crate::crd::{ZabBackup, ZabBackupStatus};
+
+/// The Jobs and the pods that have the backup label of one ensemble.
+#[derive(Clone, Copy, Debug)]
+pub struct Workloads<'a> {
+    /// The Jobs.
+    pub jobs: &'a [Value],
+    /// The pods.
+    pub pods: &'a [Value],
+}
+
+/// The next action for one backup.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Action {
+    /// Create this Job.
+    CreateJob(Value),
+    /// Write this status, which differs from the recorded one.
+    Report(Box<ZabBackupStatus>),
+    /// Delete the Job with this name. Its pod would keep a claim from being deleted. The Job of a
+    /// failed backup is kept for its logs.
+    DeleteJob(String),
+}
+
+/// Returns the status of `backup` without the conditions that other controllers have added.
+pub fn recorded(backup: &ZabBackup) -> ZabBackupStatus {
+    let mut status = backup.status.clone().unwrap_or_default();
+    status.conditions.retain(is_own);
+    status
+}
+
+/// Returns the next actions for the `backups` of one ensemble. Only one of them runs at a time, so
+/// that many resources do not make the servers send many snapshots at once.
+pub fn plan<'a>(
+    backups: &'a [ZabBackup],
+    source: Result<&Source<'_>, &Finding>,
+    workloads: Workloads<'_>,
+    now: Timestamp,
+) -> Vec<(&'a ZabBackup, Action)> {
+    let job = |backup: &ZabBackup| workloads.jobs.iter().find(|job| belongs_to(job, backup));
+    let unfinished = backups.iter().filter(|backup| !backup.is_finished());
+    let first = unfinished
+        .min_by_key(|it| (job(it).is_none(), &it.metadata.creation_timestamp, &it.metadata.name));
+    let action = |backup: &ZabBackup| {
+        let ahead = first.filter(|first| first.metadata.name != backup.metadata.name);
+        let status = match (backup.phase(), job(backup), source, ahead) {
+            (BackupPhase::Completed, Some(job), ..) => {
+                return Some(Action::DeleteJob(text(&job["metadata"]["name"]).to_owned()));
+            }
+            (BackupPhase::Completed | BackupPhase::Failed, ..) => return None,
+            (_, Some(job), ..) => from_job(backup, job, workloads.pods, now),
+            (_, None, Err(problem), _) => pending(backup, problem, now),
+            (_, None, Ok(_), Some(ahead)) => {
+                let message = format!("Waiting for ZabBackup {} to finish.", ahead.name_any());
+                pending(backup, &Finding::new(BackupReason::Queued, message), now)
+            }
+            (_, None, Ok(source), None) => {
+                return Some(Action::CreateJob(workloads::job(source, backup)));
+            }
+        };
+        (status != recorded(backup)).then(|| Action::Report(Box::new(status)))
+    };
+    backups.iter().filter_map(|backup| Some((backup, action(backup)?))).collect()
+}
+
+fn belongs_to(object: &Value, backup: &ZabBackup) -> bool {
+    backup.uid().is_some_and(|uid| object["metadata"]["labels"][BACKUP_UID_LABEL] == uid)
+}
+
+/// Returns the status of a backup that has no Job because of `finding`.
+pub fn pending(backup: &ZabBackup, finding: &Finding, now: Timestamp) -> ZabBackupStatus {
+    let error = (finding.reason != BackupReason::Queued).then(|| finding.message.clone());
+    ZabBackupStatus { error, ..in_phase(backup, BackupPhase::Pending, finding, now) }
+}
+
+fn in_phase(
+    backup: &ZabBackup,
+    phase: BackupPhase,
+    finding: &Finding,
+    now: Timestamp,
+) -> ZabBackupStatus {
+    let generation = backup.metadata.generation;
+    let is_finished = matches!(phase, BackupPhase::Completed | BackupPhase::Failed);
+    ZabBackupStatus {
+        observed_generation: generation,
+        phase: Some(phase),
+        completion_time: is_finished.then_some(Time(now)),
+        conditions: finding.conditions(&recorded(backup).conditions, generation, now),
+        ..ZabBackupStatus::default()
+    }
+}
+
+fn from_job(backup: &ZabBackup, job: &Value, pods: &[Value], now: Timestamp) -> ZabBackupStatus {
+    let mut pods = Vec::from_iter(pods.iter().filter(|pod| belongs_to(pod, backup)));
+    pods.sort_by_key(|pod| text(&pod["metadata"]["creationTimestamp"]));
+    let location = text(&job["spec"]["template"]["metadata"]["annotations"][LOCATION_ANNOTATION]);
+    let result = pods.iter().find_map(|pod| pod_state::result(pod));
+    let status = match result.or_else(|| condition(job, "Complete", "True").map(|_| "")) {
+        Some(result) => completed(backup, result, location, now),
+        None => incomplete(backup, job, &pods, now),
+    };
+    ZabBackupStatus {
+        location: Some(location.to_owned()),
+        start_time: text(&job["metadata"]["creationTimestamp"]).parse().ok().map(Time),
+        ..status
+    }
+}
+
+fn completed(backup: &ZabBackup, result: &str, location: &str, now: Timestamp) -> ZabBackupStatus {
+    let status = |message: String| {
+        let finding = Finding::new(BackupReason::Completed, message);
+        in_phase(backup, BackupPhase::Completed, &finding, now)
+    };
+    let Ok(reported) = serde_json::from_str::<ReportedBackup>(result) else {
+        return status(format!(
+            "The backup is in {location}, but the result of its pod is lost. `zab backup list` \
+             shows its id."
+        ));
+    };
+    let summary = reported.summary();
+    let status = status(format!("The backup {} is in {location}.", summary.id));
+    ZabBackupStatus {
+        id: Some(summary.id),
+        zxid: Some(summary.zxid),
+        time: Some(summary.time),
+        size_bytes: Some(summary.size_bytes),
+        ensemble_id: reported.ensemble_id,
+        ..status
+    }
+}
+
+fn incomplete(backup: &ZabBackup, job: &Value, pods: &[&Value], now: Timestamp) -> ZabBackupStatus {
+    let name = text(&job["metadata"]["name"]);
+    let problem = pods.iter().rev().find_map(|pod| pod_state::problem(pod, BackupReason::Failed));
+    // A Job deletes its pod at the deadline, so the status may hold the only copy of the error.
+    let earlier = recorded(backup).error.filter(|_| backup.phase() == BackupPhase::Running);
+    let error = problem.map(|it| it.message).or(earlier);
+    if let Some(failed) = condition(job, "Failed", "True") {
+        let error = error.unwrap_or_else(|| text(&failed["message"]).to_owned());
+        let finding = Finding::new(BackupReason::Failed, format!("Job {name} has failed. {error}"));
+        let status = in_phase(backup, BackupPhase::Failed, &finding, now);
+        return ZabBackupStatus { error: Some(error), ..status };
+    }
+    let message = match &error {
+        Some(error) => format!("Job {name} keeps trying. {error}"),
+        None if pods.is_empty() => {
+            format!("Job {name} has no pod yet. If this lasts, run `kubectl describe job {name}`.")
+        }
+        None => format!("Job {name} is taking the backup."),
+    };
+    let finding = Finding::new(BackupReason::Running, message);
+    ZabBackupStatus { error, ..in_phase(backup, BackupPhase::Running, &finding, now) }
+}

@@ -1,0 +1,214 @@
+//! Builds the archiver's Deployment and the Job of a `ZabBackup`.
+
+use kube_core::{Resource, ResourceExt};
+use serde_json::{Value, json};
+
+use super::source::{Source, Transport};
+use crate::backup_pods::{self, Access, secret_keys, variable};
+use crate::crd::ZabBackup;
+use crate::names::{self, CA_KEY, KEY_STORE_KEY, PASSWORD_KEY, USERNAME_KEY, ports};
+use crate::tls::MOUNT_PATH;
+
+/// The label with the UID of the `ZabBackup`, on its Job and the Job's pods.
+pub(super) const BACKUP_UID_LABEL: &str = "zab.dev/backup-uid";
+/// The pod annotation with the location of the store.
+pub(super) const LOCATION_ANNOTATION: &str = "zab.dev/store";
+/// The pod annotation with the version of the superuser's Secret. A container gets the password
+/// only when it starts, so a change must replace the archiver.
+const PASSWORD_VERSION_ANNOTATION: &str = "zab.dev/password-version";
+
+/// The default requests. They keep the pod out of the BestEffort class, which is evicted first.
+const CPU_REQUEST: &str = "10m";
+const MEMORY_REQUEST: &str = "64Mi";
+/// The retries of a backup. Their delays add up to ten minutes, which outlasts a restart of the
+/// servers or of the store.
+const JOB_RETRIES: i32 = 6;
+/// The time after which a backup fails, so that a pod that never starts does not block later ones.
+const JOB_DEADLINE_S: i64 = 2 * 3600;
+/// The exit code of `zab` for an invalid configuration, which no retry fixes.
+const USAGE_EXIT_CODE: i32 = 2;
+/// The length of a Job's name without its hash. The whole name must fit into a label value.
+const JOB_STEM_CHARS_MAX: usize = 54;
+
+/// Returns the name of the Job of `backup`. The hash keeps it apart from Jobs of other owners.
+pub fn job_name(backup: &ZabBackup) -> String {
+    let stem: String = backup.name_any().chars().take(JOB_STEM_CHARS_MAX).collect();
+    format!("{}-{}", stem.replace('.', "-"), names::hash8(&backup.uid()))
+}
+
+/// Builds the archiver's Deployment.
+pub fn deployment(source: &Source<'_>) -> Value {
+    let (name, settings) = (source.cluster.name_any(), source.settings);
+    let retention = settings.retention.clone().unwrap_or_default();
+    let mut options = vec![
+        format!("--interval={}s", settings.archive_interval_seconds),
+        format!("--listen=0.0.0.0:{}", ports::METRICS),
+    ];
+    options.extend(retention.days.map(|days| format!("--keep-for={days}d")));
+    options.extend(retention.count.map(|count| format!("--keep-last={count}")));
+    let mut template = pod_template(source, "run", options, backup_pods::ARCHIVER_COMPONENT);
+    let container = &mut template["spec"]["containers"][0];
+    container["ports"] =
+        json!([{ "name": "metrics", "containerPort": ports::METRICS, "protocol": "TCP" }]);
+    // There is no readiness probe, because no Service selects the pod.
+    container["livenessProbe"] = json!({
+        "httpGet": { "path": "/livez", "port": "metrics", "scheme": "HTTP" },
+        "periodSeconds": 10,
+        "timeoutSeconds": 5,
+        "failureThreshold": 6,
+    });
+    template["metadata"]["annotations"][PASSWORD_VERSION_ANNOTATION] =
+        json!(source.superuser.version);
+    let hash = names::hash8(&template);
+    template["metadata"]["annotations"][names::APPLIED_ANNOTATION] = json!(hash);
+    json!({
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {
+            "name": backup_pods::archiver_name(&name),
+            "namespace": source.cluster.namespace(),
+            "labels": backup_pods::labels(&name, backup_pods::ARCHIVER_COMPONENT),
+            "ownerReferences": [source.cluster.controller_owner_ref(&())],
+        },
+        "spec": {
+            "replicas": 1,
+            "revisionHistoryLimit": 1,
+            // The old pod uploads its last transactions and releases its volume first.
+            "strategy": { "type": "Recreate" },
+            "selector": { "matchLabels": backup_pods::archiver_selector(&name) },
+            "template": template,
+        },
+    })
+}
+
+/// Builds the Job of `backup`.
+pub fn job(source: &Source<'_>, backup: &ZabBackup) -> Value {
+    let cluster = source.cluster.name_any();
+    let options = vec![
+        format!("--label=backup={}", backup.name_any()),
+        "--result-file=/dev/termination-log".to_owned(),
+    ];
+    let mut labels = backup_pods::labels(&cluster, "backup");
+    labels.insert(BACKUP_UID_LABEL.to_owned(), backup.uid().unwrap_or_default());
+    let mut template = pod_template(source, "create", options, "backup");
+    template["metadata"]["labels"][BACKUP_UID_LABEL] = json!(backup.uid());
+    template["spec"]["restartPolicy"] = json!("Never");
+    if source.settings.store.volume.is_some() {
+        // Most volumes can be mounted on one node only, and the archiver has this one.
+        let archiver = json!({ "matchLabels": backup_pods::archiver_selector(&cluster) });
+        template["spec"]["affinity"] = json!({ "podAffinity": {
+            "requiredDuringSchedulingIgnoredDuringExecution":
+                [{ "topologyKey": "kubernetes.io/hostname", "labelSelector": archiver }],
+        }});
+    }
+    json!({
+        "apiVersion": "batch/v1",
+        "kind": "Job",
+        "metadata": {
+            "name": job_name(backup),
+            "namespace": backup.namespace(),
+            "labels": labels,
+            "ownerReferences": owner_references(backup),
+        },
+        "spec": {
+            "backoffLimit": JOB_RETRIES,
+            "activeDeadlineSeconds": JOB_DEADLINE_S,
+            "podFailurePolicy": { "rules": [
+                { "action": "Ignore", "onPodConditions": [
+                    { "type": "DisruptionTarget", "status": "True" },
+                ]},
+                { "action": "FailJob", "onExitCodes": {
+                    "containerName": backup_pods::CONTAINER,
+                    "operator": "In",
+                    "values": [USAGE_EXIT_CODE],
+                }},
+            ]},
+            "template": template,
+        },
+    })
+}
+
+/// Returns references to `owner` that do not block its deletion, which would need a permission.
+pub(super) fn owner_references<K: Resource<DynamicType = ()>>(owner: &K) -> Value {
+    json!([{
+        "apiVersion": K::api_version(&()),
+        "kind": K::kind(&()),
+        "name": owner.meta().name,
+        "uid": owner.meta().uid,
+        "controller": true,
+    }])
+}
+
+/// Renders a pod that runs `zab backup <command>` as the superuser.
+fn pod_template(source: &Source<'_>, command: &str, own: Vec<String>, component: &str) -> Value {
+    let (name, namespace) = (source.cluster.name_any(), source.cluster.namespace());
+    let namespace = namespace.unwrap_or_default();
+    let mut options =
+        vec![format!("--label=name={name}"), format!("--label=namespace={namespace}")];
+    options.extend(own);
+    let server = format!("{}:{}", names::client_host(&name, &namespace), ports::CLIENT);
+    let mut env = vec![variable("ZABCLI_SERVER", &server), variable("ZABCLI_DIGEST", "true")];
+    env.extend(login(source));
+    let files: &[(&str, &str)] = match source.transport {
+        Transport::Plaintext => &[],
+        Transport::Tls => &[("ZABCLI_TLS_CA", CA_KEY)],
+        Transport::MutualTls => &[("ZABCLI_TLS_CA", CA_KEY), ("ZABCLI_TLS_CERT", KEY_STORE_KEY)],
+    };
+    env.extend(files.iter().map(|(name, key)| variable(name, &format!("{MOUNT_PATH}/{key}"))));
+    let (store, command) = (&source.settings.store, ["backup", command]);
+    let mut template =
+        backup_pods::pod_template(&source.revision, store, Access::ReadWrite, &command, &options);
+    for variable in env {
+        push(&mut template["spec"]["containers"][0]["env"], variable);
+    }
+    if !files.is_empty() {
+        let keys = Vec::from_iter(files.iter().map(|(_, key)| *key));
+        let mut volume = secret_keys(&names::tls_secret(&name), &keys);
+        volume["name"] = json!("zab-tls");
+        push(&mut template["spec"]["volumes"], volume);
+        let mount = json!({ "name": "zab-tls", "mountPath": MOUNT_PATH, "readOnly": true });
+        push(&mut template["spec"]["containers"][0]["volumeMounts"], mount);
+    }
+    apply_pod_settings(source, &mut template);
+    for (label, value) in backup_pods::labels(&name, component) {
+        template["metadata"]["labels"][label] = json!(value);
+    }
+    template["metadata"]["annotations"][LOCATION_ANNOTATION] = json!(backup_pods::location(store));
+    template
+}
+
+/// Returns the variables with the superuser's login. A password file would lose a final line break,
+/// which is part of the password for the servers.
+fn login(source: &Source<'_>) -> [Value; 2] {
+    let secret = names::super_secret(&source.cluster.name_any());
+    let from_secret = |variable: &str, key: &str| json!({ "name": variable, "valueFrom": { "secretKeyRef": { "name": secret, "key": key } } });
+    let user = match source.superuser.has_username {
+        true => from_secret("ZABCLI_USER", USERNAME_KEY),
+        false => variable("ZABCLI_USER", "super"),
+    };
+    [user, from_secret("ZABCLI_PASSWORD", PASSWORD_KEY)]
+}
+
+fn apply_pod_settings(source: &Source<'_>, template: &mut Value) {
+    let pods = source.settings.pods.clone().unwrap_or_default();
+    let default = json!({ "requests": { "cpu": CPU_REQUEST, "memory": MEMORY_REQUEST } });
+    template["spec"]["containers"][0]["resources"] = pods.resources.map_or(default, |it| json!(it));
+    let given = [
+        ("nodeSelector", json!(pods.node_selector)),
+        ("tolerations", json!(pods.tolerations)),
+        ("affinity", json!(pods.affinity)),
+        ("priorityClassName", json!(pods.priority_class_name)),
+    ];
+    for (field, value) in given.into_iter().filter(|(_, value)| !value.is_null()) {
+        template["spec"][field] = value;
+    }
+    template["metadata"]["annotations"] = json!(pods.annotations);
+    // With the operator's labels, the pod would be taken for a server.
+    for (label, value) in pods.labels.iter().filter(|(it, _)| !it.starts_with(names::DOMAIN)) {
+        template["metadata"]["labels"][label] = json!(value);
+    }
+}
+
+fn push(list: &mut Value, item: Value) {
+    list.as_array_mut().expect("the pod template has this list").push(item);
+}

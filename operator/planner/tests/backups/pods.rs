@@ -1,0 +1,184 @@
+//! Tests the pods of the archiver and of backups.
+
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::batch::v1::Job;
+use planner::backup_pods::location;
+use planner::backups::workloads::job_name;
+use planner::desired::{Desired, Settings};
+use planner::drift::covers;
+use planner::objects::pods::revision;
+use serde_json::{Value, json};
+
+use crate::fixture::{Ensemble, NOW, backup};
+
+fn pod_spec(ensemble: &Ensemble) -> Value {
+    ensemble.deployment()["spec"]["template"]["spec"].take()
+}
+
+/// Returns the value of the variable `name`, or its source.
+fn variable(ensemble: &Ensemble, name: &str) -> Value {
+    let mut env = pod_spec(ensemble)["containers"][0]["env"].take();
+    let found = env.as_array_mut().into_iter().flatten().find(|it| it["name"] == name);
+    found.map_or(Value::Null, |it| it.get("value").unwrap_or(&it["valueFrom"]).clone())
+}
+
+#[test]
+fn backup_settings_are_no_part_of_the_servers_revision() {
+    let mut ensemble = Ensemble::new(json!({}));
+    ensemble.cluster.spec.backup = None;
+    let settings = Settings { server_image_repository: "s".into(), server_version: "1".into() };
+    let without = revision(&Desired::read(&ensemble.cluster, &settings));
+    assert_eq!(ensemble.observed.revision.as_deref(), Some(without.text()));
+}
+
+#[test]
+fn workloads_have_only_fields_that_kubernetes_knows() {
+    let volume = json!({ "volume": { "claimName": "c" } });
+    let ensemble = Ensemble::new(json!({ "tls": {}, "backup": { "store": volume } }));
+    let (deployment, job) = (ensemble.deployment(), ensemble.job(&backup("b", NOW)));
+    let typed: Deployment = serde_json::from_value(deployment.clone()).unwrap();
+    assert!(covers(&json!(typed), &deployment));
+    let typed: Job = serde_json::from_value(job.clone()).unwrap();
+    assert!(covers(&json!(typed), &job));
+}
+
+#[test]
+fn pods_are_hardened_and_never_have_the_labels_of_servers() {
+    let labels = json!({ "zab.dev/ensemble": "x", "zab.dev/role": "voter", "team": "a" });
+    let ensemble = Ensemble::new(json!({ "backup": { "pods": { "labels": labels } } }));
+    for workload in [ensemble.deployment(), ensemble.job(&backup("b", NOW))] {
+        let template = &workload["spec"]["template"];
+        for labels in [&workload["metadata"]["labels"], &template["metadata"]["labels"]] {
+            assert!(labels["zab.dev/ensemble"].is_null() && labels["zab.dev/role"].is_null());
+            assert_ne!(labels["app.kubernetes.io/component"], "server");
+        }
+        assert_eq!(template["metadata"]["labels"]["team"], "a");
+        assert_eq!(template["spec"]["securityContext"]["runAsNonRoot"], true);
+        assert_eq!(template["spec"]["automountServiceAccountToken"], false);
+        let container = &template["spec"]["containers"][0];
+        assert_eq!(container["securityContext"]["readOnlyRootFilesystem"], true);
+    }
+}
+
+#[test]
+fn archiver_keeps_the_proven_image_while_the_spec_asks_for_another() {
+    let mut ensemble = Ensemble::new(json!({ "image": { "pullSecrets": ["r"] } }));
+    ensemble.edit(|it| it["spec"]["version"] = json!("broken"));
+    assert_eq!(pod_spec(&ensemble)["containers"][0]["image"], "s:1");
+    assert_eq!(pod_spec(&ensemble)["imagePullSecrets"], json!([{ "name": "r" }]));
+}
+
+#[test]
+fn archiver_gets_its_interval_and_retention() {
+    let settings = json!({ "archiveIntervalSeconds": 5, "retention": { "days": 14, "count": 3 } });
+    let arguments = pod_spec(&Ensemble::new(json!({ "backup": settings }))).to_string();
+    for expected in ["--interval=5s", "--keep-for=14d", "--keep-last=3"] {
+        assert!(arguments.contains(expected), "{arguments}");
+    }
+    assert!(!pod_spec(&Ensemble::new(json!({}))).to_string().contains("--keep"));
+}
+
+#[test]
+fn placement_defaults_to_that_of_the_servers() {
+    let servers = json!({ "nodeSelector": { "pool": "a" }, "tolerations": [{ "key": "k" }] });
+    let mut ensemble = Ensemble::new(json!({ "pods": servers }));
+    assert_eq!(pod_spec(&ensemble)["nodeSelector"], servers["nodeSelector"]);
+    ensemble.edit(|it| it["spec"]["backup"]["pods"] = json!({ "nodeSelector": {} }));
+    assert_eq!(pod_spec(&ensemble)["nodeSelector"], json!({}));
+    assert_eq!(pod_spec(&ensemble)["tolerations"], servers["tolerations"]);
+}
+
+#[test]
+fn transport_is_one_that_all_servers_accept_in_every_tls_stage() {
+    for (requested, in_effect, uses_tls) in [
+        ("Required", "Disabled", false),
+        ("Required", "Permissive", true),
+        ("Required", "Required", true),
+        ("Disabled", "Required", true),
+        ("Disabled", "Permissive", false),
+    ] {
+        let mut ensemble = Ensemble::new(json!({ "tls": { "client": { "mode": requested } } }));
+        ensemble.edit(|it| it["status"]["tls"]["client"] = json!(in_effect));
+        let ca = variable(&ensemble, "ZABCLI_TLS_CA");
+        assert_eq!(ca.is_string(), uses_tls, "{requested} {in_effect}");
+    }
+}
+
+#[test]
+fn private_key_is_mounted_only_while_a_server_may_need_a_certificate() {
+    for (running, requested, is_mounted) in
+        [("Want", "Want", false), ("Want", "Need", true), ("Need", "Want", true)]
+    {
+        let mut ensemble = Ensemble::new(json!({ "tls": { "client": { "clientAuth": running } } }));
+        ensemble.edit(|it| it["spec"]["tls"]["client"]["clientAuth"] = json!(requested));
+        assert_eq!(pod_spec(&ensemble)["volumes"].to_string().contains("keystore"), is_mounted);
+        assert_eq!(variable(&ensemble, "ZABCLI_TLS_CERT").is_string(), is_mounted);
+    }
+}
+
+#[test]
+fn changed_superuser_replaces_the_archiver() {
+    let mut ensemble = Ensemble::new(json!({}));
+    let before = ensemble.deployment();
+    assert_eq!(variable(&ensemble, "ZABCLI_USER"), "super");
+    ensemble.observed.superuser.as_mut().unwrap().version = "2".to_owned();
+    assert!(!covers(&before, &ensemble.deployment()));
+    ensemble.observed.superuser.as_mut().unwrap().has_username = true;
+    assert_eq!(variable(&ensemble, "ZABCLI_USER")["secretKeyRef"]["key"], "username");
+}
+
+#[test]
+fn stores_become_urls() {
+    for (store, url, shown) in [
+        (json!({ "s3": { "bucket": "b", "prefix": "/p/q/" } }), "s3://b/p/q", None),
+        (json!({ "gcs": { "bucket": "b" } }), "gs://b", None),
+        (json!({ "azure": { "account": "a", "container": "c" } }), "az://c", None),
+        (
+            json!({ "volume": { "claimName": "c", "prefix": "p" } }),
+            "file:///archive/p",
+            Some("pvc://c/p"),
+        ),
+    ] {
+        let ensemble = Ensemble::new(json!({ "backup": { "store": store } }));
+        assert_eq!(variable(&ensemble, "ZABCLI_STORE"), url);
+        assert_eq!(location(&ensemble.cluster.spec.backup.unwrap().store), shown.unwrap_or(url));
+    }
+}
+
+#[test]
+fn cloud_identity_is_used_only_on_request() {
+    assert!(variable(&Ensemble::new(json!({})), "ZABCLI_STORE_IDENTITY").is_null());
+    let store = json!({
+        "azure": { "account": "a", "container": "c" },
+        "workloadIdentity": { "serviceAccountName": "cloud" },
+    });
+    let ensemble = Ensemble::new(json!({ "backup": { "store": store } }));
+    assert_eq!(variable(&ensemble, "ZABCLI_STORE_IDENTITY"), "true");
+    assert_eq!(pod_spec(&ensemble)["serviceAccountName"], "cloud");
+    let labels = &ensemble.deployment()["spec"]["template"]["metadata"]["labels"];
+    assert_eq!(labels["azure.workload.identity/use"], "true");
+}
+
+#[test]
+fn endpoint_cannot_expand_to_the_password() {
+    let s3 = json!({ "bucket": "b", "endpoint": "https://h/$(ZABCLI_PASSWORD)" });
+    let ensemble = Ensemble::new(json!({ "backup": { "store": { "s3": s3 } } }));
+    assert_eq!(variable(&ensemble, "ZABCLI_STORE_ENDPOINT"), "https://h/$$(ZABCLI_PASSWORD)");
+}
+
+#[test]
+fn job_joins_the_archiver_on_its_node_if_the_store_is_a_volume() {
+    let volume = json!({ "volume": { "claimName": "c" } });
+    let ensemble = Ensemble::new(json!({ "backup": { "store": volume } }));
+    let job = ensemble.job(&backup("b", NOW));
+    let affinity = &job["spec"]["template"]["spec"]["affinity"]["podAffinity"];
+    let selector = &affinity["requiredDuringSchedulingIgnoredDuringExecution"][0]["labelSelector"];
+    assert_eq!(*selector, ensemble.deployment()["spec"]["selector"]);
+    assert!(!covers(&job["spec"]["template"]["metadata"]["labels"], &selector["matchLabels"]));
+}
+
+#[test]
+fn job_name_fits_into_a_label_value() {
+    let name = job_name(&backup(&"a.".repeat(120), NOW));
+    assert!(name.len() <= 63 && !name.contains('.'), "{name}");
+}
