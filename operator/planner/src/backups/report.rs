@@ -76,8 +76,10 @@ impl ArchiverReport {
 
     /// Returns the state of the archive at `location`.
     pub(super) fn finding(&self, location: &str) -> Finding {
+        let detail = self.message.as_deref().unwrap_or(&self.reason);
         if self.is_ready {
-            let message = format!("The archive in {location} is up to date.");
+            // The detail mentions a failure that does not stop archiving, such as that of pruning.
+            let message = format!("The archive in {location} is up to date: {detail}");
             return Finding::new(BackupReason::Archiving, message);
         }
         let reason = match self.reason.as_str() {
@@ -88,7 +90,6 @@ impl ArchiverReport {
             "BackupFailed" => BackupReason::Failed,
             _ => BackupReason::Behind,
         };
-        let detail = self.message.as_deref().unwrap_or(&self.reason);
         Finding::new(reason, format!("The archiver reports: {detail}"))
     }
 }
