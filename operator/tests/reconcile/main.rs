@@ -11,23 +11,14 @@ mod users_fixture;
 mod backups;
 mod users;
 
-use std::collections::HashMap;
-use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kube::Client;
 use planner::crd::ZabCluster;
-use planner::desired::Settings;
 use serde_json::{Value, json};
-use zab_operator::events::EventRecorder;
-use zab_operator::inventory_cache::InventoryCache;
-use zab_operator::lease::{Election, Guard};
-use zab_operator::metrics::Metrics;
+use zab_operator::lease::Guard;
 use zab_operator::password;
-use zab_operator::reconcile::{
-    ActiveReconciles, Context, note_result, reconcile, report_unreadable,
-};
-use zab_operator::reconcile_limiter::ReconcileLimiter;
+use zab_operator::reconcile::{note_result, reconcile, report_unreadable};
 
 use ensemble_fixture::{RESOURCE, condition, operator, reconcile_once, setup};
 use fake_api_server::{FakeApiServer, NAMESPACE};
