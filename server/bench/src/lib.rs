@@ -8,6 +8,7 @@
 //! - [`load`] runs one [`workload::Workload`] and returns a [`report::Outcome`].
 //! - [`stub`] is a server that does no work, for measuring the generator's own limit.
 //! - [`compare`] compares zab-server with Apache ZooKeeper and writes `docs/benchmarks.md`.
+//! - [`backup`] measures backup and restore, and writes the last section of that page.
 //! - [`smoke`] runs several short loads against zab-server.
 
 pub mod cpu;
@@ -35,3 +36,5 @@ pub mod process;
 pub mod smoke;
 
 pub mod compare;
+
+pub mod backup;

@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use bench::backup::{self, BackupBench};
 use bench::compare::{Comparison, markdown};
 use bench::cpu;
 use bench::load::{self, Target};
@@ -48,6 +49,8 @@ enum Command {
     },
     /// Compare zab-server with Apache ZooKeeper under the same loads.
     Compare(CompareOptions),
+    /// Measure the writes at risk, the latency during a backup, and the time to restore.
+    Backup(BackupOptions),
     /// Run a few seconds of mixed loads against one zab-server and check the results.
     Smoke {
         /// Path of the zab-server binary.
@@ -103,6 +106,37 @@ struct CompareOptions {
     /// Write the results of every run to this file as JSON.
     #[arg(long)]
     json: Option<PathBuf>,
+}
+
+#[derive(Args)]
+struct BackupOptions {
+    /// Path of the zab-server binary.
+    #[arg(long, default_value = "target/release/zab-server")]
+    server: PathBuf,
+    /// Path of the zab binary.
+    #[arg(long, default_value = "target/release/zab")]
+    cli: PathBuf,
+    /// Number of znodes.
+    #[arg(long, default_value_t = 1_000_000)]
+    znodes: u32,
+    /// Number of runs of each load, and of restores.
+    #[arg(long, default_value_t = 3)]
+    rounds: usize,
+    /// Measured duration of each load, in seconds.
+    #[arg(long, default_value_t = 5.0)]
+    seconds: f64,
+    /// How long the archiver is watched, in seconds. It must exceed the archiver's interval.
+    #[arg(long, default_value_t = 65.0)]
+    watch: f64,
+    /// Skip Apache ZooKeeper.
+    #[arg(long)]
+    without_java: bool,
+    /// Directory for the data and the store, on the disk to measure. Its contents are deleted.
+    #[arg(long, default_value = "target/bench/backup")]
+    directory: PathBuf,
+    /// Replace the section about backups in this Markdown file, instead of printing it.
+    #[arg(long)]
+    output: Option<PathBuf>,
 }
 
 /// A part of the comparison that can be skipped.
@@ -231,6 +265,7 @@ fn execute(command: Command) -> Result<ExitCode> {
             Ok(ExitCode::SUCCESS)
         }
         Command::Compare(options) => options.compare(),
+        Command::Backup(options) => options.measure(),
         Command::Smoke { server, directory } => {
             smoke::run(&server, &directory)?;
             Ok(ExitCode::SUCCESS)
@@ -252,7 +287,7 @@ impl CompareOptions {
         }
         let document = markdown::document(&results);
         match &self.output {
-            Some(path) => write(path, &document)?,
+            Some(path) => write(path, &(document + backup::markdown::split(&read(path)?).1))?,
             None => print!("{document}"),
         }
         if self.baseline.is_some() {
@@ -298,6 +333,35 @@ impl CompareOptions {
             only: self.only.clone(),
             directory: self.directory.clone(),
         })
+    }
+}
+
+impl BackupOptions {
+    fn measure(self) -> Result<ExitCode> {
+        let bench = BackupBench {
+            server: self.server,
+            cli: self.cli,
+            directory: self.directory,
+            znodes: self.znodes,
+            rounds: self.rounds,
+            measured: seconds("--seconds", self.seconds)?,
+            watched: seconds("--watch", self.watch)?,
+            includes_java: !self.without_java,
+        };
+        let section = backup::markdown::section(&bench, &bench.run()?);
+        match &self.output {
+            Some(path) => write(path, &[backup::markdown::split(&read(path)?).0, &section].concat())?,
+            None => print!("{section}"),
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Returns the text of a page, which is empty if the file does not exist.
+fn read(path: &Path) -> Result<String> {
+    match std::fs::read_to_string(path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(String::new()),
+        text => text.with_context(|| format!("failed to read {}", path.display())),
     }
 }
 
