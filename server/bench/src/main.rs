@@ -350,7 +350,9 @@ impl BackupOptions {
         };
         let section = backup::markdown::section(&bench, &bench.run()?);
         match &self.output {
-            Some(path) => write(path, &[backup::markdown::split(&read(path)?).0, &section].concat())?,
+            Some(path) => {
+                write(path, &[backup::markdown::split(&read(path)?).0, &section].concat())?
+            }
             None => print!("{section}"),
         }
         Ok(ExitCode::SUCCESS)

@@ -37,7 +37,15 @@ pub(super) fn of_java(bench: &BackupBench, server: &Server) -> Result<Latency> {
     load::run(&workload(bench, Pace::Outstanding(4), JAVA_WARM_UP)?, &target(server))?;
     measure(bench, server, || {
         let mut curl = idle_command(Path::new("curl"));
-        curl.args(["--fail", "--silent", "--show-error", "--noproxy", "*", "--output", "/dev/null"]);
+        curl.args([
+            "--fail",
+            "--silent",
+            "--show-error",
+            "--noproxy",
+            "*",
+            "--output",
+            "/dev/null",
+        ]);
         curl.args(["--header", &format!("Authorization: digest {USER}:{PASSWORD}"), &url]);
         let (took, _) = timed(&mut curl)?;
         // Each snapshot stays on the server's disk, and this server is never restarted.
@@ -76,7 +84,11 @@ fn measure(
         without.push(alone);
         during.push(disturbed);
     }
-    Ok(Latency { p99_without: median(without), p99_during: median(during), backup: median(backups) })
+    Ok(Latency {
+        p99_without: median(without),
+        p99_during: median(during),
+        backup: median(backups),
+    })
 }
 
 fn p99(bench: &BackupBench, server: &Server) -> Result<Duration> {
