@@ -1,5 +1,5 @@
-//! `restore`: rebuilds the data of one point in an archive, as a data directory or as a subtree of a
-//! running ensemble.
+//! `restore`: rebuilds the data of one point in an archive, as a data directory or as a subtree of
+//! a running ensemble.
 
 mod options;
 mod source;

@@ -1,7 +1,7 @@
 //! backup: archives of snapshots and transactions, in a directory or an object store.
 //!
 //! A *store* holds one *archive* for each ensemble. An archive has *backups*, which are snapshots,
-//! and *log segments*, which continue them. `docs/reference/backup-format.md` describes the objects.
+//! and *log segments*, which continue them. `docs/reference/backup-format.md` has the details.
 //!
 //! The decisions are pure: [`catalog::Catalog`] knows what can be restored, [`target`] chooses the
 //! objects of a restore, and [`retention`] chooses the objects to delete.

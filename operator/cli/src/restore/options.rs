@@ -70,7 +70,8 @@ pub(super) struct DirectoryOptions {
     #[arg(long, conflicts_with = "path")]
     pub(super) replace_unused: bool,
     /// The epoch to start in [default: 10,000 above the highest one in the store]
-    #[arg(long, conflicts_with = "path", value_parser = value_parser!(u32).range(1..=i64::from(EPOCH_MAX.0)))]
+    #[arg(long, conflicts_with = "path")]
+    #[arg(value_parser = value_parser!(u32).range(1..=i64::from(EPOCH_MAX.0)))]
     pub(super) epoch: Option<u32>,
 }
 

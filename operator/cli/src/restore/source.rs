@@ -8,7 +8,7 @@ use crate::data::import_source::{Source, Znode};
 use crate::data::path;
 
 /// Iterates over a subtree in depth-first order, with the depth of each znode. It leaves out
-/// ephemeral znodes and `/zookeeper`, which belong to the sessions and servers of the archived time.
+/// ephemeral znodes and `/zookeeper`, which belong to the old sessions and servers.
 pub(super) struct Walk<'a> {
     tree: &'a DataTree,
     root: &'a str,

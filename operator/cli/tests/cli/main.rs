@@ -9,4 +9,5 @@ mod data;
 mod export;
 mod files;
 mod kubernetes;
+mod restore;
 mod shell;

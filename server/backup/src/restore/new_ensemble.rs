@@ -10,8 +10,8 @@ use crate::error::{Error, Result};
 use crate::object_storage::Store;
 
 /// The distance from the highest archived epoch to the restored one. The lost ensemble may have had
-/// elections that the archive missed, and a server refuses a client that has seen a higher zxid than
-/// its own. It does not even tell that client that its session has expired.
+/// elections that the archive missed, and a server refuses a client that has seen a higher zxid
+/// than its own. It does not even tell that client that its session has expired.
 const EPOCH_GAP: u32 = 10_000;
 
 /// The highest epoch of a restore. It leaves half of all epochs for later elections.

@@ -210,8 +210,8 @@ impl Replay<'_> {
     }
 }
 
-/// Whether a transaction is known to differ from the one at `position`. A server may know too little
-/// about the last transaction of a snapshot to tell.
+/// Whether a transaction is known to differ from the one at `position`. A server may know too
+/// little about the last transaction of a snapshot to tell.
 fn contradicts(payload: &[u8], position: &Position) -> bool {
     let recorded = position.fingerprint.parse::<Fingerprint>().ok();
     recorded.and_then(|it| it.matches(Fingerprint::of_transaction(payload))) == Some(false)

@@ -1,0 +1,67 @@
+//! A real server with a real archiver.
+
+use std::process::{Child, Stdio};
+use std::time::{Duration, Instant};
+
+use crate::command::Outcome;
+use crate::server::Server;
+
+/// Makes `super` with the password `test` the superuser.
+const SUPERUSER: &str =
+    "DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=";
+
+pub(super) struct Archiving {
+    pub(super) server: Server,
+    pub(super) store: String,
+    archiver: Child,
+}
+
+impl Archiving {
+    /// Starts a server with the additional `settings`, and waits for its first backup.
+    pub(super) fn start(settings: &str) -> Self {
+        let server = Server::start(&format!("{SUPERUSER}\n{settings}"));
+        let store = server.directory().join("store").display().to_string();
+        let mut command = server.command(&["backup", "run", &store, "--interval", "100ms"]);
+        command.args(["--user", "super", "--digest"]).env("ZABCLI_PASSWORD", "test");
+        let archiver = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+        let this = Self { server, store, archiver: archiver.expect("the archiver starts") };
+        this.wait_for("latest");
+        this
+    }
+
+    /// Runs zkCli commands in one session, and waits until they are archived.
+    pub(super) fn write(&self, script: &str) {
+        self.server.shell(script).success();
+        self.catch_up();
+    }
+
+    /// Waits until all writes so far are archived, and returns a zxid after them.
+    pub(super) fn catch_up(&self) -> String {
+        let stat = self.server.run(&["set", "/", "", "--json"]).json().remove(0);
+        let zxid = stat["stat"]["mZxid"].as_str().expect("the Stat has a zxid");
+        self.wait_for(zxid);
+        zxid.to_owned()
+    }
+
+    fn wait_for(&self, point: &str) {
+        let unused = self.server.directory().join("unused").display().to_string();
+        let deadline = Instant::now() + Duration::from_secs(120);
+        while let outcome = self.restore(&["--to", point, "--data-dir", &unused, "--dry-run"])
+            && outcome.code != Some(0)
+        {
+            assert!(Instant::now() < deadline, "{point} was not archived: {outcome:?}");
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+
+    pub(super) fn restore(&self, arguments: &[&str]) -> Outcome {
+        self.server.run(&[&["restore", &self.store], arguments].concat())
+    }
+}
+
+impl Drop for Archiving {
+    fn drop(&mut self) {
+        let _ = self.archiver.kill();
+        let _ = self.archiver.wait();
+    }
+}

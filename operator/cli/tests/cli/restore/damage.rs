@@ -1,0 +1,106 @@
+//! Archives with truncated, corrupt or missing objects.
+
+use std::fs;
+use std::path::Path;
+
+use bytes::Bytes;
+
+use super::generated::{BACKUPS, Generated, name, zxid};
+
+fn truncate(path: &Path) {
+    let contents = fs::read(path).expect("the object exists");
+    fs::write(path, &contents[..contents.len() / 2]).expect("the object is writable");
+}
+
+fn corrupt(path: &Path) {
+    let mut contents = fs::read(path).expect("the object exists");
+    let middle = contents.len() / 2;
+    contents[middle] ^= 1;
+    fs::write(path, contents).expect("the object is writable");
+}
+
+fn remove(path: &Path) {
+    fs::remove_file(path).expect("the object exists");
+}
+
+/// Runs `verify`, and returns the only problem and the first and last zxid of each range.
+fn verify(archive: &Generated) -> (String, Vec<String>) {
+    let outcome = archive.run(&["backup", "verify", "store", "--json"]);
+    let report = outcome.json().remove(0);
+    assert!(outcome.failure(8).contains("found 1 problem"), "{report}");
+    let ranges = report["ranges"].as_array().expect("it is a list").iter();
+    let ends = ranges.flat_map(|range| [&range["fromZxid"], &range["toZxid"]]);
+    let ends = ends.map(|zxid| zxid.as_str().expect("it is text").to_owned());
+    (report["problems"][0].to_string(), ends.collect())
+}
+
+#[test]
+fn intact_archive_passes_verification() {
+    let archive = Generated::new();
+    let report = archive.run(&["backup", "verify", "store"]).success();
+    assert!(report.contains("2 backups and 3 log segments with 30 transactions"), "{report}");
+    fs::create_dir(archive.path("empty")).unwrap();
+    assert!(archive.run(&["backup", "verify", "empty"]).failure(3).contains("has no backups"));
+}
+
+#[test]
+fn damaged_segment_is_named_with_what_remains_restorable() {
+    for damage in [truncate, corrupt, remove] {
+        let archive = Generated::new();
+        damage(&archive.segments[1]);
+        // The name of a removed segment is known only up to its first zxid.
+        let object = &name(&archive.segments[1])[..20];
+        let (problem, ranges) = verify(&archive);
+        assert!(problem.contains(object), "{problem}");
+        assert_eq!(ranges, [10, 20, 25, 25].map(zxid));
+        for point in ["latest", &zxid(22), "1970-01-01T00:00:00.035Z"] {
+            let error = archive.restore(&["--to", point]).failure(10);
+            assert!(error.contains(object) && error.contains(&zxid(20)), "{error}");
+            assert!(archive.open().is_err());
+        }
+        archive.restore(&["--to", &zxid(20)]).success();
+        archive.expect_state(20);
+        assert!(archive.run(&["backup", "log", "store"]).failure(8).contains(object));
+    }
+}
+
+#[test]
+fn damaged_last_segment_does_not_make_latest_earlier() {
+    let archive = Generated::new();
+    corrupt(&archive.segments[2]);
+    let error = archive.restore(&["--to", "latest"]).failure(10);
+    assert!(error.contains(name(&archive.segments[2])) && error.contains(&zxid(30)), "{error}");
+}
+
+#[test]
+fn damaged_snapshot_is_named_and_an_older_backup_reaches_the_same_point() {
+    for damage in [truncate, corrupt, remove] {
+        let archive = Generated::new();
+        damage(&archive.snapshots[1]);
+        let object = name(&archive.snapshots[1]);
+        let (problem, ranges) = verify(&archive);
+        assert!(problem.contains(object), "{problem}");
+        assert_eq!(ranges, [10, 40].map(zxid));
+        assert!(archive.restore(&["--backup", BACKUPS[1]]).failure(10).contains(object));
+        let restored = archive.restore(&["--to", "latest"]);
+        assert!(restored.stderr.contains(object), "{restored:?}");
+        assert!(restored.success().contains(BACKUPS[0]));
+        archive.expect_state(40);
+    }
+}
+
+#[test]
+fn digest_that_differs_stops_the_restore_unless_ignored() {
+    let archive = Generated::with(|counter, payload| {
+        let has_digest = jute::txn::decode_log_payload(&payload).unwrap().digest.is_some();
+        let mut bytes = payload.to_vec();
+        *bytes.last_mut().unwrap() ^= u8::from(counter > 30 && has_digest);
+        Bytes::from(bytes)
+    });
+    let error = archive.restore(&["--to", "latest"]).failure(10);
+    assert!(error.contains("digest differs") && error.contains(name(&archive.segments[2])));
+    archive.restore(&["--to", &zxid(30), "--dry-run"]).success();
+    let ignored = archive.restore(&["--to", "latest", "--ignore-digest"]);
+    assert!(ignored.stderr.contains("digest differs"), "{ignored:?}");
+    archive.expect_state(40);
+}

@@ -1,0 +1,125 @@
+//! `restore --data-dir`.
+
+use std::fs;
+
+use serde_json::Value;
+
+use super::archiving::Archiving;
+use super::generated::{BACKUPS, Generated, zxid};
+use crate::server::Server;
+
+#[test]
+fn restore_reaches_a_zxid_a_time_a_backup_and_the_end() {
+    let archive = Generated::new();
+    for (arguments, counter) in [
+        (["--to", &zxid(10)], 10),
+        (["--to", &zxid(20)], 20),
+        (["--to", &zxid(27)], 27),
+        (["--to", "1970-01-01 01:00:00.033 +01:00"], 33),
+        (["--backup", BACKUPS[1]], 25),
+        (["--to", "latest"], 40),
+    ] {
+        let result = archive.restore(&[&arguments[..], &["--json"]].concat()).json().remove(0);
+        assert_eq!((&result["zxid"], &result["epoch"]), (&zxid(counter).into(), &10_001.into()));
+        archive.expect_state(counter);
+    }
+    assert!(archive.restore(&["--to", "latest", "--dry-run"]).success().starts_with("Dry run"));
+    assert!(!archive.path("data").exists());
+}
+
+#[test]
+fn failed_restore_reports_why_and_leaves_a_directory_that_no_server_starts_from() {
+    let archive = Generated::new();
+    for (point, code, expected) in [
+        (zxid(9), 3, zxid(40)),
+        (zxid(41), 3, zxid(10)),
+        ("1970-01-01T00:00:00.041Z".to_owned(), 3, "00:00:00.040Z".to_owned()),
+        ("1970-01-01 00:00".to_owned(), 2, "has no zone".to_owned()),
+    ] {
+        archive.restore(&["--to", &point, "--result-file", "result"]).failure(code);
+        let result: Value =
+            serde_json::from_slice(&fs::read(archive.path("result")).unwrap()).unwrap();
+        assert!(result["error"].as_str().unwrap().contains(&expected), "{result}");
+        assert_eq!(result["exitCode"], code);
+        let refusal = archive.open().unwrap_err().to_string();
+        assert!(refusal.contains("zab restore"), "{refusal}");
+    }
+    // Older releases know only the placeholder.
+    fs::remove_file(archive.path("data/version-2/zab-restoring")).unwrap();
+    assert!(archive.open().is_err());
+    archive.restore(&["--to", "latest"]).success();
+    archive.expect_state(40);
+}
+
+#[test]
+fn restore_can_be_repeated_until_a_server_has_used_the_directory() {
+    let archive = Generated::new();
+    fs::create_dir_all(archive.path("data/lost+found")).unwrap();
+    fs::write(archive.path("data/myid"), "2").unwrap();
+    let restore =
+        |point: &str, more: &[&str]| archive.restore(&[&["--to", point, "--json"], more].concat());
+    let mut first = restore("latest", &[]).json().remove(0);
+    first["alreadyRestored"] = true.into();
+    assert_eq!(restore("latest", &[]).json(), [first]);
+    assert!(restore(&zxid(20), &[]).failure(4).contains("--replace-unused"));
+    restore(&zxid(20), &["--replace-unused"]).success();
+    // These are the files that a kill before the last step leaves.
+    for name in ["zab-restoring", "new-snapshot.0.tmp"] {
+        fs::write(archive.path("data/version-2").join(name), "").unwrap();
+    }
+    assert_eq!(restore(&zxid(30), &[]).json()[0]["alreadyRestored"], false);
+
+    archive.open().unwrap();
+    for point in [zxid(30), zxid(20)] {
+        assert!(restore(&point, &["--replace-unused"]).failure(4).contains("never overwrites"));
+    }
+    let elsewhere = ["restore", "store", "--to", "latest", "--data-dir"];
+    archive.run(&[&elsewhere[..], &["other", "--log-dir", "data"]].concat()).failure(4);
+    archive.run(&[&elsewhere[..], &["other/version-2"]].concat()).failure(2);
+    assert!(!archive.path("other").exists());
+    assert_eq!(fs::read(archive.path("data/myid")).unwrap(), b"2");
+    archive.expect_state(30);
+}
+
+#[test]
+fn restore_refuses_a_locked_directory_and_a_low_epoch() {
+    let archive = Generated::new();
+    let disk = store::OsDisk::open(&archive.path("data"), &archive.path("data")).unwrap();
+    archive.restore(&["--to", "latest"]).failure(11);
+    drop(disk);
+    archive.restore(&["--to", "latest", "--server", "127.0.0.1:1"]).failure(2);
+    assert!(archive.restore(&["--to", "latest", "--epoch", "1"]).failure(2).contains("above 1"));
+    archive.restore(&["--to", "latest", "--epoch", "7"]).success();
+    assert_eq!(archive.open().unwrap().epochs.current.0, 7);
+}
+
+#[test]
+fn server_starts_from_a_restore_without_the_old_sessions_and_members() {
+    let ports = [(); 2].map(|()| testkit::free_port(std::net::Ipv4Addr::LOCALHOST));
+    let member =
+        format!("server.1=127.0.0.1:{}:{}\ninitLimit=60\nsyncLimit=60", ports[0], ports[1]);
+    let source =
+        Archiving::start(&format!("{member}\nstandaloneEnabled=false\nreconfigEnabled=true"));
+    // The session is still open when it writes `/app/last`.
+    source.write("create /app kept\nsetquota -n 9 /app\ncreate -e /app/lock\ncreate /app/last");
+    let point =
+        source.server.run(&["stat", "/app/last", "--json"]).json()[0]["stat"]["cZxid"].clone();
+    source.write("set /app lost");
+    assert!(source.server.run(&["get", "/zookeeper/config"]).success().contains("server.1"));
+
+    // The Docker image of Apache ZooKeeper gives a standalone server such a line.
+    let mut target = Server::start(&member);
+    target.stop();
+    let data = target.data_directory();
+    fs::remove_dir_all(data.join("version-2")).unwrap();
+    let point = point.as_str().unwrap();
+    let arguments = ["restore", &source.store, "--to", point, "--data-dir", data.to_str().unwrap()];
+    let summary = target.run(&arguments).success();
+    assert!(summary.ends_with("and 1 ephemeral znode\n"), "{summary}");
+    target.resume();
+    assert_eq!(target.run(&["get", "/app"]).success(), "kept");
+    assert_eq!(target.run(&["ls", "/app"]).success(), "last\n");
+    assert_eq!(target.run(&["get", "/zookeeper/config"]).success(), "");
+    let usage = target.run(&["get", "/zookeeper/quota/app/zookeeper_stats"]).success();
+    assert!(usage.starts_with("count=2,"), "{usage}");
+}

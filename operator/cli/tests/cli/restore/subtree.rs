@@ -1,0 +1,92 @@
+//! `restore --path`, and `backup log`.
+
+use tree::Owner;
+
+use super::archiving::Archiving;
+use super::generated::{Generated, zxid};
+
+#[test]
+fn deleted_subtree_comes_back_with_its_acls_kinds_and_sequence_counter() {
+    let source = Archiving::start("extendedTypesEnabled=true");
+    let server = &source.server;
+    source.write(
+        "create /app root\ncreate /app/read-only x world:anyone:r\ncreate -c /app/locks\n\
+         create -t 86400000 /app/cache\ncreate /app/queue\ncreate -s /app/queue/n-\n\
+         create -s /app/queue/n-\ncreate -s /app/queue/n-\ndelete /app/queue/n-0000000000\n\
+         delete /app/queue/n-0000000002",
+    );
+    let before = server.run(&["export", "/app"]).success();
+    let by_deletion = ["--path", "/app", "--before-delete"];
+    assert!(source.restore(&by_deletion).failure(3).contains("no deletion of /app"));
+    source.write("deleteall /app");
+    assert!(
+        source
+            .restore(&["--path", "/app", "--to", "latest"])
+            .failure(3)
+            .contains("--before-delete")
+    );
+
+    let plan = source.restore(&[&by_deletion[..], &["--dry-run"]].concat());
+    assert!(plan.stderr.contains("deleted /app (6 znodes)"), "{plan:?}");
+    assert!(plan.success().starts_with("create /app\ncreate /app/cache\n"));
+    server.run(&["get", "/app"]).failure(3);
+
+    let limited = source.restore(&[&by_deletion[..], &["--max-sequence-steps", "1"]].concat());
+    assert!(limited.stdout.contains("6 created"), "{limited:?}");
+    assert!(limited.failure(7).contains("needs --max-sequence-steps 2"));
+    let again = source.restore(&by_deletion).success();
+    assert!(again.ends_with("6 unchanged, 1 sequence counter raised\n"), "{again}");
+    assert_eq!(server.run(&["export", "/app"]).success(), before);
+    let next = server.run(&["create", "--sequential", "/app/queue/n-"]).success();
+    assert_eq!(next, "/app/queue/n-0000000003\n");
+
+    // The protocol does not show a znode's kind, but a snapshot does.
+    let data = server.directory().join("copy");
+    source.restore(&["--to", &source.catch_up(), "--data-dir", data.to_str().unwrap()]).success();
+    let snapshot = store::newest_snapshot(&data).unwrap().unwrap().1;
+    let tree = store::check_snapshot(&snapshot).unwrap().0;
+    let kinds = ["/app/locks", "/app/cache"].map(|path| tree.get(path).unwrap().owner());
+    assert_eq!(kinds, [Owner::Container, Owner::Ttl { ttl_ms: 86_400_000 }]);
+}
+
+#[test]
+fn existing_znodes_are_reported_and_kept_unless_overwritten() {
+    let source = Archiving::start("");
+    let server = &source.server;
+    source.write(
+        "create /app\ncreate /app/a old\ncreate /app/b b\ncreate -e /app/lock\nset /app/b b",
+    );
+    let log = server.run(&["backup", "log", &source.store, "--path", "/app/b", "--json"]).json();
+    assert_eq!((log.len(), &log[1]["operation"]), (2, &"setData".into()));
+    let point = ["--to", log[1]["zxid"].as_str().unwrap()];
+    let restore = |more: &[&str]| source.restore(&[&point[..], more].concat());
+    server.shell("set /app/a new\ndelete /app/b\ncreate /app/later").success();
+
+    let kept = restore(&["--path", "/app"]);
+    assert!(kept.stderr.contains("skip /app/a (different data)"), "{kept:?}");
+    let counts = "1 created, 0 overwritten, 1 skipped, 1 unchanged, 1 ephemeral znode left out\n";
+    assert!(kept.success().ends_with(counts));
+    assert_eq!(server.run(&["get", "/app/a"]).success(), "new");
+    assert_eq!(restore(&["--path", "/", "--overwrite", "--json"]).json()[0]["overwritten"], 1);
+    assert_eq!(server.run(&["get", "/app/a"]).success(), "old");
+    assert_eq!(server.run(&["ls", "/app"]).success(), "a\nb\nlater\n");
+
+    let chroot = format!("{}/app", server.address);
+    let copy = ["--path", "/a", "--into", "/copy", "--acl", "world:anyone:r", "--server", &chroot];
+    restore(&copy).success();
+    assert_eq!(server.run(&["get", "/app/copy"]).success(), "old");
+    assert_eq!(server.run(&["acl", "get", "/app/copy"]).success(), "world:anyone:r\n");
+    restore(&["--path", "/app", "--into", "/missing/copy"]).failure(3);
+    restore(&["--path", "/app/lock"]).failure(3);
+    restore(&["--path", "/zookeeper/config"]).failure(2);
+    restore(&["--path", "/app/"]).failure(2);
+}
+
+#[test]
+fn archived_transactions_are_listed_for_an_interval() {
+    let (since, until) = ("1970-01-01T00:00:00.019Z", "1970-01-01 00:00:00.021 UTC");
+    let arguments = ["backup", "log", "store", "--since", since, "--until", until, "--json"];
+    let listed = Generated::new().run(&arguments).json();
+    let zxids = Vec::from_iter(listed.iter().map(|it| it["zxid"].as_str().unwrap()));
+    assert_eq!(zxids, [19, 20, 21].map(zxid));
+}
