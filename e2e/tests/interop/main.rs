@@ -9,6 +9,7 @@
 mod abuse;
 mod acl_schemes;
 mod admin_server;
+mod backup;
 mod client_tls;
 mod curator;
 mod data_directories;

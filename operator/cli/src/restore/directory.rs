@@ -142,7 +142,7 @@ fn show(result: Value, path: &Path, console: &Console) -> Result<Value> {
             (false, false) => "Restored",
         };
         format!(
-            "{heading} {} into {}\n{} in epoch {}, without {} and {}",
+            "{heading} {} into {}\n{} in epoch {}, {} closed, {} deleted",
             load::point_text(&result),
             path.display(),
             count(number("znodes"), "znode"),

@@ -115,7 +115,7 @@ fn server_starts_from_a_restore_without_the_old_sessions_and_members() {
     let point = point.as_str().unwrap();
     let arguments = ["restore", &source.store, "--to", point, "--data-dir", data.to_str().unwrap()];
     let summary = target.run(&arguments).success();
-    assert!(summary.ends_with("and 1 ephemeral znode\n"), "{summary}");
+    assert!(summary.ends_with(", 1 ephemeral znode deleted\n"), "{summary}");
     target.resume();
     assert_eq!(target.run(&["get", "/app"]).success(), "kept");
     assert_eq!(target.run(&["ls", "/app"]).success(), "last\n");
