@@ -351,6 +351,201 @@ spec:
               bootstrap:
                 description: Where a new ensemble gets its data. If unset, it starts empty.
                 properties:
+                  fromBackup:
+                    description: |-
+                      Restores an archive that `spec.backup` or `zab backup` has written. No server starts before
+                      the restore has succeeded.
+                    properties:
+                      ensembleId:
+                        description: |-
+                          Id of the archived ensemble, as in its `status.backup.ensembleId`. Required if the store has
+                          the archives of several ensembles.
+                        maxLength: 32
+                        pattern: ^[0-9a-f]{32}$
+                        type: string
+                      store:
+                        description: The store that has the archive. The restore only reads it.
+                        properties:
+                          azure:
+                            description: A container in Azure Blob Storage.
+                            properties:
+                              account:
+                                description: Name of the storage account.
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                                type: string
+                              caSecret:
+                                description: Name of a Secret whose key `ca.crt` has the CAs of the endpoint.
+                                maxLength: 253
+                                minLength: 1
+                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                                type: string
+                              container:
+                                description: Name of the container. It must exist.
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                                type: string
+                              credentialsSecret:
+                                description: >-
+                                  Name of a Secret with the key `AZURE_STORAGE_ACCOUNT_KEY` or
+                                  `AZURE_STORAGE_SAS_TOKEN`.
+                                maxLength: 253
+                                minLength: 1
+                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                                type: string
+                              endpoint:
+                                description: >-
+                                  URL of the blob service. Defaults to that of the account in Azure's public
+                                  cloud.
+                                maxLength: 512
+                                pattern: ^https?://[^@?#\s]+$
+                                type: string
+                              prefix:
+                                description: Path in the container. Each ensemble has its own directory below it.
+                                maxLength: 512
+                                pattern: ^/?([A-Za-z0-9_][A-Za-z0-9._=-]*/?)*$
+                                type: string
+                            required:
+                            - account
+                            - container
+                            type: object
+                          gcs:
+                            description: A bucket in Google Cloud Storage.
+                            properties:
+                              bucket:
+                                description: Name of the bucket. It must exist.
+                                maxLength: 222
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                                type: string
+                              credentialsSecret:
+                                description: |-
+                                  Name of a Secret whose key `GOOGLE_SERVICE_ACCOUNT_KEY` has the JSON key of a Google service
+                                  account.
+                                maxLength: 253
+                                minLength: 1
+                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                                type: string
+                              prefix:
+                                description: Path in the bucket. Each ensemble has its own directory below it.
+                                maxLength: 512
+                                pattern: ^/?([A-Za-z0-9_][A-Za-z0-9._=-]*/?)*$
+                                type: string
+                            required:
+                            - bucket
+                            type: object
+                          s3:
+                            description: A bucket in Amazon S3 or in a compatible store.
+                            properties:
+                              bucket:
+                                description: Name of the bucket. It must exist.
+                                maxLength: 222
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                                type: string
+                              caSecret:
+                                description: Name of a Secret whose key `ca.crt` has the CAs of the endpoint.
+                                maxLength: 253
+                                minLength: 1
+                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                                type: string
+                              credentialsSecret:
+                                description: |-
+                                  Name of a Secret with the keys `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and, optionally,
+                                  `AWS_SESSION_TOKEN`.
+                                maxLength: 253
+                                minLength: 1
+                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                                type: string
+                              endpoint:
+                                description: URL of a compatible store, such as `https://minio.example.org:9000`.
+                                maxLength: 512
+                                pattern: ^https?://[^@?#\s]+$
+                                type: string
+                              prefix:
+                                description: Path in the bucket. Each ensemble has its own directory below it.
+                                maxLength: 512
+                                pattern: ^/?([A-Za-z0-9_][A-Za-z0-9._=-]*/?)*$
+                                type: string
+                              region:
+                                description: Region of the bucket. Defaults to `us-east-1`.
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                                type: string
+                            required:
+                            - bucket
+                            type: object
+                          volume:
+                            description: An existing PersistentVolumeClaim. Deleting the namespace deletes it too.
+                            properties:
+                              claimName:
+                                description: >-
+                                  Name of the claim, in the same namespace. The operator never changes or deletes
+                                  it.
+                                maxLength: 253
+                                minLength: 1
+                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                                type: string
+                              prefix:
+                                description: Path in the volume. Each ensemble has its own directory below it.
+                                maxLength: 512
+                                pattern: ^/?([A-Za-z0-9_][A-Za-z0-9._=-]*/?)*$
+                                type: string
+                            required:
+                            - claimName
+                            type: object
+                          workloadIdentity:
+                            description: Uses the cloud identity of a service account instead of `credentialsSecret`.
+                            properties:
+                              serviceAccountName:
+                                description: Name of the service account, in the same namespace.
+                                maxLength: 253
+                                minLength: 1
+                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                                type: string
+                            required:
+                            - serviceAccountName
+                            type: object
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set exactly one of s3, gcs, azure and volume
+                          rule: "[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet, isSet)"
+                        - message: set exactly one of credentialsSecret and workloadIdentity
+                          rule: "!has(self.s3) && !has(self.gcs) && !has(self.azure) || has(self.workloadIdentity) != (has(self.s3) && has(self.s3.credentialsSecret) || has(self.gcs) && has(self.gcs.credentialsSecret) || has(self.azure) && has(self.azure.credentialsSecret))"
+                        - message: a volume needs no credentials; remove workloadIdentity
+                          rule: "!has(self.volume) || !has(self.workloadIdentity)"
+                      target:
+                        description: The point to restore. Defaults to the latest point in the archive.
+                        properties:
+                          backup:
+                            description: >-
+                              Restores this backup and no later transaction. The value is the `status.id` of
+                              a ZabBackup.
+                            maxLength: 128
+                            minLength: 1
+                            type: string
+                          time:
+                            description: Restores all transactions up to this time, such as `2026-12-27T09:00:00Z`.
+                            format: date-time
+                            maxLength: 64
+                            type: string
+                          zxid:
+                            description: >-
+                              Restores all transactions up to this zxid, such as `"0x10000002a"`. YAML needs
+                              the quotes.
+                            maxLength: 18
+                            pattern: ^0x[0-9a-fA-F]{1,16}$
+                            type: string
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set only one of time, zxid and backup
+                          rule: "[has(self.time), has(self.zxid), has(self.backup)].filter(it, it).size() <= 1"
+                    required:
+                    - store
+                    type: object
                   fromZooKeeper:
                     description: |-
                       Follows a running Apache ZooKeeper ensemble or `ZabCluster`, the source, as a standby. The
@@ -503,6 +698,9 @@ spec:
                       message: firstServerId must be greater than every server id of the source
                       rule: "!has(self.firstServerId) || (has(self.servers) ? self.servers.all(s, s.id < self.firstServerId) : !has(self.statefulSet) || self.statefulSet.firstId + self.statefulSet.replicas <= self.firstServerId)"
                 type: object
+                x-kubernetes-validations:
+                - message: set only one of fromBackup and fromZooKeeper
+                  rule: "!has(self.fromBackup) || !has(self.fromZooKeeper)"
               config:
                 additionalProperties:
                   description: "The value of a setting: a single-line string or an integer."
@@ -1808,6 +2006,46 @@ spec:
                 description: Number of voters in the committed configuration.
                 format: int32
                 type: integer
+              restore:
+                description: The progress or the result of `spec.bootstrap.fromBackup`.
+                properties:
+                  backup:
+                    description: Id of the backup that the restore started from.
+                    type: string
+                  ensembleId:
+                    description: Id of the archived ensemble. The restored ensemble has another id.
+                    type: string
+                  message:
+                    default: ""
+                    description: What the restore is doing, why it failed, or what it restored.
+                    type: string
+                  phase:
+                    description: "Phase of the restore: `Running`, `Failed`, `Succeeded` or `Skipped`."
+                    enum:
+                    - Running
+                    - Failed
+                    - Succeeded
+                    - Skipped
+                    type: string
+                  store:
+                    description: URL of the store.
+                    type: string
+                  target:
+                    description: The requested time, zxid or backup, or `latest`.
+                    type: string
+                  time:
+                    description: Time of the last restored transaction.
+                    type: string
+                  znodes:
+                    description: Number of restored znodes.
+                    format: int64
+                    type: integer
+                  zxid:
+                    description: Zxid of the last restored transaction.
+                    type: string
+                required:
+                - phase
+                type: object
               rollout:
                 description: The current or most recent rollout.
                 properties:

@@ -5,6 +5,8 @@
 //! possibly stale cached one. This matters because decisions based on the inventory can stop
 //! servers.
 
+mod from_backup;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -21,6 +23,7 @@ use planner::inventory::{
 };
 use planner::names;
 use planner::objects;
+use planner::plan::from_backup::needs_job;
 use planner::plan::tls_stages::needs_certificates;
 use planner::pool::DesiredPool;
 use planner::server_report::ServerReport;
@@ -65,7 +68,11 @@ pub async fn collect(client: &Client, desired: &Desired, recorded: ZabClusterSta
         volumes,
         reports: voters.reports,
     };
-    let mut inventory = Inventory { recorded, bootstrap, table, voters, pools, certificates: None };
+    let mut inventory =
+        Inventory { recorded, bootstrap, table, voters, pools, certificates: None, restore: None };
+    if needs_job(desired, &inventory) {
+        inventory.restore = Some(from_backup::read(client, desired).await);
+    }
     if needs_certificates(desired, &inventory) {
         inventory.certificates = Some(certificates::read(client, desired).await);
     }
@@ -269,7 +276,9 @@ async fn read_objects(
 
 /// Returns an untyped API for `kind`, which preserves fields that the compiled types do not know.
 pub fn api(client: &Client, namespace: &str, kind: Kind) -> Api<DynamicObject> {
-    use k8s_openapi::api::{apps::v1::StatefulSet, policy::v1::PodDisruptionBudget};
+    use k8s_openapi::api::{
+        apps::v1::StatefulSet, batch::v1::Job, policy::v1::PodDisruptionBudget,
+    };
     fn resource<K: Resource<DynamicType = ()>>() -> ApiResource {
         ApiResource::erase::<K>(&())
     }
@@ -280,6 +289,7 @@ pub fn api(client: &Client, namespace: &str, kind: Kind) -> Api<DynamicObject> {
         Kind::StatefulSet => resource::<StatefulSet>(),
         Kind::PersistentVolumeClaim => resource::<PersistentVolumeClaim>(),
         Kind::Certificate => certificates::request_resource(),
+        Kind::Job => resource::<Job>(),
         Kind::Pod => resource::<core::Pod>(),
         Kind::Secret => resource::<core::Secret>(),
     };

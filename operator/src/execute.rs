@@ -159,7 +159,12 @@ impl Writer<'_> {
             Step::Apply(object) => self.apply(object).await,
             Step::Replace { object, .. } => self.replace(object).await,
             Step::Delete { key, version } => {
-                let only = preconditions(&version.uid, Some(&version.resource_version));
+                let only = DeleteParams {
+                    // By default, the API server keeps the pods of a deleted Job.
+                    propagation_policy: (key.kind == Kind::Job)
+                        .then_some(PropagationPolicy::Background),
+                    ..preconditions(&version.uid, Some(&version.resource_version))
+                };
                 self.objects(key.kind).delete(&key.name, &only).await.map(drop)
             }
             Step::Orphan { key, version } => {

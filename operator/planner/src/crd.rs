@@ -9,6 +9,7 @@
 //! it is applied. Checks that need the state of a running ensemble are reported as conditions.
 
 pub mod backup_status;
+pub mod from_backup;
 pub mod standby;
 mod tls_mode;
 

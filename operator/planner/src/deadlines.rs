@@ -71,6 +71,7 @@ impl Reason {
             | Self::OtherEnsembleVolumes
             | Self::PoolMissing
             | Self::RecordDamaged
+            | Self::RestoreBlocked
             | Self::RolloutHalted
             | Self::StorageElsewhere
             | Self::UnmarkedVolumes
@@ -105,6 +106,14 @@ impl Reason {
                 "check the events of the PVCs and pods, or revert the storage class in the spec",
             ),
             Self::TemplatePending => After(SHORT, "check that kube-controller-manager is running"),
+            Self::RestoreFailed => After(
+                RETRIES,
+                "correct spec.bootstrap.fromBackup, its Secrets or the store; the Job retries by \
+                 itself, and deleting it retries at once",
+            ),
+            Self::RestoreRunning => {
+                After(START, "check the events and the log of the restore Job's pod, and its PVCs")
+            }
             Self::Restoring => {
                 After(SHORT, "delete the pod, so that it starts with the current ConfigMap")
             }

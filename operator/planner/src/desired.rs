@@ -9,8 +9,8 @@ use thiserror::Error;
 
 use crate::crd::ZabCluster;
 use crate::crd::spec::{
-    Auth, DataVolume, Disruption, Image, LeaderTransferRequest, Mode, Recovery, Rollout, Services,
-    Storage, Tls, ZabClusterSpec, Zone, ZoneFailurePolicy, ZoneState,
+    Auth, DataVolume, Disruption, FromBackup, Image, LeaderTransferRequest, Mode, Recovery,
+    Rollout, Services, Storage, Tls, ZabClusterSpec, Zone, ZoneFailurePolicy, ZoneState,
 };
 use crate::crd::status::{ImageDefaults, StorageStatus};
 use crate::ensemble::{Ensemble, Placement, ZoneVoters};
@@ -115,6 +115,8 @@ pub struct Desired {
     pub rollout: Rollout,
     /// The disaster recovery request.
     pub recovery: Recovery,
+    /// `spec.bootstrap.fromBackup`.
+    pub from_backup: Option<FromBackup>,
     /// `spec.bootstrap.fromZooKeeper`, if it is set and valid.
     pub standby: Option<StandbyRequest>,
     /// Whether the ensemble is running, paused or stopped.
@@ -180,6 +182,7 @@ impl Desired {
             disruption: spec.disruption.clone(),
             rollout: spec.rollout.clone(),
             recovery: spec.recovery.clone(),
+            from_backup: spec.bootstrap.as_ref().and_then(|it| it.from_backup.clone()),
             standby: standby.unwrap_or_default(),
             mode: spec.maintenance.mode(),
             fenced: Some(spec.maintenance.fenced.clone()).filter(|pod| !pod.is_empty()),

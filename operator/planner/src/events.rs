@@ -1,5 +1,8 @@
 //! Derives Kubernetes events from status changes and executed steps.
 
+mod event;
+
+mod from_backup;
 mod standby;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -10,30 +13,8 @@ use crate::outcome::{Failure, Outcome};
 use crate::plan::recovery::SURVIVOR_RESTART_REASON;
 use crate::plan::step::{LeaderTransfer, RESTORE_REPLICAS, Step};
 use crate::reasons::{ConditionStatus, ConditionType, EventReason, Reason};
-
-/// A Kubernetes event to record.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Event<R = EventReason> {
-    /// Whether the event is a warning.
-    pub type_: EventType,
-    /// The machine-readable reason.
-    pub reason: R,
-    /// The action that was taken, as one word.
-    pub action: &'static str,
-    /// The human-readable message.
-    pub note: String,
-    /// The name of the related pod, if any.
-    pub pod: Option<String>,
-}
-
-/// The type of a Kubernetes event.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EventType {
-    /// Informational.
-    Normal,
-    /// May need an administrator's attention.
-    Warning,
-}
+pub use event::{Event, EventType};
+use event::{normal, warning};
 
 /// Returns the events for one reconcile. Only transitions and executed steps produce events, so an
 /// unchanged state is never reported twice.
@@ -68,6 +49,7 @@ pub fn events_for(
             pod: None,
         });
     }
+    events.extend(from_backup::event(before, after));
     events.extend(standby::events(before, after));
     if before.ensemble_id.is_none()
         && after.standby.is_none()
@@ -127,14 +109,6 @@ pub fn other_operator(own: &str, other: &str) -> Event {
         ),
         pod: None,
     }
-}
-
-fn normal(reason: EventReason, action: &'static str, note: String) -> Event {
-    Event { type_: EventType::Normal, reason, action, note, pod: None }
-}
-
-fn warning(reason: EventReason, action: &'static str, note: String) -> Event {
-    Event { type_: EventType::Warning, ..normal(reason, action, note) }
 }
 
 /// Returns the events for servers that were added, were removed, or lost their data.

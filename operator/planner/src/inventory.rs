@@ -6,6 +6,7 @@
 
 mod stored;
 
+pub mod from_backup;
 pub mod parse;
 
 use std::collections::BTreeMap;
@@ -67,6 +68,8 @@ pub struct Inventory {
     pub pools: Pools,
     /// The certificates, or `None` if the ensemble has no use for any.
     pub certificates: Option<Observed<Certificates>>,
+    /// The restore Job, or `None` if no restore can be in progress.
+    pub restore: Option<Observed<from_backup::RestoreJob>>,
 }
 
 /// The observed state of an ensemble's observer pools. It is kept separate so that it cannot
@@ -161,6 +164,7 @@ impl Inventory {
             voters: self.pools.observers.clone(),
             pools: Pools::default(),
             certificates: None,
+            restore: None,
         }
     }
 
@@ -176,11 +180,12 @@ impl Inventory {
     }
 
     /// Whether watches report every change to this inventory of the ensemble `name`, which makes it
-    /// safe to cache. Watches do not cover failed reads, objects without the ensemble label, or the
-    /// reason why a pod is missing.
+    /// safe to cache. Watches do not cover failed reads, objects without the ensemble label, the
+    /// restore Job, or the reason why a pod is missing.
     pub fn is_watched(&self, name: &str) -> bool {
         let has_observers = self.pools != Pools::default();
         self.is_all_watched(name)
+            && self.restore.is_none()
             && !matches!(self.certificates, Some(Err(_)))
             && (!has_observers
                 || self.pools.resources.is_ok() && self.for_observers().is_all_watched(name))
@@ -252,6 +257,8 @@ pub enum Kind {
     Secret,
     /// A Certificate of cert-manager.
     Certificate,
+    /// A Job.
+    Job,
     /// A Pod. The operator never creates pods, but it may annotate and delete them.
     Pod,
 }
@@ -266,6 +273,7 @@ impl fmt::Display for Kind {
             Self::PersistentVolumeClaim => "PersistentVolumeClaim",
             Self::Secret => "Secret",
             Self::Certificate => "Certificate",
+            Self::Job => "Job",
             Self::Pod => "Pod",
         })
     }

@@ -20,6 +20,7 @@ pub mod timers;
 pub mod crd;
 
 pub mod ensemble;
+pub mod from_backup_json;
 pub mod standby_json;
 
 pub mod members_json;

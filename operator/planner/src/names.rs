@@ -19,6 +19,8 @@ pub const ROLE_LABEL: &str = "zab.dev/role";
 /// The label with the pool name, on all objects of an observer pool. It is part of their selectors
 /// and must never change.
 pub const POOL_LABEL: &str = "zab.dev/pool";
+/// The label with the name of the `ZabCluster`, on its restore Job and that Job's pods.
+pub const RESTORE_LABEL: &str = "zab.dev/restore";
 /// The pod annotation with the name of the pod's revision.
 pub const REVISION_ANNOTATION: &str = "zab.dev/revision";
 /// The pod annotation with the content of the pod's revision, as JSON.
@@ -37,6 +39,12 @@ pub const LEFT_ANNOTATION: &str = "zab.dev/left";
 /// The claim annotation with the latest voting configuration, as JSON. It survives the deletion of
 /// the resource.
 pub const VOTERS_ANNOTATION: &str = "zab.dev/voters";
+
+/// The annotation of a claim that the operator has created for a restore. Its value is a hash of
+/// the claim's settings.
+pub const RESTORE_PENDING_ANNOTATION: &str = "zab.dev/restore-pending";
+/// The claim annotation with the result of a restore, as JSON.
+pub const RESTORED_ANNOTATION: &str = "zab.dev/restored";
 
 /// The claim annotation with `<UID of the resource>/<last good revision>`.
 pub const LAST_GOOD_ANNOTATION: &str = "zab.dev/last-good";
@@ -134,6 +142,11 @@ pub fn client_service(cluster: &str) -> String {
 /// start.
 pub fn bootstrap_config_map(cluster: &str) -> String {
     format!("{cluster}-bootstrap")
+}
+
+/// Returns the name of the Job that restores a backup.
+pub fn restore_job(cluster: &str) -> String {
+    format!("{cluster}-restore")
 }
 
 /// Returns the name of the members ConfigMap.

@@ -13,8 +13,11 @@ pub mod membership;
 pub mod revisions;
 
 pub mod existing_volumes;
+mod from_backup_objects;
 pub mod rebuild_members;
 pub mod standby_record;
+
+pub mod from_backup;
 
 pub mod bootstrap;
 

@@ -63,7 +63,7 @@ string_enum! {
         Encrypted,
         /// Whether the servers' certificate, and the one that the spec asks for, are usable.
         CertificatesValid,
-        /// Whether `spec.bootstrap.fromZooKeeper` has no effect because the ensemble existed before.
+        /// Whether `spec.bootstrap.fromZooKeeper` has no effect because the ensemble has data.
         BootstrapIgnored,
     }
 }
@@ -199,6 +199,12 @@ string_enum! {
         ResizeRefused,
         /// Volumes are being expanded.
         Resizing,
+        /// Existing objects, or the removal of its source, keep a restore from running.
+        RestoreBlocked,
+        /// The last attempt to restore a backup failed.
+        RestoreFailed,
+        /// A backup is being restored.
+        RestoreRunning,
         /// A server on restored data is about to start with a new ensemble id.
         Restoring,
         /// A rolling restart is in progress.
@@ -320,6 +326,14 @@ pub enum EventReason {
     RecoveryRequired,
     /// The ensemble is being recovered from one survivor.
     RecoveryStarted,
+    /// A restore has failed, or cannot continue.
+    RestoreFailed,
+    /// The ensemble already has data, so no backup is restored.
+    RestoreSkipped,
+    /// A restore has started.
+    RestoreStarted,
+    /// A backup was restored.
+    RestoreSucceeded,
     /// A rollout was halted.
     RolloutHalted,
     /// The spec has paused a rollout.
@@ -372,6 +386,10 @@ impl EventReason {
             Self::ReconcileFailed,
             Self::RecoveryRequired,
             Self::RecoveryStarted,
+            Self::RestoreFailed,
+            Self::RestoreSkipped,
+            Self::RestoreStarted,
+            Self::RestoreSucceeded,
             Self::Stalled,
             Self::StandbyStarted,
             Self::RolloutComplete,

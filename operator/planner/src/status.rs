@@ -1,6 +1,7 @@
 //! Builds the status of a `ZabCluster` from a plan and its outcome.
 
 mod conditions;
+mod from_backup;
 mod rollout;
 mod standby;
 mod tls;
@@ -67,6 +68,7 @@ pub fn status(
         members: recorded.members.clone(),
         rollout: recorded.rollout.clone(),
         tls: tls::status(report, inventory),
+        restore: from_backup::status(report, inventory),
         backup: None,
         standby: standby::status(report, inventory),
         plan: plan_lines(plan, outcome),
@@ -84,7 +86,8 @@ pub fn status(
         status.members = members(report, inventory);
         status.rollout = rollout::status(report, inventory, outcome, now);
     }
-    let findings = conditions::findings(inventory, plan, outcome, &status);
+    let mut findings = conditions::findings(inventory, plan, outcome, &status);
+    from_backup::show_progress(report, &mut findings);
     status.conditions = merge(&recorded.conditions, findings, desired.generation, now);
     status
 }

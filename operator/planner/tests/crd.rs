@@ -116,6 +116,19 @@ fn source_of_a_standby_is_named_once_and_has_lower_ids() {
 }
 
 #[test]
+fn restore_has_one_target_and_excludes_a_standby() {
+    let store = json!({ "s3": { "bucket": "backups", "credentialsSecret": "keys" } });
+    let with =
+        |target| json!({ "bootstrap": { "fromBackup": { "store": store, "target": target } } });
+    accepted(with(json!({})));
+    accepted(with(json!({ "zxid": "0x10000002a" })));
+    refused(with(json!({ "zxid": "0x1", "backup": "b" })), "only one of time, zxid and backup");
+    let mut both = with(json!({}));
+    both["bootstrap"]["fromZooKeeper"] = json!({ "servers": [{ "id": 1, "host": "zk" }] });
+    refused(both, "only one of fromBackup and fromZooKeeper");
+}
+
+#[test]
 fn draining_zone_is_not_counted() {
     let mut zones = zones(&[None, None, None, None]);
     zones[3]["state"] = json!("Draining");

@@ -33,6 +33,7 @@ fn objects_without_the_ensemble_label_are_not_watched() {
         },
         pools: Pools::default(),
         certificates: None,
+        restore: None,
     };
     assert!(inventory(&labelled, &labelled).is_watched("x"));
     assert!(!inventory(&unlabelled, &labelled).is_watched("x"));

@@ -70,7 +70,7 @@ impl Answer {
         match self.report.hold {
             Some(HoldReason::Fenced) => Role::Fenced,
             Some(HoldReason::Misplaced(_)) => Role::Misplaced,
-            Some(HoldReason::Restored) | None => self.report.role,
+            Some(HoldReason::Restored | HoldReason::Standby) | None => self.report.role,
         }
     }
 }

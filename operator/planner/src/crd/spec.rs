@@ -4,9 +4,9 @@
 
 mod auth;
 mod backup_store;
-mod bootstrap;
 mod config;
 mod disruption;
+mod from_backup;
 mod image;
 mod leader_transfer;
 mod maintenance;
@@ -18,6 +18,8 @@ mod services;
 mod storage;
 mod tls;
 mod zones;
+
+mod bootstrap;
 
 mod backup;
 
@@ -39,6 +41,7 @@ pub use bootstrap::{
 };
 pub use config::{ConfigValue, OWNED_CONFIG_KEYS};
 pub use disruption::{Budget, Disruption, UnhealthyPodEvictionPolicy};
+pub use from_backup::{FromBackup, RestoreTarget};
 pub use image::{Image, PullPolicy};
 pub use leader_transfer::LeaderTransferRequest;
 pub use maintenance::{Maintenance, Mode};

@@ -15,6 +15,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::backup_status::ArchiveStatus;
+use super::from_backup::RestoreStatus;
 use super::standby::{StandbyPhase, StandbyStatus};
 use super::tls_mode::{ClientTlsMode, QuorumTlsMode};
 
@@ -83,6 +84,9 @@ pub struct ZabClusterStatus {
     /// TLS as it is in effect. Unset if neither the spec nor any server uses TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsStatus>,
+    /// The progress or the result of `spec.bootstrap.fromBackup`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<RestoreStatus>,
     /// What the archive can restore. Unset without `spec.backup`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<ArchiveStatus>,

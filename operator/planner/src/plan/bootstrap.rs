@@ -32,7 +32,7 @@ use super::format::counted;
 use super::membership::{self, Membership};
 use super::revisions::LastGood;
 use super::step::{PlanBuilder, Step};
-use super::{existing_volumes, rebuild_members, revisions, standby_record};
+use super::{existing_volumes, from_backup, rebuild_members, revisions, standby_record};
 use crate::desired::Desired;
 use crate::ensemble::{Configuration, Ensemble, pod_slots};
 use crate::inventory::parse::REBUILD_HINT;
@@ -199,7 +199,7 @@ fn may_have_formed(inventory: &Inventory) -> bool {
 }
 
 /// Whether bootstrap must start over. This is the case if the ensemble has not formed, and either
-/// the initial members or storage changed in the spec or PVCs with data have appeared.
+/// the initial members, storage or data changed in the spec or PVCs with data have appeared.
 fn must_restart_bootstrap(
     desired: &Desired,
     bootstrap: &StoredBootstrap,
@@ -220,7 +220,8 @@ fn must_restart_bootstrap(
     }
     formed == 0
         && (existing_volumes::storage_spec_changed(desired, bootstrap, inventory)
-            || members_spec_changed(desired, &bootstrap.ensemble))
+            || members_spec_changed(desired, &bootstrap.ensemble)
+            || desired.from_backup.is_some())
 }
 
 /// Whether the spec calls for different members than the initial members of `ensemble`.
@@ -241,6 +242,12 @@ fn restart_bootstrap(
         "Restarting the bootstrap: the ensemble has not formed yet, and either its members or \
          storage changed in the spec or PVCs that may hold data have appeared.",
     );
+    if desired.from_backup.is_some() {
+        message =
+            "Restarting the bootstrap: the ensemble has not formed yet, and the spec now has \
+             spec.bootstrap.fromBackup."
+                .to_owned();
+    }
     let sets = delete_sets(desired, inventory);
     let pods: Vec<&str> =
         inventory.voters.pods.iter().flatten().map(|(pod, _)| pod.as_str()).collect();
@@ -313,6 +320,9 @@ fn create_bootstrap_config_map(
 ) -> Option<BootstrapState> {
     if let Some(problem) = &desired.problem {
         builder.wait(Reason::InvalidSpec, problem.message());
+        return None;
+    }
+    if from_backup::blocks_bootstrap(desired, inventory, builder) {
         return None;
     }
     let volumes = existing_volumes::without_unusable_claims(desired, inventory, builder)?;

@@ -303,6 +303,7 @@ impl Step {
                 | Kind::PersistentVolumeClaim
                 | Kind::Secret
                 | Kind::Certificate
+                | Kind::Job
                 | Kind::Pod => false,
             },
             Self::Patch { key, .. } => key.kind == Kind::StatefulSet,

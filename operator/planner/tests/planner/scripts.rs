@@ -73,6 +73,7 @@ impl Runner for Script {
             }
             "status" => print_status(world, &mut output)?,
             "standby" => standby::command(world, &mut args, &mut output)?,
+            "restore" => output = world.restore_command(pos(&mut args)?, args.next_pos()),
             "pools" => print_pools(world, &mut output)?,
             "conditions" => print_conditions(world, &mut output)?,
             "tls" => writeln!(output, "{}", world.describe_tls().join("\n"))?,

@@ -2,12 +2,14 @@
 //! operator's reconcile loop. Faults can occur between any two steps.
 
 mod password;
+mod restores;
 
 mod checks;
 mod storage;
 
 mod api_server;
 mod controllers;
+mod from_backup;
 mod observation;
 mod pools;
 mod standby;
@@ -154,6 +156,7 @@ pub(crate) struct World {
     pub(crate) loaded: Option<f64>,
     /// Whether a server has received writes as part of a standby.
     pub(crate) has_followed: bool,
+    pub(crate) restores: restores::Restores,
     pub(crate) pki: Pki,
     pub(crate) parse_cache: ParseCache,
 }
@@ -201,6 +204,7 @@ impl World {
             stop_causes: BTreeMap::new(),
             loaded: None,
             has_followed: false,
+            restores: Default::default(),
             pki: Pki::default(),
             parse_cache: ParseCache::default(),
         }

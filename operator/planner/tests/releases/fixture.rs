@@ -100,6 +100,7 @@ impl Fixture {
             voters: seen,
             pools: Pools::default(),
             certificates: None,
+            restore: None,
         }
     }
 

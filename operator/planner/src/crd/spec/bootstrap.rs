@@ -4,11 +4,21 @@ use kube_derive::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::from_backup::FromBackup;
+
 /// Where a new ensemble gets its data. It has no effect on an ensemble that already has data.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(crates(kube_core = "::kube_core"))]
+#[x_kube(
+    crates(kube_core = "::kube_core"),
+    validation = Rule::new("!has(self.fromBackup) || !has(self.fromZooKeeper)")
+        .message("set only one of fromBackup and fromZooKeeper"),
+)]
 pub struct Bootstrap {
+    /// Restores an archive that `spec.backup` or `zab backup` has written. No server starts before
+    /// the restore has succeeded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_backup: Option<FromBackup>,
     /// Follows a running Apache ZooKeeper ensemble or `ZabCluster`, the source, as a standby. The
     /// servers serve clients and forward writes to the source until they are promoted.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -51,6 +51,9 @@ impl World {
             return Err("conflict with another field manager".to_owned());
         }
         match step {
+            Step::Create(object) if object.key.kind == Kind::PersistentVolumeClaim => {
+                self.create_claim(object)
+            }
             Step::Create(object) => {
                 if self.objects.contains_key(&object.key) {
                     return Err(format!("{} already exists", object.key));

@@ -60,6 +60,7 @@ impl World {
             self.refresh_volumes();
             self.kubelets();
             self.stateful_sets();
+            self.run_restore_jobs();
             self.has_clients |= self.client_service_selects_voters();
             self.follow_source();
             self.servers.tick(self.now, self.has_clients);
@@ -215,7 +216,7 @@ impl World {
 
     /// Creates a pod's PVC if it is missing, and returns its name. A class whose name starts with
     /// "no-" provisions no volumes.
-    fn claim(&mut self, pod: &str, template: &Value) -> String {
+    pub(super) fn claim(&mut self, pod: &str, template: &Value) -> String {
         let name = format!("{}-{pod}", template["metadata"]["name"].as_str().unwrap());
         if self.volumes.contains_key(&name) {
             return name;

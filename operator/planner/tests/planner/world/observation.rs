@@ -51,12 +51,14 @@ impl World {
             voters: seen,
             pools: Pools::default(),
             certificates: None,
+            restore: None,
         };
         if !self.pools.is_empty() || self.pods.keys().any(|pod| is_observer(pod)) {
             inventory.pools = self.observe_pools(&inventory);
         }
         self.fail_reads(&mut inventory);
         self.observe_certificates(&mut inventory);
+        self.observe_restore(&mut inventory);
         inventory
     }
 

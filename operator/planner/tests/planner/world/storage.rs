@@ -21,7 +21,8 @@ impl World {
         }
         let pod = names::pod(&key.name).unwrap();
         let has_left = claim.left == Some(WhenScaled::Delete) && !self.servers.is_voter(pod);
-        if claim.may_hold_data && !has_left && !self.may_replace_volumes(pod) {
+        let is_needed = claim.may_hold_data && !self.is_only_restored(&key.name, claim);
+        if is_needed && !has_left && !self.may_replace_volumes(pod) {
             self.violation = Some(format!("{key} was deleted although it may hold data"));
         }
         if self.is_claim_in_use(&key.name) {
@@ -38,6 +39,7 @@ impl World {
     /// Whether a scheduled pod uses the PVC.
     pub(super) fn is_claim_in_use(&self, claim: &String) -> bool {
         self.pods.values().any(|pod| pod.claims.contains(claim) && self.has_volumes(pod))
+            || self.restores.uses(claim)
     }
 
     /// Whether a user has changed a storage class, and enough other servers keep all writes: a

@@ -1,0 +1,83 @@
+//! The stored format of the PVC annotation `zab.dev/restored`, which records a completed restore.
+//!
+//! All later releases must be able to read it. Each field therefore has an explicit stored name.
+
+use serde::{Deserialize, Serialize};
+
+use crate::crd::from_backup::{RestorePhase, RestoreStatus};
+
+/// A completed restore.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreRecord {
+    /// The UID of the `ZabCluster` that asked for the restore.
+    #[serde(rename = "resource")]
+    pub resource_uid: String,
+    /// The URL of the store.
+    #[serde(rename = "store")]
+    pub store: String,
+    /// The requested time, zxid or backup, or `latest`.
+    #[serde(rename = "target")]
+    pub target: String,
+    /// What was restored.
+    #[serde(rename = "result")]
+    pub result: RestoreResult,
+}
+
+/// The result that `zab restore` reports. Only the exit code decides whether it succeeded, so every
+/// field is optional.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RestoreResult {
+    /// The id of the archived ensemble.
+    #[serde(rename = "ensembleId", skip_serializing_if = "Option::is_none")]
+    pub ensemble_id: Option<String>,
+    /// The id of the backup that the restore started from.
+    #[serde(rename = "backup", skip_serializing_if = "Option::is_none")]
+    pub backup: Option<String>,
+    /// The zxid of the last restored transaction.
+    #[serde(rename = "zxid", skip_serializing_if = "Option::is_none")]
+    pub zxid: Option<String>,
+    /// The time of that transaction.
+    #[serde(rename = "time", skip_serializing_if = "Option::is_none")]
+    pub time: Option<String>,
+    /// The number of restored znodes.
+    #[serde(rename = "znodes", skip_serializing_if = "Option::is_none")]
+    pub znodes: Option<i64>,
+}
+
+impl RestoreRecord {
+    /// Returns the record as `status.restore`.
+    pub fn status(self) -> RestoreStatus {
+        let RestoreResult { ensemble_id, backup, zxid, time, znodes } = self.result;
+        let up_to = zxid.as_ref().map(|zxid| format!(" up to zxid {zxid}")).unwrap_or_default();
+        let written = time.as_ref().map(|time| format!(" ({time})")).unwrap_or_default();
+        RestoreStatus {
+            phase: RestorePhase::Succeeded,
+            message: format!("Restored the data{up_to}{written} from {}.", self.store),
+            store: Some(self.store),
+            target: Some(self.target),
+            ensemble_id,
+            backup,
+            zxid,
+            time,
+            znodes,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An annotation as the first release with restores writes it. It must not be edited.
+    const STORED: &str = r#"{"resource":"u-1","store":"s3://b/p","target":"latest","result":{"ensembleId":"e1","backup":"b1","zxid":"0x100000007","time":"2026-12-27T09:00:00Z","znodes":12}}"#;
+
+    #[test]
+    fn stored_record_is_read_and_written_unchanged() {
+        let record: RestoreRecord = serde_json::from_str(STORED).unwrap();
+        assert_eq!(serde_json::to_string(&record).unwrap(), STORED);
+        let message =
+            "Restored the data up to zxid 0x100000007 (2026-12-27T09:00:00Z) from s3://b/p.";
+        assert_eq!(record.status().message, message);
+    }
+}

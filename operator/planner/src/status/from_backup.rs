@@ -1,0 +1,55 @@
+//! `status.restore`, and the conditions while a restore runs.
+
+use super::conditions::finding::Finding;
+use crate::backup_pods::location;
+use crate::crd::from_backup::{RestorePhase, RestoreStatus};
+use crate::inventory::Inventory;
+use crate::plan::{Report, from_backup};
+use crate::reasons::{ConditionStatus, ConditionType, Reason};
+
+/// Returns `status.restore`. A success stays in the status when the restored volume is replaced.
+pub(super) fn status(report: &Report, inventory: &Inventory) -> Option<RestoreStatus> {
+    let (recorded, source) = (&inventory.recorded.restore, &report.desired.from_backup);
+    if let Some(record) = from_backup::record(&report.desired, inventory) {
+        return Some(record.status());
+    }
+    let has_succeeded = recorded.as_ref().is_some_and(|it| it.phase == RestorePhase::Succeeded);
+    if report.formed && !has_succeeded && inventory.voters.volumes.is_ok() {
+        let message = "The ensemble already has data, so spec.bootstrap.fromBackup is ignored. To \
+             restore, create a ZabCluster with another name, or delete this one and its PVCs first."
+            .to_owned();
+        let skipped = RestoreStatus { phase: RestorePhase::Skipped, message, ..Default::default() };
+        return source.as_ref().map(|_| skipped);
+    }
+    let reasons = [Reason::RestoreRunning, Reason::RestoreFailed, Reason::RestoreBlocked];
+    let Some(wait) = report.wait(&reasons) else { return recorded.clone() };
+    let phase = match wait.reason {
+        Reason::RestoreRunning => RestorePhase::Running,
+        // A restore that has not begun does not keep the ensemble from starting in another way.
+        Reason::RestoreBlocked if recorded.is_none() => return None,
+        _ => RestorePhase::Failed,
+    };
+    Some(RestoreStatus {
+        phase,
+        message: wait.message.clone(),
+        store: source.as_ref().map(|source| location(&source.store)),
+        target: source.as_ref().map(|source| source.target_option().1.to_owned()),
+        ..RestoreStatus::default()
+    })
+}
+
+/// Corrects the conditions of an ensemble that has no members only because its restore still runs.
+pub(super) fn show_progress(report: &Report, findings: &mut [Finding]) {
+    let Some(wait) = report.wait(&[Reason::RestoreRunning]) else { return };
+    for finding in findings.iter_mut().filter(|finding| finding.reason == wait.reason) {
+        match finding.type_ {
+            ConditionType::Progressing => finding.status = ConditionStatus::True,
+            ConditionType::Available => finding.status = ConditionStatus::False,
+            // This reason gives the first server the usual time for its first start.
+            ConditionType::Degraded => {
+                (finding.status, finding.reason) = (ConditionStatus::False, Reason::Founding);
+            }
+            _ => {}
+        }
+    }
+}

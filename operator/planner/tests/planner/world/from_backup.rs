@@ -1,0 +1,149 @@
+//! A model of the restore Job, of its pod, and of `zab restore`.
+
+use planner::from_backup_json::RestoreResult;
+use planner::inventory::from_backup::{Attempt, RestoreJob, RestorePod};
+use planner::inventory::{Inventory, Kind, ObjectKey, Volume};
+use planner::names;
+use planner::objects::Object;
+use planner::plan::from_backup::needs_job;
+use serde_json::{Value, json};
+
+use super::restores::JobPod;
+use super::{ApiRead, World, key};
+
+/// The seconds that one attempt takes.
+const RESTORE_SECONDS: i64 = 8;
+/// The seconds from the deletion of the Job to the end of its pod.
+const STOP_SECONDS: i64 = 7;
+/// The number of writes in the archive.
+const ARCHIVED_WRITES: u64 = 10;
+
+fn job_key() -> ObjectKey {
+    key(Kind::Job, &names::restore_job("x"))
+}
+
+impl World {
+    /// Runs the script command `restore`.
+    pub(crate) fn restore_command(&mut self, action: &str, value: Option<&str>) -> String {
+        match action {
+            "from" => {
+                let mut source: Value = serde_json::from_str(value.unwrap_or("{}")).expect("JSON");
+                source["store"] = json!({ "s3": { "bucket": "b", "credentialsSecret": "keys" } });
+                let bootstrap = serde_json::from_value(json!({ "fromBackup": source }));
+                self.edit(|spec| spec.bootstrap = bootstrap.expect("a valid source"));
+            }
+            "unset" => self.edit(|spec| spec.bootstrap = None),
+            "error" => self.restores.error = value.map(str::to_owned),
+            "delete-job" => drop(self.objects.remove(&job_key()).expect("the Job exists")),
+            "delete-pod" => self.restores.pods.clear(),
+            "status" => {
+                let (count, status) = (self.restores.count, json!(self.status().restore));
+                return format!("{count} restores: {status}\n");
+            }
+            "job" => return format!("{:#}\n", self.objects[&job_key()]["spec"]),
+            other => panic!("unknown action {other}"),
+        }
+        String::new()
+    }
+
+    /// Creates a PVC for the operator.
+    pub(super) fn create_claim(&mut self, object: &Object) -> Result<(), String> {
+        let name = &object.key.name;
+        if self.volumes.contains_key(name) {
+            return Err(format!("{} already exists", object.key));
+        }
+        let (volume, pod) = name.split_once('-').expect("the name has a volume and a pod");
+        let mut template = object.value.clone();
+        template["metadata"]["name"] = json!(volume);
+        self.claim(pod, &template);
+        let annotations = serde_json::from_value(template["metadata"]["annotations"].take());
+        self.volumes.get_mut(name).expect("the PVC exists").annotations =
+            annotations.expect("annotations are strings");
+        Ok(())
+    }
+
+    /// Whether the operator created the PVC for a restore, and no server has run on it.
+    pub(super) fn is_only_restored(&self, claim: &str, volume: &Volume) -> bool {
+        volume.annotations.contains_key(names::RESTORE_PENDING_ANNOTATION)
+            && !self.servers.known.contains_key(names::pod(claim).expect("the PVC has a pod"))
+    }
+
+    /// Simulates one second of the Job controller and of the kubelet.
+    pub(super) fn run_restore_jobs(&mut self) {
+        let (now, job) = (self.now, self.objects.get(&job_key()).cloned());
+        let job_uid = job.as_ref().and_then(|job| job["metadata"]["uid"].as_str());
+        let mut pods = std::mem::take(&mut self.restores.pods);
+        for pod in &mut pods {
+            if pod.observed.job_uid.as_deref() != job_uid && !pod.is_terminating {
+                (pod.is_terminating, pod.due) = (true, now + STOP_SECONDS);
+            } else if !pod.is_terminating && !pod.observed.has_ended && pod.due <= now {
+                self.attempt_restore(pod);
+            }
+        }
+        pods.retain(|pod| !pod.is_terminating || (pod.due > now && !pod.observed.has_ended));
+        let lacks_pod = pods.iter().all(|pod| pod.is_terminating);
+        if let Some(job) = job.as_ref().filter(|job| lacks_pod && job["status"].is_null()) {
+            let volumes = job["spec"]["template"]["spec"]["volumes"].as_array().expect("volumes");
+            let claims = volumes.iter().map(|it| it["persistentVolumeClaim"]["claimName"].as_str());
+            let job_uid = job_uid.map(str::to_owned);
+            pods.push(JobPod {
+                observed: RestorePod { job_uid, has_ended: false, attempt: Attempt::Running },
+                claims: claims.flatten().map(str::to_owned).collect(),
+                due: now + RESTORE_SECONDS,
+                is_terminating: false,
+            });
+        }
+        let running = pods.iter().filter(|pod| !pod.observed.has_ended).count();
+        if running > 1 || (running == 1 && !self.pods.is_empty()) {
+            self.violation = Some("a restore runs beside a server or another restore".to_owned());
+        }
+        self.restores.pods = pods;
+    }
+
+    fn attempt_restore(&mut self, pod: &mut JobPod) {
+        pod.due = self.now + RESTORE_SECONDS;
+        let is_bound = |claim| self.volumes.get(claim).is_some_and(|it| it.capacity.is_some());
+        if !pod.claims.iter().all(is_bound) {
+            let cause = "pod has unbound immediate PersistentVolumeClaims".to_owned();
+            pod.observed.attempt = Attempt::Pending(Some(cause));
+            return;
+        }
+        if let Some(error) = &self.restores.error {
+            pod.observed.attempt = Attempt::Failed(error.clone());
+            return;
+        }
+        if !pod.claims.iter().all(|claim| self.is_only_restored(claim, &self.volumes[claim])) {
+            self.violation = Some(format!("a restore ran over the data on {:?}", pod.claims));
+        }
+        let server = names::pod(&pod.claims[0]).expect("the PVC has a pod");
+        self.servers.data.insert(server.to_owned(), ARCHIVED_WRITES);
+        self.servers.written.extend(pod.claims.iter().cloned());
+        // An empty start, or an election without these writes, is a violation from now on.
+        self.servers.acknowledged = ARCHIVED_WRITES;
+        self.restores.count += 1;
+        pod.observed.has_ended = true;
+        pod.observed.attempt = Attempt::Succeeded(RestoreResult {
+            zxid: Some("0x10000000a".to_owned()),
+            znodes: Some(7),
+            ..RestoreResult::default()
+        });
+        let complete = json!({ "conditions": [{ "type": "Complete", "status": "True" }] });
+        self.change(&job_key(), |job| job["status"] = complete);
+    }
+
+    /// Adds the Job to `inventory` if the operator would read it.
+    pub(super) fn observe_restore(&self, inventory: &mut Inventory) {
+        if !needs_job(&self.desired(), inventory) {
+            return;
+        }
+        let observed = RestoreJob {
+            job: self.objects.get(&job_key()).map(|job| (**job).clone()),
+            pods: self.restores.pods.iter().map(|pod| pod.observed.clone()).collect(),
+            start_error: None,
+        };
+        inventory.restore = Some(match self.failing_reads.contains(&ApiRead::Objects) {
+            true => Err("the API server did not respond".to_owned()),
+            false => Ok(observed),
+        });
+    }
+}
