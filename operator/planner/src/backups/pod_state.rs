@@ -51,13 +51,20 @@ pub(super) fn problem(pod: &Value, reason: BackupReason) -> Option<Finding> {
     }
     if let Some(end) = end {
         let result: Value = serde_json::from_str(output).unwrap_or_default();
-        let error = result["error"].as_str().or(output.lines().rfind(|it| !it.trim().is_empty()));
+        let error = result["error"].as_str().or(logged_error(output));
         let is_killed = end["reason"] == "OOMKilled";
         let error = error.filter(|_| !is_killed).unwrap_or(text(&end["reason"]));
         return finding(format!("exited with code {}: {error}", end["exitCode"]));
     }
     let cause = waiting["reason"].as_str().filter(|it| !STARTING_REASONS.contains(it))?;
     finding(format!("cannot start ({cause}): {output}"))
+}
+
+/// Returns the error at the end of a container's `log`. Advice may follow it on further lines.
+fn logged_error(log: &str) -> Option<&str> {
+    let from_error = log.rfind("\nerror: ").and_then(|start| log.get(start + 1..));
+    let whole = log.starts_with("error: ").then_some(log);
+    from_error.or(whole).or_else(|| log.lines().rfind(|line| !line.trim().is_empty()))
 }
 
 /// Whether `output` shows an image without the `zab` command, or one without `zab backup`.

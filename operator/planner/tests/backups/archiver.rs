@@ -176,6 +176,8 @@ fn pod_that_does_not_run_explains_itself() {
         (waiting("ContainerCreating"), "Starting", "is starting"),
         (waiting("ImagePullBackOff"), "ArchiverUnavailable", "(ImagePullBackOff): detail"),
         (exited(2, "log\nerror: no keys\n"), "ArchiverUnavailable", "code 2: error: no keys"),
+        (exited(2, "log\nerror: a\n\nhelp\n"), "ArchiverUnavailable", "code 2: error: a help"),
+        (exited(1, "log\nlast\n"), "ArchiverUnavailable", "code 1: last"),
         (exited(128, no_command), "ServerTooOld", "image s:1"),
         (exited(2, "error: unrecognized subcommand 'backup'\n\nUsage"), "ServerTooOld", "s:1"),
     ] {
