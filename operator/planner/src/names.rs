@@ -70,6 +70,8 @@ pub const CERTIFICATES_ANNOTATION: &str = "zab.dev/certificates";
 pub const DIRECTIVE_ANNOTATION: &str = "zab.dev/directive";
 /// The claim annotation with the source of a standby, as JSON. It stays after the promotion.
 pub const SOURCE_ANNOTATION: &str = "zab.dev/source";
+/// The annotation of the first voter's claim with the attempt in which it was promoted.
+pub const PROMOTION_ANNOTATION: &str = "zab.dev/promotion";
 
 /// The name of the data volume in pods, and of its claim template.
 pub const DATA_VOLUME: &str = "data";

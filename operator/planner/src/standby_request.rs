@@ -83,7 +83,8 @@ fn voter(server: &SourceServer) -> Result<SourceVoter, String> {
     // The host becomes part of the servers' configuration file.
     let is_name_part = |char: char| char.is_ascii_alphanumeric() || "-._".contains(char);
     let host = match host.parse::<Ipv6Addr>() {
-        Ok(address) => format!("[{address}]"),
+        // Servers report the address with all eight groups.
+        Ok(address) => format!("[{}]", address.segments().map(|it| format!("{it:x}")).join(":")),
         Err(_) if !host.is_empty() && host.chars().all(is_name_part) => host.clone(),
         Err(_) => return Err(format!("{host:?} is neither a DNS name nor an IP address")),
     };
@@ -133,7 +134,7 @@ mod tests {
     #[test]
     fn standby_ids_lie_above_the_source_and_below_255() {
         let source = read(json!({ "servers": [{ "id": 233, "host": "fd00::1" }] })).unwrap();
-        assert_eq!(source.summary(), "[fd00::1]:2888");
+        assert_eq!(source.summary(), "[fd00:0:0:0:0:0:0:1]:2888");
         assert!(source.standby_ids().map(|id| id.0).eq(244..=254));
     }
 

@@ -1,6 +1,6 @@
 //! Derives the events of a standby from the changes of `status.standby` and of the conditions.
 
-use super::{Event, normal, warning};
+use super::event::{Event, normal, warning};
 use crate::crd::ZabClusterStatus;
 use crate::crd::standby::{StandbyPhase, StandbyStatus};
 use crate::reasons::{EventReason, Reason};

@@ -516,7 +516,10 @@ pub fn complete(
     }
     // Without a leader, all volumes may be empty with no server to sync from, so they are not
     // annotated. Those of a standby are, so that they never pass for an ordinary ensemble's.
-    let standby = state.standby.as_ref().filter(|it| it.directive != Directive::Done);
+    // While its servers detach, the promotion writes the annotations.
+    let standby = state.standby.as_ref();
+    let standby =
+        standby.filter(|it| matches!(it.directive, Directive::Follow | Directive::Promote));
     if leader_view.is_some() || standby.is_some() {
         let voting =
             leader_view.map(|it| Configuration { version: it.version, voters: it.voters.clone() });

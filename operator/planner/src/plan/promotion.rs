@@ -17,7 +17,7 @@ use super::context::PlanContext;
 use super::recovery;
 use super::step::{PlanBuilder, Step};
 use crate::crd::standby::StandbyState;
-use crate::ensemble::Configuration;
+use crate::ensemble::{Configuration, Member};
 use crate::inventory::{Kind, ObjectKey};
 use crate::names;
 use crate::quorum_view::QuorumView;
@@ -94,10 +94,14 @@ pub fn plan(
     standby: &Standby,
     builder: &mut PlanBuilder,
 ) -> Option<Transition> {
+    // Without the PVCs, a decision could be neither recorded nor withdrawn there.
+    if standby.directive == Directive::Detach && context.inventory.voters.volumes.is_err() {
+        return None;
+    }
     if standby.belongs_to_source()
         && let Some(attempt) = unfinished_attempt(context, standby)
     {
-        return Some(cancel(context, standby, attempt));
+        return Some(cancel(context, standby, attempt, builder));
     }
     let refuse = |detail: String, builder: &mut PlanBuilder| {
         builder.wait(Reason::PromotionRefused, format!("The standby is not promoted: {detail}."));
@@ -116,7 +120,7 @@ pub fn plan(
             Some(transition(context, &next, Directive::Detach, purpose))
         }
         Directive::Detach if must_cancel(context, standby) => {
-            Some(cancel(context, standby, standby.attempt))
+            Some(cancel(context, standby, standby.attempt, builder))
         }
         Directive::Detach => {
             if let Some(message) = waiting_for_histories(context, standby) {
@@ -125,6 +129,8 @@ pub fn plan(
             }
             let chosen = choose(context, standby).map_err(|detail| refuse(detail, builder)).ok()?;
             let transition = promote(context, standby, chosen);
+            let configuration = transition.configuration.as_ref();
+            builder.steps.extend(record_on_claims(context, standby.attempt, configuration));
             report_first_voter(&transition.standby, builder);
             Some(transition)
         }
@@ -163,7 +169,14 @@ pub fn transition(
     Transition { standby, configuration: None, purpose }
 }
 
-fn cancel(context: &PlanContext<'_>, standby: &Standby, attempt: u32) -> Transition {
+fn cancel(
+    context: &PlanContext<'_>,
+    standby: &Standby,
+    attempt: u32,
+    builder: &mut PlanBuilder,
+) -> Transition {
+    builder.steps.extend(record_on_claims(context, attempt, None));
+    builder.wait(Reason::StandbySyncing, "The servers return to the source.");
     let next = Standby { attempt: attempt.saturating_add(1), ..standby.clone() };
     let purpose = "cancel the promotion and follow the source again".to_owned();
     transition(context, &next, Directive::Follow, purpose)
@@ -268,6 +281,33 @@ fn promote(
         configuration: Some(Configuration { version, voters: [id].into() }),
         ..transition(context, &Standby { promoted, ..standby.clone() }, Directive::Promote, purpose)
     }
+}
+
+/// Returns the steps that record the first voter on its PVC, and on no other. They precede the
+/// write of the members ConfigMap, so that a promotion outlives that ConfigMap from its start.
+fn record_on_claims(
+    context: &PlanContext<'_>,
+    attempt: u32,
+    configuration: Option<&Configuration>,
+) -> Vec<Step> {
+    let annotate = |server: &Server| {
+        let Member { id, pod, .. } = &server.member;
+        let wanted = configuration.filter(|configuration| configuration.voters.contains(id));
+        let volume = context.inventory.voters.volume_of(pod);
+        let volume = volume.filter(|volume| volume.voters.as_ref() != wanted)?;
+        let voters = wanted.map(|it| json!(it).to_string());
+        let patch = json!({ "metadata": {
+            "uid": volume.uid,
+            "resourceVersion": volume.resource_version,
+            "annotations": {
+                names::VOTERS_ANNOTATION: voters,
+                names::PROMOTION_ANNOTATION: wanted.map(|_| attempt.to_string()),
+            },
+        }});
+        let key = ObjectKey { kind: Kind::PersistentVolumeClaim, name: names::volume_claim(pod) };
+        Some(Step::Patch { key, patch, purpose: "annotate" })
+    };
+    context.servers.iter().filter_map(annotate).collect()
 }
 
 /// Ends the promotion once the leader is stable and its pod is ready.

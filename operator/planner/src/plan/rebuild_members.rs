@@ -93,10 +93,12 @@ pub fn configuration(inventory: &Inventory) -> Option<Configuration> {
     configurations.max_by_key(|configuration| configuration.version)
 }
 
-/// Returns the configuration in the members ConfigMap, or else that of the PVCs.
+/// Returns the configuration in the members ConfigMap, or that of the PVCs if it is missing.
 pub fn recorded_configuration(inventory: &Inventory) -> Option<Configuration> {
-    let stored = inventory.members().and_then(|stored| stored.table.configuration.clone());
-    stored.or_else(|| configuration(inventory))
+    match inventory.members() {
+        Some(stored) => stored.table.configuration.clone(),
+        None => configuration(inventory),
+    }
 }
 
 /// Returns the removed members whose PVCs still exist.

@@ -99,8 +99,11 @@ pub fn explain(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
         _ => false,
     };
     builder.waits.retain(|wait| !is_explained(wait));
-    if is_following && !has_leader {
-        let after_promotion = builder.waits.iter().position(is_about_promotion).map(|at| at + 1);
+    if is_following && !has_leader && !builder.waits.iter().any(|it| it.reason == Reason::Promoting)
+    {
+        let after_promotion =
+            builder.waits.iter().position(|it| it.reason == Reason::PromotionRefused);
+        let after_promotion = after_promotion.map(|at| at + 1);
         builder.waits.insert(after_promotion.unwrap_or(0), source_wait(context, &view));
     }
     if is_following && !view.unlisted.is_empty() {
@@ -111,10 +114,6 @@ pub fn explain(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
         );
         builder.wait(Reason::InvalidSpec, message);
     }
-}
-
-fn is_about_promotion(wait: &Wait) -> bool {
-    matches!(wait.reason, Reason::PromotionRefused | Reason::Promoting)
 }
 
 /// Returns why no server follows the source.

@@ -3,6 +3,7 @@
 //! Both mistakes are harmful. A standby that is taken for an ordinary ensemble would be promoted
 //! without a request. A promoted ensemble that is taken for a standby would stop serving.
 
+use super::rebuild_members;
 use crate::crd::standby::StandbyPhase;
 use crate::desired::Desired;
 use crate::inventory::{Inventory, Volume};
@@ -26,6 +27,8 @@ pub fn rebuild(source: Source, inventory: &Inventory) -> Standby {
     let mut standby = Standby::new(annotated_source(inventory).unwrap_or(source));
     let reports = || inventory.voters.reports.values().flatten();
     let attempts = reports().filter_map(|report| Some(report.standby.as_ref()?.attempt));
+    let annotated = |it: &Volume| it.annotations.get(names::PROMOTION_ANNOTATION)?.parse().ok();
+    let attempts = attempts.chain(member_volumes(inventory).filter_map(annotated));
     standby.attempt = attempts.max().unwrap_or(0).max(standby.attempt);
     // A server of a standby reports no configuration.
     let is_independent = |report: &ServerReport| report.configuration > 0;
@@ -34,7 +37,8 @@ pub fn rebuild(source: Source, inventory: &Inventory) -> Standby {
         || member_volumes(inventory).any(|volume| volume.voters.is_some())
         || reports().any(is_independent)
     {
-        let is_pending = reports().any(|report| report.standby.is_some());
+        let is_pending = reports().any(|report| report.standby.is_some())
+            || rebuild_members::configuration(inventory).is_some_and(|it| it.is_recovery());
         standby.directive = if is_pending { Directive::Promote } else { Directive::Done };
     }
     standby

@@ -99,7 +99,8 @@ fn action() -> impl Strategy<Value = Action> {
         4 => prop::sample::select(vec![Refuses, Refuses, Answers, Silent]).prop_map(Action::Source),
         2 => (0..3_usize).prop_map(Action::Lag),
         2 => (0..3_usize, 2..20_i64).prop_map(|(nth, seconds)| Action::Crash(nth, seconds)),
-        2 => prop::sample::select(vec!["x-members", "x-bootstrap"]).prop_map(Action::DeleteConfigMap),
+        2 => prop::sample::select(vec!["x-members", "x-bootstrap"])
+            .prop_map(Action::DeleteConfigMap),
         1 => Just(Action::WipeStatus),
         1 => Just(Action::Recreate),
     ]

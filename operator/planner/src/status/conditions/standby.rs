@@ -74,7 +74,7 @@ pub(super) fn ready(report: &Report) -> Option<Finding> {
         None => " The spec no longer names that source. To promote the standby, add it again.",
     };
     let message = format!(
-        "{} following {} and serving clients.{hint}",
+        "{} up, as a standby of {}.{hint}",
         all_servers_are(report.servers.len()),
         source.summary()
     );
@@ -87,10 +87,11 @@ pub(super) fn describe_members(report: &Report) -> Option<String> {
     Some(format!("The standby has {}, as specified.", counted(report.servers.len(), "server")))
 }
 
-/// Returns `BootstrapIgnored` if the spec names a source, but the ensemble did not start from one.
+/// Returns `BootstrapIgnored` if the spec names a source, but the ensemble did not start from it.
 pub(super) fn ignored(report: &Report) -> Option<Finding> {
-    let is_ignored =
-        report.desired.standby.is_some() && report.ensemble.is_some() && report.standby.is_none();
+    let requested = &report.desired.standby.as_ref()?.source;
+    let is_other = |it: &Standby| !it.belongs_to_source() && it.source.voters != requested.voters;
+    let is_ignored = report.ensemble.is_some() && report.standby.as_ref().is_none_or(is_other);
     let message = "spec.bootstrap.fromZooKeeper has no effect, because this ensemble or its PVCs \
                    existed before. To follow the source instead, delete this ZabCluster and its \
                    PVCs, which discards their data, and create it again.";
