@@ -23,21 +23,24 @@ use crate::quorum_tls::scenarios::{ALL, write_stores};
 
 const IDS: [u8; 3] = [101, 102, 103];
 
+/// The digest of `super:test`.
+const SUPER_DIGEST: &str = "super:D/InIHSb7yEEbrWz8b9l71RjZJU=";
+
 /// A session timeout that outlasts the delays of a busy machine.
 const LONG_SESSIONS: &str = "maxSessionTimeout=90000\n";
 
 #[test]
 fn apache_zookeeper_moves_to_a_standby_without_losing_a_write_or_a_session() {
-    let source = Ensemble::with_lines("standby", &[Java; 3], LONG_SESSIONS).unwrap();
-    move_in(source, "source-tls=off source-sasl=off", |_, _, _| Ok(())).unwrap();
+    let mut source = Ensemble::with_lines("standby", &[Java; 3], LONG_SESSIONS).unwrap();
+    move_in(&mut source, "source-tls=off source-sasl=off", |_, _, _| Ok(())).unwrap();
 }
 
 #[test]
 #[ignore = "starts four JVMs; run with make test-long"]
 fn standby_follows_a_source_that_changes_its_members_and_its_leader() {
     let lines = format!("{LONG_SESSIONS}reconfigEnabled=true\n-Dzookeeper.skipACL=yes\n");
-    let source = Ensemble::with_lines("standby-reconfig", &[Java; 3], &lines).unwrap();
-    move_in(source, "", |source, standby, clients| {
+    let mut source = Ensemble::with_lines("standby-reconfig", &[Java; 3], &lines).unwrap();
+    move_in(&mut source, "", |source, standby, clients| {
         let client = clients.connect(&source.addresses(&ALL))?.0;
         let joining = format!("server.9=127.0.0.1:{}:{}:observer;1", free_port(), free_port());
         clients.wait(Change { joining: Some(&joining), ..Change::NONE }.send(&client))?;
@@ -75,20 +78,20 @@ fn standby_uses_the_tls_and_sasl_credentials_of_its_source() {
         write_file(&directory, name, text).unwrap();
     }
     let words = format!("source-tls={0} source-sasl={0}", directory.display());
-    move_in(source, &words, |_, _, _| Ok(())).unwrap();
+    move_in(&mut source, &words, |_, _, _| Ok(())).unwrap();
 }
 
 /// Runs the whole procedure. `words` names the credentials for the source. `meanwhile` runs while
 /// the standby follows.
 fn move_in(
-    mut source: Ensemble,
+    source: &mut Ensemble,
     words: &str,
     meanwhile: impl FnOnce(&mut Ensemble, &mut Standby, &Clients) -> Result<()>,
 ) -> Result<()> {
     let clients = Clients::new()?;
     ALL.iter().try_for_each(|id| source.start(*id))?;
     source.wait_until_new_leader(&ALL)?;
-    let mut standby = Standby::new(&source);
+    let mut standby = Standby::new(source);
     standby.direct(&format!("follow=1 {words}"))?;
     standby.servers = IDS.iter().map(|id| standby.start(*id)).collect::<Result<_>>()?;
     standby.wait_for_phase("following")?;
@@ -106,7 +109,7 @@ fn move_in(
     let writer = clients.start(write_forever(client.clone(), acknowledged.clone()));
     wait_for_more_writes(&acknowledged)?;
     source.wait_until_new_leader(&ALL)?;
-    meanwhile(&mut source, &mut standby, &clients)?;
+    meanwhile(source, &mut standby, &clients)?;
     wait_for_more_writes(&acknowledged)?;
 
     let first_after_stop = acknowledged.lock().unwrap().len() - 1;
@@ -126,7 +129,7 @@ fn move_in(
         let lost = acknowledged.iter().find(|(path, _)| !names.iter().any(|it| *it == path[1..]));
         ensure!(lost.is_none(), "an acknowledged write is lost: {lost:?}");
     }
-    Ok(())
+    standby.make_all_voters(&clients)
 }
 
 /// The created znodes, each with the time of its response.
@@ -174,6 +177,7 @@ impl Standby {
         let zoo_cfg = format!(
             "tickTime=500\ninitLimit=20\nsyncLimit=10\npreAllocSize=1024\n{LONG_SESSIONS}\
              reconfigEnabled=true\nstandaloneEnabled=false\ndb.autocreate=false\n\
+             DigestAuthenticationProvider.superDigest={SUPER_DIGEST}\n\
              dynamicConfigFile={}/members\n",
             self.directory.display()
         );
@@ -233,6 +237,31 @@ impl Standby {
         let epoch = reports.iter().filter_map(|report| report["accepted_epoch"].as_u64()).max();
         let version = ((epoch.context("no accepted epoch")? + 10_000) << 32) - 1;
         self.write_members(format!("version={version:x}\n"), voter.map(|it| it.0), "promote=1")
+    }
+
+    fn make_all_voters(&self, clients: &Clients) -> Result<()> {
+        let has_mode = |server: &Server, mode| server.mode().as_deref() == Some(mode);
+        let leader = self.servers.iter().find(|it| has_mode(it, "leader")).context("no leader")?;
+        let client = clients.connect(&leader.client_address().to_string())?.0;
+        clients.wait(client.add_auth("digest", b"super:test"))?;
+        for ((id, [quorum, election, port]), server) in
+            IDS.iter().zip(self.ports).zip(&self.servers)
+        {
+            if server.process_id() == leader.process_id() {
+                continue;
+            }
+            let leaving = id.to_string();
+            clients.wait(Change { leaving: Some(&leaving), ..Change::NONE }.send(&client))?;
+            poll_for(TIMEOUT, "a follower", || Ok(has_mode(server, "follower").then_some(())))?;
+            let line = format!("server.{id}=127.0.0.1:{quorum}:{election};127.0.0.1:{port}");
+            let change = Change { joining: Some(&line), ..Change::NONE };
+            // The leader refuses while a follower takes longer than a tick to answer.
+            poll_for(TIMEOUT, "a new voter", || clients.wait(change.send(&client)).map(Some))?;
+        }
+        let members = clients.wait(client.get_data("/zookeeper/config", Watch::No))?.0;
+        let members = String::from_utf8(members.unwrap_or_default().to_vec())?;
+        ensure!(members.matches(":participant").count() == IDS.len(), "{members}");
+        Ok(())
     }
 
     /// Checks that a client that tracks `/zookeeper/config` would use only the standby's servers.
