@@ -43,12 +43,19 @@ pub(crate) enum Command {
 /// that apply to it.
 pub(crate) fn definition(name: &'static str) -> clap::Command {
     let mut definition = Arguments::command().bin_name(name);
+    let is_plugin = name != "zab";
+    if is_plugin {
+        definition = kubernetes::own_store::extend(definition);
+    }
     definition.build();
     definition.mut_subcommands(|command| match command.get_name() {
         "shell" | "restore" => command,
         name if data::Command::has_subcommand(name) => command,
         "backup" => command.mut_subcommands(|command| match command.get_name() {
             "create" | "run" => command,
+            "list" | "verify" | "log" if is_plugin => {
+                hide(command, |heading| heading == connection::HEADING)
+            }
             _ => hide(command, |_| true),
         }),
         name if kubernetes::Command::has_subcommand(name) => {
@@ -73,5 +80,6 @@ mod tests {
     #[test]
     fn options_of_all_commands_are_consistent() {
         super::definition("zab").debug_assert();
+        super::definition("kubectl zab").debug_assert();
     }
 }

@@ -1,5 +1,6 @@
 //! The commands that operate an ensemble on Kubernetes.
 
+mod archive_text;
 mod ensemble;
 mod options;
 mod pods;
@@ -10,6 +11,7 @@ mod kubeconfig;
 
 mod api_server;
 
+mod archiver;
 mod forward;
 mod operator;
 
@@ -21,8 +23,12 @@ mod change;
 mod status;
 
 mod apply;
+mod promote;
 mod recover;
 mod report;
+mod take_backup;
+
+pub(crate) mod own_store;
 
 use anyhow::Result;
 use jiff::Timestamp;
@@ -72,6 +78,13 @@ pub(crate) enum Command {
     Recover {
         #[command(flatten)]
         request: recover::Request,
+        #[command(flatten)]
+        common: Disruptive,
+    },
+    /// Make a standby an independent ensemble, as soon as its source is stopped
+    Promote {
+        #[command(flatten)]
+        request: promote::Request,
         #[command(flatten)]
         common: Disruptive,
     },
@@ -146,6 +159,10 @@ pub(crate) async fn run(command: Command, options: &Options, console: &Console) 
             };
             let plan = |it: &Ensemble| recover::change(it, &request, &survivor, &nonce);
             apply(ensemble, &plan, confirmation.yes, waiting).await
+        }
+        Command::Promote { request, common: Disruptive { target, confirmation, waiting } } => {
+            let plan = |ensemble: &Ensemble| promote::change(ensemble, &request);
+            apply(find(&target).await?, &plan, confirmation.yes, waiting).await
         }
         Command::Logs(command) => logs::run(api, &command, options, console).await,
         Command::Report(command) => report::run(api, &command, options, console).await,

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::Result;
-use clap::FromArgMatches;
 use clap::error::ErrorKind;
+use clap::{ArgMatches, FromArgMatches};
 use clap_complete::CompleteEnv;
 
 use crate::arguments::{self, Arguments, Command};
@@ -14,8 +14,9 @@ use crate::console::Console;
 use crate::data::context::{Context, Style};
 use crate::exit::{Code, OutputClosed};
 use crate::invocation::Invocation;
+use crate::kubernetes::own_store;
 use crate::session::Session;
-use crate::{backup, completion, data, files, kubernetes, restore, shell};
+use crate::{backup, completion, connection, data, files, kubernetes, restore, shell};
 
 /// Runs the command that the process's arguments name.
 #[must_use]
@@ -24,17 +25,16 @@ pub fn main() -> ExitCode {
     let words: Vec<OsString> = std::env::args_os().collect();
     let program = words.first().and_then(|path| Path::new(path).file_name()).unwrap_or_default();
     let is_plugin = program.as_encoded_bytes().starts_with(b"kubectl");
-    let definition = arguments::definition(if is_plugin { "kubectl zab" } else { "zab" });
+    let mut definition = arguments::definition(if is_plugin { "kubectl zab" } else { "zab" });
     // This console reports the errors that prevent parsing.
     let mut console = Console::new(words.iter().any(|word| word == "--json"));
     let result = if program == "kubectl_complete-zab" {
         completion::answer_kubectl(definition, words, &console)
     } else {
-        let matches = definition.try_get_matches_from(words);
-        match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
-            Ok(arguments) => {
-                console = Console::new(arguments.json);
-                run(arguments, is_plugin, &console)
+        match definition.try_get_matches_from_mut(words) {
+            Ok(matches) => {
+                console = Console::new(matches.get_flag("json"));
+                dispatch(&definition, &matches, is_plugin, &console)
             }
             Err(error) => Err(usage_error(&error)),
         }
@@ -57,10 +57,28 @@ fn usage_error(error: &clap::Error) -> anyhow::Error {
     Code::Usage.error(error.to_string().trim_start_matches("error: ").trim_end())
 }
 
-fn run(arguments: Arguments, is_plugin: bool, console: &Console) -> Result<()> {
-    let Arguments { command, connection, kubernetes, .. } = arguments;
+/// Runs the command. One that omits its STORE cannot be parsed as [`Arguments`].
+fn dispatch(
+    definition: &clap::Command,
+    matches: &ArgMatches,
+    is_plugin: bool,
+    console: &Console,
+) -> Result<()> {
+    let usage = |error| usage_error(&error);
+    let connection = connection::Options::from_arg_matches(matches).map_err(usage)?;
+    let kubernetes = kubernetes::Options::from_arg_matches(matches).map_err(usage)?;
     let invocation = Invocation { console, connection, kubernetes, is_plugin };
-    let Invocation { connection, kubernetes, .. } = &invocation;
+    if is_plugin
+        && !invocation.connection.is_given()
+        && let Some(request) = own_store::Request::parse(definition, matches)
+    {
+        return invocation.runtime()?.block_on(request.run(&invocation.kubernetes, console));
+    }
+    run(Arguments::from_arg_matches(matches).map_err(usage)?.command, &invocation)
+}
+
+fn run(command: Command, invocation: &Invocation<'_>) -> Result<()> {
+    let Invocation { console, connection, kubernetes, .. } = invocation;
     match command {
         Command::Data(command) => {
             let runtime = invocation.runtime()?;
@@ -78,8 +96,8 @@ fn run(arguments: Arguments, is_plugin: bool, console: &Console) -> Result<()> {
             let (endpoint, settings) = invocation.locate(&runtime)?;
             shell::run(&command, endpoint, settings, &runtime, console)
         }
-        Command::Backup(command) => backup::run(command, &invocation),
-        Command::Restore(options) => restore::run(&options, &invocation),
+        Command::Backup(command) => backup::run(command, invocation),
+        Command::Restore(options) => restore::run(&options, invocation),
         // Ignoring an option could make the command act on something else than the user meant.
         _ if connection.is_given() => Err(Code::Usage
             .error("the connection options apply only to the commands that read or change znodes")),

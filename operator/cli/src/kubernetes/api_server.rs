@@ -24,7 +24,7 @@ use crate::exit::Code;
 /// Far above the time that a working API server needs.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Flux removes the fields of every manager whose name starts with `kubectl`.
-const FIELD_MANAGER: &str = "zab";
+pub(super) const FIELD_MANAGER: &str = "zab";
 const ENSEMBLES: &str = "zabclusters.zab.dev";
 
 /// A client for one namespace.

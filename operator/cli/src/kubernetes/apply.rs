@@ -16,7 +16,7 @@ use crate::console::{Confirmation, Console, Progress};
 use crate::exit::Code;
 
 /// Each poll reads one object, and the operator's steps take seconds.
-const POLL_PERIOD: Duration = Duration::from_secs(1);
+pub(super) const POLL_PERIOD: Duration = Duration::from_secs(1);
 /// Every status update makes a conditional write fail, and a busy operator writes several in a row.
 const WRITE_ATTEMPTS: usize = 20;
 
@@ -152,6 +152,7 @@ async fn wait(
 ) -> Result<Outcome> {
     let label = match change.goal {
         Goal::Recovered => "Recovering. Ctrl-C does not withdraw the request",
+        Goal::Promoted => "Waiting for the promotion. Ctrl-C does not withdraw the request",
         _ => "Waiting for the operator. It continues after Ctrl-C",
     };
     let (_spinner, began) = (spinner(console, label), Instant::now());

@@ -4,6 +4,7 @@
 //! here refuse a request that would wait in the spec and take effect at an unexpected time.
 
 use anyhow::Result;
+use planner::crd::standby::StandbyPhase;
 use planner::crd::status::{MemberStatus, Role, RolloutPhase};
 use planner::reasons::{ConditionType, Reason};
 use serde_json::{Value, json};
@@ -46,6 +47,8 @@ pub(super) enum Goal {
     Stopped,
     Started,
     Recovered,
+    Promoted,
+    PromotionCancelled,
 }
 
 /// How far the operator is with a [`Goal`].
@@ -108,6 +111,7 @@ pub(super) fn restart(ensemble: &Ensemble, nonce: &str) -> Result<Change> {
 
 pub(super) fn transfer_leader(ensemble: &Ensemble, to: Option<&str>) -> Result<Change> {
     ensure_running(ensemble)?;
+    ensure_not_standby(ensemble)?;
     let named = to.map(|pod| ensemble.member(pod)).transpose()?;
     let current = ensemble.status.membership.as_ref();
     let Some(current) = current.filter(|_| ensemble.is(ConditionType::Ready)) else {
@@ -144,6 +148,7 @@ pub(super) fn transfer_leader(ensemble: &Ensemble, to: Option<&str>) -> Result<C
 
 pub(super) fn fence(ensemble: &Ensemble, pod: &str) -> Result<Change> {
     ensure_running(ensemble)?;
+    ensure_not_standby(ensemble)?;
     ensemble.member(pod)?;
     let (spec, goal) =
         (json!({ "maintenance": { "fenced": pod } }), Goal::Fenced { pod: pod.into() });
@@ -209,6 +214,14 @@ pub(super) fn ensure_running(ensemble: &Ensemble) -> Result<()> {
     Ok(())
 }
 
+pub(super) fn ensure_not_standby(ensemble: &Ensemble) -> Result<()> {
+    if ensemble.status.is_standby() {
+        let problem = "is a standby. This command works only after `kubectl zab promote`";
+        return Err(refusal(ensemble, problem));
+    }
+    Ok(())
+}
+
 pub(super) fn ensure_unfenced(ensemble: &Ensemble) -> Result<()> {
     match ensemble.spec.maintenance.fenced.as_str() {
         "" => Ok(()),
@@ -257,7 +270,13 @@ impl Goal {
             Self::Stopped => ensemble
                 .shows(Reason::Stopped)
                 .then(|| format!("{name} is stopped. `kubectl zab start` starts it.")),
-            Self::Started | Self::Recovered => {
+            Self::PromotionCancelled => (status.standby.as_ref()?.phase <= StandbyPhase::Following)
+                .then(|| format!("{name} stays a standby.")),
+            Self::Promoted if status.is_standby() => None,
+            Self::Started if status.is_standby() => {
+                ensemble.is_settled().then(|| format!("{name} follows its source."))
+            }
+            Self::Started | Self::Recovered | Self::Promoted => {
                 let (leader, summary) = (ensemble.leader()?, ensemble.summary());
                 ensemble.is_settled().then(|| match ensemble.is(ConditionType::Ready) {
                     true => format!("{name} is ready, and {leader} is the leader."),
@@ -289,6 +308,13 @@ impl Goal {
                 ensemble.shows(Reason::FenceInTheWay).then(|| ensemble.summary())
             }
             Self::Recovered => recovery_refusal(ensemble),
+            Self::PromotionCancelled => {
+                let phase = ensemble.status.standby.as_ref()?.phase;
+                (phase >= StandbyPhase::Promoting)
+                    .then(|| "the promotion has gone too far, and cannot be undone".to_owned())
+            }
+            // A promotion is refused until the user stops the source, so the command keeps waiting.
+            Self::Promoted => None,
             Self::Leads { .. } | Self::Unfenced { .. } | Self::Stopped | Self::Started => None,
         }
     }

@@ -62,7 +62,7 @@ impl Target {
 }
 
 /// Checks the name of an object. It becomes a part of URLs and of label selectors.
-fn object_name(text: &str) -> Result<String, String> {
+pub(super) fn object_name(text: &str) -> Result<String, String> {
     let is_inner = |character| matches!(character, 'a'..='z' | '0'..='9' | '-' | '.');
     let is_outer = |character: char| character.is_ascii_alphanumeric();
     if text.chars().all(is_inner) && text.starts_with(is_outer) && text.ends_with(is_outer) {

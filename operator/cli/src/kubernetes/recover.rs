@@ -107,6 +107,7 @@ pub(super) fn change(
 
 fn check_spec(ensemble: &Ensemble) -> Result<()> {
     change::ensure_running(ensemble)?;
+    change::ensure_not_standby(ensemble)?;
     change::ensure_unfenced(ensemble)
 }
 

@@ -11,7 +11,8 @@ const MASK: &str = "<redacted>";
 /// A setting or a variable is secret if its name contains one of these.
 const SECRET_WORDS: [&str; 6] = ["passw", "superdigest", "secret", "token", "credential", "apikey"];
 /// Endings of names that only say where a secret is.
-const REFERENCE_ENDINGS: [&str; 4] = ["name", "path", "file", "passwords"];
+const REFERENCE_ENDINGS: [&str; 6] =
+    ["name", "path", "file", "passwords", "credentialssecret", "casecret"];
 /// Replacing a shorter value in a log would hide unrelated text, and so reveal the value.
 const SEARCHED_BYTES_MIN: usize = 6;
 
@@ -140,7 +141,7 @@ mod tests {
                 "kubectl.kubernetes.io/last-applied-configuration": "hidden-4",
                 "zab.dev/revision-content": revision, "zab.dev/member-id": "kept-3",
             } },
-            "spec": { "secretName": "kept-4", "config": {
+            "spec": { "secretName": "kept-4", "credentialsSecret": "kept-6", "config": {
                 "DigestAuthenticationProvider.superDigest": "super:hidden-5",
                 "ssl.trustStore.password": 97_531, "ssl.trustStore.passwordPath": "/kept-5",
             } },
@@ -149,7 +150,7 @@ mod tests {
         Redactor::default().object(&mut object);
         let text = object.to_string();
         assert!(!text.contains("hidden") && !text.contains("97531"), "{text}");
-        assert!((1..=5).all(|number| text.contains(&format!("kept-{number}"))), "{text}");
+        assert!((1..=6).all(|number| text.contains(&format!("kept-{number}"))), "{text}");
     }
 
     #[test]

@@ -11,14 +11,16 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
-use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
+use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{ConfigMap, Event, PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::LogParams;
 use kube::{Resource, ResourceExt};
-use planner::crd::{ZabObserverPool, ZabUser};
-use planner::names::{CONTAINER, ENSEMBLE_LABEL};
+use planner::backup_pods;
+use planner::crd::{ZabBackup, ZabBackupSchedule, ZabObserverPool, ZabUser};
+use planner::names::{CONTAINER, ENSEMBLE_LABEL, RESTORE_LABEL};
 use serde_json::{Value, json};
 
 use super::api_server::ApiServer;
@@ -29,7 +31,7 @@ use super::options::{Options, Target};
 use super::redact::Redactor;
 use super::servers::{self, Observation};
 use super::status::{Source, Status};
-use super::{operator, pods};
+use super::{archiver, forward, operator, pods};
 use crate::console::Console;
 use crate::exit::Code;
 
@@ -75,7 +77,8 @@ pub(super) async fn run(
         "time": now.to_string(), "zab": env!("CARGO_PKG_VERSION"), "kubernetes": version,
     });
     bundle.add_json("report.json", about);
-    bundle.add_resources(api, name, object.clone()).await;
+    let backup_names = bundle.add_backups(api, name, &object, !command.no_logs).await;
+    bundle.add_resources(api, name, object.clone(), backup_names).await;
     bundle.add_pods(api, name, Ensemble::parse(&object), !command.no_logs).await;
     drop(spinner);
     if let Err(error) = bundle.write(file, &directory, now) {
@@ -128,12 +131,65 @@ impl Bundle {
         names
     }
 
-    async fn add_resources(&mut self, api: &ApiServer, name: &str, object: Value) {
+    /// Adds the archiver and the Jobs, and returns the names of their objects. An ensemble without
+    /// backups needs neither their CRDs nor the permission to list them.
+    async fn add_backups(
+        &mut self,
+        api: &ApiServer,
+        name: &str,
+        object: &Value,
+        has_logs: bool,
+    ) -> Vec<String> {
+        let has_backup = !object["spec"]["backup"].is_null();
+        let phase = &object["status"]["restore"]["phase"];
+        if !has_backup && phase != "Running" && phase != "Failed" {
+            return Vec::new();
+        }
+        let labels = [backup_pods::BACKUP_LABEL, RESTORE_LABEL];
+        let is_own =
+            |it: &Value| labels.iter().any(|label| it["metadata"]["labels"][label] == name);
+        let refers = |item: &Value| item["spec"]["cluster"] == name;
+        let mut names = self.add_list::<Job>(api, "", is_own).await;
+        if has_backup {
+            names.extend(self.add_list::<Deployment>(api, "", is_own).await);
+            names.extend(self.add_list::<ZabBackup>(api, "", refers).await);
+            names.extend(self.add_list::<ZabBackupSchedule>(api, "", refers).await);
+        }
+        let mut all = Vec::new();
+        for label in labels {
+            all.extend(self.part(api.pods(&format!("{label}={name}")).await).unwrap_or_default());
+        }
+        self.add_json("backup/pods.json", json!(all));
+        names.extend(all.iter().map(ResourceExt::name_any));
+        let archivers = self.part(archiver::pods(api, name).await).unwrap_or_default();
+        for pod in archivers.iter().filter(|pod| pods::is_running(pod, backup_pods::CONTAINER)) {
+            let pod = pod.name_any();
+            for (path, file) in [("/status", "status.json"), ("/metrics", "metrics.txt")] {
+                let body = forward::http_get(api, &pod, path).await;
+                let body = self.part(body.with_context(|| format!("{pod} did not answer")));
+                self.files.extend(body.map(|body| (format!("backup/{pod}/{file}"), body)));
+            }
+        }
+        if has_logs {
+            self.add_logs(api, "backup", &all, backup_pods::CONTAINER).await;
+        }
+        names
+    }
+
+    /// Adds the ensemble's objects, and the events about them and about the objects in `others`.
+    async fn add_resources(
+        &mut self,
+        api: &ApiServer,
+        name: &str,
+        object: Value,
+        others: Vec<String>,
+    ) {
         self.add_json("resources/zabcluster.json", object);
         let (own, all) = (&format!("{ENSEMBLE_LABEL}={name}"), |_: &Value| true);
         let refers = |item: &Value| item["spec"]["cluster"] == name;
         let names = [
             vec![name.to_owned()],
+            others,
             self.add_list::<ZabObserverPool>(api, "", refers).await,
             self.add_list::<ZabUser>(api, "", refers).await,
             self.add_list::<StatefulSet>(api, own, all).await,

@@ -5,10 +5,14 @@ use std::fmt;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use planner::crd::backup_status::ArchiveStatus;
+use planner::crd::from_backup::RestoreStatus;
+use planner::crd::standby::StandbyStatus;
 use planner::crd::status::{Role, RolloutPhase};
 use planner::reasons::ConditionType;
 use serde::Serialize;
 
+use super::archive_text;
 use super::ensemble::Ensemble;
 use super::operator::Liveness;
 use super::servers::{self, Answer, Observation, Server};
@@ -29,6 +33,9 @@ pub(super) struct Status {
     operator: Option<String>,
     operator_state: Liveness,
     rollout: Option<String>,
+    backup: Option<ArchiveStatus>,
+    restore: Option<RestoreStatus>,
+    standby: Option<StandbyStatus>,
     members: Vec<Member>,
     zones: Vec<Zone>,
     conditions: Vec<Condition>,
@@ -115,6 +122,9 @@ impl Status {
             operator: ensemble.status.operator.clone(),
             operator_state,
             rollout: rollout(ensemble),
+            backup: ensemble.status.backup.clone(),
+            restore: ensemble.status.restore.clone(),
+            standby: ensemble.status.standby.clone(),
             zones: zones(&members),
             members,
             conditions: ensemble.status.conditions.clone(),
@@ -127,6 +137,8 @@ impl Status {
     fn heading(&self) -> Vec<(&'static str, String)> {
         let leader = self.leader.as_ref().zip(self.epoch);
         let leader = leader.map(|(pod, epoch)| format!("{pod} (epoch {epoch})"));
+        let source_leader = self.standby.as_ref().and_then(|standby| standby.source_leader);
+        let leader = leader.or(source_leader.map(|id| format!("server {id} of the source")));
         let state = match self.operator_state {
             Liveness::Running => " (running)",
             Liveness::NotRunning => " (not running)",
@@ -138,8 +150,12 @@ impl Status {
             ("Ensemble:", Some(format!("{}/{}", self.namespace, self.name))),
             ("Status:", Some(self.status.clone())),
             ("Leader:", Some(leader.unwrap_or_else(|| "none found".to_owned()))),
+            ("Source:", self.standby.as_ref().map(archive_text::source)),
             ("Zones:", (!zones.is_empty()).then(|| format!("{zones} (voters that serve)"))),
             ("Rollout:", self.rollout.clone()),
+            ("Restore:", self.restore.as_ref().map(archive_text::restore)),
+            ("Backup:", self.backup.as_ref().map(archive_text::backup)),
+            ("Archived:", self.backup.as_ref().map(archive_text::restorable)),
             ("Operator:", self.operator.as_ref().map(|name| format!("{name}{state}"))),
         ];
         lines.into_iter().filter_map(|(label, value)| Some((label, value?))).collect()
@@ -297,7 +313,9 @@ fn server_problem(server: &Server, source: Source) -> Option<String> {
 
 fn needs_attention(condition: &Condition) -> bool {
     use ConditionType::{Degraded, Progressing, RecoveryRequired, Stalled, UpdateAvailable};
-    let normally_false = [Degraded, Progressing, RecoveryRequired, Stalled, UpdateAvailable];
+    let ignored = ConditionType::BootstrapIgnored;
+    let normally_false =
+        [Degraded, Progressing, RecoveryRequired, Stalled, UpdateAvailable, ignored];
     let is_normally_false = normally_false.iter().any(|type_| type_.as_str() == condition.type_);
     condition.status != if is_normally_false { "False" } else { "True" }
 }

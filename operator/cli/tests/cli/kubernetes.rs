@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::net::TcpListener;
+use std::os::unix::process::CommandExt;
 
 use tempfile::TempDir;
 
@@ -63,4 +64,35 @@ fn two_different_ensembles_are_refused() {
     let content = kubeconfig(&closing_server());
     let error = with_kubeconfig(&content, &["stop", "a", "--ensemble", "b", "--yes"]).failure(2);
     assert!(error.contains("the argument names a, but --ensemble names b"), "{error}");
+}
+
+/// Runs the command under the name that kubectl gives its plugin.
+fn as_plugin(content: &str, arguments: &[&str]) -> Outcome {
+    let directory = TempDir::new().expect("a temporary directory");
+    let file = directory.path().join("config");
+    fs::write(&file, content).expect("the kubeconfig is written");
+    run(zab(arguments).arg0("kubectl-zab").env("KUBECONFIG", file), b"")
+}
+
+#[test]
+fn plugin_asks_kubernetes_for_the_store_only_if_none_is_named() {
+    let content = kubeconfig(&closing_server());
+    let subtree = ["restore", "--path", "/a", "--before-delete", "--dry-run"];
+    for arguments in [&["backup", "list"][..], &["backup", "create", "--no-wait"], &subtree] {
+        let error = as_plugin(&content, arguments).failure(6);
+        assert!(error.contains("cannot list zabclusters.zab.dev in namespace shop"), "{error}");
+    }
+    let store = TempDir::new().unwrap();
+    let store = store.path().to_str().unwrap();
+    let local = as_plugin(&content, &["backup", "verify", store]).failure(3);
+    assert!(local.contains(store), "{local}");
+    // These options refer to this host, so the command must not run in a pod.
+    for arguments in [
+        &["restore", "--to", "latest", "--data-dir", store][..],
+        &["backup", "list", "--store-endpoint", "http://127.0.0.1:1"],
+        &["restore", "--path", "/a", "--to", "latest", "--server", "127.0.0.1:1"],
+    ] {
+        let error = as_plugin(&content, arguments).failure(2);
+        assert!(error.contains("required argument was not provided: store"), "{error}");
+    }
 }

@@ -87,3 +87,32 @@ fn halt_plan_and_unusual_conditions_are_explained() {
         assert!(text.contains(expected), "{text}");
     }
 }
+
+#[test]
+fn backup_restore_and_source_have_a_line_each() {
+    let point = |time: &str| json!({ "time": format!("2026-01-01T{time}:00Z"), "zxid": "0x1" });
+    let ensemble = example(|object| {
+        let (status, member) = (&mut object["status"], json!({ "pod": "a", "state": "Following" }));
+        status["backup"] = json!({
+            "location": "s3://b/p", "ensembleId": "e1",
+            "restorableFrom": point("00:00"), "restorableUntil": point("02:00"),
+            "gaps": [{ "from": "2026-01-01T01:00:00Z", "until": "2026-01-01T01:10:00Z" }],
+        });
+        status["restore"] = json!({ "phase": "Failed", "message": "No\u{1b}[2J access." });
+        status["standby"] = json!({
+            "phase": "Following", "source": "zk:2888", "sourceLeader": 2, "following": 1,
+            "lagSeconds": 0, "members": [member],
+        });
+    });
+    let text = status(&ensemble, &[], Source::Servers, Liveness::Running).to_string();
+    for expected in [
+        "Leader:    server 2 of the source\n",
+        "Source:    zk:2888 (Following: 1 of 1 servers follow it, lag 0 s)\n",
+        "Restore:   Failed: No\\u001b[2J access.\n",
+        "Backup:    s3://b/p, ensemble id e1\n",
+        "Archived:  from 2026-01-01T00:00:00Z to at least 2026-01-01T02:00:00Z, but not from \
+         2026-01-01T01:00:00Z to 2026-01-01T01:10:00Z\n",
+    ] {
+        assert!(text.contains(expected), "{text}");
+    }
+}
