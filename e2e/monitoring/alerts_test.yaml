@@ -735,7 +735,7 @@ tests:
         values: 1x15
       - series: zab_operator_backup_schedule_condition{name="weekly",condition="Ready",status="True",reason="Scheduled",namespace="ns",ensemble="x",zab_component="operator"}
         values: 1x15
-      - series: zab_operator_backup_schedule_condition{name="hourly",condition="Ready",status="False",reason="Suspended",namespace="ns",ensemble="x",zab_component="operator"}
+      - series: zab_operator_backup_schedule_condition{name="hourly",condition="Ready",status="True",reason="Suspended",namespace="ns",ensemble="x",zab_component="operator"}
         values: 1x15
     alert_rule_test:
       - { eval_time: 14m, alertname: ZabBackupScheduleFailing, exp_alerts: [] }

@@ -329,9 +329,7 @@ groups:
       - alert: ZabBackupScheduleFailing
         expr: |
           group by (namespace, ensemble, name) (
-            zab_operator_backup_schedule_condition{
-              zab_component="operator", condition="Ready", status!="True", reason!="Suspended"
-            }
+            zab_operator_backup_schedule_condition{zab_component="operator", condition="Ready", status!="True"}
           )
           unless on (namespace, ensemble) ensemble:zab_quorum_expected:last == 0
           unless on (namespace, ensemble) zab_standby_info
