@@ -3,10 +3,11 @@
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use axum::http::StatusCode;
 use store::formats::stream::{INFO_PATH, SNAPSHOT_PATH, TRANSACTIONS_PATH};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::access;
 use super::history::History;
@@ -31,20 +32,20 @@ const STREAMS_MAX: usize = 8;
 /// The state of the routes.
 pub(crate) struct BackupSource {
     sources: Rc<Sources>,
-    snapshots: Semaphore,
-    streams: Semaphore,
+    snapshots: Arc<Semaphore>,
+    streams: Arc<Semaphore>,
 }
 
 /// The response to an accepted request.
-enum Content<'a> {
+enum Content {
     Info(Headers),
-    Snapshot(Snapshot, SemaphorePermit<'a>),
-    Transactions(Box<Transactions>, SemaphorePermit<'a>),
+    Snapshot(Box<Snapshot>, OwnedSemaphorePermit),
+    Transactions(Box<Transactions>, OwnedSemaphorePermit),
 }
 
 impl BackupSource {
     pub(crate) fn new(sources: Rc<Sources>) -> Self {
-        let (snapshots, streams) = (Semaphore::new(SNAPSHOTS_MAX), Semaphore::new(STREAMS_MAX));
+        let [snapshots, streams] = [SNAPSHOTS_MAX, STREAMS_MAX].map(Semaphore::new).map(Arc::new);
         Self { sources, snapshots, streams }
     }
 
@@ -76,7 +77,7 @@ impl BackupSource {
         request: &Request,
         address: SocketAddr,
         subject: Option<&str>,
-    ) -> Result<Content<'_>, Refusal> {
+    ) -> Result<Content, Refusal> {
         let path = request.path.as_str();
         if ![INFO_PATH, SNAPSHOT_PATH, TRANSACTIONS_PATH].contains(&path) {
             let message = "this is a client port, which serves HTTP only for backups; /status and \
@@ -95,28 +96,28 @@ impl BackupSource {
         tracing::info!(%address, path, ?user, "backup request authorized");
         if path == SNAPSHOT_PATH {
             let permit = admit(&self.snapshots, SNAPSHOTS_MAX, "snapshots")?;
-            return Ok(Content::Snapshot(Snapshot::take(history).await?, permit));
+            return Ok(Content::Snapshot(Box::new(Snapshot::take(history).await?), permit));
         }
         let permit = admit(&self.streams, STREAMS_MAX, "transaction streams")?;
         Ok(Content::Transactions(Box::new(Transactions::open(history, request).await?), permit))
     }
 }
 
-fn admit<'a>(limit: &'a Semaphore, max: usize, what: &str) -> Result<SemaphorePermit<'a>, Refusal> {
-    limit.try_acquire().map_err(|_| {
+fn admit(limit: &Arc<Semaphore>, max: usize, what: &str) -> Result<OwnedSemaphorePermit, Refusal> {
+    limit.clone().try_acquire_owned().map_err(|_| {
         let message = format!("the server is already sending {max} {what}; try again later");
         Refusal::new(StatusCode::TOO_MANY_REQUESTS, message)
     })
 }
 
-async fn send(content: Content<'_>, socket: Socket, address: SocketAddr) -> io::Result<()> {
+async fn send(content: Content, socket: Socket, address: SocketAddr) -> io::Result<()> {
     match content {
         Content::Info(headers) => {
             let mut response = Response::new(socket);
             response.begin(headers).await?;
             response.finish().await?;
         }
-        Content::Snapshot(snapshot, _permit) => match snapshot.send(socket).await {
+        Content::Snapshot(snapshot, permit) => match snapshot.send(socket, permit).await {
             Ok(()) => tracing::info!(%address, "sent a snapshot for a backup"),
             Err(error) => tracing::warn!(%address, %error, "failed to send a backup's snapshot"),
         },

@@ -6,7 +6,7 @@ use store::formats::SnapshotChunks;
 use store::formats::stream::header;
 use store::{Fingerprint, LogFollower, Maintenance};
 use tokio::net::TcpStream;
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tree::FrozenTree;
 use zab::Zxid;
 
@@ -38,7 +38,7 @@ impl Snapshot {
     }
 
     /// Sends the response. Dropping the future closes the connection.
-    pub(super) async fn send(self, socket: Socket) -> io::Result<()> {
+    pub(super) async fn send(self, socket: Socket, permit: OwnedSemaphorePermit) -> io::Result<()> {
         let (tcp, tls) = (socket.tcp.into_std()?, socket.tls);
         let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build();
         let (mut done, result) = oneshot::channel();
@@ -47,7 +47,7 @@ impl Snapshot {
             let send = async {
                 let response = Response::new(Socket { tcp: TcpStream::from_std(tcp)?, tls });
                 tokio::select! {
-                    sent = self.respond(response) => sent,
+                    sent = self.respond(response, permit) => sent,
                     () = done.closed() => Ok(()),
                 }
             };
@@ -57,7 +57,7 @@ impl Snapshot {
         result.await.map_err(io::Error::other)?
     }
 
-    async fn respond(self, mut response: Response) -> io::Result<()> {
+    async fn respond(self, mut response: Response, permit: OwnedSemaphorePermit) -> io::Result<()> {
         let zxid = Zxid(self.tree.last_zxid());
         // The digest also identifies the history, so an unreadable log does not prevent a backup.
         let logged = LogFollower::fingerprint(&self.files, zxid).ok().flatten();
@@ -68,6 +68,8 @@ impl Snapshot {
             // A thread that serves clients would otherwise wait for the end of this time slice.
             std::thread::yield_now();
         }
+        // A client that has seen the end of this snapshot must be admitted for its next one.
+        drop(permit);
         response.finish().await
     }
 }

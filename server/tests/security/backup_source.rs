@@ -124,6 +124,29 @@ async fn stream_reports_another_history_and_a_purged_log() {
 }
 
 #[tokio::test]
+async fn unread_snapshots_are_limited_and_do_not_block_writes() {
+    let server = Server::start("");
+    let (source, client) = (source_of([&server]), connect(&server).await);
+    // The snapshot is larger than the socket buffers.
+    write(&client, 48, 1_000_000).await;
+    let (mut first, _second) = (source.snapshot().await.unwrap(), source.snapshot().await.unwrap());
+    let error = source.snapshot().await.unwrap_err();
+    assert!(
+        matches!(&error, Error::Unavailable(it) if it.contains("already sending 2")),
+        "{error}"
+    );
+    write(&client, 1, 1).await;
+    drop(server);
+    let end = loop {
+        match first.chunk().await {
+            Ok(Some(_)) => {}
+            end => break end,
+        }
+    };
+    assert!(matches!(&end, Err(Error::Unavailable(it)) if it.contains("interrupted")), "{end:?}");
+}
+
+#[tokio::test]
 async fn streams_are_limited_and_end_when_the_server_stops() {
     let mut server = Server::start("");
     let source = source_of([&server]);
