@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::inventory::Kind;
 use crate::memory::{LeaderRefusal, Memory};
-use crate::plan::step::Step;
+use crate::plan::step::{RECORD_PROMOTION, Step};
 
 /// The results of executing a plan's steps.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -50,6 +50,7 @@ impl Outcome {
                 failed,
                 Step::Create(_)
                     | Step::Replace { .. }
+                    | Step::Patch { purpose: RECORD_PROMOTION, .. }
                     | Step::Reconfigure(_)
                     | Step::ChangeObservers(_)
                     | Step::QuorumWrite(_)

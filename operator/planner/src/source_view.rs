@@ -17,6 +17,8 @@ pub struct SourceView<'a> {
     responses: BTreeMap<ServerId, Response>,
     /// The voters that the source reports, and that the spec does not list.
     pub unlisted: BTreeSet<ServerId>,
+    /// The voters that the source last reported to each server that knows them.
+    reported: BTreeSet<BTreeSet<ServerId>>,
     /// The number of the standby's servers that follow the source.
     pub following: usize,
     /// The leader that they follow.
@@ -40,21 +42,37 @@ impl<'a> SourceView<'a> {
             source,
             unlisted: unlisted.filter(|id| !responses.contains_key(id)).collect(),
             responses,
+            reported: reports()
+                .map(|it| it.source_voters.clone())
+                .filter(|it| !it.is_empty())
+                .collect(),
             following: following().count(),
             leader: newest.and_then(|report| report.leader),
         }
     }
 
-    /// Whether so many voters are provably stopped that the others are no majority.
+    /// Whether so many voters are provably stopped that the others are no majority. That must hold
+    /// for the listed and for the reported voters, because the source may have removed some.
     pub fn is_stopped(&self) -> bool {
-        let stopped = self.responses.values().filter(|response| response.is_stopped()).count();
-        self.voters() - stopped < majority(self.voters())
+        let listed = self.responses.keys().chain(&self.unlisted).copied().collect();
+        let may_run = |response: Response| !response.is_stopped();
+        // Without a report, any one of the listed voters could be the only one left.
+        let may_be_alone =
+            self.reported.is_empty() && self.responses.values().any(|it| *it == Response::Answers);
+        let mut all = self.reported.iter().chain([&listed]);
+        !may_be_alone && !all.any(|voters| self.is_majority(voters, may_run))
     }
 
     /// Whether a majority of the voters accepts connections.
     pub fn answers(&self) -> bool {
-        let answering = self.responses.values().filter(|it| **it == Response::Answers).count();
-        answering >= majority(self.responses.len())
+        let listed = self.responses.keys().copied().collect();
+        let mut all = self.reported.iter().chain([&listed]);
+        all.any(|voters| self.is_majority(voters, |response| response == Response::Answers))
+    }
+
+    fn is_majority(&self, voters: &BTreeSet<ServerId>, counts: impl Fn(Response) -> bool) -> bool {
+        let response = |id| self.responses.get(id).copied().unwrap_or(Response::Unknown);
+        voters.iter().map(response).filter(|it| counts(*it)).count() >= majority(voters.len())
     }
 
     /// Whether every listed voter has been tried.
@@ -76,9 +94,5 @@ impl<'a> SourceView<'a> {
         });
         let unlisted = self.unlisted.iter().map(|id| format!("server {id} is not in the spec"));
         listed.chain(unlisted).collect::<Vec<_>>().join("; ")
-    }
-
-    fn voters(&self) -> usize {
-        self.responses.len() + self.unlisted.len()
     }
 }

@@ -21,6 +21,14 @@ pub struct Standby {
     /// source again only under a greater number, so a late update of its file is harmless.
     #[serde(rename = "attempt")]
     pub attempt: u32,
+    /// Whether a server has followed the source since its voters last changed. Until then, a wrong
+    /// host name would look like a stopped server.
+    #[serde(rename = "followed", default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_followed: bool,
+    /// Whether `promote` has been set since this state was created. Such a request may be left over
+    /// in a manifest, and does not count.
+    #[serde(rename = "staleRequest", default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_stale_request: bool,
     /// Whether the servers were told to detach with `force`.
     #[serde(rename = "forced", default, skip_serializing_if = "std::ops::Not::not")]
     pub is_forced: bool,
@@ -123,7 +131,16 @@ impl Standby {
     /// Returns the state of a standby that starts to follow `source`.
     pub fn new(source: Source) -> Self {
         let directive = Directive::Follow;
-        Self { source, directive, attempt: 1, is_forced: false, since: None, promoted: None }
+        Self {
+            source,
+            directive,
+            attempt: 1,
+            has_followed: false,
+            has_stale_request: false,
+            is_forced: false,
+            since: None,
+            promoted: None,
+        }
     }
 
     /// Whether no server has been chosen as the first voter, so that the voters are the source's.

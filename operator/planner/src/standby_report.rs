@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use crate::crd::standby::StandbyState;
 use crate::quorum::ServerId;
+use crate::standby_json::Source;
 
 /// What a server of a standby reports about itself and its source.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +27,8 @@ pub struct StandbyReport {
     pub source: BTreeMap<String, Response>,
     /// The voters that the source reports, and that the spec does not list.
     pub unlisted_voters: BTreeSet<ServerId>,
+    /// All voters that the source last reported, or none if they are unknown.
+    pub source_voters: BTreeSet<ServerId>,
 }
 
 /// The data of a server. The greatest history would win an election.
@@ -61,6 +64,12 @@ impl Response {
 }
 
 impl StandbyReport {
+    /// Whether the server's file lists exactly the voters of `source`.
+    pub fn is_about(&self, source: &Source) -> bool {
+        self.source.len() == source.voters.len()
+            && source.voters.iter().all(|voter| self.source.contains_key(&voter.address()))
+    }
+
     /// Parses the `standby` object. Returns `None` if the server is not part of a standby. A value
     /// that this operator does not know counts as the one that allows the least.
     pub fn read(standby: &Value) -> Option<Self> {
@@ -96,6 +105,7 @@ impl StandbyReport {
             lag_ms: standby["lag_ms"].as_i64(),
             error: standby["error"].as_str().map(str::to_owned),
             source: list("source").filter_map(voter).collect(),
+            source_voters: list("source_voters").filter_map(id).collect(),
             unlisted_voters: list("unlisted_voters").filter_map(id).collect(),
         })
     }

@@ -146,7 +146,8 @@ fn with_members(
                 state.ensemble.members =
                     known.map_err(|detail| report_unknown_members(&detail, builder)).ok()?;
             }
-            state.standby = state.standby.map(|it| standby_record::rebuild(it.source, inventory));
+            state.standby =
+                state.standby.map(|it| standby_record::rebuild(desired, it.source, inventory));
             let mut table = new_member_table(desired, &state.ensemble, inventory);
             table.standby.clone_from(&state.standby);
             builder.step(Step::Create(config_map::members(desired, &table)));
@@ -221,7 +222,8 @@ fn must_restart_bootstrap(
     formed == 0
         && (existing_volumes::storage_spec_changed(desired, bootstrap, inventory)
             || members_spec_changed(desired, &bootstrap.ensemble)
-            || desired.from_backup.is_some())
+            || desired.from_backup.is_some()
+            || desired.standby.is_some())
 }
 
 /// Whether the spec calls for different members than the initial members of `ensemble`.

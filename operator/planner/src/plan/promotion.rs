@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::context::PlanContext;
 use super::recovery;
-use super::step::{PlanBuilder, Step};
+use super::step::{PlanBuilder, RECORD_PROMOTION, Step};
 use crate::crd::standby::StandbyState;
 use crate::ensemble::{Configuration, Member};
 use crate::inventory::{Kind, ObjectKey};
@@ -24,7 +24,7 @@ use crate::quorum_view::QuorumView;
 use crate::reasons::Reason;
 use crate::server::Server;
 use crate::source_view::SourceView;
-use crate::standby_json::{Directive, Promoted, SourceVoter, Standby};
+use crate::standby_json::{Directive, Promoted, Standby};
 use crate::standby_report::{History, StandbyReport};
 
 /// The delay between two observations while clients wait for a promotion, or soon may.
@@ -71,7 +71,9 @@ pub fn is_urgent(context: &PlanContext<'_>) -> bool {
 
 fn is_requested(context: &PlanContext<'_>) -> bool {
     let desired = context.desired;
-    desired.problem.is_none() && desired.standby.as_ref().is_some_and(|request| request.promote)
+    desired.problem.is_none()
+        && desired.standby.as_ref().is_some_and(|request| request.promote)
+        && context.standby.is_some_and(|standby| !standby.has_stale_request)
 }
 
 fn is_forced(context: &PlanContext<'_>) -> bool {
@@ -107,6 +109,14 @@ pub fn plan(
         builder.wait(Reason::PromotionRefused, format!("The standby is not promoted: {detail}."));
     };
     match standby.directive {
+        Directive::Follow if standby.has_stale_request => {
+            let detail = format!(
+                "{FIELD}.promote was already set when the standby was created, and may be left \
+                 over in a manifest. Unset it, and set it again when you want to promote"
+            );
+            refuse(detail, builder);
+            None
+        }
         Directive::Follow if is_requested(context) => {
             if let Err(detail) =
                 check_source(context, standby).and_then(|()| check_servers(context))
@@ -192,6 +202,13 @@ fn check_source(context: &PlanContext<'_>, standby: &Standby) -> Result<(), Stri
         return Err(
             "the source is still running. Stop its servers, and the promotion proceeds".to_owned()
         );
+    }
+    if !standby.has_followed {
+        return Err(format!(
+            "no server is known to have followed the hosts that {FIELD} names now, so they may be \
+             wrong ({}). Correct them, or set {FIELD}.force",
+            view.describe()
+        ));
     }
     match view.is_stopped() {
         true => Ok(()),
@@ -305,7 +322,7 @@ fn record_on_claims(
             },
         }});
         let key = ObjectKey { kind: Kind::PersistentVolumeClaim, name: names::volume_claim(pod) };
-        Some(Step::Patch { key, patch, purpose: "annotate" })
+        Some(Step::Patch { key, patch, purpose: RECORD_PROMOTION })
     };
     context.servers.iter().filter_map(annotate).collect()
 }
@@ -337,8 +354,7 @@ fn report_first_voter(standby: &Standby, builder: &mut PlanBuilder) {
 pub fn refresh_volumes(context: &PlanContext<'_>, standby: &Standby) -> Vec<Step> {
     let is_behind = |server: &&Server| match standby.directive {
         Directive::Follow => server.standby().is_some_and(|report| {
-            let knows = |voter: &SourceVoter| report.source.contains_key(&voter.address());
-            report.state == StandbyState::Detached || !standby.source.voters.iter().all(knows)
+            report.state == StandbyState::Detached || !report.is_about(&standby.source)
         }),
         Directive::Detach => {
             let is_busy = server.is_standby_in(StandbyState::Loading);

@@ -29,7 +29,8 @@ pub fn plan(context: &PlanContext<'_>, builder: &mut PlanBuilder) -> Option<Tran
     let requested = desired.standby.as_ref().filter(|_| desired.problem.is_none());
     let changed = requested.map(|it| &it.source).filter(|source| **source != standby.source);
     let Some(source) = changed.filter(|_| standby.directive == Directive::Follow) else {
-        return promotion::plan(context, standby, builder);
+        return record_observations(context, standby)
+            .or_else(|| promotion::plan(context, standby, builder));
     };
     if let Some(server) = source.voters.iter().find_map(|voter| context.server(voter.id)) {
         let message = format!(
@@ -40,9 +41,30 @@ pub fn plan(context: &PlanContext<'_>, builder: &mut PlanBuilder) -> Option<Tran
         builder.wait(Reason::InvalidSpec, message);
         return None;
     }
-    let next = Standby { source: source.clone(), ..standby.clone() };
+    let has_followed = standby.has_followed && source.voters == standby.source.voters;
+    let next = Standby { source: source.clone(), has_followed, ..standby.clone() };
     let purpose = format!("set the source to {}", source.summary());
     Some(promotion::transition(context, &next, Directive::Follow, purpose))
+}
+
+/// Returns a transition if a precondition of a later promotion has been met.
+fn record_observations(context: &PlanContext<'_>, standby: &Standby) -> Option<Transition> {
+    let follows = |server: &Server| {
+        let report = server.standby().filter(|report| report.is_about(&standby.source));
+        report.is_some_and(|report| report.state == StandbyState::Following)
+    };
+    let desired = context.desired;
+    let is_unset = desired.problem.is_none() && !desired.standby.iter().any(|it| it.promote);
+    let (next, purpose) = if standby.directive != Directive::Follow {
+        return None;
+    } else if !standby.has_followed && context.servers.iter().any(follows) {
+        (Standby { has_followed: true, ..standby.clone() }, "record that the source was reached")
+    } else if standby.has_stale_request && is_unset {
+        (Standby { has_stale_request: false, ..standby.clone() }, "record that promote was unset")
+    } else {
+        return None;
+    };
+    Some(Transition { standby: next, configuration: None, purpose: purpose.to_owned() })
 }
 
 /// Returns the members to add or to remove. The source does not list them, so this needs no

@@ -23,8 +23,9 @@ pub fn initial_source(desired: &Desired, inventory: &Inventory, formed: bool) ->
 }
 
 /// Returns the state for a new members ConfigMap of an ensemble that started from `source`.
-pub fn rebuild(source: Source, inventory: &Inventory) -> Standby {
+pub fn rebuild(desired: &Desired, source: Source, inventory: &Inventory) -> Standby {
     let mut standby = Standby::new(annotated_source(inventory).unwrap_or(source));
+    standby.has_stale_request = desired.standby.as_ref().is_some_and(|request| request.promote);
     let reports = || inventory.voters.reports.values().flatten();
     let attempts = reports().filter_map(|report| Some(report.standby.as_ref()?.attempt));
     let annotated = |it: &Volume| it.annotations.get(names::PROMOTION_ANNOTATION)?.parse().ok();

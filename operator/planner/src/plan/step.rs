@@ -18,6 +18,8 @@ use crate::server::Server;
 
 /// The purpose of the patch that undoes `kubectl scale` on a StatefulSet.
 pub const RESTORE_REPLICAS: &str = "restore the replicas of";
+/// The purpose of the patch that must precede a promotion or its cancellation.
+pub const RECORD_PROMOTION: &str = "record the state of the promotion on";
 
 /// One write. Each step carries its own preconditions, which the API server or the leader checks.
 #[derive(Clone, Debug, PartialEq)]

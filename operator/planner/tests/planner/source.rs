@@ -134,6 +134,7 @@ impl Source {
         let is_refused = self.has_quorum() && self.needs_password && !follower.has_password;
         let listed = follower.voters().count();
         let unlisted = (1..).zip(&self.voters).skip(listed).map(|(id, _)| ServerId(id));
+        let reported = (1..).zip(&self.voters).map(|(id, _)| ServerId(id));
         let history = |last| History { epoch: SOURCE_EPOCH, zxid: SOURCE_EPOCH << 32 | last };
         Some(StandbyReport {
             state,
@@ -143,6 +144,7 @@ impl Source {
             lag_ms: follower.updated.map(|at| (now - at) * 1000),
             error: is_refused.then(|| "the source requires SASL".to_owned()),
             source: follower.voters().map(response).collect(),
+            source_voters: reported.filter(|_| last.is_some()).collect(),
             unlisted_voters: unlisted.filter(|_| last.is_some()).collect(),
         })
     }

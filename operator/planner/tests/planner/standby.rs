@@ -146,9 +146,12 @@ proptest! {
         for action in &actions {
             apply(&mut world, action);
         }
+        apply(&mut world, &Action::Source(Response::Answers));
+        apply(&mut world, &Action::Promote(Some(false)));
+        run_for(&mut world, 45);
         apply(&mut world, &Action::Source(Response::Refuses));
         apply(&mut world, &Action::Promote(Some(true)));
-        run_for(&mut world, 120);
+        run_for(&mut world, 80);
         prop_assert_eq!((&world.violation, &world.servers.violation), (&None, &None));
         let status = world.status();
         prop_assert_eq!(status.standby.map(|it| it.phase), Some(StandbyPhase::Promoted));
