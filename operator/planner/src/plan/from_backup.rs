@@ -29,6 +29,7 @@ use crate::names;
 use crate::objects::{self, Object};
 use crate::quorum::ServerId;
 use crate::reasons::Reason;
+use crate::server_report::ServerReport;
 
 type Volumes = BTreeMap<String, Volume>;
 
@@ -85,12 +86,15 @@ pub fn blocks_bootstrap(
     true
 }
 
-/// Whether data or servers of an ensemble exist. A restore never replaces those.
+/// Whether an ensemble has formed. A restore never replaces it, and the bootstrap then lets no
+/// server start empty.
 fn has_ensemble(desired: &Desired, inventory: &Inventory, volumes: &Volumes) -> bool {
     let table = inventory.members().map(|stored| &stored.table);
+    let has_sets = existing_volumes::owned_sets(desired, inventory).next().is_some();
+    let mut reports = inventory.voters.reports.values().flatten();
     volumes.values().any(|volume| volume.belongs_to_member() && !volume.terminating)
         || table.is_some_and(|it| it.ensemble_id == desired.uid && it.last_good.is_some())
-        || existing_volumes::owned_sets(desired, inventory).next().is_some()
+        || (has_sets && reports.any(ServerReport::has_formed))
 }
 
 /// Whether the operator created the PVC for a restore that has not succeeded.
@@ -115,6 +119,14 @@ impl Restore<'_> {
         let claims = from_backup_objects::claims(self.desired, first);
         if let Some(message) = self.conflict(&slots, &claims) {
             return self.builder.wait(Reason::RestoreBlocked, message);
+        }
+        // The members ConfigMap of an earlier bootstrap would list voters that have no data.
+        let members = self.inventory.members();
+        if let Some(stored) = members.filter(|it| it.table.ensemble_id == self.desired.uid) {
+            let name = names::members_config_map(&self.desired.name);
+            self.running(format!("The restore waits for the deletion of {name}."));
+            let key = ObjectKey { kind: Kind::ConfigMap, name };
+            return self.builder.step(Step::delete(key, &stored.version));
         }
         let Some(claim_uids) = self.provide_claims(claims) else { return };
         let claim_uids: Vec<&str> = claim_uids.iter().map(String::as_str).collect();
@@ -141,6 +153,12 @@ impl Restore<'_> {
                  this ZabCluster.",
                 names::restore_job(&self.desired.name),
                 objects::describe_owner(job),
+            ));
+        }
+        if let Some((set, _)) = existing_volumes::owned_sets(self.desired, self.inventory).next() {
+            return Some(format!(
+                "The restore is blocked by {set} of an earlier bootstrap. If its servers have no \
+                 data that you need, delete it."
             ));
         }
         let is_in_the_way = |(name, volume): &(&String, &Volume)| {
