@@ -5,7 +5,6 @@ pub(crate) mod store_options;
 
 mod options;
 mod servers;
-mod table;
 
 mod metrics;
 

@@ -1,7 +1,7 @@
 //! What an archive holds, and which states it can restore. Only `load` does I/O.
 //!
 //! A *timeline* is one history of an ensemble. Its log segments form *chains*, in which each
-//! segment starts at the exact position where the one before it ends. A *range* is a backup together
+//! segment starts at the exact position where the one before it ends. A *range* is a backup
 //! with the rest of the chain that contains it.
 
 mod contents;

@@ -2,19 +2,22 @@
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use store::formats::Compressor;
 use store::{Compression, EnsembleId};
 
 use crate::error::{Error, Result};
-use crate::history::{self, Destination};
+use crate::history::{self, Destination, ENSEMBLE_ID_WAIT, may_get_id};
 use crate::layout::{self, Object};
 use crate::manifest::Backup;
 use crate::object_storage::{Store, Upload};
 use crate::retention::LEFTOVER_AGE_MS;
 use crate::source::{self, Snapshot, Source};
 use crate::time;
+
+/// How often a backup asks whether a new ensemble has its id.
+const ID_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// What a user can say about the backups of an ensemble.
 #[derive(Clone, Debug, Default)]
@@ -36,7 +39,14 @@ pub async fn create(
     on_progress: impl FnMut(u64, u64),
 ) -> Result<Option<Backup>> {
     let prepare = async {
-        let server = source.info().await?;
+        let (started, mut server) = (Instant::now(), source.info().await?);
+        while naming.ensemble.is_none()
+            && may_get_id(&server)
+            && started.elapsed() < ENSEMBLE_ID_WAIT
+        {
+            tokio::time::sleep(ID_POLL_INTERVAL).await;
+            server = source.info().await?;
+        }
         let Destination { catalog, head } =
             history::destination(store, source, &server, naming.ensemble.as_deref()).await?;
         let timeline = head.map(|head| head.timeline);

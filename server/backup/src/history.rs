@@ -1,5 +1,7 @@
 //! Finds the archive of a running ensemble, and the timeline that its history continues.
 
+use std::time::Duration;
+
 use crate::catalog::{self, Catalog, Range};
 use crate::error::{Error, Result};
 use crate::layout::{self, NO_ID_PREFIX};
@@ -8,6 +10,15 @@ use crate::source::{self, Position, ServerInfo, Source};
 
 /// A load balancer chooses a server for each request, and another one may still have the log.
 const PURGED_ATTEMPTS: usize = 3;
+
+/// How long an ensemble may take to generate its id, which needs all voters to connect once.
+/// Writers wait for it, or a new ensemble would get one archive without its id and one with it.
+pub(crate) const ENSEMBLE_ID_WAIT: Duration = Duration::from_secs(60);
+
+/// Whether the server's ensemble has no id, and may still generate one.
+pub(crate) fn may_get_id(server: &ServerInfo) -> bool {
+    server.ensemble.is_none() && server.role != "standalone"
+}
 
 /// The newest archived state of a timeline.
 #[derive(Clone, Debug)]

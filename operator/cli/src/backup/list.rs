@@ -10,10 +10,10 @@ use serde::Serialize;
 
 use super::failure::convert;
 use super::store_options::StoreArguments;
-use super::table::table;
 use crate::console::{Console, Progress};
 use crate::escape;
 use crate::invocation::Invocation;
+use crate::kubernetes::table::table;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct List {

@@ -4,6 +4,7 @@ mod command;
 mod server;
 mod terminal;
 
+mod backup;
 mod connection;
 mod data;
 mod export;

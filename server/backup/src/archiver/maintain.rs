@@ -71,7 +71,8 @@ async fn take_backup(session: &Session<'_>, first: Option<Pending>) -> Result<()
     let written = pending.write(&store, labels, context.stopping(), |_, _| {}).await?;
     let Some(backup) = written else { return Ok(()) };
     let (zxid, bytes) = (format_zxid(backup.position.zxid), backup.snapshot.bytes);
-    tracing::info!(id = backup.id, zxid, bytes, backup.duration_ms, "stored a backup");
+    let duration_ms = backup.duration_ms;
+    tracing::info!(id = backup.id, zxid, bytes, duration_ms, "stored a backup");
     context.monitor.succeeded(Operation::Backup);
     context.monitor.update(|status| status.counters.uploaded_bytes += bytes);
     session.catalog.borrow_mut().add_backup(backup);

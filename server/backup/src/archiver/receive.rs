@@ -7,19 +7,12 @@ use super::schedule::Backoff;
 use super::session::Session;
 use super::status::Operation;
 use crate::error::{Error, Result};
-use crate::source::{self, Event, ServerInfo};
+use crate::history::{ENSEMBLE_ID_WAIT, may_get_id};
+use crate::source::{self, Event};
 use crate::time;
 
 /// How long a stopping archiver waits for the transactions that were committed before the signal.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// How long an ensemble may take to generate its id, which needs all voters to connect once.
-pub(super) const ENSEMBLE_ID_WAIT: Duration = Duration::from_secs(60);
-
-/// Whether the server's ensemble has no id, and may still generate one.
-pub(super) fn may_get_id(server: &ServerInfo) -> bool {
-    server.ensemble.is_none() && server.role != "standalone"
-}
 
 /// Receives until the archiver stops, or until the servers cannot continue the timeline.
 pub(super) async fn receive(session: &Session<'_>) {
@@ -52,6 +45,7 @@ pub(super) async fn receive(session: &Session<'_>) {
         }
     };
     tokio::select! {
+        biased;
         () = give_up => {}
         () = follow_any => {}
     }

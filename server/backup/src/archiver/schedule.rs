@@ -79,7 +79,10 @@ mod tests {
     #[test]
     fn backup_is_due_when_none_continues_or_the_last_is_old_or_the_log_is_long() {
         let position = |zxid| Position { zxid: Zxid(zxid), fingerprint: "f".to_owned() };
-        let manifest = br#"{"format":1,"id":"","ensemble":"","timeline":"t","zxid":"0x1","fingerprint":"f","time":"1970-01-01T00:00:00Z","bytes":9,"sha256":"","uncompressedBytes":9,"znodes":1,"durationMs":1,"serverVersion":"","labels":{}}"#;
+        let manifest = br#"{"format": 1, "id": "", "ensemble": "", "timeline": "t", "zxid": "0x1",
+            "fingerprint": "f", "time": "1970-01-01T00:00:00Z", "bytes": 9, "sha256": "",
+            "uncompressedBytes": 9, "znodes": 1, "durationMs": 1, "serverVersion": "",
+            "labels": {}}"#;
         let backup = Backup::decode("e", "b", manifest).unwrap();
         let reason = |head_zxid, log_bytes, now_ms| {
             let segment = Segment {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 use super::maintain::maintain;
-use super::receive::{ENSEMBLE_ID_WAIT, may_get_id, receive};
+use super::receive::receive;
 use super::schedule::Backoff;
 use super::session::{Context, Session};
 use super::settings::Settings;
@@ -14,7 +14,7 @@ use super::status::{Monitor, Operation};
 use super::upload::upload;
 use crate::create::Pending;
 use crate::error::{Error, Result};
-use crate::history::{self, Destination, Head};
+use crate::history::{self, Destination, ENSEMBLE_ID_WAIT, Head, may_get_id};
 use crate::layout::format_zxid;
 use crate::object_storage::Store;
 use crate::source::{self, Source};
@@ -107,7 +107,6 @@ async fn start<'a>(
 ) -> Result<(Session<'a>, Option<Pending>)> {
     let (source, chosen) = ((context.connect)()?, context.settings.naming.ensemble.as_deref());
     let server = source.info().await?;
-    // A new ensemble would otherwise get two archives: one without its id, and one with it.
     if may_get_id(&server) && chosen.is_none() && started.elapsed() < ENSEMBLE_ID_WAIT {
         return Err(Error::Source(source::Error::Unavailable(format!(
             "{} has no ensemble id yet. An ensemble generates it when all voters have connected",

@@ -1,5 +1,7 @@
 //! Stores the session's buffer as log segments, and idle markers while there are no transactions.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use tokio::time::{Instant, sleep_until};
 
@@ -8,6 +10,9 @@ use super::session::{Session, wait_until_set};
 use super::status::Operation;
 use crate::layout::IdleMarker;
 use crate::log_segment::Builder;
+
+/// How long a stopping archiver tries to store an idle marker.
+const MARKER_STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Uploads until the session has ended and everything that it received is stored.
 pub(super) async fn upload(session: &Session<'_>) {
@@ -27,7 +32,12 @@ pub(super) async fn upload(session: &Session<'_>) {
         } else if until_ms > head.time_ms {
             let (timeline, zxid) = (head.timeline, head.position.zxid);
             let newer = IdleMarker { timeline, zxid, complete_until_ms: until_ms };
-            put(session, &newer.key(&session.ensemble()), Bytes::new()).await;
+            if !store_marker(session, &newer).await {
+                if is_last {
+                    return;
+                }
+                continue;
+            }
             session.head.borrow_mut().time_ms = until_ms;
             session.catalog.borrow_mut().markers.push(newer.clone());
             session.publish();
@@ -45,6 +55,19 @@ pub(super) async fn upload(session: &Session<'_>) {
         if is_last {
             return;
         }
+    }
+}
+
+/// Returns false if the archiver stops first. A marker holds no data, so it may be left out.
+async fn store_marker(session: &Session<'_>, marker: &IdleMarker) -> bool {
+    let give_up = async {
+        session.context.stopping().await;
+        tokio::time::sleep(MARKER_STOP_TIMEOUT).await;
+    };
+    let key = marker.key(&session.ensemble());
+    tokio::select! {
+        () = put(session, &key, Bytes::new()) => true,
+        () = give_up => false,
     }
 }
 

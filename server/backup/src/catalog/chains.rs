@@ -95,7 +95,7 @@ impl Catalog {
                 let before = backups().map(|it| it.position.zxid).filter(|zxid| *zxid <= start);
                 let after = match end {
                     Some(end) => before.min().map(|oldest| oldest.max(end)),
-                    // The log starts at a backup. Pruning removes the timeline's first backup first.
+                    // The log starts at a backup, unless pruning has removed the first one.
                     None if backups().any(|backup| backup.id == timeline) => before.max(),
                     None => None,
                 };

@@ -57,7 +57,7 @@ impl Variables {
         self.values.iter().filter(|it| is_secret(it.0)).map(|it| it.1.clone()).collect()
     }
 
-    /// Fails unless there are keys. Without keys, the client would ask the cloud's metadata service.
+    /// Fails without keys, because the client would then ask the cloud's metadata service.
     pub(super) fn require_keys(&self) -> Result<()> {
         let (alternatives, advice): (&[&[&str]], _) = match self.provider {
             Provider::S3 => (

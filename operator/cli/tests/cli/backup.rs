@@ -1,0 +1,7 @@
+//! `zab backup create`, `run`, `list` and `prune`, against real servers.
+
+mod setup;
+
+mod archiver;
+mod commands;
+mod histories;

@@ -1,0 +1,141 @@
+//! `zab backup run` through stops, failures and other writers.
+
+use super::setup::{PASSWORD, Store, count, standalone, text, voter};
+
+const FAST: &str = "--interval=50ms";
+
+#[test]
+fn archiver_resumes_after_a_kill_and_stores_its_buffer_on_sigterm() {
+    let (server, store) = (voter(""), Store::new());
+    let archiver = store.archiver(&server, &[FAST]);
+    archiver.catch_up();
+    server.run(&["create", "/archived"]).success();
+    let before = archiver.catch_up();
+    assert_eq!(archiver.get("/livez").unwrap(), "ok\n");
+    let metrics = archiver.get("/metrics").unwrap();
+    for line in ["zab_backup_backups 1", r#"zab_backup_failures_total{operation="store"} 0"#] {
+        assert!(metrics.lines().any(|it| it == line), "{metrics}");
+    }
+    let manual = include_str!("../../../../../docs/server/backup-restore.md");
+    for name in metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()) {
+        assert!(manual.contains(&format!("`{name}`")), "the manual lacks {name}");
+    }
+    drop(archiver);
+
+    server.run(&["create", "/while-stopped"]).success();
+    let archiver = store.archiver(&server, &["--interval=1h"]);
+    let after = archiver.wait_for("an upload", |status| {
+        status["ranges"][0]["toZxid"].is_string()
+            && status["ranges"][0]["toZxid"] != before["archivedZxid"]
+    });
+    assert_eq!((&after["timeline"], &after["backups"]), (&before["timeline"], &before["backups"]));
+    server.run(&["create", "/buffered"]).success();
+    archiver.terminate();
+    assert_eq!(store.restored(&["--to", "latest"]), ["/archived", "/buffered", "/while-stopped"]);
+    assert_eq!(store.restored(&["--to", text(&before, "archivedUntil")]), ["/archived"]);
+}
+
+#[test]
+fn archiver_leaves_no_gap_when_the_store_and_then_the_server_fail() {
+    let (mut server, store) = (standalone(""), Store::new());
+    // Replacing a link is atomic, so the archiver never finds the store's path free.
+    let point_store_at = |name: &str| {
+        std::os::unix::fs::symlink(store.path(name), store.path("link")).expect("it is writable");
+        std::fs::rename(store.path("link"), &store.url).expect("it is writable");
+    };
+    std::fs::create_dir(store.path("directory")).unwrap();
+    std::fs::write(store.path("file"), "").unwrap();
+    point_store_at("directory");
+    let archiver = store.archiver(&server, &[FAST]);
+    archiver.catch_up();
+
+    point_store_at("file");
+    server.run(&["create", "/during-outage"]).success();
+    assert!(text(&archiver.wait_for_reason("StoreUnavailable"), "message").contains(&store.url));
+    server.stop();
+    server.resume();
+    server.run(&["create", "/after-restart"]).success();
+    point_store_at("directory");
+    let status = archiver.catch_up();
+    assert_eq!((count(&status, "ranges"), count(&status, "gaps")), (1, 0));
+    assert_eq!(store.restored(&["--to", "latest"]), ["/after-restart", "/during-outage"]);
+}
+
+#[test]
+fn archiver_reads_a_changed_password() {
+    let (server, store) = (standalone(""), Store::new());
+    server.write("password", "outdated-password");
+    let archiver = store.archiver(&server, &[FAST]);
+    let status = archiver.wait_for_reason("SourceUnavailable");
+    server.write("password", PASSWORD);
+    archiver.wait_for_reason("Archiving");
+    let output = format!("{status}{}", archiver.log());
+    assert!(!output.contains("outdated-password") && !output.contains(PASSWORD), "{output}");
+}
+
+#[test]
+fn archiver_adopts_a_created_backup_and_prunes_the_older_one() {
+    let (server, store) = (voter(""), Store::new());
+    let archiver = store.archiver(&server, &[FAST, "--keep-last=1"]);
+    archiver.catch_up();
+    server.run(&["create", "/before"]).success();
+    let created = store.backup(&server);
+    server.run(&["create", "/after"]).success();
+    let status = archiver.wait_for("the new backup", |status| {
+        status["lastBackup"] == created && status["backups"] == 1
+    });
+    assert_eq!(status["timeline"], created["timeline"]);
+    archiver.terminate();
+    assert_eq!(store.restored(&["--to", "latest"]), ["/after", "/before"]);
+    store.run(&["backup", "verify"]).success();
+}
+
+#[test]
+fn two_archivers_with_frequent_backups_keep_the_archive_intact() {
+    let (server, store) = (voter(""), Store::new());
+    store.backup(&server);
+    let archivers = ["--interval=20ms", "--interval=70ms"]
+        .map(|interval| store.archiver(&server, &[interval, "--backup-interval=300ms"]));
+    archivers.iter().for_each(|archiver| drop(archiver.catch_up()));
+    let mut paths = Vec::new();
+    for archiver in archivers.iter().cycle().take(4) {
+        paths.push(format!("/{}", paths.len()));
+        server.run(&["create", &paths[paths.len() - 1]]).success();
+        let backups = archiver.wait_for_reason("Archiving")["lastBackup"].clone();
+        archiver.wait_for("another backup", |status| status["lastBackup"] != backups);
+    }
+    std::thread::scope(|scope| archivers.map(|it| drop(scope.spawn(|| it.terminate()))));
+    assert_eq!(count(&store.list()[0], "ranges"), 1);
+    assert_eq!(store.restored(&["--to", "latest"]), paths);
+    store.run(&["backup", "verify"]).success();
+}
+
+mod s3 {
+    use testkit::s3::{ACCESS_KEY_ID, S3Server, SECRET_ACCESS_KEY};
+
+    use super::*;
+
+    #[test]
+    #[ignore = "needs SeaweedFS; the stage s3 of make test runs it"]
+    fn archiver_reads_changed_keys_and_writes_to_a_bucket() {
+        let (bucket, server, mut store) = (S3Server::start(), voter(""), Store::new());
+        let keys = store.path("");
+        std::fs::write(keys.join("AWS_ACCESS_KEY_ID"), ACCESS_KEY_ID).unwrap();
+        std::fs::write(keys.join("AWS_SECRET_ACCESS_KEY"), "outdated-key").unwrap();
+        store.url = format!("s3://{}/prefix", testkit::s3::BUCKET);
+        store.environment = vec![
+            ("ZABCLI_STORE_ENDPOINT", bucket.endpoint()),
+            ("ZABCLI_STORE_CREDENTIALS", keys.display().to_string()),
+        ];
+        let archiver = store.archiver(&server, &[FAST, "--keep-last=1"]);
+        let status = archiver.wait_for_reason("StoreUnavailable");
+        assert!(text(&status, "message").contains("403 Forbidden"), "{status}");
+        std::fs::write(keys.join("AWS_SECRET_ACCESS_KEY"), SECRET_ACCESS_KEY).unwrap();
+        archiver.catch_up();
+        let created = store.backup(&server);
+        server.run(&["create", "/archived"]).success();
+        archiver.wait_for("pruning", |it| it["lastBackup"] == created && it["backups"] == 1);
+        archiver.terminate();
+        assert_eq!(store.restored(&["--to", "latest"]), ["/archived"]);
+    }
+}

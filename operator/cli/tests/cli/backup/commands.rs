@@ -1,0 +1,73 @@
+//! `zab backup create`, `list` and `prune`.
+
+use serde_json::{Value, json};
+
+use super::setup::{Store, count, standalone, text};
+
+#[test]
+fn backups_are_created_listed_and_pruned() {
+    let (server, store) = (standalone(""), Store::new());
+    assert!(store.run(&["backup", "list"]).stderr.contains("has no backups"));
+    server.run(&["create", "/first"]).success();
+    let first = store.backup(&server);
+    server.run(&["create", "/second"]).success();
+    let file = store.path("result").display().to_string();
+    let options = ["--label", "name=orders\u{1b}[2J", "--result-file", &file];
+    assert!(store.create(&server, &options).success().starts_with("Stored backup "));
+    let second: Value = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
+
+    let [archive] = &store.list()[..] else { panic!("one server has one archive") };
+    assert_eq!(archive["backups"], json!([first, second]));
+    assert_eq!(archive["labels"], json!({"name": "orders\u{1b}[2J"}));
+    let listing = store.run(&["backup", "list"]).success();
+    assert!(listing.contains(r"name=orders\u001b[2J") && listing.contains(text(&first, "id")));
+    assert_eq!(store.restored(&["--backup", text(&first, "id")]), ["/first"]);
+
+    let prune = |option| store.run(&["backup", "prune", "--keep-last=1", option]);
+    let preview = prune("--dry-run").success();
+    assert!(preview.starts_with("Would delete 1 backup") && preview.contains(text(&first, "id")));
+    prune("--json").failure(9);
+    assert_eq!(count(&store.list()[0], "backups"), 2);
+    prune("--yes").success();
+    assert_eq!(store.list()[0]["backups"], json!([second]));
+    assert!(!std::path::Path::new(text(&first, "location")).exists());
+    assert_eq!(store.restored(&["--to", "latest"]), ["/first", "/second"]);
+}
+
+#[test]
+fn failed_backup_has_an_exit_code_and_leaves_nothing() {
+    let (mut server, store) = (standalone(""), Store::new());
+    let chroot = format!("{}/app", server.address);
+    assert!(store.create(&server, &["--server", &chroot]).failure(2).contains("chroot"));
+    store.create(&server, &["--ensemble-id", "../other"]).failure(2);
+
+    std::fs::write(&store.url, "").unwrap();
+    assert!(store.create(&server, &[]).failure(6).contains(&store.url));
+    std::fs::remove_file(&store.url).unwrap();
+
+    let file = store.path("result").display().to_string();
+    server.write("password", "wrong-password");
+    let error = store.create(&server, &["--result-file", &file]).failure(5);
+    assert!(!error.contains("wrong-password"));
+    let result: Value = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
+    assert_eq!(result["exitCode"], 5);
+
+    server.stop();
+    assert!(store.create(&server, &[]).failure(6).contains(&server.address));
+    assert!(store.list().is_empty());
+}
+
+#[test]
+fn prune_removes_only_old_leftovers_of_interrupted_uploads() {
+    let (server, store) = (standalone(""), Store::new());
+    let backups = format!("{}/{}/backups", store.url, text(&store.backup(&server), "ensemble"));
+    let [old, running] = ["20200101T000000Z-00000001", "20200101T000000Z-00000002"].map(|id| {
+        std::fs::create_dir(format!("{backups}/{id}")).expect("the store is writable");
+        std::path::PathBuf::from(format!("{backups}/{id}/snapshot.1.gz.00000000.partial"))
+    });
+    std::fs::File::create(&old).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    std::fs::File::create(&running).unwrap();
+    assert_eq!(store.run(&["backup", "prune", "-y", "--json"]).json()[0]["leftovers"], 1);
+    assert!(!old.exists() && running.exists());
+    assert_eq!(count(&store.list()[0], "backups"), 1);
+}

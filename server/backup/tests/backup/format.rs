@@ -1,0 +1,44 @@
+//! An archive of format 1, which every release must read. Never change its files.
+//!
+//! `zab backup run` and `zab backup create` wrote it while a client created `/before` ahead of the
+//! first backup, `/between` ahead of the second, and `/after` after it.
+
+use std::path::Path;
+
+use backup::catalog;
+use backup::object_storage::Store;
+use backup::restore::{Reader, replay};
+use backup::target::Target;
+use backup::verify::verify;
+
+const STORE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/format-1");
+
+#[test]
+fn archive_of_format_1_is_restored_and_would_be_written_the_same() {
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let handle = runtime.handle().clone();
+    std::thread::spawn(move || runtime.block_on(std::future::pending::<()>()));
+    let store = Store::directory(Path::new(STORE));
+    let catalog = handle.block_on(catalog::load_one(&store, None)).unwrap();
+    assert_eq!((catalog.backups.len(), catalog.markers.len(), catalog.ranges().len()), (2, 1, 1));
+    assert_eq!(catalog.labels()["name"], "orders");
+
+    let contents = |key: String| std::fs::read(Path::new(STORE).join(key)).unwrap();
+    for backup in &catalog.backups {
+        assert_eq!(backup.encode(), contents(backup.manifest_key()));
+    }
+    for segment in &catalog.segments {
+        assert_eq!(segment.key(&catalog.ensemble), segment.object.key);
+    }
+    assert!(contents(catalog.markers[0].key(&catalog.ensemble)).is_empty());
+
+    let reader = Reader::new(store, handle);
+    assert_eq!(verify(&reader, &catalog, &|_| {}).unwrap().problems, [""; 0]);
+    let znodes = |target| {
+        let tree = replay(&reader, &catalog, &target, None, &|_| {}).unwrap().tree;
+        ["/before", "/between", "/after"].map(|path| tree.get(path).is_some())
+    };
+    assert_eq!(znodes(Target::Backup(catalog.backups[0].id.clone())), [true, false, false]);
+    assert_eq!(znodes(Target::Time(catalog.backups[1].time_ms)), [true, true, false]);
+    assert_eq!(znodes(Target::Latest), [true; 3]);
+}

@@ -1,0 +1,131 @@
+//! The same behaviour from a directory and from a real S3 server.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::sync::Arc;
+
+use backup::error::Error;
+use backup::layout::Object;
+use backup::object_storage::{Store, StoreOptions};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use testkit::pki::Authority;
+
+/// More than one part of an upload.
+const LARGE_BYTES: usize = 9 * 1024 * 1024;
+
+const KEY: &str = "a/b/c/object";
+
+async fn upload(store: &Store, contents: &[u8]) -> Object {
+    let mut upload = store.upload(KEY);
+    for chunk in contents.chunks(1_000_000) {
+        upload.write(chunk).await.expect("a part is written");
+    }
+    assert!(matches!(store.get(KEY).await, Err(Error::Missing { .. })));
+    upload.finish().await.expect("the upload finishes")
+}
+
+async fn check_store(store: &Store) {
+    let contents = b"0123456".repeat(LARGE_BYTES / 7);
+    let mut aborted = store.upload("a/b/d/aborted");
+    aborted.write(&contents).await.expect("a part is written");
+    aborted.abort().await;
+    let object = upload(store, &contents).await;
+    assert!(store.read(&object).await.expect("the object is intact") == contents);
+    assert_eq!(store.directories("").await.expect("the store is listed"), ["a"]);
+    let entries = store.list("a").await.expect("the store is listed");
+    let entries = Vec::from_iter(entries.iter().map(|entry| (entry.key.as_str(), entry.bytes)));
+    assert_eq!(entries, [(KEY, object.bytes)]);
+
+    store.delete(KEY).await.expect("the object is deleted");
+    store.delete(KEY).await.expect("a missing object is deleted");
+    let (object, location) = (upload(store, b"right").await, store.location(KEY));
+    for (contents, problem) in [("rig", "truncated"), ("wrong", "SHA-256"), ("longer", "more than")]
+    {
+        store.put(KEY, contents.into()).await.expect("the object is written");
+        let message = store.read(&object).await.expect_err("it is damaged").to_string();
+        assert!(message.starts_with(&location) && message.contains(problem), "{message}");
+    }
+}
+
+/// Returns options with explicit keys, which are files in `directory`.
+fn bucket(endpoint: String, directory: &Path, id: &str, secret: &str) -> StoreOptions {
+    for (name, value) in [("AWS_ACCESS_KEY_ID", id), ("AWS_SECRET_ACCESS_KEY", secret)] {
+        std::fs::write(directory.join(name), value).expect("the directory is writable");
+    }
+    StoreOptions {
+        url: format!("s3://{}/some/prefix", testkit::s3::BUCKET),
+        endpoint: Some(endpoint),
+        region: Some(testkit::s3::REGION.to_owned()),
+        credentials_directory: Some(directory.to_owned()),
+        ..StoreOptions::default()
+    }
+}
+
+#[tokio::test]
+async fn directory_stores_whole_objects_that_other_users_cannot_read() {
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path().join("new/store");
+    check_store(&Store::directory(&root)).await;
+    assert_eq!(root.join(KEY).metadata().unwrap().permissions().mode() & 0o007, 0);
+}
+
+/// Answers every request with an empty listing, over TLS. Returns the endpoint.
+fn serve_tls(authority: &Authority) -> String {
+    let pem = authority.issue("CN=store", &["127.0.0.1"]).pem();
+    let chain = CertificateDer::pem_slice_iter(pem.as_bytes()).map(|it| it.expect("it is PEM"));
+    let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).expect("there is a key");
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let config = rustls::ServerConfig::builder().with_no_client_auth();
+    let config = Arc::new(config.with_single_cert(chain.collect(), key).expect("the key is valid"));
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+    let endpoint = format!("https://{}", listener.local_addr().expect("the port is bound"));
+    std::thread::spawn(move || {
+        for socket in listener.incoming().flatten() {
+            let tls = rustls::ServerConnection::new(Arc::clone(&config)).expect("TLS starts");
+            let mut stream = rustls::StreamOwned::new(tls, socket);
+            BufReader::new(&mut stream).lines().map_while(Result::ok).find(String::is_empty);
+            let head = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 19\r\n\r\n";
+            let _ = write!(stream, "{head}<ListBucketResult/>").and_then(|()| stream.flush());
+        }
+    });
+    endpoint
+}
+
+#[tokio::test]
+async fn bucket_trusts_a_private_ca_only_if_it_is_given() {
+    let (directory, authority) = (tempfile::tempdir().unwrap(), Authority::new("Store CA"));
+    let options = bucket(serve_tls(&authority), directory.path(), "id", "secret");
+    let refusal = Store::open(&options).unwrap().list("a").await.unwrap_err().to_string();
+    assert!(refusal.contains("certificate"), "{refusal}");
+    let ca_file = directory.path().join("ca.crt");
+    let options = StoreOptions { ca_file: Some(ca_file.clone()), ..options };
+    std::fs::write(&ca_file, "no certificate").unwrap();
+    assert!(Store::open(&options).unwrap_err().to_string().contains("expected certificates"));
+    authority.write_trust_store(&ca_file);
+    assert_eq!(Store::open(&options).unwrap().list("a").await.unwrap(), []);
+}
+
+mod s3 {
+    use testkit::s3::{ACCESS_KEY_ID, S3Server, SECRET_ACCESS_KEY};
+
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "needs SeaweedFS; the stage s3 of make test runs it"]
+    async fn bucket_stores_whole_objects_and_reports_wrong_keys() {
+        let (server, directory) = (S3Server::start(), tempfile::tempdir().unwrap());
+        let options = bucket(server.endpoint(), directory.path(), ACCESS_KEY_ID, SECRET_ACCESS_KEY);
+        check_store(&Store::open(&options).unwrap()).await;
+        assert_eq!(server.keys().unwrap(), [format!("some/prefix/{KEY}")]);
+
+        let options = bucket(server.endpoint(), directory.path(), ACCESS_KEY_ID, "wrong-secret");
+        let store = Store::open(&options).unwrap();
+        for error in [store.list("a").await.unwrap_err(), store.get(KEY).await.unwrap_err()] {
+            assert!(matches!(error, Error::Denied { .. }), "{error}");
+            assert!(error.to_string().contains("SignatureDoesNotMatch"), "{error}");
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! What pruning keeps and removes.
+
+use backup::catalog::{Catalog, Unreadable};
+use backup::object_storage::Entry;
+use backup::retention::{self, LEFTOVER_AGE_MS, Policy};
+use backup::target::{Target, select};
+use proptest::prelude::*;
+use zab::Zxid;
+
+use crate::model::{backup, marker, minutes, segment, timeline, with_timeline};
+
+fn policy(keep_for_minutes: Option<i64>, keep_last: Option<usize>) -> Policy {
+    Policy { keep_for_ms: keep_for_minutes.map(minutes), keep_last }
+}
+
+fn pruned(catalog: &Catalog, policy: Policy, now_ms: i64) -> Catalog {
+    let mut rest = catalog.clone();
+    retention::plan(catalog, policy, now_ms).apply(&mut rest);
+    rest
+}
+
+/// Returns the zxids of the backups, and the ends of the segments.
+fn contents(catalog: &Catalog) -> (Vec<i64>, Vec<i64>) {
+    let backups = catalog.backups.iter().map(|backup| backup.position.zxid.0);
+    (backups.collect(), catalog.segments.iter().map(|segment| segment.last.zxid.0).collect())
+}
+
+#[test]
+fn backup_stays_if_either_rule_keeps_it() {
+    let catalog = timeline(&[10, 25, 45], &[10, 20, 30, 40, 50]);
+    let rest = |age, count| contents(&pruned(&catalog, policy(age, count), minutes(50)));
+    assert_eq!(rest(None, None), contents(&catalog));
+    assert_eq!(rest(None, Some(1)), (vec![45], vec![50]));
+    assert_eq!(rest(Some(10), None), (vec![25, 45], vec![30, 40, 50]));
+    assert_eq!(rest(Some(10), Some(1)), rest(Some(10), None));
+    assert_eq!(rest(Some(1), Some(3)), contents(&catalog));
+}
+
+#[test]
+fn newest_state_stays_when_the_whole_archive_has_expired() {
+    let catalog = with_timeline(timeline(&[10], &[10, 20]), &[30, 45], &[30, 40, 50]);
+    let rest = pruned(&catalog, policy(Some(1), None), minutes(100_000));
+    assert_eq!(contents(&rest), (vec![45], vec![50]));
+}
+
+#[test]
+fn timeline_of_a_running_archiver_stays_after_a_backup_in_another_timeline() {
+    let catalog = with_timeline(timeline(&[10], &[10, 20]), &[21], &[]);
+    let rest = |now| contents(&pruned(&catalog, policy(None, Some(1)), minutes(now)));
+    assert_eq!(rest(22), contents(&catalog));
+    assert_eq!(rest(200), (vec![21], vec![]));
+}
+
+#[test]
+fn objects_without_a_backup_stay_while_the_backup_may_be_running() {
+    let mut catalog = timeline(&[10], &[]);
+    catalog.segments.push(segment(50, 50, 60));
+    let key = backup(50, 50).snapshot.key;
+    catalog.unfinished.push(Entry { key, bytes: 1, modified_ms: minutes(60) });
+    let objects = |now_ms| retention::plan(&catalog, policy(Some(1), Some(1)), now_ms).objects();
+    assert_eq!(objects(minutes(60) + LEFTOVER_AGE_MS), 0);
+    assert_eq!(objects(minutes(61) + LEFTOVER_AGE_MS), 2);
+}
+
+#[test]
+fn log_stays_while_a_manifest_is_unreadable() {
+    let mut catalog = timeline(&[10, 30], &[10, 20, 30, 40]);
+    catalog.unreadable.push(Unreadable { key: backup(10, 15).manifest_key(), problem: "".into() });
+    let rest = pruned(&catalog, policy(None, Some(1)), minutes(40));
+    assert_eq!(contents(&rest), (vec![30], vec![20, 30, 40]));
+}
+
+/// Returns up to three timelines with backups, one or two archivers, and perhaps a lost segment.
+fn catalogs() -> impl Strategy<Value = Catalog> {
+    let offsets = |count| prop::collection::btree_set(1..60i64, 0..count);
+    let timelines = prop::collection::vec((offsets(4), offsets(8), offsets(3), 0..30i64), 1..4);
+    (timelines, 0..40usize).prop_map(|(timelines, lost)| {
+        let mut catalog = Catalog::default();
+        for (start, (backups, cuts, other_cuts, idle)) in (0..).step_by(100).zip(timelines) {
+            let from_start = |offsets: std::collections::BTreeSet<i64>| {
+                Vec::from_iter([0].into_iter().chain(offsets).map(|offset| start + offset))
+            };
+            let (cuts, other_cuts) = (from_start(cuts), from_start(other_cuts));
+            catalog = with_timeline(catalog, &from_start(backups), &cuts);
+            let others = other_cuts.windows(2).map(|cut| segment(start, cut[0], cut[1]));
+            let others = Vec::from_iter(others.filter(|it| !catalog.segments.contains(it)));
+            catalog.segments.extend(others);
+            let end = cuts[cuts.len() - 1].max(other_cuts[other_cuts.len() - 1]);
+            catalog.markers.extend((idle > 10).then(|| marker(start, end, end + idle)));
+        }
+        if lost < catalog.segments.len() {
+            catalog.segments.remove(lost);
+        }
+        catalog
+    })
+}
+
+proptest! {
+    #[test]
+    fn pruning_keeps_what_the_policy_promises(
+        catalog in catalogs(),
+        age in prop::option::of(1..300i64),
+        count in prop::option::of(1..5usize),
+        now in 0..400i64,
+    ) {
+        let rest = pruned(&catalog, policy(age, count), minutes(now));
+        let newest = |catalog: &Catalog| catalog.ranges().last().map(|range| range.to);
+        prop_assert_eq!(newest(&rest), newest(&catalog));
+        prop_assert!(rest.backups.len() >= count.unwrap_or(1).min(catalog.backups.len()));
+        prop_assert!(rest.missing().len() <= catalog.missing().len());
+        let restores = |target: Target| select(&rest, &target, None).is_ok();
+        for range in catalog.ranges() {
+            // A retained backup keeps all later states of its range.
+            if let Some(kept) = range.backups.iter().find(|backup| rest.backups.contains(backup)) {
+                prop_assert!(restores(Target::Zxid(kept.position.zxid)));
+                let middle = kept.position.zxid.0.midpoint(range.to.zxid.0);
+                prop_assert!(restores(Target::Zxid(Zxid(middle))));
+                prop_assert!(restores(Target::Time(range.to.time_ms)));
+            }
+            let start_ms = age.map(|age| minutes(now - age).max(range.from.time_ms));
+            if let Some(start_ms) = start_ms.filter(|start_ms| *start_ms <= range.to.time_ms) {
+                prop_assert!(restores(Target::Time(start_ms)));
+            }
+        }
+    }
+}
