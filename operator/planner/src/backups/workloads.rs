@@ -146,7 +146,7 @@ fn pod_template(source: &Source<'_>, command: &str, own: Vec<String>, component:
     let mut options =
         vec![format!("--label=name={name}"), format!("--label=namespace={namespace}")];
     options.extend(own);
-    let server = format!("{}:{}", names::client_host(&name, &namespace), ports::CLIENT);
+    let server = servers(source).join(",");
     let mut env = vec![variable("ZABCLI_SERVER", &server), variable("ZABCLI_DIGEST", "true")];
     env.extend(login(source));
     let files: &[(&str, &str)] = match source.transport {
@@ -162,6 +162,10 @@ fn pod_template(source: &Source<'_>, command: &str, own: Vec<String>, component:
         push(&mut template["spec"]["containers"][0]["env"], variable);
     }
     if !files.is_empty() {
+        // A certificate of the user's may lack the names of the pods.
+        let name_in_certificate =
+            variable("ZABCLI_TLS_SERVER_NAME", &names::client_host(&name, &namespace));
+        push(&mut template["spec"]["containers"][0]["env"], name_in_certificate);
         let keys = Vec::from_iter(files.iter().map(|(_, key)| *key));
         let mut volume = secret_keys(&names::tls_secret(&name), &keys);
         volume["name"] = json!("zab-tls");
@@ -175,6 +179,20 @@ fn pod_template(source: &Source<'_>, command: &str, own: Vec<String>, component:
     }
     template["metadata"]["annotations"][LOCATION_ANNOTATION] = json!(backup_pods::location(store));
     template
+}
+
+/// Returns the addresses of the voters. With each one's own address, the command can prefer a
+/// follower, and can find the voter that still has a transaction that the others have purged.
+fn servers(source: &Source<'_>) -> Vec<String> {
+    let (name, namespace) = (source.cluster.name_any(), source.cluster.namespace());
+    let namespace = namespace.unwrap_or_default();
+    let members = source.cluster.status.iter().flat_map(|status| &status.members);
+    let mut hosts = Vec::from_iter(members.map(|it| names::peer_host(&it.pod, &name, &namespace)));
+    if hosts.len() < 2 {
+        // The Service follows a restart of the only voter sooner than cached DNS answers do.
+        hosts = vec![names::client_host(&name, &namespace)];
+    }
+    hosts.iter().map(|host| format!("{host}:{}", ports::CLIENT)).collect()
 }
 
 /// Returns the variables with the superuser's login. A password file would lose a final line break,

@@ -117,6 +117,19 @@ fn private_key_is_mounted_only_while_a_server_may_need_a_certificate() {
 }
 
 #[test]
+fn archiver_knows_each_voter_and_checks_the_name_of_the_service() {
+    let mut ensemble = Ensemble::new(json!({ "tls": {} }));
+    let member =
+        |id: i32| json!({ "id": id, "pod": format!("x-{id}"), "role": "Unknown", "synced": false });
+    ensemble.edit(|it| it["status"]["members"] = json!([member(1)]));
+    assert_eq!(variable(&ensemble, "ZABCLI_SERVER"), "x-client.ns.svc:2181");
+    ensemble.edit(|it| it["status"]["members"] = json!([member(1), member(2)]));
+    let expected = "x-1.x-peers.ns.svc:2181,x-2.x-peers.ns.svc:2181";
+    assert_eq!(variable(&ensemble, "ZABCLI_SERVER"), expected);
+    assert_eq!(variable(&ensemble, "ZABCLI_TLS_SERVER_NAME"), "x-client.ns.svc");
+}
+
+#[test]
 fn changed_superuser_replaces_the_archiver() {
     let mut ensemble = Ensemble::new(json!({}));
     let before = ensemble.deployment();
