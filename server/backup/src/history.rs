@@ -9,7 +9,8 @@ use crate::object_storage::Store;
 use crate::source::{self, Position, ServerInfo, Source};
 
 /// A load balancer chooses a server for each request, and another one may still have the log.
-const PURGED_ATTEMPTS: usize = 3;
+/// If one of three servers has it, these attempts miss it in 0.15 % of the cases.
+const PURGED_ATTEMPTS: usize = 16;
 
 /// How long an ensemble may take to generate its id, which needs all voters to connect once.
 /// Writers wait for it, or a new ensemble would get one archive without its id and one with it.
@@ -76,7 +77,11 @@ async fn head(source: &Source, catalog: &Catalog) -> Result<Option<Head>> {
         !range.is_continuous && archived.is_none_or(|it| it.timeline != range.timeline)
     };
     for range in archived.into_iter().chain(ranges.last().filter(is_candidate)) {
-        match check(source, range.end()).await {
+        let checked = match backup_ahead(catalog, range.timeline, range.end()) {
+            Some(ahead) => check(source, &ahead).await.and(check(source, range.end()).await),
+            None => check(source, range.end()).await,
+        };
+        match checked {
             Ok(()) => {
                 let (timeline, position) = (range.timeline.to_owned(), range.end().clone());
                 return Ok(Some(Head { timeline, position, time_ms: range.to.time_ms }));
@@ -89,6 +94,20 @@ async fn head(source: &Source, catalog: &Catalog) -> Result<Option<Head>> {
         }
     }
     Ok(None)
+}
+
+/// Returns the position of the timeline's last backup, if that is after `position`.
+///
+/// The servers must have that position too. A forced recovery may have discarded it, and the log
+/// would then continue a backup of another history.
+pub(crate) fn backup_ahead(
+    catalog: &Catalog,
+    timeline: &str,
+    position: &Position,
+) -> Option<Position> {
+    let backups = catalog.backups.iter().filter(|backup| backup.timeline == timeline);
+    let last = backups.map(|backup| &backup.position).max_by_key(|it| it.zxid);
+    last.filter(|last| last.zxid > position.zxid).cloned()
 }
 
 /// Checks that the servers have the transactions after `position`.

@@ -118,12 +118,13 @@ fn kept_backups(catalog: &Catalog, policy: Policy, now_ms: i64) -> BTreeSet<&str
     let mut kept = Vec::from_iter(catalog.backups.iter().rev().take(count));
     let ranges = catalog.ranges();
     kept.extend(ranges.last().and_then(|range| range.backups.last()));
-    // `zab backup create` can add a newer backup in another timeline than the archiver's.
-    let archived = ranges.iter().rfind(|range| range.is_continuous).filter(|range| {
-        range.to.time_ms >= now_ms - ARCHIVER_SILENCE_MS
-            && ranges.last().is_some_and(|it| it.timeline != range.timeline)
-    });
-    kept.extend(archived.and_then(|range| range.backups.last()));
+    // Another archiver or `zab backup create` can add a newer backup in another timeline.
+    let mut timelines = BTreeSet::from_iter(ranges.last().map(|range| range.timeline));
+    for range in ranges.iter().rev().filter(|range| range.is_continuous) {
+        if range.to.time_ms >= now_ms - ARCHIVER_SILENCE_MS && timelines.insert(range.timeline) {
+            kept.extend(range.backups.last());
+        }
+    }
     if let Some(start_ms) = policy.keep_for_ms.map(|period_ms| now_ms.saturating_sub(period_ms)) {
         kept.extend(catalog.backups.iter().filter(|backup| backup.time_ms >= start_ms));
         // The start of the period is restored from the last backup before it.

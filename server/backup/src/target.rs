@@ -6,11 +6,7 @@ use crate::catalog::{Catalog, Range};
 use crate::error::{Error, Result};
 use crate::layout::{self, Segment, format_zxid};
 use crate::manifest::Backup;
-use crate::time;
-
-/// A backup has the time of the server that took it, and a transaction has the time of the leader.
-/// A restore to a time avoids a backup that is closer to it than the clocks may differ.
-const CLOCK_SKEW_MS: i64 = 10_000;
+use crate::time::{self, CLOCK_SKEW_MS};
 
 /// An error lists only the newest ranges, so that it stays readable.
 const LISTED_RANGES_MAX: usize = 8;
@@ -44,7 +40,8 @@ pub enum Stop {
 pub struct Plan {
     /// The backup to load.
     pub backup: Backup,
-    /// The segments to replay. The first may start with transactions that the backup has.
+    /// The segments to replay. The first may start with transactions that the backup has. For a
+    /// time, the replay usually stops before the last.
     pub segments: Vec<Segment>,
     /// Where the replay ends.
     pub stop: Stop,
@@ -135,11 +132,9 @@ fn at_zxid(ranges: &[&Range<'_>], zxid: Zxid) -> Choice {
 fn at_time(ranges: &[&Range<'_>], time_ms: i64) -> Choice {
     let range = ranges.iter().rfind(|it| (it.from.time_ms..=it.to.time_ms).contains(&time_ms));
     let range = range.ok_or_else(|| format!("no range contains {}", time::format(time_ms)))?;
+    // A backup has the time of the server that took it, and a transaction that of the leader.
     let backup = range.backups.iter().rfind(|backup| backup.time_ms <= time_ms - CLOCK_SKEW_MS);
     let backup = backup.unwrap_or(&range.backups[0]);
-    let segments = range.segments_after(backup.position.zxid);
-    // A transaction gets its time before it is committed, so it can be in the following segment.
-    let covering = segments.iter().position(|segment| segment.complete_until_ms > time_ms);
-    let count = covering.map_or(segments.len(), |index| segments.len().min(index + 2));
-    Ok(plan(backup, &segments[..count], Stop::Time(time_ms)))
+    // A segment's time may be from another clock too, so only the replay can find the end.
+    Ok(plan(backup, range.segments_after(backup.position.zxid), Stop::Time(time_ms)))
 }

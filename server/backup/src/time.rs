@@ -5,6 +5,9 @@ use jiff::Timestamp;
 /// The length of an hour.
 pub const HOUR_MS: i64 = 60 * 60 * 1000;
 
+/// How far the clocks of two hosts may differ. Synchronized clocks differ much less.
+pub const CLOCK_SKEW_MS: i64 = 10_000;
+
 /// Returns the time of this host.
 #[must_use]
 pub fn now_ms() -> i64 {

@@ -7,7 +7,7 @@ use super::schedule::Backoff;
 use super::session::Session;
 use super::status::Operation;
 use crate::error::{Error, Result};
-use crate::history::{ENSEMBLE_ID_WAIT, may_get_id};
+use crate::history::{self, ENSEMBLE_ID_WAIT, may_get_id};
 use crate::source::{self, Event};
 use crate::time;
 
@@ -64,7 +64,12 @@ async fn follow(
     backoff: &mut Backoff,
 ) -> Result<Next> {
     let position = session.buffer.borrow().position();
-    let mut stream = (session.context.connect)()?.transactions(&position).await?;
+    let (source, timeline) = ((session.context.connect)()?, session.head.borrow().timeline.clone());
+    let ahead = history::backup_ahead(&session.catalog.borrow(), &timeline, &position);
+    if let Some(ahead) = ahead {
+        history::check(&source, &ahead).await?;
+    }
+    let mut stream = source.transactions(&position).await?;
     if stream.server.ensemble.is_some_and(|id| Some(id) != session.server.ensemble) {
         tracing::warn!(server = stream.server.address, "the server has a new ensemble id");
         return Ok(Next::End);
@@ -73,18 +78,19 @@ async fn follow(
     loop {
         match stream.next().await? {
             Event::Transactions(transactions) => {
+                let now_ms = time::now_ms();
                 for transaction in transactions {
                     while session.is_buffer_full() {
                         session.upload_now.notify_one();
                         session.emptied.notified().await;
                     }
                     session.buffer.borrow_mut().push(&transaction.payload);
-                    session.received_until_ms.update(|it| it.max(transaction.time_ms));
+                    session.received_until(transaction.time_ms, now_ms);
                 }
                 session.publish_buffer();
             }
             Event::Heartbeat { time_ms } => {
-                session.received_until_ms.update(|it| it.max(time_ms));
+                session.received_until(time_ms, time::now_ms());
                 if stop_ms.get().is_some_and(|stop_ms| time_ms > stop_ms) {
                     return Ok(Next::End);
                 }

@@ -12,6 +12,7 @@ use crate::history::Head;
 use crate::log_segment::Builder;
 use crate::object_storage::Store;
 use crate::source::{ServerInfo, Source};
+use crate::time::{self, CLOCK_SKEW_MS};
 
 /// The size at which a segment is stored before its time. At most two segments are in memory.
 const SEGMENT_BYTES: usize = 16 * 1024 * 1024;
@@ -66,6 +67,8 @@ pub(super) struct Session<'a> {
     pub(super) buffer: RefCell<Builder>,
     /// The time up to which all transactions are received.
     pub(super) received_until_ms: Cell<i64>,
+    /// Whether a server has sent a time in the future.
+    has_seen_future: Cell<bool>,
     /// The size of the transactions that are being uploaded.
     pub(super) uploading_bytes: Cell<usize>,
     /// Asks for an upload before the interval ends.
@@ -81,8 +84,9 @@ impl<'a> Session<'a> {
         context: &'a Context<'a>,
         server: ServerInfo,
         catalog: Catalog,
-        head: Head,
+        mut head: Head,
     ) -> Self {
+        head.time_ms = head.time_ms.min(time::now_ms() + CLOCK_SKEW_MS);
         Self {
             context,
             server,
@@ -90,6 +94,7 @@ impl<'a> Session<'a> {
             buffer: RefCell::new(Builder::new(head.position.clone())),
             received_until_ms: Cell::new(head.time_ms),
             head: RefCell::new(head),
+            has_seen_future: Cell::new(false),
             uploading_bytes: Cell::new(0),
             upload_now: Notify::new(),
             emptied: Notify::new(),
@@ -99,6 +104,20 @@ impl<'a> Session<'a> {
 
     pub(super) fn ensemble(&self) -> String {
         self.catalog.borrow().ensemble.clone()
+    }
+
+    /// Records that all transactions up to a server's time are received. A time in the future is
+    /// cut, or the archive would claim to be complete until then.
+    pub(super) fn received_until(&self, time_ms: i64, now_ms: i64) {
+        let limit_ms = now_ms + CLOCK_SKEW_MS;
+        if time_ms > limit_ms && !self.has_seen_future.replace(true) {
+            let time = time::format(time_ms);
+            tracing::warn!(
+                time,
+                "a server's clock is ahead of this host's; synchronize the clocks"
+            );
+        }
+        self.received_until_ms.update(|it| it.max(time_ms.min(limit_ms)));
     }
 
     pub(super) fn is_buffer_full(&self) -> bool {

@@ -12,7 +12,8 @@ use crate::error::Error;
 use crate::history::Head;
 use crate::layout::format_zxid;
 use crate::report::{BackupReport, GapReport, RangeReport};
-use crate::{source, time};
+use crate::source;
+use crate::time::{self, CLOCK_SKEW_MS};
 
 /// An election interrupts the stream, and is over within this time.
 const SOURCE_GRACE: Duration = Duration::from_secs(10);
@@ -186,7 +187,9 @@ impl Monitor {
     pub fn status(&self) -> Status {
         let state = self.state();
         let newest_ms = state.status.restorable_ms.map_or(state.started_ms, |(_, to_ms)| to_ms);
-        let lag = Duration::from_millis((time::now_ms() - newest_ms).max(0).cast_unsigned());
+        // A time in the future counts as lag too, because it would hide a stopped archive.
+        let age_ms = time::now_ms() - newest_ms;
+        let lag = Duration::from_millis(age_ms.max(-age_ms - CLOCK_SKEW_MS).max(0).cast_unsigned());
         let (reason, message) = state.reason(lag);
         let (ready, lag_seconds) = (reason == Reason::Archiving, lag.as_secs());
         Status { ready, reason, message, lag_seconds, ..state.status.clone() }
@@ -281,7 +284,7 @@ impl State {
             }
             (Some(true), _) if lag > 3 * self.interval + LAG_ALLOWANCE => {
                 let advice = "The store or the network is too slow, or the clocks differ";
-                (Reason::Lagging, format!("the archive is behind the ensemble. {advice}"))
+                (Reason::Lagging, format!("the archive does not end at the present. {advice}"))
             }
             (Some(true), backup) => {
                 let mut message = "transactions are being archived".to_owned();
@@ -293,6 +296,23 @@ impl State {
                 }
                 (Reason::Archiving, message)
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn archive_that_ends_far_in_the_past_or_the_future_is_lagging() {
+        let monitor = Monitor::new(Duration::from_secs(3600));
+        monitor.state().is_continued = Some(true);
+        for (hours, reason) in [(0, Reason::Archiving), (-9, Reason::Lagging), (9, Reason::Lagging)]
+        {
+            let end_ms = time::now_ms() + hours * time::HOUR_MS;
+            monitor.update(|status| status.restorable_ms = Some((0, end_ms)));
+            assert_eq!(monitor.status().reason, reason);
         }
     }
 }

@@ -34,7 +34,7 @@ fn plan_starts_at_the_newest_backup_before_the_target() {
     assert_eq!(plan(&catalog, Target::Zxid(Zxid(25))), (25, vec![]));
     assert_eq!(plan(&catalog, Target::Zxid(Zxid(40))), (25, vec![30, 40]));
     assert_eq!(plan(&catalog, Target::Backup(id(10))), (10, vec![]));
-    assert_eq!(plan(&catalog, Target::Time(minutes(35))), (25, vec![30, 40, 50]));
+    assert_eq!(plan(&catalog, Target::Time(minutes(35))), (25, vec![30, 40, 50, 60]));
 }
 
 #[test]

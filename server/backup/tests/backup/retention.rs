@@ -52,6 +52,12 @@ fn timeline_of_a_running_archiver_stays_after_a_backup_in_another_timeline() {
 }
 
 #[test]
+fn timelines_of_two_running_archivers_both_stay() {
+    let catalog = with_timeline(timeline(&[10], &[10, 20]), &[11], &[11, 21]);
+    assert_eq!(retention::plan(&catalog, policy(None, Some(1)), minutes(22)).objects(), 0);
+}
+
+#[test]
 fn objects_without_a_backup_stay_while_the_backup_may_be_running() {
     let mut catalog = timeline(&[10], &[]);
     catalog.segments.push(segment(50, 50, 60));

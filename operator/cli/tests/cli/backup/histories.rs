@@ -53,6 +53,30 @@ fn older_copy_of_the_data_starts_a_new_timeline() {
 }
 
 #[test]
+fn backup_of_a_discarded_history_is_not_continued() {
+    let (mut server, store) = (standalone(""), Store::new());
+    server.run(&["create", "/kept"]).success();
+    let name = ["--ensemble-id=name", FAST];
+    let archiver = store.archiver(&server, &name);
+    let old = archiver.catch_up();
+    archiver.terminate();
+    server.stop();
+    let (data, copy) = (server.data_directory(), store.path("copy"));
+    assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
+    server.resume();
+    server.run(&["create", "/lost"]).success();
+    store.create(&server, &name[..1]).success();
+
+    server.stop();
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(&copy, &data).unwrap();
+    server.resume();
+    server.run(&["create", "/other"]).success();
+    assert_ne!(store.archiver(&server, &name).catch_up()["timeline"], old["timeline"]);
+    assert_eq!(store.restored(&["--to", "latest"]), ["/kept", "/other"]);
+}
+
+#[test]
 fn purged_log_starts_a_new_timeline_after_a_reported_gap() {
     let (server, store) = (voter("snapCount=10"), Store::new());
     let first = store.backup(&server);

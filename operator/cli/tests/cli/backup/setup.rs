@@ -80,7 +80,7 @@ impl Store {
     }
 
     fn writer(&self, server: &Server, name: &str, arguments: &[&str]) -> Command {
-        let mut command = self.command(&["backup", name, "--user", "super"]);
+        let mut command = self.command(&["backup", name, "--user", "super", "--digest"]);
         command.env("ZABCLI_SERVER", &server.address).env("ZABCLI_CONNECT_TIMEOUT", "2m");
         command.arg("--password-file").arg(server.directory().join("password")).args(arguments);
         command
