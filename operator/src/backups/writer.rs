@@ -83,10 +83,15 @@ impl Writer<'_> {
         for event in events {
             self.recorder.record(&EventTarget::new(resource, &()), &event).await;
         }
+        let mut metadata = json!({ "uid": resource.uid() });
+        // The API server rejects a null version.
+        if let Some(version) = version {
+            metadata["resourceVersion"] = version.into();
+        }
         let patch = Patch::Apply(json!({
             "apiVersion": K::api_version(&()),
             "kind": K::kind(&()),
-            "metadata": { "uid": resource.uid(), "resourceVersion": version },
+            "metadata": metadata,
             "status": status,
         }));
         let (name, params) = (resource.name_any(), PatchParams::apply(FIELD_MANAGER).force());

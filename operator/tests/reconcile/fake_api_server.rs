@@ -200,6 +200,10 @@ impl Store {
                     false => (201, self.put(&path, body)),
                 }
             }
+            // A null removes the version, without which a real API server refuses an update.
+            ("PATCH", ..) if body["metadata"].get("resourceVersion") == Some(&Value::Null) => {
+                (422, Value::Null)
+            }
             ("PUT" | "PATCH", _, Some(live)) if is_other(&live) => (409, Value::Null),
             ("PUT", _, Some(_)) => (200, self.put(&object_path, body)),
             ("PATCH", 5, Some(mut live)) if kind == "application/apply-patch+yaml" => {
