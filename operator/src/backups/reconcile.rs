@@ -96,7 +96,8 @@ pub async fn reconcile_key(context: &Context, key: &Key) -> Option<Duration> {
     let window = WriteWindow { guard: &context.guard, observed_at: Instant::now() };
     let writer = Writer { window, recorder: &context.recorder, namespace: &key.0 };
     let mut pass = Pass { context, key, writer, delay: None, is_finished: true, is_gone: false };
-    if let Err(error) = pass.run().await {
+    // The future is large, and would be part of the future of every caller.
+    if let Err(error) = Box::pin(pass.run()).await {
         warn!(%error, "failed to read the objects for backups");
         pass.is_finished = false;
     }

@@ -60,8 +60,9 @@ pub(crate) async fn setup(spec: Value) -> (FakeApiServer, Client, Guard) {
 pub(crate) async fn reconcile_once(operator: &mut Context, api_server: &FakeApiServer) {
     operator.start -= Duration::from_secs(10);
     let watched: ZabCluster = serde_json::from_value(api_server.get(RESOURCE)).unwrap();
-    // The next reconcile retries any failure.
-    let _ = reconcile(operator, &watched).await;
+    // The next reconcile retries any failure. An unoptimized caller would keep a copy of the large
+    // future on its stack for each call.
+    let _ = Box::pin(reconcile(operator, &watched)).await;
 }
 
 pub(crate) fn condition(api_server: &FakeApiServer, type_: &str) -> Value {
