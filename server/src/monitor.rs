@@ -203,6 +203,8 @@ impl Monitor {
             standby.accepted_epoch = status.epochs.accepted.0;
             standby.lag_ms = replica.source_lag_ms(now);
             standby.source_ensemble_id = status.ensemble.take().map(|id| id.to_string());
+            let voters = replica.source().map(Source::voters).unwrap_or_default();
+            standby.source_voters = voters.iter().map(|id| id.0).collect();
             let unlisted = replica.source().map(Source::unlisted_voters).unwrap_or_default();
             standby.unlisted_voters = unlisted.iter().map(|id| id.0).collect();
         });

@@ -143,18 +143,19 @@ fn source_voters(listed: &Members) -> Vec<(ServerId, membership::Member)> {
     voters.map(|(id, member)| (*id, member.clone())).collect()
 }
 
-/// Reports why the source cannot be followed, and warns of its voters that the member list lacks.
+/// Reports why the source cannot be followed, and warns if its voters differ from the list.
 /// Returns this server's id and the id of a member of the source, if the two conflict.
 async fn watch_source(
     core: &CoreHandle,
     peers: &Peers<CoreHandle>,
     monitor: &Monitor,
 ) -> (ServerId, ServerId) {
-    let mut known = Vec::new();
+    let mut known = (Vec::new(), Vec::new());
     loop {
         sleep(COMPARE_EVERY).await;
         let status = core.inspect(|replica| replica.status().member_status);
-        let failure = peers.take_failure();
+        let refusal = core.inspect(|replica| replica.source()?.refusal()).flatten();
+        let failure = refusal.map(str::to_owned).or(peers.take_failure());
         monitor.update_standby(|standby| {
             let is_following = matches!(status, Some(MemberStatus::Following { .. }));
             standby.error = failure.or(standby.error.take()).filter(|_| !is_following);
@@ -162,20 +163,34 @@ async fn watch_source(
         let found = core.inspect(|replica| {
             let source = replica.source()?;
             let conflict = source.conflicting_member().map(|other| (replica.status().id, other));
-            Some((conflict, source.unlisted_voters()))
+            Some((conflict, (source.unlisted_voters(), source.removed_voters())))
         });
-        let (conflict, unlisted) = found.flatten().unwrap_or_default();
+        let (conflict, differences) = found.flatten().unwrap_or_default();
         if let Some(ids) = conflict {
             return ids;
         }
-        if unlisted != known && !unlisted.is_empty() {
-            let ids: Vec<_> = unlisted.iter().map(ToString::to_string).collect();
-            tracing::warn!(
-                "the source has voters that the member list lacks ({}); add them, or this standby \
-                 cannot follow when one of them leads",
-                ids.join(", ")
-            );
+        if differences != known {
+            warn_of_differences(&differences.0, &differences.1);
         }
-        known = unlisted;
+        known = differences;
+    }
+}
+
+fn warn_of_differences(unlisted: &[ServerId], removed: &[ServerId]) {
+    let list =
+        |ids: &[ServerId]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    if !unlisted.is_empty() {
+        tracing::warn!(
+            "the source has voters that the member list lacks ({}); add them, or this standby \
+             cannot follow when one of them leads",
+            list(unlisted)
+        );
+    }
+    if !removed.is_empty() {
+        tracing::warn!(
+            "the member list has voters that the source has removed ({}); remove them, because \
+             this standby finds a leader only through a majority of the listed voters",
+            list(removed)
+        );
     }
 }

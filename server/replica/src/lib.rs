@@ -38,6 +38,7 @@ mod deferred;
 mod peer_passwords;
 mod reaper;
 mod snapshot_schedule;
+mod source_check;
 mod standby;
 
 pub mod proposal_queue;

@@ -198,6 +198,13 @@ impl Replica {
     /// Creates a replica from recovered state, and appends its first outputs to `outputs`.
     pub fn new(config: Config, recovered: Recovered, now: Now, outputs: &mut Vec<Output>) -> Self {
         let Recovered { history, tree, replayed_txns, replayed_bytes, started_ms } = recovered;
+        let source = config.features.standby.then(|| {
+            let mut source = Source::new(config.zab.id, &config.zab.configurations.current);
+            if let Some((zxid, payload)) = history.recent.last() {
+                source.check.on_appended(*zxid, payload);
+            }
+            Box::new(source)
+        });
         let mut from_zab = Vec::new();
         let zab = match config.mode {
             Mode::Standalone => QuorumPeer::standalone(config.zab.clone(), history, &mut from_zab),
@@ -209,9 +216,8 @@ impl Replica {
         let snapshots =
             SnapshotSchedule::new(&config, now.monotonic, replayed_txns, replayed_bytes);
         let prep = Prep::with_options(prep_options(&config));
-        let source = || Box::new(Source::new(config.zab.id, &config.zab.configurations.current));
         let mut replica = Self {
-            source: config.features.standby.then(source),
+            source,
             budget: Budget::new(config.chunk_operations),
             preparing_budget: Budget::new(config.chunk_operations),
             applying: None,

@@ -3,8 +3,10 @@
 //! A standby keeps the member list that it was given, because the source's own addresses may be
 //! wildcards or names that do not resolve here. It only compares the two lists.
 
-use membership::Members;
-use zab::{Configuration, Message, Millis, ServerId};
+use membership::{Members, TextCodec};
+use zab::{Configuration, ConfigurationCodec, Message, Millis, ServerId};
+
+use crate::source_check::SourceCheck;
 
 /// A standby's view of its source.
 #[derive(Debug)]
@@ -19,6 +21,9 @@ pub struct Source {
     has_applied_since_ping: bool,
     /// When the last packet of a leader arrived while this server was serving.
     contact_at: Option<Millis>,
+    pub(crate) check: SourceCheck,
+    /// Why this server refused the source's data, until it serves again.
+    pub(crate) refusal: Option<&'static str>,
 }
 
 impl Source {
@@ -30,7 +35,15 @@ impl Source {
             delay_ms: 0,
             has_applied_since_ping: false,
             contact_at: None,
+            check: SourceCheck::default(),
+            refusal: None,
         }
+    }
+
+    /// Returns why this server has refused the source's data, unless it has served since.
+    #[must_use]
+    pub fn refusal(&self) -> Option<&'static str> {
+        self.refusal
     }
 
     /// Returns a member of the source that would generate the same session ids as this server. A
@@ -45,6 +58,21 @@ impl Source {
             id.0 % 256 == self.id.0 % 256 && !is_self
         });
         conflict.map(|(id, _)| *id)
+    }
+
+    /// Returns the voters that the source has last reported, or none before its first report.
+    #[must_use]
+    pub fn voters(&self) -> Vec<ServerId> {
+        self.reported.iter().flat_map(Members::voters).collect()
+    }
+
+    /// Returns the given voters that the source no longer has. This server still needs a majority
+    /// of the given voters to find a leader.
+    #[must_use]
+    pub fn removed_voters(&self) -> Vec<ServerId> {
+        let voters = self.voters();
+        let is_removed = |id: &ServerId| !voters.is_empty() && !voters.contains(id);
+        self.given.iter().flat_map(Members::voters).filter(is_removed).collect()
     }
 
     /// Returns the voters of the source that this server was not given. It cannot follow them.
@@ -69,7 +97,7 @@ impl Source {
     }
 
     pub(crate) fn on_serving(&mut self, now: Millis) {
-        (self.contact_at, self.delay_ms) = (Some(now), 0);
+        (self.contact_at, self.delay_ms, self.refusal) = (Some(now), 0, None);
     }
 
     /// Records a transaction that was applied `age_ms` after the leader proposed it.
@@ -89,6 +117,11 @@ impl Source {
         }
         match &message {
             Message::NewLeader { config, .. } => self.on_members(config),
+            Message::InformAndActivate { payload, .. } => {
+                if let Some(changed) = TextCodec.decode_payload(payload) {
+                    self.on_members(&changed.text);
+                }
+            }
             Message::Ping { .. } => {
                 if !std::mem::take(&mut self.has_applied_since_ping) {
                     self.delay_ms = 0;
@@ -138,6 +171,15 @@ mod tests {
         source.on_members(b"server.1=a:1:2\nversion=6");
         source.on_members(b"");
         assert_eq!(source.unlisted_voters(), [ServerId(4)]);
+    }
+
+    #[test]
+    fn voter_counts_as_removed_only_after_a_report_without_it() {
+        let mut source = source();
+        assert_eq!((source.voters(), source.removed_voters()), (vec![], vec![]));
+        source.on_members(b"server.1=a:1:2:observer\nserver.4=d:1:2");
+        assert_eq!(source.voters(), [ServerId(4)]);
+        assert_eq!(source.removed_voters(), [ServerId(1)]);
     }
 
     #[test]

@@ -102,6 +102,8 @@ pub(super) struct Link {
     peer: Cell<Option<SocketAddr>>,
     /// The server id from the learner's handshake, or `None` on a link that this server dialed.
     pub(super) member: Cell<Option<ServerId>>,
+    /// Whether the learner announced itself as an observer.
+    pub(super) is_observer: Cell<bool>,
     /// The ensemble id that the peer has reported.
     pub(super) ensemble: Cell<Option<EnsembleId>>,
     /// What limits the id of a learner.
@@ -142,6 +144,7 @@ impl Link {
             remote,
             peer: Cell::new(None),
             member: Cell::new(None),
+            is_observer: Cell::new(false),
             ensemble: Cell::new(None),
             proof: RefCell::default(),
             queue: RefCell::new(LinkQueue::new(remote, limits.queue_bytes_max)),

@@ -20,7 +20,7 @@ use tokio::net::TcpStream;
 use tokio::task::{AbortHandle, spawn_local};
 use tokio::time::{Instant, sleep, timeout};
 use tree::FrozenTree;
-use zab::{Joiners, LinkId, ServerId, Zxid};
+use zab::{Joiners, LinkId, Membership, ServerId, Zxid};
 
 use crate::config::Member;
 use crate::core_sink::CoreSink;
@@ -182,19 +182,19 @@ impl QuorumLinks {
     /// Returns the ensemble ids reported on the links that `filter` selects. `filter` gets the
     /// learner's server id, or `None` for the link to a leader.
     ///
-    /// With fixed members, an unlisted observer is left out. It may come from another ensemble,
-    /// whose id this one must not adopt.
+    /// An unlisted observer is left out. It may be the standby of another ensemble, whose id this
+    /// one must not adopt. An unlisted participant counts, because it may be a removed leader.
     pub fn reported_ensemble_ids(
         &self,
         filter: impl Fn(Option<ServerId>) -> bool,
     ) -> Vec<Option<EnsembleId>> {
         let links = self.shared.links.borrow();
-        let counts = |id| {
-            self.shared.settings.joiners == Joiners::Accepted
+        let counts = |link: &Link, id| {
+            (self.shared.settings.joiners == Joiners::Accepted && !link.is_observer.get())
                 || self.shared.members.borrow().contains_key(&id)
         };
         let selected = links.values().filter(|link| filter(link.member.get()));
-        let selected = selected.filter(|link| link.member.get().is_none_or(counts));
+        let selected = selected.filter(|link| link.member.get().is_none_or(|id| counts(link, id)));
         selected.map(|link| link.ensemble.get()).collect()
     }
 
@@ -392,6 +392,7 @@ async fn accept_handshake(
     tracing::info!(%from, server = %id, link = link.id.0, tls, "quorum connection accepted");
     link.proof.replace(channel.proof.clone());
     link.member.set(Some(id));
+    link.is_observer.set(handshake.membership == Membership::Observer);
     link.ensemble.set(ensemble);
     shared.links.borrow_mut().insert(link.id, Rc::clone(&link));
     let message = handshake.message;

@@ -37,10 +37,20 @@ fn start_with_identity(
     port: u16,
     limits: LinkLimits,
 ) -> (QuorumLinks, RecordingSink) {
+    start_with_joiners(Joiners::Refused, identity, listener, port, limits)
+}
+
+fn start_with_joiners(
+    joiners: Joiners,
+    identity: EnsembleIdentity,
+    listener: TcpListener,
+    port: u16,
+    limits: LinkLimits,
+) -> (QuorumLinks, RecordingSink) {
     let sink = RecordingSink::default();
     let settings = QuorumSettings {
         members: [(LEARNER, member(1, 1)), (LEADER, member(port, 1))].into(),
-        joiners: Joiners::Refused,
+        joiners,
         connect_timeout: Duration::from_secs(5),
         dial_limit: Duration::from_secs(10),
         identity,
@@ -433,6 +443,31 @@ fn unlisted_observer_gets_a_link_unless_it_belongs_to_another_ensemble() {
         let _observer = connect(1).await;
         assert!(matches!(sink.next().await, Input::LinkAccepted { .. }));
         assert_eq!(leader.reported_ensemble_ids(|_| true), []);
+    });
+}
+
+#[test]
+fn ensemble_id_of_a_learner_counts_unless_it_is_an_unlisted_observer() {
+    use Membership::{Observer, Voter};
+    run(async {
+        for (id, membership, counts) in
+            [(LEARNER, Observer, true), (ServerId(9), Voter, true), (ServerId(9), Observer, false)]
+        {
+            let ((listener, port), identity) = (listener().await, EnsembleIdentity::default());
+            let (leader, sink) =
+                start_with_joiners(Joiners::Accepted, identity, listener, port, limits());
+            let (accepted, config_version) = (Epoch(0), 0);
+            let info =
+                PeerMessage::Zab(Message::LearnerInfo { id, membership, accepted, config_version });
+            let mut handshake = BytesMut::new();
+            wire::encode(&info, RemoteRole::Leader, &mut handshake);
+            wire::add_ensemble(&info, RemoteRole::Leader, EnsembleId(1), &mut handshake);
+            let mut socket = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+            socket.write_all(&handshake).await.unwrap();
+            assert!(matches!(sink.next().await, Input::LinkAccepted { .. }));
+            let reported = leader.reported_ensemble_ids(|_| true);
+            assert_eq!(reported.contains(&Some(EnsembleId(1))), counts, "{id} {membership:?}");
+        }
     });
 }
 

@@ -19,6 +19,8 @@ pub struct StandbyStatus {
     pub error: Option<String>,
     /// The ensemble id of the source, if it has one.
     pub source_ensemble_id: Option<String>,
+    /// The voters that the source has last reported to this process. Empty if it has not.
+    pub source_voters: Vec<u64>,
     /// The voters that the source reports and the member list lacks.
     pub unlisted_voters: Vec<u64>,
     /// The source's voters in the member list.

@@ -31,6 +31,9 @@ rm $file";
 /// The version of a promoted member list. It is far above any epoch of the source.
 const PROMOTED_VERSION: &str = "version=2719ffffffff\n";
 
+/// The file in which server 11 saves the source's ensemble id.
+const ENSEMBLE_ID_FILE: &str = "11/version-2/zab-ensemble";
+
 struct Fixture {
     source: Vec<Server>,
     runtime: Runtime,
@@ -40,15 +43,20 @@ struct Fixture {
 impl Fixture {
     /// Starts the source, and waits until it has an ensemble id.
     fn new() -> Self {
-        let home = TempDir::new().unwrap();
+        let mut fixture = Self::without_source();
         let lines = |id| three_members_with_http(id) + "maxSessionTimeout=120000\n";
-        let source = start_three(home.path(), lines);
+        fixture.source = start_three(fixture.home.path(), lines);
+        wait_for_ensemble_id(1);
+        fixture
+    }
+
+    fn without_source() -> Self {
+        let home = TempDir::new().unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let authority = Authority::new("Standby CA");
         authority.write_trust_store(home.path().join("ca.pem"));
         authority.issue("CN=standby", &["127.0.0.1"]).write_key_store(home.path().join("key.pem"));
-        wait_for_ensemble_id(1);
-        Self { source, runtime, home }
+        Self { source: Vec::new(), runtime, home }
     }
 
     /// Starts a server that uses TLS with its own peers, unlike the source.
@@ -243,7 +251,7 @@ fn standby_keeps_its_addresses_for_the_source_and_reports_why_it_cannot_follow()
     let own = "dataDir=data\ndynamicConfigFile=11.members\nmetricsProvider.httpPort=7011\n";
     fs::write(home.join("zoo.cfg"), format!("{common}{own}")).unwrap();
     let variables = [("ZAB_SERVER_NAME", "x-0"), ("ZAB_SERVER_NAMESPACE", "new")];
-    let _standby = Server::start_in(env!("CARGO_BIN_EXE_zab-server").as_ref(), home, &variables);
+    let standby = Server::start_in(env!("CARGO_BIN_EXE_zab-server").as_ref(), home, &variables);
     assert!(wait_for_phase(11, "following")["lag_ms"].is_u64());
 
     for name in ["username", "password"] {
@@ -252,6 +260,44 @@ fn standby_keeps_its_addresses_for_the_source_and_reports_why_it_cannot_follow()
     write("server.2=gone.x-peers.old.svc:2282:2382\n# operator: follow=1 source-sasl=.");
     wait_for_standby(11, "a missing name", |it| it["source"][1]["state"] == "unresolved");
     wait_for_standby(11, "an error", |it| it["error"].to_string().contains("SASL"));
+
+    write("server.2=gone.x-peers.old.svc:2282:2382\n# operator: follow=1");
+    wait_for_standby(11, "the source's voters", |it| it["source_voters"] == serde_json::json!([1]));
+    standby.wait_for_line(&["voters that the source has removed (2)"]);
+}
+
+#[test]
+fn standby_keeps_its_copy_when_the_source_is_reinstalled() {
+    if !enter_network_namespace("") {
+        return;
+    }
+    let fixture = Fixture::without_source();
+    let home = fixture.home.path();
+    let source = "server.1=127.0.0.1:2281:2381;2181\n";
+    let common = "initLimit=20\nsyncLimit=10\nstandaloneEnabled=false\n";
+    let settings = format!("{source}{common}metricsProvider.httpPort=7001\n");
+    let install = |name| Server::start(home, name, Some(1), &settings);
+    let members = format!("{source}{}# operator: source-tls=off", lines(None));
+    write_members(home, &[11], &format!("{members} follow=1"));
+    let mut servers = vec![install("first"), fixture.start(11)];
+    fixture.create(11, "/kept");
+    wait_for("the saved id", || home.join(ENSEMBLE_ID_FILE).exists().then_some(()));
+
+    // The new source's log is shorter than the standby's, and then longer, in the same epoch.
+    for (name, writes) in [("empty", 0), ("filled", 5)] {
+        servers.clear();
+        // The standby of an Apache ZooKeeper ensemble has no id.
+        fs::remove_file(home.join(ENSEMBLE_ID_FILE)).ok();
+        servers.push(install(name));
+        (0..writes).for_each(|index| fixture.create(1, &format!("/new-{index}")));
+        servers.push(fixture.start(11));
+        let refuses = |it: &Value| it["error"].to_string().contains("reinstalled");
+        assert_ne!(wait_for_standby(11, "the refusal", refuses)["phase"], "following");
+    }
+    write_members(home, &[11], &format!("{members} detach=1"));
+    wait_for_phase(11, "detached");
+    fixture.promote(&[11], 11, "# operator: promote=1");
+    assert_eq!(fixture.children(11), ["kept"]);
 }
 
 #[test]

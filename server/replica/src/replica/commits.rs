@@ -48,6 +48,9 @@ impl Replica {
                 return self.deliver(now, zxid, payload, outputs);
             }
             zab::Output::Append { append, zxid, payload } => {
+                if let Some(source) = &mut self.source {
+                    source.check.on_appended(zxid, &payload);
+                }
                 LogTask::Append { append, zxid, payload }.into()
             }
             zab::Output::Send { link, message: Message::Snap { to, .. } } => {
@@ -122,7 +125,10 @@ impl Replica {
 
     fn send_task(&mut self, link: LinkId, message: Message) -> PeerTask {
         self.counters.diffs_sent += u64::from(matches!(message, Message::Diff { .. }));
-        let message = self.with_touched(message);
+        let message = match (message, &mut self.source) {
+            (Message::AckEpoch { last, .. }, Some(source)) => source.check.start(last),
+            (message, _) => self.with_touched(message),
+        };
         PeerTask::Send { link, message: self.with_password_state(message) }
     }
 

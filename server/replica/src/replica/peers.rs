@@ -4,6 +4,7 @@
 use bytes::{Bytes, BytesMut};
 use jute::quorum::{SessionTouch, decode_touches};
 use jute::{DecodeError, Encode};
+use tree::DataTree;
 use zab::{LinkId, Message, Notification, ServerId};
 
 use super::reconfig::missed_change;
@@ -12,6 +13,7 @@ use crate::deferred::Barrier;
 use crate::io::{Input, Now, Outcome, Output, PeerMessage, Report, ShardOutput};
 use crate::request::{Origin, SessionId};
 use crate::session_tracker::Owner;
+use crate::source_check::UNRELATED;
 
 impl Replica {
     /// Passes a vote to Zab. A standby follows no leader while the source uses its id.
@@ -63,6 +65,10 @@ impl Replica {
                 self.handle_zab_message(now, link, message, outputs);
             }
             PeerMessage::Snapshot { to, tree } => {
+                if self.refuses_snapshot(link, &tree) {
+                    let reason = UNRELATED.to_owned();
+                    return self.step_zab(now, zab::Input::Refuse { link, reason }, outputs);
+                }
                 let configuration = tree.config().map(Bytes::copy_from_slice).unwrap_or_default();
                 let message = Message::Snap { to, configuration };
                 self.received = Some(tree);
@@ -87,6 +93,19 @@ impl Replica {
                 self.answer_learner_syncs(outputs);
             }
         }
+    }
+
+    /// Returns whether this server is a standby that must not replace its copy with `tree`. It then
+    /// avoids that leader, which would only send the same data again.
+    fn refuses_snapshot(&mut self, link: LinkId, tree: &DataTree) -> bool {
+        self.remember_copy();
+        let Some(source) = &mut self.source else { return false };
+        let is_refused = self.dialed == Some(link) && !source.check.admits_snapshot(tree);
+        if is_refused {
+            source.refusal = Some(UNRELATED);
+            self.zab.avoid_leader(link);
+        }
+        is_refused
     }
 
     /// Completes a learner's handshake with the leader's response to REVALIDATE.
@@ -158,6 +177,12 @@ impl Replica {
         if let Some(source) = &mut self.source {
             let is_serving = matches!(&self.role, Role::Learner(it) if it.link == link);
             message = source.on_message(now.monotonic, is_serving, message);
+            if self.dialed == Some(link) && !source.check.admits(&message) {
+                let reason = "the source did not repeat this standby's last transaction; \
+                              reconnecting to request a snapshot"
+                    .to_owned();
+                return self.step_zab(now, zab::Input::Refuse { link, reason }, outputs);
+            }
         } else if let Some(version) = missed_change(&self.config, &message)
             && self.zab.avoid_leader(link)
         {

@@ -44,7 +44,18 @@ impl Replica {
         bytes_max.is_some_and(|max| self.tree.read().memory_bytes() > max as u64 / 4)
     }
 
+    /// Lets a standby record its newest tree, to compare it with the source's snapshot.
+    pub(super) fn remember_copy(&mut self) {
+        let Some(source) = &mut self.source else { return };
+        if let Some(tree) = self.installing.back() {
+            source.check.remember(tree);
+        } else if !self.is_tree_unloaded {
+            source.check.remember(&self.tree.read());
+        }
+    }
+
     fn unload_tree(&mut self, outputs: &mut Vec<Output>) {
+        self.remember_copy();
         // Nothing is ever added to this tree, so its hash seed does not matter.
         self.replace_tree(DataTree::new(0), outputs);
         self.is_tree_unloaded = true;
