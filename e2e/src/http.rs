@@ -14,9 +14,21 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// # Errors
 /// Fails if connecting or reading takes more than two seconds, or if the response is malformed.
 pub fn get(address: SocketAddr, path: &str) -> Result<(u16, String)> {
+    request(address, path, "HTTP/1.1")
+}
+
+/// Like [`get`], for a server that sends large bodies in chunks. HTTP/1.0 has no chunks.
+///
+/// # Errors
+/// As [`get`].
+pub fn get_unchunked(address: SocketAddr, path: &str) -> Result<(u16, String)> {
+    request(address, path, "HTTP/1.0")
+}
+
+fn request(address: SocketAddr, path: &str, version: &str) -> Result<(u16, String)> {
     let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n")?;
+    write!(stream, "GET {path} {version}\r\nHost: {address}\r\nConnection: close\r\n\r\n")?;
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
     let (head, body) =

@@ -27,6 +27,8 @@ pub struct OperatorFixture<'a> {
     pub kubectl: &'a Kubectl,
     /// The operator processes.
     pub operators: Vec<Operator>,
+    /// The address of `kubectl proxy`.
+    api_server: SocketAddr,
     _proxy: Process,
     _scratch: Scratch,
 }
@@ -59,7 +61,7 @@ impl<'a> OperatorFixture<'a> {
             };
             operators.push(Operator::start(upstream, clock, &scratch.path().join(name))?);
         }
-        Ok(Self { kubectl, operators, _proxy: proxy, _scratch: scratch })
+        Ok(Self { kubectl, operators, api_server: address, _proxy: proxy, _scratch: scratch })
     }
 
     /// Sets the fault on the API proxies of all operators.
@@ -86,8 +88,13 @@ impl<'a> OperatorFixture<'a> {
     /// # Errors
     /// Fails after [`TIMEOUT`].
     pub fn wait_until_done(&self, name: &str) -> anyhow::Result<()> {
+        // Tests spend most of their time here, and each start of kubectl takes 0.1 s of CPU time.
+        let namespace = self.kubectl.namespace();
+        let path = format!("/apis/zab.dev/v1/namespaces/{namespace}/zabclusters/{name}");
         wait_for(TIMEOUT, "the operator to apply the spec", || {
-            Ok(is_done(&self.kubectl.get(&["zab", name])?).then_some(()))
+            let (status, body) = crate::http::get_unchunked(self.api_server, &path)?;
+            ensure!(status == 200, "GET {path} returned {status}: {body}");
+            Ok(is_done(&serde_json::from_str(&body)?).then_some(()))
         })
     }
 
