@@ -71,6 +71,14 @@ bench: ## benchmark beside Apache ZooKeeper and write docs/benchmarks.md; ROUNDS
 	$(release)/zab-bench compare --server $(release)/zab-server \
 		$(if $(BASELINE),--baseline $(BASELINE)) --rounds $(ROUNDS) --seconds $(SECONDS) --output $(BENCHMARKS) --json target/bench/results.json
 
+# The `zab` command is built with the settings of server/Dockerfile, because this target measures it.
+.PHONY: bench-backup
+bench-backup: ## measure backups and restores of a million znodes, and write the last section of docs/benchmarks.md
+	CARGO_PROFILE_RELEASE_LTO=false CARGO_PROFILE_RELEASE_OPT_LEVEL=1 CARGO_PROFILE_RELEASE_CODEGEN_UNITS=4 \
+		cargo build --release -p zab-cli
+	cargo build --release -p zab-server -p zab-bench
+	$(release)/zab-bench backup --server $(release)/zab-server --cli $(release)/zab --output $(BENCHMARKS)
+
 # The number of simulator seeds, and the first one.
 RUNS ?= 1000
 FROM ?= 0
@@ -113,9 +121,13 @@ migration: ## migrate an Apache ZooKeeper ensemble to zab-server and back, under
 e2e-faults: ## test the operator with faults between it and the API server (root)
 	@e2e/check lab faults
 
+.PHONY: e2e-backup
+e2e-backup: ## test backups, restores and moving in, on the lab with a real S3 server (root)
+	@e2e/check lab s3 backup backup_long
+
 .PHONY: e2e
 e2e: ## run the short and the long Kubernetes tests (root)
-	@e2e/check lab operator cluster installation faults
+	@e2e/check lab operator backup cluster installation faults backup_long
 
 .PHONY: upgrade-test
 upgrade-test: ## upgrade from each earlier release under a writing client, and roll back (root)

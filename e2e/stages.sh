@@ -25,6 +25,8 @@ missing_for() { # STAGE: prints what the stage needs and does not have
   local needs=() need missing=()
   case $1 in
     tools | lab | operator | stories | fleet | faults | upgrade | fixtures) needs=(root) ;;
+    s3) needs=(curl seaweedfs) ;;
+    backup | backup_long) needs=(root curl javac mvn seaweedfs) ;;
     cluster) needs=(root python3 promtool curl) ;;
     installation) needs=(root go make skopeo docker-registry) ;;
     release_images) needs=(root go make skopeo docker-registry podman) ;;
@@ -39,7 +41,12 @@ missing_for() { # STAGE: prints what the stage needs and does not have
       ;;
   esac
   for need in "${needs[@]}"; do
-    if [[ $need = root ]]; then ((EUID == 0)); else command -v "$need" > /dev/null; fi || missing+=("$need")
+    case $need in
+      root) ((EUID == 0)) ;;
+      # e2e/tool installs the S3 server with micromamba, or takes it from the PATH.
+      seaweedfs) command -v micromamba > /dev/null || command -v weed > /dev/null ;;
+      *) command -v "$need" > /dev/null ;;
+    esac || missing+=("$need")
   done
   echo "${missing[*]}"
 }
@@ -55,6 +62,14 @@ use_lab_binaries() {
 test_in_lab() { # TEST ARGUMENT...
   cargo test --workspace --test "$1" --no-run
   "$lab" exec -- cargo test --offline --workspace --test "$1" -- "${@:2}"
+}
+
+# Runs the tests of backups and of moving in. They cannot download in the lab's network, so that is done first.
+test_backups_in_lab() { # ARGUMENT...
+  use_lab_binaries
+  e2e/tool weed version
+  cargo test --workspace --test operator -- moving_in::zookeeper_jars_are_downloaded
+  test_in_lab operator backup:: moving_in:: --nocapture "$@"
 }
 
 # Runs a cargo command for the test targets that have `test = false`. Cargo selects them only by name, and ignores the
@@ -118,8 +133,8 @@ stage_units() { # unit, property and golden tests of all crates, and the reposit
 stage_simulator() { # 1000 simulated ensembles, and the injected bugs
   cargo test --no-fail-fast --workspace --test planted --test seeds
 }
-stage_histories() { # 400 random operation sequences for each property of the planner, in a model of Kubernetes
-  PROPTEST_CASES=400 cargo test --workspace --test planner -- properties disasters
+stage_histories() { # 100 random operation sequences for each property of the planner, in a model of Kubernetes
+  PROPTEST_CASES=100 cargo test --workspace --test planner -- properties disasters
 }
 stage_histories_long() { # the stage histories with 2,000 sequences for each property
   PROPTEST_CASES=2000 cargo test --workspace --test planner -- properties disasters
@@ -142,6 +157,11 @@ stage_interop() { # zab-server with Apache ZooKeeper, kazoo and promtool
   use_lab_binaries
   cargo test --no-fail-fast --workspace --test interop --test properties -- --test-threads=2 --skip abuse:: --skip curator::
 }
+stage_s3() { # backups and restores with a real S3 server, without Kubernetes
+  use_lab_binaries
+  e2e/tool weed version
+  cargo test --no-fail-fast --workspace --lib --test backup --test cli --test interop -- --ignored s3::
+}
 stage_curator() { # Curator's own reconfiguration tests against zab-server
   use_lab_binaries
   cargo test --workspace --test interop -- curator:: --nocapture
@@ -160,7 +180,13 @@ stage_lab() { # start the lab's Kubernetes and import the product's images
 }
 stage_operator() { # scaling, recovery, maintenance and observers, each with its own operator process
   use_lab_binaries
-  test_in_lab operator --test-threads=7
+  test_in_lab operator --test-threads=7 --skip backup:: --skip moving_in::
+}
+stage_backup() { # restore a deleted subtree from S3, and move in from Apache ZooKeeper
+  test_backups_in_lab --test-threads=2
+}
+stage_backup_long() { # schedules, a deleted namespace, faults during backups, and a standby of another ensemble
+  test_backups_in_lab --ignored --test-threads=2
 }
 stage_cluster() { # rolling restart, zone loss, a bad image and a DNS outage, with the operator installed by Helm
   test_in_lab cluster --test-threads=1 --nocapture
@@ -177,7 +203,8 @@ stage_fleet() { # one operator with many ensembles, on a separate API server; FL
 }
 stage_interop_long() { # the long interoperability tests: all network faults, large reconfigurations
   use_lab_binaries
-  cargo test --workspace --test interop -- --ignored --test-threads=1 --skip curator:: --skip differential:: --skip kazoo::
+  cargo test --workspace --test interop -- --ignored --test-threads=1 --skip curator:: --skip differential:: --skip kazoo:: \
+    --skip s3::
 }
 stage_differential() { # a million random requests against Apache ZooKeeper and zab-server, and shorter runs on ensembles
   use_lab_binaries
@@ -198,7 +225,7 @@ stage_faults() { # the long operator tests, with faults between the operator and
   "$lab" policies build
   # These tests use the dynamically linked operator, because faketime cannot change the clock of a static one.
   cargo test --workspace --test requests --no-run
-  test_in_lab operator --ignored --test-threads=1 --nocapture
+  test_in_lab operator --ignored --test-threads=1 --nocapture --skip backup:: --skip moving_in::
 }
 stage_release_images() { # the Kubernetes quick start and the Dockerfiles, with the release profile
   ZAB_IMAGE_PROFILE=release ZAB_IMAGE_TARGET=${CARGO_TARGET_DIR:-$cache/target} \

@@ -1,9 +1,11 @@
 //! The operator and its ensembles on the lab's Kubernetes cluster.
 
-pub mod api_proxy;
 pub mod lab;
+
+pub mod api_proxy;
 pub mod registry;
 pub mod webhook;
+pub mod zookeeper;
 
 pub mod operator;
 pub mod rolling;

@@ -95,7 +95,7 @@ impl Prometheus {
     }
 
     /// Returns the queries of all panels and variables of the chart's dashboards, as Grafana would
-    /// send them for one ensemble.
+    /// send them for one ensemble. The panels that only a standby fills are left out.
     ///
     /// # Errors
     /// Fails if a dashboard cannot be read or has no queries.
@@ -106,7 +106,8 @@ impl Prometheus {
             let text = fs::read_to_string(self.scratch.path().join(name)).context(name)?;
             let text = text.replace("$namespace", namespace).replace("$ensemble", ensemble);
             let dashboard: Value = serde_json::from_str(&text.replace("$__rate_interval", "1m"))?;
-            let panels = list(&dashboard["panels"]);
+            let mut panels = list(&dashboard["panels"]);
+            panels.retain(|panel| panel["fieldConfig"]["defaults"]["noValue"] != "Not a standby");
             let targets = Vec::from_iter(panels.iter().flat_map(|panel| list(&panel["targets"])));
             ensure!(!targets.is_empty(), "{name} has no queries");
             for target in targets {

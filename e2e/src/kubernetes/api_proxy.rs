@@ -25,6 +25,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::kubernetes::lab::SERVER_SELECTOR;
+
 /// The largest request body that the proxy accepts. Every Kubernetes object is smaller.
 const BODY_BYTES_MAX: usize = 8 << 20;
 
@@ -261,7 +263,7 @@ impl Inner {
             _ => return Ok(None),
         };
         let pods = format!(
-            "/api/v1/namespaces/{}/pods?labelSelector=app.kubernetes.io/managed-by=zab-operator",
+            "/api/v1/namespaces/{}/pods?labelSelector={SERVER_SELECTOR}",
             self.upstream.namespace
         );
         let response = self.send(hyper::Request::get(pods).body(Full::default())?).await?;

@@ -4,11 +4,12 @@
 //! These tests must run in the lab's control plane network (`e2e/lab/lab exec -- …`). There,
 //! kubectl and helm are configured for the cluster, and pod IPs are reachable.
 
+use std::net::Ipv4Addr;
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::commands::{Kubectl, run};
 use crate::http;
@@ -22,6 +23,18 @@ const OPERATOR_NAMESPACE: &str = "zab-system";
 const OPERATOR_METRICS_PORT: u16 = 8080;
 /// The registry name of the images that the lab builds.
 pub const REGISTRY: &str = "lab.local";
+/// The address of the control plane, at which pods reach a server that a test starts.
+pub const CONTROL_PLANE: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 10);
+/// The label selector of server pods. It leaves out the pods that back up and restore.
+pub const SERVER_SELECTOR: &str = "app.kubernetes.io/managed-by=zab-operator,zab.dev/ensemble";
+/// The names of the current CRDs.
+pub const CRDS: [&str; 5] = [
+    "zabclusters.zab.dev",
+    "zabobserverpools.zab.dev",
+    "zabusers.zab.dev",
+    "zabbackups.zab.dev",
+    "zabbackupschedules.zab.dev",
+];
 /// The HTTP port of the servers.
 const HTTP_PORT: u16 = 7000;
 
@@ -124,6 +137,8 @@ pub fn dump(kubectl: &Kubectl) {
     show("objects", &["get", "zab,statefulset,pod,pvc,pdb", "--output=wide"]);
     show("ZabCluster", &["describe", "zab"]);
     show("events", &["get", "events", "--sort-by=.lastTimestamp"]);
+    show("backups", &["get", "zabbackup,zabbackupschedule,job,deployment", "--output=wide"]);
+    show("other logs", &["logs", "--selector=!zab.dev/ensemble", "--prefix", "--tail=40"]);
     for pod in pods(kubectl).unwrap_or_default() {
         show(&format!("log of {}", pod.name), &["logs", &pod.name, "--tail=60"]);
         if let Some(address) = &pod.address {
@@ -160,7 +175,7 @@ pub struct Pod {
 /// # Errors
 /// Fails if kubectl fails.
 pub fn pods(kubectl: &Kubectl) -> anyhow::Result<Vec<Pod>> {
-    let list = kubectl.get(&["pods", "--selector=app.kubernetes.io/managed-by=zab-operator"])?;
+    let list = kubectl.get(&["pods", "--selector", SERVER_SELECTOR])?;
     let text = |value: &Value| value.as_str().map(str::to_owned);
     let items = list["items"].as_array().cloned().unwrap_or_default();
     Ok(items
@@ -209,6 +224,24 @@ pub fn patch(kubectl: &Kubectl, patch: &Value) -> anyhow::Result<()> {
     let patch = patch.to_string();
     kubectl.run(&["patch", "zab", "three-zones", "--type=merge", "--patch", &patch])?;
     Ok(())
+}
+
+/// Makes the `ZabCluster` `name` archive to a new volume, and waits until it does.
+///
+/// # Errors
+/// Fails if an object is rejected, or after five minutes.
+pub fn archive_to_volume(kubectl: &Kubectl, name: &str) -> anyhow::Result<()> {
+    let claim = json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": { "name": "archive" },
+        "spec": {
+            "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } },
+        },
+    });
+    kubectl.apply(&claim.to_string())?;
+    let patch = r#"--patch={"spec":{"backup":{"store":{"volume":{"claimName":"archive"}}}}}"#;
+    kubectl.run(&["patch", "zab", name, "--type=merge", patch])?;
+    let wait = ["wait", "zab", name, "--for=condition=BackupReady", "--timeout=300s"];
+    kubectl.run_for(Duration::from_secs(310), &wait).map(drop)
 }
 
 /// Returns the output of `kubectl get zab three-zones`.

@@ -97,6 +97,11 @@ impl Operator {
         })
     }
 
+    /// Kills the process with SIGKILL. It is then started again.
+    pub fn kill(&self) {
+        kill(&self.process);
+    }
+
     /// Returns the number of times that the process was started.
     #[must_use]
     pub fn starts(&self) -> usize {

@@ -68,6 +68,7 @@ fn ensemble_survives_the_loss_of_a_zone() {
         let prometheus = monitoring::start_prometheus(&monitoring::ZONE_ALERTS_WITHOUT_DELAY)?;
         lab::deploy_three_zones(kubectl)?;
         kubectl.apply(monitoring::POOL_AND_USER)?;
+        lab::archive_to_volume(kubectl, "three-zones")?;
         // Cut off a zone that does not host the writer pod.
         lab::start_writing(kubectl, "/cluster-zone")?;
         let writer = kubectl.get(&["pod", "writer"])?;

@@ -43,7 +43,7 @@ fn check_selectors_and_ports(release: &str, namespace: &str) -> anyhow::Result<(
         }
         selections += 1;
     }
-    ensure!(selections == 3, "{manifests}");
+    ensure!(selections == 4, "{manifests}");
     Ok(())
 }
 
@@ -75,8 +75,7 @@ fn release_adopts_existing_crds_and_its_selectors_match_pods() {
     lab::apply_crds().unwrap();
     // Make the CRDs look as if they had been installed without Helm.
     let forget = ["meta.helm.sh/release-name-", "meta.helm.sh/release-namespace-"];
-    let crds = ["zabclusters.zab.dev", "zabobserverpools.zab.dev", "zabusers.zab.dev"];
-    let annotate = [&["annotate", "customresourcedefinition"][..], &crds].concat();
+    let annotate = [&["annotate", "customresourcedefinition"][..], &lab::CRDS].concat();
     run(MINUTE, "kubectl", &[&annotate[..], &forget].concat()).unwrap();
     in_namespace("install-alone", |kubectl| {
         let namespace = kubectl.namespace();
@@ -86,9 +85,7 @@ fn release_adopts_existing_crds_and_its_selectors_match_pods() {
         check_majority_zone_warning(namespace)?;
         let example = fs::read_to_string(repository().join("docs/examples/three-voters.yaml"))?;
         kubectl.apply(&example)?;
-        wait_for(MINUTE, "the server pods to be created", || {
-            Ok((!lab::pods(kubectl)?.is_empty()).then_some(()))
-        })?;
+        lab::archive_to_volume(kubectl, "example")?;
         check_selectors_and_ports("alone", namespace)?;
         // The release's roles and policies are cluster-wide, so they would outlive the namespace.
         run(MINUTE, "helm", &["uninstall", "alone", "--namespace", namespace])

@@ -3,13 +3,12 @@
 
 use anyhow::{Context as _, ensure};
 use e2e::commands::{Kubectl, run, run_with_input};
-use e2e::kubernetes::lab::{self, in_namespace};
+use e2e::kubernetes::lab::{self, CRDS, in_namespace};
 use e2e::wait::wait_for;
 
 use crate::common::{MINUTE, chart, install_with};
 
 const NAMESPACE: &str = "install-team";
-const CRDS: [&str; 3] = ["zabclusters.zab.dev", "zabobserverpools.zab.dev", "zabusers.zab.dev"];
 /// Each user is named after the built-in role that it has in the namespace.
 const USERS: [&str; 3] = ["admin", "edit", "view"];
 

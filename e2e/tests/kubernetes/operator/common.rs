@@ -85,6 +85,30 @@ pub(crate) fn wait_until_stalled(kubectl: &Kubectl, reason: &str) -> Result<Stri
     })
 }
 
+/// Waits until the condition `type_` of `object`, such as `zab/example`, has one of `reasons` for
+/// the current generation. Returns the condition's message.
+pub(crate) fn wait_for_reason(
+    kubectl: &Kubectl,
+    object: &str,
+    type_: &str,
+    reasons: &[&str],
+) -> Result<String> {
+    wait_for(TIMEOUT, &format!("{type_} of {object} to have a reason of {reasons:?}"), || {
+        let object = kubectl.get(&[object])?;
+        let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
+        let condition = conditions.find(|it| it["type"] == type_).context("it is missing")?;
+        let is_current = condition["observedGeneration"] == object["metadata"]["generation"];
+        ensure!(is_current && reasons.iter().any(|it| condition["reason"] == *it), "{condition}");
+        Ok(condition["message"].as_str().map(str::to_owned))
+    })
+}
+
+/// Returns the value of `key` in a Secret.
+pub(crate) fn entry(kubectl: &Kubectl, secret: &str, key: &str) -> Result<String> {
+    let template = format!("--output=go-template={{{{index .data {key:?} | base64decode}}}}");
+    kubectl.run(&["get", "secret", secret, &template])
+}
+
 /// Runs `action` while a client writes under `root`, and checks that no acknowledged write is lost.
 pub(crate) fn under_load(
     kubectl: &Kubectl,

@@ -3,12 +3,23 @@
 //!
 //! The ignored tests must run one at a time, because some of them inject lab-wide faults. `make
 //! test-long` and `make e2e-faults` run them.
+//!
+//! The modules `backup` and `moving_in` also need SeaweedFS and Java, so they have stages of their
+//! own. `make e2e-backup` runs them.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod common;
 mod plugin;
 
+mod application;
+mod examples;
+mod relay;
+mod users;
+
+mod bucket;
+
+mod backup;
 mod bootstrap;
 mod certificates;
 mod disruptions;
@@ -16,6 +27,7 @@ mod eviction;
 mod faults;
 mod leader_placement;
 mod maintenance;
+mod moving_in;
 mod network_policy;
 mod observers;
 mod other_namespace;
@@ -28,4 +40,3 @@ mod spread;
 mod stalled;
 mod storage;
 mod superuser;
-mod users;

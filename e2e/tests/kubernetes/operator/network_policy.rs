@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use e2e::commands::Kubectl;
 use e2e::kubernetes::fixture::OperatorFixture;
-use e2e::kubernetes::lab::{lab_command, pods};
+use e2e::kubernetes::lab::{archive_to_volume, lab_command, pods};
 use e2e::wait::wait_for;
 use serde_json::{Value, json};
 
@@ -50,6 +50,8 @@ fn check_policies(fixture: &OperatorFixture<'_>) -> Result<()> {
     let policy = json!({ "clientFrom": from("application"), "metricsFrom": from("prometheus") });
     // New members must be able to join under the policy.
     apply(3, json!({ "networkPolicy": policy }))?;
+    // The archiver must reach the servers, although `clientFrom` does not select it.
+    archive_to_volume(kubectl, NAME)?;
     wait_until_reachable(kubectl, "stranger", &[])?;
     wait_until_reachable(kubectl, "application", &[2181])?;
     wait_until_reachable(kubectl, "prometheus", &[7000])?;

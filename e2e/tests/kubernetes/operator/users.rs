@@ -8,11 +8,11 @@ use e2e::local::clients::Clients;
 use e2e::wait::wait_for;
 use serde_json::{Value, json};
 
-use crate::common::{NAME, servers, spec, wait_for_events, with_operator};
+use crate::common::{NAME, entry, servers, spec, wait_for_events, with_operator};
 use crate::plugin::{DENIED, Plugin};
 
 /// Applies a `ZabUser`, waits until it is ready, and returns its password.
-fn apply_user(kubectl: &Kubectl, name: &str, rotation: Value) -> Result<String> {
+pub(crate) fn apply_user(kubectl: &Kubectl, name: &str, rotation: Value) -> Result<String> {
     let user = json!({
         "apiVersion": "zab.dev/v1", "kind": "ZabUser", "metadata": { "name": name },
         "spec": { "cluster": NAME, "rotation": rotation },
@@ -26,11 +26,6 @@ fn apply_user(kubectl: &Kubectl, name: &str, rotation: Value) -> Result<String> 
         Ok(user["status"]["binding"]["name"].as_str().map(str::to_owned))
     })?;
     entry(kubectl, &secret, "password")
-}
-
-fn entry(kubectl: &Kubectl, secret: &str, key: &str) -> Result<String> {
-    let template = format!("--output=go-template={{{{index .data {key:?} | base64decode}}}}");
-    kubectl.run(&["get", "secret", secret, &template])
 }
 
 /// Returns the error code with which the server refused a request.

@@ -59,7 +59,7 @@ pub(crate) fn installed<T>(commit: &str, test: impl FnOnce() -> Result<T>) -> Re
 /// Removes the operator, the ensembles and the CRDs.
 fn remove() -> Result<()> {
     lab::uninstall_operator()?;
-    let crds = ["crd/zabclusters.zab.dev", "crd/zabobserverpools.zab.dev"];
+    let crds = [&["crd"][..], &lab::CRDS].concat();
     let namespace = format!("namespace/{NAMESPACE}");
     for objects in [&[namespace.as_str()][..], &crds] {
         run(TIMEOUT, "kubectl", &[&["delete", "--ignore-not-found"], objects].concat())?;

@@ -1,0 +1,22 @@
+# Moves a running Apache ZooKeeper ensemble into a ZabCluster, with its sessions. The source is
+# the StatefulSet `zookeeper` in the same namespace, as Bitnami's chart creates it.
+#
+#   kubectl apply -f move-in.yaml
+#   kubectl wait zab/example --for=condition=Ready --timeout=5m
+#
+# Point all clients at example-client:2181. Then request the promotion, and stop the source:
+#
+#   kubectl patch zab example --type=merge --patch '{"spec":{"bootstrap":{"fromZooKeeper":{"promote":true}}}}'
+#   kubectl scale statefulset zookeeper --replicas=0
+apiVersion: zab.dev/v1
+kind: ZabCluster
+metadata:
+  name: example
+spec:
+  replicas: 3
+  bootstrap:
+    fromZooKeeper:
+      statefulSet:
+        name: zookeeper
+        replicas: 3
+        serviceName: zookeeper-headless

@@ -1,0 +1,22 @@
+# A standby: a live copy of the ensemble `example` in the namespace `main`, for disaster recovery.
+# The source's `status.members` has the ids and the pods of its voters. Its `spec.networkPolicy.peersFrom`
+# must admit the standby's pods.
+#
+#   kubectl apply -f standby.yaml
+#   kubectl wait zab/standby --for=condition=Ready --timeout=5m
+#
+# When the source has stopped:
+#
+#   kubectl zab promote standby
+apiVersion: zab.dev/v1
+kind: ZabCluster
+metadata:
+  name: standby
+spec:
+  replicas: 3
+  bootstrap:
+    fromZooKeeper:
+      servers:
+        - { id: 1, host: example-0.example-peers.main.svc }
+        - { id: 2, host: example-1.example-peers.main.svc }
+        - { id: 3, host: example-2.example-peers.main.svc }

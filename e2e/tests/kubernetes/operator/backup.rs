@@ -1,0 +1,348 @@
+//! Backups to a real S3 server and restores from it, with TLS and authentication on.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use client::{Acl, CreateMode, Id, permission};
+use e2e::commands::{Kubectl, run};
+use e2e::kubernetes::fixture::{OperatorFixture, TIMEOUT};
+use e2e::kubernetes::lab::{lab_command, pods};
+use e2e::local::clients::Clients;
+use e2e::wait::wait_for;
+use serde_json::{Value, json};
+use testkit::Random;
+
+use crate::application::{Endpoint, LEDGER, LOCKS, Tree, Writer, ensure_same};
+use crate::bucket::{Bucket, STORE};
+use crate::common::{NAME, in_zones, wait_for_reason, with_operator};
+use crate::examples::example;
+use crate::plugin::Plugin;
+use crate::users::apply_user;
+
+/// The name of the ensemble in `restore.yaml`.
+const RESTORED: &str = "restored";
+/// The subtree that is deleted by accident.
+const ORDERS: &str = "/orders";
+
+/// Creates the ensemble of `backup.yaml`, and waits until it is archived.
+fn start_archived(fixture: &OperatorFixture<'_>, spec: &Value) -> Result<Endpoint> {
+    Bucket::create_secret(fixture.kubectl)?;
+    fixture.apply(NAME, spec)?;
+    fixture.wait_until_done(NAME)?;
+    wait_until_archiving(fixture.kubectl)?;
+    Endpoint::of_superuser(fixture.kubectl, NAME)
+}
+
+fn wait_until_archiving(kubectl: &Kubectl) -> Result<()> {
+    wait_for_reason(kubectl, &format!("zab/{NAME}"), "BackupReady", &["Archiving"]).map(drop)
+}
+
+/// Waits until the status says that the archive reaches `zxid`.
+fn wait_until_archived(kubectl: &Kubectl, zxid: i64) -> Result<()> {
+    wait_for(TIMEOUT, &format!("the archive to reach the zxid {zxid:#x}"), || {
+        let backup = &kubectl.get(&["zab", NAME])?["status"]["backup"];
+        let until = backup["restorableUntil"]["zxid"].as_str().unwrap_or("0x0");
+        ensure!(i64::from_str_radix(until.trim_start_matches("0x"), 16)? >= zxid, "{backup}");
+        Ok(Some(()))
+    })
+}
+
+/// Creates the `ZabBackup` of `backup-now.yaml` under `name`.
+fn request_backup(kubectl: &Kubectl, name: &str) -> Result<()> {
+    let mut backup = example(kubectl, "backup-now.yaml", "ZabBackup")?;
+    backup["metadata"]["name"] = json!(name);
+    kubectl.apply(&backup.to_string()).map(drop)
+}
+
+/// Waits until a `ZabBackup` has completed or failed, and returns its status.
+fn wait_for_backup(kubectl: &Kubectl, name: &str) -> Result<Value> {
+    wait_for(TIMEOUT, &format!("the backup {name} to end"), || {
+        let status = kubectl.get(&["zabbackup", name])?["status"].take();
+        ensure!(status["phase"] == "Completed" || status["phase"] == "Failed", "{status}");
+        Ok(Some(status))
+    })
+}
+
+/// Waits until the schedule of `backup.yaml` has created a backup after `previous`, and returns its
+/// name.
+fn wait_for_scheduled_backup(kubectl: &Kubectl, previous: &str) -> Result<String> {
+    wait_for(TIMEOUT, "a scheduled backup", || {
+        let status = &kubectl.get(&["zabbackupschedule", "nightly"])?["status"];
+        Ok(status["lastBackup"].as_str().filter(|name| *name != previous).map(str::to_owned))
+    })
+}
+
+/// Creates a subtree under `root`, with binary data, a private znode and changed znodes.
+fn create_orders(endpoint: &Endpoint, root: &str) -> Result<()> {
+    let clients = Clients::new()?;
+    let client = endpoint.connect(&clients, None)?;
+    let create = |path: &str, data: &[u8], acl: &[Acl<'_>], mode| {
+        clients.wait(client.create(&format!("{root}{path}"), data, acl, mode))
+    };
+    let private = Acl { perms: permission::ALL, id: Id { scheme: "user", id: "orders".into() } };
+    create("", b"", &[Acl::OPEN], CreateMode::Persistent)?;
+    create("/private", b"\0\xff binary", &[private], CreateMode::Persistent)?;
+    create("/Zoë's queue", b"", &[Acl::OPEN], CreateMode::Persistent)?;
+    for _ in 0..10 {
+        let mode = CreateMode::PersistentSequential;
+        let path = create("/Zoë's queue/order-", b"new", &[Acl::OPEN], mode)?;
+        clients.wait(client.set_data(&path, path.as_bytes(), 0))?;
+    }
+    clients.wait(client.close())
+}
+
+/// Waits until the server's clock has passed the next full second, and returns that second.
+fn wait_for_next_second(writer: &mut Writer) -> Result<i64> {
+    let second = writer.wait_for_writes(2)?.ctime_ms / 1000 + 1;
+    while writer.wait_for_writes(1)?.ctime_ms <= second * 1000 {}
+    Ok(second)
+}
+
+fn as_rfc_3339(second: i64) -> Result<String> {
+    let time = run(TIMEOUT, "date", &["--utc", &format!("--date=@{second}"), "+%FT%TZ"])?;
+    Ok(time.trim().to_owned())
+}
+
+/// Returns `tree` without the Stats, which a client cannot set.
+fn without_stats(mut tree: Tree) -> Tree {
+    tree.values_mut().for_each(|znode| znode.2 = client::Stat::default());
+    tree
+}
+
+#[test]
+fn deleted_subtree_is_restored_into_the_ensemble_and_as_a_new_ensemble() {
+    let bucket = Bucket::start().unwrap();
+    with_operator("backup", |fixture| {
+        let kubectl = fixture.kubectl;
+        let live = start_archived(fixture, &bucket.backup_spec(kubectl)?)?;
+        let mut writer = Writer::start(&live)?;
+        create_orders(&live, ORDERS)?;
+        request_backup(kubectl, "first")?;
+        let backup = wait_for_backup(kubectl, "first")?;
+        ensure!(backup["phase"] == "Completed", "{backup}");
+        // Only the archived log has these znodes.
+        create_orders(&live, &format!("{ORDERS}/later"))?;
+        let orders = live.read(ORDERS)?;
+
+        let second = wait_for_next_second(&mut writer)?;
+        let (time, plugin) = (as_rfc_3339(second)?, Plugin::install(kubectl)?);
+        plugin.run(&format!("deleteall {ORDERS}"))?;
+        wait_until_archived(kubectl, writer.wait_for_writes(2)?.czxid)?;
+        fixture.apply(RESTORED, &bucket.restore_spec(kubectl, json!({ "time": time }))?)?;
+
+        let restore = format!("--ensemble {NAME} restore --to {time} --path {ORDERS}");
+        let plan = bucket.run(&plugin, &format!("{restore} {STORE} --dry-run"))?;
+        ensure!(live.read(ORDERS)?.is_empty(), "the dry run changed the tree: {plan}");
+        // Without a store, the plugin needs no keys: the command runs in the archiver's pod.
+        plugin.run(&restore)?;
+        ensure_same(&without_stats(live.read(ORDERS)?), &without_stats(orders.clone()))?;
+        writer.wait_for_writes(2)?;
+        writer.stop_writing()?;
+        writer.ensure_no_write_is_lost(&live)?;
+
+        fixture.wait_until_done(RESTORED)?;
+        let restored = Endpoint::of_superuser(kubectl, RESTORED)?;
+        ensure_same(&restored.read(ORDERS)?, &orders)?;
+        let (mut actual, mut expected) = (restored.read(LEDGER)?, live.read(LEDGER)?);
+        actual.remove(LEDGER);
+        expected.retain(|path, znode| path != LEDGER && znode.2.ctime_ms <= second * 1000);
+        ensure_same(&actual, &expected)?;
+        ensure!(restored.read(LOCKS)?.len() == 1, "the restored ensemble has the writer's lock");
+        ensure!(fixture.ensemble_id(RESTORED)? != fixture.ensemble_id(NAME)?);
+        writer.release_lock(&live)
+    });
+}
+
+#[test]
+#[ignore = "takes minutes; run by `make test-long`"]
+fn schedule_takes_backups_and_turning_backups_on_restarts_no_server() {
+    let bucket = Bucket::start().unwrap();
+    with_operator("backup-schedule", |fixture| {
+        let kubectl = fixture.kubectl;
+        let (spec, mut without_backup) =
+            (bucket.backup_spec(kubectl)?, bucket.backup_spec(kubectl)?);
+        without_backup["backup"].take();
+        fixture.apply(NAME, &without_backup)?;
+        fixture.wait_until_done(NAME)?;
+        let uids =
+            || Ok::<_, anyhow::Error>(Vec::from_iter(pods(kubectl)?.into_iter().map(|it| it.uid)));
+        let before = uids()?;
+        let live = start_archived(fixture, &spec)?;
+        create_orders(&live, ORDERS)?;
+        let orders = live.read(ORDERS)?;
+
+        let mut schedule = example(kubectl, "backup.yaml", "ZabBackupSchedule")?;
+        schedule["spec"]["immediate"] = json!(true);
+        kubectl.apply(&schedule.to_string())?;
+        let first = wait_for_scheduled_backup(kubectl, "")?;
+        ensure!(wait_for_backup(kubectl, &first)?["phase"] == "Completed");
+        schedule["spec"]["schedule"] = json!("* * * * *");
+        kubectl.apply(&schedule.to_string())?;
+        let name = wait_for_scheduled_backup(kubectl, &first)?;
+        let backup = wait_for_backup(kubectl, &name)?;
+        ensure!(backup["phase"] == "Completed", "{backup}");
+        // Retention would remove this backup only after 14 days.
+        let id = backup["id"].as_str().context("the backup has no id")?;
+        let plugin = Plugin::install(kubectl)?;
+        plugin.run("backup create")?;
+        plugin.run("backup verify")?;
+        let listing = plugin.run("backup list")?;
+        ensure!(listing.contains(id), "{id} is not listed: {listing}");
+        ensure!(uids()? == before, "a server was restarted");
+
+        plugin.run(&format!("deleteall {ORDERS}"))?;
+        fixture.apply(RESTORED, &bucket.restore_spec(kubectl, json!({ "backup": id }))?)?;
+        fixture.wait_until_done(RESTORED)?;
+        ensure_same(&Endpoint::of_superuser(kubectl, RESTORED)?.read(ORDERS)?, &orders)
+    });
+}
+
+/// Waits until the restore has failed with a message that contains `cause`, and checks that no
+/// server has started.
+fn wait_for_failed_restore(kubectl: &Kubectl, cause: &str) -> Result<()> {
+    wait_for(TIMEOUT, &format!("the restore to fail because of {cause}"), || {
+        let message =
+            wait_for_reason(kubectl, &format!("zab/{NAME}"), "Ready", &["RestoreFailed"])?;
+        ensure!(message.contains(cause), "{message}");
+        Ok(Some(()))
+    })?;
+    ensure!(pods(kubectl)?.is_empty(), "a server started without the data");
+    Ok(())
+}
+
+#[test]
+#[ignore = "takes minutes; run by `make test-long`"]
+fn deleted_namespace_is_restored_from_the_bucket_alone() {
+    const ROOT: &str = "/apps/orders/data";
+    let bucket = Bucket::start().unwrap();
+    let (mut orders, mut old_id) = (Tree::new(), String::new());
+    with_operator("backup-namespace", |fixture| {
+        let kubectl = fixture.kubectl;
+        let live = start_archived(fixture, &bucket.backup_spec(kubectl)?)?;
+        let user = live.for_user("orders", &apply_user(kubectl, "orders", json!({}))?);
+        create_orders(&user, ROOT)?;
+        (orders, old_id) = (user.read(ROOT)?, fixture.ensemble_id(NAME)?);
+        let last = orders.values().map(|znode| znode.2.mzxid).max().unwrap_or_default();
+        wait_until_archived(kubectl, last)
+    });
+    // This waits until the namespace is gone, with its volumes and Secrets.
+    with_operator("backup-namespace", |fixture| {
+        let kubectl = fixture.kubectl;
+        let old_archive = bucket.objects_of(&old_id)?;
+        let mut spec = bucket.restore_spec(kubectl, Value::Null)?;
+        spec["backup"] = bucket.backup_spec(kubectl)?["backup"].take();
+        // The new ensemble need not have the layout of the old one.
+        spec["zones"] = in_zones(3)["zones"].take();
+        spec["storage"] = json!({ "log": { "size": "1Gi" } });
+
+        Bucket::create_secret(kubectl)?;
+        let mut wrong = spec.clone();
+        wrong["bootstrap"]["fromBackup"]["store"]["s3"]["prefix"] = json!("mistyped");
+        fixture.apply(NAME, &wrong)?;
+        wait_for_failed_restore(kubectl, "mistyped")?;
+        let wrong_key = json!({ "stringData": { "AWS_SECRET_ACCESS_KEY": "wrong" } });
+        kubectl.run(&["patch", "secret/backup-store", &format!("--patch={wrong_key}")])?;
+        fixture.apply(NAME, &spec)?;
+        wait_for_failed_restore(kubectl, "credentials")?;
+        Bucket::create_secret(kubectl)?;
+        fixture.wait_until_done(NAME)?;
+
+        let restored = Endpoint::of_superuser(kubectl, NAME)?;
+        let user = restored.for_user("orders", &apply_user(kubectl, "orders", json!({}))?);
+        ensure_same(&user.read(ROOT)?, &orders)?;
+        wait_until_archiving(kubectl)?;
+        wait_until_archived(kubectl, Writer::start(&restored)?.wait_for_writes(2)?.czxid)?;
+        let new_id = fixture.ensemble_id(NAME)?;
+        ensure!(new_id != old_id, "the restored ensemble has the id of the deleted one");
+        ensure!(bucket.objects_of(&old_id)? == old_archive, "the old archive was changed");
+        let plugin = Plugin::install(kubectl)?;
+        for id in [&old_id, &new_id] {
+            bucket.run(&plugin, &format!("backup verify {STORE} --ensemble-id {id}"))?;
+        }
+        Ok(())
+    });
+}
+
+/// Writes 12 MB that do not compress, so that a backup is a large upload.
+fn create_large_znodes(endpoint: &Endpoint) -> Result<()> {
+    let (clients, mut random) = (Clients::new()?, Random::new(1));
+    let client = endpoint.connect(&clients, None)?;
+    for number in 0..24 {
+        let data: Vec<u8> = (0..62_500).flat_map(|_| random.number().to_le_bytes()).collect();
+        let path = format!("{ORDERS}/large-{number}");
+        clients.wait(client.create(&path, &data, &[Acl::OPEN], CreateMode::Persistent))?;
+    }
+    clients.wait(client.close())
+}
+
+/// Sends SIGKILL to the first container of a pod. The kubelet then restarts it.
+fn kill_container(pod: &Value) -> Result<()> {
+    let node = pod["spec"]["nodeName"].as_str().context("the pod has no node")?;
+    let id = pod["status"]["containerStatuses"][0]["containerID"].as_str();
+    let id = id.context("the pod has no container")?.trim_start_matches("containerd://");
+    let kill = ["ctr", "--namespace=k8s.io", "tasks", "kill", "--signal=KILL", id];
+    lab_command(&[&["node", node, "--"], &kill[..]].concat())
+}
+
+fn kill_leader(kubectl: &Kubectl) -> Result<()> {
+    let cluster = kubectl.get(&["zab", NAME])?;
+    let leader = cluster["status"]["membership"]["leader"].as_str().context("no server leads")?;
+    kill_container(&kubectl.get(&["pod", leader])?)
+}
+
+fn kill_archiver(kubectl: &Kubectl) -> Result<()> {
+    let archivers = kubectl.get(&["pods", "--selector=app.kubernetes.io/component=archiver"])?;
+    kill_container(&archivers["items"][0])
+}
+
+#[test]
+#[ignore = "takes minutes; run by `make test-long`"]
+fn archive_is_complete_after_each_process_is_killed_during_a_backup() {
+    let mut bucket = Bucket::start().unwrap();
+    with_operator("backup-faults", |fixture| {
+        let kubectl = fixture.kubectl;
+        let live = start_archived(fixture, &bucket.backup_spec(kubectl)?)?;
+        create_orders(&live, ORDERS)?;
+        create_large_znodes(&live)?;
+        let mut writer = Writer::start(&live)?;
+        for victim in ["leader", "operator", "archiver", "store"] {
+            wait_until_archived(kubectl, writer.wait_for_writes(2)?.czxid)?;
+            let kill = || {
+                match victim {
+                    "leader" => kill_leader(kubectl)?,
+                    "operator" => fixture.operators[0].kill(),
+                    "archiver" => kill_archiver(kubectl)?,
+                    _ => bucket.server.stop(),
+                }
+                Ok(())
+            };
+            bucket.relay.during_upload(|| request_backup(kubectl, victim), kill)?;
+            if victim == "store" {
+                wait_for_reason(kubectl, &format!("zab/{NAME}"), "BackupReady", &["StoreFailed"])?;
+                writer.wait_for_writes(50)?;
+                bucket.server.restart();
+            }
+            let backup = wait_for_backup(kubectl, victim)?;
+            eprintln!("the backup during which the {victim} was killed: {backup}");
+            // A backup may give up on a store that is down for long, but must then say why.
+            let is_explained = victim == "store" && backup["error"].is_string();
+            ensure!(backup["phase"] == "Completed" || is_explained, "{backup}");
+            fixture.wait_until_done(NAME)?;
+            wait_until_archiving(kubectl)?;
+        }
+        writer.stop_writing()?;
+        let last = live.read(LEDGER)?.values().map(|znode| znode.2.czxid).max();
+        wait_until_archived(kubectl, last.unwrap_or_default())?;
+        let backup = &kubectl.get(&["zab", NAME])?["status"]["backup"];
+        ensure!(backup["gaps"].as_array().is_none_or(Vec::is_empty), "{backup}");
+        bucket.run(&Plugin::install(kubectl)?, &format!("backup verify {STORE}"))?;
+
+        fixture.apply(RESTORED, &bucket.restore_spec(kubectl, Value::Null)?)?;
+        fixture.wait_until_done(RESTORED)?;
+        let restored = Endpoint::of_superuser(kubectl, RESTORED)?;
+        writer.ensure_no_write_is_lost(&restored)?;
+        ensure_same(&restored.read(ORDERS)?, &live.read(ORDERS)?)?;
+        writer.release_lock(&live)?;
+        fixture.ensure_quiescent(Duration::from_secs(1))
+    });
+}
