@@ -10,7 +10,7 @@ mod directory;
 mod new_ensemble;
 mod replay;
 
-pub use deletion::{Deletion, find_deletion};
+pub use deletion::{Deletion, EARLIER_DELETES_MS, find_deletion};
 pub use directory::{Directory, DirectoryError, Record};
 pub use new_ensemble::{EPOCH_MAX, Start, default_epoch, start_ensemble};
 pub use reader::{Reader, Segments, decode};

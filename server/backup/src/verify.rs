@@ -45,12 +45,17 @@ pub fn verify(reader: &Reader, catalog: &Catalog, progress: &dyn Fn(u64)) -> Res
     for (segment, transactions) in reader.segments(&catalog.segments) {
         let decoded = transactions.and_then(|transactions| {
             transactions.iter().try_for_each(|it| decode(reader, segment, &it.1).map(|_| ()))?;
-            Ok(transactions.len() as u64)
+            Ok(transactions)
         });
-        match decoded {
-            Ok(count) => found.transactions += count,
-            Err(error) => record(&mut found, error)?,
-        }
+        let errors = match decoded {
+            Ok(transactions) => {
+                found.transactions += transactions.len() as u64;
+                let check = |backup| reader.check_history(backup, segment, &transactions).err();
+                found.intact.backups.iter().filter_map(check).collect()
+            }
+            Err(error) => vec![error],
+        };
+        errors.into_iter().try_for_each(|error| record(&mut found, error))?;
         progress(segment.object.bytes);
     }
     if !vanished.is_empty() {

@@ -20,6 +20,12 @@ pub(super) fn source(invocation: &Invocation<'_>, runtime: &Handle) -> Result<So
             endpoint.chroot
         )));
     }
+    if endpoint.sasl.is_some() && endpoint.tls.is_none() {
+        return Err(Code::Usage.error(
+            "a backup cannot log in with SASL, and would send the password in clear text. Use TLS, \
+             or pass --digest to allow that",
+        ));
+    }
     let login = endpoint.digest.or(endpoint.sasl);
     Ok(Source::new(Settings {
         servers: endpoint.servers,

@@ -1,6 +1,7 @@
 //! The command line of `restore`.
 
 use std::path::PathBuf;
+use std::sync::LazyLock;
 
 use ::backup::restore::EPOCH_MAX;
 use ::backup::target::Target;
@@ -19,6 +20,9 @@ const EXAMPLES: &str = "Examples:
   zab restore s3://backups/zk --to latest --data-dir /var/lib/zab
   zab restore s3://backups/zk --to '2026-12-27 09:15 UTC' --data-dir /var/lib/zab
   zab restore s3://backups/zk --before-delete --path /app --dry-run";
+
+/// The time that `10m ago` counts back from. It is the same in every step of a restore.
+static NOW: LazyLock<Timestamp> = LazyLock::new(Timestamp::now);
 
 #[derive(Debug, clap::Args)]
 #[group(id = "restore")]
@@ -96,13 +100,20 @@ pub(super) struct SubtreeOptions {
 }
 
 impl Options {
+    /// Returns the time in milliseconds, if `--to` is relative to the present.
+    pub(super) fn relative_time_ms(&self) -> Option<i64> {
+        let is_relative = self.to.as_ref()?.trim().ends_with(" ago");
+        let Ok(Some(Target::Time(time_ms))) = self.target() else { return None };
+        is_relative.then_some(time_ms)
+    }
+
     /// Returns the point to restore, or `None` for `--before-delete`.
     ///
     /// clap does not parse `--to`, because a mistake in it must be reported like any other failure:
     /// in the result file, and with a data directory that no server starts from.
     pub(super) fn target(&self) -> Result<Option<Target>> {
         let Some(text) = &self.to else { return Ok(self.backup.clone().map(Target::Backup)) };
-        let target = point::parse_target(text, Timestamp::now());
+        let target = point::parse_target(text, *NOW);
         target.map(Some).map_err(|it| Code::Usage.error(format!("invalid --to {text:?}: {it}")))
     }
 }

@@ -1,9 +1,10 @@
 //! `restore --path`.
 
 use ::backup::catalog::Catalog;
-use ::backup::restore::{self, Reader, Replayed};
+use ::backup::restore::{self, Deletion, EARLIER_DELETES_MS, Reader, Replayed};
 use ::backup::target::Target;
 use anyhow::{Context as _, Result};
+use client::{Error, ErrorCode};
 use serde_json::{Value, json};
 use tree::{DataTree, Owner};
 
@@ -19,6 +20,7 @@ use crate::data::{path, stat_text};
 use crate::exit::Code;
 use crate::files::format::{self, count};
 use crate::invocation::Invocation;
+use crate::request_error::Explain;
 use crate::session::Session;
 
 pub(super) fn run(options: &Options, path: &str, invocation: &Invocation<'_>) -> Result<Value> {
@@ -35,7 +37,12 @@ pub(super) fn run(options: &Options, path: &str, invocation: &Invocation<'_>) ->
         refuse_system_path(&root).and(refuse_system_path(&session.absolute(into)))?;
         let (target, timeline) = match target {
             Some(target) => (target, options.timeline.clone()),
-            None => before_delete(options, (&reader, &catalog), &root, console)?,
+            None => {
+                let (deletion, timeline) =
+                    find_deletion(options, (&reader, &catalog), &root, console)?;
+                runtime.block_on(check_is_latest(&deletion, &session, &root))?;
+                (Target::Zxid(deletion.before), Some(timeline))
+            }
         };
         let point = (&target, timeline.as_deref());
         let replayed = load::load(options, (&reader, &catalog), point, console)?;
@@ -57,13 +64,13 @@ fn refuse_system_path(path: &str) -> Result<()> {
     )))
 }
 
-/// Returns the point before the latest deletion of `root`, and its timeline.
-fn before_delete(
+/// Returns the latest archived deletion of `root`, and its timeline.
+fn find_deletion(
     options: &Options,
     (reader, catalog): (&Reader, &Catalog),
     root: &str,
     console: &Console,
-) -> Result<(Target, Option<String>)> {
+) -> Result<(Deletion, String)> {
     let bytes = catalog.segments.iter().map(|segment| segment.object.bytes).sum();
     let bar = console.progress("Searching the archive", Progress::Bytes(bytes));
     let timeline = options.timeline.as_deref();
@@ -85,7 +92,36 @@ fn before_delete(
         path::znodes(deletion.znodes),
         stat_text::time(deletion.time_ms),
     ));
-    Ok((Target::Zxid(deletion.before), Some(timeline)))
+    if deletion.earlier_znodes > 0 {
+        console.warn(format_args!(
+            "the restore leaves out {} deleted in the {} minutes before. If that was an earlier \
+             attempt to delete {root}, find the zxid before it with `zab backup log --path`, and \
+             pass --to",
+            path::znodes(deletion.earlier_znodes),
+            EARLIER_DELETES_MS / 60_000
+        ));
+    }
+    if catalog.ranges().last().is_some_and(|newest| deletion.time_ms < newest.from.time_ms) {
+        console.warn("the archive has a gap after this deletion, which may hide a later one");
+    }
+    Ok((deletion, timeline))
+}
+
+/// Fails if the root was created again after `deletion`, and the ensemble no longer has that znode.
+/// The user then means a deletion that has not reached the archive, and would get old data.
+async fn check_is_latest(deletion: &Deletion, session: &Session, root: &str) -> Result<()> {
+    let Some(recreated) = deletion.recreated else { return Ok(()) };
+    match session.at_root().stat(root).await {
+        Ok(stat) if stat.czxid == recreated.0 => Ok(()),
+        Ok(_) | Err(Error::Zookeeper(ErrorCode::NoNode)) => Err(Code::NotFound.error(format!(
+            "the latest deletion of {root} is not archived yet: the ensemble lacks the {root} that \
+             was created again at zxid {}. Try again after the archiver's next upload. To undo \
+             the older deletion, or to restore into another ensemble, pass --to {}",
+            format::id(recreated.0),
+            format::id(deletion.before.0)
+        ))),
+        Err(error) => Err(error).explain("read", root),
+    }
 }
 
 fn check_root(replayed: &Replayed, root: &str, result: &Value) -> Result<()> {

@@ -14,6 +14,10 @@ use crate::error::Result;
 /// The longest pause within one recursive delete. It allows for a reconnection.
 const PAUSE_MS_MAX: i64 = 30_000;
 
+/// How long before a deletion other deletes are counted. An administrator repeats a recursive
+/// delete that failed within this time.
+pub const EARLIER_DELETES_MS: i64 = 300_000;
+
 /// A recursive delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Deletion {
@@ -25,6 +29,10 @@ pub struct Deletion {
     pub session: Option<i64>,
     /// The number of znodes of the subtree that it deleted.
     pub znodes: u64,
+    /// The znodes of the subtree that were deleted in the [`EARLIER_DELETES_MS`] before it.
+    pub earlier_znodes: u64,
+    /// The transaction that has created the root again since, if the archive has one.
+    pub recreated: Option<Zxid>,
 }
 
 /// Returns the latest deletion of `root` and its timeline. `progress` gets the bytes that are read.
@@ -38,12 +46,15 @@ pub fn find_deletion(
     root: &str,
     progress: &dyn Fn(u64),
 ) -> Result<Option<(Deletion, String)>> {
-    let ranges = catalog.ranges();
+    let (ranges, mut search) = (catalog.ranges(), Search::new(root));
     for range in ranges.iter().rev().filter(|it| timeline.is_none_or(|id| id == it.timeline)) {
         let segments = Vec::from_iter(range.segments.iter().rev().copied().cloned());
-        let mut search = Search::new(root);
         'segments: for (segment, transactions) in reader.segments(&segments) {
-            let transactions = transactions?;
+            let transactions = match transactions {
+                // Only the count of earlier deletes needs this segment.
+                Err(_) if search.has_found_start => break,
+                transactions => transactions?,
+            };
             for (index, (_, payload)) in transactions.iter().enumerate().rev() {
                 let previous = index.checked_sub(1).map(|index| transactions[index].0);
                 let before = previous.unwrap_or(segment.after.zxid);
@@ -53,7 +64,7 @@ pub fn find_deletion(
             }
             progress(segment.object.bytes);
         }
-        if let Some(found) = search.found {
+        if let Some(found) = search.found.take() {
             return Ok(Some((found, range.timeline.to_owned())));
         }
     }
@@ -72,11 +83,14 @@ struct Search<'a> {
     found: Option<Deletion>,
     /// The time of the session's oldest delete so far, within the subtree or not.
     active_ms: i64,
+    /// Whether `found` cannot move further back.
+    has_found_start: bool,
+    recreated: Option<Zxid>,
 }
 
 impl<'a> Search<'a> {
     const fn new(root: &'a str) -> Self {
-        Self { root, found: None, active_ms: 0 }
+        Self { root, found: None, active_ms: 0, has_found_start: false, recreated: None }
     }
 
     fn step_back(&mut self, payload: &LogPayload<'_>, before: Zxid) -> Step {
@@ -86,6 +100,33 @@ impl<'a> Search<'a> {
         }
         let deleted = deleted_paths(txn);
         let inside = deleted.iter().filter(|path| is_within(path, self.root)).count() as u64;
+        let creates_root = creates(txn, self.root);
+        if self.found.is_none() && creates_root {
+            self.recreated.get_or_insert(Zxid(header.zxid));
+        }
+        if !self.has_found_start {
+            self.has_found_start =
+                self.find_start(payload, before, (&deleted, inside)) == Step::Done;
+        }
+        let Some(found) = self.found.as_mut().filter(|found| found.before != before) else {
+            return Step::Continue;
+        };
+        if found.time_ms - header.time_ms <= EARLIER_DELETES_MS && !creates_root {
+            found.earlier_znodes += inside;
+        } else if self.has_found_start {
+            return Step::Done;
+        }
+        Step::Continue
+    }
+
+    /// Moves `found` back to this transaction if it belongs to the deletion. It has deleted the
+    /// paths in `deleted`, of which `inside` are in the subtree.
+    fn find_start(
+        &mut self,
+        LogPayload { header, txn, .. }: &LogPayload<'_>,
+        before: Zxid,
+        (deleted, inside): (&[&str], u64),
+    ) -> Step {
         // The server deletes a container soon after a client has deleted its last child.
         let session = (header.op != OpCode::DeleteContainer).then_some(header.client_id);
         let time_ms = header.time_ms;
@@ -103,7 +144,14 @@ impl<'a> Search<'a> {
         };
         self.active_ms = time_ms;
         if inside > 0 {
-            self.found = Some(Deletion { before, time_ms, session, znodes });
+            self.found = Some(Deletion {
+                before,
+                time_ms,
+                session,
+                znodes,
+                earlier_znodes: 0,
+                recreated: self.recreated,
+            });
         }
         Step::Continue
     }
@@ -137,9 +185,13 @@ mod tests {
 
     use super::*;
 
-    /// Searches a history of `(session, second, operation, path)` with zxids from 1. Returns the
-    /// zxid before the deletion of `/a`, and the number of deleted znodes.
+    /// Returns the zxid before the deletion of `/a`, and the number of deleted znodes.
     fn search(history: &[(i64, i64, OpCode, &str)]) -> Option<(i64, u64)> {
+        find(history).map(|found| (found.before.0, found.znodes))
+    }
+
+    /// Searches a history of `(session, second, operation, path)` with zxids from 1.
+    fn find(history: &[(i64, i64, OpCode, &str)]) -> Option<Deletion> {
         let mut search = Search::new("/a");
         for (before, &(client_id, second, op, path)) in history.iter().enumerate().rev() {
             let txn = match op {
@@ -154,7 +206,21 @@ mod tests {
                 break;
             }
         }
-        search.found.map(|found| (found.before.0, found.znodes))
+        search.found
+    }
+
+    #[test]
+    fn deletes_of_an_attempt_that_failed_shortly_before_are_counted() {
+        use OpCode::{Delete, Error};
+        let found = find(&[
+            (3, 0, Delete, "/a/long-ago"),
+            (1, 300, Delete, "/a/x"),
+            (1, 300, Delete, "/b"),
+            (1, 301, Error, ""),
+            (2, 400, Delete, "/a/y"),
+            (2, 400, Delete, "/a"),
+        ]);
+        assert_eq!(found.map(|it| (it.before.0, it.znodes, it.earlier_znodes)), Some((4, 2, 1)));
     }
 
     #[test]

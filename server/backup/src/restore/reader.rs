@@ -5,8 +5,8 @@ use std::io::{self, Read};
 
 use bytes::{Buf as _, Bytes};
 use jute::txn::{LogPayload, decode_log_payload};
-use store::Compression;
 use store::formats::{LogReader, may_follow};
+use store::{Compression, Fingerprint};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -72,6 +72,37 @@ impl Reader {
             "its last zxid is {}, but the manifest has {}",
             recorded.map_or_else(|| "unknown".to_owned(), format_zxid),
             format_zxid(backup.position.zxid)
+        );
+        Err(self.damaged(&backup.snapshot, problem))
+    }
+
+    /// Checks that `segment` passes through the position of `backup`, if it spans that zxid. A
+    /// forced recovery can discard the end of a backup while the log continues from before it.
+    pub(crate) fn check_history(
+        &self,
+        backup: &Backup,
+        segment: &Segment,
+        transactions: &[(Zxid, Bytes)],
+    ) -> Result<()> {
+        let (position, span) = (&backup.position, segment.after.zxid..=segment.last.zxid);
+        if backup.timeline != segment.timeline || !span.contains(&position.zxid) {
+            return Ok(());
+        }
+        let earlier = &transactions[..transactions.partition_point(|it| it.0 <= position.zxid)];
+        let logged = earlier.last().map(|(_, payload)| Position::of_transaction(payload));
+        let logged = logged.as_ref().unwrap_or(&segment.after);
+        let parse = |position: &Position| position.fingerprint.parse::<Fingerprint>().ok();
+        let is_same =
+            parse(logged).zip(parse(position)).and_then(|(one, other)| one.matches(other));
+        // A snapshot can have the zxid at which an epoch starts, which no transaction has.
+        let is_reached = logged.zxid == position.zxid || position.zxid.counter() == 0;
+        if is_reached && is_same != Some(false) {
+            return Ok(());
+        }
+        let problem = format!(
+            "it ends with a transaction {} that the log does not have. A forced recovery may have \
+             discarded it",
+            format_zxid(position.zxid)
         );
         Err(self.damaged(&backup.snapshot, problem))
     }

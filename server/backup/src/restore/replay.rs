@@ -4,7 +4,6 @@ use std::fmt;
 use std::hash::{BuildHasher as _, RandomState};
 
 use bytes::Bytes;
-use store::Fingerprint;
 use store::formats::read_snapshot;
 use tree::{ApplyMode, Change, DataTree};
 use zab::Zxid;
@@ -14,7 +13,6 @@ use crate::catalog::{Catalog, Range};
 use crate::error::{Error, Result};
 use crate::layout::{Segment, format_zxid};
 use crate::manifest::Backup;
-use crate::source::Position;
 use crate::target::{self, Plan, Stop, Target};
 
 /// An error lists only the newest ranges, so that it stays readable.
@@ -170,16 +168,9 @@ impl Replay<'_> {
     /// Applies the transactions of one segment. Returns whether the target has been reached.
     fn apply(&mut self, segment: &Segment, transactions: &[(Zxid, Bytes)]) -> Result<bool> {
         let Self { reader, stop, replayed, changes } = self;
+        reader.check_history(&replayed.backup, segment, transactions)?;
         let start = replayed.backup.position.zxid;
         for (zxid, payload) in transactions {
-            if *zxid == start && contradicts(payload, &replayed.backup.position) {
-                let problem = format!(
-                    "its transaction {} is not the one that the backup {} ends with",
-                    format_zxid(start),
-                    replayed.backup.id
-                );
-                return Err(reader.damaged(&segment.object, problem));
-            }
             if *zxid <= start {
                 continue;
             }
@@ -208,11 +199,4 @@ impl Replay<'_> {
         }
         Ok(false)
     }
-}
-
-/// Whether a transaction is known to differ from the one at `position`. A server may know too
-/// little about the last transaction of a snapshot to tell.
-fn contradicts(payload: &[u8], position: &Position) -> bool {
-    let recorded = position.fingerprint.parse::<Fingerprint>().ok();
-    recorded.and_then(|it| it.matches(Fingerprint::of_transaction(payload))) == Some(false)
 }

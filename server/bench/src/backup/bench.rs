@@ -92,7 +92,7 @@ impl BackupBench {
     pub(super) fn backup(&self, verb: &str, store: &Path, server: SocketAddr) -> Command {
         let mut command = idle_command(&self.cli);
         command.args(["backup", verb]).arg(store).env("ZABCLI_PASSWORD", PASSWORD);
-        command.args(["--server", &server.to_string(), "--user", USER]);
+        command.args(["--server", &server.to_string(), "--user", USER, "--digest"]);
         command
     }
 }

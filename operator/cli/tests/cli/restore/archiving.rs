@@ -54,6 +54,12 @@ impl Archiving {
         }
     }
 
+    /// Kills the archiver, so that no later write is archived.
+    pub(super) fn stop_archiver(&mut self) {
+        let _ = self.archiver.kill();
+        let _ = self.archiver.wait();
+    }
+
     pub(super) fn restore(&self, arguments: &[&str]) -> Outcome {
         self.server.run(&[&["restore", &self.store], arguments].concat())
     }
@@ -61,7 +67,6 @@ impl Archiving {
 
 impl Drop for Archiving {
     fn drop(&mut self) {
-        let _ = self.archiver.kill();
-        let _ = self.archiver.wait();
+        self.stop_archiver();
     }
 }

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use bytes::Bytes;
+use zab::{Epoch, Zxid};
 
 use super::generated::{BACKUPS, Generated, name, zxid};
 
@@ -86,6 +87,23 @@ fn damaged_snapshot_is_named_and_an_older_backup_reaches_the_same_point() {
         assert!(restored.stderr.contains(object), "{restored:?}");
         assert!(restored.success().contains(BACKUPS[0]));
         archive.expect_state(40);
+    }
+}
+
+#[test]
+fn backup_from_a_discarded_history_is_named_and_avoided() {
+    // The log skips the first zxid, and has other transactions at the two others.
+    for counter in [45, 40, 35] {
+        let mut archive = Generated::new();
+        archive.add_discarded_backup("19700101T000000Z-000000ff", Zxid::new(Epoch(1), counter));
+        let object = name(&archive.snapshots[2]);
+        let (problem, ranges) = verify(&archive);
+        assert!(problem.contains(object) && problem.contains("forced recovery"), "{problem}");
+        assert_eq!(ranges, [&zxid(10), "0x200000002"]);
+        let restored = archive.restore(&["--to", "latest"]);
+        assert!(restored.stderr.contains(object), "{restored:?}");
+        let summary = restored.success();
+        assert!(summary.contains(BACKUPS[1]) && summary.contains("0x200000002"), "{summary}");
     }
 }
 

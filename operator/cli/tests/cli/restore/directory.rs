@@ -52,6 +52,12 @@ fn failed_restore_reports_why_and_leaves_a_directory_that_no_server_starts_from(
 }
 
 #[test]
+fn relative_time_is_printed_as_an_absolute_one() {
+    let outcome = Generated::new().restore(&["--to", "10m ago", "--dry-run"]);
+    assert!(outcome.stderr.contains("To repeat this restore, pass --to 2"), "{outcome:?}");
+}
+
+#[test]
 fn restore_can_be_repeated_until_a_server_has_used_the_directory() {
     let archive = Generated::new();
     fs::create_dir_all(archive.path("data/lost+found")).unwrap();

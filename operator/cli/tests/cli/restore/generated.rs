@@ -73,6 +73,23 @@ impl Generated {
         this
     }
 
+    /// Adds the transactions `2:1` and `2:2` after a forced recovery at `1:40`, and a backup
+    /// at `discarded` from another history.
+    pub(super) fn add_discarded_backup(&mut self, id: &str, discarded: Zxid) {
+        let (mut random, mut tree) = (Random::new(3), txns::empty_tree());
+        let mut next = |epoch, counter| {
+            txns::random_txn(&mut random, &mut tree, Zxid::new(Epoch(epoch), counter))
+        };
+        let kept = Vec::from_iter((1..=40).map(|counter| next(1, counter)));
+        let mut builder = Builder::new(Position::of_transaction(&kept[39]));
+        (1..=2).for_each(|counter| builder.push(&next(2, counter)));
+        let (segment, contents) = builder.finish(ENSEMBLE, BACKUPS[0], 100);
+        self.segments.push(self.put(&segment.object.key, &contents));
+        let mut other = txns::empty_tree();
+        let payload = txns::create(&mut other, discarded, 1);
+        self.add_backup(id, &other, Position::of_transaction(&payload));
+    }
+
     fn add_backup(&mut self, id: &str, tree: &DataTree, position: Position) {
         let mut compressor = Compressor::new(Compression::Gzip, Vec::new());
         for chunk in SnapshotChunks::new(tree.freeze(), position.zxid) {

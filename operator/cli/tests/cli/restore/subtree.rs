@@ -4,6 +4,7 @@ use tree::Owner;
 
 use super::archiving::Archiving;
 use super::generated::{Generated, zxid};
+use crate::command::{run, zab};
 
 #[test]
 fn deleted_subtree_comes_back_with_its_acls_kinds_and_sequence_counter() {
@@ -47,6 +48,33 @@ fn deleted_subtree_comes_back_with_its_acls_kinds_and_sequence_counter() {
     let tree = store::check_snapshot(&snapshot).unwrap().0;
     let kinds = ["/app/locks", "/app/cache"].map(|path| tree.get(path).unwrap().owner());
     assert_eq!(kinds, [Owner::Container, Owner::Ttl { ttl_ms: 86_400_000 }]);
+}
+
+#[test]
+fn old_deletion_is_not_undone_in_place_of_one_that_is_not_archived_yet() {
+    let mut source = Archiving::start("");
+    source.write("create /app\ncreate /app/old\ndeleteall /app\ncreate /app");
+    source.stop_archiver();
+    let by_deletion = ["--path", "/app", "--before-delete"];
+    let plan = source.restore(&[&by_deletion[..], &["--dry-run"]].concat()).success();
+    assert!(plan.starts_with("create /app/old\n"), "{plan}");
+    for script in ["delete /app", "create /app"] {
+        source.server.shell(script).success();
+        assert!(source.restore(&by_deletion).failure(3).contains("is not archived yet"));
+    }
+    assert_eq!(source.server.run(&["ls", "/app"]).success(), "");
+}
+
+#[test]
+fn backup_sends_no_password_in_clear_text_without_digest() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, home) =
+        (listener.local_addr().unwrap().to_string(), tempfile::tempdir().unwrap());
+    let mut command = zab(&["backup", "create", "store", "--server", &address, "--user", "super"]);
+    command.env("ZABCLI_PASSWORD", "test").current_dir(home.path());
+    assert!(run(&mut command, b"").failure(2).contains("pass --digest"));
+    listener.set_nonblocking(true).unwrap();
+    assert!(listener.accept().is_err());
 }
 
 #[test]
