@@ -198,8 +198,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
     };
     let ensemble = &state.ensemble;
     let desired = &applied_to(desired, &state, inventory, &mut builder);
-    let (mut servers, leader_view) = observe_servers(&state, inventory);
-    let observers = quorum_view::observers(inventory, leader_view.as_ref());
+    let (mut servers, observers, leader_view) = observe_servers(&state, inventory);
     let all = [&servers[..], &observers].concat();
     let (past, mut memory) = memory.observe(desired, &all, leader_view.as_ref(), clock.uptime);
     let leader_view = past.steady.clone().or(leader_view);
@@ -282,15 +281,16 @@ fn applied_to(
     standby_record::with_secrets(desired.applied_to(&state.ensemble), state.standby.as_ref())
 }
 
-/// Returns the servers and their leader, which for a standby is the source's.
+/// Returns the servers, the observers and their leader, which for a standby is the source's.
 fn observe_servers(
     state: &bootstrap::BootstrapState,
     inventory: &Inventory,
-) -> (Vec<Server>, Option<LeaderView>) {
-    match state.standby.as_ref().is_some_and(Standby::belongs_to_source) {
+) -> (Vec<Server>, Vec<Server>, Option<LeaderView>) {
+    let (servers, leader) = match state.standby.as_ref().is_some_and(Standby::belongs_to_source) {
         true => quorum_view::standby_servers(&state.ensemble, inventory),
         false => quorum_view::servers(&state.ensemble, inventory),
-    }
+    };
+    (servers, quorum_view::observers(inventory, leader.as_ref()), leader)
 }
 
 /// Plans the bootstrap, and returns its state. A paused operator starts no new ensemble.

@@ -122,11 +122,10 @@ impl Source {
                     self.on_members(&changed.text);
                 }
             }
-            Message::Ping { .. } => {
-                if !std::mem::take(&mut self.has_applied_since_ping) {
-                    self.delay_ms = 0;
-                }
+            Message::Ping { .. } if self.has_applied_since_ping => {
+                self.has_applied_since_ping = false;
             }
+            Message::Ping { .. } => self.delay_ms = 0,
             _ => {}
         }
         // A leader that hands over closes the link, and this server then looks for the next one.

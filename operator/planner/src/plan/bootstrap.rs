@@ -315,6 +315,15 @@ fn terminating_leftovers_message(
     })
 }
 
+fn foreign_volumes_message(id: &str, claims: &[&str]) -> String {
+    format!(
+        "Found PVCs of different ensembles with this name, and the operator cannot choose between \
+         them. These do not belong to ensemble {id}: {}. Delete the PVCs whose data you want to \
+         discard.",
+        claims.join(", ")
+    )
+}
+
 fn create_bootstrap_config_map(
     desired: &Desired,
     inventory: &Inventory,
@@ -359,15 +368,7 @@ fn create_bootstrap_config_map(
         .unwrap_or_else(|| desired.uid.clone());
     let others = foreign_volumes(desired, volumes, &id, formed);
     if !others.is_empty() {
-        builder.wait(
-            Reason::OtherEnsembleVolumes,
-            format!(
-                "Found PVCs of different ensembles with this name, and the operator cannot choose \
-                 between them. These do not belong to ensemble {id}: {}. Delete the PVCs whose \
-                 data you want to discard.",
-                others.join(", ")
-            ),
-        );
+        builder.wait(Reason::OtherEnsembleVolumes, foreign_volumes_message(&id, &others));
         return None;
     }
     let log_mismatch = existing_volumes::log_volume_mismatch(desired, volumes);
