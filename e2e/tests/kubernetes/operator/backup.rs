@@ -126,7 +126,7 @@ fn deleted_subtree_is_restored_into_the_ensemble_and_as_a_new_ensemble() {
 
         let second = wait_for_next_second(&mut writer)?;
         let (time, plugin) = (as_rfc_3339(second)?, Plugin::install(kubectl)?);
-        plugin.run(&format!("deleteall {ORDERS}"))?;
+        plugin.run(&format!("delete --recursive --yes {ORDERS}"))?;
         wait_until_archived(kubectl, writer.wait_for_writes(2)?.czxid)?;
         fixture.apply(RESTORED, &bucket.restore_spec(kubectl, json!({ "time": time }))?)?;
 
@@ -190,7 +190,7 @@ fn schedule_takes_backups_and_turning_backups_on_restarts_no_server() {
         ensure!(listing.contains(id), "{id} is not listed: {listing}");
         ensure!(uids()? == before, "a server was restarted");
 
-        plugin.run(&format!("deleteall {ORDERS}"))?;
+        plugin.run(&format!("delete --recursive --yes {ORDERS}"))?;
         fixture.apply(RESTORED, &bucket.restore_spec(kubectl, json!({ "backup": id }))?)?;
         fixture.wait_until_done(RESTORED)?;
         ensure_same(&Endpoint::of_superuser(kubectl, RESTORED)?.read(ORDERS)?, &orders)
