@@ -4,15 +4,18 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use futures::future::LocalBoxFuture;
 use kube::Client;
+use kube::runtime::controller::Action;
 use planner::crd::ZabCluster;
 use planner::desired::Settings;
 use serde_json::{Value, json};
+use zab_operator::error::Error;
 use zab_operator::events::EventRecorder;
 use zab_operator::inventory_cache::InventoryCache;
 use zab_operator::lease::{Election, Guard};
 use zab_operator::metrics::Metrics;
-use zab_operator::reconcile::{ActiveReconciles, Context, reconcile};
+use zab_operator::reconcile::{ActiveReconciles, Context};
 use zab_operator::reconcile_limiter::ReconcileLimiter;
 
 use crate::fake_api_server::{FakeApiServer, NAMESPACE};
@@ -60,9 +63,17 @@ pub(crate) async fn setup(spec: Value) -> (FakeApiServer, Client, Guard) {
 pub(crate) async fn reconcile_once(operator: &mut Context, api_server: &FakeApiServer) {
     operator.start -= Duration::from_secs(10);
     let watched: ZabCluster = serde_json::from_value(api_server.get(RESOURCE)).unwrap();
-    // The next reconcile retries any failure. An unoptimized caller would keep a copy of the large
-    // future on its stack for each call.
-    let _ = Box::pin(reconcile(operator, &watched)).await;
+    // The next reconcile retries any failure.
+    let _ = reconcile(operator, &watched).await;
+}
+
+/// Starts a reconcile on the heap. In an unoptimized build, the copies of its large future would
+/// overflow the stack of a test's thread.
+pub(crate) fn reconcile<'a>(
+    operator: &'a Context,
+    watched: &'a ZabCluster,
+) -> LocalBoxFuture<'a, Result<Action, Error>> {
+    Box::pin(zab_operator::reconcile::reconcile(operator, watched))
 }
 
 pub(crate) fn condition(api_server: &FakeApiServer, type_: &str) -> Value {

@@ -18,9 +18,9 @@ use planner::crd::ZabCluster;
 use serde_json::{Value, json};
 use zab_operator::lease::Guard;
 use zab_operator::password;
-use zab_operator::reconcile::{note_result, reconcile, report_unreadable};
+use zab_operator::reconcile::{note_result, report_unreadable};
 
-use ensemble_fixture::{RESOURCE, condition, operator, reconcile_once, setup};
+use ensemble_fixture::{RESOURCE, condition, operator, reconcile, reconcile_once, setup};
 use fake_api_server::{FakeApiServer, NAMESPACE};
 
 /// The number of reconciles within which the operator must reach steady state.

@@ -99,13 +99,16 @@ pub(super) fn archive(
     let gaps = report.gaps.iter().skip(report.gaps.len().saturating_sub(GAPS_MAX));
     let gaps =
         gaps.map(|it| Gap { from: rounded_down(&it.from_time), until: rounded_up(&it.to_time) });
+    let start = report.ranges.first().map(|it| rounded_up(&it.from_time));
+    // Rounding would reverse a range that lies within one second.
+    let end = |time| start.iter().cloned().fold(rounded_down(time), Ord::max);
     ArchiveStatus {
         location: location.to_owned(),
         ensemble_id: report.ensemble_id.clone(),
         restorable_from: (report.ranges.first())
             .map(|it| RestorePoint { time: rounded_up(&it.from_time), zxid: it.from_zxid.clone() }),
         restorable_until: (report.ranges.last())
-            .map(|it| RestorePoint { time: rounded_down(&it.to_time), zxid: it.to_zxid.clone() }),
+            .map(|it| RestorePoint { time: end(&it.to_time), zxid: it.to_zxid.clone() }),
         gaps: gaps.collect(),
         last_backup: report.last_backup.as_ref().map(ReportedBackup::summary),
     }

@@ -150,6 +150,13 @@ fn restorable_times_are_rounded_into_the_range() {
 }
 
 #[test]
+fn range_within_one_second_does_not_end_before_it_starts() {
+    let part = reported(&Ensemble::new(json!({})), &report("2026-06-01T10:00:00.7Z"));
+    let archive = json!(part.archive);
+    assert_eq!(archive["restorableUntil"]["time"], archive["restorableFrom"]["time"]);
+}
+
+#[test]
 fn reasons_of_the_archiver_name_the_cause() {
     let ensemble = Ensemble::new(json!({}));
     for (theirs, expected) in [
