@@ -1,6 +1,7 @@
 //! The spec and status of `ZabBackupSchedule`.
 
 #![expect(unreachable_pub, reason = "the derive copies each struct into a function")]
+#![allow(clippy::duplicated_attributes, reason = "printer columns share their types")]
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube_derive::{CustomResource, KubeSchema};
