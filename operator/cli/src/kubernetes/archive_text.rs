@@ -1,6 +1,7 @@
 //! The lines of `status` about an ensemble's backup, its restore and its source.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use planner::backups::reasons::BACKUP_READY;
 use planner::crd::backup_status::ArchiveStatus;
 use planner::crd::from_backup::RestoreStatus;
 use planner::crd::standby::{StandbyPhase, StandbyStatus};
@@ -9,6 +10,12 @@ pub(super) fn backup(archive: &ArchiveStatus) -> String {
     let id = archive.ensemble_id.as_ref().map(|id| format!(", ensemble id {id}"));
     let last = archive.last_backup.as_ref().map(|last| format!(", last backup {}", last.id));
     format!("{}{}{}", archive.location, id.unwrap_or_default(), last.unwrap_or_default())
+}
+
+/// Returns why the archive is not up to date.
+pub(super) fn failure(conditions: &[Condition]) -> Option<String> {
+    let failed = conditions.iter().find(|it| it.type_ == BACKUP_READY && it.status != "True")?;
+    Some(format!("{}: {}", failed.reason, failed.message))
 }
 
 /// The status is updated rarely, so the archive may reach further than it says.

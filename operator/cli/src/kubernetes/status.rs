@@ -155,6 +155,7 @@ impl Status {
             ("Rollout:", self.rollout.clone()),
             ("Restore:", self.restore.as_ref().map(archive_text::restore)),
             ("Backup:", self.backup.as_ref().map(archive_text::backup)),
+            ("Archiver:", archive_text::failure(&self.conditions)),
             ("Archived:", self.backup.as_ref().map(archive_text::restorable)),
             ("Operator:", self.operator.as_ref().map(|name| format!("{name}{state}"))),
         ];

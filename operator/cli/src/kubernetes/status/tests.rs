@@ -92,6 +92,7 @@ fn halt_plan_and_unusual_conditions_are_explained() {
 fn backup_restore_and_source_have_a_line_each() {
     let point = |time: &str| json!({ "time": format!("2026-01-01T{time}:00Z"), "zxid": "0x1" });
     let ensemble = example(|object| {
+        set_condition(object, "BackupReady", "False", "StoreFailed");
         let (status, member) = (&mut object["status"], json!({ "pod": "a", "state": "Following" }));
         status["backup"] = json!({
             "location": "s3://b/p", "ensembleId": "e1",
@@ -110,6 +111,7 @@ fn backup_restore_and_source_have_a_line_each() {
         "Source:    zk:2888 (Following: 1 of 1 servers follow it, lag 0 s)\n",
         "Restore:   Failed: No\\u001b[2J access.\n",
         "Backup:    s3://b/p, ensemble id e1\n",
+        "Archiver:  StoreFailed: Details.\n",
         "Archived:  from 2026-01-01T00:00:00Z to at least 2026-01-01T02:00:00Z, but not from \
          2026-01-01T01:00:00Z to 2026-01-01T01:10:00Z\n",
     ] {
