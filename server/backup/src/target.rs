@@ -20,7 +20,7 @@ pub enum Target {
     Zxid(Zxid),
     /// The state at this time.
     Time(i64),
-    /// The state in the backup with this id.
+    /// The state in the backup with this id, or else in the newest with this `backup` label.
     Backup(String),
 }
 
@@ -59,11 +59,7 @@ pub fn select(catalog: &Catalog, target: &Target, timeline: Option<&str>) -> Res
         Target::Latest => latest(catalog, &ranges),
         Target::Zxid(zxid) => at_zxid(&ranges, *zxid),
         Target::Time(time_ms) => at_time(&ranges, *time_ms),
-        Target::Backup(id) => {
-            let backup = ranges.iter().flat_map(|range| &range.backups).find(|it| it.id == *id);
-            let plan = backup.map(|backup| plan(backup, &[], Stop::End));
-            plan.ok_or_else(|| format!("it has no usable backup {id:?}"))
-        }
+        Target::Backup(id) => named(&ranges, id),
     };
     plan.map_err(|reason| {
         let scope = timeline.map(|id| format!(" with timeline {id:?}")).unwrap_or_default();
@@ -84,6 +80,18 @@ type Choice = std::result::Result<Plan, String>;
 
 fn plan(backup: &Backup, segments: &[&Segment], stop: Stop) -> Plan {
     Plan { backup: backup.clone(), segments: segments.iter().copied().cloned().collect(), stop }
+}
+
+fn named(ranges: &[&Range<'_>], name: &str) -> Choice {
+    let mut backups = Vec::from_iter(ranges.iter().flat_map(|range| &range.backups));
+    backups.sort_by_key(|backup| std::cmp::Reverse(backup.time_ms));
+    let by_id = backups.iter().find(|it| it.id == name);
+    let by_label = backups.iter().find(|it| it.labels.get("backup").is_some_and(|it| it == name));
+    by_id.or(by_label).map(|backup| plan(backup, &[], Stop::End)).ok_or_else(|| {
+        let ids = Vec::from_iter(backups.iter().take(LISTED_RANGES_MAX).map(|it| it.id.as_str()));
+        let newest = if ids.is_empty() { "none".to_owned() } else { ids.join(", ") };
+        format!("it has no usable backup {name:?}. The newest ids: {newest}")
+    })
 }
 
 /// Fails if damage hides a newer state, because the user would get older data without knowing.

@@ -48,7 +48,11 @@ impl List {
         let store = self.store.open()?;
         let ids = catalog::ensembles(&store).await.map_err(convert)?;
         if ids.is_empty() {
-            console.note(format_args!("{} has no backups", store.location("")));
+            console.note(format_args!(
+                "{} has no backups. The store is the URL that `zab backup` wrote to, without the \
+                 ensemble id",
+                store.location("")
+            ));
         }
         let bar = console.progress("Listing archives", Progress::Items(ids.len() as u64));
         for (index, id) in ids.iter().enumerate() {

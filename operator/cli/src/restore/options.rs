@@ -36,7 +36,7 @@ pub(crate) struct Options {
     /// 2026-12-27T09:15:00Z, "2026-12-27 10:15 Europe/Berlin" or "10m ago"
     #[arg(long, value_name = "POINT")]
     to: Option<String>,
-    /// Restore exactly this backup, without later transactions
+    /// Restore exactly this backup, without later transactions: its id, or a ZabBackup's name
     #[arg(long, value_name = "ID")]
     backup: Option<String>,
     /// Restore --path as it was just before it was last deleted

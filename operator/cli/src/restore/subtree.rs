@@ -1,8 +1,11 @@
 //! `restore --path`.
 
+use std::time::{Duration, Instant};
+
 use ::backup::catalog::Catalog;
 use ::backup::restore::{self, Deletion, EARLIER_DELETES_MS, Reader, Replayed};
 use ::backup::target::Target;
+use ::backup::time;
 use anyhow::{Context as _, Result};
 use client::{Error, ErrorCode};
 use serde_json::{Value, json};
@@ -23,10 +26,13 @@ use crate::invocation::Invocation;
 use crate::request_error::Explain;
 use crate::session::Session;
 
+/// The longest wait for the archiver. It is more than two of its default intervals.
+const UPLOAD_WAIT: Duration = Duration::from_secs(75);
+
 pub(super) fn run(options: &Options, path: &str, invocation: &Invocation<'_>) -> Result<Value> {
     let (target, console) = (options.target()?, invocation.console);
     let runtime = invocation.runtime()?;
-    let (store, catalog) = runtime.block_on(options.store.load())?;
+    let (store, mut catalog) = runtime.block_on(options.store.load())?;
     let reader = Reader::new(store, runtime.clone());
     // A wrong address or login should not be reported only after a long download.
     let (endpoint, settings) = invocation.locate(&runtime)?;
@@ -38,9 +44,14 @@ pub(super) fn run(options: &Options, path: &str, invocation: &Invocation<'_>) ->
         let (target, timeline) = match target {
             Some(target) => (target, options.timeline.clone()),
             None => {
-                let (deletion, timeline) =
-                    find_deletion(options, (&reader, &catalog), &root, console)?;
-                runtime.block_on(check_is_latest(&deletion, &session, &root))?;
+                let mut found = find_deletion(options, (&reader, &catalog), &root, console)?;
+                runtime.block_on(check_is_latest(&found.0, &session, &root))?;
+                let wait = wait_for_upload(options, context, &catalog, (&root, &found.0));
+                if let Some(newer) = runtime.block_on(wait)? {
+                    catalog = newer;
+                    found = find_deletion(options, (&reader, &catalog), &root, console)?;
+                }
+                let (deletion, timeline) = found;
                 (Target::Zxid(deletion.before), Some(timeline))
             }
         };
@@ -122,6 +133,46 @@ async fn check_is_latest(deletion: &Deletion, session: &Session, root: &str) -> 
         ))),
         Err(error) => Err(error).explain("read", root),
     }
+}
+
+/// Waits until the archive has the last change to the children of the root's parent. The root may
+/// have been created and deleted again since the archive's end. Returns the newer catalog, if the
+/// given one lacks that change.
+async fn wait_for_upload(
+    options: &Options,
+    Context { session, console, .. }: Context<'_>,
+    catalog: &Catalog,
+    (root, deletion): (&str, &Deletion),
+) -> Result<Option<Catalog>> {
+    let (start, start_ms) = (Instant::now(), time::now_ms());
+    let parent = tree::path::parent(root).unwrap_or(root);
+    let changed = match session.at_root().stat(parent).await {
+        Ok(stat) => stat.pzxid,
+        // Without the parent, only the time can show that the archive is complete.
+        Err(Error::Zookeeper(_)) => i64::MAX,
+        Err(error) => return Err(error).explain("read", parent),
+    };
+    let is_complete = |catalog: &Catalog| {
+        catalog
+            .ranges()
+            .last()
+            .is_some_and(|it| it.to.zxid.0 >= changed || it.to.time_ms > start_ms)
+    };
+    if is_complete(catalog) {
+        return Ok(None);
+    }
+    console.note(format_args!("Waiting for the archiver, because {parent} has changed since."));
+    while start.elapsed() < UPLOAD_WAIT {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        if let Some(newer) = Some(options.store.load().await?.1).filter(is_complete) {
+            return Ok(Some(newer));
+        }
+    }
+    Err(Code::NotFound.error(format!(
+        "the latest deletion of {root} may not be archived: {parent} has changed since the end of \
+         the archive. Check that the archiver runs. To undo the archived deletion, pass --to {}",
+        format::id(deletion.before.0)
+    )))
 }
 
 fn check_root(replayed: &Replayed, root: &str, result: &Value) -> Result<()> {

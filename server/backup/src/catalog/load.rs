@@ -90,7 +90,8 @@ pub async fn load_one(store: &Store, ensemble: Option<&str>) -> Result<Catalog> 
             "{location} has no backups of the ensemble {id}. It has those of: {choices}"
         )),
         None => Error::Config(format!(
-            "{location} has the archives of {} ensembles. Choose one with --ensemble-id: {choices}",
+            "{location} has the archives of {} ensembles. Choose one with --ensemble-id, or \
+             with fromBackup.ensembleId in a ZabCluster: {choices}",
             ids.len()
         )),
     })

@@ -87,6 +87,7 @@ pub fn replay(
         Target::Latest => {
             Target::Zxid(plan.segments.last().map_or(&plan.backup.position, |it| &it.last).zxid)
         }
+        Target::Backup(_) => Target::Backup(plan.backup.id.clone()),
         other => other.clone(),
     };
     let mut intact = None;

@@ -16,15 +16,18 @@ pub(super) struct Archiving {
     archiver: Child,
 }
 
+fn start_archiver(server: &Server, store: &str) -> Child {
+    let mut command = server.command(&["backup", "run", store, "--interval", "100ms"]);
+    command.args(["--user", "super", "--digest"]).env("ZABCLI_PASSWORD", "test");
+    command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("the archiver starts")
+}
+
 impl Archiving {
     /// Starts a server with the additional `settings`, and waits for its first backup.
     pub(super) fn start(settings: &str) -> Self {
         let server = Server::start(&format!("{SUPERUSER}\n{settings}"));
         let store = server.directory().join("store").display().to_string();
-        let mut command = server.command(&["backup", "run", &store, "--interval", "100ms"]);
-        command.args(["--user", "super", "--digest"]).env("ZABCLI_PASSWORD", "test");
-        let archiver = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        let this = Self { server, store, archiver: archiver.expect("the archiver starts") };
+        let this = Self { archiver: start_archiver(&server, &store), server, store };
         this.wait_for("latest");
         this
     }
@@ -58,6 +61,10 @@ impl Archiving {
     pub(super) fn stop_archiver(&mut self) {
         let _ = self.archiver.kill();
         let _ = self.archiver.wait();
+    }
+
+    pub(super) fn resume_archiver(&mut self) {
+        self.archiver = start_archiver(&self.server, &self.store);
     }
 
     pub(super) fn restore(&self, arguments: &[&str]) -> Outcome {

@@ -17,6 +17,7 @@ fn restore_reaches_a_zxid_a_time_a_backup_and_the_end() {
         (["--to", &zxid(27)], 27),
         (["--to", "1970-01-01 01:00:00.033 +01:00"], 33),
         (["--backup", BACKUPS[1]], 25),
+        (["--backup", "nightly"], 25),
         (["--to", "latest"], 40),
     ] {
         let result = archive.restore(&[&arguments[..], &["--json"]].concat()).json().remove(0);

@@ -113,7 +113,7 @@ impl Generated {
             znodes: tree.node_count() as u64,
             duration_ms: 0,
             server_version: String::new(),
-            labels: BTreeMap::new(),
+            labels: [("backup".to_owned(), "nightly".to_owned())].into(),
         };
         self.put(&backup.manifest_key(), &backup.encode());
     }

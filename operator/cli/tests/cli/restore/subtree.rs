@@ -1,5 +1,8 @@
 //! `restore --path`, and `backup log`.
 
+use std::io::{BufRead as _, BufReader};
+use std::process::Stdio;
+
 use tree::Owner;
 
 use super::archiving::Archiving;
@@ -63,6 +66,22 @@ fn old_deletion_is_not_undone_in_place_of_one_that_is_not_archived_yet() {
         assert!(source.restore(&by_deletion).failure(3).contains("is not archived yet"));
     }
     assert_eq!(source.server.run(&["ls", "/app"]).success(), "");
+}
+
+#[test]
+fn restore_waits_for_a_creation_and_deletion_that_are_not_archived_yet() {
+    let mut source = Archiving::start("");
+    source.write("create /app old\ndelete /app");
+    source.stop_archiver();
+    source.server.shell("create /app new\ndelete /app").success();
+    let arguments = ["restore", &source.store, "--path", "/app", "--before-delete"];
+    let mut command = source.server.command(&arguments);
+    let mut restore = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut notes = BufReader::new(restore.stderr.take().unwrap()).lines();
+    let has_waited = notes.any(|line| line.unwrap().contains("Waiting for the archiver"));
+    source.resume_archiver();
+    assert!(restore.wait().unwrap().success() && has_waited);
+    assert_eq!(source.server.run(&["get", "/app"]).success(), "new");
 }
 
 #[test]
