@@ -47,6 +47,12 @@ fn wait_until_archived(kubectl: &Kubectl, zxid: i64) -> Result<()> {
     })
 }
 
+/// Returns the id under which the store has the archive of the ensemble.
+fn archive_id(kubectl: &Kubectl) -> Result<String> {
+    let backup = &kubectl.get(&["zab", NAME])?["status"]["backup"];
+    Ok(backup["ensembleId"].as_str().context("status.backup.ensembleId is not set")?.to_owned())
+}
+
 /// Creates the `ZabBackup` of `backup-now.yaml` under `name`.
 fn request_backup(kubectl: &Kubectl, name: &str) -> Result<()> {
     let mut backup = example(kubectl, "backup-now.yaml", "ZabBackup")?;
@@ -221,7 +227,7 @@ fn deleted_namespace_is_restored_from_the_bucket_alone() {
         let live = start_archived(fixture, &bucket.backup_spec(kubectl)?)?;
         let user = live.for_user("orders", &apply_user(kubectl, "orders", json!({}))?);
         create_orders(&user, ROOT)?;
-        (orders, old_id) = (user.read(ROOT)?, fixture.ensemble_id(NAME)?);
+        (orders, old_id) = (user.read(ROOT)?, archive_id(kubectl)?);
         let last = orders.values().map(|znode| znode.2.mzxid).max().unwrap_or_default();
         wait_until_archived(kubectl, last)
     });
@@ -252,12 +258,12 @@ fn deleted_namespace_is_restored_from_the_bucket_alone() {
         ensure_same(&user.read(ROOT)?, &orders)?;
         wait_until_archiving(kubectl)?;
         wait_until_archived(kubectl, Writer::start(&restored)?.wait_for_writes(2)?.czxid)?;
-        let new_id = fixture.ensemble_id(NAME)?;
+        let new_id = archive_id(kubectl)?;
         ensure!(new_id != old_id, "the restored ensemble has the id of the deleted one");
         ensure!(bucket.objects_of(&old_id)? == old_archive, "the old archive was changed");
         let plugin = Plugin::install(kubectl)?;
         for id in [&old_id, &new_id] {
-            bucket.run(&plugin, &format!("backup verify {STORE} --ensemble-id {id}"))?;
+            bucket.verify(&plugin, id)?;
         }
         Ok(())
     });
@@ -335,7 +341,7 @@ fn archive_is_complete_after_each_process_is_killed_during_a_backup() {
         wait_until_archived(kubectl, last.unwrap_or_default())?;
         let backup = &kubectl.get(&["zab", NAME])?["status"]["backup"];
         ensure!(backup["gaps"].as_array().is_none_or(Vec::is_empty), "{backup}");
-        bucket.run(&Plugin::install(kubectl)?, &format!("backup verify {STORE}"))?;
+        bucket.verify(&Plugin::install(kubectl)?, &archive_id(kubectl)?)?;
 
         fixture.apply(RESTORED, &bucket.restore_spec(kubectl, Value::Null)?)?;
         fixture.wait_until_done(RESTORED)?;

@@ -1,6 +1,7 @@
 //! An S3 bucket outside Kubernetes, and the examples' specs pointed at it.
 
 use std::collections::BTreeMap;
+use std::process::Command;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use e2e::commands::Kubectl;
@@ -61,10 +62,21 @@ impl Bucket {
 
     /// Runs `kubectl zab` with the keys of this bucket, and returns its output.
     pub(crate) fn run(&self, plugin: &Plugin, line: &str) -> Result<String> {
-        let output = plugin.command(line)?.envs(self.server.environment()).output()?;
+        self.run_command(&mut plugin.command(line)?)
+    }
+
+    /// Checks every object of an archive. The command does not use Kubernetes.
+    pub(crate) fn verify(&self, plugin: &Plugin, ensemble_id: &str) -> Result<()> {
+        let mut command = Command::new(plugin.directory().join("kubectl-zab"));
+        self.run_command(command.args(["backup", "verify", STORE, "--ensemble-id", ensemble_id]))?;
+        Ok(())
+    }
+
+    fn run_command(&self, command: &mut Command) -> Result<String> {
+        let output = command.envs(self.server.environment()).output()?;
         let [stdout, stderr] = [output.stdout, output.stderr].map(String::from_utf8);
         let (stdout, stderr, status) = (stdout?, stderr?, output.status);
-        ensure!(status.success(), "kubectl zab {line}: {status}: {stdout}{stderr}");
+        ensure!(status.success(), "{:?}: {status}: {stdout}{stderr}", command.get_args());
         Ok(stdout)
     }
 
