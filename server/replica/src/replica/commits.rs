@@ -1,10 +1,11 @@
 //! Translates Zab's outputs into the replica's, and does the work around each applied transaction:
 //! responses, session tracking and periodic snapshots.
 
+use bytes::Bytes;
 use jute::OpCode;
 use jute::txn::TxnHeader;
 use tree::TxnResult;
-use zab::{Configurations, LinkId, MemberStatus, Message, Zxid};
+use zab::{AppendId, Configurations, LinkId, MemberStatus, Message, Zxid};
 
 use super::local_sessions::correct_local_error;
 use super::{Replica, Role};
@@ -48,10 +49,7 @@ impl Replica {
                 return self.deliver(now, zxid, payload, outputs);
             }
             zab::Output::Append { append, zxid, payload } => {
-                if let Some(source) = &mut self.source {
-                    source.check.on_appended(zxid, &payload);
-                }
-                LogTask::Append { append, zxid, payload }.into()
+                self.append_task(append, zxid, payload).into()
             }
             zab::Output::Send { link, message: Message::Snap { to, .. } } => {
                 self.snapshot_task(link, to).into()
@@ -114,6 +112,13 @@ impl Replica {
             zab::Output::HandedOff => Output::Report(Report::HandedOff),
         };
         outputs.push(output);
+    }
+
+    fn append_task(&mut self, append: AppendId, zxid: Zxid, payload: Bytes) -> LogTask {
+        if let Some(source) = &mut self.source {
+            source.check.on_appended(zxid, &payload);
+        }
+        LogTask::Append { append, zxid, payload }
     }
 
     fn snapshot_task(&mut self, link: LinkId, to: Zxid) -> PeerTask {
