@@ -47,7 +47,7 @@ impl<'a> OperatorFixture<'a> {
         proxy.args(["proxy", &format!("--port={port}")]);
         let mut proxy = Process::start(proxy, &scratch.path().join("proxy.log"))?;
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        proxy.wait_until("kubectl proxy responds", Duration::from_secs(20), || {
+        proxy.wait_until("kubectl proxy responds", Duration::from_secs(120), || {
             crate::http::get(address, "/version").is_ok()
         })?;
         let mut operators = Vec::new();
@@ -161,5 +161,5 @@ fn install_rbac(namespace: &str, name: &str) -> anyhow::Result<()> {
         "replicas=0,crds.install=false,fullnameOverride={name},watchNamespaces={{{namespace}}}"
     );
     let install = ["install", name, chart, "--namespace", namespace, "--set", &values];
-    run(Duration::from_secs(60), "helm", &install).map(drop)
+    run(Duration::from_secs(180), "helm", &install).map(drop)
 }
