@@ -38,7 +38,7 @@ const EQUAL_KEYS: &str = "server_state peer_state znode_count ephemerals_count w
     synced_* pending_syncs proposal_count commit_count learner_*_received_count *_proposal_size \
     cnt_updatelatency cnt_propagation_latency cnt_proposal_latency cnt_quorum_ack_latency \
     cnt_commit_propagation_latency cnt_proposal_ack_creation_latency cnt_*_ack_latency \
-    sum_sync_processor_batch_size cnt_dbinittime \
+    cnt_dbinittime \
     cnt_unavailable_time cnt_leader_unavailable_time cnt_follower_sync_time";
 
 /// The samples of `/metrics` whose values depend only on the workload.
