@@ -106,6 +106,11 @@ pub(crate) fn variable(name: &str, value: &str) -> Value {
     json!({ "name": name, "value": escaped(value) })
 }
 
+/// Appends `item` to a list that [`pod_template`] rendered.
+pub(crate) fn push(list: &mut Value, item: Value) {
+    list.as_array_mut().expect("the pod template has this list").push(item);
+}
+
 /// Returns the URL of `store`, as a container sees it.
 pub fn url(store: &BackupStore) -> String {
     let (root, prefix) = if let Some(s3) = &store.s3 {

@@ -4,7 +4,7 @@ use kube_core::{Resource, ResourceExt};
 use serde_json::{Value, json};
 
 use super::source::{Source, Transport};
-use crate::backup_pods::{self, Access, secret_keys, variable};
+use crate::backup_pods::{self, Access, push, secret_keys, variable};
 use crate::crd::ZabBackup;
 use crate::names::{self, CA_KEY, KEY_STORE_KEY, PASSWORD_KEY, USERNAME_KEY, ports};
 use crate::tls::MOUNT_PATH;
@@ -225,8 +225,4 @@ fn apply_pod_settings(source: &Source<'_>, template: &mut Value) {
     for (label, value) in pods.labels.iter().filter(|(it, _)| !it.starts_with(names::DOMAIN)) {
         template["metadata"]["labels"][label] = json!(value);
     }
-}
-
-fn push(list: &mut Value, item: Value) {
-    list.as_array_mut().expect("the pod template has this list").push(item);
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::backup_pods::{self, Access};
+use crate::backup_pods::{self, Access, push};
 use crate::crd::spec::FromBackup;
 use crate::desired::Desired;
 use crate::ensemble::{PodSlot, ZoneVoters};
@@ -144,8 +144,4 @@ fn template(desired: &Desired, source: &FromBackup, slot: &PodSlot) -> Value {
 
 fn fields(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
     object.as_object().into_iter().flatten()
-}
-
-fn push(list: &mut Value, item: Value) {
-    list.as_array_mut().expect("the template has this list").push(item);
 }
