@@ -58,7 +58,10 @@ pub(crate) async fn destination(
         let catalog = catalog::load(store, id).await?;
         return Ok(Destination { head: head(source, &catalog).await?, catalog });
     }
-    for id in catalog::ensembles(store).await?.iter().filter(|id| id.starts_with(NO_ID_PREFIX)) {
+    // The first backup creates the directory.
+    let ids =
+        if store.is_missing().await? { Vec::new() } else { catalog::ensembles(store).await? };
+    for id in ids.iter().filter(|id| id.starts_with(NO_ID_PREFIX)) {
         let catalog = catalog::load(store, id).await?;
         if let Some(head) = head(source, &catalog).await? {
             return Ok(Destination { catalog, head: Some(head) });

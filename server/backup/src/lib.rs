@@ -8,6 +8,7 @@
 
 pub mod source;
 
+mod directories;
 pub mod error;
 pub mod time;
 

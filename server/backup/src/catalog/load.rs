@@ -17,7 +17,16 @@ const CONCURRENT_REQUESTS: usize = 16;
 const MANIFEST_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Returns the ids of the archives in a store. Other directories are ignored.
+///
+/// # Errors
+/// `NotRestorable` if the store is a directory that does not exist, which suggests a mistyped path.
 pub async fn ensembles(store: &Store) -> Result<Vec<String>> {
+    if store.is_missing().await? {
+        let location = store.location("");
+        return Err(Error::NotRestorable(format!(
+            "{location} has no backups, because the directory does not exist. Check the path"
+        )));
+    }
     let mut ids = Vec::new();
     for name in store.directories("").await? {
         if layout::is_ensemble_id(&name) {

@@ -42,6 +42,11 @@ pub(super) type Reply<'a, T> = BoxFuture<'a, Result<T, Failure>>;
 pub(super) type Chunks = BoxStream<'static, Result<Bytes, Failure>>;
 
 pub(super) trait Backend: Send + Sync {
+    /// Whether the store is a directory that does not exist. A missing bucket fails every request.
+    fn is_missing(&self) -> Reply<'_, bool> {
+        Box::pin(async { Ok(false) })
+    }
+
     /// Returns the names of the directories directly below `prefix`, which may be empty.
     fn directories<'a>(&'a self, prefix: &'a str) -> Reply<'a, Vec<String>>;
 

@@ -3,9 +3,9 @@
 //! `object_store` has such a store too, but it hides the files of interrupted uploads, so they
 //! could never be removed.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read as _, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -13,10 +13,15 @@ use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _};
 
 use super::backend::{Backend, Chunks, Entry, Failure, Parts, Reply};
+use crate::directories::{create_directory, parent, sync_directory};
 use crate::layout;
 
 /// The size of one read. It makes the cost of changing threads negligible.
 const CHUNK_BYTES: u64 = 1024 * 1024;
+
+/// The number of bytes written between two syncs. The store may share a disk with a server, whose
+/// log syncs would wait behind one large sync.
+const SYNC_BYTES: usize = 1024 * 1024;
 
 /// How often a directory is read while another process removes files from it.
 const LIST_ATTEMPTS: usize = 5;
@@ -24,6 +29,11 @@ const LIST_ATTEMPTS: usize = 5;
 pub(super) struct Directory(pub(super) PathBuf);
 
 impl Backend for Directory {
+    fn is_missing(&self) -> Reply<'_, bool> {
+        let root = self.0.clone();
+        blocking(move || Ok(!root.try_exists()?))
+    }
+
     fn directories<'a>(&'a self, prefix: &'a str) -> Reply<'a, Vec<String>> {
         let path = self.0.join(prefix);
         blocking(move || {
@@ -53,7 +63,7 @@ impl Backend for Directory {
         let path = self.0.join(key);
         blocking(move || {
             let partial = PartialFile::create(path)?;
-            (&partial.file).write_all(&contents)?;
+            partial.write(&contents)?;
             partial.publish()
         })
     }
@@ -69,7 +79,7 @@ impl Backend for Directory {
             fs::remove_file(root.join(&key))?;
             // A crash must not bring back a manifest whose snapshot was deleted after it.
             if key.ends_with(layout::MANIFEST) {
-                File::open(parent(&root.join(&key)))?.sync_all()?;
+                sync_directory(parent(&root.join(&key)))?;
             }
             // Empty directories go too, as in a bucket. Those near the root are shared by writers.
             if let Some(parent) = key.parent().filter(|it| it.components().count() > 2) {
@@ -135,16 +145,27 @@ impl PartialFile {
     fn create(destination: PathBuf) -> io::Result<Self> {
         let mut temporary = destination.clone().into_os_string();
         temporary.push(format!(".{}{}", layout::random_digits(), layout::PARTIAL_SUFFIX));
-        create_directory(parent(&destination))?;
         // An archive holds all data of the ensemble, so other users get no access.
+        create_directory(parent(&destination), 0o770)?;
         let file = OpenOptions::new().write(true).create_new(true).mode(0o660).open(&temporary)?;
         Ok(Self { file, temporary: temporary.into(), destination })
+    }
+
+    /// Appends `bytes`. A rest of less than [`SYNC_BYTES`] is left to the sync in `publish`.
+    fn write(&self, bytes: &[u8]) -> io::Result<()> {
+        for chunk in bytes.chunks(SYNC_BYTES) {
+            (&self.file).write_all(chunk)?;
+            if chunk.len() == SYNC_BYTES {
+                self.file.sync_data()?;
+            }
+        }
+        Ok(())
     }
 
     fn publish(&self) -> io::Result<()> {
         self.file.sync_all()?;
         fs::rename(&self.temporary, &self.destination)?;
-        File::open(parent(&self.destination))?.sync_all()
+        sync_directory(parent(&self.destination))
     }
 }
 
@@ -157,7 +178,7 @@ impl Drop for PartialFile {
 impl Parts for Arc<PartialFile> {
     fn append(&mut self, part: Bytes) -> Reply<'_, ()> {
         let partial = Arc::clone(self);
-        blocking(move || (&partial.file).write_all(&part))
+        blocking(move || partial.write(&part))
     }
 
     fn complete(&mut self) -> Reply<'_, ()> {
@@ -171,21 +192,5 @@ impl Parts for Arc<PartialFile> {
             fs::remove_file(&partial.temporary)?;
             fs::remove_dir(parent(&partial.temporary))
         })
-    }
-}
-
-fn parent(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
-}
-
-/// Creates a directory and its missing parents, durably.
-fn create_directory(path: &Path) -> io::Result<()> {
-    if path.try_exists()? || parent(path) == path {
-        return Ok(());
-    }
-    create_directory(parent(path))?;
-    match DirBuilder::new().mode(0o770).create(path) {
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
-        _ => File::open(parent(path))?.sync_all(),
     }
 }

@@ -63,6 +63,11 @@ impl Store {
         move |failure| failure.into_error(action, self.location(key))
     }
 
+    /// Whether the store is a directory that does not exist. It then lists as empty.
+    pub(crate) async fn is_missing(&self) -> Result<bool> {
+        self.backend.is_missing().await.map_err(self.error("list", ""))
+    }
+
     /// Returns the names of the directories directly below `prefix`, which may be empty.
     pub async fn directories(&self, prefix: &str) -> Result<Vec<String>> {
         self.backend.directories(prefix).await.map_err(self.error("list", prefix))

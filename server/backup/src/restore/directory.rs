@@ -17,6 +17,8 @@ use store::volume;
 use tree::FrozenTree;
 use zab::Zxid;
 
+use crate::directories::{create_directory, sync_directory};
+
 const PLACEHOLDER: &str = "snapshot.0";
 /// It ends like a snapshot. Apache ZooKeeper would otherwise ignore the file and start empty.
 const PLACEHOLDER_TEXT: &[u8] = b"`zab restore` has not finished. Run it again.\n\0\0\0\x01/";
@@ -129,7 +131,7 @@ impl Directory {
     /// As `inspect`, and if another process has the lock.
     pub fn open(data_dir: &Path, log_dir: &Path) -> Result<Self> {
         let path = Self::inspect(data_dir, log_dir)?.path;
-        create_directory(&path).map_err(io_error("create", &path))?;
+        create_directory(&path, 0o777).map_err(io_error("create", &path))?;
         let lock = File::options().create(true).append(true).open(path.join(LOCK_NAME));
         let lock = lock.map_err(io_error("write to", &path))?;
         match lock.try_lock() {
@@ -197,7 +199,9 @@ impl Directory {
             self.replace(name, record.epoch().as_bytes())?;
         }
         let renamed = fs::rename(&unfinished, self.path.join(record.snapshot_name()));
-        renamed.and_then(|()| sync(&self.path)).map_err(io_error("rename", &unfinished))?;
+        renamed
+            .and_then(|()| sync_directory(&self.path))
+            .map_err(io_error("rename", &unfinished))?;
         self.remove(PLACEHOLDER)?;
         self.remove(RESTORING)
     }
@@ -227,7 +231,9 @@ impl Directory {
         let path = self.path.join(name);
         match fs::remove_file(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed.and_then(|()| sync(&self.path)).map_err(io_error("remove", &path)),
+            removed => {
+                removed.and_then(|()| sync_directory(&self.path)).map_err(io_error("remove", &path))
+            }
         }
     }
 }
@@ -251,16 +257,4 @@ fn refuse_files(directory: &Path, is_allowed: impl Fn(&str) -> bool) -> Result<(
         Some(file) => Err(DirectoryError::HasData { directory: directory.to_owned(), file }),
         None => Ok(()),
     }
-}
-
-/// Creates a directory and its parents durably.
-fn create_directory(path: &Path) -> io::Result<()> {
-    let path = std::path::absolute(path)?;
-    let missing = Vec::from_iter(path.ancestors().take_while(|it| !it.exists()));
-    fs::create_dir_all(&path)?;
-    missing.into_iter().filter_map(Path::parent).try_for_each(sync)
-}
-
-fn sync(directory: &Path) -> io::Result<()> {
-    File::open(directory)?.sync_all()
 }

@@ -1,6 +1,7 @@
 //! Ranges, gaps, missing segments and the choice of a restore's objects.
 
 use backup::catalog::{self, Catalog, Gap, Unreadable};
+use backup::error::Error;
 use backup::object_storage::Store;
 use backup::target::{Target, select};
 use zab::Zxid;
@@ -142,6 +143,16 @@ async fn catalog_comes_from_names_and_manifests_and_reports_unusable_backups() {
         problems[1].ends_with("snapshot.3.gz: the snapshot is truncated to 0 bytes, expected 1")
     );
     assert!(problems[2].ends_with("snapshot.4.gz: the snapshot is missing"));
+}
+
+#[tokio::test]
+async fn missing_directory_is_not_listed_as_an_empty_store() {
+    let directory = tempfile::tempdir().unwrap();
+    assert!(catalog::ensembles(&Store::directory(directory.path())).await.unwrap().is_empty());
+    let mistyped = Store::directory(&directory.path().join("mistyped"));
+    let error = catalog::ensembles(&mistyped).await.unwrap_err();
+    assert!(matches!(error, Error::NotRestorable(_)), "{error:?}");
+    assert!(error.to_string().contains("mistyped has no backups, because the directory does not"));
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! Compares the latency of a load without backups and during backups.
 
-use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -22,20 +21,18 @@ const JAVA_WARM_UP: Duration = Duration::from_secs(10);
 
 /// Measures zab-server during `zab backup create`.
 pub(super) fn of_zab(bench: &BackupBench, server: &Server) -> Result<Latency> {
-    let (store, address) = (bench.directory.join("single-backup"), server.client_address());
-    measure(bench, server, || {
-        let (took, _) = timed(&mut bench.backup("create", &store, address))?;
-        fs::remove_dir_all(&store)?;
-        Ok(took)
+    let (stores, address) = (bench.directory.join("single-backups"), server.client_address());
+    measure(bench, server, |number| {
+        let store = stores.join(number.to_string());
+        Ok(timed(&mut bench.backup("create", &store, address))?.0)
     })
 }
 
 /// Measures Apache ZooKeeper during the `snapshot` command of its AdminServer.
 pub(super) fn of_java(bench: &BackupBench, server: &Server) -> Result<Latency> {
     let url = format!("http://{}/commands/snapshot", server.admin_address()?);
-    let files = server.data_directory().join("version-2");
     load::run(&workload(bench, Pace::Outstanding(4), JAVA_WARM_UP)?, &target(server))?;
-    measure(bench, server, || {
+    measure(bench, server, |_| {
         let mut curl = idle_command(Path::new("curl"));
         curl.args([
             "--fail",
@@ -47,21 +44,16 @@ pub(super) fn of_java(bench: &BackupBench, server: &Server) -> Result<Latency> {
             "/dev/null",
         ]);
         curl.args(["--header", &format!("Authorization: digest {USER}:{PASSWORD}"), &url]);
-        let (took, _) = timed(&mut curl)?;
-        // Each snapshot stays on the server's disk, and this server is never restarted.
-        for file in fs::read_dir(&files)?.flatten() {
-            if file.file_name().to_string_lossy().starts_with("snapshot.") {
-                fs::remove_file(file.path())?;
-            }
-        }
-        Ok(took)
+        Ok(timed(&mut curl)?.0)
     })
 }
 
+/// `back_up` gets the number of the backup. It must delete no files, because freeing their blocks
+/// can stall the server's syncs.
 fn measure(
     bench: &BackupBench,
     server: &Server,
-    back_up: impl Fn() -> Result<Duration> + Sync,
+    back_up: impl Fn(usize) -> Result<Duration> + Sync,
 ) -> Result<Latency> {
     let (mut without, mut during, mut backups) = (Vec::new(), Vec::new(), Vec::new());
     for round in 1..=bench.rounds {
@@ -70,7 +62,7 @@ fn measure(
         let (disturbed, repeated) = thread::scope(|scope| {
             let repeat = scope.spawn(|| -> Result<()> {
                 while !has_load_ended.load(Ordering::Relaxed) {
-                    backups.push(back_up()?);
+                    backups.push(back_up(backups.len())?);
                 }
                 Ok(())
             });

@@ -7,7 +7,7 @@ use super::setup::{Store, count, standalone, text};
 #[test]
 fn backups_are_created_listed_and_pruned() {
     let (server, store) = (standalone(""), Store::new());
-    assert!(store.run(&["backup", "list"]).stderr.contains("has no backups"));
+    assert!(store.run(&["backup", "list"]).failure(3).contains("does not exist"));
     server.run(&["create", "/first"]).success();
     let first = store.backup(&server);
     server.run(&["create", "/second"]).success();
@@ -54,7 +54,9 @@ fn failed_backup_has_an_exit_code_and_leaves_nothing() {
 
     server.stop();
     assert!(store.create(&server, &[]).failure(6).contains(&server.address));
+    std::fs::create_dir_all(&store.url).unwrap();
     assert!(store.list().is_empty());
+    assert!(store.run(&["backup", "list"]).stderr.contains("has no backups"));
 }
 
 #[test]
