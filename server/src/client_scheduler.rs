@@ -20,24 +20,74 @@ pub enum Cost {
     High,
 }
 
-/// The clients that wait for a time slice on one thread. Cheap to clone.
+/// One queue for each [`Cost`]. While both have items, each gets half of the time.
+#[derive(Debug)]
+pub struct FairQueue<T>([Queue<T>; 2]);
+
+#[derive(Debug)]
+struct Queue<T> {
+    items: VecDeque<T>,
+    /// The time that this queue has used more than the other.
+    debt: Duration,
+}
+
+impl<T> Default for FairQueue<T> {
+    fn default() -> Self {
+        Self(std::array::from_fn(|_| Queue { items: VecDeque::new(), debt: Duration::ZERO }))
+    }
+}
+
+impl<T> FairQueue<T> {
+    /// Returns the number of items.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.0.iter().map(|queue| queue.items.len()).sum()
+    }
+
+    /// Whether there are no items.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Appends an item to the queue of `cost`.
+    pub fn push(&mut self, cost: Cost, item: T) {
+        self.0[cost as usize].items.push_back(item);
+    }
+
+    /// Removes and returns the item that runs next.
+    pub fn pop(&mut self) -> Option<(T, Cost)> {
+        let [low, high] = &mut self.0;
+        match high.items.is_empty() || (!low.items.is_empty() && low.debt.is_zero()) {
+            true => low.items.pop_front().map(|item| (item, Cost::Low)),
+            false => high.items.pop_front().map(|item| (item, Cost::High)),
+        }
+    }
+
+    /// Charges the time that an item took to the queue of `cost`.
+    pub fn charge(&mut self, cost: Cost, took: Duration) {
+        let (own, other) = match (cost, &mut self.0) {
+            (Cost::Low, [own, other]) | (Cost::High, [other, own]) => (own, other),
+        };
+        // An empty queue accumulates no credit.
+        if other.items.is_empty() {
+            own.debt = Duration::ZERO;
+        }
+        own.debt += took.saturating_sub(other.debt);
+        other.debt = other.debt.saturating_sub(took);
+    }
+}
+
+/// The tasks that wait for a time slice on one thread. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct ClientScheduler(Rc<RefCell<SchedulerState>>);
 
 #[derive(Debug, Default)]
 struct SchedulerState {
-    /// The queues, indexed by [`Cost`].
-    queues: [Queue; 2],
+    waiters: FairQueue<oneshot::Sender<Slot>>,
     is_slot_taken: bool,
     /// The queue of the running time slice, if it was queued.
     running: Option<Cost>,
-}
-
-#[derive(Debug, Default)]
-struct Queue {
-    waiters: VecDeque<oneshot::Sender<Slot>>,
-    /// The time that this queue has used more than the other.
-    debt: Duration,
 }
 
 /// The right to run next. Dropping it starts the time slice and wakes the next waiter.
@@ -54,7 +104,7 @@ impl ClientScheduler {
     /// Waits until the caller is next to run.
     pub async fn acquire(&self, cost: Cost) -> Option<Slot> {
         let (sender, receiver) = oneshot::channel();
-        self.0.borrow_mut().queues[cost as usize].waiters.push_back(sender);
+        self.0.borrow_mut().waiters.push(cost, sender);
         if self.is_empty() {
             self.wake_next();
         }
@@ -64,21 +114,14 @@ impl ClientScheduler {
     /// Charges the duration of the most recent time slice to its queue.
     pub fn charge(&self, took: Duration) {
         let state = &mut *self.0.borrow_mut();
-        let (own, other) = match (state.running.take(), &mut state.queues) {
-            (None, _) => return,
-            (Some(Cost::Low), [own, other]) | (Some(Cost::High), [other, own]) => (own, other),
-        };
-        // An empty queue accumulates no credit.
-        if other.waiters.is_empty() {
-            own.debt = Duration::ZERO;
+        if let Some(cost) = state.running.take() {
+            state.waiters.charge(cost, took);
         }
-        own.debt += took.saturating_sub(other.debt);
-        other.debt = other.debt.saturating_sub(took);
     }
 
     fn wake_next(&self) {
         let state = &mut *self.0.borrow_mut();
-        while let Some((sender, cost)) = state.next() {
+        while let Some((sender, cost)) = state.waiters.pop() {
             match sender.send(Slot(Some((self.clone(), cost)))) {
                 Ok(()) => return state.is_slot_taken = true,
                 // The waiter's task has ended.
@@ -86,16 +129,6 @@ impl ClientScheduler {
             }
         }
         state.is_slot_taken = false;
-    }
-}
-
-impl SchedulerState {
-    fn next(&mut self) -> Option<(oneshot::Sender<Slot>, Cost)> {
-        let [low, high] = &mut self.queues;
-        match high.waiters.is_empty() || (!low.waiters.is_empty() && low.debt.is_zero()) {
-            true => low.waiters.pop_front().map(|sender| (sender, Cost::Low)),
-            false => high.waiters.pop_front().map(|sender| (sender, Cost::High)),
-        }
     }
 }
 

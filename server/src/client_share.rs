@@ -25,6 +25,12 @@ pub fn charge_clients(took: Duration) {
     SCHEDULER.with(|scheduler| scheduler.charge(took));
 }
 
+/// Returns the time that clients may still use in the current iteration.
+#[must_use]
+pub fn remaining() -> Duration {
+    CLIENT_SHARE.saturating_sub(SPENT.get())
+}
+
 /// Waits until work may be done for a client. It nearly always returns immediately.
 pub async fn wait_for_client_slice(cost: impl FnOnce() -> Cost) {
     if SPENT.get() < CLIENT_SHARE && SCHEDULER.with(ClientScheduler::is_empty) {

@@ -1,16 +1,21 @@
-//! Client connections: the listener, TLS, the shard tasks and the per-connection task.
+//! Client connections: the listener, TLS, and the tasks of the shards.
 
 pub mod accept_counters;
+pub mod connection_slots;
 pub mod inspector;
-pub mod local_notify;
 pub mod tls_records;
 
 pub mod shard_loop;
 pub mod socket;
 
+pub mod polled_socket;
 pub mod tls_handshakes;
 
 pub mod stream;
+
+pub mod teardown;
+
+pub mod socket_loop;
 
 pub mod transport;
 

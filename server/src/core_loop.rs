@@ -378,6 +378,10 @@ const PAUSE_EVERY: Duration = Duration::from_millis(20);
 /// that sockets are polled in between.
 const REPORTS_MAX: usize = 1024;
 
+/// The number of inputs whose znodes are prefetched together. They fit in the CPU's first-level
+/// cache.
+const PREFETCHED_INPUTS: usize = 32;
+
 impl Core {
     /// Handles a batch of inputs and dispatches the outputs. Repeats while that produces new
     /// inputs.
@@ -386,10 +390,7 @@ impl Core {
             if !inputs.is_empty() {
                 let now = now();
                 self.meter.begin_batch(now);
-                for input in inputs.drain(..) {
-                    self.meter.on_input(&input);
-                    self.driver.handle(now, input);
-                }
+                self.handle_all(now, inputs);
             }
             let has_outputs = self.driver.route(&mut self.routed);
             self.meter.on_outputs(&self.routed, || self.driver.replica().status());
@@ -397,6 +398,18 @@ impl Core {
                 return;
             }
             self.dispatch_outputs(inputs);
+        }
+    }
+
+    /// Passes `inputs` to the replica and leaves the vector empty.
+    fn handle_all(&mut self, now: Now, inputs: &mut Vec<Input>) {
+        let mut rest = inputs.drain(..);
+        while let Some(next) = rest.as_slice().chunks(PREFETCHED_INPUTS).next() {
+            self.driver.replica().prefetch(next);
+            for input in rest.by_ref().take(PREFETCHED_INPUTS) {
+                self.meter.on_input(&input);
+                self.driver.handle(now, input);
+            }
         }
     }
 

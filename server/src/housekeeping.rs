@@ -13,7 +13,12 @@ use store::{Maintenance, SnapshotOutcome};
 use tokio::sync::watch;
 use zab::Zxid;
 
+use crate::thread_priority::lower_priority;
 use crate::timing::Timing;
+
+/// Leaves the snapshot thread about a quarter of a CPU that it shares with the core. With less, the
+/// log could outgrow the volume before the snapshot is finished.
+const SNAPSHOT_NICENESS: i32 = 5;
 
 /// Snapshot statistics for monitoring.
 #[derive(Debug, Default)]
@@ -63,6 +68,7 @@ impl Housekeeping {
         let ends = watch::Sender::new(None);
         let (reported, files) = (ends.clone(), housekeeper.maintenance().clone());
         spawn("snapshot", move || {
+            lower_priority(SNAPSHOT_NICENESS);
             for job in jobs {
                 reported.send_replace(Some(write_snapshot(job, &other, &counted)));
             }

@@ -46,6 +46,8 @@ pub mod core_sink;
 
 pub mod peers;
 
+mod thread_priority;
+
 pub mod housekeeping;
 pub mod log_thread;
 

@@ -1,7 +1,7 @@
 //! Derives the limits of a server from its configuration, and adds up the memory limits.
 //!
 //! [`replica::shard::limits`] describes the model and the limits of a shard. This crate adds those
-//! that need a clock or a socket: connection counts (`clients::listener`, `descriptors`,
+//! that need a clock or a socket: connection counts (`clients::connection_slots`, `descriptors`,
 //! `handshake_slots`), timeouts (`clients::stream`) and CPU time (`client_share`).
 
 use replica::shard::{Limits, Load};

@@ -14,7 +14,7 @@ use replica::shard::{Counters, Tally};
 use replica::{PasswordMode, Replica, Source};
 use store::provenance::Provenance;
 use store::volume::Incarnation;
-use zab::{Epochs, MemberStatus, Phase, ServerId, Zxid};
+use zab::{Epochs, FailoverCounts, MemberStatus, Phase, ServerId, Zxid};
 
 use self::recovery_progress::RecoveryProgress;
 use crate::certificates::Certificates;
@@ -258,6 +258,8 @@ impl Monitor {
             learners: Vec::new(),
             elections: 0,
             election_ms: 0,
+            failure_timeout_ms: 0,
+            failovers: FailoverCounts::default(),
             uptime: self.started.elapsed(),
             recovery_progress: self.recovery.ratio(),
             longest_stall: self.longest_stall(),
@@ -319,6 +321,8 @@ impl Monitor {
             learners: zab.learners,
             elections: zab.elections,
             election_ms: zab.election_ms,
+            failure_timeout_ms: zab.failure_timeout_ms,
+            failovers: zab.failovers,
             uptime: self.started.elapsed(),
             recovery_progress: 1.0,
             longest_stall: self.longest_stall(),

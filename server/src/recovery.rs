@@ -121,7 +121,8 @@ fn open_store(
     }
     let options = store::Options {
         segment_bytes: process.segment_bytes,
-        history_bytes: process.history_bytes_max,
+        // A standalone server has no learners that could need the history.
+        history_bytes: if config.ensemble.is_standalone() { 0 } else { process.history_bytes_max },
         empty: if initialize.is_trusted() {
             store::EmptyDir::IsNew
         } else {

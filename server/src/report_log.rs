@@ -1,7 +1,7 @@
 //! Writes the replica's reports to the log.
 
 use replica::{PasswordMode, Report};
-use zab::MemberStatus;
+use zab::{FailoverEvent, MemberStatus};
 
 use crate::audit_log;
 
@@ -14,6 +14,7 @@ pub(crate) fn log_report(report: Report) {
             "failed to establish leadership within initLimit after being elected; staying \
              out of elections so that another server can lead"
         ),
+        Report::Failover(event) => log_failover(event),
         Report::DiscardsCommitted { after, committed } => tracing::warn!(
             "the ensemble was recovered from a server with older data: discarding the \
              committed transactions after {after} up to {committed}, and loading the \
@@ -53,6 +54,39 @@ pub(crate) fn log_report(report: Report) {
         }
         Report::Audit(event) => audit_log::log_event(&event),
         Report::ConfigurationsChanged { .. } | Report::HandedOff | Report::Synced { .. } => {}
+    }
+}
+
+fn log_failover(event: FailoverEvent) {
+    match event {
+        FailoverEvent::LeaderSuspected { leader, silent_ms } => tracing::warn!(
+            %leader,
+            silent_ms,
+            "the leader is silent; asking the voters whether they still hear it"
+        ),
+        FailoverEvent::LeaderRecovered { leader } => {
+            tracing::info!(%leader, "the leader responds again");
+        }
+        FailoverEvent::LeaderAbandoned { leader, silent_ms } => tracing::warn!(
+            %leader,
+            silent_ms,
+            "left the leader, because a quorum does not hear it; check its host and network, and \
+             raise zab.failureTimeoutMs if it was only paused"
+        ),
+        FailoverEvent::FollowerSuspected { follower, silent_ms } => tracing::warn!(
+            server = %follower,
+            silent_ms,
+            "a voter is silent, and is disconnected after syncLimit; check its host and network"
+        ),
+        FailoverEvent::DiskStalled { for_ms } => tracing::warn!(
+            for_ms,
+            "the disk has stalled while a quorum keeps up; transferring leadership. Check the \
+             volume of the transaction log"
+        ),
+        FailoverEvent::Superseded { by } => tracing::warn!(
+            leader = %by,
+            "another server leads, because a quorum did not hear this one; stepping down"
+        ),
     }
 }
 

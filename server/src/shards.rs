@@ -15,6 +15,7 @@ use crate::clients::inspector::ShardInspector;
 use crate::clients::listener::ShardInbox;
 use crate::clients::shard_loop::{ShardLoop, ShardStats, TIME_SLICE};
 use crate::clients::shard_thread::ShardThread;
+use crate::clients::socket_loop::SocketLoop;
 use crate::config::Config;
 use crate::core_loop::{CoreHandle, ShardPort};
 use crate::core_sink::CoreSink;
@@ -47,11 +48,12 @@ pub(crate) fn start_shards(
     let first = ShardLoop::new(driver(ShardId(0)), core.clone());
     tokio::task::spawn_local(first.clone().run_timer(timer_interval));
     tokio::task::spawn_local(first.clone().run_backlog());
+    let sockets = SocketLoop::start(first.clone());
     let mut shards = Shards {
         stats: vec![first.stats()],
-        inspectors: vec![first.inspector()],
-        ports: vec![ShardPort::Local(first.clone())],
-        inboxes: vec![ShardInbox::Local(first)],
+        inspectors: vec![sockets.inspector()],
+        ports: vec![ShardPort::Local(first)],
+        inboxes: vec![ShardInbox::Local(sockets)],
     };
     for shard in 1..config.process.io_shards {
         let id = ShardId(shard);

@@ -18,7 +18,7 @@ use serde::Serialize;
 use store::EnsembleId;
 use store::volume::Incarnation;
 use tree::QuotaTotals;
-use zab::{Epochs, LearnerStatus, MemberStatus, Membership, Phase, ServerId, Zxid};
+use zab::{Epochs, FailoverCounts, LearnerStatus, MemberStatus, Membership, Phase, ServerId, Zxid};
 
 pub use self::certificates::{StoreStatus, TlsStatus};
 pub use self::clients::{ClientActivity, Namespaces};
@@ -67,6 +67,10 @@ pub struct ServerStatus {
     pub elections: u64,
     /// The duration of the last completed election in milliseconds.
     pub election_ms: u64,
+    /// The current failure timeout in milliseconds, or 0 until the data is loaded.
+    pub failure_timeout_ms: u64,
+    /// The decisions of the failure detection.
+    pub failovers: FailoverCounts,
     /// The time since the process started.
     pub uptime: Duration,
     /// The estimated fraction of the snapshot and log that is loaded. It is 1 only when loading is
@@ -410,6 +414,9 @@ pub(crate) mod tests {
     const MEMBERS: &str = "server.1=a:2888:3888\nserver.2=b:2888:3888\nserver.3=c:2888:3888\n\
                            server.4=d:2888:3888";
 
+    const FAILOVERS: FailoverCounts =
+        FailoverCounts { suspected: 4, abandoned: 3, disk_stalled: 2, superseded: 1 };
+
     /// Returns the status of a leader with three followers: one in sync, one synchronizing and one
     /// down.
     pub(crate) fn leader() -> ServerStatus {
@@ -442,6 +449,8 @@ pub(crate) mod tests {
             learners: vec![learner(1, true, zxid(0x77)), learner(2, false, Zxid(7))],
             elections: 1,
             election_ms: 212,
+            failure_timeout_ms: 500,
+            failovers: FAILOVERS,
             uptime: Duration::from_millis(61_500),
             recovery_progress: 1.0,
             incarnation: Some(Incarnation(0x1c)),

@@ -260,6 +260,15 @@ pub fn start_writing(kubectl: &Kubectl, root: &str) -> anyhow::Result<()> {
     start_writer(kubectl, &writer_manifest("three-zones", root, 50))
 }
 
+/// Like [`start_writing`], with the pod on `node`.
+///
+/// # Errors
+/// As [`start_writing_to`].
+pub fn start_writing_on(kubectl: &Kubectl, root: &str, node: &str) -> anyhow::Result<()> {
+    let manifest = writer_manifest("three-zones", root, 50);
+    start_writer(kubectl, &format!("{manifest}  nodeName: {node}\n"))
+}
+
 /// Starts a pod that writes under the znode `root` of the ensemble `name`, and waits until it runs.
 /// Its rate is low, because several tests run their writers at once on the same CPUs.
 ///

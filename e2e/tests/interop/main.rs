@@ -14,6 +14,7 @@ mod client_tls;
 mod curator;
 mod data_directories;
 mod differential;
+mod failover;
 mod features;
 mod four_letter_words;
 mod http_endpoints;

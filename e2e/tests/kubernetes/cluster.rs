@@ -15,6 +15,7 @@ use e2e::commands::Kubectl;
 use e2e::kubernetes::lab::{self, Pod, in_namespace, lab_fault, pods};
 use e2e::kubernetes::rolling::{is_done, rolling_restart};
 use e2e::local::clients::Clients;
+use e2e::local::writers::Writers;
 use e2e::promtool;
 use e2e::wait::wait_for;
 use e2e::workload::Outcome;
@@ -59,8 +60,9 @@ fn promtool_accepts_the_metrics_of_the_operator() {
     assert!(own > 0, "{metrics}");
 }
 
-/// The loss of one zone leaves a quorum. The ensemble keeps accepting writes, and all voters are in
-/// sync again after the zone returns. The dashboards have data, and the alerts follow the zone.
+/// The loss of the leader's zone leaves a quorum. The ensemble keeps accepting writes, and all
+/// voters are in sync again after the zone returns. The dashboards have data, and the alerts follow
+/// the zone.
 #[test]
 fn ensemble_survives_the_loss_of_a_zone() {
     lab::install_operator().unwrap();
@@ -69,23 +71,13 @@ fn ensemble_survives_the_loss_of_a_zone() {
         lab::deploy_three_zones(kubectl)?;
         kubectl.apply(monitoring::POOL_AND_USER)?;
         lab::archive_to_volume(kubectl, "three-zones")?;
-        // Cut off a zone that does not host the writer pod.
-        lab::start_writing(kubectl, "/cluster-zone")?;
-        let writer = kubectl.get(&["pod", "writer"])?;
-        let writer_node = writer["spec"]["nodeName"].as_str().unwrap_or_default().to_owned();
-        let lost =
-            pods(kubectl)?.into_iter().filter_map(|pod| pod.node).find(|node| *node != writer_node);
-        let lost = lost
-            .ok_or_else(|| anyhow::anyhow!("all servers are in the writer's zone {writer_node}"))?;
-        std::thread::sleep(Duration::from_secs(3));
+        // A rollout would move the leader, and delay the alert about the zone.
+        let (leader, followers) = wait_for_leader(kubectl)?;
+        let zone = |pod: &Pod| pod.node.clone().context("a server has no node");
+        lab::start_writing_on(kubectl, "/cluster-zone", &zone(&followers[0])?)?;
         monitoring::wait_for_dashboards(&prometheus, kubectl, Panels::Metrics)?;
         monitoring::wait_for_health(&prometheus, kubectl)?;
-        // A rollout would delay the alert about the zone.
-        wait_for(Duration::from_secs(180), "the initial rollout to complete", || {
-            Ok(is_done(&kubectl.get(&["zab", "three-zones"])?).then_some(()))
-        })?;
-        lab_fault(&["cut", &lost])?;
-        std::thread::sleep(Duration::from_secs(10));
+        cut_off_leader(&zone(&leader)?, &followers)?;
         monitoring::wait_for_zone_alerts(&prometheus, kubectl)?;
         monitoring::wait_for_dashboards(&prometheus, kubectl, Panels::Alerts)?;
         lab_fault(&["heal"])?;
@@ -103,6 +95,49 @@ fn ensemble_survives_the_loss_of_a_zone() {
     eprintln!("{outcome:#?}");
     assert_eq!(outcome.lost, 0);
     assert!(outcome.acknowledged > 100, "too few writes were acknowledged");
+}
+
+/// Waits until the initial rollout is complete. Returns the leader and the two followers.
+fn wait_for_leader(kubectl: &Kubectl) -> anyhow::Result<(Pod, Vec<Pod>)> {
+    let name = wait_for(Duration::from_secs(180), "the initial rollout to complete", || {
+        let zab = kubectl.get(&["zab", "three-zones"])?;
+        let leader = zab["status"]["membership"]["leader"].as_str().map(str::to_owned);
+        Ok(leader.filter(|_| is_done(&zab)))
+    })?;
+    let mut pods = pods(kubectl)?;
+    let leader = pods.iter().position(|pod| pod.name == name).context("the leader has no pod")?;
+    let leader = pods.remove(leader);
+    anyhow::ensure!(pods.len() == 2, "followers of {name}: {pods:?}");
+    Ok((leader, pods))
+}
+
+/// Returns the client addresses of `pods`. Clients that use them depend on no DNS and no Service.
+fn client_addresses(pods: &[Pod]) -> anyhow::Result<Vec<String>> {
+    let address = |pod: &Pod| Some(format!("{}:2181", pod.address.as_ref()?));
+    pods.iter().map(|pod| address(pod).context("a pod has no IP address")).collect()
+}
+
+/// Cuts off the leader's `zone` while clients of the `followers` write. Prints how long they wait.
+fn cut_off_leader(zone: &str, followers: &[Pod]) -> anyhow::Result<()> {
+    let (clients, addresses) = (Clients::new()?, client_addresses(followers)?);
+    let writers = Writers::start(addresses.join(","))?;
+    std::thread::sleep(Duration::from_secs(3));
+    let first_epoch = epoch_of_a_write(&clients, &addresses[0])?;
+    lab_fault(&["cut", zone])?;
+    std::thread::sleep(Duration::from_secs(5));
+    wait_for(Duration::from_secs(60), "a write under a new leader", || {
+        Ok((epoch_of_a_write(&clients, &addresses[0])? > first_epoch).then_some(()))
+    })?;
+    // A wait is recorded only when the next write ends it.
+    std::thread::sleep(Duration::from_secs(3));
+    let outcome = writers.finish()?;
+    eprintln!(
+        "with the leader's zone cut off, a client in another zone waited at most {} ms for its \
+         next write; the goal is 2000 ms: {outcome:?}",
+        outcome.longest_session_gap_ms
+    );
+    anyhow::ensure!(outcome.lost == 0, "acknowledged writes were lost");
+    Ok(())
 }
 
 /// A revision that cannot start reaches only one server. If another pod is deleted meanwhile, it
@@ -169,15 +204,8 @@ fn ensemble_fails_over_while_cluster_dns_is_down() {
 
 fn fail_over_without_dns(kubectl: &Kubectl) -> anyhow::Result<()> {
     lab::deploy_three_zones(kubectl)?;
-    let leader = wait_for(Duration::from_secs(180), "the initial rollout to complete", || {
-        let zab = kubectl.get(&["zab", "three-zones"])?;
-        let leader = zab["status"]["membership"]["leader"].as_str().map(str::to_owned);
-        Ok(leader.filter(|_| is_done(&zab)))
-    })?;
-    // The test connects by address, because its own client must not depend on DNS.
-    let followers = pods(kubectl)?.into_iter().filter(|pod| pod.name != leader);
-    let followers: Vec<_> = followers.filter_map(|pod| Some(pod.address? + ":2181")).collect();
-    anyhow::ensure!(followers.len() == 2, "followers of {leader}: {followers:?}");
+    let (leader, followers) = wait_for_leader(kubectl)?;
+    let (leader, followers) = (leader.name, client_addresses(&followers)?);
     let clients = Clients::new()?;
     let first_epoch = epoch_of_a_write(&clients, &followers[0])?;
 
@@ -204,7 +232,7 @@ fn fail_over_without_dns(kubectl: &Kubectl) -> anyhow::Result<()> {
 fn epoch_of_a_write(clients: &Clients, address: &str) -> anyhow::Result<i64> {
     let (client, _events) = clients.connect(address)?;
     let mode = CreateMode::PersistentSequential;
-    let path = clients.wait(client.create("/cluster-dns-", b"", &[Acl::OPEN], mode))?;
+    let path = clients.wait(client.create("/epoch-", b"", &[Acl::OPEN], mode))?;
     let stat =
         clients.wait(client.exists(&path, Watch::No))?.context("the new znode is missing")?;
     clients.wait(client.close())?;

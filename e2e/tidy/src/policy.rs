@@ -165,6 +165,7 @@ const PURE_STD: &[&str] = &[
     "hash::BuildHasher",
     "hash::Hash",
     "hash::Hasher",
+    "hint::black_box",
     "iter",
     "mem",
     "net::IpAddr",

@@ -115,6 +115,7 @@ fn config() -> Config {
         init_limit_ticks: 10,
         sync_limit_ticks: 5,
         finalize_wait_ms: 50,
+        failure_timeout_ms: 0,
         history_bytes_max: 1000,
         epoch_length_max: zab::EPOCH_LENGTH_MAX,
     };

@@ -53,6 +53,10 @@ numbers! {
         AckEpoch = 18,
         /// Leader to observer: `CommitAndActivate` and `Inform` in one packet.
         InformAndActivate = 19,
+        /// Between zab-servers that have negotiated it: a learner's heartbeat, or the leader's
+        /// echo. The zxid field holds the learner's clock, or -1 if the leader misses heartbeats.
+        /// The number leaves room for new types of Apache ZooKeeper.
+        Heartbeat = 64,
     }
 }
 
@@ -99,9 +103,46 @@ pub fn take_bare(buffer: &mut BytesMut) -> Option<(PacketType, i64)> {
     Some((packet_type, zxid))
 }
 
+/// Appends a packet that has only a type and a zxid, with a single copy.
+#[inline]
+pub fn put_bare(packet_type: PacketType, zxid: i64, out: &mut BytesMut) {
+    let mut packet = [0; BARE_SIZE];
+    packet[..4].copy_from_slice(&packet_type.code().to_be_bytes());
+    packet[4..12].copy_from_slice(&zxid.to_be_bytes());
+    packet[12..].copy_from_slice(&NO_DATA_NO_AUTHINFO);
+    out.extend_from_slice(&packet);
+}
+
 /// The encoding of null `data` and null `authinfo`: two lengths of -1.
 const NO_DATA_NO_AUTHINFO: [u8; 8] = [0xff; 8];
 const BARE_SIZE: usize = 4 + 8 + NO_DATA_NO_AUTHINFO.len();
+
+/// The encoding of null `authinfo`.
+pub const NO_AUTHINFO: &[u8] = &[0xff; 4];
+
+/// Removes the first packet from `buffer` if it has the type `packet_type`, at most `limit` bytes
+/// of data, and the encoded identities `authinfo`. Returns its zxid and its data, without copying.
+/// Returns `None` and leaves `buffer` unchanged for any other packet, or an incomplete one.
+#[inline]
+pub fn take_data(
+    buffer: &mut BytesMut,
+    packet_type: PacketType,
+    authinfo: &[u8],
+    limit: usize,
+) -> Option<(i64, Bytes)> {
+    let (zxid, rest) =
+        buffer.strip_prefix(&packet_type.code().to_be_bytes())?.split_first_chunk()?;
+    let (length, rest) = rest.split_first_chunk()?;
+    let length = usize::try_from(i32::from_be_bytes(*length)).ok().filter(|it| *it <= limit)?;
+    if !rest.get(length..)?.starts_with(authinfo) {
+        return None;
+    }
+    let (zxid, head_size) = (i64::from_be_bytes(*zxid), buffer.len() - rest.len());
+    buffer.advance(head_size);
+    let data = buffer.split_to(length).freeze();
+    buffer.advance(authinfo.len());
+    Some((zxid, data))
+}
 
 /// Removes the first packet from `buffer` and returns it still encoded, without copying. Returns
 /// `None` and leaves `buffer` unchanged if the packet is incomplete.
@@ -235,6 +276,28 @@ mod tests {
         let taken = |count| take_packet(&mut BytesMut::from(&packet(count)[..]), 1 << 20);
         assert!(taken(IDENTITIES_MAX).unwrap().is_some());
         assert!(taken(IDENTITIES_MAX + 1).is_err());
+    }
+
+    #[test]
+    fn take_data_accepts_only_the_expected_complete_packet() {
+        let proposal = QuorumPacket::with_data(PacketType::Proposal, 7, b"data");
+        let take = |bytes: &[u8], limit| {
+            let mut buffer = BytesMut::from(bytes);
+            (take_data(&mut buffer, PacketType::Proposal, NO_AUTHINFO, limit), buffer.freeze())
+        };
+        let whole = proposal.to_bytes();
+        let expected = (Some((7, Bytes::from_static(b"data"))), Bytes::from_static(b"next"));
+        assert_eq!(take(&[&whole[..], b"next"].concat(), 4), expected);
+        assert_eq!(take(&whole, 3), (None, whole.clone()));
+        let others = [
+            QuorumPacket { packet_type: PacketType::Inform, ..proposal.clone() },
+            QuorumPacket { data: None, ..proposal.clone() },
+            QuorumPacket { authinfo: Some(Vec::new()), ..proposal },
+        ];
+        let incomplete = (0..whole.len()).map(|length| whole.slice(..length));
+        for other in others.iter().map(Encode::to_bytes).chain(incomplete) {
+            assert_eq!(take(&other, 4), (None, other.clone()));
+        }
     }
 
     #[test]

@@ -178,7 +178,7 @@ impl MultiRead {
         budget: &mut ChunkBudget,
         body: &mut Body<'_>,
     ) -> Result<(), ReadError> {
-        let (path, bytes_of): (_, fn(&Znode) -> usize) = match op_request {
+        let (path, bytes_of): (_, fn(Znode<'_>) -> usize) = match op_request {
             MultiOp::GetData(request) => (&request.path, data_bytes),
             MultiOp::GetChildren(request) => (&request.path, children_bytes),
             _ => return Err(ReadError::Malformed),

@@ -78,6 +78,14 @@ pub enum PeerMessage {
     Passwords(Box<PasswordState>),
 }
 
+impl PeerMessage {
+    /// Returns the number of packets that the message has on the wire.
+    #[must_use]
+    pub fn packet_count(&self) -> u64 {
+        if let Self::Zab(Message::Run(run)) = self { run.count() } else { 1 }
+    }
+}
+
 /// An event that a replica handles.
 #[derive(Debug)]
 pub enum Input {
@@ -114,8 +122,8 @@ pub enum Input {
         /// The link.
         link: LinkId,
     },
-    /// Part of a snapshot was sent or received on a link. The transfer blocks other packets, so
-    /// this input shows that the peer is still alive.
+    /// Part of a snapshot was sent or received on a link, or part of a large packet was received.
+    /// The transfer blocks other packets, so this input shows that the peer is still alive.
     LinkProgress {
         /// The link.
         link: LinkId,
@@ -504,6 +512,8 @@ pub enum Report {
         /// The duration of the backoff, in milliseconds.
         for_ms: u64,
     },
+    /// The server suspects or leaves its leader, or steps down, before `syncLimit` has passed.
+    Failover(zab::FailoverEvent),
     /// After a forced recovery, the leader's snapshot replaces committed transactions.
     DiscardsCommitted {
         /// The last transaction that is kept.

@@ -4,6 +4,9 @@
 //! it lazily, in chunks, as the client reads. A large response therefore does not delay other
 //! clients, and it costs almost no memory while it is unsent.
 //!
+//! An empty buffer owns no memory. A connection borrows its shard's [`SpareBuffer`] to answer
+//! reads, and keeps it only if the socket does not take all output.
+//!
 //! Every read passes through this code, so its few steps are always inlined. Function calls here
 //! cost 3% of a read.
 
@@ -30,15 +33,16 @@ const BULK_BYTES: usize = 4 * LAZY_BYTES_MIN;
 /// The bytes that are encoded at a time.
 const ENCODE_CHUNK_BYTES: usize = 64 * 1024;
 
-/// The capacity that an idle connection keeps. A larger buffer is freed once it is empty.
-const IDLE_CAPACITY_BYTES: usize = 2 * ENCODE_CHUNK_BYTES;
+/// The largest [`SpareBuffer`]. A larger buffer is freed once it is empty.
+const SPARE_BYTES_MAX: usize = 2 * ENCODE_CHUNK_BYTES;
+
+/// The capacity of a new buffer. It fits an event or two responses to writes, and one change can
+/// give thousands of connections a buffer at once.
+const FIRST_CAPACITY_BYTES: usize = 256;
 
 /// The size at which a new buffer is started. Growing a buffer copies it, and the OS can take
 /// milliseconds per megabyte to provide the new memory.
 const BUFFER_BYTES_MAX: usize = 4 * ENCODE_CHUNK_BYTES;
-
-/// The capacity, in parts, that an idle connection keeps.
-const IDLE_CAPACITY_PARTS: usize = 64;
 
 /// The size of each buffer for accumulated events, and the most that one event takes of it.
 const EVENT_BUFFER_BYTES: usize = 16 * 1024;
@@ -84,20 +88,36 @@ enum Part {
     Gap,
 }
 
+impl Part {
+    const fn is_gap(&self) -> bool {
+        matches!(self, Self::Gap)
+    }
+}
+
 /// The unsent output of one connection. It nearly always consists of `bytes` alone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OutputBuffer {
     /// The output that is sent first.
     bytes: BytesMut,
-    /// The output that follows `bytes`, in order.
-    rest: VecDeque<Part>,
-    /// The total size of `rest`.
-    rest_len: usize,
-    /// The part of `rest_len` that is not encoded yet.
-    lazy_len: usize,
+    /// The output that follows `bytes`.
+    rest: Option<Box<Rest>>,
     /// The peak capacity of `bytes`. Consuming part of a buffer does not free any of its memory.
     peak_capacity: usize,
 }
+
+/// The output behind the first buffer.
+#[derive(Clone, Debug, Default)]
+struct Rest {
+    parts: VecDeque<Part>,
+    /// The total size of `parts`.
+    len: usize,
+    /// The part of `len` that is not encoded yet.
+    lazy_len: usize,
+}
+
+/// An empty buffer that the connections of a shard use in turn.
+#[derive(Debug, Default)]
+pub(crate) struct SpareBuffer(BytesMut);
 
 /// The body of a frame that is being written.
 pub(crate) struct Body<'a> {
@@ -109,7 +129,7 @@ pub(crate) struct Body<'a> {
 impl Body<'_> {
     /// Appends the data of a znode as a Jute buffer.
     #[inline(always)]
-    pub(crate) fn data(&mut self, node: &Znode) {
+    pub(crate) fn data(&mut self, node: Znode<'_>) {
         let is_bulk = self.out.len() >= BULK_BYTES;
         self.data_with_threshold(
             if is_bulk { LAZY_BYTES_MIN_IN_BULK } else { LAZY_BYTES_MIN },
@@ -118,12 +138,12 @@ impl Body<'_> {
     }
 
     /// Appends the data of a znode as one of many results in a response.
-    pub(crate) fn data_in_bulk(&mut self, node: &Znode) {
+    pub(crate) fn data_in_bulk(&mut self, node: Znode<'_>) {
         self.data_with_threshold(LAZY_BYTES_MIN_IN_BULK, node);
     }
 
     #[inline(always)]
-    fn data_with_threshold(&mut self, lazy_bytes_min: usize, node: &Znode) {
+    fn data_with_threshold(&mut self, lazy_bytes_min: usize, node: Znode<'_>) {
         match node.shared_data() {
             Some(data) if data.len() >= lazy_bytes_min => {
                 encode_length(data.len(), self.out);
@@ -146,17 +166,14 @@ impl Body<'_> {
     }
 
     /// Appends the names of a znode's children as a list.
-    pub(crate) fn names(&mut self, node: &Znode) {
-        let names = node.children();
-        encode_length(names.len(), self.out);
+    pub(crate) fn names(&mut self, node: Znode<'_>) {
+        node.num_children().encode(self.out);
         let left = list_bytes(node);
         if left >= LAZY_BYTES_MIN {
             let lazy = Lazy::Names { names: Box::new(node.freeze_children()), left };
             return self.lazy_values.push((self.out.len(), lazy));
         }
-        for name in names {
-            name.encode(self.out);
-        }
+        node.encode_children(self.out);
     }
 }
 
@@ -165,8 +182,8 @@ fn remaining_bytes(lazy_values: &[(usize, Lazy)]) -> usize {
 }
 
 /// Returns the encoded size of the names of a znode's children.
-pub(crate) fn list_bytes(node: &Znode) -> usize {
-    node.name_bytes() + 4 * node.children().len()
+pub(crate) fn list_bytes(node: Znode<'_>) -> usize {
+    node.name_bytes() + 4 * node.num_children() as usize
 }
 
 impl OutputBuffer {
@@ -175,9 +192,17 @@ impl OutputBuffer {
         Self { bytes: space, ..Self::default() }
     }
 
+    /// Takes the memory of `spare`, unless this buffer has some. [`flush`](Self::flush) returns it.
+    #[inline]
+    pub(crate) fn borrow(&mut self, spare: &mut SpareBuffer) {
+        if self.bytes.capacity() == 0 {
+            std::mem::swap(&mut self.bytes, &mut spare.0);
+        }
+    }
+
     /// Returns the number of unsent bytes, whether encoded yet or not.
     pub(crate) fn len(&self) -> usize {
-        self.bytes.len() + self.rest_len
+        self.bytes.len() + self.rest.as_ref().map_or(0, |rest| rest.len)
     }
 
     /// Returns the size, without its prefix, of the one frame that was appended since the buffer
@@ -189,8 +214,9 @@ impl OutputBuffer {
 
     /// Returns an estimate of the memory that was allocated to buffer the unsent output.
     pub(crate) fn allocated_bytes(&self) -> usize {
+        let Some(rest) = &self.rest else { return self.bytes.len() };
         // Each lazy value comes with a second part for the bytes that follow it.
-        self.len() - self.lazy_len + self.rest.len() * (LAZY_BYTES_MIN_IN_BULK / 2)
+        self.len() - rest.lazy_len + rest.parts.len() * (LAZY_BYTES_MIN_IN_BULK / 2)
     }
 
     /// Returns the memory that dropping this buffer would free.
@@ -204,7 +230,8 @@ impl OutputBuffer {
             return 0;
         }
         let mut later_lists = BTreeMap::new();
-        let retained = self.rest.iter().rev().map(|part| match part {
+        let parts = self.rest.iter().flat_map(|rest| &rest.parts);
+        let retained = parts.rev().map(|part| match part {
             Part::Bytes(bytes) => bytes.capacity(),
             Part::Gap => 0,
             Part::Lazy(Lazy::Data { data, .. }) => {
@@ -220,8 +247,9 @@ impl OutputBuffer {
             }
         });
         let capacity = self.peak_capacity.max(self.bytes.capacity());
-        // Capacity up to the idle size does not count, because the connection keeps it anyway.
-        let first = if capacity <= IDLE_CAPACITY_BYTES { self.bytes.len() } else { capacity };
+        // Unused capacity of this size may be the shard's spare buffer, which is no reason to close
+        // the connection that borrowed it.
+        let first = if capacity <= SPARE_BYTES_MAX { self.bytes.len() } else { capacity };
         first + retained.sum::<usize>()
     }
 
@@ -232,12 +260,13 @@ impl OutputBuffer {
 
     /// Whether any output can be sent now.
     pub(crate) fn is_ready(&self) -> bool {
-        !self.bytes.is_empty() || (!self.is_empty() && !matches!(self.rest[0], Part::Gap))
+        let is_ready = |rest: &Rest| rest.len > 0 && !rest.parts[0].is_gap();
+        !self.bytes.is_empty() || self.rest.as_deref().is_some_and(is_ready)
     }
 
     /// Discards all output, and defers the drop if it may be slow.
     pub(crate) fn discard(self, deferred_drop: &mut DeferredDrop) {
-        if !self.rest.is_empty() {
+        if self.rest.is_some() {
             deferred_drop.add(self);
         }
     }
@@ -247,6 +276,7 @@ impl OutputBuffer {
     #[inline]
     pub(crate) fn flush<E>(
         &mut self,
+        spare: &mut SpareBuffer,
         deferred_drop: &mut DeferredDrop,
         mut write: impl FnMut(&[u8]) -> Result<usize, E>,
     ) -> Result<(), E> {
@@ -260,24 +290,33 @@ impl OutputBuffer {
             if written == 0 {
                 break;
             }
-            self.bytes.advance(written);
-            if self.bytes.is_empty() && self.peak_capacity > IDLE_CAPACITY_BYTES {
+            if written < self.bytes.len() {
+                self.bytes.advance(written);
+            } else if self.peak_capacity > SPARE_BYTES_MAX {
                 (self.bytes, self.peak_capacity) = (BytesMut::new(), 0);
+            } else {
+                self.bytes.clear();
             }
         }
-        if self.rest.is_empty() {
-            self.rest.shrink_to(IDLE_CAPACITY_PARTS);
+        self.rest.take_if(|rest| rest.len == 0 && !rest.parts.iter().any(Part::is_gap));
+        if self.bytes.is_empty() {
+            let bytes = std::mem::take(&mut self.bytes);
+            self.peak_capacity = 0;
+            if (spare.0.capacity()..=SPARE_BYTES_MAX).contains(&bytes.capacity()) {
+                spare.0 = bytes;
+            }
         }
         Ok(())
     }
 
     fn fill_head(&mut self, deferred_drop: &mut DeferredDrop) {
+        let Some(rest) = &mut self.rest else { return };
         while self.bytes.len() < ENCODE_CHUNK_BYTES
-            && let Some(part) = self.rest.front_mut()
+            && let Some(part) = rest.parts.front_mut()
         {
             let is_done = match part {
                 Part::Bytes(bytes) => {
-                    self.rest_len -= bytes.len();
+                    rest.len -= bytes.len();
                     if self.bytes.is_empty() && bytes.len() >= ENCODE_CHUNK_BYTES {
                         std::mem::swap(&mut self.bytes, bytes);
                     } else {
@@ -288,46 +327,64 @@ impl OutputBuffer {
                 Part::Lazy(lazy) => {
                     let before = lazy.left();
                     lazy.encode_chunk(ENCODE_CHUNK_BYTES, &mut self.bytes);
-                    self.rest_len -= before - lazy.left();
-                    self.lazy_len -= before - lazy.left();
+                    rest.len -= before - lazy.left();
+                    rest.lazy_len -= before - lazy.left();
                     lazy.left() == 0
                 }
                 Part::Gap => return,
             };
-            if is_done && let Some(Part::Lazy(Lazy::Names { names, .. })) = self.rest.pop_front() {
+            if is_done && let Some(Part::Lazy(Lazy::Names { names, .. })) = rest.parts.pop_front() {
                 let bytes = names.bytes();
                 deferred_drop.add_sized(names, bytes);
             }
         }
     }
 
+    fn last_part(&self) -> Option<&Part> {
+        self.rest.as_ref()?.parts.back()
+    }
+
+    fn push(&mut self, part: Part) {
+        self.rest.get_or_insert_default().parts.push_back(part);
+    }
+
     /// Makes space for an event without reallocating the buffered ones. Thousands of watchers can
     /// have the same backlog, so one change would make all their buffers grow at once.
     pub(crate) fn reserve_event(&mut self) {
-        let last = match self.rest.back() {
+        let last = match self.last_part() {
             None => &self.bytes,
             Some(Part::Bytes(bytes)) => bytes,
             Some(Part::Lazy(_) | Part::Gap) => return,
         };
         if last.len() + EVENT_BYTES_MAX > EVENT_BUFFER_BYTES {
-            self.rest.push_back(Part::Bytes(BytesMut::with_capacity(EVENT_BUFFER_BYTES)));
+            self.push(Part::Bytes(BytesMut::with_capacity(EVENT_BUFFER_BYTES)));
         }
     }
 
-    /// Returns the buffer to append `more` bytes to, and whether that buffer is part of `rest`.
+    /// Returns the buffer to append `more` bytes to. If it is in [`Rest`], also returns the total
+    /// size that the caller must increase.
     #[inline(always)]
-    fn tail(&mut self, more: usize) -> (&mut BytesMut, bool) {
+    fn tail(&mut self, more: usize) -> (&mut BytesMut, Option<&mut usize>) {
         let has_capacity =
             |bytes: &BytesMut| bytes.is_empty() || bytes.len() + more < BUFFER_BYTES_MAX;
-        match self.rest.back() {
-            None if has_capacity(&self.bytes) => return (&mut self.bytes, false),
+        match self.last_part() {
+            None if self.bytes.capacity() == 0 => self.bytes.reserve(FIRST_CAPACITY_BYTES),
+            None if has_capacity(&self.bytes) => {}
             Some(Part::Bytes(bytes)) if has_capacity(bytes) => {}
-            _ => self.rest.push_back(Part::Bytes(BytesMut::new())),
+            _ => self.push(Part::Bytes(BytesMut::new())),
         }
-        match self.rest.back_mut() {
-            Some(Part::Bytes(bytes)) => (bytes, true),
-            _ => unreachable!("the last part was just made a byte buffer"),
+        self.last_buffer()
+    }
+
+    /// Returns the result of the last call to [`tail`](Self::tail) again.
+    #[inline(always)]
+    fn last_buffer(&mut self) -> (&mut BytesMut, Option<&mut usize>) {
+        if let Some(Rest { parts, len, .. }) = self.rest.as_deref_mut()
+            && let Some(Part::Bytes(bytes)) = parts.back_mut()
+        {
+            return (bytes, Some(len));
         }
+        (&mut self.bytes, None)
     }
 
     /// Appends a frame whose body is produced by `write`.
@@ -354,12 +411,11 @@ impl OutputBuffer {
     /// Appends what `write` produces, without framing.
     #[inline(always)]
     pub(crate) fn add(&mut self, write: impl FnOnce(&mut Body<'_>)) {
-        let (out, is_rest) = self.tail(0);
+        let (out, rest_len) = self.tail(0);
         let (start, mut lazy_values) = (out.len(), Vec::new());
         write(&mut Body { out, lazy_values: &mut lazy_values });
-        let added = out.len() - start;
-        if is_rest {
-            self.rest_len += added;
+        if let Some(rest_len) = rest_len {
+            *rest_len += out.len() - start;
         }
         if !lazy_values.is_empty() {
             self.insert(lazy_values);
@@ -368,25 +424,26 @@ impl OutputBuffer {
 
     /// Splits the last buffer and inserts the lazy values at their offsets.
     fn insert(&mut self, lazy_values: Vec<(usize, Lazy)>) {
-        let (out, is_rest) = match self.rest.back_mut() {
-            Some(Part::Bytes(bytes)) => (bytes, true),
-            _ => (&mut self.bytes, false),
-        };
+        let (out, rest_len) = self.last_buffer();
         let left = remaining_bytes(&lazy_values);
+        // The bytes behind a lazy value move to `rest`, unless they are there already.
+        let moved = if rest_len.is_some() { 0 } else { out.len() - lazy_values[0].0 };
         let mut parts = VecDeque::with_capacity(2 * lazy_values.len());
         for (at, lazy) in lazy_values.into_iter().rev() {
             // Copy the bytes, because a split-off slice would pin the whole allocation.
             let suffix = BytesMut::from(&out[at..]);
             out.truncate(at);
-            if !is_rest {
-                self.rest_len += suffix.len();
-            }
             parts.push_front(Part::Bytes(suffix));
             parts.push_front(Part::Lazy(lazy));
         }
-        self.rest.append(&mut parts);
-        self.rest_len += left;
-        self.lazy_len += left;
+        self.append_rest(Rest { parts, len: moved + left, lazy_len: left });
+    }
+
+    fn append_rest(&mut self, mut other: Rest) {
+        let rest = self.rest.get_or_insert_default();
+        rest.parts.append(&mut other.parts);
+        rest.len += other.len;
+        rest.lazy_len += other.lazy_len;
     }
 
     /// Appends a response with the body that `write` produces, or with only its error code.
@@ -410,28 +467,70 @@ impl OutputBuffer {
 
     /// Appends the contents of another buffer.
     pub(crate) fn append(&mut self, other: Self) {
-        let Self { bytes, mut rest, rest_len, lazy_len, .. } = other;
-        self.lazy_len += lazy_len;
-        let (out, is_rest) = self.tail(bytes.len());
-        out.extend_from_slice(&bytes);
-        self.rest_len += usize::from(is_rest) * bytes.len();
-        if !rest.is_empty() {
-            self.rest.append(&mut rest);
-            self.rest_len += rest_len;
+        let (out, rest_len) = self.tail(other.bytes.len());
+        out.extend_from_slice(&other.bytes);
+        if let Some(rest_len) = rest_len {
+            *rest_len += other.bytes.len();
+        }
+        if let Some(rest) = other.rest {
+            self.append_rest(*rest);
         }
     }
 
     /// Appends a placeholder for a response that is built later.
     pub(crate) fn add_gap(&mut self) {
-        self.rest.push_back(Part::Gap);
+        self.push(Part::Gap);
     }
 
     /// Replaces the placeholder with what `add` appends.
     pub(crate) fn fill_gap(&mut self, add: impl FnOnce(&mut Self)) {
-        let gap = self.rest.iter().rposition(|part| matches!(part, Part::Gap));
-        let mut suffix = self.rest.split_off(gap.expect("add_gap was called before"));
+        let parts = &mut self.rest.get_or_insert_default().parts;
+        let gap = parts.iter().rposition(Part::is_gap);
+        let mut suffix = parts.split_off(gap.expect("add_gap was called before"));
         suffix.pop_front();
         add(self);
-        self.rest.append(&mut suffix);
+        // The sizes of these parts have stayed in the totals.
+        self.append_rest(Rest { parts: suffix, len: 0, lazy_len: 0 });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use super::*;
+
+    /// Flushes to a socket that takes `capacity` bytes.
+    fn flush(output: &mut OutputBuffer, spare: &mut SpareBuffer, mut capacity: usize) {
+        let Ok(()) = output.flush(spare, &mut DeferredDrop::default(), |bytes| {
+            let taken = bytes.len().min(capacity);
+            capacity -= taken;
+            Ok::<_, Infallible>(taken)
+        });
+    }
+
+    #[test]
+    fn spare_buffer_is_kept_only_while_output_is_unsent() {
+        let mut spare = SpareBuffer(BytesMut::with_capacity(4096));
+        let mut output = OutputBuffer::default();
+        output.borrow(&mut spare);
+        output.response(1, 1, |_| Ok(()));
+        flush(&mut output, &mut spare, 0);
+        assert_eq!((output.bytes.capacity(), spare.0.capacity()), (4096, 0));
+        flush(&mut output, &mut spare, usize::MAX);
+        assert_eq!((output.bytes.capacity(), spare.0.capacity()), (0, 4096));
+    }
+
+    #[test]
+    fn buffer_owns_no_memory_after_a_lazy_value_is_sent() {
+        let (mut output, mut spare) = (OutputBuffer::default(), SpareBuffer::default());
+        let path: Arc<str> = "/".repeat(3 * ENCODE_CHUNK_BYTES).into();
+        output.frame(|body| body.path(&path, path.len()));
+        output.add_gap();
+        flush(&mut output, &mut spare, usize::MAX);
+        output.fill_gap(|output| output.response(1, 1, |_| Ok(())));
+        assert_eq!(output.len(), 20);
+        flush(&mut output, &mut spare, usize::MAX);
+        assert!(output.rest.is_none() && output.bytes.capacity() == 0);
     }
 }

@@ -157,6 +157,7 @@ impl ReadContext<'_> {
 
     /// Serves a simple read and appends the response, with `zxid` in its header, to `output`.
     /// `reader` is positioned after the request header. Returns `None` for any other request.
+    #[inline]
     pub(crate) fn read<'a>(
         &self,
         tree: &DataTree,
@@ -253,11 +254,11 @@ pub(crate) fn decode_record<'a, T: Decode<'a>>(reader: &mut Reader<'a>) -> Resul
 /// Stat.
 const FRAME_BYTES: usize = 128;
 
-pub(crate) fn data_bytes(node: &Znode) -> usize {
+pub(crate) fn data_bytes(node: Znode<'_>) -> usize {
     FRAME_BYTES + node.data().map_or(0, <[u8]>::len)
 }
 
-pub(crate) fn children_bytes(node: &Znode) -> usize {
+pub(crate) fn children_bytes(node: Znode<'_>) -> usize {
     FRAME_BYTES + list_bytes(node)
 }
 

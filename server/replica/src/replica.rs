@@ -34,6 +34,7 @@ mod passwords;
 mod reconfig;
 
 mod local_sessions;
+mod prefetch;
 
 mod chunks;
 mod commits;
@@ -207,7 +208,11 @@ impl Replica {
         });
         let mut from_zab = Vec::new();
         let zab = match config.mode {
-            Mode::Standalone => QuorumPeer::standalone(config.zab.clone(), history, &mut from_zab),
+            Mode::Standalone => {
+                // Only learners need the history. Without it, transactions reuse cached memory.
+                let without_history = zab::Config { history_bytes_max: 0, ..config.zab.clone() };
+                QuorumPeer::standalone(without_history, history, &mut from_zab)
+            }
             Mode::Ensemble => {
                 QuorumPeer::new(config.zab.clone(), history, now.monotonic, &mut from_zab)
             }

@@ -38,7 +38,8 @@ struct Entry {
 pub struct SessionTracker {
     /// The length of a bucket in milliseconds, which is one tick.
     bucket_ms: u64,
-    sessions: BTreeMap<SessionId, Entry>,
+    /// The values are boxed, because the nodes of the map are only half full.
+    sessions: BTreeMap<SessionId, Box<Entry>>,
     buckets: BTreeMap<u64, BTreeSet<SessionId>>,
 }
 
@@ -80,7 +81,7 @@ impl SessionTracker {
         let timeout_ms = u64::try_from(timeout_ms).unwrap_or(0);
         self.remove(session);
         let entry = Entry { timeout_ms, bucket: 0, owner: None };
-        self.sessions.insert(session, entry);
+        self.sessions.insert(session, Box::new(entry));
         self.touch(now, session);
     }
 
@@ -93,11 +94,21 @@ impl SessionTracker {
 
     /// Restarts the timeout of a session. Returns false if the session is not alive.
     pub fn touch(&mut self, now: Millis, session: SessionId) -> bool {
+        self.restart(now, session, None)
+    }
+
+    /// Restarts the timeout of a session, with a new length if `timeout_ms` is given.
+    fn restart(&mut self, now: Millis, session: SessionId, timeout_ms: Option<u64>) -> bool {
         let Some(entry) = self.sessions.get_mut(&session) else {
             return false;
         };
+        // After a fast failover, the timeout starts in the future. It must not start earlier,
+        // because the client may still return to the old leader.
+        let bucket_start = entry.bucket.saturating_sub(1) * self.bucket_ms;
+        let start = now.max(Millis(bucket_start.saturating_sub(entry.timeout_ms)));
+        entry.timeout_ms = timeout_ms.unwrap_or(entry.timeout_ms);
         // Round up to the end of a bucket, so that the session never expires early.
-        let bucket = now.plus(entry.timeout_ms).0 / self.bucket_ms + 1;
+        let bucket = start.plus(entry.timeout_ms).0 / self.bucket_ms + 1;
         let old = std::mem::replace(&mut entry.bucket, bucket);
         if old != bucket {
             self.leave_bucket(old, session);
@@ -109,10 +120,7 @@ impl SessionTracker {
     /// Restarts the timeout of a resumed session with its newly negotiated value. Returns false if
     /// the session is not alive.
     pub fn resume(&mut self, now: Millis, session: SessionId, timeout_ms: i32) -> bool {
-        if let Some(entry) = self.sessions.get_mut(&session) {
-            entry.timeout_ms = u64::try_from(timeout_ms).unwrap_or(0);
-        }
-        self.touch(now, session)
+        self.restart(now, session, Some(u64::try_from(timeout_ms).unwrap_or(0)))
     }
 
     /// Sets the owner of a session after a handshake or a revalidation.
@@ -131,7 +139,7 @@ impl SessionTracker {
     /// # Errors
     /// [`Moved`] if `owner` does not own the session.
     pub fn check_owner(&mut self, session: SessionId, owner: Owner) -> Result<(), Moved> {
-        match self.sessions.get_mut(&session) {
+        match self.sessions.get_mut(&session).map(Box::as_mut) {
             Some(Entry { owner: Some(known), .. }) if *known != owner => Err(Moved),
             Some(Entry { owner: None, .. }) if matches!(owner, Owner::Client(_)) => Err(Moved),
             Some(entry) => {
@@ -228,6 +236,18 @@ mod tests {
         assert_eq!(tracker.expire(Millis(10_000), 9), vec![session]);
         assert!(!tracker.touch(Millis(10_000), session));
         assert_eq!(tracker.wake_at(), None);
+    }
+
+    #[test]
+    fn activity_does_not_shorten_a_timeout_that_starts_in_the_future() {
+        let mut tracker = SessionTracker::new(2000);
+        let session = SessionId(7);
+        tracker.add(Millis(10_000), session, 4000);
+        assert!(tracker.touch(Millis(1000), session));
+        assert!(tracker.resume(Millis(1000), session, 4000));
+        assert_eq!(tracker.wake_at(), Some(Millis(16_000)));
+        assert!(tracker.resume(Millis(1000), session, 2000));
+        assert_eq!(tracker.wake_at(), Some(Millis(14_000)));
     }
 
     #[test]

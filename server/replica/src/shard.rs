@@ -24,6 +24,7 @@ mod stats;
 
 pub mod limits;
 
+mod prefetch;
 mod set_watches;
 
 mod pending;
@@ -61,10 +62,11 @@ use jute::{Decode, OpCode, OpKind, Reader};
 use tree::DataTree;
 use tree::acl::Superuser;
 
-use self::connection::{Connection, ConnectionState, watcher};
-use self::io::REQUEST_HEADER_BYTES;
+use self::connection::{Connection, ConnectionState, buffer_bytes, watcher};
+use self::io::{PREFIX_BYTES, REQUEST_HEADER_BYTES};
 use self::limits::{RECEIVE_CHUNK, RECEIVE_CHUNK_COST};
 use self::pending::{Pending, Responder};
+use self::prefetch::prefetch_reads;
 use self::set_watches::large_set_watches_op;
 use self::state::{ShardState, Step};
 use crate::deferred_drop::DeferredDrop;
@@ -87,7 +89,8 @@ pub use self::tally::{Activity, NamespaceTallies, Tally};
 #[derive(Debug)]
 pub struct Shard {
     state: ShardState,
-    connections: BTreeMap<ConnectionId, Connection>,
+    /// The values are boxed, because the nodes of the map are only half full.
+    connections: BTreeMap<ConnectionId, Box<Connection>>,
     sessions: BTreeMap<SessionId, ConnectionId>,
     /// Core output that is not processed yet, starting at the first change whose watches have not
     /// fired.
@@ -119,7 +122,10 @@ impl Shard {
 
     /// Registers a new client connection.
     pub fn open(&mut self, id: ConnectionId, address: IpAddr) {
-        let connection = self.connections.entry(id).or_insert(Connection::new(id, address));
+        // The clients of one host, or behind one proxy, often connect one after another.
+        let previous = self.connections.last_key_value().map(|(_, previous)| &**previous);
+        let connection = Box::new(Connection::new(id, address, previous));
+        let connection = self.connections.entry(id).or_insert(connection);
         if self.state.superuser == Some(Superuser::Everyone) {
             connection.skip_acl_ids = Some([Superuser::id()].into());
         }
@@ -166,13 +172,14 @@ impl Shard {
             return Ok(Received::Blocked);
         };
         state.now = now;
+        connection.output.borrow(&mut state.spare_output);
         if connection.has_runnable_reads() {
             state.slice_cost = 0;
             state.advance(tree, connection);
             state.close_if_drained(connection);
         }
         let received = state.receive_frames(tree, connection, input);
-        connection.input_bytes = input.len();
+        connection.input_bytes = buffer_bytes(input.len());
         self.after_step(Step::Connection);
         received
     }
@@ -209,7 +216,8 @@ impl Shard {
         let Some(connection) = self.connections.get_mut(&id) else {
             return Ok(ConnectionStatus::CLOSED);
         };
-        connection.output.flush(&mut self.state.deferred_drop, write)?;
+        let ShardState { spare_output, deferred_drop, .. } = &mut self.state;
+        connection.output.flush(spare_output, deferred_drop, write)?;
         let status = connection.status(&self.state.limits, self.state.admission.load());
         self.after_step(Step::Connection);
         Ok(status)
@@ -219,8 +227,7 @@ impl Shard {
     #[must_use]
     pub fn status(&self, id: ConnectionId) -> ConnectionStatus {
         let (limits, load) = (&self.state.limits, self.state.admission.load());
-        let status = |connection: &Connection| connection.status(limits, load);
-        self.connections.get(&id).map_or(ConnectionStatus::CLOSED, status)
+        self.connections.get(&id).map_or(ConnectionStatus::CLOSED, |it| it.status(limits, load))
     }
 
     /// Marks the connection's session as active, so that it does not expire.
@@ -246,6 +253,12 @@ impl Shard {
             }
         }
         woken
+    }
+
+    /// Whether [`take_woken`](Self::take_woken) would return a connection.
+    #[must_use]
+    pub fn has_woken(&self) -> bool {
+        !self.state.woken.is_empty()
     }
 
     /// Returns the pending inputs for the core, in order.
@@ -366,6 +379,10 @@ impl ShardState {
         connection: &mut Connection,
         input: &mut BytesMut,
     ) -> Result<Received, ProtocolError> {
+        // Behind a pending request, reads run much later, and backpressure may take few of them.
+        if connection.pending.is_empty() {
+            prefetch_reads(tree, input);
+        }
         let mut taken = Load::default();
         self.slice_cost = 0;
         while taken.is_below(RECEIVE_CHUNK) && self.slice_cost < RECEIVE_CHUNK_COST {
@@ -381,15 +398,49 @@ impl ShardState {
                 self.counters.throttled += 1;
                 return Ok(Received::Blocked);
             }
-            let Some(frame) = jute::frame::take(input, bytes)? else {
+            let Some(frame) = input[PREFIX_BYTES..].get(..bytes) else {
                 return Ok(Received::All);
             };
             self.counters.received += 1;
             connection.traffic.received += 1;
-            taken.add(frame.len());
-            self.handle_frame(tree, connection, frame)?;
+            taken.add(bytes);
+            if self.answer_in_place(tree, connection, frame) {
+                input.advance(PREFIX_BYTES + bytes);
+            } else {
+                input.advance(PREFIX_BYTES);
+                self.handle_frame(tree, connection, input.split_to(bytes).freeze())?;
+            }
         }
         Ok(Received::Partial)
+    }
+
+    /// Answers a simple read that waits for nothing, without taking a share of the input buffer.
+    /// Returns false and does nothing for any other frame.
+    #[inline]
+    fn answer_in_place(
+        &mut self,
+        tree: &DataTree,
+        connection: &mut Connection,
+        frame: &[u8],
+    ) -> bool {
+        if connection.state == ConnectionState::Ready
+            && connection.is_admitted
+            && connection.pending.is_empty()
+            && let Ok(header) = RequestHeader::decode(&mut Reader::new(frame))
+            && self.read_simple(tree, connection, frame, header, tree.last_zxid())
+        {
+            self.touch(connection);
+            self.record_immediate_read(connection, header);
+            return true;
+        }
+        false
+    }
+
+    #[inline]
+    fn record_immediate_read(&mut self, connection: &mut Connection, header: RequestHeader) {
+        let op = OpCode::from_code(header.op);
+        connection.traffic.record(op, header.xid, self.now, self.now);
+        self.latency.add_to_batch(op);
     }
 
     fn handle_frame(
@@ -422,7 +473,7 @@ impl ShardState {
                     body: if op == OpCode::Sync { body.clone() } else { Bytes::new() },
                     response: None,
                 };
-                self.enqueue(connection, bytes + connection.auth_bytes, waiting);
+                self.enqueue(connection, bytes + usize::from(connection.auth_bytes), waiting);
                 let request = Request { session, xid, op, body, auth };
                 // While any `sync` is in flight, even a later one, a learner returns the reads of a
                 // malformed write to the shard. Block the connection so that no later write is
@@ -439,9 +490,7 @@ impl ShardState {
             _ if connection.pending.is_empty() && large_set_watches_op(&frame).is_none() => {
                 self.read(tree, connection, &frame, header, tree.last_zxid());
                 if connection.pending.is_empty() {
-                    let op = OpCode::from_code(header.op);
-                    connection.traffic.record(op, header.xid, self.now, self.now);
-                    self.latency.add_to_batch(op);
+                    self.record_immediate_read(connection, header);
                 }
             }
             _ => {
@@ -458,10 +507,7 @@ impl ShardState {
 
     /// Returns the queued reads that must travel to the core with the next write.
     fn preceding_reads(&self, connection: &mut Connection) -> Option<Box<PipelinedReads>> {
-        let (frames, breaks) = connection.pending.delegate_reads();
-        if frames.is_empty() {
-            return None;
-        }
+        let (frames, breaks) = connection.pending.delegate_reads()?;
         let (auth, granted) = (connection.auth.clone(), connection.skip_acl_ids.clone());
         Some(Box::new(PipelinedReads { auth, granted, frames, breaks }))
     }

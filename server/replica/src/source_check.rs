@@ -71,6 +71,7 @@ impl SourceCheck {
                 self.unconfirmed.is_none() || *zxid < end
             }
             Message::Commit { zxid } => *zxid < end,
+            Message::Run(run) => run.last() < end,
             _ => false,
         };
         self.needs_snapshot |= !is_admitted;

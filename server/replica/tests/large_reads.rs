@@ -306,22 +306,20 @@ fn get_ephemerals_runs_in_chunks_against_one_snapshot() {
     assert_eq!(list.items, paths[10_000..20_000]);
 }
 
-/// Dropping the last reference frees all deleted names, which takes 100 ms for a million.
+/// Dropping the last reference frees all deleted names, which takes milliseconds for a million.
 #[test]
 fn child_list_retained_by_a_reader_is_dropped_by_the_caller() {
     let ends: [fn(&mut Fixture); 2] =
         [|fixture| drop(fixture.responses(1)), |fixture| fixture.shard.closed(ConnectionId(1))];
-    for end in ends {
+    for (end, is_listed) in ends.into_iter().flat_map(|end| [(end, true), (end, false)]) {
         let mut fixture = Fixture::new();
         let paths = fixture.create_ephemerals(3000);
-        let name = Arc::downgrade(fixture.tree.ephemerals_of(1).next().unwrap());
-        fixture.request(1, OpCode::GetChildren, &ReadRequest { path: "/".into(), watch: false });
+        let op = if is_listed { OpCode::GetChildren } else { OpCode::Exists };
+        fixture.request(1, op, &ReadRequest { path: "/".into(), watch: false });
         paths.iter().for_each(|path| fixture.delete(path));
         end(&mut fixture);
         fixture.shard.on_timer(&fixture.tree);
-        assert!(name.strong_count() > 0);
-        drop(fixture.shard.take_deferred_drop());
-        assert_eq!(name.strong_count(), 0);
+        assert_eq!(fixture.shard.take_deferred_drop().is_some(), is_listed);
     }
 }
 

@@ -82,6 +82,7 @@ impl Leader {
             membership: Membership::Observer,
             accepted: Epoch(0),
             config_version: 0,
+            extensions: zab::Extensions::default(),
         }));
     }
 
@@ -221,6 +222,7 @@ fn non_member_is_rejected_as_learner() {
         membership: Membership::Voter,
         accepted: Epoch(0),
         config_version: 0,
+        extensions: zab::Extensions::default(),
     }));
     assert!(leader.closed_link() && leader.outputs.len() == 1, "{:?}", leader.outputs);
 }

@@ -36,11 +36,15 @@ impl Learner {
             round: 1,
             configuration: "".into(),
             leader_address: None,
+            pre_vote: None,
             affiliation: Affiliation::Unknown,
         };
         learner.handle(0, Input::Notification { from: LEADER, notification });
         learner.handle(0, Input::LinkDialed { link: LINK });
-        let message = PeerMessage::Zab(Message::LeaderInfo { epoch: Epoch(1) });
+        let message = PeerMessage::Zab(Message::LeaderInfo {
+            epoch: Epoch(1),
+            capabilities: zab::Capabilities::NONE,
+        });
         let tasks = learner.handle(0, Input::Message { link: LINK, message });
         let [LogTask::SaveEpochs { epochs }] = tasks[..] else { panic!("{tasks:?}") };
         learner.handle(0, Input::EpochsSaved { epochs });

@@ -29,9 +29,13 @@ impl ElectionQueue {
     }
 
     /// Queues the last sent notification again for a new connection, unless a newer one is waiting.
+    /// Either loses its suspicion of the leader, which may be over. One that lasts is repeated.
     pub fn resend_last(&mut self) {
         if self.next.is_none() {
             self.next.clone_from(&self.last);
+        }
+        if let Some(pre_vote) = self.next.as_mut().and_then(|next| next.pre_vote.as_mut()) {
+            pre_vote.suspects = false;
         }
     }
 
@@ -141,7 +145,7 @@ impl ElectionPeer {
 
 #[cfg(test)]
 mod tests {
-    use zab::{Epoch, ServerState, Vote, Zxid};
+    use zab::{Epoch, PreVote, ServerState, Vote, Zxid};
 
     use super::*;
 
@@ -157,6 +161,7 @@ mod tests {
             round: 1,
             configuration: "version=7".into(),
             leader_address: None,
+            pre_vote: None,
             // The sender's own claim must not reach the receiver.
             affiliation: Affiliation::SameEnsemble,
         });
@@ -166,6 +171,25 @@ mod tests {
         peer.decode(EnsembleIdCheck::new(ours.map(EnsembleId)), &mut sent, &mut inputs)?;
         let Some(Input::Notification { notification, .. }) = inputs.pop() else { panic!() };
         Ok((notification.affiliation, notification.configuration))
+    }
+
+    #[test]
+    fn suspicion_is_not_repeated_on_a_new_connection() {
+        let mut queue = ElectionQueue::default();
+        queue.push(Notification {
+            state: ServerState::Following,
+            vote: Vote { epoch: Epoch(1), zxid: Zxid(7), leader: ServerId(4) },
+            round: 1,
+            configuration: Bytes::new(),
+            leader_address: None,
+            pre_vote: Some(PreVote { suspects: true, wants_response: false }),
+            affiliation: Affiliation::Unknown,
+        });
+        for suspects in [true, false] {
+            let sent = wire::decode_notification(&queue.take_next(None).unwrap()[4..]).unwrap();
+            assert_eq!(sent.pre_vote, Some(PreVote { suspects, wants_response: false }));
+            queue.resend_last();
+        }
     }
 
     #[test]

@@ -126,19 +126,20 @@ impl LinkQueue {
         self.bytes.saturating_sub(self.largest_packet) > self.bytes_max
     }
 
-    /// Encodes a packet into the last buffer, so that one write sends many packets.
-    fn push(&mut self, encode: impl FnOnce(&mut BytesMut)) {
+    /// Encodes `packets` packets of equal size into the last buffer, so that one write sends many.
+    fn push(&mut self, packets: u64, encode: impl FnOnce(&mut BytesMut)) {
         if !matches!(self.items.back(), Some(Item::Packets(it, _)) if it.len() < BUFFER_BYTES) {
             let spare = std::mem::take(&mut self.spare);
             self.items.push_back(Item::Packets(spare, 0));
         }
         if let Some(Item::Packets(buffer, count)) = self.items.back_mut() {
-            *count += 1;
+            *count += packets;
             let before = buffer.len();
             encode(buffer);
             let length = buffer.len() - before;
+            let each = if packets == 1 { length } else { length / packets as usize };
             self.largest_packet =
-                if self.bytes == 0 { length } else { self.largest_packet.max(length) };
+                if self.bytes == 0 { each } else { self.largest_packet.max(each) };
             self.bytes += length;
         }
     }
@@ -149,7 +150,7 @@ impl LinkQueue {
             return;
         }
         let remote = self.remote;
-        self.push(|out| {
+        self.push(message.packet_count(), |out| {
             wire::encode(message, remote, out);
             if let Some(ensemble) = ensemble {
                 wire::add_ensemble(message, remote, ensemble, out);
@@ -160,9 +161,9 @@ impl LinkQueue {
     /// Queues SNAP, the tree and the end marker.
     pub fn push_snapshot(&mut self, to: Zxid, tree: FrozenTree) {
         let (announced, remote) = (PeerMessage::Zab(Message::snap(to)), self.remote);
-        self.push(|out| wire::encode(&announced, remote, out));
+        self.push(1, |out| wire::encode(&announced, remote, out));
         self.items.push_back(Item::Tree(Box::new(TreeWriter::new(tree))));
-        self.push(|out| SNAPSHOT_END.encode(out));
+        self.push(1, |out| SNAPSHOT_END.encode(out));
     }
 
     /// Queues a flush request, which `take_next` returns as [`Outgoing::Flushed`].
@@ -222,6 +223,21 @@ mod tests {
         assert!(!propose(2, 5000));
         assert!(!propose(3, 100));
         assert!(propose(4, 5000));
+    }
+
+    #[test]
+    fn run_counts_as_its_single_packets() {
+        let mut run = Message::Commit { zxid: Zxid(1) };
+        assert!((2..=60).all(|zxid| run.extend_run(zab::RunKind::Commit, Zxid(zxid))));
+        let queue = |messages: Vec<Message>| {
+            let mut queue = LinkQueue::new(RemoteRole::Learner, 1170);
+            messages.into_iter().for_each(|it| queue.push_message(&PeerMessage::Zab(it), None));
+            let counts = (queue.packets(), queue.bytes(), queue.has_overflowed());
+            (counts, format!("{:?}", queue.take_next(1)))
+        };
+        let single = queue(run.clone().into_packets().collect());
+        assert_eq!(single.0, (60, 1200, true));
+        assert_eq!(queue(vec![run]), single);
     }
 
     #[test]

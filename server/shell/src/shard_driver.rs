@@ -42,7 +42,8 @@ pub struct ShardDriver {
     connections: u64,
     /// The connections that wait for the shard to catch up with the tree.
     lagging: BTreeSet<ConnectionId>,
-    /// The connections that started or stopped lagging outside their own time slice.
+    /// The connections that the caller woke, or that started or stopped lagging outside their own
+    /// time slice.
     woken: Vec<ConnectionId>,
     backpressure: CoreBackpressure,
 }
@@ -206,6 +207,17 @@ impl ShardDriver {
         let mut woken = self.shard.take_woken();
         woken.append(&mut self.woken);
         woken
+    }
+
+    /// Whether [`take_woken`](Self::take_woken) would return a connection.
+    #[must_use]
+    pub fn has_woken(&self) -> bool {
+        self.shard.has_woken() || !self.woken.is_empty()
+    }
+
+    /// Wakes a connection for a reason that only the caller knows.
+    pub fn wake(&mut self, connection: ConnectionId) {
+        self.woken.push(connection);
     }
 
     /// Returns the status of a connection.

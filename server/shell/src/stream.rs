@@ -19,8 +19,8 @@ use crate::shard_driver::ShardDriver;
 /// may exceed it.
 const SLICE_WRITE_BYTES: usize = 512 * 1024;
 
-/// The input capacity that an idle connection keeps. A larger buffer is freed.
-const IDLE_CAPACITY_BYTES: usize = 64 * 1024;
+/// The largest buffer that the start of a frame may keep allocated.
+const PINNED_BYTES_MAX: usize = 64 * 1024;
 
 /// The input that is read while output waits. It holds the pings of a client for over an hour.
 const READ_AHEAD_BYTES: usize = 16 * 1024;
@@ -51,8 +51,8 @@ pub struct Stream {
     /// The received bytes that are not consumed yet. The caller appends to it when
     /// [`Stream::wants_input`] is true.
     pub input: BytesMut,
-    /// The peak length of `input` since it was last reallocated.
-    peak_input: usize,
+    /// Whether `input` has exceeded [`PINNED_BYTES_MAX`] since it was last reallocated.
+    was_input_large: bool,
     /// The length of `input` at the end of the last time slice.
     known_input: usize,
     received: Received,
@@ -67,7 +67,7 @@ impl Stream {
         Self {
             connection,
             input: first,
-            peak_input: 0,
+            was_input_large: false,
             known_input: 0,
             received: Received::All,
             has_output: false,
@@ -132,11 +132,11 @@ impl Stream {
         now: Micros,
         driver: &mut ShardDriver,
     ) -> Result<(), ProtocolError> {
-        self.peak_input = self.peak_input.max(self.input.len());
+        self.was_input_large |= self.input.len() > PINNED_BYTES_MAX;
         self.received = driver.receive(now, self.connection, &mut self.input)?;
-        // Copy the remainder, because it would otherwise pin the whole large allocation.
-        if self.peak_input > IDLE_CAPACITY_BYTES && self.input.len() <= IDLE_CAPACITY_BYTES {
-            (self.input, self.peak_input) = (BytesMut::from(&self.input[..]), 0);
+        // An idle connection keeps no buffer, and a small remainder must not pin a large one.
+        if self.input.is_empty() || (self.was_input_large && self.input.len() <= PINNED_BYTES_MAX) {
+            (self.input, self.was_input_large) = (BytesMut::from(&self.input[..]), false);
         }
         Ok(())
     }

@@ -3,20 +3,24 @@
 //! The meaning of REVALIDATE and PING depends on the sender, so encoding and decoding both take the
 //! role of the remote end.
 
-use std::borrow::Cow;
+mod notifications;
 
-use bytes::{Bytes, BytesMut};
-use jute::codec::{DecodeError, encode_length};
+use bytes::{Buf, Bytes, BytesMut};
+use jute::codec::{DecodeError, encode_length, encode_vector};
 use jute::data::{Id, OwnedId};
 use jute::quorum::{
-    ForwardedRequest, LearnerInfo, PROTOCOL_VERSION, PacketType, QuorumPacket, RevalidateAnswer,
-    SessionTouch,
+    self, ForwardedRequest, LearnerInfo, PROTOCOL_VERSION, PacketType, QuorumPacket,
+    RevalidateAnswer, SessionTouch,
 };
-use jute::{Decode, Encode, OpCode, Reader, Trailing, election, frame};
-use replica::{Order, PasswordState, PeerMessage, Request, SessionId};
+use jute::{Decode, Encode, OpCode, Reader, Trailing};
+use replica::{AuthIds, Order, PasswordState, PeerMessage, Request, SessionId};
 use secrecy::ExposeSecret as _;
 use store::EnsembleId;
-use zab::{Epoch, Membership, Message, Notification, ServerId, ServerState, Vote, Zxid};
+use zab::{Capabilities, Epoch, Extensions, Membership, Message, Millis, RunKind, ServerId, Zxid};
+
+pub use self::notifications::{
+    config_text_of, decode_notification, encode_notification, ensemble_of_notification,
+};
 
 /// The role of the server at the other end of a quorum link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,9 +118,45 @@ const PASSWORDS_SCHEME: &str = "session-passwords";
 
 /// Replaces the null identity list that ends the last packet in `out` with one identity.
 fn add_identity(scheme: &str, id: &str, out: &mut BytesMut) {
-    let no_identities = None::<Vec<Id<'_>>>.to_bytes();
-    out.truncate(out.len() - no_identities.len());
-    Some(vec![Id { scheme, id: id.into() }]).encode(out);
+    extend_identities(None, Id { scheme, id: id.into() }, out);
+}
+
+/// Appends `added` to the list `present` that ends the last packet in `out`.
+fn extend_identities<'a>(present: Option<Vec<Id<'a>>>, added: Id<'a>, out: &mut BytesMut) {
+    out.truncate(out.len() - present.to_bytes().len());
+    Some(present.into_iter().flatten().chain([added]).collect::<Vec<_>>()).encode(out);
+}
+
+/// The auth scheme under which FOLLOWERINFO, OBSERVERINFO and LEADERINFO carry the names of
+/// [`Capabilities`], separated by commas.
+const CAPABILITIES_SCHEME: &str = "capabilities";
+
+/// The auth scheme under which a learner's handshake carries [`Extensions::session_grace_ms`].
+const SESSION_GRACE_SCHEME: &str = "session-grace-ms";
+
+/// Returns the identity list for `extensions`. It is null without any, as in Apache ZooKeeper.
+fn encode_extensions(extensions: Extensions) -> Option<Vec<Id<'static>>> {
+    let Extensions { capabilities, session_grace_ms } = extensions;
+    let mut identities = Vec::new();
+    if capabilities != Capabilities::NONE {
+        let names = capabilities.names().collect::<Vec<_>>().join(",");
+        identities.push(Id { scheme: CAPABILITIES_SCHEME, id: names.into() });
+    }
+    if session_grace_ms > 0 {
+        let id = session_grace_ms.to_string().into();
+        identities.push(Id { scheme: SESSION_GRACE_SCHEME, id });
+    }
+    (!identities.is_empty()).then_some(identities)
+}
+
+/// Returns the extensions in an identity list. One that is malformed counts as absent.
+fn decode_extensions(identities: Option<Vec<Id<'_>>>) -> Extensions {
+    let identities = identities.unwrap_or_default();
+    let find = |scheme| identities.iter().find(|it| it.scheme == scheme).map_or("", |it| &*it.id);
+    Extensions {
+        capabilities: Capabilities::from_names(find(CAPABILITIES_SCHEME).split(',')),
+        session_grace_ms: find(SESSION_GRACE_SCHEME).parse().unwrap_or(0),
+    }
 }
 
 /// Returns the password state in a packet's identity list, if it has one.
@@ -132,7 +172,7 @@ fn decode_passwords(
 fn encode_zab(message: &Message, to: RemoteRole, out: &mut BytesMut) {
     let bare = |packet, zxid: Zxid| QuorumPacket::bare(packet, zxid.0);
     let packet = match message {
-        Message::LearnerInfo { id, membership, accepted, config_version } => {
+        Message::LearnerInfo { id, membership, accepted, config_version, extensions } => {
             let packet = match membership {
                 Membership::Voter => PacketType::FollowerInfo,
                 Membership::Observer => PacketType::ObserverInfo,
@@ -143,12 +183,14 @@ fn encode_zab(message: &Message, to: RemoteRole, out: &mut BytesMut) {
                 config_version: Trailing(Some(*config_version)),
             };
             let data = info.to_bytes();
-            return QuorumPacket::with_data(packet, accepted.start().0, &data).encode(out);
+            let packet = QuorumPacket::with_data(packet, accepted.start().0, &data);
+            return QuorumPacket { authinfo: encode_extensions(*extensions), ..packet }.encode(out);
         }
-        Message::LeaderInfo { epoch } => {
+        Message::LeaderInfo { epoch, capabilities } => {
             let data = PROTOCOL_VERSION.to_be_bytes();
-            let zxid = epoch.start().0;
-            return QuorumPacket::with_data(PacketType::LeaderInfo, zxid, &data).encode(out);
+            let packet = QuorumPacket::with_data(PacketType::LeaderInfo, epoch.start().0, &data);
+            let extensions = Extensions { capabilities: *capabilities, session_grace_ms: 0 };
+            return QuorumPacket { authinfo: encode_extensions(extensions), ..packet }.encode(out);
         }
         Message::AckEpoch { current, last } => {
             let data = current.map_or(-1, |epoch| epoch.0.cast_signed()).to_be_bytes();
@@ -162,6 +204,13 @@ fn encode_zab(message: &Message, to: RemoteRole, out: &mut BytesMut) {
         }
         Message::Ack { zxid } => bare(PacketType::Ack, *zxid),
         Message::Commit { zxid } => bare(PacketType::Commit, *zxid),
+        Message::Run(run) => {
+            let packet = match run.kind() {
+                RunKind::Ack => PacketType::Ack,
+                RunKind::Commit => PacketType::Commit,
+            };
+            return run.zxids().for_each(|zxid| quorum::put_bare(packet, zxid.0, out));
+        }
         Message::Inform { zxid, payload } => {
             QuorumPacket::with_data(PacketType::Inform, zxid.0, payload)
         }
@@ -185,6 +234,9 @@ fn encode_zab(message: &Message, to: RemoteRole, out: &mut BytesMut) {
             RemoteRole::Leader => QuorumPacket::with_data(PacketType::Ping, zxid.0, sessions),
             RemoteRole::Learner => bare(PacketType::Ping, *zxid),
         },
+        Message::Heartbeat { sent_at } => {
+            QuorumPacket::bare(PacketType::Heartbeat, sent_at.map_or(-1, |at| at.0.cast_signed()))
+        }
     };
     packet.encode(out);
 }
@@ -210,11 +262,16 @@ fn encode_request(request: &Request, order: Order, out: &mut BytesMut) {
         body: &request.body,
     };
     forwarded.encode(out);
-    let ids: Vec<Id<'_>> = request.auth.iter().map(OwnedId::as_id).collect();
-    // As in Apache ZooKeeper, the server's own requests have a null list. A client's request always
-    // has at least one identity.
-    let ids = (!ids.is_empty()).then_some(ids);
-    ids.encode(out);
+    encode_identities(&request.auth, out);
+}
+
+/// Encodes the identity list that ends a REQUEST. As in Apache ZooKeeper, the server's own requests
+/// have a null list. A client's request always has at least one identity.
+pub(crate) fn encode_identities(auth: &[OwnedId], out: &mut BytesMut) {
+    match auth {
+        [] => out.extend_from_slice(quorum::NO_AUTHINFO),
+        _ => encode_vector(auth.iter().map(OwnedId::as_id), out),
+    }
 }
 
 /// The auth scheme under which a packet carries its sender's ensemble id.
@@ -231,14 +288,16 @@ pub fn add_ensemble(
     ensemble: EnsembleId,
     out: &mut BytesMut,
 ) {
-    let carries_id = match message {
-        PeerMessage::Zab(Message::LearnerInfo { .. }) => true,
-        PeerMessage::Zab(Message::Ping { .. }) => to == RemoteRole::Learner,
-        _ => false,
+    let present = match message {
+        PeerMessage::Zab(Message::LearnerInfo { extensions, .. }) => encode_extensions(*extensions),
+        PeerMessage::Zab(Message::Ping { .. }) if to == RemoteRole::Learner => None,
+        _ => return,
     };
-    if carries_id {
-        add_identity(ENSEMBLE_SCHEME, &ensemble.to_string(), out);
-    }
+    extend_identities(
+        present,
+        Id { scheme: ENSEMBLE_SCHEME, id: ensemble.to_string().into() },
+        out,
+    );
 }
 
 /// Returns the sender's ensemble id, if the packet carries one.
@@ -253,18 +312,13 @@ pub fn ensemble_of(packet: &[u8]) -> Option<EnsembleId> {
     }
 }
 
-/// Decodes a packet that has only a type and a zxid.
-///
-/// # Errors
-/// The errors of [`decode`].
-pub fn decode_bare(packet: PacketType, zxid: i64, from: RemoteRole) -> Result<Received, Error> {
-    let zxid = Zxid(zxid);
-    Ok(Received::Message(PeerMessage::Zab(match packet {
-        PacketType::Ack => Message::Ack { zxid },
-        PacketType::Commit => Message::Commit { zxid },
-        // Other bare packets are rare, so leave them to the general decoder.
-        _ => return decode(&QuorumPacket::bare(packet, zxid.0).to_bytes(), from),
-    })))
+/// Returns the kind of run that a packet without data can be part of.
+pub(crate) fn run_kind(packet: PacketType) -> Option<RunKind> {
+    match packet {
+        PacketType::Ack => Some(RunKind::Ack),
+        PacketType::Commit => Some(RunKind::Commit),
+        _ => None,
+    }
 }
 
 /// Decodes a complete packet from a peer with the role `from`. Payloads share the memory of
@@ -280,9 +334,16 @@ pub fn decode(packet: &Bytes, from: RemoteRole) -> Result<Received, Error> {
     let payload = || packet.slice_ref(bytes);
     let message = match packet_type {
         PacketType::FollowerInfo | PacketType::ObserverInfo => {
-            decode_learner_info(packet_type, zxid, bytes).map_err(malformed)?
+            decode_learner_info(packet_type, zxid, bytes, decode_extensions(authinfo))
+                .map_err(malformed)?
         }
-        PacketType::LeaderInfo => Message::LeaderInfo { epoch: zxid.epoch() },
+        PacketType::LeaderInfo => {
+            let capabilities = decode_extensions(authinfo).capabilities;
+            Message::LeaderInfo { epoch: zxid.epoch(), capabilities }
+        }
+        PacketType::Heartbeat => {
+            Message::Heartbeat { sent_at: u64::try_from(zxid.0).ok().map(Millis) }
+        }
         PacketType::AckEpoch => {
             let epoch = i32::decode_all(bytes).map_err(malformed)?;
             let (current, last) = (current_epoch(epoch)?, zxid);
@@ -315,9 +376,8 @@ pub fn decode(packet: &Bytes, from: RemoteRole) -> Result<Received, Error> {
             Message::InformAndActivate { zxid, leader: ServerId(leader.cast_unsigned()), payload }
         }
         PacketType::Request => {
-            let request = decode_request(bytes, authinfo, packet).map_err(malformed)?;
-            let order = if zxid == PER_SESSION_ORDER { Order::PerSession } else { Order::PerLink };
-            return Ok(Received::Message(PeerMessage::Request(request, order)));
+            let auth = authinfo.unwrap_or_default().iter().map(OwnedId::from).collect();
+            return decode_request(zxid, payload(), auth).map(Received::Message);
         }
         PacketType::Revalidate => {
             let message = decode_revalidate(bytes, from).map_err(malformed)?;
@@ -332,6 +392,7 @@ fn decode_learner_info(
     packet: PacketType,
     zxid: Zxid,
     data: &[u8],
+    extensions: Extensions,
 ) -> Result<Message, DecodeError> {
     let info = LearnerInfo::decode_all(data)?;
     Ok(Message::LearnerInfo {
@@ -343,6 +404,7 @@ fn decode_learner_info(
         // An Apache ZooKeeper server that never had a database sends -1.
         accepted: zxid.max(Zxid::ZERO).epoch(),
         config_version: info.config_version.0.unwrap_or(0),
+        extensions,
     })
 }
 
@@ -359,22 +421,24 @@ fn current_epoch(epoch: i32) -> Result<Option<Epoch>, Error> {
     }
 }
 
-fn decode_request(
-    data: &[u8],
-    authinfo: Option<Vec<Id<'_>>>,
-    packet: &Bytes,
-) -> Result<Request, DecodeError> {
-    let forwarded = ForwardedRequest::decode_all(data)?;
+/// Decodes a REQUEST from its zxid, its data and its identities.
+#[inline]
+pub(crate) fn decode_request(
+    zxid: Zxid,
+    mut data: Bytes,
+    auth: AuthIds,
+) -> Result<PeerMessage, Error> {
+    let malformed = |source| Error::Malformed { packet: PacketType::Request, source };
+    let ForwardedRequest { session_id, cxid, op, body } =
+        ForwardedRequest::decode_all(&data).map_err(malformed)?;
     // Name the field in the error if the number is not an operation code.
-    let op = OpCode::decode_all(&forwarded.op.to_be_bytes())
-        .map_err(|error| error.named("ForwardedRequest.op"))?;
-    Ok(Request {
-        session: SessionId(forwarded.session_id),
-        xid: forwarded.cxid,
-        op,
-        body: packet.slice_ref(forwarded.body),
-        auth: authinfo.unwrap_or_default().iter().map(OwnedId::from).collect(),
-    })
+    let op = OpCode::decode_all(&op.to_be_bytes())
+        .map_err(|error| malformed(error.named("ForwardedRequest.op")))?;
+    let head_len = data.len() - body.len();
+    data.advance(head_len);
+    let request = Request { session: SessionId(session_id), xid: cxid, op, body: data, auth };
+    let order = if zxid == PER_SESSION_ORDER { Order::PerSession } else { Order::PerLink };
+    Ok(PeerMessage::Request(request, order))
 }
 
 fn decode_revalidate(data: &[u8], from: RemoteRole) -> Result<PeerMessage, DecodeError> {
@@ -389,106 +453,6 @@ fn decode_revalidate(data: &[u8], from: RemoteRole) -> Result<PeerMessage, Decod
             let session = SessionId(answer.session_id);
             PeerMessage::Revalidated { session, valid: answer.valid }
         }
-    })
-}
-
-/// Encodes a notification as an election frame. `config_text` is the sender's configuration.
-#[must_use]
-pub fn encode_notification(notification: &Notification, config_text: &str) -> Bytes {
-    let state = match notification.state {
-        ServerState::Looking => election::ServerState::Looking,
-        ServerState::Following => election::ServerState::Following,
-        ServerState::Leading => election::ServerState::Leading,
-        ServerState::Observing => election::ServerState::Observing,
-    };
-    let vote = &notification.vote;
-    let mut config_text = Cow::Borrowed(config_text);
-    if let Some(address) = &notification.leader_address {
-        let address = String::from_utf8_lossy(address);
-        config_text = Cow::Owned(format!("{config_text}\n{LEADER_ADDRESS_LINE}{address}"));
-    }
-    let mut out = BytesMut::with_capacity(64 + config_text.len());
-    frame::write(&mut out, |out| {
-        election::Notification {
-            state,
-            leader: vote.leader.0.cast_signed(),
-            zxid: vote.zxid.0,
-            election_epoch: notification.round.cast_signed(),
-            peer_epoch: vote.epoch.0.into(),
-            version: election::Notification::VERSION,
-            config: Some(&config_text),
-        }
-        .encode(out);
-    });
-    out.freeze()
-}
-
-/// The prefix of the configuration line that carries the sender's ensemble id. Apache ZooKeeper
-/// treats the line as a comment.
-const ENSEMBLE_LINE: &str = "#ensemble=";
-
-/// The prefix of the configuration line that carries the quorum address of the server being voted
-/// for. It is present only if the configuration does not list that server.
-const LEADER_ADDRESS_LINE: &str = "#leader=";
-
-/// Returns `config_text` with a line for the `ensemble` id appended, if the id is known.
-#[must_use]
-pub fn config_text_of(ensemble: Option<EnsembleId>, config_text: &str) -> String {
-    match ensemble {
-        Some(id) => format!("{config_text}\n{ENSEMBLE_LINE}{id}"),
-        None => config_text.to_owned(),
-    }
-}
-
-/// Returns the sender's ensemble id, if the notification carries one.
-#[must_use]
-pub fn ensemble_of_notification(body: &[u8]) -> Option<EnsembleId> {
-    let text = election::Notification::decode_all(body).ok()?.config?;
-    text.lines().find_map(|line| line.strip_prefix(ENSEMBLE_LINE))?.parse().ok()
-}
-
-/// Returns the configuration text of a notification without the lines that zab-server appends.
-fn configuration(text: &str) -> Bytes {
-    let starts =
-        [ENSEMBLE_LINE, LEADER_ADDRESS_LINE].into_iter().filter_map(|line| text.find(line));
-    let end = starts.min().map_or(text.len(), |start| start.saturating_sub(1));
-    Bytes::copy_from_slice(&text.as_bytes()[..end])
-}
-
-/// Decodes the body of an election frame.
-///
-/// # Errors
-/// If the bytes are not a valid notification.
-pub fn decode_notification(body: &[u8]) -> Result<Notification, DecodeError> {
-    let wire = election::Notification::decode_all(body)?;
-    let state = match wire.state {
-        election::ServerState::Looking => ServerState::Looking,
-        election::ServerState::Following => ServerState::Following,
-        election::ServerState::Leading => ServerState::Leading,
-        election::ServerState::Observing => ServerState::Observing,
-    };
-    // An Apache ZooKeeper observer sends an empty vote, with `Long.MIN_VALUE` as leader, zxid and
-    // epoch. That vote must lose to every other.
-    let epoch = u32::try_from(wire.peer_epoch.max(0)).map_err(|_| {
-        let expected =
-            jute::codec::Expected::Number { of: "a 32-bit epoch", found: wire.peer_epoch };
-        jute::Reader::error_at(28, expected).named("Notification.peer_epoch")
-    })?;
-    let text = wire.config.unwrap_or_default();
-    let address = text.lines().find_map(|line| line.strip_prefix(LEADER_ADDRESS_LINE));
-    Ok(Notification {
-        state,
-        vote: Vote {
-            epoch: Epoch(epoch),
-            zxid: Zxid(wire.zxid),
-            leader: ServerId(wire.leader.cast_unsigned()),
-        },
-        // Apache ZooKeeper's round counter can overflow to a negative value, which counts as the
-        // earliest round.
-        round: u64::try_from(wire.election_epoch).unwrap_or(0),
-        configuration: configuration(text),
-        leader_address: address.map(|address| Bytes::copy_from_slice(address.as_bytes())),
-        affiliation: zab::Affiliation::Unknown,
     })
 }
 

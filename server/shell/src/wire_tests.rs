@@ -1,5 +1,7 @@
 //! Checks every message against the bytes that Apache ZooKeeper 3.9 sends, and round-trips it.
 
+use zab::{Notification, PreVote, ServerState, Vote};
+
 use super::*;
 
 const TXN: &[u8] = b"txn bytes";
@@ -51,6 +53,7 @@ fn synchronization() -> Vec<Golden> {
         membership,
         accepted: Epoch(2),
         config_version: 1 << 32,
+        extensions: zab::Extensions::default(),
     };
     vec![
         zab(
@@ -80,7 +83,7 @@ fn synchronization() -> Vec<Golden> {
             "00000013 0000000200000005 0000000a 0000000000000003 0102 ffffffff",
         ),
         zab(
-            Message::LeaderInfo { epoch: Epoch(3) },
+            Message::LeaderInfo { epoch: Epoch(3), capabilities: zab::Capabilities::NONE },
             Learner,
             "00000011 0000000300000000 00000004 00010000 ffffffff",
         ),
@@ -193,6 +196,7 @@ fn learner_info_before_3_5_has_no_configuration_version() {
         membership: Membership::Voter,
         accepted: Epoch(2),
         config_version: 0,
+        extensions: zab::Extensions::default(),
     };
     assert_eq!(info, expected);
 }
@@ -241,6 +245,7 @@ fn notification_matches_zookeeper_bytes_and_round_trips() {
         round: 4,
         configuration: Bytes::from_static(b"version=0"),
         leader_address: None,
+        pre_vote: None,
         affiliation: zab::Affiliation::Unknown,
     };
     let framed = encode_notification(&notification, "version=0");
@@ -282,6 +287,7 @@ fn handshake_carries_the_ensemble_id_in_a_field_zookeeper_ignores() {
         membership: Membership::Voter,
         accepted: Epoch(2),
         config_version: 1 << 32,
+        extensions: zab::Extensions::default(),
     };
     let handshake = PeerMessage::Zab(info);
     let mut out = BytesMut::new();
@@ -337,6 +343,81 @@ fn password_state_travels_in_the_identity_list_and_never_in_an_error() {
 }
 
 #[test]
+fn handshake_carries_the_extensions_beside_the_ensemble_id() {
+    let capabilities = Capabilities::HEARTBEATS;
+    let learner_info = Message::LearnerInfo {
+        id: ServerId(3),
+        membership: Membership::Voter,
+        accepted: Epoch(2),
+        config_version: 0,
+        extensions: Extensions { capabilities, session_grace_ms: 9400 },
+    };
+    let offered = ["capabilities:heartbeats", "session-grace-ms:9400"];
+    let ensemble = format!("ensemble:{}", EnsembleId(0xe5));
+    for (message, to, expected) in [
+        (learner_info, RemoteRole::Leader, vec![offered[0], offered[1], &ensemble]),
+        (
+            Message::LeaderInfo { capabilities, epoch: Epoch(3) },
+            RemoteRole::Learner,
+            vec![offered[0]],
+        ),
+    ] {
+        let (sent, mut out) = (PeerMessage::Zab(message.clone()), BytesMut::new());
+        encode(&sent, to, &mut out);
+        add_ensemble(&sent, to, EnsembleId(0xe5), &mut out);
+        let identities = QuorumPacket::decode_all(&out).unwrap().authinfo.unwrap();
+        let found: Vec<_> =
+            identities.iter().map(|it| format!("{}:{}", it.scheme, it.id)).collect();
+        assert_eq!(found, expected);
+        let read = decode(&out.freeze(), sender(to)).unwrap();
+        assert!(matches!(read, Received::Message(PeerMessage::Zab(it)) if it == message));
+    }
+}
+
+#[test]
+fn unknown_capability_is_ignored() {
+    let identities = vec![Id { scheme: "capabilities", id: "later,heartbeats".into() }];
+    assert_eq!(decode_extensions(Some(identities)).capabilities, Capabilities::HEARTBEATS);
+}
+
+#[test]
+fn heartbeat_carries_the_learners_clock_in_the_zxid_field() {
+    for (sent_at, hex) in [
+        (Some(Millis(7)), "00000040 0000000000000007 ffffffff ffffffff"),
+        (None, "00000040 ffffffffffffffff ffffffff ffffffff"),
+    ] {
+        let message = Message::Heartbeat { sent_at };
+        assert_eq!(encoded(&PeerMessage::Zab(message.clone()), RemoteRole::Learner), bytes_of(hex));
+        let read = decode(&bytes_of(hex), RemoteRole::Leader).unwrap();
+        assert!(matches!(read, Received::Message(PeerMessage::Zab(it)) if it == message));
+    }
+}
+
+/// Earlier releases keep everything before the ensemble line as the configuration.
+#[test]
+fn notification_carries_the_pre_vote_in_a_comment_after_the_ensemble_line() {
+    for (ensemble, suspects, wants_response, end) in [
+        (None, false, false, "version=0\n#ensemble=\n#pre-vote="),
+        (None, false, true, "version=0\n#ensemble=\n#pre-vote=wants-response"),
+        (Some(EnsembleId(0xe5)), true, true, "00e5\n#pre-vote=suspects,wants-response"),
+    ] {
+        let notification = Notification {
+            state: ServerState::Following,
+            vote: Vote { epoch: Epoch(1), zxid: Zxid(7), leader: ServerId(2) },
+            round: 4,
+            configuration: Bytes::from_static(b"version=0"),
+            pre_vote: Some(PreVote { suspects, wants_response }),
+            affiliation: zab::Affiliation::Unknown,
+            leader_address: None,
+        };
+        let framed = encode_notification(&notification, &config_text_of(ensemble, "version=0"));
+        assert!(framed.ends_with(end.as_bytes()), "{framed:?}");
+        assert_eq!(ensemble_of_notification(&framed[4..]), ensemble);
+        assert_eq!(decode_notification(&framed[4..]), Ok(notification));
+    }
+}
+
+#[test]
 fn notification_carries_the_ensemble_id_in_a_comment() {
     let vote = Vote { epoch: Epoch(1), zxid: Zxid(7), leader: ServerId(2) };
     let configuration = Bytes::from_static(b"version=0");
@@ -347,6 +428,7 @@ fn notification_carries_the_ensemble_id_in_a_comment() {
         round: 4,
         configuration,
         leader_address: None,
+        pre_vote: None,
         affiliation: zab::Affiliation::Unknown,
     };
     let text = config_text_of(Some(EnsembleId(0xe5)), "version=0");

@@ -325,6 +325,19 @@ fn byte_after_a_large_request_does_not_pin_its_buffer() {
     assert_eq!((fixture.stream.input.len(), fixture.stream.input.capacity()), (1, 1));
 }
 
+#[test]
+fn input_buffer_is_kept_only_for_a_partial_frame() {
+    let mut fixture = Fixture::new(Limits::default(), 100);
+    fixture.get(1);
+    let end = fixture.stream.input.split_off(10);
+    assert_eq!(fixture.run_until_blocked(usize::MAX), Wait::Readable);
+    assert_eq!(fixture.stream.input.len(), 10);
+    fixture.stream.input.reserve(1000);
+    fixture.stream.input.extend_from_slice(&end);
+    assert_eq!(fixture.run_until_blocked(usize::MAX), Wait::Readable);
+    assert_eq!((fixture.sent_xids(), fixture.stream.input.capacity()), (vec![1], 0));
+}
+
 /// Thousands of well-behaved watchers can have an idle buffer with one event in it at the same
 /// time.
 #[test]

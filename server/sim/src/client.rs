@@ -142,6 +142,9 @@ pub(crate) struct ClientProfile {
     pub(crate) mostly_syncs: bool,
     /// Whether the client accepts a server in read-only mode.
     pub(crate) allows_read_only: bool,
+    /// The only host to which the client connects. Such a client sends only `setData`, so that its
+    /// responses show when that host commits.
+    pub(crate) pinned_to: Option<usize>,
 }
 
 impl ClientProfile {
@@ -179,6 +182,7 @@ impl ClientProfile {
             sets_quotas: false,
             mostly_syncs: false,
             allows_read_only: false,
+            pinned_to: None,
         }
     }
 
@@ -282,6 +286,12 @@ impl Client {
     /// Creates a client that reconfigures the ensemble.
     pub(crate) fn administrator(random: Random, without: Option<Feature>) -> Self {
         Self { profile: ClientProfile::for_administrator(without), ..Self::new(random, without, 0) }
+    }
+
+    /// Creates a client that writes through `host` alone.
+    pub(crate) fn pinned(random: Random, host: usize) -> Self {
+        let profile = ClientProfile { pinned_to: Some(host), ..ClientProfile::plain(None) };
+        Self { profile, ..Self::new(random, None, 0) }
     }
 
     pub(crate) fn can(&self, feature: Feature) -> bool {

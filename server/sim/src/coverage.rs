@@ -6,7 +6,7 @@ use std::fmt;
 
 use jute::{ErrorCode, OpCode};
 use replica::{Input, PeerMessage};
-use zab::{Membership, Message, Phase};
+use zab::{FailoverEvent, Membership, Message, Phase};
 
 use crate::profile::Fault;
 
@@ -35,7 +35,16 @@ const EXPECTED: &[(Role, &str, &[&str])] = &[
     (
         Role::Leading,
         "Broadcast",
-        &["Notification", "LearnerInfo", "AckEpoch", "Ack", "Ping", "Request", "Revalidate"],
+        &[
+            "Notification",
+            "LearnerInfo",
+            "AckEpoch",
+            "Ack",
+            "AckRun",
+            "Ping",
+            "Request",
+            "Revalidate",
+        ],
     ),
     (Role::Following, "Discovery", &["Notification", "LeaderInfo"]),
     (
@@ -57,7 +66,16 @@ const EXPECTED: &[(Role, &str, &[&str])] = &[
     (
         Role::Following,
         "Broadcast",
-        &["Notification", "Propose", "Commit", "CommitAndActivate", "Ping", "Revalidated", "Sync"],
+        &[
+            "Notification",
+            "Propose",
+            "Commit",
+            "CommitRun",
+            "CommitAndActivate",
+            "Ping",
+            "Revalidated",
+            "Sync",
+        ],
     ),
     (Role::Observing, "Discovery", &["LeaderInfo"]),
     (Role::Observing, "Synchronization", &["Diff", "Snap", "NewLeader", "UpToDate"]),
@@ -87,6 +105,11 @@ pub(crate) enum RunProperty {
     ChunkedApply,
     TimeSlicedShard,
     ClosedForMemory,
+    MixedFailover,
+    LeaderRecovered,
+    LeaderAbandoned,
+    DiskStalled,
+    Superseded,
 }
 
 const RUNS: &[(RunProperty, &str)] = &[
@@ -113,6 +136,11 @@ const RUNS: &[(RunProperty, &str)] = &[
     (RunProperty::ChunkedApply, "with a transaction that was applied in chunks"),
     (RunProperty::TimeSlicedShard, "with watch delivery or a read that took several time slices"),
     (RunProperty::ClosedForMemory, "with a connection that was closed for its memory"),
+    (RunProperty::MixedFailover, "with servers with and without a failure timeout"),
+    (RunProperty::LeaderRecovered, "with a suspected leader that kept its learner"),
+    (RunProperty::LeaderAbandoned, "with a silent leader that was left before syncLimit"),
+    (RunProperty::DiskStalled, "with a leader that transferred leadership because of its disk"),
+    (RunProperty::Superseded, "with a leader that stepped down for a later one"),
 ];
 
 /// The coverage counters of one or more runs.
@@ -145,6 +173,17 @@ impl Coverage {
     /// Marks this run as having a property. Repeated calls count once.
     pub(crate) fn on_run(&mut self, run: RunProperty) {
         self.runs.insert(run, 1);
+    }
+
+    /// Marks this run as having the outcome of a failure detection.
+    pub(crate) fn on_failover(&mut self, event: &FailoverEvent) {
+        match event {
+            FailoverEvent::LeaderRecovered { .. } => self.on_run(RunProperty::LeaderRecovered),
+            FailoverEvent::LeaderAbandoned { .. } => self.on_run(RunProperty::LeaderAbandoned),
+            FailoverEvent::DiskStalled { .. } => self.on_run(RunProperty::DiskStalled),
+            FailoverEvent::Superseded { .. } => self.on_run(RunProperty::Superseded),
+            FailoverEvent::LeaderSuspected { .. } | FailoverEvent::FollowerSuspected { .. } => {}
+        }
     }
 
     /// Returns the number of runs with a property.
@@ -258,12 +297,17 @@ fn kind(input: &Input) -> Option<&'static str> {
             Message::Propose { .. } => "Propose",
             Message::Ack { .. } => "Ack",
             Message::Commit { .. } => "Commit",
+            Message::Run(run) => match run.kind() {
+                zab::RunKind::Ack => "AckRun",
+                zab::RunKind::Commit => "CommitRun",
+            },
             Message::CommitAndActivate { .. } => "CommitAndActivate",
             Message::Inform { .. } => "Inform",
             Message::InformAndActivate { .. } => "InformAndActivate",
             Message::NewLeader { .. } => "NewLeader",
             Message::UpToDate => "UpToDate",
             Message::Ping { .. } => "Ping",
+            Message::Heartbeat { .. } => "Heartbeat",
         },
     })
 }

@@ -171,6 +171,8 @@ pub(crate) struct Host {
     pub(crate) lost_unsynced: bool,
     /// The time until which the disk is slow.
     pub(crate) slow_until: Time,
+    /// The time until which the disk completes no write.
+    pub(crate) stalled_until: Time,
     pub(crate) clock: Clock,
 }
 

@@ -58,6 +58,7 @@ mod world;
 
 mod run;
 
+mod scenario;
 mod search;
 
 pub use coverage::{Coverage, Role};
@@ -65,6 +66,7 @@ pub use feature::Feature;
 pub use injected_bugs::{BugSpec, INJECTED_BUGS, InjectedBug, Needs};
 pub use options::Options;
 pub use run::{Summary, run};
+pub use scenario::Scenario;
 pub use search::KnownSeeds;
 pub use trace::{Show, Violation};
 

@@ -120,6 +120,10 @@ pub struct Profile {
     pub init_limit_ticks: u64,
     /// The `syncLimit`.
     pub sync_limit_ticks: u64,
+    /// How long an election waits for a better vote, in milliseconds.
+    pub finalize_wait_ms: u64,
+    /// The `zab.failureTimeoutMs` of all servers. Random runs replace it with their own.
+    pub failure_timeout_ms: u64,
     /// The bytes of history that a server keeps in memory.
     pub history_bytes_max: usize,
     /// The number of transactions between snapshots.
@@ -188,6 +192,8 @@ impl Profile {
             tick_ms: random.pick(&[100, 200, 500]),
             init_limit_ticks: random.pick(&[5, 10]),
             sync_limit_ticks: random.pick(&[2, 5]),
+            finalize_wait_ms: 200,
+            failure_timeout_ms: 0,
             history_bytes_max,
             snapshot_txns: random.pick(&[4, 20, 100, 1_000_000]),
             segment_bytes: random.pick(&[2 << 10, 8 << 10, 32 << 10]),
@@ -206,6 +212,41 @@ impl Profile {
             epoch_length_max: if random.one_in(8) { SHORT_EPOCH } else { zab::EPOCH_LENGTH_MAX },
             has_groups: !is_standalone && random.one_in(3),
             ordered_by_link: random.pick(&[0, 0, 0, 1, 2]),
+        }
+    }
+
+    /// Returns the profile of an ensemble in one region, with the operator's default timeouts, one
+    /// client per voter and no random faults.
+    pub(crate) fn typical(voters: usize) -> Self {
+        Self {
+            voters: voters as u64,
+            observers: 0,
+            joiners: 0,
+            administrators: 0,
+            has_groups: false,
+            ordered_by_link: 0,
+            is_standalone: false,
+            tick_ms: 2_000,
+            init_limit_ticks: 10,
+            sync_limit_ticks: 5,
+            finalize_wait_ms: 50,
+            failure_timeout_ms: 500,
+            history_bytes_max: 1 << 20,
+            snapshot_txns: 1_000_000,
+            epoch_length_max: zab::EPOCH_LENGTH_MAX,
+            segment_bytes: 32 << 10,
+            delay_us: (100, 2 * MS),
+            link_bytes_per_ms: None,
+            sync_us: (200, 5 * MS),
+            clients: voters,
+            pipeline_max: 1,
+            think_us: (20 * MS, 100 * MS),
+            session_timeout_ms: 4_000,
+            safety_us: 0,
+            fault_every_us: SECOND,
+            outage_us: (SECOND, SECOND),
+            faults: Vec::new(),
+            has_minority_faults: false,
         }
     }
 

@@ -100,6 +100,12 @@ fn run_phases(world: &mut World) -> Time {
     if world.has_minority_faults() && !run_minority_faults(world) {
         return 0;
     }
+    heal_and_verify(world)
+}
+
+/// Ends all faults, and checks that the ensemble recovers and converges to the model. Returns the
+/// time that the recovery took.
+pub(crate) fn heal_and_verify(world: &mut World) -> Time {
     let healed_at = world.now;
     world.heal_everything();
     let recovered = run_while(world, RECOVERY_US_MAX, |world| !has_recovered(world));

@@ -32,6 +32,20 @@ pub(crate) struct ShardProfile {
 }
 
 impl ShardProfile {
+    /// Returns one shard with limits that a light workload does not reach.
+    pub(crate) fn typical() -> Self {
+        Self {
+            count: 1,
+            delay_us: (0, 50),
+            limits: Limits::default(),
+            socket_bytes: 1 << 20,
+            proposed_bytes_max: 1 << 20,
+            link_queue_bytes_max: 8 << 20,
+            chunk_operations: 64,
+            chunk_interval_us: (0, 50),
+        }
+    }
+
     pub(crate) fn draw(random: &mut Random, without: Option<Feature>) -> Self {
         let mut count = random.pick(&[3, 3, 3, 4, 5]);
         let delay_us = random.pick(&[(0, 50), (20, 2 * MS), (MS, 50 * MS)]);

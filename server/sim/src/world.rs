@@ -5,6 +5,7 @@
 //! server's I/O layer does, except that it may delay, reorder or drop them.
 
 mod bug_injection;
+mod failure_timeouts;
 mod mixed;
 mod passwords;
 
@@ -23,6 +24,7 @@ mod volumes;
 
 mod faults;
 mod minority_faults;
+mod scripted;
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -174,6 +176,8 @@ pub(crate) struct World {
     mixes_reconfig: bool,
     /// Whether some servers need derived session passwords.
     mixes_passwords: bool,
+    /// Whether some servers start with another failure timeout than the others.
+    mixes_failure_timeouts: bool,
     standby: Option<Standby>,
     pub(crate) trace: Trace,
     network: Network,
@@ -195,15 +199,33 @@ pub(crate) struct World {
 impl World {
     /// Creates a world. `random` determines its profile, and `event_random` the events in it.
     pub(crate) fn new(mut random: Random, event_random: Random, options: Options) -> Self {
-        let Options { injected_bug, without, mixes_reconfig, show, .. } = options;
+        let Options { injected_bug, without, mixes_reconfig, .. } = options;
         let mut shard_random = Random::new(random.clone().number() ^ SHARD_SEED_SALT);
-        let mut shards = ShardProfile::draw(&mut shard_random, without);
+        let shards = ShardProfile::draw(&mut shard_random, without);
         let mut feature_random = Random::new(random.clone().number() ^ FEATURE_SEED_SALT);
         let features = match injected_bug {
             Some(injected_bug) => server_features::needed_by(injected_bug),
             None => server_features::draw(&mut feature_random),
         };
-        let mut profile = draw_profile(&mut random, options, &features);
+        let profile = draw_profile(&mut random, options, &features);
+        let mut world = Self::build(profile, shards, options, random, event_random);
+        world.shard_random = shard_random;
+        world.trace.line(0, || format!("{:?} {:?} {features:?}", world.profile, world.shards));
+        world.enable(features, &mut feature_random);
+        world.check.model.mixes_reconfig = mixes_reconfig;
+        world.begin();
+        world
+    }
+
+    /// Creates the hosts and the clients of `profile`, without starting them.
+    fn build(
+        mut profile: Profile,
+        mut shards: ShardProfile,
+        options: Options,
+        mut random: Random,
+        event_random: Random,
+    ) -> Self {
+        let Options { injected_bug, without, mixes_reconfig, show, .. } = options;
         shards.limits.tick_ms = profile.tick_ms;
         profile.history_bytes_max =
             shell::history_bytes_max(profile.history_bytes_max, shards.link_queue_bytes_max);
@@ -218,7 +240,7 @@ impl World {
         let longest = clients.iter().map(Client::value_bytes_max).max().unwrap_or(0);
         shards.link_queue_bytes_max =
             shards.link_queue_bytes_max.max(FRAMES_PER_QUEUE_MIN * longest);
-        let mut world = Self {
+        Self {
             now: 0,
             steps: 0,
             sequence: 0,
@@ -233,11 +255,12 @@ impl World {
             random: event_random,
             profile,
             shards,
-            shard_random,
+            shard_random: Random::new(SHARD_SEED_SALT),
             injected_bug,
             without,
             mixes_reconfig,
             mixes_passwords: false,
+            mixes_failure_timeouts: false,
             standby,
             trace: Trace::new(show),
             hosts,
@@ -248,12 +271,7 @@ impl World {
             faults: 0,
             refused_starts: 0,
             undetectable_losses: 0,
-        };
-        world.trace.line(0, || format!("{:?} {:?} {features:?}", world.profile, world.shards));
-        world.enable(features, &mut feature_random);
-        world.check.model.mixes_reconfig = mixes_reconfig;
-        world.begin();
-        world
+        }
     }
 
     /// Gives the optional features to the servers, the ordinary clients and the model.
@@ -267,6 +285,9 @@ impl World {
             client.profile.mostly_syncs = is_needed && random.one_in(5);
         }
         self.mixes_passwords = self.injected_bug.is_none() && random.one_in(4);
+        if self.injected_bug.is_none() {
+            self.draw_failure_timeouts(random);
+        }
         self.check.model.features = features;
     }
 
@@ -447,7 +468,8 @@ fn new_host(
         tick_ms: profile.tick_ms,
         init_limit_ticks: profile.init_limit_ticks,
         sync_limit_ticks: profile.sync_limit_ticks,
-        finalize_wait_ms: 200,
+        finalize_wait_ms: profile.finalize_wait_ms,
+        failure_timeout_ms: profile.failure_timeout_ms,
         history_bytes_max: profile.history_bytes_max,
         epoch_length_max: profile.epoch_length_max,
     };
@@ -482,6 +504,7 @@ fn new_host(
         media_fault: None,
         lost_unsynced: false,
         slow_until: 0,
+        stalled_until: 0,
         clock: Clock::new(WALL_MS + random.below(2_000).cast_signed() - 1_000),
     }
 }

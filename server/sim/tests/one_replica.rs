@@ -45,7 +45,13 @@ impl Server {
         let link = LinkId(7);
         server.handle(Input::LinkAccepted { link });
         let (id, membership) = observer;
-        let info = Message::LearnerInfo { id, membership, accepted: Epoch(0), config_version: 0 };
+        let info = Message::LearnerInfo {
+            id,
+            membership,
+            accepted: Epoch(0),
+            config_version: 0,
+            extensions: zab::Extensions::default(),
+        };
         server.receive(link, info);
         server.receive(link, Message::AckEpoch { current: Some(Epoch(0)), last: Zxid::ZERO });
         server.receive(link, Message::Ack { zxid: Epoch(1).start() });
@@ -65,6 +71,7 @@ impl Server {
                 init_limit_ticks: 1000,
                 sync_limit_ticks: 1000,
                 finalize_wait_ms: 50,
+                failure_timeout_ms: 0,
                 history_bytes_max: 1 << 20,
                 epoch_length_max: zab::EPOCH_LENGTH_MAX,
             },
@@ -110,7 +117,10 @@ impl Server {
     fn following() -> (Self, LinkId) {
         let mut server = Self::new(3);
         let link = server.dial_leader();
-        server.receive(link, Message::LeaderInfo { epoch: Epoch(2) });
+        server.receive(
+            link,
+            Message::LeaderInfo { epoch: Epoch(2), capabilities: zab::Capabilities::NONE },
+        );
         server.receive(link, Message::Diff { to: Zxid::ZERO });
         server.receive(link, Message::NewLeader { epoch: Epoch(2), config: Bytes::new() });
         server.receive(link, Message::UpToDate);
@@ -131,6 +141,7 @@ impl Server {
                 round: 1,
                 configuration: Bytes::new(),
                 leader_address: None,
+                pre_vote: None,
                 affiliation: zab::Affiliation::Unknown,
             };
             server.handle(Input::Notification { from: id, notification });
@@ -144,6 +155,7 @@ impl Server {
                 membership: Membership::Voter,
                 accepted: Epoch(1),
                 config_version: 0,
+                extensions: zab::Extensions::default(),
             };
             server.receive(link, info);
         }
@@ -185,6 +197,7 @@ impl Server {
                     round: 1 << 20,
                     configuration,
                     leader_address: None,
+                    pre_vote: None,
                     affiliation: zab::Affiliation::Unknown,
                 };
                 self.handle(Input::Notification { from: ServerId(id), notification });
@@ -524,14 +537,20 @@ fn learner_does_not_forward_malformed_requests() {
 fn second_snapshot_may_arrive_while_the_first_is_being_written() {
     let mut learner = Server::new(3);
     let link = learner.dial_leader();
-    learner.receive(link, Message::LeaderInfo { epoch: Epoch(2) });
+    learner.receive(
+        link,
+        Message::LeaderInfo { epoch: Epoch(2), capabilities: zab::Capabilities::NONE },
+    );
     learner.is_disk_stalled = true;
     let first = Zxid::new(Epoch(1), 5);
     let message = PeerMessage::Snapshot { to: first, tree: tree_as_of(first) };
     learner.handle(Input::Message { link, message });
     learner.handle(Input::LinkDown { link });
     let link = learner.dial_leader();
-    learner.receive(link, Message::LeaderInfo { epoch: Epoch(2) });
+    learner.receive(
+        link,
+        Message::LeaderInfo { epoch: Epoch(2), capabilities: zab::Capabilities::NONE },
+    );
     let second = Zxid::new(Epoch(1), 9);
     let message = PeerMessage::Snapshot { to: second, tree: tree_as_of(second) };
     learner.handle(Input::Message { link, message });

@@ -13,6 +13,11 @@ use zab::Zxid;
 use super::history::History;
 use super::response::{Headers, Refusal, Response};
 use crate::clients::socket::Socket;
+use crate::thread_priority::lower_priority;
+
+/// Leaves the thread about a tenth of a contended CPU. With less, it would keep the old versions
+/// of changed znodes in memory for long.
+const NICENESS: i32 = 10;
 
 /// The bytes of a znode in a snapshot, without its path and data.
 const ZNODE_BYTES: u64 = 76;
@@ -43,7 +48,7 @@ impl Snapshot {
         let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build();
         let (mut done, result) = oneshot::channel();
         std::thread::Builder::new().name("backup".to_owned()).spawn(move || {
-            lower_priority();
+            lower_priority(NICENESS);
             let send = async {
                 let response = Response::new(Socket { tcp: TcpStream::from_std(tcp)?, tls });
                 tokio::select! {
@@ -73,16 +78,3 @@ impl Snapshot {
         response.finish().await
     }
 }
-
-/// Leaves this thread about a tenth of a contended CPU. With less, it would keep the old versions
-/// of changed znodes in memory for long.
-#[cfg(target_os = "linux")]
-fn lower_priority() {
-    if let Err(error) = rustix::process::nice(10) {
-        tracing::debug!(%error, "failed to lower the priority of the backup thread");
-    }
-}
-
-/// Other systems would lower the priority of the whole process.
-#[cfg(not(target_os = "linux"))]
-fn lower_priority() {}

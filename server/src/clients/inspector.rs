@@ -49,6 +49,15 @@ impl ShardInspector {
     }
 }
 
+/// What only the owner of a socket knows about its connection.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SocketDetails {
+    pub(super) address: SocketAddr,
+    pub(super) is_secure_port: bool,
+    /// The time at which the connection opened, on the shard's clock.
+    pub(super) opened: Micros,
+}
+
 /// The state of one client connection, with the placeholders that Apache ZooKeeper reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionDetails {
@@ -91,19 +100,19 @@ pub struct ConnectionDetails {
 }
 
 impl ConnectionDetails {
-    /// Describes a connection that opened at `opened`. Both times are on the shard's clock.
+    /// Describes a connection at the time `now` on the shard's clock.
     pub(super) fn new(
-        address: SocketAddr,
+        SocketDetails { address, is_secure_port, opened }: SocketDetails,
         counters: &ConnectionCounters,
         status: ConnectionStatus,
-        (opened, now): (Micros, Micros),
+        now: Micros,
     ) -> Self {
         let (traffic, latency_us) = (counters.traffic, counters.traffic.latency_us);
         let established = SystemTime::now() - Duration::from_micros(now.0 - opened.0);
         let established = established.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         Self {
             address,
-            is_secure_port: false,
+            is_secure_port,
             is_reading: status.may_receive,
             queued: counters.outstanding,
             received: traffic.received,

@@ -2,123 +2,37 @@
 //! among the shards.
 
 use std::cell::Cell;
-use std::collections::HashMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use super::shard_loop::ShardLoop;
+use super::connection_slots::ConnectionSlot;
+pub use super::connection_slots::ConnectionSlots;
 use super::socket::Socket;
-use super::stream::{self, NewConnection};
-use super::tls_records::TlsRecords;
+use super::socket_loop::{Handover, SocketLoop};
+use super::stream::NewConnection;
 use super::transport::{Transport, WORD_BYTES};
 use crate::core_sink::CoreSink;
-use crate::handshake_slots::{HandshakeSlot, HandshakeSlots};
+use crate::handshake_slots::HandshakeSlot;
 use crate::listening::Listener;
-
-/// The most connections that may be waiting to send their handshake. Real clients send it
-/// immediately, so few are in this state. The cap keeps idle connections from using up all
-/// connection slots, even if they come from many IPs.
-const HANDSHAKE_SLOTS_MAX: usize = 512;
 
 /// The connections that a TLS port accepts before it waits for the handshake thread. The rest of a
 /// burst waits in the listen backlog. It would otherwise evict handshakes that have not started.
 const TLS_ACCEPT_BATCH: usize = 16;
 
-/// A connection that is being passed to a shard on another thread.
-#[derive(Debug)]
-pub struct Handover {
-    /// The socket.
-    pub stream: std::net::TcpStream,
-    /// The state of TLS, or `None` for plaintext.
-    pub tls: Option<Box<TlsRecords>>,
-    /// The client's address, first bytes and handshake slot.
-    pub arrival: NewConnection,
-    /// The connection slot, which is held until the connection closes.
-    pub slot: ConnectionSlot,
-}
-
 /// The way to pass a new connection to a shard.
 pub enum ShardInbox<C> {
     /// A shard on the listener's thread.
-    Local(ShardLoop<C>),
+    Local(SocketLoop<C>),
     /// A shard on another thread.
     Remote(UnboundedSender<Handover>),
-}
-
-/// Counts the open connections, in total and per IP. It is shared between threads.
-#[derive(Debug)]
-pub struct ConnectionSlots {
-    per_address_max: usize,
-    total_max: usize,
-    open: Mutex<(usize, HashMap<IpAddr, usize>)>,
-    /// The handshake slots of all client ports, which are at most half of all connection slots.
-    handshakes: HandshakeSlots,
-}
-
-/// One open connection in [`ConnectionSlots`]. Dropping it frees the slot.
-#[derive(Debug)]
-pub struct ConnectionSlot {
-    slots: Arc<ConnectionSlots>,
-    address: IpAddr,
-}
-
-impl ConnectionSlots {
-    /// Creates the counters. A limit of 0 means unlimited.
-    #[must_use]
-    pub fn new(per_address_max: usize, total_max: usize) -> Arc<Self> {
-        let half = if total_max == 0 { usize::MAX } else { total_max.div_ceil(2) };
-        let handshakes_max = half.min(HANDSHAKE_SLOTS_MAX);
-        let handshakes = HandshakeSlots::new(handshakes_max, handshakes_max);
-        Arc::new(Self { per_address_max, total_max, open: Mutex::default(), handshakes })
-    }
-
-    /// Takes a slot, or returns a message that names the limit that was reached.
-    fn acquire(self: &Arc<Self>, address: IpAddr) -> Result<ConnectionSlot, String> {
-        let mut open = self.open.lock();
-        let (total, per_address) = &mut *open;
-        if self.total_max != 0 && *total >= self.total_max {
-            return Err(format!("maxCnxns reached: {} connections are open", self.total_max));
-        }
-        let count = per_address.entry(address).or_default();
-        if self.per_address_max != 0 && *count >= self.per_address_max {
-            let max = self.per_address_max;
-            return Err(format!(
-                "maxClientCnxns reached: {max} connections from {address} are open"
-            ));
-        }
-        *total += 1;
-        *count += 1;
-        Ok(ConnectionSlot { slots: self.clone(), address })
-    }
-
-    /// Whether no connection is open.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.open.lock().0 == 0
-    }
-}
-
-impl Drop for ConnectionSlot {
-    fn drop(&mut self) {
-        let mut open = self.slots.open.lock();
-        let (total, per_address) = &mut *open;
-        *total -= 1;
-        if let Some(count) = per_address.get_mut(&self.address) {
-            *count -= 1;
-            if *count == 0 {
-                per_address.remove(&self.address);
-            }
-        }
-    }
 }
 
 /// Controls whether new clients are accepted. It is open until shutdown. Cheap to clone.
@@ -241,7 +155,7 @@ impl<C: CoreSink> Acceptor<C> {
             if acceptor.gate.rejects() {
                 continue;
             }
-            let slot = match acceptor.slots.acquire(address.ip()) {
+            let slot = match acceptor.slots.acquire(address) {
                 Ok(slot) => slot,
                 Err(why) => {
                     acceptor.rejected.set(acceptor.rejected.get() + 1);
@@ -253,7 +167,7 @@ impl<C: CoreSink> Acceptor<C> {
                 (port.clone(), acceptor.slots.handshakes.admit(address.ip()));
             tokio::task::spawn_local(async move {
                 let (acceptor, transport) = &*port;
-                // The future is boxed, so that an open connection does not keep its memory.
+                // The future is large, and a four-letter word or a backup does not need it.
                 let opened = tokio::select! {
                     opened = Box::pin(transport.open(stream, address, handshake_slot)) => opened,
                     () = acceptor.gate.closed() => return,
@@ -285,17 +199,12 @@ impl<C: CoreSink> Acceptor<C> {
             let word = Word { received, is_secure_port, address, subject, handshake_slot, gate };
             return (self.four_letter.serve)(socket, word).await;
         }
+        let Ok(stream) = socket.tcp.into_std() else { return };
+        let handover = Handover { stream, tls: socket.tls, arrival, slot };
         match &self.inboxes[number % self.inboxes.len()] {
-            ShardInbox::Local(shard) => {
-                stream::serve(socket, arrival, shard.clone()).await;
-                drop(slot);
-            }
-            ShardInbox::Remote(queue) => {
-                if let Ok(stream) = socket.tcp.into_std() {
-                    // The send fails only when the process is exiting.
-                    let _ = queue.send(Handover { stream, tls: socket.tls, arrival, slot });
-                }
-            }
+            ShardInbox::Local(sockets) => sockets.open(handover),
+            // The send fails only when the process is exiting.
+            ShardInbox::Remote(queue) => drop(queue.send(handover)),
         }
     }
 }

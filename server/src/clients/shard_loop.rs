@@ -1,14 +1,14 @@
-//! Runs one I/O shard: connects its [`ShardDriver`] to the connection tasks and to the core.
+//! Runs one I/O shard: connects its [`ShardDriver`] to its sockets and to the core.
 //!
 //! All state here stays on one thread. Shard 0 runs on the core's thread, so its requests and
 //! responses never cross threads. The other shards exchange batches with the core through channels.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::cell::{Cell, RefCell};
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -18,11 +18,9 @@ use replica::shard::{
 use replica::{ConnectionId, Input, ShardOutput};
 use shell::{ShardDriver, Stream, Wait};
 use tokio::sync::Notify;
-use tokio::sync::mpsc::unbounded_channel;
 use tokio::time::MissedTickBehavior;
 
-use super::inspector::{ConnectionDetails, Query, ShardInspector};
-use super::local_notify::LocalNotify;
+use super::inspector::{ConnectionDetails, Query, SocketDetails};
 use crate::client_scheduler::Cost;
 use crate::client_share;
 use crate::core_sink::CoreSink;
@@ -63,6 +61,10 @@ pub struct ShardStats {
 /// noticeable latency.
 pub const TIME_SLICE: Duration = Duration::from_millis(1);
 
+/// The input after which its requests go to the core without waiting for more. A call to the core
+/// has a fixed cost, which about a hundred small writes then share.
+const FORWARD_BYTES: usize = 16 * 1024;
+
 /// A shard and its connections. Cheap to clone, and bound to its thread.
 pub struct ShardLoop<C>(Rc<Inner<C>>);
 
@@ -75,7 +77,10 @@ impl<C> Clone for ShardLoop<C> {
 struct Inner<C> {
     driver: RefCell<ShardDriver>,
     core: C,
-    sockets: RefCell<BTreeMap<ConnectionId, Socket>>,
+    /// The task that serves the sockets, while it waits for a woken connection.
+    socket_task: Cell<Option<Waker>>,
+    /// The input that was processed since requests last went to the core.
+    unforwarded_bytes: Cell<usize>,
     stats: Arc<ShardStats>,
     started: Instant,
     /// Notified when the shard has a backlog of core output or an unfinished large read.
@@ -89,7 +94,8 @@ impl<C: CoreSink> ShardLoop<C> {
         Self(Rc::new(Inner {
             driver: RefCell::new(driver),
             core,
-            sockets: RefCell::new(BTreeMap::new()),
+            socket_task: Cell::new(None),
+            unforwarded_bytes: Cell::new(0),
             stats: Arc::new(ShardStats { stalls: stall_meter::stalls(), ..ShardStats::default() }),
             started: Instant::now(),
             unfinished: Notify::new(),
@@ -102,29 +108,20 @@ impl<C: CoreSink> ShardLoop<C> {
         self.0.stats.clone()
     }
 
-    /// Starts a task that answers the queries of the returned inspector and of its clones.
-    #[must_use]
-    pub fn inspector(&self) -> ShardInspector {
-        let (shard, (sender, mut queries)) = (self.clone(), unbounded_channel());
-        tokio::task::spawn_local(async move {
-            while let Some(query) = queries.recv().await {
-                client_share::wait_for_client_slice(|| Cost::Low).await;
-                let since = shard.now();
-                shard.answer(query);
-                client_share::charge_clients(shard.since(since));
-            }
-        });
-        ShardInspector(sender)
-    }
-
-    /// An answer is dropped if the command that asked for it has ended.
-    fn answer(&self, query: Query) {
+    /// Answers a query in a time slice. The answer is dropped if the command that asked has ended.
+    pub(super) async fn answer(
+        &self,
+        query: Query,
+        socket: impl Fn(ConnectionId) -> Option<SocketDetails>,
+    ) {
+        client_share::wait_for_client_slice(|| Cost::Low).await;
+        let since = self.now();
         match query {
             Query::PublishStats(done) => {
                 self.publish_stats();
                 let _ = done.send(());
             }
-            Query::Connections(answer) => drop(answer.send(self.connections())),
+            Query::Connections(answer) => drop(answer.send(self.connections(socket))),
             Query::ResetConnections(done) => {
                 self.0.driver.borrow_mut().reset_connection_traffic();
                 let _ = done.send(());
@@ -133,38 +130,62 @@ impl<C: CoreSink> ShardLoop<C> {
                 drop(answer.send(self.0.driver.borrow().data_watches(from)));
             }
         }
+        client_share::charge_clients(self.since(since));
     }
 
-    fn connections(&self) -> Vec<ConnectionDetails> {
-        let (driver, sockets, now) = (self.0.driver.borrow(), self.0.sockets.borrow(), self.now());
+    fn connections(
+        &self,
+        socket: impl Fn(ConnectionId) -> Option<SocketDetails>,
+    ) -> Vec<ConnectionDetails> {
+        let (driver, now) = (self.0.driver.borrow(), self.now());
         let details = driver.connections().filter_map(|it| {
-            let (socket, status) = (sockets.get(&it.connection)?, driver.status(it.connection));
-            let details = ConnectionDetails::new(socket.address, &it, status, (socket.opened, now));
-            Some(ConnectionDetails { is_secure_port: socket.is_secure_port, ..details })
+            let (socket, status) = (socket(it.connection)?, driver.status(it.connection));
+            Some(ConnectionDetails::new(socket, &it, status, now))
         });
         details.collect()
     }
 
-    /// Registers a connection. The returned notification fires when the connection has output, can
-    /// make progress or must close. `subject` is that of the client's verified certificate.
+    /// Registers a connection. `subject` is that of the client's verified certificate.
     #[must_use]
-    pub fn open(
-        &self,
-        address: SocketAddr,
-        is_secure_port: bool,
-        subject: Option<String>,
-    ) -> (ConnectionId, Rc<LocalNotify>) {
-        let connection = self.0.driver.borrow_mut().open(address.ip());
+    pub fn open(&self, address: IpAddr, subject: Option<&str>) -> ConnectionId {
+        let mut driver = self.0.driver.borrow_mut();
+        let connection = driver.open(address);
         if let Some(subject) = subject {
-            self.0.driver.borrow_mut().add_certificate(connection, &subject);
+            driver.add_certificate(connection, subject);
         }
-        let waker = Rc::new(LocalNotify::default());
-        let socket = Socket { address, is_secure_port, opened: self.now(), waker: waker.clone() };
-        self.0.sockets.borrow_mut().insert(connection, socket);
-        (connection, waker)
+        connection
     }
 
-    /// Repeats [`Stream::process_input`] for up to one time slice. Returns the time used.
+    /// Adds a connection to those that [`take_woken`](Self::take_woken) returns.
+    pub fn wake_connection(&self, connection: ConnectionId) {
+        self.0.driver.borrow_mut().wake(connection);
+        self.wake();
+    }
+
+    /// Returns `Ready` if [`take_woken`](Self::take_woken) has a connection. Only one task may wait
+    /// for this.
+    pub fn poll_woken(&self, context: &Context<'_>) -> Poll<()> {
+        if self.0.driver.borrow().has_woken() {
+            return Poll::Ready(());
+        }
+        self.0.socket_task.set(Some(context.waker().clone()));
+        Poll::Pending
+    }
+
+    /// Ends the wait of [`poll_woken`](Self::poll_woken). A wake-up would otherwise cut short the
+    /// task's next wait, which lets the runtime poll the sockets of the peers.
+    pub fn stop_waiting(&self) {
+        self.0.socket_task.set(None);
+    }
+
+    /// Calls [`ShardDriver::take_woken`].
+    #[must_use]
+    pub fn take_woken(&self) -> Vec<ConnectionId> {
+        self.0.driver.borrow_mut().take_woken()
+    }
+
+    /// Repeats [`Stream::process_input`] for up to one time slice. Returns the time used. The
+    /// caller must call [`forward`](Self::forward) after the last of its connections.
     ///
     /// # Errors
     /// Fails like [`Stream::process_input`].
@@ -172,28 +193,38 @@ impl<C: CoreSink> ShardLoop<C> {
         if !stream.has_input() {
             return Ok(Duration::ZERO);
         }
-        let since = self.now();
-        let (took, inputs) = {
-            let mut driver = self.0.driver.borrow_mut();
-            let sent_before = driver.sent();
-            let (result, took) = loop {
-                let result = stream.process_input(since, &mut driver);
-                let took = self.since(since);
-                if result.is_err() || !stream.has_more_input() || took >= TIME_SLICE {
-                    break (result, took);
-                }
-            };
-            let answered = driver.sent() - sent_before;
-            self.0.stats.latency.lock().record_reads(self.instant(since), took, answered);
-            driver.end_read_batch(whole_micros(took));
-            result?;
-            (took, driver.take_for_core())
+        let (since, input_bytes) = (self.now(), stream.input.len());
+        let mut driver = self.0.driver.borrow_mut();
+        let sent_before = driver.sent();
+        let (result, took) = loop {
+            let result = stream.process_input(since, &mut driver);
+            let took = self.since(since);
+            if result.is_err() || !stream.has_more_input() || took >= TIME_SLICE {
+                break (result, took);
+            }
         };
-        // If nothing goes to the core, the work is complete and the clock need not be read again.
-        let is_done = inputs.is_empty();
+        let answered = driver.sent() - sent_before;
+        if answered > 0 {
+            self.0.stats.latency.lock().record_reads(self.instant(since), took, answered);
+        }
+        driver.end_read_batch(whole_micros(took));
+        drop(driver);
+        result?;
+        self.0.unforwarded_bytes.update(|bytes| bytes + input_bytes - stream.input.len());
+        let is_due = self.0.unforwarded_bytes.get() >= FORWARD_BYTES;
+        Ok(if is_due { took + self.forward() } else { took })
+    }
+
+    /// Passes the shard's requests to the core. Returns the time used.
+    pub fn forward(&self) -> Duration {
+        self.0.unforwarded_bytes.set(0);
+        let inputs = self.0.driver.borrow_mut().take_for_core();
+        if inputs.is_empty() {
+            return Duration::ZERO;
+        }
+        let since = self.now();
         self.send(inputs);
-        self.wake();
-        Ok(if is_done { took } else { self.since(since) })
+        self.since(since)
     }
 
     /// Calls [`Stream::flush`], as the second half of a time slice.
@@ -208,8 +239,6 @@ impl<C: CoreSink> ShardLoop<C> {
         let mut driver = self.0.driver.borrow_mut();
         let result = stream.flush(&mut driver, write);
         self.schedule_deferred_work(&mut driver);
-        drop(driver);
-        self.wake();
         result
     }
 
@@ -237,10 +266,10 @@ impl<C: CoreSink> ShardLoop<C> {
         while self.unwatch_chunk(connection) {
             client_share::wait_for_client_slice(|| Cost::High).await;
         }
-        self.0.sockets.borrow_mut().remove(&connection);
         self.0.driver.borrow_mut().closed(connection);
         self.schedule_deferred_work(&mut self.0.driver.borrow_mut());
-        self.settle();
+        self.forward();
+        self.wake();
     }
 
     fn unwatch_chunk(&self, connection: ConnectionId) -> bool {
@@ -333,7 +362,8 @@ impl<C: CoreSink> ShardLoop<C> {
         self.publish_stats();
     }
 
-    fn now(&self) -> Micros {
+    /// Returns the time on the shard's clock.
+    pub(super) fn now(&self) -> Micros {
         Micros(u64::try_from(self.0.started.elapsed().as_micros()).unwrap_or(u64::MAX))
     }
 
@@ -345,12 +375,6 @@ impl<C: CoreSink> ShardLoop<C> {
         Duration::from_micros(self.now().0 - then.0)
     }
 
-    fn settle(&self) {
-        let inputs = self.0.driver.borrow_mut().take_for_core();
-        self.send(inputs);
-        self.wake();
-    }
-
     fn send(&self, mut inputs: Vec<Input>) {
         if !inputs.is_empty() {
             self.0.core.inputs(&mut inputs);
@@ -358,12 +382,10 @@ impl<C: CoreSink> ShardLoop<C> {
     }
 
     fn wake(&self) {
-        let woken = self.0.driver.borrow_mut().take_woken();
-        let sockets = self.0.sockets.borrow();
-        for connection in woken {
-            if let Some(socket) = sockets.get(&connection) {
-                socket.waker.notify();
-            }
+        if self.0.driver.borrow().has_woken()
+            && let Some(task) = self.0.socket_task.take()
+        {
+            task.wake();
         }
     }
 
@@ -413,12 +435,4 @@ fn log_closed_for_memory(closed: &ClosedForMemory) {
 /// Adds to a counter without an atomic read-modify-write, since only the shard's thread writes it.
 fn add(counter: &AtomicU64, bytes: usize) {
     counter.store(counter.load(Ordering::Relaxed) + bytes as u64, Ordering::Relaxed);
-}
-
-/// What the shard knows about a socket. The connection's task owns the socket itself.
-struct Socket {
-    address: SocketAddr,
-    is_secure_port: bool,
-    opened: Micros,
-    waker: Rc<LocalNotify>,
 }

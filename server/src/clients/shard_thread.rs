@@ -5,14 +5,11 @@ use std::time::Duration;
 
 use replica::{Input, ShardId, ShardOutput};
 use shell::ShardDriver;
-use tokio::net::TcpStream;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::inspector::ShardInspector;
-use super::listener::Handover;
 use super::shard_loop::{ShardLoop, ShardStats};
-use super::socket::Socket;
-use super::stream;
+use super::socket_loop::{Handover, SocketLoop};
 use crate::core_sink::{CoreQueue, CoreSink};
 use crate::event_loop;
 
@@ -45,14 +42,15 @@ impl ShardThread {
             .spawn(move || {
                 let result = event_loop::run(async move {
                     let shard = ShardLoop::new(driver, CoreQueue(input_sender));
+                    let sockets = SocketLoop::start(shard.clone());
                     stats_sender
-                        .send((shard.stats(), shard.inspector()))
+                        .send((shard.stats(), sockets.inspector()))
                         .expect("the spawning thread waits for the statistics");
                     tokio::task::spawn_local(shard.clone().run_timer(timer_interval));
                     tokio::task::spawn_local(shard.clone().run_backlog());
                     tokio::join!(
-                        receive_core_output(shard.clone(), output_receiver),
-                        accept(shard, handover_receiver)
+                        receive_core_output(shard, output_receiver),
+                        accept(sockets, handover_receiver)
                     );
                 });
                 result.expect("failed to create the runtime of a shard thread");
@@ -73,17 +71,10 @@ async fn receive_core_output(
 }
 
 async fn accept(
-    shard: ShardLoop<impl CoreSink>,
+    sockets: SocketLoop<impl CoreSink>,
     mut handover_receiver: UnboundedReceiver<Handover>,
 ) {
-    while let Some(Handover { stream, tls, arrival, slot }) = handover_receiver.recv().await {
-        let (shard, address) = (shard.clone(), arrival.address);
-        match TcpStream::from_std(stream) {
-            Ok(tcp) => drop(tokio::task::spawn_local(async move {
-                stream::serve(Socket { tcp, tls }, arrival, shard).await;
-                drop(slot);
-            })),
-            Err(error) => tracing::debug!(%address, %error, "client connection ended"),
-        }
+    while let Some(handover) = handover_receiver.recv().await {
+        sockets.open(handover);
     }
 }

@@ -1,4 +1,5 @@
-//! The socket of a client connection, in plaintext or with TLS.
+//! The socket of a client connection that has a task of its own, in plaintext or with TLS. That is
+//! the case before a shard takes the connection over, and while the connection closes.
 
 use std::future::poll_fn;
 use std::io;
@@ -12,21 +13,16 @@ use tokio::net::TcpStream;
 
 use super::tls_records::{Decrypted, TlsRecords};
 use crate::client_share;
-use crate::cost::BYTE_NS;
+use crate::cost::{BYTE_NS, RECORD_NS};
 
 /// The capacity reserved for one read, which fits a few hundred pipelined small requests.
-pub(super) const READ_BYTES: usize = 16 * 1024;
+const READ_BYTES: usize = 16 * 1024;
 
-/// The spare capacity below which a new buffer is reserved. Pending requests pin the buffer that
-/// they arrived in, so each buffer is nearly filled first.
+/// The spare capacity below which the buffer grows before a read.
 const SPARE_CAPACITY_MIN: usize = 4 * 1024;
 
-/// The most bytes that one read takes. Many sockets can be read in one iteration, before the
-/// scheduler limits any of them.
-const READ_BYTES_MAX: usize = 4 * READ_BYTES;
-
-/// An estimate of the fixed time to decrypt one TLS record. One read can hold thousands of them.
-const RECORD_NS: u64 = 500;
+/// The most bytes that one read takes, so that a read is a small part of a time slice.
+pub(super) const READ_BYTES_MAX: usize = 4 * READ_BYTES;
 
 /// The socket of a client connection.
 #[derive(Debug)]
@@ -92,7 +88,7 @@ impl Socket {
 }
 
 /// Converts the result of a write to a full socket to 0 bytes.
-pub(super) fn zero_if_full(result: io::Result<usize>) -> io::Result<usize> {
+fn zero_if_full(result: io::Result<usize>) -> io::Result<usize> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(0),
         result => result,

@@ -1,4 +1,4 @@
-//! The task that serves one client socket through its [`Stream`].
+//! Serves one client socket through its [`Stream`], one time slice at a time.
 //!
 //! One read takes all available input, all complete frames in it are handled, and one write sends
 //! all responses.
@@ -8,40 +8,37 @@
 //! - With a session, the session timeout since the last byte was received or sent.
 //! - Once it is closing, the close timeout.
 
-use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::pin;
-use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
+use replica::ConnectionId;
 use replica::shard::ConnectionStatus;
 use shell::{Stream, Wait};
-use socket2::SockRef;
-use tokio::task::yield_now;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::task::AbortHandle;
+use zab::Millis;
 
-use super::local_notify::LocalNotify;
+use super::polled_socket::PolledSocket;
 use super::shard_loop::{ShardLoop, TIME_SLICE};
-use super::socket::{self, READ_BYTES, Socket};
-use super::tls_handshakes;
 use crate::client_scheduler::Cost;
-use crate::client_share;
 use crate::core_sink::CoreSink;
 use crate::cost::{BYTE_NS, WRITE_NS};
 use crate::handshake_slots::HandshakeSlot;
-use crate::tcp_timeout;
 
 /// The time within which a connection must establish a session, as in Apache ZooKeeper.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const HANDSHAKE_TIMEOUT_MS: u64 = 10_000;
 
 /// The time that a client has to read its last responses.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const CLOSE_TIMEOUT_MS: u64 = 2_000;
 
 /// How often per session timeout a write to a full socket is tried again. The kernel reports free
 /// space only once a third of its buffer is free, which can take a slow reader longer than that.
-const WRITE_RETRIES_PER_TIMEOUT: u32 = 8;
+const WRITE_RETRIES_PER_TIMEOUT: u64 = 8;
+
+/// The size from which the time of a write is measured rather than estimated. The names of a large
+/// child list are scattered in memory.
+const MEASURED_WRITE_BYTES: usize = 16 * 1024;
 
 /// The number of short time slices that cancel one long slice. A single long slice does not make a
 /// connection costly, because the thread may have been waiting for a CPU.
@@ -62,186 +59,209 @@ pub struct NewConnection {
     pub is_secure_port: bool,
 }
 
-/// Serves a connection until it closes.
-pub async fn serve<C: CoreSink>(socket: Socket, accepted: NewConnection, shard: ShardLoop<C>) {
-    let NewConnection { address, first, handshake_slot, subject, is_secure_port } = accepted;
-    let (connection, waker) = shard.open(address, is_secure_port, subject);
-    let mut client = ClientStream {
-        socket,
-        stream: Stream::new(connection, first),
-        waker,
-        shard,
-        time_used: Duration::ZERO,
-        penalty: 0,
-        retries_write: false,
-        has_input_ended: false,
-        gets_heartbeats: false,
-        tls_bytes: 0,
-        handshake_slot: Some(handshake_slot),
-    };
-    let end = client.run().await;
-    let status = client.shard.status(connection);
-    // Free the shard's state for the connection before the socket is closed.
-    client.shard.closed(connection).await;
-    match end {
-        Ok(ClosedBy::Client) => client.shard.count_dropped(status),
-        Ok(ClosedBy::Server) => client.finish().await,
-        Err(ConnectionError::IdleTimeout) => {
-            client.shard.count_idle_closed(status);
-            tracing::debug!(%address, "client connection closed: idle timeout");
-        }
-        Err(ConnectionError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
-            let why = tls_handshakes::describe(&error);
-            tracing::warn!(%address, why, "client connection closed after a TLS error")
-        }
-        Err(ConnectionError::Io(error)) => {
-            client.shard.count_dropped(status);
-            tracing::debug!(%address, %error, "client connection ended")
-        }
-        Err(ConnectionError::Protocol(why)) => {
-            tracing::warn!(%address, why, "client connection closed")
-        }
-    }
+/// What a connection does after a time slice.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Next {
+    /// It needs another time slice.
+    Run,
+    /// It waits for its socket or its shard, at most until the given time.
+    Sleep(Option<Millis>),
 }
 
-/// Converts a session timeout, which is never negative, to a duration.
-fn milliseconds(timeout_ms: i32) -> Duration {
-    Duration::from_millis(u64::from(timeout_ms.unsigned_abs()))
-}
-
-/// The result of one time slice.
-struct SliceOutcome {
-    wait: Wait,
-    status: ConnectionStatus,
-    /// The bytes written to the socket.
-    written: usize,
-}
-
-/// The side that closed a connection cleanly.
-enum ClosedBy {
+/// The reason for which a connection ends.
+#[derive(Debug)]
+pub(super) enum End {
     /// The client closed its socket.
-    Client,
-    /// The server closed the connection after writing all output.
-    Server,
-}
-
-enum ConnectionError {
+    ClosedByClient,
+    /// The server closes the connection, and has written all output.
+    ClosedByServer,
     IdleTimeout,
     Io(io::Error),
     Protocol(String),
 }
 
-impl From<io::Error> for ConnectionError {
+impl From<io::Error> for End {
     fn from(error: io::Error) -> Self {
         Self::Io(error)
     }
 }
 
-struct ClientStream<C> {
-    socket: Socket,
-    stream: Stream,
-    waker: Rc<LocalNotify>,
-    shard: ShardLoop<C>,
-    /// The time used since the connection last yielded.
-    time_used: Duration,
-    /// The number of short time slices needed to cancel the connection's long ones.
-    penalty: u8,
-    /// Whether writes are tried until one fails, even if the socket is not reported as writable.
-    retries_write: bool,
-    /// Whether the client has shut down its side while output waited. It may still read.
-    has_input_ended: bool,
-    /// The last seen value of [`ConnectionStatus::gets_heartbeats`].
-    gets_heartbeats: bool,
-    /// The size of the TLS buffers that was last reported to the shard.
-    tls_bytes: usize,
-    /// The handshake slot, until the handshake has been received.
-    handshake_slot: Option<HandshakeSlot>,
-}
+/// The task that holds a connection's handshake slot. It ends when the slot is evicted, and
+/// dropping this frees the slot.
+struct HandshakeTask(AbortHandle);
 
-/// Waits until the connection is evicted from its handshake slot. Never returns if it has none.
-async fn evicted(handshake_slot: &mut Option<HandshakeSlot>) {
-    match handshake_slot {
-        Some(handshake_slot) => handshake_slot.evicted().await,
-        None => pending().await,
+impl Drop for HandshakeTask {
+    fn drop(&mut self) {
+        self.0.abort();
     }
 }
 
-impl<C: CoreSink> ClientStream<C> {
-    async fn run(&mut self) -> Result<ClosedBy, ConnectionError> {
-        let opened = Instant::now();
-        let (mut last_active, mut last_retry, mut closing) = (opened, opened, None);
-        // Whether input arrived just before this time slice. If so, `last_active` is fresh and a
-        // write need not read the clock.
-        let mut has_just_read = false;
-        let mut is_lagging = false;
-        // The timer is reset only when it fires or the deadline moves earlier.
-        let mut timer = pin!(sleep_until(opened + HANDSHAKE_TIMEOUT));
-        loop {
-            client_share::wait_for_client_slice(|| self.cost()).await;
-            // A failed time slice may have used all its time, so charge it in full.
-            let outcome =
-                self.run_slice().inspect_err(|_| client_share::charge_clients(TIME_SLICE));
-            let SliceOutcome { wait, status, written } = outcome?;
-            let is_activity_fresh = std::mem::take(&mut has_just_read);
-            let was_lagging =
-                std::mem::replace(&mut is_lagging, wait != Wait::Readable && self.is_lagging());
-            if was_lagging || (written > 0 && !is_activity_fresh) {
-                last_active = Instant::now();
-            }
-            if wait == Wait::Close {
-                return Ok(ClosedBy::Server);
-            }
-            // Yield explicitly, because the wait below returns immediately if more input has
-            // arrived.
-            if wait == Wait::Yield || self.time_used >= TIME_SLICE {
-                self.time_used = Duration::ZERO;
-                yield_now().await;
-            }
-            if wait == Wait::Yield {
-                continue;
-            }
-            if status.is_closing {
-                closing.get_or_insert_with(|| Instant::now() + CLOSE_TIMEOUT);
-            }
-            let timeout = status.timeout_ms.map(milliseconds);
-            let idle_deadline = timeout.map(|timeout| last_active + timeout);
-            let deadline = closing.or(idle_deadline).unwrap_or(opened + HANDSHAKE_TIMEOUT);
-            let wake_at = timeout.filter(|_| wait == Wait::Writable).map_or(deadline, |timeout| {
-                deadline.min(last_active.max(last_retry) + timeout / WRITE_RETRIES_PER_TIMEOUT)
-            });
-            if wake_at < timer.deadline() {
-                timer.as_mut().reset(wake_at);
-            }
-            // The handshake has been received: the connection has a session or waits for the core.
-            if wait != Wait::Readable || idle_deadline.is_some() {
-                self.handshake_slot = None;
-            }
-            let reads =
-                self.stream.wants_input(wait) && (wait == Wait::Readable || !self.has_input_ended);
-            let (mut reader, writer) = self.socket.tcp.split();
-            let tls = self.socket.tls.as_deref_mut();
-            tokio::select! {
-                biased;
-                () = self.waker.notified() => {}
-                read = socket::read(&mut reader, tls, &mut self.stream.input), if reads => {
-                    match read? {
-                        0 if wait == Wait::Writable => self.has_input_ended = true,
-                        0 => return Ok(ClosedBy::Client),
-                        bytes => self.shard.count_received(bytes),
-                    }
-                    (last_active, has_just_read) = (Instant::now(), true);
-                }
-                ready = writer.writable(), if wait == Wait::Writable => ready?,
-                () = evicted(&mut self.handshake_slot) => return Err(ConnectionError::IdleTimeout),
-                () = &mut timer, if !is_lagging || closing.is_some() => {
-                    if Instant::now() >= deadline {
-                        return Err(ConnectionError::IdleTimeout);
-                    }
-                    (last_retry, self.retries_write) = (Instant::now(), wait == Wait::Writable);
-                    timer.as_mut().reset(deadline);
-                }
+/// A socket with its input and its deadline.
+pub(super) struct ClientStream {
+    pub(super) socket: PolledSocket,
+    stream: Stream,
+    /// What the connection has waited for since its last time slice.
+    wait: Wait,
+    deadline: Millis,
+    /// `None` once the handshake has been received.
+    handshake: Option<HandshakeTask>,
+    /// The number of short time slices needed to cancel the connection's long ones.
+    penalty: u8,
+    /// Whether bytes have moved since the deadline was set.
+    was_active: bool,
+    /// Whether the client has shut down its side. It may still read.
+    has_input_ended: bool,
+    /// Whether the deadline is the close timeout.
+    is_closing: bool,
+    /// The last seen value of [`ShardLoop::is_lagging`].
+    is_lagging: bool,
+    /// The last seen value of [`ConnectionStatus::gets_heartbeats`].
+    gets_heartbeats: bool,
+}
+
+impl ClientStream {
+    pub(super) fn new(
+        socket: PolledSocket,
+        stream: Stream,
+        mut handshake_slot: HandshakeSlot,
+        shard: &ShardLoop<impl CoreSink>,
+        now: Millis,
+    ) -> Self {
+        let (shard, connection) = (shard.clone(), stream.connection());
+        let handshake = tokio::task::spawn_local(async move {
+            handshake_slot.evicted().await;
+            shard.wake_connection(connection);
+        });
+        Self {
+            socket,
+            stream,
+            wait: Wait::Yield,
+            deadline: now.plus(HANDSHAKE_TIMEOUT_MS),
+            handshake: Some(HandshakeTask(handshake.abort_handle())),
+            penalty: 0,
+            was_active: false,
+            has_input_ended: false,
+            is_closing: false,
+            is_lagging: false,
+            gets_heartbeats: false,
+        }
+    }
+
+    pub(super) fn connection(&self) -> ConnectionId {
+        self.stream.connection()
+    }
+
+    /// Whether the socket is ready for what the connection waits for.
+    pub(super) fn is_ready(&self) -> bool {
+        self.can_read() || (self.wait == Wait::Writable && self.socket.is_writable())
+    }
+
+    fn can_read(&self) -> bool {
+        self.socket.is_readable() && !self.has_input_ended && self.stream.wants_input(self.wait)
+    }
+
+    /// Predicts the cost of the connection's next time slice.
+    pub(super) fn cost(&self, shard: &ShardLoop<impl CoreSink>) -> Cost {
+        let is_costly = self.penalty > PENALTY_SLICES
+            || !self.stream.is_input_cheap()
+            || shard.status(self.connection()).has_runnable_reads;
+        if is_costly { Cost::High } else { Cost::Low }
+    }
+
+    /// Reads the input for the next time slice, at most once per slice. Returns the time used, or
+    /// `None` if there is nothing to read.
+    pub(super) fn read(
+        &mut self,
+        shard: &ShardLoop<impl CoreSink>,
+        scratch: &mut [u8],
+    ) -> io::Result<Option<Duration>> {
+        if !self.can_read() {
+            return Ok(None);
+        }
+        let read = self.socket.read(scratch, &mut self.stream.input)?;
+        shard.count_received(read.bytes);
+        self.was_active |= read.bytes > 0;
+        self.has_input_ended = read.has_ended;
+        self.wait = Wait::Yield;
+        Ok(Some(read.took))
+    }
+
+    /// Runs one time slice, and adds the time that it used to `took`.
+    pub(super) fn run_slice(
+        &mut self,
+        shard: &ShardLoop<impl CoreSink>,
+        now: Millis,
+        took: &mut Duration,
+    ) -> Result<Next, End> {
+        // A failed time slice may have used all its time, so charge it in full.
+        let (status, used) = self.process(shard).inspect_err(|_| *took += TIME_SLICE)?;
+        *took += used;
+        self.penalty = match used > TIME_SLICE / 2 {
+            true => (self.penalty + PENALTY_SLICES).min(3 * PENALTY_SLICES),
+            false => self.penalty.saturating_sub(1),
+        };
+        let is_lagging = self.wait != Wait::Readable && shard.is_lagging(self.connection());
+        self.was_active |= std::mem::replace(&mut self.is_lagging, is_lagging);
+        self.move_deadline(status, now);
+        // The handshake has been received: the connection has a session or waits for the core.
+        if self.wait != Wait::Readable || status.timeout_ms.is_some() {
+            self.handshake = None;
+        }
+        let is_evicted = self.handshake.as_ref().is_some_and(|task| task.0.is_finished());
+        match self.wait {
+            Wait::Close => Err(End::ClosedByServer),
+            Wait::Readable if self.has_input_ended => Err(End::ClosedByClient),
+            wait if wait == Wait::Yield || self.is_ready() => Ok(Next::Run),
+            _ if is_lagging && !self.is_closing => Ok(Next::Sleep(None)),
+            _ if is_evicted || now >= self.deadline => Err(End::IdleTimeout),
+            wait => {
+                let retry_ms = timeout_ms(status).filter(|_| wait == Wait::Writable);
+                let retry = retry_ms.map(|it| now.plus(it.div_ceil(WRITE_RETRIES_PER_TIMEOUT)));
+                Ok(Next::Sleep(Some(retry.map_or(self.deadline, |it| it.min(self.deadline)))))
             }
         }
+    }
+
+    fn move_deadline(&mut self, status: ConnectionStatus, now: Millis) {
+        let was_active = std::mem::take(&mut self.was_active);
+        if self.is_closing {
+            return;
+        }
+        if status.is_closing && self.wait != Wait::Yield {
+            (self.is_closing, self.deadline) = (true, now.plus(CLOSE_TIMEOUT_MS));
+        } else if was_active && let Some(timeout_ms) = timeout_ms(status) {
+            self.deadline = now.plus(timeout_ms);
+        }
+    }
+
+    /// Processes the input and writes the output. Returns the resulting status and the time used.
+    fn process(
+        &mut self,
+        shard: &ShardLoop<impl CoreSink>,
+    ) -> Result<(ConnectionStatus, Duration), End> {
+        let Self { socket, stream, .. } = self;
+        let took = shard.process_input(stream).map_err(|error| End::Protocol(error.0))?;
+        let (mut written, mut since) = (0, None);
+        let (wait, status) = shard.flush(stream, |bytes| {
+            if bytes.len() >= MEASURED_WRITE_BYTES
+                && since.get_or_insert_with(Instant::now).elapsed() >= TIME_SLICE
+            {
+                return Ok(0);
+            }
+            let taken = socket.write(bytes)?;
+            shard.count_sent(taken);
+            written += taken;
+            Ok::<_, io::Error>(taken)
+        })?;
+        self.wait = wait;
+        self.was_active |= written > 0;
+        self.limit_unacknowledged_time(status)?;
+        if let Some(bytes) = self.socket.tls_bytes() {
+            shard.set_transport_bytes(self.connection(), bytes);
+        }
+        let writing_ns = u64::from(written > 0) * WRITE_NS + written as u64 * BYTE_NS;
+        let measured = since.map_or(Duration::ZERO, |since| since.elapsed());
+        Ok((status, took + Duration::from_nanos(writing_ns).max(measured)))
     }
 
     /// Makes the kernel end the connection if heartbeats stay unacknowledged for a session timeout.
@@ -252,91 +272,12 @@ impl<C: CoreSink> ClientStream<C> {
         {
             return Ok(());
         }
-        let timeout = status.timeout_ms.filter(|_| status.gets_heartbeats).map(milliseconds);
-        tcp_timeout::limit_unacknowledged(&self.socket.tcp, timeout)
-    }
-
-    /// Counts the TLS buffers toward the memory that the connection holds.
-    fn report_tls_bytes(&mut self) {
-        let Some(tls) = &self.socket.tls else { return };
-        let bytes = tls.buffered_bytes();
-        if std::mem::replace(&mut self.tls_bytes, bytes) != bytes {
-            self.shard.set_transport_bytes(self.stream.connection(), bytes);
-        }
-    }
-
-    /// Shuts down the socket after all output is written, and discards the remaining input. Unread
-    /// input would make the kernel send a reset, which can destroy the last responses.
-    async fn finish(&mut self) {
-        let deadline = Instant::now() + CLOSE_TIMEOUT;
-        if !matches!(timeout_at(deadline, self.socket.shutdown()).await, Ok(Ok(()))) {
-            return;
-        }
-        let input = &mut self.stream.input;
-        while let Ok(Ok(1..)) =
-            timeout_at(deadline, socket::read(&mut self.socket.tcp, None, input)).await
-        {
-            input.clear();
-        }
-    }
-
-    /// Predicts the cost of the connection's next time slice.
-    fn cost(&self) -> Cost {
-        let has_waiting_reads = self.shard.status(self.stream.connection()).has_runnable_reads;
-        match !self.stream.is_input_cheap() || has_waiting_reads || self.penalty > PENALTY_SLICES {
-            true => Cost::High,
-            false => Cost::Low,
-        }
-    }
-
-    fn is_lagging(&self) -> bool {
-        self.shard.is_lagging(self.stream.connection())
-    }
-
-    fn run_slice(&mut self) -> Result<SliceOutcome, ConnectionError> {
-        let Self { socket, stream, shard, time_used, penalty, retries_write, .. } = self;
-        let took =
-            shard.process_input(stream).map_err(|error| ConnectionError::Protocol(error.0))?;
-        let (mut written, mut since) = (0, None);
-        let (wait, status) = shard.flush(stream, |bytes| {
-            // The cost of a large child list must be measured, because its names are scattered in
-            // memory.
-            if bytes.len() >= READ_BYTES
-                && since.get_or_insert_with(Instant::now).elapsed() >= TIME_SLICE
-            {
-                return Ok(0);
-            }
-            let mut send = |bytes: &[u8]| {
-                let sent = socket::zero_if_full(match *retries_write {
-                    true => SockRef::from(&socket.tcp).send(bytes),
-                    false => socket.tcp.try_write(bytes),
-                })?;
-                *retries_write &= sent > 0;
-                Ok::<_, io::Error>(sent)
-            };
-            let taken = match &mut socket.tls {
-                None => send(bytes)?,
-                Some(tls) => tls.write(bytes, send)?,
-            };
-            shard.count_sent(taken);
-            written += taken;
-            Ok::<_, io::Error>(taken)
-        })?;
-        let writing_ns = u64::from(written > 0) * WRITE_NS + written as u64 * BYTE_NS;
-        let measured = since.map_or(Duration::ZERO, |since| since.elapsed());
-        *time_used += took + measured;
-        let took = took + Duration::from_nanos(writing_ns).max(measured);
-        *penalty = match took > TIME_SLICE / 2 {
-            true => (*penalty + PENALTY_SLICES).min(3 * PENALTY_SLICES),
-            false => penalty.saturating_sub(1),
-        };
-        client_share::charge_clients(took);
-        *retries_write &= status.has_output;
-        self.limit_unacknowledged_time(status)?;
-        self.report_tls_bytes();
-        Ok(SliceOutcome { wait, status, written })
+        let timeout_ms = timeout_ms(status).filter(|_| status.gets_heartbeats);
+        self.socket.limit_unacknowledged(timeout_ms.map(Duration::from_millis))
     }
 }
 
-#[cfg(test)]
-mod tests;
+/// Returns the session timeout, which is never negative.
+fn timeout_ms(status: ConnectionStatus) -> Option<u64> {
+    status.timeout_ms.map(|timeout_ms| u64::from(timeout_ms.unsigned_abs()))
+}

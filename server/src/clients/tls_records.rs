@@ -26,10 +26,6 @@ const INCOMPLETE_BYTES_MAX: usize = 48 * 1024;
 /// The most unsent ciphertext: one batch, and the alerts and key updates that the client asked for.
 const UNSENT_BYTES_MAX: usize = 2 * BATCH_BYTES;
 
-/// The least capacity that is added to a full plaintext buffer. Many small records then share one
-/// allocation.
-const PLAINTEXT_GROWTH_BYTES: usize = 16 * 1024;
-
 type Traffic<'a> = WriteTraffic<'a, ServerConnectionData>;
 
 /// The most records without data in one read. A key update is short, but derives new keys.
@@ -96,6 +92,12 @@ impl TlsRecords {
         self.incomplete.capacity() + self.unsent.capacity()
     }
 
+    /// Whether the client has sent `close_notify`.
+    #[must_use]
+    pub fn has_input_ended(&self) -> bool {
+        self.has_input_ended
+    }
+
     /// Removes and returns the ciphertext that waits for the socket. The caller must send it.
     pub fn take_unsent(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.unsent)
@@ -158,7 +160,7 @@ impl TlsRecords {
                         let record = record.map_err(invalid)?;
                         consumed += record.discard;
                         records += 1;
-                        append(plaintext, record.payload);
+                        plaintext.extend_from_slice(record.payload);
                     }
                 }
                 Ok(ConnectionState::EncodeTlsData(data)) => encode(data, &mut self.unsent)?,
@@ -268,13 +270,6 @@ impl TlsRecords {
             }
         }
     }
-}
-
-fn append(plaintext: &mut BytesMut, record: &[u8]) {
-    if plaintext.capacity() - plaintext.len() < record.len() {
-        plaintext.reserve(record.len().max(PLAINTEXT_GROWTH_BYTES));
-    }
-    plaintext.extend_from_slice(record);
 }
 
 /// Appends a handshake message, alert or key update to `unsent`.

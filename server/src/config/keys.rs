@@ -39,7 +39,8 @@ keys! {
         .on_underflow(OnUnderflow::UseMin);
     SYNC_LIMIT = Key::number("syncLimit", TICKS, Default::Described("required in an ensemble"),
         "How long a leader and a learner may receive nothing from each other before they \
-         disconnect. Must be at least 1 in an ensemble.")
+         disconnect. Must be at least 1 in an ensemble. `zab.failureTimeoutMs` replaces a silent \
+         leader sooner.")
         .on_underflow(OnUnderflow::UseMin);
     CONNECT_LIMIT = Key::number("connectToLearnerMasterLimit", TICKS, Default::Number(0),
         "How long a learner may take to connect to the leader. 0 or less means `initLimit`.")
@@ -242,7 +243,7 @@ keys! {
         "The memory for the watches and the unsent output of all clients. They may also use half \
          of the free part of `zab.treeBytes`. At the limit, the largest connection is closed.");
     WATCH_BYTES = Key::number("zab.watchBytes", BYTES, Default::Unset,
-        "More memory for the watches of all clients, at 100 to 200 bytes per watch. It is added to \
+        "More memory for the watches of all clients, at 6 to 60 bytes per watch. It is added to \
          `zab.connectionBytes`.");
     OUTSTANDING_BYTES = Key::number("zab.outstandingBytes", BYTES,
         Default::Described("1/8 of the default `zab.linkQueueBytes`, at most 1/128 of the memory"),
@@ -251,7 +252,7 @@ keys! {
     HISTORY_BYTES = Key::number("zab.historyBytes", BYTES,
         Default::Described("1/64 of the memory, at most 64 MiB"),
         "The size of the recent transactions kept in memory for learners that catch up. Capped \
-         at `zab.linkQueueBytes`.");
+         at `zab.linkQueueBytes`. A standalone server keeps none.");
     LINK_QUEUE_BYTES = Key::number("zab.linkQueueBytes", BYTES,
         Default::Described("1/24 of the memory, or 1/48 for five members; from 8 to 256 MiB"),
         "The maximum amount of unsent data on a link between the leader and a learner. A peer \
@@ -259,6 +260,11 @@ keys! {
     FINALIZE_WAIT = Key::number("zab.electionFinalizeWaitMs", (0, 60_000, "milliseconds"),
         Default::Number(50),
         "How long an election waits for a better vote after a quorum agrees.");
+    FAILURE_TIMEOUT = Key::number("zab.failureTimeoutMs", (0, 3_600_000, "milliseconds, 0 = off"),
+        Default::Number(500),
+        "How long a leader may be silent, or its disk stalled, before it is replaced. The server \
+         raises it while it observes long delays, up to `syncLimit`. `syncLimit` applies to a \
+         silent leader while a voter has 0, or runs Apache ZooKeeper or an earlier release.");
     LIVENESS_TIMEOUT = Key::number("zab.livenessTimeoutMs", MS, Default::Number(10_000),
         "How long the core, a shard or a log sync may make no progress before `/livez` fails.");
 }

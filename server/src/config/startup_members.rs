@@ -278,6 +278,7 @@ impl Config {
             init_limit_ticks: self.ensemble.init_limit_ticks,
             sync_limit_ticks: self.ensemble.sync_limit_ticks,
             finalize_wait_ms: self.process.finalize_wait_ms,
+            failure_timeout_ms: self.process.failure_timeout_ms,
             history_bytes_max: shell::history_bytes_max(
                 self.process.history_bytes_max,
                 self.process.link_queue_bytes_max,

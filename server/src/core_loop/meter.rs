@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use replica::shard::{NamespaceTallies, Tally};
 use replica::{Input, LogTask, Now, PeerMessage, PeerTask, Report, ShardOutput};
 use shell::RoutedOutputs;
-use zab::{AppendId, LinkId, Message, Phase, ServerId, Zxid};
+use zab::{AppendId, LinkId, Message, Phase, RunKind, ServerId, Zxid};
 
 use super::proposals::{Proposals, Times};
 use super::write_sizes;
@@ -171,10 +171,13 @@ impl Meter {
                 self.stats.commits_received += 1;
                 self.committed = *zxid;
             }
-            Message::Ack { zxid } if zxid.0 % ACK_SAMPLE_EVERY == 0 => {
-                if let Some(learner) = self.learners.get(&link) {
-                    self.record_ack(*learner, *zxid);
-                }
+            Message::Run(run) if run.kind() == RunKind::Commit && self.is_up_to_date => {
+                self.stats.commits_received += run.count();
+                self.committed = run.last();
+            }
+            Message::Ack { zxid } => self.on_ack(link, *zxid),
+            Message::Run(run) if run.kind() == RunKind::Ack => {
+                run.zxids().for_each(|zxid| self.on_ack(link, zxid));
             }
             Message::LearnerInfo { id, .. } => drop(self.learners.insert(link, *id)),
             Message::LeaderInfo { .. } => {
@@ -186,11 +189,22 @@ impl Meter {
         }
     }
 
+    fn on_ack(&mut self, link: LinkId, zxid: Zxid) {
+        if zxid.0 % ACK_SAMPLE_EVERY == 0
+            && let Some(learner) = self.learners.get(&link)
+        {
+            self.record_ack(*learner, zxid);
+        }
+    }
+
     fn on_peer_task(&mut self, task: &PeerTask) {
         match task {
             PeerTask::Send { link, message: PeerMessage::Zab(message) } => match message {
                 Message::Commit { zxid } | Message::CommitAndActivate { zxid, .. } => {
                     self.committed = self.committed.max(*zxid);
+                }
+                Message::Run(run) if run.kind() == RunKind::Commit => {
+                    self.committed = self.committed.max(run.last());
                 }
                 Message::Diff { .. } | Message::Trunc { .. } => {
                     self.on_sync_started(*link, SyncKind::Diff);

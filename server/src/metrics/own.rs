@@ -159,6 +159,35 @@ pub(super) const REPLICATION: &[Series] = &[
         "Duration of the last leader election.",
         |it, _| one(it.election_ms as f64 / 1000.0),
     ),
+    Series::new(
+        "zab_failure_timeout_seconds",
+        Gauge,
+        "Current failure timeout: zab.failureTimeoutMs or more, or syncLimit if that key is 0.",
+        |it, _| one(it.failure_timeout_ms as f64 / 1000.0),
+    )
+    .on(Scope::EnsembleMembers),
+    Series::new(
+        "zab_leader_suspicions_total",
+        Counter,
+        "Times that this server did not hear from its leader within the failure timeout.",
+        |it, _| one(it.failovers.suspected),
+    )
+    .on(Scope::EnsembleMembers),
+    Series::new(
+        "zab_failovers_total",
+        Counter,
+        "Times that this server left its leader or stepped down before syncLimit, by cause: \
+         leader_silent, disk_stalled or superseded.",
+        |it, _| {
+            by_label([
+                ("leader_silent", it.failovers.abandoned),
+                ("disk_stalled", it.failovers.disk_stalled),
+                ("superseded", it.failovers.superseded),
+            ])
+        },
+    )
+    .labels(&["cause"])
+    .on(Scope::EnsembleMembers),
     Series::new("zab_proposals_total", Counter, "Transactions proposed as leader.", |it, _| {
         one(it.transactions.proposed)
     }),

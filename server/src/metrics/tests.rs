@@ -53,6 +53,20 @@ fn leader_reports_which_voters_are_synced() {
 }
 
 #[test]
+fn failovers_are_counted_by_cause() {
+    let lines = lines(&leader());
+    for line in [
+        "zab_failure_timeout_seconds 0.5",
+        "zab_leader_suspicions_total 4",
+        r#"zab_failovers_total{cause="leader_silent"} 3"#,
+        r#"zab_failovers_total{cause="disk_stalled"} 2"#,
+        r#"zab_failovers_total{cause="superseded"} 1"#,
+    ] {
+        assert!(lines.contains(line), "{line}");
+    }
+}
+
+#[test]
 fn server_without_a_leader_reports_looking() {
     let lines = lines(&looking());
     for line in ["zab_role{role=\"looking\"} 1", "zab_leader_id 0", "zab_serving 0"] {

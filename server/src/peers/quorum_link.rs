@@ -42,8 +42,9 @@ const READ_LEN_MIN: usize = 8 * 1024;
 /// The number of snapshot bytes encoded at a time.
 const TREE_CHUNK_LEN: usize = 128 * 1024;
 
-/// How often the progress of a snapshot transfer is reported to the core.
-const PROGRESS_EVERY: Duration = Duration::from_millis(200);
+/// How often the progress of a snapshot or a large packet is reported to the core. It is shorter
+/// than the default heartbeat interval.
+const PROGRESS_EVERY: Duration = Duration::from_millis(50);
 
 /// How long a closed link stays open after its last write, so that the peer can read the data.
 const LINGER: Duration = Duration::from_secs(1);
@@ -179,10 +180,12 @@ impl Link {
 
     /// Counts a batch of packets from a learner.
     fn count_received(&self, inputs: &[Input]) {
-        let is_request =
-            |it: &&Input| matches!(it, Input::Message { message: PeerMessage::Request(..), .. });
-        self.packets_received.update(|count| count + inputs.len() as u64);
-        self.requests.update(|count| count + inputs.iter().filter(is_request).count() as u64);
+        for input in inputs {
+            let Input::Message { message, .. } = input else { continue };
+            let is_request = matches!(message, PeerMessage::Request(..));
+            self.packets_received.update(|count| count + message.packet_count());
+            self.requests.update(|count| count + u64::from(is_request));
+        }
     }
 
     /// Records the peer's address once the connection is established.

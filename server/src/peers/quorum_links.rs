@@ -422,7 +422,15 @@ async fn run(shared: Rc<Shared>, link: Rc<Link>, channel: Channel, mut first_inp
     };
     shared.overflowed.update(|count| count + u64::from(link.has_overflowed()));
     if !link.is_closed() {
-        tracing::info!(from = %link.peer(), reason = %end, "quorum link lost");
+        let is_voter =
+            |id: &ServerId| !link.is_observer.get() && shared.members.borrow().contains_key(id);
+        match link.member.get().filter(is_voter) {
+            Some(id) => tracing::warn!(
+                server = %id, from = %link.peer(), reason = %end,
+                "quorum link lost; the ensemble tolerates one failure fewer until this voter returns"
+            ),
+            None => tracing::info!(from = %link.peer(), reason = %end, "quorum link lost"),
+        }
     }
     shared.report_down(&link);
 }

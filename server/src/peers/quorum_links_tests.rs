@@ -73,6 +73,7 @@ fn info(id: ServerId) -> PeerMessage {
         membership: Membership::Voter,
         accepted: Epoch(3),
         config_version: 0,
+        extensions: zab::Extensions::default(),
     })
 }
 
@@ -430,6 +431,7 @@ fn unlisted_observer_gets_a_link_unless_it_belongs_to_another_ensemble() {
                 membership: Membership::Observer,
                 accepted: Epoch(0),
                 config_version: 0,
+                extensions: zab::Extensions::default(),
             });
             let mut handshake = BytesMut::new();
             wire::encode(&info, RemoteRole::Leader, &mut handshake);
@@ -457,8 +459,13 @@ fn ensemble_id_of_a_learner_counts_unless_it_is_an_unlisted_observer() {
             let (leader, sink) =
                 start_with_joiners(Joiners::Accepted, identity, listener, port, limits());
             let (accepted, config_version) = (Epoch(0), 0);
-            let info =
-                PeerMessage::Zab(Message::LearnerInfo { id, membership, accepted, config_version });
+            let info = PeerMessage::Zab(Message::LearnerInfo {
+                id,
+                membership,
+                accepted,
+                config_version,
+                extensions: zab::Extensions::default(),
+            });
             let mut handshake = BytesMut::new();
             wire::encode(&info, RemoteRole::Leader, &mut handshake);
             wire::add_ensemble(&info, RemoteRole::Leader, EnsembleId(1), &mut handshake);

@@ -207,7 +207,13 @@ fn first_message(port: Port, id: u64) -> Bytes {
         return wire::encode_notification(&notification(9), &text);
     };
     let (id, membership) = (ServerId(id), Membership::Voter);
-    let info = Message::LearnerInfo { id, membership, accepted: Epoch(3), config_version: 0 };
+    let info = Message::LearnerInfo {
+        id,
+        membership,
+        accepted: Epoch(3),
+        config_version: 0,
+        extensions: zab::Extensions::default(),
+    };
     let mut bytes = BytesMut::new();
     wire::encode(&PeerMessage::Zab(info), RemoteRole::Leader, &mut bytes);
     bytes.freeze()

@@ -32,7 +32,16 @@ impl CoreSink for RecordingSink {
     fn inputs(&self, inputs: &mut Vec<Input>) {
         let progress = inputs.extract_if(.., |it| matches!(it, Input::LinkProgress { .. })).count();
         self.progress.set(self.progress.get() + progress);
-        self.inputs.borrow_mut().append(inputs);
+        let mut recorded = self.inputs.borrow_mut();
+        for input in inputs.drain(..) {
+            let Input::Message { link, message: PeerMessage::Zab(message) } = input else {
+                recorded.push(input);
+                continue;
+            };
+            // Runs depend on how the socket divides the data, so record the single packets.
+            let packets = message.into_packets().map(PeerMessage::Zab);
+            recorded.extend(packets.map(|message| Input::Message { link, message }));
+        }
         self.more.notify_one();
     }
 
@@ -113,6 +122,7 @@ pub(super) fn notification(round: u64) -> Notification {
         round,
         configuration,
         leader_address: None,
+        pre_vote: None,
         affiliation: zab::Affiliation::Unknown,
     }
 }

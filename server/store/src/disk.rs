@@ -14,7 +14,7 @@ use std::path::PathBuf;
 
 /// The number of zero bytes written between two syncs while a file is preallocated. Frequent syncs
 /// keep the log's own syncs from queueing behind the whole file.
-pub(crate) const ZEROS_BYTES: usize = 1024 * 1024;
+const ZEROS_BYTES: usize = 1024 * 1024;
 
 /// Writes `head`, pads the file with zeros to `bytes`, and syncs it.
 pub(crate) fn fill(mut file: Box<dyn File>, head: &[u8], bytes: u64) -> io::Result<()> {

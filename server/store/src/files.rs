@@ -155,8 +155,7 @@ impl OpenFile {
     }
 
     fn io_error(&self, op: &'static str) -> impl Fn(io::Error) -> Error {
-        let path = self.path.clone();
-        move |source| Error::Io { op, path: path.clone(), source }
+        move |source| Error::Io { op, path: self.path.clone(), source }
     }
 
     pub(crate) fn path(&self) -> &std::path::Path {

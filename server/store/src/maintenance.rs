@@ -21,6 +21,7 @@ use crate::retention::SNAPSHOTS_MIN;
 use crate::snapshot_file::{PendingSnapshot, Source};
 use crate::snapshot_reader::SnapshotReader;
 use crate::standby_file::{self, StandbyState};
+use crate::txn_log::UnusedSpace;
 use crate::{retention, segment, snapshot_file, txn_log};
 
 /// The number of times that the history was truncated or replaced, behind a lock.
@@ -52,6 +53,8 @@ pub struct SnapshotWriter {
     pub(crate) generation: u64,
     pub(crate) tree: FrozenTree,
     pub(crate) compression: Compression,
+    /// The rest of the log file that was closed for this snapshot. The first step releases it.
+    pub(crate) unused_log_space: Option<UnusedSpace>,
     pub(crate) writing: Option<Box<PendingSnapshot>>,
 }
 
@@ -120,6 +123,8 @@ impl SnapshotWriter {
         let writing = match &mut self.writing {
             Some(writing) => writing,
             None => {
+                // After a failure, the space is released when the file is purged.
+                let _ = self.unused_log_space.take().map(UnusedSpace::release);
                 let guard = self.history_generation.lock();
                 purge_if_low_on_space(&self.files)?;
                 drop(guard);

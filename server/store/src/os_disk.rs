@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use rustix::io::Errno;
 
-use crate::disk::{Dir, Disk, File, ZEROS_BYTES, fill};
+use crate::disk::{Dir, Disk, File, fill};
 use crate::error::{Error, Result};
 use crate::placement::{self, LOCK_NAME, VERSION_DIR};
 
@@ -192,6 +192,9 @@ impl Disk for OsDisk {
 /// are multiples of it, which satisfies the alignment rules of any disk.
 const PAGE_BYTES: usize = 4096;
 
+/// The size of a direct write. A sync of the log waits for the one that is in progress.
+const DIRECT_WRITE_BYTES: usize = 256 * 1024;
+
 /// The flag for direct I/O.
 #[cfg(target_os = "linux")]
 const DIRECT_IO: i32 = rustix::fs::OFlags::DIRECT.bits().cast_signed();
@@ -209,9 +212,9 @@ fn fill_direct(path: &Path, head: &[u8], bytes: u64) -> io::Result<()> {
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(true).custom_flags(DIRECT_IO);
     let file = open_with_retry(|| options.open(path))?;
-    let mut buffer = vec![0; ZEROS_BYTES + PAGE_BYTES];
+    let mut buffer = vec![0; DIRECT_WRITE_BYTES + PAGE_BYTES];
     let start = buffer.as_ptr().align_offset(PAGE_BYTES);
-    let zeros = &mut buffer[start..start + ZEROS_BYTES];
+    let zeros = &mut buffer[start..start + DIRECT_WRITE_BYTES];
     file.set_len(bytes)?;
     zeros[..head.len()].copy_from_slice(head);
     file.write_all_at(&zeros[..first], 0)?;

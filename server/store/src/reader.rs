@@ -74,6 +74,8 @@ pub(crate) struct Reader {
     last: Option<Zxid>,
     /// The reason why there is no valid record at `offset`, once reading has stopped.
     stop: Option<String>,
+    /// The result of [`Self::data_end`], which may take a scan of all preallocated space.
+    data_end: Option<u64>,
     chunk: Vec<u8>,
     chunk_offset: u64,
 }
@@ -102,6 +104,7 @@ impl Reader {
             origin,
             last: None,
             stop: None,
+            data_end: None,
             chunk: Vec::new(),
             chunk_offset: 0,
         })
@@ -166,7 +169,7 @@ impl Reader {
     /// Forgets all bytes that were read, so that `next` sees what a running server has written
     /// since.
     pub(crate) fn refresh(&mut self) -> Result<()> {
-        (self.size, self.stop) = (self.file.size()?, None);
+        (self.size, self.stop, self.data_end) = (self.file.size()?, None, None);
         self.chunk.clear();
         Ok(())
     }
@@ -290,7 +293,7 @@ impl Reader {
         }
         let length_offset = self.offset + WATERMARK_BYTES;
         let rest = self.bytes(length_offset, (watermark_offset - length_offset) as usize)?;
-        Ok(rest.iter().all(|byte| *byte == 0))
+        Ok(is_zero(rest))
     }
 
     /// Classifies the tail of an Apache ZooKeeper file. It has no watermarks, so only the pattern
@@ -404,7 +407,7 @@ impl Reader {
         let mut sector = from.next_multiple_of(SECTOR_BYTES);
         while sector + SECTOR_BYTES <= to {
             let bytes = self.bytes(sector, SECTOR_BYTES as usize)?;
-            if bytes.iter().all(|byte| *byte == 0) {
+            if is_zero(bytes) {
                 return Ok(true);
             }
             sector += SECTOR_BYTES;
@@ -414,11 +417,20 @@ impl Reader {
 
     /// Returns the offset just after the last non-zero byte of the file.
     fn data_end(&mut self) -> Result<u64> {
+        let end = self.data_end.map_or_else(|| self.find_data_end(), Ok)?;
+        self.data_end = Some(end);
+        Ok(end)
+    }
+
+    fn find_data_end(&mut self) -> Result<u64> {
         let mut end = self.size;
         while end > 0 {
             let start = end.saturating_sub(CHUNK_BYTES as u64);
-            let bytes = self.bytes(start, (end - start) as usize)?;
-            if let Some(last) = bytes.iter().rposition(|byte| *byte != 0) {
+            // Another thread may be releasing the unused space at the end of the file.
+            let bytes = self.read_chunk(start, (end - start) as usize)?;
+            if !is_zero(bytes)
+                && let Some(last) = bytes.iter().rposition(|byte| *byte != 0)
+            {
                 return Ok(start + last as u64 + 1);
             }
             end = start;
@@ -437,11 +449,7 @@ impl Reader {
         let held = self.chunk_offset..self.chunk_offset + self.chunk.len() as u64;
         if !(held.start <= offset && offset + length as u64 <= held.end) {
             let ahead = self.size.saturating_sub(offset).min(CHUNK_BYTES as u64) as usize;
-            self.chunk.resize(length.max(ahead), 0);
-            let read = self.file.read_at(offset, &mut self.chunk)?;
-            self.chunk.truncate(read);
-            self.chunk_offset = offset;
-            if read < length {
+            if self.read_chunk(offset, length.max(ahead))?.len() < length {
                 return Err(Error::Io {
                     op: "read",
                     path: self.file.path().to_owned(),
@@ -452,4 +460,19 @@ impl Reader {
         let start = (offset - self.chunk_offset) as usize;
         Ok(&self.chunk[start..start + length])
     }
+
+    /// Reads `length` bytes at `offset` into the buffer, or fewer if the file ends before.
+    fn read_chunk(&mut self, offset: u64, length: usize) -> Result<&[u8]> {
+        self.chunk.resize(length, 0);
+        let read = self.file.read_at(offset, &mut self.chunk)?;
+        self.chunk.truncate(read);
+        self.chunk_offset = offset;
+        Ok(&self.chunk)
+    }
+}
+
+/// Whether all bytes are 0. Comparing slices is many times faster than testing each byte.
+fn is_zero(bytes: &[u8]) -> bool {
+    const ZEROS: &[u8] = &[0; 4096];
+    bytes.chunks(ZEROS.len()).all(|chunk| ZEROS.starts_with(chunk))
 }

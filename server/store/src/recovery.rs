@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use jute::OpCode;
-use jute::txn::{TxnDigest, decode_log_payload};
+use jute::txn::{TxnDigest, TxnHeader, decode_log_payload};
 use tree::{ApplyMode, Change, DataTree};
 use zab::Zxid;
 
@@ -21,6 +21,10 @@ use crate::reader::{Reader, Record, Tail, logs};
 use crate::snapshot_reader::{ReadError, SnapshotReader};
 use crate::txn_log::may_follow;
 use crate::{epoch_boundary, segment, snapshot_file};
+
+/// The log bytes that are replayed together, so that their lookups wait for memory at the same
+/// time. The records and their znodes fit in the CPU's first-level cache.
+const BATCH_BYTES: u64 = 8 * 1024;
 
 /// What recovery found and did, for the server's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -248,14 +252,16 @@ struct Replay<'a> {
 impl Replay<'_> {
     fn file(&mut self, name: &str) -> Result<()> {
         let mut reader = Reader::open(self.files, name)?;
-        let mut records = 0_u64;
-        while let Some(record) = reader.next()? {
-            if records == 0 {
-                self.begin(&reader, record.zxid)?;
-                self.check_epoch_boundary(&reader, &record)?;
+        let (mut records, mut batch) = (0_u64, Vec::new());
+        while self.read_batch(&mut reader, &mut batch)? {
+            for record in batch.drain(..) {
+                if records == 0 {
+                    self.begin(&reader, record.zxid)?;
+                    self.check_epoch_boundary(&reader, &record)?;
+                }
+                records += 1;
+                self.record(&reader, record.offset, record.zxid, record.payload)?;
             }
-            records += 1;
-            self.record(&reader, record.offset, record.zxid, record.payload)?;
         }
         if records > 0 {
             let (from, to) = (reader.durable()?, reader.offset());
@@ -289,6 +295,23 @@ impl Replay<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Reads the next records into `batch`, and loads their znodes into the CPU's cache. Returns
+    /// whether there were any.
+    fn read_batch(&self, reader: &mut Reader, batch: &mut Vec<Record>) -> Result<bool> {
+        let end = reader.offset() + BATCH_BYTES;
+        while reader.offset() < end
+            && let Some(record) = reader.next()?
+        {
+            batch.push(record);
+        }
+        // Most transactions start with a path. Prefetching any other bytes is harmless.
+        let paths = batch.iter().filter(|record| record.zxid > self.base).filter_map(|record| {
+            jute::Reader::new(record.payload.get(TxnHeader::SIZE..)?).buffer().ok()?
+        });
+        self.history.tree.prefetch(paths);
+        Ok(!batch.is_empty())
     }
 
     /// Checks that no transaction was lost in an earlier file, given the first record of this one.
@@ -402,7 +425,8 @@ impl Replay<'_> {
 fn extend_recent(files: &Files, older: &[Zxid], base: Zxid, recent: &mut RecentTxns) -> Result<()> {
     let snapshots = snapshot_file::list(files)?;
     for first in older.iter().rev() {
-        if recent.free_bytes() == 0 {
+        // A file must be read from its start, which is too slow for a small part of the history.
+        if recent.free_bytes() <= recent.bytes_max / 4 {
             return Ok(());
         }
         let mut reader = Reader::open(files, &segment::name(*first))?;

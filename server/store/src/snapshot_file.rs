@@ -40,9 +40,9 @@ pub(crate) const DIGEST_BYTES: usize = 20;
 /// The write size in bytes.
 const CHUNK_BYTES: usize = 1024 * 1024;
 
-/// The number of bytes written between two syncs. Without intermediate syncs, the final one could
-/// flush gigabytes of dirty pages, and the log's syncs would queue behind it.
-const SYNC_BYTES: usize = 4 * 1024 * 1024;
+/// The number of bytes written between two syncs. A sync of the log can wait for all of them, and
+/// a disk that writes 125 MB/s takes 8 ms for this many.
+const SYNC_BYTES: usize = 1024 * 1024;
 
 /// Returns the bytes before the tree.
 pub(crate) fn header() -> Vec<u8> {

@@ -21,8 +21,8 @@ const LAST_ZXID_BYTES: usize = 8;
 /// The maximum size of the data after the tree.
 const SEALS_BYTES_MAX: usize = SEAL_BYTES * 3 + DIGEST_BYTES + LAST_ZXID_BYTES;
 
-/// The read size in bytes.
-const CHUNK_BYTES: usize = 1024 * 1024;
+/// The read size in bytes. A chunk stays in the CPU's cache from the read until its checksum.
+const CHUNK_BYTES: usize = 128 * 1024;
 
 /// The reason why a snapshot cannot be read.
 #[derive(Debug)]
@@ -105,8 +105,8 @@ impl SnapshotReader {
     /// Loads the tree as of `zxid`. With `None`, the snapshot itself must record its last zxid.
     pub(crate) fn load(&self, zxid: Option<Zxid>, hash_seed: u64) -> Result<DataTree, ReadError> {
         self.contents().header()?;
-        // The extra pass is cheap compared with building the tree, and it ensures that the parser
-        // never sees damaged bytes.
+        // The parser must never see damaged bytes. With a wrong count or length, it could exhaust
+        // the memory at every start, and recovery would never try an older snapshot.
         self.verify(|_| Ok(()))?;
         let mut reader = TreeReader::new(hash_seed);
         let recorded = self.parse(|chunk| reader.feed(chunk))?;

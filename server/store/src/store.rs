@@ -427,7 +427,7 @@ impl Store {
         );
         self.unless_poisoned(|store| {
             store.log.sync()?;
-            store.log.roll()?;
+            let unused_log_space = store.log.roll_without_release()?;
             // Old log files are purged after a snapshot, and open cursors would keep their space in
             // use.
             store.cursors.clear();
@@ -438,6 +438,7 @@ impl Store {
                 generation,
                 tree,
                 compression: store.compression,
+                unused_log_space,
                 writing: None,
             })
         })

@@ -32,6 +32,10 @@ pub(crate) const FALLBACK: &str = "prepared-log.hurried";
 /// milliseconds to fill.
 const FALLBACK_BYTES: u64 = 1024 * 1024;
 
+/// The number of bytes that are released at a time. A file system that is mounted with `discard`
+/// passes each release on to the disk, and a sync of the log waits for it.
+const RELEASE_BYTES: u64 = 1024 * 1024;
+
 /// Whether `next` may follow `last` in a log.
 ///
 /// Zxids are contiguous within an epoch. A new epoch starts at counter 1, and epochs may be
@@ -89,6 +93,28 @@ struct ActiveSegment {
     end: u64,
     /// The offset up to which whole pages have been written, and are therefore in the page cache.
     cached_end: u64,
+}
+
+/// The preallocated space that a closed log file has not used.
+#[derive(Debug)]
+pub(crate) struct UnusedSpace {
+    file: OpenFile,
+    /// The size of the file without that space.
+    used_bytes: u64,
+}
+
+impl UnusedSpace {
+    /// Truncates the file. This needs neither a sync nor a lock, because the bytes after the
+    /// records of a closed file are irrelevant, and nothing is appended to it.
+    pub(crate) fn release(mut self) -> Result<()> {
+        loop {
+            let size = self.file.size()?;
+            if size <= self.used_bytes {
+                return Ok(());
+            }
+            self.file.truncate(size.saturating_sub(RELEASE_BYTES).max(self.used_bytes))?;
+        }
+    }
 }
 
 /// Encoded records that have not been written yet.
@@ -182,15 +208,28 @@ impl TxnLog {
 
     /// Closes the active file, so that the next append starts a new one.
     pub(crate) fn roll(&mut self) -> Result<()> {
-        let Some(mut active) = self.active.take() else {
-            return Ok(());
-        };
-        let (offset, dbid) = segment::closed(active.end);
-        active.file.write_at(offset, &dbid)?;
-        // Release the unused preallocated space.
-        let size = segment::closed_bytes(active.end, active.file.page_bytes());
-        active.file.truncate(size)?;
-        active.file.sync()
+        let Some(UnusedSpace { mut file, used_bytes }) = self.mark_closed()? else { return Ok(()) };
+        file.truncate(used_bytes)?;
+        file.sync()
+    }
+
+    /// Like [`Self::roll`], but leaves the slow release of the unused space to the caller, unless
+    /// the next log file may need that space.
+    pub(crate) fn roll_without_release(&mut self) -> Result<Option<UnusedSpace>> {
+        if !self.files.exists(Dir::Log, PREPARED)? {
+            return self.roll().map(|()| None);
+        }
+        let Some(mut unused) = self.mark_closed()? else { return Ok(None) };
+        unused.file.sync()?;
+        Ok(Some(unused))
+    }
+
+    /// Writes the end of the records to the header of the active file, without a sync.
+    fn mark_closed(&mut self) -> Result<Option<UnusedSpace>> {
+        let Some(ActiveSegment { mut file, end, .. }) = self.active.take() else { return Ok(None) };
+        let (offset, dbid) = segment::closed(end);
+        file.write_at(offset, &dbid)?;
+        Ok(Some(UnusedSpace { used_bytes: segment::closed_bytes(end, file.page_bytes()), file }))
     }
 
     /// Discards the unwritten records and continues after `last`, which must be the last durable

@@ -102,6 +102,73 @@ fn log_works_without_preallocation_on_a_nearly_full_volume() {
     append(&mut store, &mut tree, found.last.counter() + 1).unwrap();
 }
 
+/// Returns a store whose log has a preallocated file with two transactions, and a second such file
+/// if `has_next_file` is set.
+fn begin_preallocated(disk: &CrashDisk, has_next_file: bool) -> (Store, DataTree) {
+    let options = Options { segment_bytes: PREALLOCATED_BYTES as u64, ..Options::default() };
+    let (mut store, Recovered { mut tree, .. }) =
+        Store::open(Arc::new(disk.clone()), options).unwrap();
+    store.save_epochs(Epochs { accepted: Epoch(1), current: Epoch(1) }).unwrap();
+    store.maintenance().prepare_segment().unwrap();
+    append(&mut store, &mut tree, 1).unwrap();
+    append(&mut store, &mut tree, 2).unwrap();
+    if has_next_file {
+        store.maintenance().prepare_segment().unwrap();
+    }
+    (store, tree)
+}
+
+const PREALLOCATED_BYTES: usize = 3 << 19;
+
+fn first_log_bytes(disk: &CrashDisk) -> usize {
+    disk.get(Dir::Log, "log.100000001").unwrap().len()
+}
+
+#[test]
+fn unused_log_space_is_released_by_the_snapshot_writer() {
+    let disk = CrashDisk::default();
+    let (mut store, mut tree) = begin_preallocated(&disk, true);
+    let writer = store.begin_snapshot(tree.freeze()).unwrap();
+    let last = append(&mut store, &mut tree, 3).unwrap();
+    assert_eq!(first_log_bytes(&disk), PREALLOCATED_BYTES);
+    assert_eq!(open(&disk.after_crash(Unsynced::Lost)).unwrap().1.last, last);
+    writer.write(&mut |_| {}).unwrap();
+    assert!(first_log_bytes(&disk) < 10_000);
+    assert_eq!(open(&disk.after_crash(Unsynced::Lost)).unwrap().1.last, last);
+}
+
+#[test]
+fn unused_log_space_is_released_at_once_if_the_next_file_needs_it() {
+    let disk = CrashDisk::default();
+    let (mut store, mut tree) = begin_preallocated(&disk, false);
+    disk.set_free_bytes(Some(0));
+    let _writer = store.begin_snapshot(tree.freeze()).unwrap();
+    append(&mut store, &mut tree, 3).unwrap();
+}
+
+#[test]
+fn unused_log_space_can_be_released_while_the_file_is_read() {
+    let disk = CrashDisk::default();
+    let (mut store, mut tree) = begin_preallocated(&disk, true);
+    let writer = store.begin_snapshot(tree.freeze()).unwrap();
+    let last = append(&mut store, &mut tree, 3).unwrap();
+    // The cursor of this read remembers the size of the file.
+    let second = store.read_after(Zxid::new(Epoch(1), 1), 1).unwrap()[0].0;
+    writer.write(&mut |_| {}).unwrap();
+    assert_eq!(store.read_after(second, 1).unwrap()[0].0, last);
+}
+
+#[test]
+fn unused_log_space_can_be_released_after_a_truncation() {
+    let disk = CrashDisk::default();
+    let (mut store, tree) = begin_preallocated(&disk, true);
+    let writer = store.begin_snapshot(tree.freeze()).unwrap();
+    let first = Zxid::new(Epoch(1), 1);
+    store.truncate(first).unwrap();
+    assert_eq!(writer.write(&mut |_| {}).unwrap(), SnapshotOutcome::Outdated);
+    assert_eq!(open(&disk.after_crash(Unsynced::Lost)).unwrap().1.last, first);
+}
+
 #[test]
 fn failed_preallocation_frees_its_space() {
     let disk = CrashDisk::default();

@@ -168,7 +168,9 @@ async fn streams_are_limited_and_end_when_the_server_stops() {
 
 /// Starts three voters, and waits until all have the ensemble id. Returns the leader last.
 async fn start_ensemble() -> Vec<Server> {
-    let mut lines = "tickTime=2000\ninitLimit=30\nsyncLimit=30\n".to_owned();
+    // The followers of a paused leader must stay without a leader until it is killed.
+    let mut lines =
+        "tickTime=2000\ninitLimit=30\nsyncLimit=30\nzab.failureTimeoutMs=0\n".to_owned();
     for id in 1..=3 {
         let [quorum, election] = [(); 2].map(|()| free_port(Ipv4Addr::LOCALHOST));
         lines += &format!("server.{id}=127.0.0.1:{quorum}:{election}\n");

@@ -1,7 +1,7 @@
 //! Measures the tree: time per lookup and per transaction, memory per znode, and the cost of
-//! freezing.
+//! freezing, writing and loading a snapshot.
 //!
-//! `cargo run --release -p zab-tree --example lookup -- [ZNODES] [BYTES OF DATA]`
+//! `cargo run --release -p zab-tree --example lookup -- [ZNODES] [BYTES OF DATA] [PARENTS]`
 //!
 //! Times are CPU time. They depend on whether the tree fits in the CPU cache, so lookups are
 //! measured on all znodes in random order (the worst case) and on a hot set of 10,000.
@@ -15,7 +15,10 @@ use jute::request::{CreateRequest, GivenAcl, SetDataRequest};
 use jute::txn::decode_log_payload;
 use jute::{Encode, OpCode};
 use tree::snapshot::Progress;
-use tree::{ApplyMode, DataTree, Prep, PrepRequest, TreeWriter};
+use tree::{ApplyMode, DataTree, Prep, PrepRequest, TreeReader, TreeWriter};
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Returns the CPU time of the only thread in nanoseconds, which excludes other processes.
 fn cpu_ns() -> u64 {
@@ -65,10 +68,6 @@ impl Bench {
     }
 }
 
-fn path(i: usize) -> String {
-    format!("/bench/dir-{:04}/node-{i:09}", i % 1000)
-}
-
 /// Returns the numbers in `0..count` in a scattered order.
 fn shuffled(count: usize) -> impl Iterator<Item = usize> {
     (0..count).map(move |i| (i * 2_654_435_761) % count)
@@ -81,31 +80,36 @@ fn resident_bytes() -> usize {
 }
 
 fn lookups(tree: &DataTree, what: &str, paths: &[String]) {
-    let rounds = 4_000_000 / paths.len().max(1) + 1;
+    let rounds = 1_000_000_usize.div_ceil(paths.len().max(1));
     let count = (rounds * paths.len()) as u64;
     let start = cpu_ns();
     for path in std::iter::repeat_n(paths, rounds).flatten() {
-        black_box(tree.get(black_box(path)).map(|node| node.path().len()));
+        black_box(tree.get(black_box(path)).is_some());
     }
     let found_ns = (cpu_ns() - start) / count;
     let mut out = BytesMut::with_capacity(1 << 17);
-    let start = cpu_ns();
-    for path in std::iter::repeat_n(paths, rounds).flatten() {
-        let node = tree.get_data(black_box(path), &[]).expect("the znode exists");
-        node.data().encode(&mut out);
-        node.stat().encode(&mut out);
-        if out.len() > 1 << 16 {
+    let [read_ns, prefetched_ns] = [0, 16].map(|prefetched| {
+        let start = cpu_ns();
+        for batch in std::iter::repeat_n(paths, rounds).flat_map(|paths| paths.chunks(16)) {
+            tree.prefetch(batch.iter().take(prefetched).map(String::as_bytes));
             out.clear();
+            for path in batch {
+                let node = tree.get_data(black_box(path), &[]).expect("the znode exists");
+                node.data().encode(&mut out);
+                node.stat().encode(&mut out);
+            }
         }
-    }
-    let read_ns = (cpu_ns() - start) / count;
-    println!("{what}: lookup {found_ns} ns, getData with encoding {read_ns} ns");
+        (cpu_ns() - start) / count
+    });
+    println!("{what}: lookup {found_ns} ns, getData {read_ns} ns, prefetched {prefetched_ns} ns");
 }
 
 fn main() {
     let mut arguments = std::env::args().skip(1).map(|it| it.parse::<usize>());
     let count = arguments.next().and_then(Result::ok).unwrap_or(1_000_000);
     let length = arguments.next().and_then(Result::ok).unwrap_or(100);
+    let parents = arguments.next().and_then(Result::ok).unwrap_or(1000);
+    let path = |i: usize| format!("/bench/dir-{:04}/node-{i:09}", i % parents);
     let data = vec![7; length];
 
     let mut bench = Bench { tree: DataTree::new(0x5eed), prep: Prep::new(), zxid: 0 };
@@ -115,7 +119,7 @@ fn main() {
         let acl = Some(vec![GivenAcl::OPEN]);
         CreateRequest { path: (&path).into(), data: Some(&data), acl, flags: 0 }.to_bytes()
     };
-    let parents = (0..1000).map(|i| format!("/bench/dir-{i:04}"));
+    let parents = (0..parents).map(|i| format!("/bench/dir-{i:04}"));
     let parents = std::iter::once("/bench".to_owned()).chain(parents);
     bench.write("create parents", OpCode::Create, parents.map(create));
     let before = resident_bytes();
@@ -123,7 +127,7 @@ fn main() {
     let used = resident_bytes() - before;
     println!("{count} znodes of {length} bytes: {} resident bytes per znode", used / count);
 
-    let all: Vec<String> = shuffled(count).map(path).collect();
+    let all: Vec<String> = shuffled(count).take(1_000_000).map(path).collect();
     lookups(&bench.tree, "all, in random order", &all);
     let hot: Vec<String> = shuffled(count).take(10_000).map(path).collect();
     lookups(&bench.tree, "hot 10 000", &hot);
@@ -133,21 +137,35 @@ fn main() {
     };
     bench.write("setData", OpCode::SetData, all.iter().take(200_000).map(set));
 
-    let start = Instant::now();
+    let hot_sets = hot.iter().cycle().take(200_000).map(set);
+    bench.write("setData, hot 10 000", OpCode::SetData, hot_sets);
+
+    let (before, start) = (resident_bytes(), Instant::now());
     let frozen = bench.tree.freeze();
     println!("freeze: {} µs", start.elapsed().as_micros());
     bench.write("first setData after the freeze", OpCode::SetData, all.iter().take(1).map(set));
     bench.write("setData while frozen", OpCode::SetData, all.iter().take(200_000).map(set));
+    println!("copied while frozen: {} MiB", resident_bytes().saturating_sub(before) >> 20);
+    snapshot(TreeWriter::new(frozen));
+}
 
-    let (mut out, mut bytes, start) = (BytesMut::new(), 0, cpu_ns());
-    let mut writer = TreeWriter::new(frozen);
-    loop {
-        let progress = writer.next_chunk(1 << 16, &mut out);
+/// Writes a snapshot, and loads it into another tree.
+fn snapshot(mut writer: TreeWriter) {
+    let (mut out, mut reader) = (BytesMut::new(), TreeReader::new(1));
+    let (mut bytes, mut write_ns, mut load_ns, before) = (0, 0, 0, resident_bytes());
+    let mut progress = Progress::More;
+    while progress == Progress::More {
+        let start = cpu_ns();
+        progress = writer.next_chunk(1 << 20, &mut out);
+        let written = cpu_ns();
+        reader.feed(&out).expect("the snapshot is valid");
+        load_ns += cpu_ns() - written;
+        write_ns += written - start;
         bytes += out.len();
         out.clear();
-        if progress == Progress::Done {
-            break;
-        }
     }
-    println!("snapshot: {bytes} bytes in {} ms", (cpu_ns() - start) / 1_000_000);
+    let (write_ms, load_ms) = (write_ns / 1_000_000, load_ns / 1_000_000);
+    let used = (resident_bytes() - before) / writer.tree().node_count();
+    println!("snapshot: {bytes} bytes, written in {write_ms} ms, loaded in {load_ms} ms");
+    println!("loaded: {used} resident bytes per znode");
 }

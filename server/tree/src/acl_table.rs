@@ -36,6 +36,7 @@ pub(crate) struct AclTable {
 #[derive(Clone)]
 pub(crate) struct FrozenAcls(OrdMap<i64, Entry>);
 
+#[inline]
 fn list_of(lists: &OrdMap<i64, Entry>, number: i64) -> &AclList {
     if number == OPEN {
         return &OPEN_LIST;
@@ -50,6 +51,7 @@ impl AclTable {
     }
 
     /// Returns the list with this number.
+    #[inline]
     pub(crate) fn get(&self, number: i64) -> &AclList {
         list_of(&self.lists, number)
     }

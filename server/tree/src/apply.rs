@@ -26,8 +26,10 @@ use jute::{Encode, ErrorCode, OpCode};
 use crate::acl::AclList;
 use crate::change::{Change, ChangeKind};
 use crate::node::{self, Owner};
+use crate::node_store::NewNode;
 use crate::path;
-use crate::tree::{DataTree, NewNode};
+use crate::record;
+use crate::tree::DataTree;
 
 /// How strictly a transaction is checked against the tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -288,44 +290,39 @@ impl DataTree {
         changes: &mut Vec<Change>,
     ) -> Result<TxnResult, ErrorCode> {
         let parent_path = path::parent(create.path).ok_or(ErrorCode::BadArguments)?;
-        let parent = self.get(parent_path).ok_or(ErrorCode::NoNode)?;
-        let parent_acl = self.acl(parent).clone();
+        let mut parent_at = self.nodes.locate(parent_path).ok_or(ErrorCode::NoNode)?;
+        let parent = self.nodes.node(parent_at);
+        let (parent_acl, old_cversion) = (self.acl(parent).clone(), parent.persisted().cversion);
         let cversion = match create.parent_cversion {
-            -1 => parent.stat.cversion.wrapping_add(1),
+            -1 => old_cversion.wrapping_add(1),
             cversion => cversion,
         };
-        let moves_parent = cversion > parent.stat.cversion;
         let acl = AclList::from_wire(create.acl);
-        let exists = self.get(create.path).is_some();
+        let hash = self.nodes.hash(create.path.as_bytes());
+        let exists = self.nodes.find(hash, create.path.as_bytes()).is_some();
         if exists && mode == ApplyMode::Live {
             return Err(ErrorCode::NodeExists);
         }
-        if moves_parent {
-            self.change_stat(parent_path, |stat| {
-                stat.cversion = cversion;
-                stat.pzxid = header.zxid;
+        if cversion > old_cversion {
+            parent_at = self.nodes.change(parent_at, parent_path, |parent| {
+                parent.stat.cversion = cversion;
+                parent.stat.pzxid = header.zxid;
             });
         }
         if exists {
-            self.replace_acl(create.path, acl)?;
+            self.replace_acl(create.path, acl, None);
             return Err(ErrorCode::NodeExists);
         }
-        let stat = StatPersisted {
-            czxid: header.zxid,
-            mzxid: header.zxid,
-            ctime_ms: header.time_ms,
-            mtime_ms: header.time_ms,
-            version: 0,
-            cversion: 0,
-            aversion: 0,
-            ephemeral_owner: create.owner.to_persisted(),
-            pzxid: header.zxid,
-        };
-        let number = self.acls.add_use(acl.clone());
-        let new = NewNode { path: create.path, data: create.data, acl: number, stat };
-        let node = self.insert_node(&new);
-        let (path, stat) = (node.path.clone(), node.stat());
-        self.count_created(&path, node::data_bytes(create.data));
+        let ephemeral_owner = create.owner.to_persisted();
+        let stat =
+            StatPersisted { ephemeral_owner, ..record::new_stat(header.zxid, header.time_ms) };
+        let parent = Some(self.nodes.open_directory(parent_at, parent_path));
+        let (data, number) = (create.data, self.acls.add_use(acl.clone()));
+        self.nodes.insert(&NewNode { path: create.path, hash, parent, data, acl: number, stat });
+        self.nodes.compact();
+        let path: Arc<str> = create.path.into();
+        self.register_owner(Owner::from_persisted(ephemeral_owner), || path.clone());
+        self.count_created(&path, node::data_bytes(data));
         changes.push(Change {
             zxid: header.zxid,
             kind: ChangeKind::Created,
@@ -335,7 +332,7 @@ impl DataTree {
         });
         Ok(match op {
             OpCode::Create => TxnResult::Create { path },
-            _ => TxnResult::Create2 { path, stat },
+            _ => TxnResult::Create2 { path, stat: node::visible_stat(&stat, data, 0) },
         })
     }
 
@@ -347,23 +344,26 @@ impl DataTree {
         changes: &mut Vec<Change>,
     ) -> Result<TxnResult, ErrorCode> {
         let parent_path = path::parent(path).ok_or(ErrorCode::BadArguments)?;
-        let parent = self.get(parent_path).ok_or(ErrorCode::NoNode)?;
-        let (parent_acl, moves_parent) = (self.acl(parent).clone(), parent.stat.pzxid < zxid);
-        let found = self.get(path).map(|node| (self.acl(node).clone(), node.child_index.is_some()));
-        if let Some((_, true)) = found {
+        let mut found = self.nodes.locate(path);
+        if found.is_some_and(|at| self.nodes.record(at).directory().is_some()) {
             match mode {
                 ApplyMode::Live => return Err(ErrorCode::NotEmpty),
                 ApplyMode::Replay => self.remove_below(path),
             }
+            found = self.nodes.locate(path);
         }
+        let parent_at = self.nodes.locate(parent_path).ok_or(ErrorCode::NoNode)?;
+        let parent = self.nodes.node(parent_at);
+        let parent_acl = self.acl(parent).clone();
         // Update the parent only once if a transaction deletes several of its children.
-        if moves_parent {
-            self.change_stat(parent_path, |stat| stat.pzxid = zxid);
+        if parent.persisted().pzxid < zxid {
+            self.nodes.change(parent_at, parent_path, |parent| parent.stat.pzxid = zxid);
         }
-        let (acl, _) = found.ok_or(ErrorCode::NoNode)?;
-        let node = self.remove_node(path).ok_or(ErrorCode::NoNode)?;
-        self.count_deleted(path, node.data_bytes());
-        let path = node.path.clone();
+        let at = found.ok_or(ErrorCode::NoNode)?;
+        let acl = self.acl(self.nodes.node(at)).clone();
+        let data_bytes = self.remove_node(at, path);
+        self.count_deleted(path, data_bytes);
+        let path = path.into();
         changes.push(Change { zxid, kind: ChangeKind::Deleted, path, acl, parent_acl });
         Ok(TxnResult::Delete)
     }
@@ -371,15 +371,17 @@ impl DataTree {
     /// Removes all descendants of `path`, children before their parents. It does not recurse,
     /// because a tree can be deeper than the stack allows.
     fn remove_below(&mut self, path: &str) {
-        let mut stack: Vec<Arc<str>> = Vec::new();
-        loop {
-            let deepest = self.get(stack.last().map_or(path, |it| it));
-            if let Some(child) = deepest.and_then(|node| node.next_child_after(None)) {
-                stack.push(child.clone());
+        let mut stack: Vec<String> = Vec::new();
+        while let Some(at) = self.nodes.locate(stack.last().map_or(path, |it| it)) {
+            if let Some(directory) = self.nodes.node(at).directory()
+                && let Some(name) = directory.names.first()
+            {
+                stack.push([&directory.prefix, node::text(name)].concat());
                 continue;
             }
-            let Some(node) = stack.pop().and_then(|leaf| self.remove_node(&leaf)) else { return };
-            self.count_deleted(&node.path, node.data_bytes());
+            let Some(leaf) = stack.pop() else { return };
+            let data_bytes = self.remove_node(at, &leaf);
+            self.count_deleted(&leaf, data_bytes);
         }
     }
 
@@ -391,15 +393,15 @@ impl DataTree {
         version: i32,
         changes: &mut Vec<Change>,
     ) -> Result<Stat, ErrorCode> {
-        let path = if path.is_empty() { path::ROOT } else { path };
+        let path = path::or_root(path);
         let node = self.replace_data(path, data, version, header.zxid, header.time_ms);
         let (node, added_bytes) = node.ok_or(ErrorCode::NoNode)?;
-        let (path, stat, acl) = (node.path.clone(), node.stat(), node.acl);
-        self.add_usage(&path, 0, added_bytes);
+        let (stat, acl) = (node.stat(), node.record.acl());
+        self.add_usage(path, 0, added_bytes);
         changes.push(Change {
             zxid: header.zxid,
             kind: ChangeKind::DataChanged,
-            path,
+            path: path.into(),
             acl: self.acls.get(acl).clone(),
             parent_acl: AclList::OPEN,
         });
@@ -412,11 +414,8 @@ impl DataTree {
         acl: &[Acl<'_>],
         version: i32,
     ) -> Result<TxnResult, ErrorCode> {
-        let path = if path.is_empty() { path::ROOT } else { path };
-        self.replace_acl(path, AclList::from_wire(acl))?;
-        let node = self.change_stat(path, |stat| stat.aversion = version);
-        let stat = node.ok_or(ErrorCode::NoNode)?.stat();
-        Ok(TxnResult::SetAcl { stat })
+        let node = self.replace_acl(path::or_root(path), AclList::from_wire(acl), Some(version));
+        Ok(TxnResult::SetAcl { stat: node.ok_or(ErrorCode::NoNode)?.stat() })
     }
 
     /// Closes a session and deletes its ephemeral znodes: first those that the transaction lists,

@@ -5,9 +5,28 @@
 //! updates the slots of all its ancestors by following those links, without hashing any path.
 //! The counts are not part of a frozen tree.
 
-/// The index of the counter of a znode that has children.
+/// The number of the counter and of the directory of a znode that has children.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Slot(u32);
+
+impl Slot {
+    /// The encoding of a missing slot.
+    const NONE: u32 = u32::MAX;
+
+    pub(crate) const fn number(self) -> u32 {
+        self.0
+    }
+
+    #[inline]
+    pub(crate) fn to_bytes(slot: Option<Self>) -> [u8; 4] {
+        slot.map_or(Self::NONE, Self::number).to_le_bytes()
+    }
+
+    #[inline]
+    pub(crate) fn from_bytes(bytes: [u8; 4]) -> Option<Self> {
+        Some(Self(u32::from_le_bytes(bytes))).filter(|slot| slot.0 != Self::NONE)
+    }
+}
 
 #[derive(Clone, Copy, Debug)]
 struct Count {
@@ -62,11 +81,6 @@ impl Descendants {
     /// Counts a change in the size of the data of a child of the znode that owns `slot`.
     pub(crate) fn child_resized(&mut self, slot: Slot, added_bytes: i64) {
         self.update_ancestors(slot, |count| count.data_bytes += added_bytes);
-    }
-
-    /// Returns the number of znodes that have children.
-    pub(crate) fn parents(&self) -> usize {
-        self.counts.len() - self.free.len()
     }
 
     /// Returns the size of the data of all descendants of the znode that owns `slot`.

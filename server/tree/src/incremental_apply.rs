@@ -11,7 +11,7 @@ use jute::{Decode, DecodeError, OpCode, Reader};
 use crate::apply::{ApplyMode, TxnResult, unapplied};
 use crate::budget::Budget;
 use crate::change::Change;
-use crate::children::Children;
+use crate::path_set::PathSet;
 use crate::tree::DataTree;
 
 /// The progress of applying one multi or closeSession to a tree.
@@ -28,7 +28,7 @@ pub struct IncrementalApply {
 #[derive(Debug)]
 enum Kind {
     Multi { failed: Option<usize>, results: Vec<TxnResult> },
-    CloseSession { owned: Children },
+    CloseSession { owned: PathSet },
 }
 
 impl IncrementalApply {
@@ -52,7 +52,7 @@ impl IncrementalApply {
                 let failed = first_error(reader.clone(), count)?;
                 Kind::Multi { failed, results: Vec::with_capacity(count) }
             }
-            _ => Kind::CloseSession { owned: Children::new() },
+            _ => Kind::CloseSession { owned: PathSet::new() },
         };
         payload.advance(reader.offset());
         Ok(Self { header, rest: payload, count, kind })

@@ -23,15 +23,25 @@ mod quota_text;
 
 pub mod acl;
 mod acl_table;
-mod children;
 mod descendants;
 pub mod path;
+mod path_set;
 
 mod digest;
 pub mod users;
 
-mod node;
+mod table;
+
+mod name_block;
+mod name_set;
+mod pages;
+mod path_index;
+mod record;
+
 mod node_map;
+
+mod node;
+mod node_store;
 
 mod change;
 

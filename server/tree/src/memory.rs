@@ -3,15 +3,20 @@
 //! The factors are averages for mimalloc on a 64-bit system. `tests/memory.rs` compares the
 //! estimate with the resident size of a process.
 
-/// A znode without its path and data: the struct, its entry in the node map, and its entry among
-/// its parent's children. The map and the sets are about half full.
-const ZNODE_BYTES: u64 = 232;
+/// A znode's entry in the index of paths, which is about two thirds full.
+pub(crate) const INDEX_ENTRY_BYTES: u64 = 12;
 
-/// The index and the descendant counter of a znode that has children.
-pub(crate) const PARENT_BYTES: u64 = 96;
+/// A znode's entry among its parent's children, without the text of its name.
+pub(crate) const NAME_ENTRY_BYTES: u64 = 5;
+
+/// The directory and the descendant counter of a znode that has children, without its path.
+const PARENT_BYTES: u64 = 160;
+
+/// An entry in the table of long names and large data.
+const VALUE_ENTRY_BYTES: u64 = 20;
 
 /// An entry in a session's set of ephemeral znodes, or in the set of containers and TTL znodes.
-pub(crate) const SET_ENTRY_BYTES: u64 = 40;
+const SET_ENTRY_BYTES: u64 = 40;
 
 /// The set of a session that owns ephemeral znodes.
 pub(crate) const OWNER_BYTES: u64 = 80;
@@ -25,6 +30,14 @@ pub(crate) const ACL_LIST_BYTES: u64 = 128;
 /// The two reference counts in front of a shared value.
 const COUNTS_BYTES: usize = 16;
 
+/// The bytes that mimalloc may add to a request in order to align it.
+const ALIGNMENT_BYTES: usize = 8;
+
+/// Returns the size of the largest reference-counted value that fits in a block of `block_bytes`.
+pub(crate) const fn capacity_of(block_bytes: u64) -> usize {
+    block_bytes as usize - COUNTS_BYTES - ALIGNMENT_BYTES
+}
+
 /// Returns the size of the block that holds `bytes`. The allocator has four block sizes per power
 /// of two, and none between two multiples of 16.
 pub(crate) const fn allocated(bytes: usize) -> u64 {
@@ -37,14 +50,19 @@ pub(crate) const fn shared(bytes: usize) -> u64 {
     allocated(COUNTS_BYTES + bytes)
 }
 
-/// Returns the memory of a znode's data.
-pub(crate) fn of_data(data: Option<&[u8]>) -> u64 {
-    data.map_or(0, |data| shared(data.len()))
+/// Returns the memory of a name or of data that is stored outside its record.
+pub(crate) const fn of_value(bytes: usize) -> u64 {
+    VALUE_ENTRY_BYTES + shared(bytes)
 }
 
-/// Returns the memory of a persistent znode that has no children and the open ACL.
-pub(crate) fn of_znode(path: &str, data: Option<&[u8]>) -> u64 {
-    ZNODE_BYTES + shared(path.len()) + of_data(data)
+/// Returns the memory of a directory without its names.
+pub(crate) const fn of_directory(prefix_bytes: usize) -> u64 {
+    PARENT_BYTES + shared(prefix_bytes)
+}
+
+/// Returns the memory of a path in a set of paths.
+pub(crate) const fn of_set_entry(path: &str) -> u64 {
+    SET_ENTRY_BYTES + shared(path.len())
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! A znode, with its path, data, Stat and children.
+//! A view of a znode, with its data, Stat and children.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use bytes::BytesMut;
 use jute::Encode;
 use jute::data::{Stat, StatPersisted};
 
-use crate::children::{self, Children};
-use crate::descendants::Slot;
-use crate::digest;
-use crate::path;
+use crate::name_set::{NameCursor, NameSet};
+use crate::node_map::{Directory, NodeMap};
+use crate::pages::Location;
+use crate::record::Record;
 
 /// The decoded `ephemeral_owner` field of a persisted Stat, which determines a znode's lifetime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,180 +60,172 @@ impl Owner {
     }
 }
 
-/// A znode. It is copied on its first change after a freeze, and the copies share its path and
-/// data.
-#[derive(Clone)]
-pub struct Znode {
-    pub(crate) path: Arc<str>,
-    pub(crate) data: Option<Arc<[u8]>>,
-    /// The children, or `None` if there are none. Boxed, because most znodes are leaves.
-    pub(crate) child_index: Option<Box<ChildIndex>>,
-    /// The descendant counter of the parent, or `None` for the root.
-    pub(crate) parent_slot: Option<Slot>,
-    pub(crate) acl: i64,
-    pub(crate) stat: StatPersisted,
-    /// The CRC32 of the path and data. It is cached so that a change to the Stat need not hash them
-    /// again.
-    pub(crate) content_crc: u32,
-    /// The znode's current term in the tree's [`digest`].
-    pub(crate) term: u32,
+/// A znode of a tree. This is a reference, so pass it by value.
+#[derive(Clone, Copy)]
+pub struct Znode<'a> {
+    map: &'a NodeMap,
+    pub(crate) record: Record<'a>,
 }
 
-impl Znode {
-    /// Returns the full path, which is `/` for the root.
+impl NodeMap {
+    #[inline]
+    pub(crate) fn get(&self, path: &[u8]) -> Option<Znode<'_>> {
+        self.get_hashed(self.hash(path), path)
+    }
+
+    /// Like [`get`](Self::get), with a precomputed hash.
+    #[inline]
+    pub(crate) fn get_hashed(&self, hash: u64, path: &[u8]) -> Option<Znode<'_>> {
+        self.find(hash, path).map(|(_, record)| Znode { map: self, record })
+    }
+
+    #[inline]
+    pub(crate) fn node(&self, at: Location) -> Znode<'_> {
+        Znode { map: self, record: self.record(at) }
+    }
+}
+
+impl<'a> Znode<'a> {
+    /// Builds the full path, which is `/` for the root.
     #[must_use]
-    pub fn path(&self) -> &str {
-        &self.path
+    pub fn path(self) -> String {
+        [self.map.prefix_of(self.record), text(self.map.bytes(self.record.name()))].concat()
     }
 
     /// Returns the data. Null data is `None`, which differs from empty data.
+    #[inline]
     #[must_use]
-    pub fn data(&self) -> Option<&[u8]> {
-        self.data.as_deref()
+    pub fn data(self) -> Option<&'a [u8]> {
+        self.record.data().map(|data| self.map.bytes(data))
     }
 
     /// Returns the size of the data in bytes.
-    pub(crate) fn data_bytes(&self) -> i64 {
+    #[inline]
+    pub(crate) fn data_bytes(self) -> i64 {
         data_bytes(self.data())
     }
 
     /// Returns the Stat in the form that snapshots store.
+    #[inline]
     #[must_use]
-    pub const fn persisted(&self) -> &StatPersisted {
-        &self.stat
+    pub fn persisted(self) -> StatPersisted {
+        self.record.metadata().stat
     }
 
     /// Returns the owner, which determines whether the znode is deleted automatically.
+    #[inline]
     #[must_use]
-    pub const fn owner(&self) -> Owner {
-        Owner::from_persisted(self.stat.ephemeral_owner)
+    pub fn owner(self) -> Owner {
+        Owner::from_persisted(self.persisted().ephemeral_owner)
     }
 
     /// Returns the Stat that clients see. Its `cversion` counts both creations and deletions of
     /// children, and its owner is 0 for container and TTL znodes.
+    #[inline]
     #[must_use]
-    pub fn stat(&self) -> Stat {
-        let num_children = self.num_children();
-        let StatPersisted { czxid, mzxid, ctime_ms, mtime_ms, version, aversion, pzxid, .. } =
-            self.stat;
-        Stat {
-            czxid,
-            mzxid,
-            ctime_ms,
-            mtime_ms,
-            version,
-            // The stored `cversion` counts creations. Deletions are creations minus the current
-            // children.
-            cversion: self.stat.cversion.wrapping_mul(2).wrapping_sub(num_children),
-            aversion,
-            ephemeral_owner: match self.owner() {
-                Owner::Session(session) => session,
-                Owner::Persistent | Owner::Container | Owner::Ttl { .. } => 0,
-            },
-            data_length: self.data.as_ref().map_or(0, |data| length_i32(data.len())),
-            num_children,
-            pzxid,
-        }
+    pub fn stat(self) -> Stat {
+        visible_stat(&self.persisted(), self.data(), self.num_children())
+    }
+
+    #[inline]
+    pub(crate) fn directory(self) -> Option<&'a Directory> {
+        self.record.directory().map(|slot| self.map.directory(slot))
     }
 
     /// Returns the number of children.
+    #[inline]
     #[must_use]
-    pub fn num_children(&self) -> i32 {
-        self.child_index.as_ref().map_or(0, |index| length_i32(index.children.len()))
+    pub fn num_children(self) -> i32 {
+        self.directory().map_or(0, |directory| length_i32(directory.names.len()))
     }
 
-    /// Iterates over the names of the children, in order.
+    /// Iterates over copies of the names of the children, in order.
     #[must_use]
-    pub fn children(&self) -> ChildNames<'_> {
-        ChildNames {
-            paths: self.child_index.as_ref().map(|index| index.children.iter()),
-            offset: path::name_offset(&self.path),
+    pub fn children(self) -> ChildNames {
+        let names = self.names();
+        ChildNames { cursor: names.cursor(), left: names.len() }
+    }
+
+    /// Appends the names of the children to `out` as list elements, in order.
+    pub fn encode_children(self, out: &mut BytesMut) {
+        if let Some(directory) = self.directory() {
+            directory.names.for_each(|name| Some(name).encode(out));
         }
     }
 
-    /// Returns the shared data buffer. A clone of it is unaffected by later writes.
+    fn names(self) -> NameSet {
+        self.directory().map(|directory| directory.names.clone()).unwrap_or_default()
+    }
+
+    /// Returns the shared buffer of data that is larger than 512 bytes. A clone of it is unaffected
+    /// by later writes.
+    #[inline]
     #[must_use]
-    pub const fn shared_data(&self) -> Option<&Arc<[u8]>> {
-        self.data.as_ref()
+    pub fn shared_data(self) -> Option<&'a Arc<[u8]>> {
+        self.record.data()?.number().map(|number| self.map.values.get(number))
     }
 
     /// Returns an immutable view of the children's names.
     #[must_use]
-    pub fn freeze_children(&self) -> NameList {
-        let children = self.child_index.as_ref().map_or(Children::new(), |it| it.children.clone());
-        let (parent, offset) = (self.path.clone(), path::name_offset(&self.path));
-        let bytes = self.name_bytes() + children.len() * (offset + CHILD_BYTES);
-        NameList { children, parent, bytes, version: self.children_version(), last: None }
+    pub fn freeze_children(self) -> NameList {
+        let names = self.names();
+        NameList {
+            cursor: names.cursor(),
+            len: names.len(),
+            prefix: self.directory().map_or_else(|| self.path().into(), |it| it.prefix.clone()),
+            bytes: names.name_bytes() + names.len() * CHILD_BYTES,
+            version: self.children_version(),
+        }
     }
 
-    fn children_version(&self) -> ChildrenVersion {
+    fn children_version(self) -> ChildrenVersion {
+        let stat = self.persisted();
         ChildrenVersion {
-            czxid: self.stat.czxid,
-            deletions: self.stat.cversion.wrapping_sub(self.num_children()),
-            replaced_bytes: self.child_index.as_ref().map_or(0, |index| index.replaced_bytes),
+            czxid: stat.czxid,
+            deletions: stat.cversion.wrapping_sub(self.num_children()),
+            replaced_bytes: self.directory().map_or(0, |directory| directory.replaced_bytes),
         }
-    }
-
-    /// Recomputes the digest term after a change. Returns the old and the new term.
-    pub(crate) fn update_term(&mut self) -> (u32, u32) {
-        let term = digest::term(&self.path, self.content_crc, &self.stat);
-        (std::mem::replace(&mut self.term, term), term)
-    }
-
-    pub(crate) fn next_child_after(&self, path: Option<&str>) -> Option<&Arc<str>> {
-        self.child_index.as_ref()?.children.next_after(path)
-    }
-
-    /// Adds a child. `slot` is this znode's descendant counter.
-    pub(crate) fn add_child(&mut self, path: Arc<str>, slot: Slot) {
-        let children = Children::new();
-        let new = || Box::new(ChildIndex { children, name_bytes: 0, replaced_bytes: 0, slot });
-        let index = self.child_index.get_or_insert_with(new);
-        let bytes = path.len() - path::name_offset(&self.path);
-        if index.children.insert(path) {
-            index.name_bytes += bytes;
-            index.replaced_bytes += COPIED_BYTES;
-        }
-    }
-
-    /// Removes a child. Returns this znode's descendant counter if no children remain.
-    pub(crate) fn remove_child(&mut self, path: &str) -> Option<Slot> {
-        let index = self.child_index.as_mut()?;
-        if index.children.remove(path) {
-            index.name_bytes -= path.len() - path::name_offset(&self.path);
-            index.replaced_bytes += COPIED_BYTES + path.len() as u64;
-        }
-        if index.children.len() > 0 {
-            return None;
-        }
-        self.child_index.take().map(|index| index.slot)
     }
 
     /// Returns the total size of the children's names in bytes.
+    #[inline]
     #[must_use]
-    pub fn name_bytes(&self) -> usize {
-        self.child_index.as_ref().map_or(0, |index| index.name_bytes)
+    pub fn name_bytes(self) -> usize {
+        self.directory().map_or(0, |directory| directory.names.name_bytes())
     }
 }
 
-/// The children of a znode, and statistics about them.
-#[derive(Clone, Debug)]
-pub(crate) struct ChildIndex {
-    pub(crate) children: Children,
-    /// The total size of the children's names in bytes.
-    name_bytes: usize,
-    /// A running total of the memory that changes to the children may have copied or released. Its
-    /// increase bounds the memory that only an older [`NameList`] retains.
-    replaced_bytes: u64,
-    /// The znode's descendant counter in the live tree.
-    pub(crate) slot: Slot,
+/// Returns the Stat that clients see of a znode.
+#[inline]
+pub(crate) fn visible_stat(stat: &StatPersisted, data: Option<&[u8]>, num_children: i32) -> Stat {
+    let StatPersisted { czxid, mzxid, ctime_ms, mtime_ms, version, aversion, pzxid, .. } = *stat;
+    Stat {
+        czxid,
+        mzxid,
+        ctime_ms,
+        mtime_ms,
+        version,
+        // The stored `cversion` counts creations. Deletions are creations minus the current
+        // children.
+        cversion: stat.cversion.wrapping_mul(2).wrapping_sub(num_children),
+        aversion,
+        ephemeral_owner: match Owner::from_persisted(stat.ephemeral_owner) {
+            Owner::Session(session) => session,
+            Owner::Persistent | Owner::Container | Owner::Ttl { .. } => 0,
+        },
+        data_length: length_i32(data.unwrap_or_default().len()),
+        num_children,
+        pzxid,
+    }
 }
 
-/// The memory that one child takes in the set, excluding the text of its path.
-const CHILD_BYTES: usize = 48;
+/// Returns a stored name as text.
+pub(crate) fn text(name: &[u8]) -> &str {
+    str::from_utf8(name).expect("a name is the end of a path, after a slash")
+}
 
-/// The memory that one change copies while a frozen view shares the set.
-const COPIED_BYTES: u64 = 1024;
+/// The most memory that one child takes in a set on average, excluding the text of its name.
+const CHILD_BYTES: usize = 8;
 
 /// Counters that measure how much a znode's children have changed between two points in time.
 #[derive(Clone, Copy, Debug)]
@@ -244,24 +236,26 @@ struct ChildrenVersion {
 }
 
 /// Returns the size of `data` in bytes, as a number that can be subtracted.
+#[inline]
 pub(crate) fn data_bytes(data: Option<&[u8]>) -> i64 {
     length_i32(data.unwrap_or_default().len()).into()
 }
 
 /// Converts a length or count to the i32 of the wire format. A znode with 2³¹ children would not
 /// fit in memory.
+#[inline]
 fn length_i32(length: usize) -> i32 {
     i32::try_from(length).expect("a length fits in an i32")
 }
 
-impl fmt::Debug for Znode {
+impl fmt::Debug for Znode<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Znode")
-            .field("path", &self.path)
-            .field("data_length", &self.data.as_ref().map(|data| data.len()))
+            .field("path", &self.path())
+            .field("data_length", &self.data_bytes())
             .field("num_children", &self.num_children())
-            .field("acl", &self.acl)
-            .field("stat", &self.stat)
+            .field("acl", &self.record.acl())
+            .field("stat", &self.persisted())
             .finish_non_exhaustive()
     }
 }
@@ -270,20 +264,20 @@ impl fmt::Debug for Znode {
 /// children as for a hundred.
 #[derive(Clone, Debug)]
 pub struct NameList {
-    children: Children,
-    parent: Arc<str>,
+    cursor: NameCursor,
+    len: usize,
+    /// The parent's path, followed by a slash if it has children.
+    prefix: Arc<str>,
     /// The memory of all entries, in bytes.
     bytes: usize,
     version: ChildrenVersion,
-    /// The path of the last child that [`next_chunk`](Self::next_chunk) wrote.
-    last: Option<Arc<str>>,
 }
 
 impl NameList {
     /// Returns the path of the parent znode.
     #[must_use]
     pub fn parent(&self) -> &str {
-        &self.parent
+        self.prefix.strip_suffix('/').filter(|it| !it.is_empty()).unwrap_or(&self.prefix)
     }
 
     /// Returns the memory of all entries in bytes, including memory that is shared with the tree.
@@ -295,7 +289,7 @@ impl NameList {
     /// Returns an upper bound on the memory that only this list retains. `parent` is the znode that
     /// is currently at the [`parent`](Self::parent) path.
     #[must_use]
-    pub fn retained_bytes(&self, parent: Option<&Znode>) -> usize {
+    pub fn retained_bytes(&self, parent: Option<Znode<'_>>) -> usize {
         self.retained_until(parent.map(Znode::children_version))
     }
 
@@ -312,7 +306,7 @@ impl NameList {
         // children, so the two values are comparable only if neither can have happened.
         let is_same = |now: &ChildrenVersion| {
             let deletions = now.deletions.wrapping_sub(then.deletions);
-            now.czxid == then.czxid && (0..length_i32(self.children.len())).contains(&deletions)
+            now.czxid == then.czxid && (0..length_i32(self.len)).contains(&deletions)
         };
         let now = now.filter(is_same);
         let replaced = now.and_then(|now| now.replaced_bytes.checked_sub(then.replaced_bytes));
@@ -322,45 +316,35 @@ impl NameList {
     /// Appends the next names to `out` as list elements. Stops when no names are left or `out`
     /// holds at least `length` bytes, which it exceeds by at most one name.
     pub fn next_chunk(&mut self, length: usize, out: &mut BytesMut) {
-        let (mut last, offset) = (None, path::name_offset(&self.parent));
-        for path in self.children.after(self.last.as_deref()) {
-            if out.len() >= length {
-                break;
-            }
-            (&path[offset..]).encode(out);
-            last = Some(path);
-        }
-        if let Some(path) = last.cloned() {
-            self.last = Some(path);
+        while out.len() < length
+            && let Some(name) = self.cursor.advance()
+        {
+            Some(name).encode(out);
         }
     }
 }
 
 /// An iterator over the names of a znode's children, in order.
-pub struct ChildNames<'a> {
-    paths: Option<children::Iter<'a>>,
-    offset: usize,
+#[derive(Debug)]
+pub struct ChildNames {
+    cursor: NameCursor,
+    left: usize,
 }
 
-impl<'a> Iterator for ChildNames<'a> {
-    type Item = &'a str;
+impl Iterator for ChildNames {
+    type Item = String;
 
-    fn next(&mut self) -> Option<&'a str> {
-        self.paths.as_mut()?.next().map(|path| &path[self.offset..])
+    fn next(&mut self) -> Option<String> {
+        self.left = self.left.checked_sub(1)?;
+        self.cursor.advance().map(|name| text(name).to_owned())
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        self.paths.as_ref().map_or((0, Some(0)), Iterator::size_hint)
+        (self.left, Some(self.left))
     }
 }
 
-impl ExactSizeIterator for ChildNames<'_> {}
-
-impl fmt::Debug for ChildNames<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ChildNames").field("left", &self.len()).finish_non_exhaustive()
-    }
-}
+impl ExactSizeIterator for ChildNames {}
 
 #[cfg(test)]
 mod tests {

@@ -71,6 +71,12 @@ pub fn parent(path: &str) -> Option<&str> {
     path.rfind('/').map(|slash| if slash == 0 { ROOT } else { &path[..slash] })
 }
 
+/// Returns the root for the empty path, which is an alias for it, and any other path unchanged.
+#[inline]
+pub(crate) const fn or_root(path: &str) -> &str {
+    if path.is_empty() { ROOT } else { path }
+}
+
 /// Iterates over the proper ancestors of `path`, from its parent to the root.
 pub fn ancestors(path: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(parent(path), |path| parent(path))

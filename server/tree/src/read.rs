@@ -8,8 +8,8 @@ use jute::data::{Stat, permission};
 use jute::{ErrorCode, OwnedId};
 
 use crate::acl::{AclList, is_superuser};
-use crate::children::Children;
 use crate::node::Znode;
+use crate::path_set::PathSet;
 use crate::tree::{DataTree, FrozenTree};
 use crate::{path, users};
 
@@ -19,7 +19,7 @@ impl DataTree {
     /// # Errors
     /// `NoNode` if the znode is missing or the path is malformed. `NoAuth` without READ permission.
     #[inline]
-    pub fn get_data(&self, path: &str, ids: &[OwnedId]) -> Result<&Znode, ErrorCode> {
+    pub fn get_data(&self, path: &str, ids: &[OwnedId]) -> Result<Znode<'_>, ErrorCode> {
         users::check_access(path, ids)?;
         let node = self.get(path).ok_or(ErrorCode::NoNode)?;
         self.acl(node).check(permission::READ, ids)?;
@@ -32,7 +32,7 @@ impl DataTree {
     /// # Errors
     /// `BadArguments` if the path contains NUL. `NoNode` if the znode is missing. `NoAuth` without
     /// READ permission (ZOOKEEPER-2590).
-    pub fn exists(&self, path: &str, ids: &[OwnedId]) -> Result<&Znode, ErrorCode> {
+    pub fn exists(&self, path: &str, ids: &[OwnedId]) -> Result<Znode<'_>, ErrorCode> {
         if path.contains('\0') {
             return Err(ErrorCode::BadArguments);
         }
@@ -43,7 +43,7 @@ impl DataTree {
     ///
     /// # Errors
     /// `NoNode` if the znode is missing. `NoAuth` without READ permission.
-    pub fn get_children(&self, path: &str, ids: &[OwnedId]) -> Result<&Znode, ErrorCode> {
+    pub fn get_children(&self, path: &str, ids: &[OwnedId]) -> Result<Znode<'_>, ErrorCode> {
         self.get_data(path, ids)
     }
 
@@ -103,11 +103,10 @@ impl FrozenTree {
         path: &str,
         ids: &[OwnedId],
         acl_cost: &mut usize,
-    ) -> Result<&Znode, ErrorCode> {
+    ) -> Result<Znode<'_>, ErrorCode> {
         users::check_access(path, ids)?;
-        let node = self.nodes.get(if path.is_empty() { path::ROOT } else { path });
-        let node = node.ok_or(ErrorCode::NoNode)?;
-        let acl = self.acls.get(node.acl);
+        let node = self.nodes.get(path::or_root(path).as_bytes()).ok_or(ErrorCode::NoNode)?;
+        let acl = self.acls.get(node.record.acl());
         *acl_cost += acl.cost(ids);
         acl.check(permission::READ, ids)?;
         Ok(node)
@@ -117,7 +116,7 @@ impl FrozenTree {
 /// An immutable view of a session's ephemeral paths, with a read position.
 #[derive(Debug)]
 pub struct EphemeralList {
-    paths: Children,
+    paths: PathSet,
     prefix: Box<str>,
     /// The last path that was consumed.
     last: Option<Arc<str>>,

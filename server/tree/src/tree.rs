@@ -1,50 +1,44 @@
 //! The data tree: lookups, primitive mutations, freezing and sharing between threads.
-//!
-//! Every change to a znode's data or Stat goes through `insert_node`, `remove_node`, `change_stat`
-//! or `replace_data`. These update the digest incrementally, so it is never computed from scratch.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use jute::ErrorCode;
 use jute::data::{Acl, StatPersisted, permission};
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::acl::AclList;
 use crate::acl_table::{self, AclTable, FrozenAcls};
-use crate::children::Children;
-use crate::descendants::{Descendants, Slot};
-use crate::digest;
 use crate::memory;
-use crate::node::{self, Owner, Znode};
+use crate::node::{Owner, Znode};
 use crate::node_map::NodeMap;
+use crate::node_store::{NewNode, NodeStore};
+use crate::pages::Location;
 use crate::path;
+use crate::path_set::PathSet;
+use crate::record;
 
 /// The replicated state: the znodes, the sessions, and the zxid of the last applied transaction.
 ///
 /// It changes only by applying transactions (see [`apply`](DataTree::apply)) and through
 /// [`set_config`](DataTree::set_config).
 pub struct DataTree {
-    pub(crate) nodes: NodeMap,
+    pub(crate) nodes: NodeStore,
     pub(crate) acls: AclTable,
     /// The timeout of each session in milliseconds, by session id.
     pub(crate) sessions: OrdMap<i64, i32>,
     /// The ephemeral znodes of each session that owns any.
-    ephemerals: BTreeMap<i64, Children>,
+    ephemerals: BTreeMap<i64, PathSet>,
     /// The paths of all containers and TTL znodes.
-    reaper_candidates: Children,
+    reaper_candidates: PathSet,
     /// The roots of the subtrees that have a quota.
     pub(crate) quota_paths: BTreeSet<Arc<str>>,
-    descendants: Descendants,
-    digest: u64,
     /// See [`digest_log`](Self::digest_log).
     digest_log: VecDeque<(i64, i64)>,
     pub(crate) last_zxid: i64,
-    data_size: u64,
-    /// The memory of all znodes and of their entries in sets.
-    znode_memory_bytes: u64,
+    /// The memory of the paths in `ephemerals` and `reaper_candidates`.
+    path_set_bytes: u64,
     generation: u64,
     pub(crate) is_consistent: bool,
 }
@@ -54,29 +48,11 @@ pub struct DataTree {
 const DIGEST_LOG_INTERVAL: i64 = 128;
 const DIGEST_LOG_MAX: usize = 1024;
 
-/// The fields of a new znode, from a create transaction or a snapshot.
-pub(crate) struct NewNode<'a> {
-    pub(crate) path: &'a str,
-    pub(crate) data: Option<&'a [u8]>,
-    pub(crate) acl: i64,
-    pub(crate) stat: StatPersisted,
-}
-
 /// The version of the configuration znode after the server writes a configuration to it. A client's
 /// setData increments the version.
 pub(crate) const CONFIG_VERSION: i32 = -1;
 
-const ZERO_STAT: StatPersisted = StatPersisted {
-    czxid: 0,
-    mzxid: 0,
-    ctime_ms: 0,
-    mtime_ms: 0,
-    version: 0,
-    cversion: 0,
-    aversion: 0,
-    ephemeral_owner: 0,
-    pzxid: 0,
-};
+const ZERO_STAT: StatPersisted = record::new_stat(0, 0);
 
 impl DataTree {
     /// Creates the initial tree, which has `/`, `/zookeeper`, `/zookeeper/quota` and
@@ -88,12 +64,7 @@ impl DataTree {
     pub fn new(hash_seed: u64) -> Self {
         let mut tree = Self::empty(hash_seed);
         for path in [path::ROOT, path::ZOOKEEPER, path::QUOTA] {
-            tree.insert_node(&NewNode {
-                path,
-                data: Some(b""),
-                acl: acl_table::OPEN,
-                stat: ZERO_STAT,
-            });
+            tree.insert_system_node(path, acl_table::OPEN, ZERO_STAT);
         }
         tree.ensure_config_node();
         tree
@@ -102,18 +73,15 @@ impl DataTree {
     /// Creates a tree without a root, to be filled from a snapshot.
     pub(crate) fn empty(hash_seed: u64) -> Self {
         Self {
-            nodes: NodeMap::new(hash_seed),
+            nodes: NodeStore::new(hash_seed),
             acls: AclTable::new(hash_seed),
             sessions: OrdMap::new(),
             ephemerals: BTreeMap::new(),
-            reaper_candidates: Children::new(),
+            reaper_candidates: PathSet::new(),
             quota_paths: BTreeSet::new(),
-            descendants: Descendants::default(),
             digest_log: VecDeque::new(),
-            znode_memory_bytes: 0,
-            digest: 0,
+            path_set_bytes: 0,
             last_zxid: 0,
-            data_size: 0,
             generation: 0,
             is_consistent: true,
         }
@@ -123,12 +91,22 @@ impl DataTree {
     /// Everyone may read it, and only `super` may change it. Its ACL version of -1 matches Apache
     /// ZooKeeper.
     pub(crate) fn ensure_config_node(&mut self) {
-        if self.nodes.get(path::ZOOKEEPER).is_some() && self.nodes.get(path::CONFIG).is_none() {
+        if self.get(path::ZOOKEEPER).is_some() && self.get(path::CONFIG).is_none() {
             let acl = AclList::from_wire(&[Acl { perms: permission::READ, ..Acl::OPEN }]);
             let acl = self.acls.add_use(acl);
             let stat = StatPersisted { aversion: -1, ..ZERO_STAT };
-            self.insert_node(&NewNode { path: path::CONFIG, data: Some(b""), acl, stat });
+            self.insert_system_node(path::CONFIG, acl, stat);
         }
+    }
+
+    fn insert_system_node(&mut self, path: &str, acl: i64, stat: StatPersisted) {
+        let parent = path::parent(path).map(|parent| {
+            let at = self.nodes.locate(parent).expect("parents are inserted first");
+            self.nodes.open_directory(at, parent)
+        });
+        let hash = self.nodes.hash(path.as_bytes());
+        self.nodes.insert(&NewNode { path, hash, parent, data: Some(b""), acl, stat });
+        self.nodes.compact();
     }
 
     /// Writes the ensemble configuration to its znode. Each server does this locally when it adopts
@@ -147,21 +125,28 @@ impl DataTree {
     /// overwritten the znode, because its data may then be anything.
     #[must_use]
     pub fn config(&self) -> Option<&[u8]> {
-        self.get(path::CONFIG).filter(|node| node.stat.version == CONFIG_VERSION)?.data()
+        self.get(path::CONFIG).filter(|node| node.persisted().version == CONFIG_VERSION)?.data()
     }
 
     /// Returns the znode at `path`. The empty path is an alias for the root.
     #[inline]
     #[must_use]
-    pub fn get(&self, path: &str) -> Option<&Znode> {
-        self.nodes.get(if path.is_empty() { path::ROOT } else { path })
+    pub fn get(&self, path: &str) -> Option<Znode<'_>> {
+        self.nodes.get(path::or_root(path).as_bytes())
+    }
+
+    /// Loads the znodes at `paths` into the CPU cache. One lookup after another waits for each of
+    /// its cache misses, whereas this waits for those of many paths at once. It has no other
+    /// effect, and the paths may be malformed or missing.
+    pub fn prefetch<'a>(&self, paths: impl Iterator<Item = &'a [u8]>) {
+        self.nodes.prefetch(paths.map(|path| self.nodes.hash(path)));
     }
 
     /// Returns the ACL of a znode of this tree.
     #[inline]
     #[must_use]
-    pub fn acl(&self, node: &Znode) -> &AclList {
-        self.acls.get(node.acl)
+    pub fn acl(&self, node: Znode<'_>) -> &AclList {
+        self.acls.get(node.record.acl())
     }
 
     /// Returns the zxid of the last applied transaction.
@@ -191,7 +176,7 @@ impl DataTree {
     /// Returns the tree's digest, as the signed value that Apache ZooKeeper writes.
     #[must_use]
     pub const fn digest(&self) -> i64 {
-        self.digest.cast_signed()
+        self.nodes.digest().cast_signed()
     }
 
     /// Iterates over the zxid and the digest after every 128th transaction, oldest first. It covers
@@ -215,9 +200,9 @@ impl DataTree {
     /// old versions that a [`FrozenTree`] retains.
     #[must_use]
     pub fn memory_bytes(&self) -> u64 {
-        self.znode_memory_bytes
+        self.nodes.memory_bytes()
+            + self.path_set_bytes
             + self.acls.memory_bytes
-            + self.descendants.parents() as u64 * memory::PARENT_BYTES
             + self.ephemerals.len() as u64 * memory::OWNER_BYTES
             + self.sessions.len() as u64 * memory::SESSION_BYTES
     }
@@ -237,13 +222,13 @@ impl DataTree {
     /// Returns the total size of all paths and data in bytes. The root's path counts as empty.
     #[must_use]
     pub const fn data_size(&self) -> u64 {
-        self.data_size
+        self.nodes.data_size()
     }
 
     /// Returns the number of ephemeral znodes.
     #[must_use]
     pub fn ephemeral_count(&self) -> usize {
-        self.ephemerals.values().map(Children::len).sum()
+        self.ephemerals.values().map(PathSet::len).sum()
     }
 
     /// Iterates over the sessions that own ephemeral znodes, with their paths, ordered by session
@@ -256,12 +241,12 @@ impl DataTree {
 
     /// Iterates over the paths of a session's ephemeral znodes, in order.
     pub fn ephemerals_of(&self, session: i64) -> impl Iterator<Item = &Arc<str>> + '_ {
-        self.ephemerals.get(&session).into_iter().flat_map(Children::iter)
+        self.ephemerals.get(&session).into_iter().flat_map(PathSet::iter)
     }
 
     /// Removes and returns a session's whole set of ephemeral paths. The caller must delete the
     /// znodes.
-    pub(crate) fn take_ephemerals(&mut self, session: i64) -> Children {
+    pub(crate) fn take_ephemerals(&mut self, session: i64) -> PathSet {
         self.ephemerals.remove(&session).unwrap_or_default()
     }
 
@@ -272,7 +257,7 @@ impl DataTree {
     }
 
     /// Returns an immutable view of a session's ephemeral paths.
-    pub(crate) fn freeze_ephemerals(&self, session: i64) -> Children {
+    pub(crate) fn freeze_ephemerals(&self, session: i64) -> PathSet {
         self.ephemerals.get(&session).cloned().unwrap_or_default()
     }
 
@@ -290,12 +275,12 @@ impl DataTree {
     /// Returns an immutable view of the current state, for a snapshot or a large read.
     ///
     /// This copies no znode and takes time proportional to the number of chunks in the node map
-    /// (about 30 per 10⁶ znodes). Later writes copy the parts that they touch.
+    /// (about 60 per 10⁶ znodes). Later writes copy the parts that they touch.
     #[must_use]
     pub fn freeze(&self) -> FrozenTree {
         assert!(self.is_consistent, "cannot freeze a tree with a partly applied transaction");
         FrozenTree {
-            nodes: self.nodes.clone(),
+            nodes: self.nodes.freeze(),
             acls: self.acls.freeze(),
             sessions: self.sessions.clone(),
             digest: self.digest(),
@@ -303,46 +288,28 @@ impl DataTree {
         }
     }
 
-    /// Inserts a znode and returns it, without changing the parent's Stat. The path must be free,
-    /// its parent must exist unless it is the root, and the caller must have counted the reference
-    /// to its ACL.
-    pub(crate) fn insert_node(&mut self, new: &NewNode<'_>) -> &Znode {
-        let path: Arc<str> = new.path.into();
-        let content_crc = digest::content_crc(new.path, new.data);
-        let data_bytes = node::data_bytes(new.data);
-        let add = |parent| self.add_child(parent, path.clone(), data_bytes);
-        let node = Znode {
-            parent_slot: path::parent(new.path).map(add),
-            path: path.clone(),
-            data: new.data.map(Arc::from),
-            child_index: None,
-            acl: new.acl,
-            stat: new.stat,
-            content_crc,
-            term: digest::term(new.path, content_crc, &new.stat),
+    /// Adds a new znode to the set of paths that its owner requires, if any.
+    #[inline]
+    pub(crate) fn register_owner(&mut self, owner: Owner, path: impl FnOnce() -> Arc<str>) {
+        let set = match owner {
+            Owner::Persistent => return,
+            Owner::Session(session) => self.ephemerals.entry(session).or_default(),
+            Owner::Container | Owner::Ttl { .. } => &mut self.reaper_candidates,
         };
-        self.digest = digest::exchange(self.digest, 0, node.term);
-        self.data_size += size_of_content(new.path, new.data);
-        self.znode_memory_bytes += memory_of(&node);
-        match node.owner() {
-            Owner::Persistent => {}
-            Owner::Session(session) => _ = self.ephemerals.entry(session).or_default().insert(path),
-            Owner::Container | Owner::Ttl { .. } => _ = self.reaper_candidates.insert(path),
-        }
-        self.nodes.insert_new(node);
-        self.nodes.get(new.path).expect("the znode was just inserted")
+        let path = path();
+        self.path_set_bytes += memory::of_set_entry(&path);
+        set.insert(path);
     }
 
-    /// Removes a znode from the node map and from its parent's children. Its own children are not
-    /// removed.
-    pub(crate) fn remove_node(&mut self, path: &str) -> Option<Arc<Znode>> {
-        let node = self.nodes.remove(path)?;
-        self.digest = digest::exchange(self.digest, node.term, 0);
-        self.data_size -= size_of_content(&node.path, node.data());
-        self.acls.drop_use(node.acl);
-        self.znode_memory_bytes -= memory_of(&node);
-        match node.owner() {
-            Owner::Persistent => {}
+    /// Removes the znode `path`, which is at `at` and has no children. Returns the size of its
+    /// data. It does not change the parent's Stat, and it invalidates all locations.
+    pub(crate) fn remove_node(&mut self, at: Location, path: &str) -> i64 {
+        let data_bytes = self.nodes.node(at).data_bytes();
+        let removed = self.nodes.remove(at, path);
+        self.nodes.compact();
+        self.acls.drop_use(removed.acl);
+        match Owner::from_persisted(removed.stat.ephemeral_owner) {
+            Owner::Persistent => return data_bytes,
             Owner::Session(session) => {
                 if let Some(paths) = self.ephemerals.get_mut(&session) {
                     paths.remove(path);
@@ -353,57 +320,25 @@ impl DataTree {
             }
             Owner::Container | Owner::Ttl { .. } => _ = self.reaper_candidates.remove(path),
         }
-        if let Some(parent) = path::parent(path).and_then(|path| self.nodes.get_mut(path))
-            && let Some(slot) = parent.child_index.as_ref().map(|index| index.slot)
-        {
-            self.descendants.child_removed(slot, node.data_bytes());
-            if let Some(slot) = parent.remove_child(path) {
-                self.descendants.remove(slot);
-            }
-        }
-        Some(node)
-    }
-
-    /// Adds a child to its parent, and returns the parent's descendant counter.
-    fn add_child(&mut self, parent_path: &str, path: Arc<str>, data_bytes: i64) -> Slot {
-        let parent =
-            self.nodes.get_mut(parent_path).expect("the caller checked that the parent exists");
-        let slot = match &parent.child_index {
-            Some(index) => index.slot,
-            None => self.descendants.add(parent.parent_slot),
-        };
-        parent.add_child(path, slot);
-        self.descendants.child_added(slot, data_bytes);
-        slot
+        self.path_set_bytes -= memory::of_set_entry(path);
+        data_bytes
     }
 
     /// Returns the number of znodes in the subtree of `node`, and the size of their data.
-    pub(crate) fn subtree_size(&self, node: &Znode) -> (i64, i64) {
+    pub(crate) fn subtree_size(&self, node: Znode<'_>) -> (i64, i64) {
         let count = i64::try_from(self.descendants(node)).expect("a count fits in an i64");
-        let slot = node.child_index.as_ref().map(|index| index.slot);
-        let bytes = slot.map_or(0, |slot| self.descendants.data_bytes_below(slot));
+        let slot = node.record.directory();
+        let bytes = slot.map_or(0, |slot| self.nodes.descendants.data_bytes_below(slot));
         (count + 1, bytes + node.data_bytes())
     }
 
     /// Returns the number of descendants of a znode.
-    pub(crate) fn descendants(&self, node: &Znode) -> usize {
-        node.child_index.as_ref().map_or(0, |index| self.descendants.below(index.slot))
-    }
-
-    /// Changes the Stat of a znode and returns the znode.
-    pub(crate) fn change_stat(
-        &mut self,
-        path: &str,
-        change: impl FnOnce(&mut StatPersisted),
-    ) -> Option<&Znode> {
-        let node = self.nodes.get_mut(path)?;
-        change(&mut node.stat);
-        let (before, after) = node.update_term();
-        self.digest = digest::exchange(self.digest, before, after);
-        Some(node)
+    pub(crate) fn descendants(&self, node: Znode<'_>) -> usize {
+        node.record.directory().map_or(0, |slot| self.nodes.descendants.below(slot))
     }
 
     /// Replaces the data of a znode. Returns the znode and the change in the size of its data.
+    #[inline]
     pub(crate) fn replace_data(
         &mut self,
         path: &str,
@@ -411,58 +346,43 @@ impl DataTree {
         version: i32,
         mzxid: i64,
         mtime_ms: i64,
-    ) -> Option<(&Znode, i64)> {
-        let node = self.nodes.get_mut(path)?;
-        let added_bytes = node::data_bytes(data) - node.data_bytes();
-        if let Some(slot) = node.parent_slot.filter(|_| added_bytes != 0) {
-            self.descendants.child_resized(slot, added_bytes);
-        }
-        self.znode_memory_bytes -= memory::of_data(node.data());
-        self.znode_memory_bytes += memory::of_data(data);
-        self.data_size -= size_of_content(path, node.data());
-        self.data_size += size_of_content(path, data);
-        node.data = data.map(Arc::from);
-        node.content_crc = digest::content_crc(path, data);
-        node.stat.version = version;
-        node.stat.mzxid = mzxid;
-        node.stat.mtime_ms = mtime_ms;
-        let (before, after) = node.update_term();
-        self.digest = digest::exchange(self.digest, before, after);
-        Some((node, added_bytes))
+    ) -> Option<(Znode<'_>, i64)> {
+        // Compacting first keeps the returned znode in place.
+        self.nodes.compact();
+        let at = self.nodes.locate(path)?;
+        let (at, added_bytes) = self.nodes.replace_data(at, path, data, |stat| {
+            *stat = StatPersisted { version, mzxid, mtime_ms, ..*stat };
+        });
+        Some((self.nodes.node(at), added_bytes))
     }
 
     /// Replaces the data of a znode that each server writes itself, and keeps its Stat.
     pub(crate) fn replace_local_data(&mut self, path: &str, data: &[u8]) {
-        if let Some(stat) = self.get(path).map(|node| node.stat) {
+        if let Some(stat) = self.get(path).map(Znode::persisted) {
             self.replace_data(path, Some(data), stat.version, stat.mzxid, stat.mtime_ms);
         }
     }
 
-    /// Replaces the ACL of a znode. The caller must update the ACL version.
-    pub(crate) fn replace_acl(&mut self, path: &str, list: AclList) -> Result<(), ErrorCode> {
+    /// Replaces the ACL of a znode, and its ACL version if one is given. Returns the znode.
+    pub(crate) fn replace_acl(
+        &mut self,
+        path: &str,
+        list: AclList,
+        version: Option<i32>,
+    ) -> Option<Znode<'_>> {
+        self.nodes.compact();
         let new = self.acls.add_use(list);
-        match self.nodes.get_mut(path) {
-            Some(node) => {
-                let old = std::mem::replace(&mut node.acl, new);
-                self.acls.drop_use(old);
-                Ok(())
-            }
-            None => {
-                self.acls.drop_use(new);
-                Err(ErrorCode::NoNode)
-            }
-        }
+        let Some(at) = self.nodes.locate(path) else {
+            self.acls.drop_use(new);
+            return None;
+        };
+        self.acls.drop_use(self.nodes.record(at).acl());
+        let at = self.nodes.change(at, path, |node| {
+            node.acl = new;
+            node.stat.aversion = version.unwrap_or(node.stat.aversion);
+        });
+        Some(self.nodes.node(at))
     }
-}
-
-fn memory_of(node: &Znode) -> u64 {
-    let is_in_set = node.owner() != Owner::Persistent;
-    memory::of_znode(&node.path, node.data()) + u64::from(is_in_set) * memory::SET_ENTRY_BYTES
-}
-
-fn size_of_content(path: &str, data: Option<&[u8]>) -> u64 {
-    let path = if path == path::ROOT { 0 } else { path.len() };
-    (path + data.map_or(0, <[u8]>::len)) as u64
 }
 
 impl fmt::Debug for DataTree {
@@ -471,7 +391,7 @@ impl fmt::Debug for DataTree {
             .field("last_zxid", &format_args!("{:#x}", self.last_zxid))
             .field("nodes", &self.nodes.len())
             .field("sessions", &self.sessions.len())
-            .field("digest", &format_args!("{:#x}", self.digest))
+            .field("digest", &format_args!("{:#x}", self.nodes.digest()))
             .finish_non_exhaustive()
     }
 }

@@ -1,7 +1,7 @@
 //! The watch table of one I/O shard.
 //!
 //! A shard receives changes some time after they are visible in the tree, and no lock spans that
-//! interval. Each watch therefore stores the tree's zxid from when it was set, and fires only for
+//! interval. Each watch is therefore set with the tree's zxid at that time, and fires only for
 //! later changes. The caller must read the data and that zxid under one
 //! [`read`](crate::SharedTree::read) guard. A watcher then misses no change, and is not notified of
 //! a change that it has already seen.
@@ -15,23 +15,31 @@
 //! The cost of an event is proportional to the number of watches that it triggers. Watches of other
 //! kinds are not visited.
 //!
-//! An unwatched path has no entry, and a path with one watch, the most common case, stores it
-//! inline. A path's text is compared once, on lookup. After that, the path is identified by its
-//! `PathId`.
+//! Each watched path is stored once and identified by a small number. A watch is not an object,
+//! only a pair of numbers in two compressed indexes: one ordered by path and one by watcher.
 
+mod pair_block;
+mod pair_set;
+mod path_arena;
+mod path_hashing;
 mod split;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{BuildHasher, Hasher};
+mod path_table;
+mod start_zxids;
+mod watcher_totals;
+
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use foldhash::quality::FixedState;
-use hashbrown::HashMap;
 use jute::OwnedId;
 use jute::data::permission;
 use jute::event::EventType;
 
-use self::split::SplitTable;
+use self::pair_set::PairSet;
+use self::path_arena::PathId;
+use self::path_table::{PathTable, path_bytes};
+use self::start_zxids::StartZxids;
+use self::watcher_totals::WatcherTotals;
 use crate::acl::AclList;
 use crate::change::{Change, ChangeKind};
 use crate::cost::{PATH_BYTES_PER_EVENT, PATH_BYTES_PER_REMOVAL};
@@ -41,18 +49,31 @@ use crate::{path, users};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WatcherId(pub u64);
 
-/// The kind of a watch.
+/// The kind of a watch. The order keeps the kinds that one event triggers next to each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum WatchKind {
-    /// A one-shot watch, set by getData or exists. Fires on creation, deletion or a data change.
-    Data,
     /// A one-shot watch, set by getChildren. Fires on deletion or a change to the list of children.
     Child,
     /// Fires for the events of both `Data` and `Child`, until it is removed.
     Persistent,
+    /// A one-shot watch, set by getData or exists. Fires on creation, deletion or a data change.
+    Data,
     /// Fires on creation, deletion or a data change anywhere in the subtree, until it is removed.
     PersistentRecursive,
 }
+
+/// All kinds, in order.
+const KINDS: [WatchKind; 4] =
+    [WatchKind::Child, WatchKind::Persistent, WatchKind::Data, WatchKind::PersistentRecursive];
+
+type Kinds = RangeInclusive<WatchKind>;
+
+/// The kinds that fire when a znode is deleted, when it is created or its data changes, when its
+/// list of children changes, and when a descendant changes.
+const ALL_KINDS: Kinds = WatchKind::Child..=WatchKind::PersistentRecursive;
+const DATA_KINDS: Kinds = WatchKind::Persistent..=WatchKind::PersistentRecursive;
+const CHILD_KINDS: Kinds = WatchKind::Child..=WatchKind::Persistent;
+const ANCESTOR_KINDS: Kinds = WatchKind::PersistentRecursive..=WatchKind::PersistentRecursive;
 
 impl WatchKind {
     const fn is_one_shot(self) -> bool {
@@ -94,168 +115,41 @@ pub enum WatcherStatus {
     Closed,
 }
 
+/// A path and a kind of watch in one number, which is ordered by path first.
 #[derive(Clone, Copy, Debug)]
-struct Watch {
-    watcher: WatcherId,
-    kind: WatchKind,
-    zxid: i64,
-}
+struct Target(u64);
 
-/// Identifies a path for as long as it has a watch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct PathId {
-    /// A serial number that is never reused.
-    number: u64,
-    hash: u64,
+impl Target {
+    fn new(path: PathId, kind: WatchKind) -> Self {
+        Self(u64::from(path.0) << 2 | kind as u64)
+    }
+
+    const fn path(self) -> PathId {
+        PathId((self.0 >> 2) as u32)
+    }
+
+    const fn kind(self) -> WatchKind {
+        KINDS[(self.0 & 3) as usize]
+    }
 }
 
 /// A watch that the current event has triggered.
 #[derive(Clone, Copy, Debug)]
 struct Triggered {
     watcher: WatcherId,
-    kind: WatchKind,
-    path: PathId,
-    path_bytes: usize,
-}
-
-/// The watches on one path, ordered by kind and watcher, each with the zxid at which it was set.
-#[derive(Debug)]
-enum Watches {
-    One(Watch),
-    Many(BTreeMap<(WatchKind, WatcherId), i64>),
-}
-
-impl Watches {
-    fn insert(&mut self, watch: Watch) {
-        match self {
-            Self::One(first) => {
-                let many = [*first, watch].map(|it| ((it.kind, it.watcher), it.zxid));
-                *self = Self::Many(BTreeMap::from(many));
-            }
-            Self::Many(many) => {
-                many.insert((watch.kind, watch.watcher), watch.zxid);
-            }
-        }
-    }
-
-    /// Removes a watch. Returns true if no watch remains.
-    fn remove(&mut self, watcher: WatcherId, kind: WatchKind) -> bool {
-        match self {
-            Self::One(watch) => watch.watcher == watcher && watch.kind == kind,
-            Self::Many(many) => {
-                many.remove(&(kind, watcher));
-                many.is_empty()
-            }
-        }
-    }
-
-    fn has(&self, kind: WatchKind) -> bool {
-        match self {
-            Self::One(watch) => watch.kind == kind,
-            Self::Many(many) => many.range(all_of(kind)).next().is_some(),
-        }
-    }
-
-    fn for_each(&self, kind: WatchKind, mut visit: impl FnMut(Watch)) {
-        match self {
-            Self::One(watch) if watch.kind == kind => visit(*watch),
-            Self::One(_) => {}
-            Self::Many(many) => {
-                for ((_, watcher), zxid) in many.range(all_of(kind)) {
-                    visit(Watch { watcher: *watcher, kind, zxid: *zxid });
-                }
-            }
-        }
-    }
-}
-
-fn all_of(kind: WatchKind) -> RangeInclusive<(WatchKind, WatcherId)> {
-    (kind, WatcherId(0))..=(kind, WatcherId(u64::MAX))
-}
-
-/// A path and the watches on it.
-#[derive(Debug)]
-struct Watched {
-    id: PathId,
-    path: Box<str>,
-    watches: Watches,
-}
-
-impl Watched {
-    fn is(&self, hash: u64, path: &str) -> bool {
-        self.id.hash == hash && *self.path == *path
-    }
-}
-
-/// Hashes a path segment by segment, so that one pass yields the hashes of all its ancestors.
-/// Otherwise, each event would hash a path with n segments n times.
-#[derive(Debug, Default)]
-struct PathHashing {
-    state: FixedState,
-    /// The number of bytes hashed, for tests.
-    #[cfg(test)]
-    bytes: std::cell::Cell<usize>,
-}
-
-impl PathHashing {
-    fn next(&self, above: u64, name: &str) -> u64 {
-        #[cfg(test)]
-        self.bytes.set(self.bytes.get() + name.len());
-        let mut hasher = self.state.build_hasher();
-        hasher.write_u64(above);
-        hasher.write(name.as_bytes());
-        hasher.finish()
-    }
-
-    /// Returns the hash of `path`.
-    fn hash(&self, path: &str) -> u64 {
-        self.for_each_ancestor(path, |_, _| ())
-    }
-
-    /// Calls `visit` with each ancestor of `path` and its hash, starting at the root. Returns the
-    /// hash of `path` itself.
-    fn for_each_ancestor<'p>(&self, path: &'p str, mut visit: impl FnMut(&'p str, u64)) -> u64 {
-        if path == path::ROOT {
-            return 0;
-        }
-        let (mut hash, mut name_at) = (0, usize::from(path.starts_with('/')));
-        visit(path::ROOT, hash);
-        while let Some(length) = first_slash(&path[name_at..]) {
-            hash = self.next(hash, &path[name_at..name_at + length]);
-            visit(&path[..name_at + length], hash);
-            name_at += length + 1;
-        }
-        self.next(hash, &path[name_at..])
-    }
-}
-
-/// Finds the first slash. Scans the first bytes directly, because `str::find` is faster on long
-/// segments but has a setup cost that exceeds the scan of a short one.
-fn first_slash(text: &str) -> Option<usize> {
-    text.bytes().take(16).position(|byte| byte == b'/').or_else(|| text.find('/'))
-}
-
-/// The watches of one watcher.
-#[derive(Debug, Default)]
-struct Watcher {
-    /// A B-tree, because resizing a large hash table would stall the shard.
-    watches: BTreeSet<(PathId, WatchKind)>,
-    /// The approximate memory of the watches, in bytes.
-    bytes: usize,
+    target: Target,
+    /// The cost in watch cost units.
+    cost: usize,
 }
 
 /// The maximum number of a closed watcher's persistent watches that one event removes. Removing a
 /// watch takes ten times as long as triggering it.
 const CLOSED_REMOVALS_MAX: usize = 64;
 
-/// The measured memory of one watch across all indexes, and of one watched path without its text.
-const WATCH_BYTES: usize = 100;
-const PATH_BYTES: usize = 100;
-
-/// Returns the approximate memory of a watch on `path` if no other watch shares the path.
-const fn watch_bytes(path: &str) -> usize {
-    WATCH_BYTES + PATH_BYTES + path.len()
-}
+/// The typical memory of one watch in both indexes, and of one watcher's entry.
+/// `tests/watch_memory.rs` compares the estimate with the resident size of a process.
+const WATCH_BYTES: usize = 6;
+const WATCHER_BYTES: usize = 8;
 
 /// Maps the empty path to the root. It is an alias for the root, and events name the root as `/`.
 const fn or_root(path: &str) -> &str {
@@ -265,65 +159,53 @@ const fn or_root(path: &str) -> &str {
 /// The watches of one shard.
 #[derive(Debug, Default)]
 pub struct WatchTable {
-    paths: SplitTable<Watched>,
-    hashing: PathHashing,
-    watchers: HashMap<WatcherId, Watcher, FixedState>,
-    /// The number for the next [`PathId`].
-    next_path_number: u64,
+    /// The watched paths.
+    paths: PathTable,
+    /// Every watch as (target, watcher).
+    by_path: PairSet,
+    /// Every watch as (watcher, target).
+    by_watcher: PairSet,
+    start_zxids: StartZxids,
+    /// The watchers that have a watch, each with the memory of its watches if it shared no path.
+    watchers: WatcherTotals,
     /// The number of watches of all kinds.
     count: usize,
-    /// The approximate memory of all watches, in bytes.
-    bytes: usize,
     /// The number of recursive watches. While it is 0, an event skips the lookup of ancestors.
     recursive: usize,
-    /// A scratch buffer that is empty between events and kept for its allocation.
-    triggered: Vec<Triggered>,
 }
 
 impl WatchTable {
     /// Creates an empty table. See [`DataTree::new`](crate::DataTree::new) for `hash_seed`.
     #[must_use]
     pub fn new(hash_seed: u64) -> Self {
-        let mut table = Self::default();
-        table.hashing.state = FixedState::with_seed(hash_seed);
-        table
+        Self { paths: PathTable::new(hash_seed), ..Self::default() }
+    }
+
+    /// Declares that [`fire`](Self::fire) will only see changes after `zxid`. A watch that is set
+    /// at or before that zxid takes less memory, because the table need not store its zxid.
+    pub fn set_processed(&mut self, zxid: i64) {
+        self.start_zxids.set_processed(zxid);
     }
 
     /// Sets a watch that fires for changes after `zxid`, which must be the last zxid of the tree
     /// that the watcher read. An existing watch keeps its older zxid.
     pub fn add(&mut self, kind: WatchKind, path: &str, watcher: WatcherId, zxid: i64) {
         let path = or_root(path);
-        let hash = self.hashing.hash(path);
-        let watched = self.paths.find_mut(hash, |it| it.is(hash, path));
-        let id =
-            watched.as_ref().map_or(PathId { number: self.next_path_number, hash }, |it| it.id);
-        let Watcher { watches, bytes } = self.watchers.entry(watcher).or_default();
-        if !watches.insert((id, kind)) {
+        let target = Target::new(self.paths.intern(path), kind);
+        if !self.by_path.insert((target.0, watcher.0)) {
             return;
         }
-        *bytes += watch_bytes(path);
-        self.bytes += if watched.is_some() { WATCH_BYTES } else { watch_bytes(path) };
+        self.by_watcher.insert((watcher.0, target.0));
+        self.start_zxids.insert((target.0, watcher.0), zxid);
+        self.watchers.update(watcher.0, |bytes| bytes + WATCH_BYTES + path_bytes(path.len()));
         self.count += 1;
-        if kind == WatchKind::PersistentRecursive {
-            self.recursive += 1;
-        }
-        let watch = Watch { watcher, kind, zxid };
-        match watched {
-            Some(watched) => watched.watches.insert(watch),
-            None => {
-                self.next_path_number += 1;
-                let watched = Watched { id, path: path.into(), watches: Watches::One(watch) };
-                self.paths.insert(watched, |it| it.id.hash);
-            }
-        }
+        self.recursive += usize::from(kind == WatchKind::PersistentRecursive);
     }
 
-    /// Returns the path id of a watch, or `None` if the watch is not set.
-    fn find(&self, kind: WatchKind, path: &str, watcher: WatcherId) -> Option<PathId> {
-        let (it, path) = (self.watchers.get(&watcher)?, or_root(path));
-        let hash = self.hashing.hash(path);
-        let id = self.paths.find(hash, |it| it.is(hash, path))?.id;
-        it.watches.contains(&(id, kind)).then_some(id)
+    /// Returns the target of a watch, or `None` if the watch is not set.
+    fn find(&self, kind: WatchKind, path: &str, watcher: WatcherId) -> Option<Target> {
+        let target = Target::new(self.paths.find(or_root(path))?, kind);
+        self.by_path.contains((target.0, watcher.0)).then_some(target)
     }
 
     /// Whether the watch is set.
@@ -334,7 +216,7 @@ impl WatchTable {
 
     /// Removes a watch. Returns false if it was not set.
     pub fn remove(&mut self, kind: WatchKind, path: &str, watcher: WatcherId) -> bool {
-        self.find(kind, path, watcher).map(|path| self.remove_by_id(kind, path, watcher)).is_some()
+        self.find(kind, path, watcher).map(|target| self.remove_target(target, watcher)).is_some()
     }
 
     /// Removes all watches of a watcher, in time proportional to their number.
@@ -342,97 +224,81 @@ impl WatchTable {
         self.remove_some(watcher, usize::MAX);
     }
 
-    /// Removes up to `count` watches of a watcher, oldest paths first. A watch on a long path
-    /// counts as several. Returns true if the watcher has more watches.
+    /// Removes up to `count` watches of a watcher. A watch on a long path counts as several.
+    /// Returns true if the watcher has more watches.
     pub fn remove_some(&mut self, watcher: WatcherId, mut count: usize) -> bool {
-        while let Some(&(path, kind)) =
-            self.watchers.get(&watcher).and_then(|it| it.watches.first())
-        {
+        loop {
+            let Some(target) = self.targets_from(watcher, 0).next() else { return false };
             if count == 0 {
                 return true;
             }
-            count = count.saturating_sub(
-                1 + self.remove_by_id(kind, path, watcher) / PATH_BYTES_PER_REMOVAL,
-            );
+            let length = self.remove_target(target, watcher);
+            count = count.saturating_sub(1 + length / PATH_BYTES_PER_REMOVAL);
         }
-        false
     }
 
-    /// Triggers the watches for a change and calls `notify` for each event. As in Apache ZooKeeper,
-    /// the events for the znode come before those for its parent's children. `notify` must check
-    /// [`WatchEvent::is_visible_to`] before it sends an event.
+    /// Triggers the watches for a change and calls `notify` for each event. Changes must arrive in
+    /// the order of their zxids. As in Apache ZooKeeper, the events for the znode come before those
+    /// for its parent's children. `notify` must check [`WatchEvent::is_visible_to`] before it sends
+    /// an event.
     pub fn fire(
         &mut self,
         change: &Change,
         notify: &mut impl FnMut(WatcherId, WatchEvent<'_>) -> WatcherStatus,
     ) {
-        if self.paths.len() == 0 {
+        if self.count == 0 {
             return;
         }
         let (path, zxid) = (&*change.path, change.zxid);
+        // More changes with the same zxid may follow.
+        self.set_processed(zxid - 1);
         let (event, kinds) = match change.kind {
             ChangeKind::Created => (EventType::NodeCreated, DATA_KINDS),
             ChangeKind::DataChanged => (EventType::NodeDataChanged, DATA_KINDS),
-            ChangeKind::Deleted => (EventType::NodeDeleted, KINDS),
+            ChangeKind::Deleted => (EventType::NodeDeleted, ALL_KINDS),
         };
-        let mut triggered = std::mem::take(&mut self.triggered);
-        let hash = self.hashing.for_each_ancestor(path, |ancestor, hash| {
+        let (mut triggered, mut parent) = (Vec::new(), None);
+        let hash = self.paths.hashing.for_each_ancestor(path, |ancestor, hash| {
+            parent = Some((ancestor, hash));
             if self.recursive > 0 {
-                self.collect(
-                    ancestor,
-                    hash,
-                    zxid,
-                    &[WatchKind::PersistentRecursive],
-                    &mut triggered,
-                );
+                self.collect(ancestor, hash, ANCESTOR_KINDS, &mut triggered);
             }
         });
-        self.collect(path, hash, zxid, kinds, &mut triggered);
-        self.notify_watchers(
-            WatchEvent { event, path, zxid, cost: 0, acl: &change.acl },
-            &mut triggered,
-            notify,
-        );
+        self.collect(path, hash, kinds, &mut triggered);
+        let event = WatchEvent { event, path, zxid, cost: 0, acl: &change.acl };
+        self.notify_watchers(event, &mut triggered, notify);
         if change.kind != ChangeKind::DataChanged
-            && let Some(path) = path::parent(path)
+            && let Some((path, hash)) = parent
         {
-            self.collect(path, self.hashing.hash(path), zxid, CHILD_KINDS, &mut triggered);
+            self.collect(path, hash, CHILD_KINDS, &mut triggered);
             let (event, acl) = (EventType::NodeChildrenChanged, &change.parent_acl);
-            self.notify_watchers(
-                WatchEvent { event, path, zxid, cost: 0, acl },
-                &mut triggered,
-                notify,
-            );
+            let event = WatchEvent { event, path, zxid, cost: 0, acl };
+            self.notify_watchers(event, &mut triggered, notify);
         }
-        self.triggered = triggered;
     }
 
-    /// Appends the watches of the given kinds on `path` that were set before `zxid`.
-    fn collect(
-        &self,
-        path: &str,
-        hash: u64,
-        zxid: i64,
-        kinds: &[WatchKind],
-        triggered: &mut Vec<Triggered>,
-    ) {
-        // Compare the path last. The comparison is slow, and its cost is charged only if a watch is
-        // triggered.
-        let has_kind = |it: &Watched| kinds.iter().any(|kind| it.watches.has(*kind));
-        let found = self.paths.find(hash, |it| has_kind(it) && it.is(hash, path));
-        let Some(watched) = found else { return };
-        for kind in kinds {
-            watched.watches.for_each(*kind, |Watch { watcher, kind, zxid: set_at }| {
-                if zxid > set_at {
-                    triggered.push(Triggered {
-                        watcher,
-                        kind,
-                        path: watched.id,
-                        path_bytes: path.len(),
-                    });
-                }
-            });
+    /// Appends the watches of the given kinds on `path` that fire for the current change.
+    fn collect(&self, path: &str, hash: u64, kinds: Kinds, triggered: &mut Vec<Triggered>) {
+        for id in self.paths.candidates(hash) {
+            let mut watches = self.watches_on(id, kinds.clone()).peekable();
+            // Compare the path last. The comparison is slow, and its cost is charged only if a
+            // watch is triggered.
+            if watches.peek().is_some() && self.paths.text(id) == path {
+                let cost = 1 + path.len() / PATH_BYTES_PER_EVENT;
+                let started = watches.filter(|watch| !self.start_zxids.contains(*watch));
+                return triggered.extend(started.map(|(target, watcher)| Triggered {
+                    watcher: WatcherId(watcher),
+                    target: Target(target),
+                    cost,
+                }));
+            }
         }
+    }
+
+    /// Returns the watches of the given kinds on a path, as (target, watcher).
+    fn watches_on(&self, path: PathId, kinds: Kinds) -> impl Iterator<Item = (u64, u64)> {
+        let (first, last) = (Target::new(path, *kinds.start()), Target::new(path, *kinds.end()));
+        self.by_path.pairs_from((first.0, 0)).take_while(move |(target, _)| *target <= last.0)
     }
 
     /// Notifies each watcher in `triggered` once, removes the consumed watches, and clears
@@ -447,12 +313,12 @@ impl WatchTable {
         // runs.
         triggered.sort_by_key(|it| it.watcher);
         for own in triggered.chunk_by(|one, next| one.watcher == next.watcher) {
-            let cost = own.iter().map(|it| 1 + it.path_bytes / PATH_BYTES_PER_EVENT).sum();
+            let cost = own.iter().map(|it| it.cost).sum();
             let status = notify(own[0].watcher, WatchEvent { cost, ..event });
             let removals = if status == WatcherStatus::Closed { CLOSED_REMOVALS_MAX } else { 0 };
             for (at, it) in own.iter().rev().enumerate() {
-                if it.kind.is_one_shot() || at < removals {
-                    self.remove_by_id(it.kind, it.path, it.watcher);
+                if it.target.kind().is_one_shot() || at < removals {
+                    self.remove_target(it.target, it.watcher);
                 }
             }
         }
@@ -460,31 +326,24 @@ impl WatchTable {
     }
 
     /// Removes a watch that is set, and returns the length of its path.
-    fn remove_by_id(&mut self, kind: WatchKind, id: PathId, watcher: WatcherId) -> usize {
-        let it = self.watchers.get_mut(&watcher).expect("every watch has a watcher entry");
-        let mut path_bytes = 0;
-        let remove_watch = |Watched { path, watches, .. }: &mut Watched| {
-            path_bytes = path.len();
-            it.bytes -= watch_bytes(path);
-            self.count -= 1;
-            if kind == WatchKind::PersistentRecursive {
-                self.recursive -= 1;
-            }
-            let is_last = watches.remove(watcher, kind);
-            self.bytes -= if is_last { watch_bytes(path) } else { WATCH_BYTES };
-            is_last
-        };
-        self.paths.update_or_remove(id.hash, |watched| watched.id == id, remove_watch);
-        it.watches.remove(&(id, kind));
-        if it.watches.is_empty() {
-            self.watchers.remove(&watcher);
+    fn remove_target(&mut self, target: Target, watcher: WatcherId) -> usize {
+        let was_set = self.by_path.remove((target.0, watcher.0))
+            && self.by_watcher.remove((watcher.0, target.0));
+        assert!(was_set, "every watch is in both indexes");
+        self.start_zxids.remove((target.0, watcher.0));
+        self.count -= 1;
+        self.recursive -= usize::from(target.kind() == WatchKind::PersistentRecursive);
+        let length = self.paths.length(target.path());
+        if self.watches_on(target.path(), ALL_KINDS).next().is_none() {
+            self.paths.remove(target.path());
         }
-        path_bytes
+        self.watchers.update(watcher.0, |bytes| bytes - WATCH_BYTES - path_bytes(length));
+        length
     }
 
     /// Returns the number of watched paths.
     #[must_use]
-    pub fn path_count(&self) -> usize {
+    pub const fn path_count(&self) -> usize {
         self.paths.len()
     }
 
@@ -502,14 +361,15 @@ impl WatchTable {
 
     /// Returns the approximate memory of all watches, in bytes.
     #[must_use]
-    pub const fn bytes(&self) -> usize {
-        self.bytes
+    pub fn bytes(&self) -> usize {
+        let entries = self.count * WATCH_BYTES + self.watchers.len() * WATCHER_BYTES;
+        entries + self.paths.bytes() + self.start_zxids.bytes()
     }
 
     /// Returns the approximate memory of one watcher's watches in bytes, as if it shared no path.
     #[must_use]
     pub fn bytes_of(&self, watcher: WatcherId) -> usize {
-        self.watchers.get(&watcher).map_or(0, |it| it.bytes)
+        self.watchers.get(watcher.0).map_or(0, |bytes| WATCHER_BYTES + bytes)
     }
 
     /// Returns the paths that a watcher watches, in order.
@@ -525,22 +385,16 @@ impl WatchTable {
         watcher: WatcherId,
         first: u64,
     ) -> impl Iterator<Item = (u64, WatchKind, &str)> {
-        let start = (PathId { number: first, hash: 0 }, WatchKind::Data);
-        let watches = self.watchers.get(&watcher).map(|it| it.watches.range(start..));
-        watches.into_iter().flatten().filter_map(|(id, kind)| {
-            let watched = self.paths.find(id.hash, |it| it.id == *id)?;
-            Some((id.number, *kind, &*watched.path))
-        })
+        self.targets_from(watcher, first)
+            .map(|it| (it.path().0.into(), it.kind(), self.paths.text(it.path())))
+    }
+
+    /// Returns the targets of a watcher's watches on the paths with an id of at least `first`.
+    fn targets_from(&self, watcher: WatcherId, first: u64) -> impl Iterator<Item = Target> {
+        let pairs = self.by_watcher.pairs_from((watcher.0, first.saturating_mul(4)));
+        pairs.map_while(move |(owner, target)| (owner == watcher.0).then_some(Target(target)))
     }
 }
-
-const KINDS: &[WatchKind] =
-    &[WatchKind::Data, WatchKind::Child, WatchKind::Persistent, WatchKind::PersistentRecursive];
-
-/// The kinds that fire for a change to the znode itself. `CHILD_KINDS` fire for its children.
-const DATA_KINDS: &[WatchKind] =
-    &[WatchKind::Data, WatchKind::Persistent, WatchKind::PersistentRecursive];
-const CHILD_KINDS: &[WatchKind] = &[WatchKind::Child, WatchKind::Persistent];
 
 #[cfg(test)]
 mod tests;

@@ -170,7 +170,8 @@ fn check_read(
             tree.get_all_children_number(path, auth).map(|count| count.encode(&mut actual))
         }
         OpCode::GetChildren2 => tree.get_children(path, auth).map(|node| {
-            jute::codec::encode_vector(node.children(), &mut actual);
+            node.num_children().encode(&mut actual);
+            node.encode_children(&mut actual);
             node.stat().encode(&mut actual);
             // Apache ZooKeeper returns the names in hash order.
             let mut response = GetChildren2Response::decode_all(&expected).unwrap();

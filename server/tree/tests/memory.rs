@@ -39,6 +39,24 @@ fn small_siblings(tree: &mut DataTree, number: usize) {
     create(tree, 0, znode(&format!("/sibling-{number:010}"), b"x"));
 }
 
+fn random_names(tree: &mut DataTree, number: usize) {
+    let name = (number as u128 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
+    create(tree, 0, znode(&format!("/{name:032x}"), &[1; 50]));
+}
+
+fn long_names(tree: &mut DataTree, number: usize) {
+    create(tree, 0, znode(&format!("/{number:0width$}", width = 200 + number % 200), b""));
+}
+
+/// Creates a znode with 100 bytes of data and a path of 100 bytes, and its parent for every 64th.
+fn typical_znodes(tree: &mut DataTree, number: usize) {
+    let parent = format!("/{:074}", number / 64);
+    if number.is_multiple_of(64) {
+        create(tree, 0, znode(&parent, b""));
+    }
+    create(tree, 0, znode(&format!("{parent}/replica-{number:016}"), &[1; 100]));
+}
+
 fn values_of_many_sizes(tree: &mut DataTree, number: usize) {
     create(tree, 0, znode(&format!("/{number}"), &[1; 20_000][..number * 7919 % 20_000]));
 }
@@ -67,6 +85,9 @@ fn memory_estimate_is_within_a_fifth_of_the_resident_size() {
     let mut trees = Vec::new();
     for (name, grow) in [
         ("small siblings", small_siblings as fn(&mut DataTree, usize)),
+        ("random names", random_names),
+        ("long names", long_names),
+        ("typical znodes", typical_znodes),
         ("values of many sizes", values_of_many_sizes),
         ("nested parents", nested_parents),
         ("sessions with ephemerals", sessions_with_ephemerals),
@@ -78,8 +99,12 @@ fn memory_estimate_is_within_a_fifth_of_the_resident_size() {
             grow(&mut tree, number);
             number += 1;
         }
-        let percent = tree.memory_bytes() * 100 / (resident_bytes() - before);
-        println!("{name}: the estimate for {number} is {percent} % of the resident size");
+        let resident = resident_bytes() - before;
+        let (percent, each) = (tree.memory_bytes() * 100 / resident, resident / number as u64);
+        println!("{name}: {each} resident bytes each, and the estimate is {percent} % of that");
+        // The resident size varies with the huge pages, so the limit applies to the counted bytes.
+        let counted = tree.memory_bytes() / number as u64;
+        assert!(name != "typical znodes" || counted <= 190, "{name}: {counted} bytes each");
         assert!((80..=120).contains(&percent), "{name}: {percent} %");
         trees.push(tree);
     }

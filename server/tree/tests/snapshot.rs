@@ -167,3 +167,84 @@ fn unusable_acl_numbers_are_rejected() {
     bytes[8..16].copy_from_slice(&i64::MAX.to_be_bytes());
     assert!(refused(&bytes).starts_with("ACL list number 9223372036854775807 is above"));
 }
+
+/// Returns a stream with the root and `paths`, in that order.
+fn stream_of(paths: &[String]) -> BytesMut {
+    let mut out = BytesMut::from(&[0; 8][..]);
+    for path in std::iter::once("").chain(paths.iter().map(String::as_str)) {
+        path.encode(&mut out);
+        path.encode(&mut out);
+        (-1_i64).encode(&mut out);
+        out.extend_from_slice(&[0; 60]);
+    }
+    "/".encode(&mut out);
+    out
+}
+
+/// Returns paths in depth-first order. Some have children, and some have long names and large data.
+fn mixed_paths() -> Vec<String> {
+    let paths = (0..120).flat_map(|number| match number {
+        70 | 100 => vec![format!("/{number:03}"), format!("/{number:03}/child")],
+        50 | 110 => vec![format!("/{number:03}{}", "x".repeat(number * 30))],
+        _ => vec![format!("/{number:03}")],
+    });
+    paths.collect()
+}
+
+#[test]
+fn stream_gives_the_same_tree_for_any_order_of_siblings_and_size_of_chunks() {
+    let sorted = mixed_paths();
+    let mut shuffled = sorted.clone();
+    shuffled.sort_by_key(|path| path[1..4].parse::<usize>().unwrap() * 37 % 120);
+    let mut by_depth = sorted.clone();
+    by_depth.sort_by_key(|path| path.ends_with("child"));
+    for paths in [&sorted, &shuffled, &by_depth] {
+        for chunk_bytes in [100, 1500, 5000, usize::MAX] {
+            let mut reader = TreeReader::new(5);
+            stream_of(paths).chunks(chunk_bytes).for_each(|chunk| _ = reader.feed(chunk).unwrap());
+            assert_eq!(snapshot(&reader.finish(0).unwrap()), stream_of(&sorted));
+        }
+    }
+}
+
+#[test]
+fn duplicate_znode_is_rejected_wherever_it_follows() {
+    let paths = mixed_paths();
+    for (index, path) in paths.iter().enumerate() {
+        for end in [index + 1, index + 2, index + 40].map(|end| end.min(paths.len())) {
+            let stream = stream_of(&[&paths[..end], std::slice::from_ref(path)].concat());
+            let error = TreeReader::new(5).feed(&stream).unwrap_err();
+            assert_eq!(error.what, format!("duplicate znode {path}"));
+        }
+    }
+    let error = TreeReader::new(5).feed(&stream_of(&["/a".into(), String::new()])).unwrap_err();
+    assert_eq!(error.what, "duplicate root znode");
+}
+
+#[test]
+fn long_names_and_large_data_survive_in_a_frozen_tree_and_are_released() {
+    let (mut server, none) = (server(), |_: &str| None);
+    let memory_bytes = server.tree.memory_bytes();
+    let write = |server: &mut Server, name: &str, args: &[&str]| {
+        let (op, body) = body(name, args, &none).unwrap().unwrap();
+        server.prepare(1, op, &body);
+        server.apply_all();
+    };
+    let paths = [254, 255, 256, 5000].map(|bytes| format!("/a/{}", "n".repeat(bytes)));
+    paths.iter().for_each(|path| write(&mut server, "create", &[path]));
+    for bytes in [512, 513, 0, 20_000, 513, 1] {
+        let (frozen, before) = (server.tree.freeze(), server.snapshot());
+        let data = "d".repeat(bytes);
+        for path in &paths {
+            write(&mut server, "set", &[path, &data]);
+            let node = server.tree.get(path).unwrap();
+            assert_eq!((&node.path(), node.data()), (path, Some(data.as_bytes())));
+            assert_eq!(node.shared_data().is_some(), bytes > 512);
+        }
+        let mut out = BytesMut::new();
+        TreeWriter::new(frozen).next_chunk(usize::MAX, &mut out);
+        assert_eq!(out, before);
+    }
+    paths.iter().for_each(|path| write(&mut server, "delete", &[path]));
+    assert_eq!(server.tree.memory_bytes(), memory_bytes);
+}

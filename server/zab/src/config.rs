@@ -49,6 +49,10 @@ pub struct Config {
     /// How long an election waits for a better vote, in milliseconds, once a quorum agrees but not
     /// all voters do.
     pub finalize_wait_ms: u64,
+    /// The minimum silence after which a learner suspects its leader, in milliseconds. The timeout
+    /// grows with the observed delays, up to `syncLimit`. With 0, the server neither offers
+    /// heartbeats nor takes part in pre-votes, like Apache ZooKeeper.
+    pub failure_timeout_ms: u64,
     /// The bytes of recent history that are kept in memory to synchronize learners by DIFF.
     pub history_bytes_max: usize,
     /// The maximum number of transactions in an epoch, at most [`EPOCH_LENGTH_MAX`]. Reaching it
@@ -96,6 +100,7 @@ impl Config {
             init_limit_ticks: 10,
             sync_limit_ticks: 5,
             finalize_wait_ms: 200,
+            failure_timeout_ms: 0,
             history_bytes_max: 1000,
             epoch_length_max: EPOCH_LENGTH_MAX,
         }

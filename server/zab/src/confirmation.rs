@@ -15,8 +15,8 @@ impl ConfirmationRound {
         Self(self.0 + 1)
     }
 
-    /// Returns the zxid field of this round's PING. It is negative, so the response to a heartbeat
-    /// cannot be mistaken for it.
+    /// Returns the zxid field of this round's PING. It is negative, so the response to a periodic
+    /// PING cannot be mistaken for it.
     pub(crate) fn ping_zxid(self) -> Zxid {
         Zxid(i64::MIN.wrapping_add_unsigned(self.0))
     }

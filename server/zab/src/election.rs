@@ -15,7 +15,8 @@
 //!   joins a settled ensemble.
 //!
 //! These rules are additions:
-//! - If all voters agree, the wait for better votes is skipped.
+//! - If all voters agree, the wait for better votes is skipped. With fast failover, the leader that
+//!   was just lost need not agree, because it is probably down.
 //! - A server responds to the first vote of each peer in a round, because the peer may have dropped
 //!   earlier votes while it was still settled. An election among running servers therefore needs no
 //!   timer.
@@ -404,7 +405,9 @@ impl Looking {
             self.finalize_at = None;
             return None;
         }
-        let unanimous = server.configurations.voters().iter().all(|voter| agree.contains(voter));
+        let absent = server.failover.lost_leader.filter(|id| !self.received.contains_key(id));
+        let voters = server.configurations.voters();
+        let unanimous = voters.iter().all(|voter| agree.contains(voter) || Some(*voter) == absent);
         // A server that has settled on this one has already done the finalize wait.
         let awaits_us = |other: &Notification| {
             other.state != ServerState::Looking && other.vote.leader == server.id()
@@ -441,7 +444,7 @@ impl Looking {
         }
     }
 
-    fn notify(&self, server: &Server, to: ServerId, outputs: &mut Vec<Output>) {
+    pub(crate) fn notify(&self, server: &Server, to: ServerId, outputs: &mut Vec<Output>) {
         let notification = Box::new(self.notification(server));
         outputs.push(Output::Notify { to, notification });
     }
@@ -558,6 +561,7 @@ mod tests {
                     configuration: Bytes::new(),
                     leader_address: None,
                     affiliation: Affiliation::Unknown,
+                    pre_vote: None,
                 };
                 looking.on_notification(
                     &mut server,

@@ -7,6 +7,7 @@
 //! and UPTODATE (ZOOKEEPER-4685).
 
 mod history;
+mod pre_vote;
 mod proposals;
 mod reconfiguration;
 mod reported_version;
@@ -15,12 +16,15 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+use crate::capabilities::Capabilities;
 use crate::config::Joiners;
 use crate::configuration::Configuration;
 use crate::durable::Durable;
 use crate::ensemble::{Membership, ServerId};
 use crate::io::{LinkId, MemberStatus, Output, Phase};
+use crate::leader_monitor::LeaderMonitor;
 use crate::message::Message;
+use crate::run::RunKind;
 use crate::server::{SaveId, Server, Transition, close, send, send_ack, send_ack_of_epoch};
 use crate::zxid::{Epoch, Epochs, Millis, Zxid};
 
@@ -92,7 +96,11 @@ pub(crate) struct Following {
     buffered_bytes: usize,
     epoch: Epoch,
     since: Millis,
+    /// When the last packet from the leader arrived, other than a heartbeat.
     last_received_at: Millis,
+    /// The capabilities that both ends of the link have.
+    capabilities: Capabilities,
+    monitor: LeaderMonitor,
     /// The role that this server announced in FOLLOWERINFO or OBSERVERINFO.
     handshake_role: Membership,
     /// The configuration that NEWLEADER carried.
@@ -125,6 +133,8 @@ impl Following {
             epoch: Epoch(0),
             since: now,
             last_received_at: now,
+            capabilities: Capabilities::NONE,
+            monitor: LeaderMonitor::new(&server.failover.timeout, now),
             handshake_role: server.membership(),
             offered: None,
             successor: None,
@@ -155,9 +165,9 @@ impl Following {
         }
     }
 
-    /// Returns the time of the next timeout or dial attempt.
+    /// Returns the time of the next timeout, heartbeat or dial attempt.
     pub(crate) fn wake_at(&self, server: &Server) -> Millis {
-        let deadline = self.deadline(server);
+        let deadline = self.monitor.timer.or_earlier(self.deadline(server));
         match self.stage {
             Stage::Pausing { until } => until.min(deadline),
             _ => deadline,
@@ -198,7 +208,7 @@ impl Following {
             let address = server.address_of(self.leader);
             outputs.push(Output::Dial { link: self.link, leader: self.leader, address });
         }
-        None
+        self.monitor_leader(server, now, outputs)
     }
 
     /// Closes the link, if there is one.
@@ -226,6 +236,7 @@ impl Following {
             membership: self.handshake_role,
             accepted: server.epochs.accepted,
             config_version: reported_version::version(server, self.leader, self.dials).0,
+            extensions: server.failover.extensions(now),
         };
         send(link, info, outputs);
     }
@@ -290,8 +301,11 @@ impl Following {
         if link != self.link || matches!(self.stage, Stage::Dialing | Stage::Pausing { .. }) {
             return None;
         }
-        self.last_received_at = now;
-        match self.step(server, message, outputs) {
+        if !matches!(message, Message::Heartbeat { .. }) {
+            self.last_received_at = now;
+            self.monitor.on_data();
+        }
+        match self.step(server, now, message, outputs) {
             Ok(()) => self.leave_if_reconfigured(server, outputs),
             Err(reason) => {
                 close(link, reason, outputs);
@@ -303,11 +317,15 @@ impl Following {
     fn step(
         &mut self,
         server: &mut Server,
+        now: Millis,
         message: Message,
         outputs: &mut Vec<Output>,
     ) -> PacketResult {
         match message {
-            Message::LeaderInfo { epoch } => self.on_leader_info(server, epoch, outputs),
+            Message::LeaderInfo { epoch, capabilities } => {
+                self.capabilities = capabilities.intersection(server.failover.capabilities());
+                self.on_leader_info(server, epoch, outputs)
+            }
             Message::Diff { .. } if self.needs_snapshot.is_some() => {
                 Err("received DIFF, but this server needs a snapshot".to_string())
             }
@@ -318,6 +336,9 @@ impl Following {
             }
             Message::Propose { zxid, payload } => self.on_propose(server, zxid, payload, outputs),
             Message::Commit { zxid } => self.on_commit(server, zxid, outputs),
+            Message::Run(run) if run.kind() == RunKind::Commit => {
+                run.zxids().try_for_each(|zxid| self.on_commit(server, zxid, outputs))
+            }
             Message::Inform { zxid, payload } => {
                 self.on_propose(server, zxid, payload, outputs)?;
                 self.on_commit(server, zxid, outputs)
@@ -353,7 +374,11 @@ impl Following {
                 }
                 Ok(())
             }
-            Message::LearnerInfo { .. } | Message::AckEpoch { .. } | Message::Ack { .. } => {
+            Message::Heartbeat { sent_at } => self.on_heartbeat(server, now, sent_at),
+            Message::LearnerInfo { .. }
+            | Message::AckEpoch { .. }
+            | Message::Ack { .. }
+            | Message::Run(_) => {
                 Err("the leader sent a packet that only learners send".to_string())
             }
         }

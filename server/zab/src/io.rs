@@ -90,8 +90,8 @@ pub enum Input {
         /// The link.
         link: LinkId,
     },
-    /// Part of a snapshot was sent or received. This shows that the other end is alive while the
-    /// snapshot blocks all other packets.
+    /// Part of a snapshot was sent or received, or part of a large packet was received. This shows
+    /// that the other end is alive while the transfer blocks all other packets.
     LinkProgress {
         /// The link.
         link: LinkId,
@@ -251,6 +251,8 @@ pub enum Output {
         /// The last transaction that was committed on this server.
         committed: Zxid,
     },
+    /// The failure detection made a decision. For logging only.
+    Failover(FailoverEvent),
     /// `Input::HandOff` is complete: another server leads, this server was not the leader, or the
     /// transfer failed or timed out.
     HandedOff,
@@ -259,6 +261,62 @@ pub enum Output {
 /// A write produces six outputs on the leader of three servers, and each is moved between lists.
 /// Rare, large variants are therefore boxed.
 const _: () = assert!(size_of::<Output>() <= 72);
+
+/// A decision of the failure detection that works faster than `syncLimit`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailoverEvent {
+    /// This learner has not heard from its leader within the failure timeout. It keeps following
+    /// while it asks the voters.
+    LeaderSuspected {
+        /// The leader.
+        leader: ServerId,
+        /// The length of the silence in milliseconds, excluding pauses of this server.
+        silent_ms: u64,
+    },
+    /// This learner has stopped suspecting its leader.
+    LeaderRecovered {
+        /// The leader.
+        leader: ServerId,
+    },
+    /// This learner leaves its leader, because a quorum has lost it too.
+    LeaderAbandoned {
+        /// The leader.
+        leader: ServerId,
+        /// The length of the silence in milliseconds, excluding pauses of this server.
+        silent_ms: u64,
+    },
+    /// This leader has not heard from a voter within the failure timeout. It keeps the link until
+    /// `syncLimit`.
+    FollowerSuspected {
+        /// The follower.
+        follower: ServerId,
+        /// The length of the silence in milliseconds, excluding pauses of this server.
+        silent_ms: u64,
+    },
+    /// This leader transfers leadership, because its disk has stalled while a quorum keeps up.
+    DiskStalled {
+        /// How long the oldest transaction has waited for the disk, in milliseconds.
+        for_ms: u64,
+    },
+    /// This leader steps down, because it has lost its quorum to the leader of a later epoch.
+    Superseded {
+        /// The later leader.
+        by: ServerId,
+    },
+}
+
+/// The number of each [`FailoverEvent`] that can lead to an election, since the process started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FailoverCounts {
+    /// The number of [`FailoverEvent::LeaderSuspected`].
+    pub suspected: u64,
+    /// The number of [`FailoverEvent::LeaderAbandoned`].
+    pub abandoned: u64,
+    /// The number of [`FailoverEvent::DiskStalled`].
+    pub disk_stalled: u64,
+    /// The number of [`FailoverEvent::Superseded`].
+    pub superseded: u64,
+}
 
 /// The status of a server as clients and administrators see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -321,6 +379,12 @@ pub struct Status {
     pub election_ms: u64,
     /// Whether the server was elected, failed to lead, and is now in its election backoff.
     pub in_election_backoff: bool,
+    /// The current failure timeout in milliseconds. It is `syncLimit` if heartbeats are turned off.
+    pub failure_timeout_ms: u64,
+    /// Whether this learner has not heard from its leader within the failure timeout.
+    pub suspects_leader: bool,
+    /// The decisions of the failure detection.
+    pub failovers: FailoverCounts,
 }
 
 /// A leader's view of one learner.

@@ -3,6 +3,7 @@
 
 mod catch_up;
 mod confirmation;
+mod heartbeats;
 mod liveness;
 mod packets;
 mod transfer;
@@ -15,7 +16,9 @@ use crate::config::Joiners;
 use crate::configuration::{Configuration, Configurations};
 use crate::confirmation::Rounds;
 use crate::discovery::{Discovery, StateSummary};
+use crate::disk_monitor::DiskMonitor;
 use crate::ensemble::ServerId;
+use crate::failure_timeout::HeartbeatTimer;
 use crate::io::{LearnerStatus, LinkId, MemberStatus, Output, Phase};
 use crate::learners::Learners;
 use crate::message::{Message, Notification, ServerState};
@@ -60,10 +63,10 @@ pub(crate) struct Leading {
     epoch: Epoch,
     /// This server's history at the time of its election.
     summary: StateSummary,
-    /// The time of the next heartbeat. There are two heartbeats per tick.
-    heartbeat_at: Millis,
-    heartbeats: u64,
-    /// The end of the log at each recent heartbeat, oldest first. It gives the age of an
+    /// The time of the next round of pings. There are two per tick.
+    ping_at: Millis,
+    ping_rounds: u64,
+    /// The end of the log at each recent round of pings, oldest first. It gives the age of an
     /// unacknowledged proposal.
     log_ends: VecDeque<(Millis, Zxid)>,
     /// The leadership transfer in progress.
@@ -80,6 +83,10 @@ pub(crate) struct Leading {
     looking_voters: BTreeMap<ServerId, u64>,
     /// The leadership confirmation rounds.
     rounds: Rounds,
+    timer: HeartbeatTimer,
+    disk: DiskMonitor,
+    /// A voter that has reported leading a later epoch.
+    later_leader: Option<ServerId>,
 }
 
 impl Leading {
@@ -96,8 +103,8 @@ impl Leading {
             stage_since: now,
             epoch: Epoch(0),
             summary: StateSummary { current: server.epochs.current, last: server.log.last() },
-            heartbeat_at: now.plus(half_tick_ms(server)),
-            heartbeats: 0,
+            ping_at: now.plus(half_tick_ms(server)),
+            ping_rounds: 0,
             log_ends: VecDeque::new(),
             transfer: None,
             successor: None,
@@ -106,6 +113,9 @@ impl Leading {
             log_lookups: BTreeSet::new(),
             looking_voters: BTreeMap::new(),
             rounds: Rounds::default(),
+            timer: HeartbeatTimer::start(&server.failover.timeout, now),
+            disk: DiskMonitor::default(),
+            later_leader: None,
         };
         leading.discovery.on_info(server.id(), server.promised());
         leading.announce(server, outputs);
@@ -147,7 +157,8 @@ impl Leading {
     }
 
     pub(crate) fn wake_at(&self) -> Millis {
-        self.transfer.map_or(self.heartbeat_at, |leaving| leaving.until.min(self.heartbeat_at))
+        let next = self.timer.or_earlier(self.ping_at);
+        self.transfer.map_or(next, |leaving| leaving.until.min(next))
     }
 
     /// Closes all learner links.
@@ -181,6 +192,7 @@ impl Leading {
         outputs: &mut Vec<Output>,
     ) {
         server.respond_as_settled(now, from, notification, outputs);
+        self.check_for_later_leader(server, from, notification);
         // Two kinds of voters are never prompted. One without a database adopts no vote, and a
         // message would only delay its next resend. One with an empty history adopts any vote. It
         // may have lost what a later leader committed with its help, so it must see the other votes
@@ -288,6 +300,13 @@ impl Leading {
         outputs: &mut Vec<Output>,
     ) -> Option<Transition> {
         if let Some(progress) = self.learners.at_link(link) {
+            progress.silent_intervals = 0;
+            if matches!(message, Message::Heartbeat { sent_at: Some(_) })
+                && progress.sends_heartbeats()
+            {
+                send(link, message, outputs);
+                return None;
+            }
             progress.last_received_at = now;
             progress.probe_pending = false;
             let id = progress.id;
@@ -313,7 +332,8 @@ impl Leading {
     fn send_leader_info(&mut self, now: Millis, outputs: &mut Vec<Output>) {
         for progress in self.learners.iter_mut() {
             if progress.stage == progress::Stage::Informed {
-                send(progress.link, Message::LeaderInfo { epoch: self.epoch }, outputs);
+                let (epoch, capabilities) = (self.epoch, progress.capabilities);
+                send(progress.link, Message::LeaderInfo { epoch, capabilities }, outputs);
                 progress.enter(progress::Stage::Promising, now);
             }
         }
@@ -408,23 +428,24 @@ impl Leading {
         while server.log.committed() < server.log.last() {
             let acked = self.learners.quorum_acked(server, server.log.durable());
             let change = server.configurations.next.as_ref().map(|next| next.version);
-            let mut end = server.log.committed();
+            let (mut end, mut activated) = (server.log.committed(), None);
             for entry in server.log.entries_after(end).take_while(|e| e.zxid <= acked) {
                 assert!(
                     entry.zxid.follows(end),
                     "commit of {} leaves a gap after {end}",
                     entry.zxid
                 );
-                if change == Some(entry.zxid) && self.must_delay_activation(server, entry.zxid) {
+                if change == Some(entry.zxid) {
+                    activated = (!self.must_delay_activation(server, entry.zxid)).then_some(entry);
                     break;
                 }
                 end = entry.zxid;
-                if change == Some(end) {
-                    let leader = self.successor.unwrap_or(server.id());
-                    self.learners.send_activation(leader, end, &entry.payload, outputs);
-                    break;
-                }
-                self.learners.send_commit(end, &entry.payload, outputs);
+            }
+            self.learners.send_commits(&server.log, end, outputs);
+            if let Some(entry) = activated {
+                end = entry.zxid;
+                let leader = self.successor.unwrap_or(server.id());
+                self.learners.send_activation(leader, end, &entry.payload, outputs);
             }
             server.commit(end, outputs);
             if change != Some(end) {
@@ -466,17 +487,17 @@ impl Leading {
         now: Millis,
         outputs: &mut Vec<Output>,
     ) -> Option<Transition> {
-        if now >= self.heartbeat_at {
-            self.heartbeat_at = now.plus(half_tick_ms(server));
-            self.heartbeats += 1;
-            if let Some(transition) = self.on_heartbeat(server, now, outputs) {
+        if now >= self.ping_at {
+            self.ping_at = now.plus(half_tick_ms(server));
+            self.ping_rounds += 1;
+            if let Some(transition) = self.on_half_tick(server, now, outputs) {
                 return Some(transition);
             }
         }
-        self.advance(server, now, outputs)
+        self.monitor(server, now, outputs).or_else(|| self.advance(server, now, outputs))
     }
 
-    fn on_heartbeat(
+    fn on_half_tick(
         &mut self,
         server: &mut Server,
         now: Millis,
@@ -515,13 +536,13 @@ impl Leading {
                 // must not be reelected.
                 return Some(self.transfer_leadership(server).unwrap_or(Transition::Look));
             }
-            if self.heartbeats.is_multiple_of(2)
+            if self.ping_rounds.is_multiple_of(2)
                 && !server.configurations.is_quorum(&self.learners.acking(server, None))
             {
                 return Some(Transition::Look);
             }
         }
-        if self.heartbeats.is_multiple_of(2)
+        if self.ping_rounds.is_multiple_of(2)
             && self.stage == Stage::Broadcast
             && self.transfer.is_none()
         {

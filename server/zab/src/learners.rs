@@ -11,9 +11,11 @@ use bytes::Bytes;
 use crate::durable::Durable;
 use crate::ensemble::{Membership, ServerId};
 use crate::io::{LearnerStatus, LinkId, Output};
+use crate::log_view::LogView;
 use crate::message::Message;
 use crate::progress::Progress;
-use crate::server::{Server, close, send};
+use crate::run::RunKind;
+use crate::server::{Server, close, send, send_in_run};
 use crate::zxid::{Millis, Zxid};
 
 /// The learners and other quorum connections of a leader.
@@ -216,14 +218,20 @@ impl Learners {
         }
     }
 
-    /// Sends COMMIT to the followers and INFORM to the observers.
-    pub(crate) fn send_commit(&self, zxid: Zxid, payload: &Bytes, outputs: &mut Vec<Output>) {
+    /// Sends COMMIT to the followers and INFORM to the observers, for each uncommitted transaction
+    /// up to `end`.
+    pub(crate) fn send_commits(&self, log: &LogView, end: Zxid, outputs: &mut Vec<Output>) {
         for progress in self.by_id.values().filter(|p| p.is_forwarding()) {
-            let message = match progress.membership {
-                Membership::Voter => Message::Commit { zxid },
-                Membership::Observer => Message::Inform { zxid, payload: payload.clone() },
-            };
-            send(progress.link, message, outputs);
+            for entry in log.entries_after(log.committed()).take_while(|it| it.zxid <= end) {
+                let (link, zxid) = (progress.link, entry.zxid);
+                match progress.membership {
+                    Membership::Voter => send_in_run(link, RunKind::Commit, zxid, outputs),
+                    Membership::Observer => {
+                        let payload = entry.payload.clone();
+                        send(link, Message::Inform { zxid, payload }, outputs);
+                    }
+                }
+            }
         }
     }
 

@@ -51,6 +51,11 @@
 //! Both sides detect failures with pings. A leader that loses its majority steps down, and a
 //! learner that loses its leader starts an election.
 //!
+//! # Fast failover
+//! Pings find a silent leader only after `syncLimit`. zab-servers also negotiate heartbeats (see
+//! [`capabilities`]). A learner that misses them keeps following while it asks the voters in a
+//! [`PreVote`], and starts an election once a quorum has lost the leader too.
+//!
 //! # Reconfiguration
 //! A transaction can propose a new [`Configuration`]. A [`ConfigurationCodec`] recognizes such
 //! transactions; payloads are otherwise opaque. From the time the transaction is in a server's log
@@ -99,6 +104,10 @@ pub mod ensemble;
 
 pub mod vote;
 
+pub mod capabilities;
+
+pub mod run;
+
 pub mod message;
 
 pub mod configuration;
@@ -114,6 +123,14 @@ mod durable;
 mod log_view;
 
 mod election_backoff;
+
+mod failure_timeout;
+
+mod failover;
+
+mod disk_monitor;
+
+mod leader_monitor;
 
 mod server;
 
@@ -133,14 +150,17 @@ mod leading;
 
 pub mod quorum_peer;
 
+pub use capabilities::{Capabilities, Extensions};
 pub use config::{Config, EPOCH_LENGTH_MAX, Joiners};
 pub use configuration::{Configuration, ConfigurationCodec, Configurations, FixedMembership};
 pub use confirmation::ConfirmationRound;
 pub use ensemble::{Ensemble, Group, Membership, ServerId};
 pub use io::{
-    AppendId, Input, LearnerStatus, LinkId, MemberStatus, Output, Phase, Recovered, Status,
+    AppendId, FailoverCounts, FailoverEvent, Input, LearnerStatus, LinkId, MemberStatus, Output,
+    Phase, Recovered, Status,
 };
-pub use message::{Affiliation, Message, Notification, ServerState};
+pub use message::{Affiliation, Message, Notification, PreVote, ServerState};
 pub use quorum_peer::QuorumPeer;
+pub use run::{Run, RunKind};
 pub use vote::Vote;
 pub use zxid::{Epoch, Epochs, Millis, Zxid};

@@ -2,13 +2,16 @@
 //! learners.
 //!
 //! There is one variant per packet of the ZooKeeper quorum protocol, named as in the Zab paper or
-//! on the wire. The `shell` crate encodes them. Payloads are opaque here.
+//! on the wire, and one for a [`Run`] of packets. The `shell` crate encodes them. Payloads are
+//! opaque here.
 
 use bytes::Bytes;
 
+use crate::capabilities::{Capabilities, Extensions};
 use crate::ensemble::{Membership, ServerId};
+use crate::run::{Run, RunKind};
 use crate::vote::Vote;
-use crate::zxid::{Epoch, Zxid};
+use crate::zxid::{Epoch, Millis, Zxid};
 
 /// The state of the sender of an election notification (`state` on the wire).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -32,6 +35,17 @@ pub enum Affiliation {
     SameEnsemble,
 }
 
+/// A server's part in the pre-vote, by which learners find out whether a quorum has lost their
+/// leader. It travels in election messages, where other implementations ignore it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PreVote {
+    /// Whether the sender has not heard from its leader within the failure timeout, and could vote
+    /// for another one.
+    pub suspects: bool,
+    /// Whether the sender asks for the receiver's notification.
+    pub wants_response: bool,
+}
+
 /// One election message. Only the newest one to each peer matters, so links may drop older ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notification {
@@ -50,6 +64,8 @@ pub struct Notification {
     pub leader_address: Option<Bytes>,
     /// Set by the receiver's shell, which compares the ensemble ids. Ignored when sending.
     pub affiliation: Affiliation,
+    /// The sender's pre-vote, or `None` if it does not take part in pre-votes.
+    pub pre_vote: Option<PreVote>,
 }
 
 /// A packet between a leader and a learner.
@@ -66,11 +82,15 @@ pub enum Message {
         accepted: Epoch,
         /// The version of the learner's configuration.
         config_version: i64,
+        /// The additions of a zab-server.
+        extensions: Extensions,
     },
     /// LEADERINFO, leader to learner: announces the new epoch.
     LeaderInfo {
         /// The new epoch.
         epoch: Epoch,
+        /// The capabilities that both ends of the link have.
+        capabilities: Capabilities,
     },
     /// ACKEPOCH, learner to leader.
     AckEpoch {
@@ -117,6 +137,8 @@ pub enum Message {
         /// The committed zxid.
         zxid: Zxid,
     },
+    /// Several ACKs or COMMITs, which mean the same as the single packets in order.
+    Run(Run),
     /// COMMITANDACTIVATE: commits a reconfiguration and makes its configuration current.
     CommitAndActivate {
         /// The committed zxid.
@@ -158,6 +180,14 @@ pub enum Message {
         /// leader's ping.
         sessions: Bytes,
     },
+    /// HEARTBEAT, in both directions, after UPTODATE and only with [`Capabilities::HEARTBEATS`]. A
+    /// learner sends it periodically, and the leader echoes it. It does not restart the `syncLimit`
+    /// timeout.
+    Heartbeat {
+        /// The time on the learner's clock at which it sent the heartbeat. With `None`, the leader
+        /// reports that it receives nothing from the learner.
+        sent_at: Option<Millis>,
+    },
 }
 
 impl Message {
@@ -165,5 +195,48 @@ impl Message {
     #[must_use]
     pub fn snap(to: Zxid) -> Self {
         Self::Snap { to, configuration: Bytes::new() }
+    }
+
+    /// Creates a single ACK or COMMIT.
+    #[must_use]
+    pub fn single(kind: RunKind, zxid: Zxid) -> Self {
+        match kind {
+            RunKind::Ack => Self::Ack { zxid },
+            RunKind::Commit => Self::Commit { zxid },
+        }
+    }
+
+    /// Adds the ACK or COMMIT of `zxid` to this message if the two form a run. Returns whether they
+    /// do.
+    #[inline]
+    #[must_use]
+    pub fn extend_run(&mut self, kind: RunKind, zxid: Zxid) -> bool {
+        let Some(run) = self.as_run().and_then(|run| run.extended(kind, zxid)) else {
+            return false;
+        };
+        match self {
+            Self::Run(own) => *own = run,
+            single => *single = Self::Run(run),
+        }
+        true
+    }
+
+    /// Returns the ACKs or COMMITs in this message, even if there is only one.
+    #[inline]
+    #[must_use]
+    pub fn as_run(&self) -> Option<Run> {
+        match self {
+            Self::Ack { zxid } => Some(Run::new(RunKind::Ack, *zxid)),
+            Self::Commit { zxid } => Some(Run::new(RunKind::Commit, *zxid)),
+            Self::Run(run) => Some(*run),
+            _ => None,
+        }
+    }
+
+    /// Iterates over the packets that this message has on the wire.
+    pub fn into_packets(self) -> impl Iterator<Item = Self> {
+        let run = self.as_run();
+        let packets = |run: Run| run.zxids().map(move |zxid| Self::single(run.kind(), zxid));
+        run.into_iter().flat_map(packets).chain(run.is_none().then_some(self))
     }
 }

@@ -1,5 +1,6 @@
 //! The leader's view of one learner.
 
+use crate::capabilities::Capabilities;
 use crate::confirmation::ConfirmationRound;
 use crate::ensemble::{Membership, ServerId};
 use crate::io::LinkId;
@@ -39,14 +40,19 @@ pub(crate) struct Progress {
     pub(crate) accepted: Epoch,
     /// The version of the learner's configuration when it connected.
     pub(crate) config_version: i64,
+    /// The capabilities that both ends of the link have.
+    pub(crate) capabilities: Capabilities,
     pub(crate) stage: Stage,
     /// The last zxid on the learner's disk: first the synchronization target, then its last ACK. It
     /// is set from `Syncing` on, and counts toward quorums from `Synced` on.
     pub(crate) acked: Zxid,
     /// When the current stage started.
     pub(crate) since: Millis,
-    /// When the last packet from the learner arrived.
+    /// When the last packet from the learner arrived, other than a heartbeat.
     pub(crate) last_received_at: Millis,
+    /// The number of heartbeat intervals that have ended since any data arrived. It stays 0 for a
+    /// learner that sends no heartbeats.
+    pub(crate) silent_intervals: u64,
     /// Whether the learner was probed and has sent nothing since.
     pub(crate) probe_pending: bool,
     /// Whether the learner was sent a snapshot, which it writes to disk before it responds.
@@ -75,6 +81,7 @@ impl Progress {
         membership: Membership,
         accepted: Epoch,
         config_version: i64,
+        capabilities: Capabilities,
         now: Millis,
     ) -> Self {
         Self {
@@ -83,10 +90,12 @@ impl Progress {
             membership,
             accepted,
             config_version,
+            capabilities,
             stage: Stage::Informed,
             acked: Zxid::ZERO,
             since: now,
             last_received_at: now,
+            silent_intervals: 0,
             probe_pending: false,
             was_sent_snapshot: false,
             round_sent: ConfirmationRound::default(),
@@ -122,6 +131,11 @@ impl Progress {
     /// Whether the learner is synced and acknowledges proposals. It need not count toward quorums.
     pub(crate) fn is_synced_follower(&self) -> bool {
         self.is_synced() && self.membership == Membership::Voter
+    }
+
+    /// Whether the learner has negotiated heartbeats and may send them by now.
+    pub(crate) fn sends_heartbeats(&self) -> bool {
+        self.stage == Stage::UpToDate && self.capabilities.contains(Capabilities::HEARTBEATS)
     }
 
     /// Whether the learner has sent nothing for longer than `limit_ms`.

@@ -1,9 +1,9 @@
 //! The top-level state machine of one server. It dispatches inputs to the current role and switches
 //! roles.
 
+mod failover;
 mod handshake;
-
-use std::collections::BTreeMap;
+mod transitions;
 
 use bytes::Bytes;
 
@@ -17,8 +17,7 @@ use crate::io::{Input, LinkId, MemberStatus, Output, Phase, Recovered, Status};
 use crate::leading::Leading;
 use crate::log_view::Restore;
 use crate::message::{Message, Notification, ServerState};
-use crate::server::{Server, TransferTrigger, Transition, close};
-use crate::vote::Vote;
+use crate::server::{Server, Transition, close};
 use crate::zxid::{Epochs, Millis, Zxid};
 
 /// The Zab state machine of one server. The crate documentation describes the protocol, and
@@ -344,6 +343,9 @@ impl QuorumPeer {
             elections: server.elections,
             election_ms: server.election_ms,
             in_election_backoff: server.backoff_deadline().is_some(),
+            failure_timeout_ms: server.failover.timeout.current_ms(),
+            suspects_leader: server.failover.suspects_leader,
+            failovers: server.failover.counts,
         }
     }
 
@@ -388,24 +390,39 @@ impl QuorumPeer {
     ) -> Option<Transition> {
         let server = &mut self.server;
         server.record_candidate_address(from, &notification);
+        server.failover.on_notification(&server.configurations, now, from, &notification);
+        let wants_response = notification.pre_vote.is_some_and(|it| it.wants_response)
+            && server.failover.timeout.is_enabled()
+            && from != server.id();
         let leads = notification.state == ServerState::Leading && notification.vote.leader == from;
         if leads && from != server.id() && notification.round >= server.round {
             server.finish_hand_off(outputs);
         }
-        match &mut self.role {
-            Role::Standalone => None,
+        let transition = match &mut self.role {
+            Role::Standalone => return None,
             Role::Looking(looking) => {
-                looking.on_notification(server, now, from, notification, outputs)
+                if wants_response {
+                    looking.notify(server, from, outputs);
+                }
+                return looking.on_notification(server, now, from, notification, outputs);
             }
             Role::Following(following) => {
-                server.respond_as_settled(now, from, &notification, outputs);
-                following.on_notification(server, from, &notification, outputs)
+                let abandoned = following.on_pre_vote(server, now, from, &notification, outputs);
+                abandoned.or_else(|| {
+                    server.respond_as_settled(now, from, &notification, outputs);
+                    following.on_notification(server, from, &notification, outputs)
+                })
             }
             Role::Leading(leading) => {
                 leading.on_notification(server, now, from, &notification, outputs);
                 None
             }
+        };
+        if wants_response {
+            let notification = Box::new(server.settled_notification());
+            outputs.push(Output::Notify { to: from, notification });
         }
+        transition
     }
 
     fn on_link_accepted(&mut self, now: Millis, link: LinkId, outputs: &mut Vec<Output>) {
@@ -442,6 +459,7 @@ impl QuorumPeer {
     }
 
     fn on_link_progress(&mut self, now: Millis, link: LinkId) {
+        self.on_link_activity(link);
         match &mut self.role {
             Role::Standalone | Role::Looking(_) => {}
             Role::Following(following) => following.on_link_progress(now, link),
@@ -513,75 +531,5 @@ impl QuorumPeer {
             Role::Following(following) => following.advance(&mut self.server, outputs),
             Role::Leading(leading) => leading.advance(&mut self.server, now, outputs),
         }
-    }
-
-    /// Applies transitions until a role causes no further one.
-    fn apply_transitions(
-        &mut self,
-        mut transition: Option<Transition>,
-        now: Millis,
-        outputs: &mut Vec<Output>,
-    ) {
-        while let Some(next) = transition {
-            let role = std::mem::replace(&mut self.role, Role::Standalone);
-            transition = match next {
-                Transition::Look => self.start_election(role, None, now, outputs),
-                Transition::Transfer(target) => {
-                    self.start_election(role, Some(target), now, outputs)
-                }
-                Transition::Lead => {
-                    let links = self.end_election(role, now);
-                    let (leading, next) = Leading::start(&mut self.server, links, now, outputs);
-                    self.role = Role::Leading(Box::new(leading));
-                    next
-                }
-                Transition::Follow(leader) => {
-                    for link in self.end_election(role, now).into_keys() {
-                        close(link, "this server is not the leader", outputs);
-                    }
-                    let following = Following::start(&mut self.server, leader, now, outputs);
-                    self.role = Role::Following(following);
-                    None
-                }
-            };
-        }
-    }
-
-    fn start_election(
-        &mut self,
-        role: Role,
-        target: Option<Vote>,
-        now: Millis,
-        outputs: &mut Vec<Output>,
-    ) -> Option<Transition> {
-        self.server.set_member_status(MemberStatus::Looking, outputs);
-        match role {
-            Role::Leading(mut leading) => {
-                leading.leave("this server is no longer the leader", outputs);
-                match (target.is_some(), leading.is_hand_off_requested()) {
-                    (true, true) => self.server.await_successor(now, TransferTrigger::HandOffInput),
-                    (true, false) => self.server.await_successor(now, TransferTrigger::Internal),
-                    (false, true) => outputs.push(Output::HandedOff),
-                    (false, false) => {}
-                }
-            }
-            Role::Looking(looking) => {
-                for link in looking.into_early_links().into_keys() {
-                    close(link, "the election restarted", outputs);
-                }
-            }
-            Role::Following(_) | Role::Standalone => {}
-        }
-        let (looking, transition) = Looking::start(&mut self.server, target, now, outputs);
-        self.role = Role::Looking(looking);
-        transition
-    }
-
-    fn end_election(&mut self, role: Role, now: Millis) -> BTreeMap<LinkId, Option<Message>> {
-        let Role::Looking(looking) = role else {
-            return BTreeMap::new();
-        };
-        self.server.election_ms = looking.elapsed_ms(now);
-        looking.into_early_links()
     }
 }

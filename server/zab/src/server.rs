@@ -9,9 +9,11 @@ use crate::configuration::Configurations;
 use crate::durable::Durable;
 use crate::election_backoff::ElectionBackoff;
 use crate::ensemble::{Membership, ServerId};
+use crate::failover::Failover;
 use crate::io::{LinkId, MemberStatus, Output, Recovered};
 use crate::log_view::LogView;
-use crate::message::{Affiliation, Message, Notification, ServerState};
+use crate::message::{Affiliation, Message, Notification, PreVote, ServerState};
+use crate::run::RunKind;
 use crate::vote::Vote;
 use crate::zxid::{EPOCH_MAX, Epoch, Epochs, Millis, Zxid};
 
@@ -89,6 +91,7 @@ pub(crate) struct Server {
     /// The other participants of the last election that this server won.
     pub(crate) election_participants: Vec<ServerId>,
     backoff: ElectionBackoff,
+    pub(crate) failover: Failover,
     /// A leader and epoch not to rejoin. That leader has stopped committing without stepping down,
     /// or this server cannot follow it.
     pub(crate) avoided_leader: Option<(ServerId, Epoch)>,
@@ -110,6 +113,7 @@ impl Server {
         let log = LogView::new(recovered, config.history_bytes_max);
         let vote = Vote { epoch: Epoch(0), zxid: Zxid(-1), leader: config.id };
         let mut server = Self {
+            failover: Failover::new(&config),
             config,
             log,
             configurations,
@@ -384,7 +388,10 @@ impl Server {
         let is_known = current.ensemble.is_member(vote.leader);
         let leader_address = if is_known { None } else { self.address_of(vote.leader) };
         let (configuration, affiliation) = (current.text.clone(), Affiliation::Unknown);
-        Notification { state, vote, round, configuration, leader_address, affiliation }
+        let suspects = self.failover.suspects_leader && self.may_vote();
+        let pre_vote = PreVote { suspects, wants_response: false };
+        let pre_vote = self.failover.timeout.is_enabled().then_some(pre_vote);
+        Notification { state, vote, round, configuration, leader_address, affiliation, pre_vote }
     }
 
     /// Returns the quorum address of `id` from the next configuration or from another server's
@@ -532,9 +539,21 @@ pub(crate) fn send(link: LinkId, message: Message, outputs: &mut Vec<Output>) {
     outputs.push(Output::Send { link, message });
 }
 
+/// Sends an ACK or a COMMIT, as part of the previous output if it continues that output's run.
+#[inline]
+pub(crate) fn send_in_run(link: LinkId, kind: RunKind, zxid: Zxid, outputs: &mut Vec<Output>) {
+    if let Some(Output::Send { link: previous, message }) = outputs.last_mut()
+        && *previous == link
+        && message.extend_run(kind, zxid)
+    {
+        return;
+    }
+    send(link, Message::single(kind, zxid), outputs);
+}
+
 /// Acknowledges a transaction that is on the local disk.
 pub(crate) fn send_ack(link: LinkId, zxid: Durable<Zxid>, outputs: &mut Vec<Output>) {
-    send(link, Message::Ack { zxid: zxid.get() }, outputs);
+    send_in_run(link, RunKind::Ack, zxid.get(), outputs);
 }
 
 /// Acknowledges NEWLEADER or UPTODATE with the epoch that is saved as current on the local disk.

@@ -43,10 +43,11 @@ impl Counters<'_> {
         let mut outcome = Outcome::default();
         while let Some((node, _)) = walk.advance() {
             let counter = node.persisted().cversion;
-            if !node.children().any(|name| is_sequential(name, counter)) {
+            if !node.children().any(|name| is_sequential(&name, counter)) {
                 continue;
             }
-            let path = match path::below(walk.root(), node.path()) {
+            let source_path = node.path();
+            let path = match path::below(walk.root(), &source_path) {
                 None | Some("") => self.target.to_owned(),
                 Some(rest) => path::join(self.target, rest),
             };

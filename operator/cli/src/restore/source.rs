@@ -11,20 +11,20 @@ use crate::data::path;
 /// ephemeral znodes and `/zookeeper`, which belong to the old sessions and servers.
 pub(super) struct Walk<'a> {
     tree: &'a DataTree,
-    root: &'a str,
-    first: Option<&'a tree::Znode>,
+    root: String,
+    first: Option<tree::Znode<'a>>,
     /// The ancestors of the next znode, each with its remaining children.
-    stack: Vec<(&'a str, ChildNames<'a>)>,
+    stack: Vec<(String, ChildNames)>,
     /// The number of ephemeral znodes that were left out so far.
     pub(super) ephemerals: u64,
 }
 
 impl<'a> Walk<'a> {
-    pub(super) fn new(tree: &'a DataTree, root: &'a tree::Znode) -> Self {
+    pub(super) fn new(tree: &'a DataTree, root: tree::Znode<'a>) -> Self {
         Self { tree, root: root.path(), first: Some(root), stack: Vec::new(), ephemerals: 0 }
     }
 
-    pub(super) fn advance(&mut self) -> Option<(&'a tree::Znode, usize)> {
+    pub(super) fn advance(&mut self) -> Option<(tree::Znode<'a>, usize)> {
         loop {
             let node = self.first.take().or_else(|| self.next_child())?;
             if matches!(node.owner(), Owner::Session(_)) {
@@ -36,11 +36,11 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn next_child(&mut self) -> Option<&'a tree::Znode> {
+    fn next_child(&mut self) -> Option<tree::Znode<'a>> {
         loop {
             let (parent, names) = self.stack.last_mut()?;
             match names.next() {
-                Some(name) => return self.tree.get(&path::join(parent, name)),
+                Some(name) => return self.tree.get(&path::join(parent, &name)),
                 None => self.stack.pop(),
             };
         }
@@ -49,12 +49,12 @@ impl<'a> Walk<'a> {
 
 impl Source for Walk<'_> {
     fn root(&self) -> &str {
-        self.root
+        &self.root
     }
 
     fn next(&mut self) -> Result<Option<Znode>> {
         Ok(self.advance().map(|(node, depth)| Znode {
-            path: node.path().to_owned(),
+            path: node.path(),
             depth,
             data: node.data().map(<[u8]>::to_vec),
             acl: self.tree.acl(node).to_wire().iter().map(OwnedAcl::from).collect(),

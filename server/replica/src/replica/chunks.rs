@@ -57,6 +57,7 @@ impl Replica {
     /// Renews the budgets and works on the backlog for one chunk.
     pub(super) fn resume(&mut self, now: Now, outputs: &mut Vec<Output>) {
         (self.budget, self.preparing_budget) = (self.chunk_budget(), self.chunk_budget());
+        self.prefetch_unapplied();
         while !self.budget.is_spent() && self.apply_next(now, outputs) {}
         self.prep.prune(&mut self.budget);
     }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use jute::OpCode;
 use jute::txn::TxnHeader;
 use tree::TxnResult;
-use zab::{AppendId, Configurations, LinkId, MemberStatus, Message, Zxid};
+use zab::{AppendId, Configurations, LinkId, MemberStatus, Message, RunKind, Zxid};
 
 use super::local_sessions::correct_local_error;
 use super::{Replica, Role};
@@ -49,22 +49,9 @@ impl Replica {
                 return self.deliver(now, zxid, payload, outputs);
             }
             zab::Output::Append { append, zxid, payload } => {
-                self.append_task(append, zxid, payload).into()
+                return self.append(append, zxid, payload, outputs);
             }
-            zab::Output::Send { link, message: Message::Snap { to, .. } } => {
-                self.snapshot_task(link, to).into()
-            }
-            zab::Output::Send {
-                link,
-                message:
-                    message @ (Message::Commit { zxid }
-                    | Message::CommitAndActivate { zxid, .. }
-                    | Message::Inform { zxid, .. }
-                    | Message::InformAndActivate { zxid, .. }),
-            } => {
-                return self.send_commit(link, zxid, message, outputs);
-            }
-            zab::Output::Send { link, message } => self.send_task(link, message).into(),
+            zab::Output::Send { link, message } => return self.send(link, message, outputs),
             zab::Output::Notify { to, notification } => {
                 PeerTask::Notify { to, notification }.into()
             }
@@ -109,16 +96,40 @@ impl Replica {
             zab::Output::DiscardsCommitted { after, committed } => {
                 Output::Report(Report::DiscardsCommitted { after, committed })
             }
+            zab::Output::Failover(event) => Output::Report(Report::Failover(event)),
             zab::Output::HandedOff => Output::Report(Report::HandedOff),
         };
         outputs.push(output);
     }
 
-    fn append_task(&mut self, append: AppendId, zxid: Zxid, payload: Bytes) -> LogTask {
+    fn append(&mut self, append: AppendId, zxid: Zxid, payload: Bytes, outputs: &mut Vec<Output>) {
         if let Some(source) = &mut self.source {
             source.check.on_appended(zxid, &payload);
         }
-        LogTask::Append { append, zxid, payload }
+        outputs.push(LogTask::Append { append, zxid, payload }.into());
+    }
+
+    fn send(&mut self, link: LinkId, message: Message, outputs: &mut Vec<Output>) {
+        match message {
+            // The most frequent packet needs none of the additions of `send_task`.
+            Message::Propose { .. } => {
+                outputs.push(PeerTask::Send { link, message: PeerMessage::Zab(message) }.into());
+            }
+            Message::Snap { to, .. } => outputs.push(self.snapshot_task(link, to).into()),
+            Message::Commit { zxid }
+            | Message::CommitAndActivate { zxid, .. }
+            | Message::Inform { zxid, .. }
+            | Message::InformAndActivate { zxid, .. } => {
+                self.send_commit(link, zxid, message, outputs);
+            }
+            // A deferred message may belong between two of the COMMITs.
+            Message::Run(run) if run.kind() == RunKind::Commit && self.has_deferred() => {
+                for zxid in run.zxids() {
+                    self.send_commit(link, zxid, Message::Commit { zxid }, outputs);
+                }
+            }
+            _ => outputs.push(self.send_task(link, message).into()),
+        }
     }
 
     fn snapshot_task(&mut self, link: LinkId, to: Zxid) -> PeerTask {
@@ -155,8 +166,9 @@ impl Replica {
             MemberStatus::Looking => Role::Looking,
             MemberStatus::Leading { .. } => {
                 let mut tracker = SessionTracker::new(self.config.zab.tick_ms);
+                let start = self.zab.session_timeouts_start(now.monotonic);
                 for (session, timeout_ms) in self.tree.read().sessions() {
-                    tracker.add(now.monotonic, SessionId(session), timeout_ms);
+                    tracker.add(start, SessionId(session), timeout_ms);
                 }
                 let proposed_bytes_max = self.config.proposed_bytes_max;
                 let mut leader = LeaderState::new(tracker, proposed_bytes_max);
@@ -352,6 +364,10 @@ impl Replica {
         }));
     }
 
+    fn has_deferred(&self) -> bool {
+        matches!(&self.role, Role::Leader(leader) if !leader.deferred.is_empty())
+    }
+
     /// Sends the commit of `zxid` to a learner, with the deferred messages that belong around it.
     fn send_commit(
         &mut self,
@@ -361,7 +377,7 @@ impl Replica {
         outputs: &mut Vec<Output>,
     ) {
         let commit = PeerTask::Send { link, message: PeerMessage::Zab(commit) }.into();
-        if !matches!(&self.role, Role::Leader(leader) if !leader.deferred.is_empty()) {
+        if !self.has_deferred() {
             return outputs.push(commit);
         }
         self.release_messages_before(link, zxid, outputs);
@@ -430,6 +446,7 @@ fn needs_applied_tree(output: &zab::Output) -> bool {
         | zab::Output::Close { .. }
         | zab::Output::SaveEpochs { .. }
         | zab::Output::DiscardsCommitted { .. }
+        | zab::Output::Failover(_)
         | zab::Output::ElectionBackoffStarted { .. } => false,
     }
 }

@@ -22,6 +22,9 @@ impl Replica {
         connect: Connect,
         outputs: &mut Vec<Output>,
     ) {
+        if self.zab.may_be_cut_off() {
+            return outputs.push(Output::Shard(ShardOutput::Undecided { client }));
+        }
         let timeout_ms = self.config.session_timeout_ms(connect.timeout_ms);
         if connect.session == SessionId(0) {
             if self.creates_local_sessions() {

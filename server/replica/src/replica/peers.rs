@@ -45,6 +45,9 @@ impl Replica {
         if let Some(reason) = self.check_link_state(link, &message) {
             return self.step_zab(now, zab::Input::Refuse { link, reason }, outputs);
         }
+        if !matches!(message, PeerMessage::Zab(_)) {
+            self.zab.on_link_activity(link);
+        }
         match message {
             PeerMessage::Zab(message @ Message::AckEpoch { .. }) => {
                 self.on_ack_epoch(now, link, message, None, outputs);

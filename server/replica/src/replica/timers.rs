@@ -65,6 +65,10 @@ impl Replica {
         }
         self.reap(now, outputs);
         self.admit_delayed_learners(now, outputs);
+        if !self.withheld_durable.is_empty() {
+            // The apply backlog is the cause, and another leader would have the same work.
+            self.zab.excuse_disk();
+        }
         self.step_zab(now, zab::Input::Tick, outputs);
         self.start_read_only_if_due(now, outputs);
     }

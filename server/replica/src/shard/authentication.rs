@@ -87,7 +87,7 @@ impl ShardState {
         xid: i32,
         frame: &Bytes,
     ) -> Result<(), ProtocolError> {
-        connection.overtake(frame);
+        connection.pending.overtake(frame);
         let packet = AuthPacket::decode(&mut Reader::new(&frame[REQUEST_HEADER_BYTES..]))?;
         let outcome = match (packet.scheme.or_empty(), packet.auth) {
             ("digest", Some(credentials)) => self.add_digest(tree, connection, credentials),
@@ -146,7 +146,7 @@ impl ShardState {
     ) -> Result<(), ProtocolError> {
         sasl_token(&frame)?;
         if connection.pending.is_empty() || self.offered_sasl(tree).is_none() {
-            connection.overtake(&frame);
+            connection.pending.overtake(&frame);
             self.answer_sasl(tree, connection, xid, &frame);
         } else {
             let (bytes, arrived) = (frame.len(), self.now);

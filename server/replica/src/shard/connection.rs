@@ -15,21 +15,26 @@ use super::stats::ConnectionTraffic;
 use crate::output_buffer::OutputBuffer;
 use crate::request::{AuthIds, ConnectionId, SessionId};
 
-/// The most input buffer memory that one small queued request can pin.
-const BUFFER_BYTES_MAX: usize = 128 * 1024;
-
 /// The lifecycle of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ConnectionState {
     /// The connect request has not arrived yet.
     New,
-    /// The core is validating the session, or creating one if the id is 0. No input is read
-    /// meanwhile.
-    Handshaking(SessionId, ConnectFormat),
+    /// The core is creating or validating the session. No input is read meanwhile.
+    Handshaking(ConnectKind, ConnectFormat),
     /// The connection has a session.
     Ready,
     /// The connection closes once its output is written. No more input is read.
     Closing,
+}
+
+/// What a connect request asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ConnectKind {
+    /// A new session.
+    Create,
+    /// An existing session.
+    Resume,
 }
 
 /// The format of the connect response. Older clients do not know its final read-only byte.
@@ -41,12 +46,17 @@ pub(super) enum ConnectFormat {
     WithoutReadOnly,
 }
 
+/// Converts the size of a buffer to the type that [`Connection`] stores. A frame is below 2 GiB.
+pub(super) fn buffer_bytes(bytes: usize) -> u32 {
+    u32::try_from(bytes).unwrap_or(u32::MAX)
+}
+
 /// Returns the id of a connection in the watch table.
 pub(super) fn watcher(id: ConnectionId) -> WatcherId {
     WatcherId(id.0)
 }
 
-/// A client connection.
+/// A client connection. Its size is the largest part of the memory of an idle session.
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) id: ConnectionId,
@@ -59,27 +69,23 @@ pub(super) struct Connection {
     /// because the leader checks writes according to its own setting.
     pub(super) skip_acl_ids: Option<AuthIds>,
     /// The encoded size of `auth`, which is sent with each write.
-    pub(super) auth_bytes: usize,
+    pub(super) auth_bytes: u16,
     /// Whether `auth` satisfies `enforce.auth`. Until it does, the client may only authenticate.
     pub(super) is_admitted: bool,
     /// The SASL exchange in progress.
     pub(super) sasl: Option<Box<sasl::Exchange>>,
-    /// The bytes of `auth` and `sasl` frames that overtook the queue since the last request was
-    /// queued. Queued requests pin the input buffers that held those frames, so the bytes are
-    /// charged to the next queued request.
-    pub(super) overtaking_bytes: usize,
     pub(super) pending: PendingQueue,
     pub(super) permits: Permits,
     /// The size of the input that the last `receive` call left unprocessed.
-    pub(super) input_bytes: usize,
+    pub(super) input_bytes: u32,
     /// The size of the buffers that the caller keeps for the connection's TLS records.
-    pub(super) transport_bytes: usize,
+    pub(super) transport_bytes: u32,
     /// The progress of the first pending request, if it is a large `setWatches`.
     pub(super) set_watches: Option<SetWatchesCursor>,
     pub(super) output: OutputBuffer,
     /// The number of consecutive timer calls that saw the client waiting, since the last frame was
     /// sent to it.
-    pub(super) waiting_calls: u64,
+    pub(super) waiting_calls: u32,
     /// Whether a heartbeat was sent during the current wait.
     pub(super) gets_heartbeats: bool,
     /// The session timeout in milliseconds, once the session is established.
@@ -97,20 +103,22 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Creates a connection. `address` becomes its first identity, with the scheme `ip`.
-    pub(super) fn new(id: ConnectionId, address: IpAddr) -> Self {
-        let auth = [tree::acl::address_id(address)];
+    /// Creates a connection. `address` becomes its first identity, with the scheme `ip`. It is
+    /// shared with `other` if that connection has no further identity and the same address.
+    pub(super) fn new(id: ConnectionId, address: IpAddr, other: Option<&Self>) -> Self {
+        let own = [tree::acl::address_id(address)];
+        let shared = other.map(|other| &other.auth).filter(|auth| auth[..] == own);
+        let auth = shared.cloned().unwrap_or_else(|| Arc::from(own));
         Self {
             id,
             address,
             state: ConnectionState::New,
             session: None,
             auth_bytes: encoded_size(&auth),
-            auth: Arc::from(auth),
+            auth,
             skip_acl_ids: None,
             is_admitted: false,
             sasl: None,
-            overtaking_bytes: 0,
             pending: PendingQueue::default(),
             permits: Permits::default(),
             input_bytes: 0,
@@ -160,13 +168,6 @@ impl Connection {
         }
     }
 
-    /// Counts a frame that is answered immediately, ahead of the queued requests.
-    pub(super) fn overtake(&mut self, frame: &[u8]) {
-        if !self.pending.is_empty() {
-            self.overtaking_bytes = (self.overtaking_bytes + frame.len()).min(BUFFER_BYTES_MAX);
-        }
-    }
-
     /// Whether the server is not reading the connection for a reason that the client cannot change.
     pub(super) fn is_throttled(&self, limits: &Limits, server_load: Load) -> bool {
         let has_capacity = self.output.len() < limits.output_bytes_max;
@@ -198,7 +199,7 @@ impl Connection {
         let mut all = self.auth.to_vec();
         all.extend(ids.into_iter().filter(|id| !self.auth.contains(id)));
         let bytes = encoded_size(&all);
-        let fits = bytes <= IDENTITY_BYTES_MAX;
+        let fits = usize::from(bytes) <= IDENTITY_BYTES_MAX;
         if fits {
             (self.auth, self.auth_bytes) = (all.into(), bytes);
         }
@@ -206,7 +207,32 @@ impl Connection {
     }
 }
 
-/// Returns the encoded size of `ids` in bytes.
-fn encoded_size(ids: &[OwnedId]) -> usize {
-    ids.iter().map(|id| 8 + id.scheme.len() + id.id.len()).sum()
+/// Returns the encoded size of `ids` in bytes, or `u16::MAX` if it is larger.
+fn encoded_size(ids: &[OwnedId]) -> u16 {
+    let bytes: usize = ids.iter().map(|id| 8 + id.scheme.len() + id.id.len()).sum();
+    u16::try_from(bytes).unwrap_or(u16::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The allocator rounds any larger size up to 384 bytes or more.
+    #[test]
+    fn connection_is_small() {
+        assert!(size_of::<Connection>() <= 312, "{} bytes", size_of::<Connection>());
+    }
+
+    #[test]
+    fn identities_are_shared_only_while_they_are_equal() {
+        let open = |last, other: Option<&Connection>| {
+            Connection::new(ConnectionId(0), IpAddr::from([10, 0, 0, last]), other)
+        };
+        let mut first = open(1, None);
+        let second = open(1, Some(&first));
+        assert!(Arc::ptr_eq(&first.auth, &second.auth));
+        assert_eq!(open(2, Some(&first)).auth[0].id, "10.0.0.2");
+        assert!(first.add_identities(vec![OwnedId { scheme: "sasl".into(), id: "a".into() }]));
+        assert_eq!((second.auth.len(), open(1, Some(&first)).auth.len()), (1, 1));
+    }
 }

@@ -9,7 +9,7 @@ use jute::{Decode, Encode, OpCode, Reader, Trailing};
 use tree::DataTree;
 
 use super::Shard;
-use super::connection::{ConnectFormat, Connection, ConnectionState};
+use super::connection::{ConnectFormat, ConnectKind, Connection, ConnectionState};
 use super::io::ProtocolError;
 use super::state::ShardState;
 use crate::io::Input;
@@ -46,7 +46,8 @@ impl ShardState {
             Trailing(Some(_)) => ConnectFormat::WithReadOnly,
             Trailing(None) => ConnectFormat::WithoutReadOnly,
         };
-        connection.state = ConnectionState::Handshaking(session, connect_format);
+        let kind = if session == SessionId(0) { ConnectKind::Create } else { ConnectKind::Resume };
+        connection.state = ConnectionState::Handshaking(kind, connect_format);
         let connect = Connect {
             timeout_ms: request.timeout_ms,
             session,
@@ -96,7 +97,7 @@ impl Shard {
         self.state.write_connect_response(connection, session, timeout_ms, password);
         let (arrived, now) = (connection.last_active, self.state.now);
         // Creating a session is a write, and resuming one is not.
-        if matches!(connection.state, ConnectionState::Handshaking(SessionId(0), _)) {
+        if matches!(connection.state, ConnectionState::Handshaking(ConnectKind::Create, _)) {
             let waited_us = now.0.saturating_sub(arrived.0);
             self.state.write_latencies_us.push(waited_us);
             self.state.latency.record(Some(OpCode::CreateSession), waited_us);
@@ -123,7 +124,7 @@ impl Shard {
         let Some(connection) = handshaking(&mut self.connections, id) else {
             return;
         };
-        if !matches!(connection.state, ConnectionState::Handshaking(SessionId(0), _)) {
+        if !matches!(connection.state, ConnectionState::Handshaking(ConnectKind::Create, _)) {
             self.state.write_connect_response(connection, SessionId(0), 0, &[0; 16]);
         }
         self.state.close(connection);
@@ -132,10 +133,11 @@ impl Shard {
 
 /// Returns the connection if it is still waiting for the result of its handshake.
 fn handshaking(
-    connections: &mut BTreeMap<ConnectionId, Connection>,
+    connections: &mut BTreeMap<ConnectionId, Box<Connection>>,
     id: ConnectionId,
 ) -> Option<&mut Connection> {
     connections
         .get_mut(&id)
+        .map(Box::as_mut)
         .filter(|connection| matches!(connection.state, ConnectionState::Handshaking(..)))
 }

@@ -20,7 +20,7 @@ use crate::request::ConnectionId;
 const TIMEOUT_DIVISOR: u64 = 6;
 
 /// The fewest timer calls that must see a connection waiting. One call can see a very short wait.
-const TIMER_CALLS_MIN: u64 = 2;
+const TIMER_CALLS_MIN: u32 = 2;
 
 /// The zxid of a heartbeat. Clients remember only positive zxids.
 const HEARTBEAT_ZXID: i64 = -1;
@@ -47,8 +47,8 @@ impl Shard {
             connection.waiting_calls = if is_waiting { connection.waiting_calls + 1 } else { 0 };
             connection.gets_heartbeats &= is_waiting;
             let timeout_ms = u64::from(connection.timeout_ms.unwrap_or(0).unsigned_abs());
-            let waited_ms =
-                connection.waiting_calls * state.limits.tick_ms / TIMER_CALLS_PER_TICK as u64;
+            let waited_ms = u64::from(connection.waiting_calls) * state.limits.tick_ms
+                / TIMER_CALLS_PER_TICK as u64;
             if connection.waiting_calls >= TIMER_CALLS_MIN
                 && waited_ms >= timeout_ms / TIMEOUT_DIVISOR
                 && connection.output.is_empty()

@@ -2,6 +2,9 @@
 
 use jute::frame::FrameError;
 
+/// The size of the length prefix of a frame.
+pub(super) const PREFIX_BYTES: usize = 4;
+
 /// The size of a request header: xid and opcode.
 pub(super) const REQUEST_HEADER_BYTES: usize = 8;
 

@@ -5,7 +5,7 @@
 
 use super::Shard;
 use super::connection::{Connection, ConnectionState};
-use super::io::ProtocolError;
+use super::io::{PREFIX_BYTES, ProtocolError};
 use super::limits::permits::Permits;
 use super::state::ShardState;
 use crate::request::ConnectionId;
@@ -13,9 +13,6 @@ use crate::request::ConnectionId;
 /// The multiple of `small_frame_bytes_max` that may arrive without a permit. Requests up to that
 /// size never wait for the uploads of other clients.
 const FREE_ARRIVAL_MULTIPLE: usize = 4;
-
-/// The size of the length prefix of a frame.
-const PREFIX_BYTES: usize = 4;
 
 impl Shard {
     /// Grants free permits to queued connections and wakes them.

@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use tree::DataTree;
 
 use super::Shard;
-use super::connection::{Connection, ConnectionState, watcher};
+use super::connection::{Connection, ConnectionState, buffer_bytes, watcher};
 use super::limits::memory_growth::MemoryGrowth;
 use super::state::ShardState;
 use super::stats::{ClosedForMemory, HeldMemory};
@@ -26,7 +26,7 @@ impl Shard {
     /// count as its input.
     pub fn set_transport_bytes(&mut self, id: ConnectionId, bytes: usize) {
         if let Some(connection) = self.connections.get_mut(&id) {
-            connection.transport_bytes = bytes;
+            connection.transport_bytes = buffer_bytes(bytes);
         }
     }
 
@@ -76,7 +76,7 @@ impl Shard {
             let mut held = HeldMemory {
                 watch_bytes: watches.bytes_of(watcher(*id)),
                 output_bytes: connection.output.retained_bytes(tree),
-                input_bytes: connection.input_bytes + connection.transport_bytes,
+                input_bytes: connection.input_bytes as usize + connection.transport_bytes as usize,
             };
             if connection.state == ConnectionState::Closing {
                 // The watches are about to be removed, so no other connection must close for them.

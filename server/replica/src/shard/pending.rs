@@ -16,6 +16,9 @@ use crate::reads::{ReadResponses, is_large_read};
 /// applies the second write, which takes a few milliseconds in the worst case.
 const CONSECUTIVE_READS_MAX: usize = 128;
 
+/// The most input buffer memory that one small queued request can pin.
+const BUFFER_BYTES_MAX: usize = 128 * 1024;
+
 /// A request that is not answered yet.
 #[derive(Debug)]
 pub(super) enum Pending {
@@ -95,9 +98,14 @@ fn blocks_pipeline(frame: &Bytes) -> bool {
     })
 }
 
-/// The pending requests of one connection, in order of arrival.
+/// The pending requests of one connection, in order of arrival. It owns no memory while it is
+/// empty, as it is for most connections.
 #[derive(Debug, Default)]
-pub(super) struct PendingQueue {
+pub(super) struct PendingQueue(Option<Box<Queue>>);
+
+/// At least one pending request.
+#[derive(Debug, Default)]
+struct Queue {
     /// Each request with the bytes charged for it.
     requests: VecDeque<(usize, Pending)>,
     bytes: usize,
@@ -106,74 +114,95 @@ pub(super) struct PendingQueue {
     /// The number of requests after the last write other than `sync`, and the reads among them.
     tail_len: usize,
     tail_reads: usize,
+    /// The bytes of `auth` and `sasl` frames that overtook the queue since the last request was
+    /// queued. Queued requests pin the input buffers that held those frames, so the bytes are
+    /// charged to the next queued request.
+    overtaking_bytes: usize,
 }
 
 impl PendingQueue {
     pub(super) fn is_empty(&self) -> bool {
-        self.requests.is_empty()
+        self.0.is_none()
     }
 
     pub(super) fn load(&self) -> Load {
-        Load { requests: self.requests.len(), bytes: self.bytes }
+        let load = |queue: &Queue| Load { requests: queue.requests.len(), bytes: queue.bytes };
+        self.0.as_deref().map(load).unwrap_or_default()
     }
 
     /// Whether a queued request must be answered before another one is accepted.
     pub(super) fn is_blocked(&self) -> bool {
-        self.is_blocked || self.tail_reads >= CONSECUTIVE_READS_MAX
+        self.0.as_ref().is_some_and(|it| it.is_blocked || it.tail_reads >= CONSECUTIVE_READS_MAX)
     }
 
     /// Stops accepting requests until all queued ones are answered.
     pub(super) fn block_until_empty(&mut self) {
-        self.is_blocked = true;
+        if let Some(queue) = &mut self.0 {
+            queue.is_blocked = true;
+        }
     }
 
-    pub(super) fn push(&mut self, bytes: usize, request: Pending) {
+    /// Counts a frame that is answered immediately, ahead of the queued requests.
+    pub(super) fn overtake(&mut self, frame: &[u8]) {
+        if let Some(queue) = &mut self.0 {
+            queue.overtaking_bytes = (queue.overtaking_bytes + frame.len()).min(BUFFER_BYTES_MAX);
+        }
+    }
+
+    /// Appends a request of size `bytes`. Returns the bytes charged for it.
+    pub(super) fn push(&mut self, bytes: usize, request: Pending) -> usize {
+        let queue = self.0.get_or_insert_default();
         match &request {
             Pending::Read { frame, .. } => {
-                self.is_blocked = blocks_pipeline(frame);
-                self.tail_len += 1;
-                self.tail_reads += 1;
+                queue.is_blocked = blocks_pipeline(frame);
+                queue.tail_len += 1;
+                queue.tail_reads += 1;
             }
-            Pending::Write { op: OpCode::Sync, .. } => self.tail_len += 1,
-            Pending::Write { .. } => (self.tail_len, self.tail_reads) = (0, 0),
+            Pending::Write { op: OpCode::Sync, .. } => queue.tail_len += 1,
+            Pending::Write { .. } => (queue.tail_len, queue.tail_reads) = (0, 0),
         }
-        self.bytes += bytes;
-        self.requests.push_back((bytes, request));
+        let bytes = bytes + std::mem::take(&mut queue.overtaking_bytes);
+        queue.bytes += bytes;
+        queue.requests.push_back((bytes, request));
+        bytes
     }
 
     pub(super) fn first(&self) -> Option<&Pending> {
-        self.requests.front().map(|(_, request)| request)
+        self.0.as_ref()?.requests.front().map(|(_, request)| request)
     }
 
     /// Removes and returns the oldest request, with the bytes charged for it.
     pub(super) fn pop(&mut self) -> Option<(usize, Pending)> {
-        let (bytes, request) = self.requests.pop_front()?;
-        self.bytes -= bytes;
-        self.is_blocked &= !self.requests.is_empty();
-        if self.tail_len > self.requests.len() {
-            self.tail_len -= 1;
-            self.tail_reads -= usize::from(matches!(request, Pending::Read { .. }));
+        let queue = self.0.as_mut()?;
+        let (bytes, request) = queue.requests.pop_front()?;
+        queue.bytes -= bytes;
+        if queue.requests.is_empty() {
+            self.0 = None;
+        } else if queue.tail_len > queue.requests.len() {
+            queue.tail_len -= 1;
+            queue.tail_reads -= usize::from(matches!(request, Pending::Read { .. }));
         }
         Some((bytes, request))
     }
 
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Pending> {
-        self.requests.iter_mut().map(|(_, request)| request)
+        self.0.iter_mut().flat_map(|queue| &mut queue.requests).map(|(_, request)| request)
     }
 
     /// Removes and returns all requests, each with the bytes charged for it.
     pub(super) fn take_all(&mut self) -> VecDeque<(usize, Pending)> {
-        std::mem::take(self).requests
+        self.0.take().map(|queue| queue.requests).unwrap_or_default()
     }
 
     /// Hands the reads after the last write to the core, which must answer them before it applies
     /// the next write. Returns their frames, and the indexes among them at which a `sync` is
-    /// answered.
-    pub(super) fn delegate_reads(&mut self) -> (Vec<Bytes>, Vec<usize>) {
-        let first = self.requests.len() - self.tail_len;
-        let mut frames = Vec::with_capacity(self.tail_reads);
+    /// answered. Returns `None` if there are no such reads.
+    pub(super) fn delegate_reads(&mut self) -> Option<(Vec<Bytes>, Vec<usize>)> {
+        let queue = self.0.as_mut().filter(|queue| queue.tail_reads > 0)?;
+        let first = queue.requests.len() - queue.tail_len;
+        let mut frames = Vec::with_capacity(queue.tail_reads);
         let mut breaks = Vec::new();
-        for (_, request) in self.requests.range_mut(first..) {
+        for (_, request) in queue.requests.range_mut(first..) {
             match request {
                 Pending::Read { frame, responder, .. } => {
                     *responder = Responder::Core;
@@ -182,7 +211,7 @@ impl PendingQueue {
                 Pending::Write { .. } => breaks.push(frames.len()),
             }
         }
-        (frames, breaks)
+        Some((frames, breaks))
     }
 
     /// Stores the core's responses to the oldest delegated reads.
@@ -207,7 +236,7 @@ impl PendingQueue {
     }
 
     fn reads_at_core(&mut self) -> impl Iterator<Item = &mut Responder> {
-        self.requests.iter_mut().filter_map(|(_, request)| match request {
+        self.iter_mut().filter_map(|request| match request {
             Pending::Read { responder: responder @ Responder::Core, .. } => Some(responder),
             _ => None,
         })

@@ -157,6 +157,37 @@ impl ShardState {
         header: RequestHeader,
         zxid: i64,
     ) {
+        if self.read_simple(tree, connection, frame, header, zxid) {
+            return;
+        }
+        let before = connection.output.allocated_bytes();
+        connection.last_sent_zxid = connection.last_sent_zxid.max(zxid);
+        match OpCode::from_code(header.op) {
+            Some(op) if is_large_read(op) => self.start_large_read(tree, connection, frame),
+            Some(op) if op.kind() == OpKind::Watch => {
+                let reader = &mut Reader::new(&frame[REQUEST_HEADER_BYTES..]);
+                self.watch_request(tree, connection, header.xid, op, reader, zxid);
+            }
+            Some(OpCode::Sasl) => self.answer_sasl(tree, connection, header.xid, frame),
+            _ => {
+                self.respond(connection, header.xid, NO_ZXID, |_| Err(ErrorCode::Unimplemented));
+                self.close(connection);
+            }
+        }
+        self.charge_read(connection, frame, before);
+    }
+
+    /// Like [`read`](Self::read), for the reads that take a single lookup. Returns false and does
+    /// nothing for any other request.
+    #[inline]
+    pub(super) fn read_simple(
+        &mut self,
+        tree: &DataTree,
+        connection: &mut Connection,
+        frame: &[u8],
+        header: RequestHeader,
+        zxid: i64,
+    ) -> bool {
         let before = connection.output.allocated_bytes();
         let reader = &mut Reader::new(&frame[REQUEST_HEADER_BYTES..]);
         let context = ReadContext {
@@ -164,35 +195,29 @@ impl ShardState {
             authenticated: &connection.auth,
         };
         // An earlier response may have carried a higher zxid, and zxids must not decrease.
-        connection.last_sent_zxid = connection.last_sent_zxid.max(zxid);
-        if let Some(read) =
-            context.read(tree, header, reader, connection.last_sent_zxid, &mut connection.output)
-        {
-            self.count_read(read.path.or_empty(), read.sizes);
-            self.count_sent(connection, 1);
-            if let Some(kind) = read.watch {
-                self.watch(kind, read.path.or_empty(), connection, zxid);
-            }
-        } else {
-            match OpCode::from_code(header.op) {
-                Some(op) if is_large_read(op) => self.start_large_read(tree, connection, frame),
-                Some(op) if op.kind() == OpKind::Watch => {
-                    self.watch_request(tree, connection, header.xid, op, reader, zxid);
-                }
-                Some(OpCode::Sasl) => self.answer_sasl(tree, connection, header.xid, frame),
-                _ => {
-                    self.respond(connection, header.xid, NO_ZXID, |_| {
-                        Err(ErrorCode::Unimplemented)
-                    });
-                    self.close(connection);
-                }
-            }
+        let sent_zxid = connection.last_sent_zxid.max(zxid);
+        let Some(read) = context.read(tree, header, reader, sent_zxid, &mut connection.output)
+        else {
+            return false;
+        };
+        connection.last_sent_zxid = sent_zxid;
+        self.count_read(read.path.or_empty(), read.sizes);
+        self.count_sent(connection, 1);
+        if let Some(kind) = read.watch {
+            self.watch(kind, read.path.or_empty(), connection, zxid);
         }
-        let allocated = connection.output.allocated_bytes() - before;
+        self.charge_read(connection, frame, before);
+        true
+    }
+
+    /// Charges the time and the memory of a read, before which the output had `allocated_bytes`.
+    #[inline]
+    fn charge_read(&mut self, connection: &Connection, frame: &[u8], allocated_bytes: usize) {
+        let allocated = connection.output.allocated_bytes() - allocated_bytes;
         self.memory_growth.add(allocated);
         self.slice_cost += READ_COST
             + (frame.len() + allocated) / BYTES_PER_COST_UNIT
-            + connection.auth_bytes / IDENTITY_BYTES_PER_COST_UNIT;
+            + usize::from(connection.auth_bytes) / IDENTITY_BYTES_PER_COST_UNIT;
     }
 
     /// Sends the core's responses to the dequeued read `first` and the reads after it. If the core

@@ -32,30 +32,37 @@ pub(super) fn large_set_watches_op(frame: &[u8]) -> Option<OpCode> {
     op.filter(|op| matches!(op, OpCode::SetWatches | OpCode::SetWatches2))
 }
 
-/// The position in a `setWatches` request.
+/// The position in a `setWatches` request. It is small, because every connection has room for one.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SetWatchesCursor {
     /// The last zxid that the client has seen.
     pub(super) since: i64,
-    /// The number of body bytes that are processed.
-    pub(super) offset: usize,
-    /// The unfinished lists, and the number of paths left in the first one once it is started.
-    lists: &'static [WatchList],
-    left: Option<usize>,
+    /// The number of body bytes that are processed. A frame's length fits in 31 bits.
+    offset: u32,
+    /// The number of paths left in the current list, once it is started.
+    left: Option<u32>,
+    /// The index of the current list in [`LISTS`], and the number of lists in the request.
+    list: u8,
+    list_count: u8,
 }
 
 impl SetWatchesCursor {
     /// Creates a cursor at the start of `body`. A truncated request fails here, before any watch is
     /// set.
     pub(super) fn new(op: OpCode, body: &[u8]) -> Result<Self, ErrorCode> {
-        let lists = if op == OpCode::SetWatches { &LISTS[..3] } else { &LISTS[..] };
+        let list_count = if op == OpCode::SetWatches { 3 } else { LISTS.len() as u8 };
         let mut reader = Reader::new(body);
         let since = decode_record(&mut reader)?;
-        let offset = reader.offset();
-        for _ in lists {
+        let offset = reader.offset() as u32;
+        for _ in 0..list_count {
             decode_record::<Option<Vec<Skipped>>>(&mut reader)?;
         }
-        Ok(Self { since, offset, lists, left: None })
+        Ok(Self { since, offset, left: None, list: 0, list_count })
+    }
+
+    /// Returns the number of body bytes that are processed.
+    pub(super) const fn offset(&self) -> usize {
+        self.offset as usize
     }
 
     /// Returns the next path of `body`. Fails with `MarshallingError` at a null list.
@@ -63,16 +70,16 @@ impl SetWatchesCursor {
         &mut self,
         body: &'a [u8],
     ) -> Result<Option<(WatchList, Text<'a>)>, ErrorCode> {
-        let mut reader = Reader::new(&body[self.offset..]);
-        while let Some((list, others)) = self.lists.split_first() {
+        let mut reader = Reader::new(&body[self.offset()..]);
+        while self.list < self.list_count {
             let left = self.left.map_or_else(|| count(&mut reader), Ok)?;
             self.left = left.checked_sub(1);
             if self.left.is_some() {
                 let path = decode_record(&mut reader)?;
-                self.offset += reader.offset();
-                return Ok(Some((*list, path)));
+                self.offset += reader.offset() as u32;
+                return Ok(Some((LISTS[usize::from(self.list)], path)));
             }
-            self.lists = others;
+            self.list += 1;
         }
         Ok(None)
     }
@@ -80,10 +87,10 @@ impl SetWatchesCursor {
 
 /// Reads the length of a list. As in Apache ZooKeeper, a negative length other than -1 (null) means
 /// an empty list.
-fn count(reader: &mut Reader<'_>) -> Result<usize, ErrorCode> {
+fn count(reader: &mut Reader<'_>) -> Result<u32, ErrorCode> {
     match decode_record::<i32>(reader)? {
         -1 => Err(ErrorCode::MarshallingError),
-        count => Ok(usize::try_from(count).unwrap_or(0)),
+        count => Ok(u32::try_from(count).unwrap_or(0)),
     }
 }
 

@@ -21,6 +21,7 @@ use super::stats::{ClosedForMemory, Counters};
 use super::tally::Activity;
 use crate::deferred_drop::DeferredDrop;
 use crate::io::Input;
+use crate::output_buffer::SpareBuffer;
 use crate::request::{Client, ConnectionId, ShardId};
 
 /// The kind of work that a shard has just done, for `Shard::after_step`.
@@ -49,6 +50,7 @@ pub(super) struct ShardState {
     pub(super) watches: WatchTable,
     /// The time at which the current call started.
     pub(super) now: Micros,
+    pub(super) spare_output: SpareBuffer,
 
     // The limits, and the usage of each limited resource.
     pub(super) limits: Limits,
@@ -105,6 +107,7 @@ impl ShardState {
             has_stored_users: false,
             watches: WatchTable::new(limits.hash_seed),
             now: Micros::default(),
+            spare_output: SpareBuffer::default(),
             limits,
             admission: Admission::new(&limits, &usage),
             memory_growth: MemoryGrowth::new(limits.connection_bytes, usage.shards()),
@@ -178,9 +181,7 @@ impl ShardState {
 
     /// Appends a request of size `bytes` to the connection's queue and charges it to the shard.
     pub(super) fn enqueue(&mut self, connection: &mut Connection, bytes: usize, request: Pending) {
-        let bytes = bytes + std::mem::take(&mut connection.overtaking_bytes);
-        self.admission.add(bytes);
-        connection.pending.push(bytes, request);
+        self.admission.add(connection.pending.push(bytes, request));
     }
 
     /// Removes the connection's oldest request so that it can be answered.

@@ -159,6 +159,7 @@ impl ShardState {
         connection: &Connection,
         zxid: i64,
     ) {
+        self.watches.set_processed(self.last_processed.0);
         let before = self.watches.bytes();
         self.watches.add(kind, path, watcher(connection.id), zxid);
         self.memory_growth.add(self.watches.bytes() - before);
@@ -222,9 +223,9 @@ impl ShardState {
         else {
             return false;
         };
-        let end = cursor.offset + SET_WATCHES_CHUNK_BYTES;
+        let end = cursor.offset() + SET_WATCHES_CHUNK_BYTES;
         self.wake(connection);
-        while cursor.offset < end {
+        while cursor.offset() < end {
             let Ok(Some((list, path))) = cursor.next(&body) else { return false };
             if self.rearm(tree, connection, list, &path, cursor.since, tree.last_zxid()).is_err() {
                 return false;

@@ -69,6 +69,7 @@ pub(crate) struct Setup {
     pub(crate) proposed_bytes: usize,
     pub(crate) snapshot_txns: u32,
     pub(crate) snapshot_bytes: u64,
+    pub(crate) failure_timeout_ms: u64,
     /// The number of extra servers that are not members yet. If there are any, reconfiguration is
     /// enabled.
     pub(crate) joiners: u64,
@@ -94,6 +95,7 @@ impl Ensemble {
                 init_limit_ticks: 10,
                 sync_limit_ticks: 5,
                 finalize_wait_ms: 50,
+                failure_timeout_ms: setup.failure_timeout_ms,
                 history_bytes_max: setup.history_bytes,
                 epoch_length_max: EPOCH_LENGTH_MAX,
             };
@@ -225,6 +227,12 @@ impl Ensemble {
             PeerTask::Dial { link, leader, .. } => self.dials.push_back(((id, link), leader)),
             PeerTask::Send { message: PeerMessage::Zab(zab::Message::Ping { .. }), .. }
                 if self.drops_pings => {}
+            // Scripts deliver one packet at a time.
+            PeerTask::Send { link, message: PeerMessage::Zab(run @ zab::Message::Run(_)) } => {
+                for packet in run.into_packets() {
+                    self.send((id, link), Packet::Message(PeerMessage::Zab(packet)));
+                }
+            }
             PeerTask::Send { link, message } => {
                 if let Some(text) = message_text(&message) {
                     let to = self.far_ends.get(&(id, link)).map_or(0, |far| far.0.0);

@@ -5,6 +5,7 @@
 //! | `ensemble voters=3 observers=0 shards=1` | Creates stopped servers. |
 //! | … `history-bytes=N snapshot-txns=N proposed-bytes=N sessions=N` | Sets these limits. |
 //! | … `joiners=N` | Adds non-members and enables reconfiguration. |
+//! | … `failure-timeout-ms=N` | Enables heartbeats and pre-votes. |
 //! | … `chunk-operations=N` | Makes servers yield after N operations. |
 //! | … `reap-ms=N reap-per-minute=N never-used-ms=N` | Deletes containers and TTL znodes. |
 //! | … `ttl=1 enforce-quota=1 read-only=1 audit=1 snapshot-on-leading=1` | Enables these. |
@@ -31,6 +32,7 @@
 //! | `c1 forget`, `c1 reset-xid` | Forgets the session; restarts the xids from 1. |
 //! | `c2 adopt c1` | Takes over the session of c1, which is now a stale connection. |
 //! | `c1 create PATH DATA MODE`, `set`, `delete` | Sends a write. |
+//! | `c1 create PATH bytes-5000` | Creates a znode with 5,000 bytes of data. |
 //! | `c1 multi MODE PATH…` | Sends a multi that creates these znodes. |
 //! | `c1 set-acl PATH`, `c1 auth USER:PASSWORD` | Makes a znode read-only; authenticates. |
 //! | `c1 allow-read-only` | Lets the next connections accept a read-only server. |
@@ -267,6 +269,7 @@ fn parse_setup(arguments: &[Argument]) -> Outcome<Setup> {
         proposed_bytes: usize::try_from(number("proposed-bytes", 1 << 20)?)?,
         snapshot_txns: u32::try_from(number("snapshot-txns", 100_000)?)?,
         snapshot_bytes: number("snapshot-bytes", u64::MAX)?,
+        failure_timeout_ms: number("failure-timeout-ms", 0)?,
         joiners: number("joiners", 0)?,
         features: parse_features(number)?,
     })

@@ -35,7 +35,9 @@ pub(crate) fn request(
 ) -> Result<OpCode, String> {
     let path = path(words.get(1).copied().unwrap_or_default());
     let path = Text::new(&path);
-    let data = words.get(2).map(|word| word.as_bytes());
+    let length = words.get(2).and_then(|word| word.strip_prefix("bytes-")?.parse().ok());
+    let filler = length.map(|length| vec![b'x'; length]);
+    let data = filler.as_deref().or(words.get(2).map(|word| word.as_bytes()));
     let read = ReadRequest { path: path.clone(), watch: watch == Watch::Set };
     let (op, body): (OpCode, &dyn Encode) = match words[0] {
         "create" => match create(path, data, words.get(3).copied().unwrap_or("persistent"))? {

@@ -4,13 +4,16 @@
 //! out of order is a violation even if the packet never arrives.
 
 use replica::{Input, PeerMessage};
-use zab::{LinkId, MemberStatus, Message, Zxid};
+use zab::{LinkId, MemberStatus, Message, RunKind, Zxid};
 
 use super::ghosts::{Check, HandshakeStage, LinkGhost, name};
 
 impl Check {
     /// Checks a packet that a server sends.
     pub(crate) fn on_send(&mut self, host: usize, link: LinkId, message: &Message) {
+        if let Message::Run(_) = message {
+            return message.clone().into_packets().for_each(|it| self.on_send(host, link, &it));
+        }
         self.check_sender(host, link, message);
         match message {
             Message::Propose { zxid, .. } => self.on_proposal(host, link, *zxid),
@@ -54,6 +57,7 @@ impl Check {
                 _ => false,
             },
             Message::Ack { .. } => sent == HandshakeStage::UpToDate,
+            Message::Run(_) => unreachable!("a run is checked packet by packet"),
             Message::LeaderInfo { .. } => {
                 sent == HandshakeStage::Nothing && received == HandshakeStage::Epoch
             }
@@ -72,6 +76,7 @@ impl Check {
             | Message::Inform { .. }
             | Message::InformAndActivate { .. } => sent >= HandshakeStage::Plan,
             Message::Ping { .. } => sent >= HandshakeStage::NewLeader,
+            Message::Heartbeat { .. } => sent == HandshakeStage::UpToDate,
         };
         it.sent = stage_after(sent, message);
         if !is_legal {
@@ -147,10 +152,11 @@ impl Check {
         self.coverage.on_input(role, phase, input);
         let (link, is_from_leader, received) = match input {
             Input::Message { link, message: PeerMessage::Zab(message) } => match message {
-                Message::Ping { .. } => return,
+                Message::Ping { .. } | Message::Heartbeat { .. } => return,
                 Message::LearnerInfo { .. } | Message::AckEpoch { .. } | Message::Ack { .. } => {
                     (*link, false, Some(message))
                 }
+                Message::Run(run) => (*link, run.kind() == RunKind::Commit, Some(message)),
                 _ => (*link, true, Some(message)),
             },
             Input::Message { link, message } => match message {
@@ -196,8 +202,10 @@ fn stage_after(sent: HandshakeStage, message: &Message) -> HandshakeStage {
             sent => sent.max(HandshakeStage::NewLeader),
         },
         Message::Ack { .. }
+        | Message::Run(_)
         | Message::Propose { .. }
         | Message::Commit { .. }
+        | Message::Heartbeat { .. }
         | Message::CommitAndActivate { .. }
         | Message::Inform { .. }
         | Message::InformAndActivate { .. }

@@ -26,6 +26,11 @@ const VALUE_BYTES_MAX: u64 = 60;
 impl Client {
     /// Draws the client's next request.
     pub(crate) fn draw(&mut self, client_id: usize) -> ClientRequest {
+        if self.profile.pinned_to.is_some() {
+            let data = self.value(client_id);
+            let write = SetDataRequest { path: "/".into(), data: Some(&data), version: -1 };
+            return ClientRequest::new(OpCode::SetData, &write);
+        }
         if let Some(request) = self.draw_for_feature() {
             return request;
         }

@@ -34,6 +34,12 @@ pub(super) fn packet(
 ) -> Option<Vec<Message>> {
     let leads = matches!(member_status, MemberStatus::Leading { .. });
     match (injected_bug, message) {
+        (_, Message::Run(_)) => {
+            let altered = |single| {
+                packet(injected_bug, bug_state, member_status, &single).unwrap_or(vec![single])
+            };
+            Some(message.clone().into_packets().flat_map(altered).collect())
+        }
         (InjectedBug::ProposalSkipped, Message::Propose { .. })
             if leads && bug_state.is_due(20) =>
         {
@@ -282,13 +288,14 @@ impl World {
         };
         let bug_state = &mut process.bug_state;
         match &mut input {
-            Input::Message { message: PeerMessage::Zab(Message::Ack { zxid }), .. }
-                if injected_bug == InjectedBug::AllMustAcknowledge =>
+            Input::Message { message: PeerMessage::Zab(message), .. }
+                if let Some(acks) =
+                    message.as_run().filter(|it| it.kind() == zab::RunKind::Ack) =>
             {
-                let counts = zxid.counter() == 0 || !is_one_missing;
-                return (if counts { vec![input] } else { Vec::new() }, None);
-            }
-            Input::Message { message: PeerMessage::Zab(Message::Ack { .. }), .. } => {
+                if injected_bug == InjectedBug::AllMustAcknowledge {
+                    let counts = acks.first().counter() == 0 || !is_one_missing;
+                    return (if counts { vec![input] } else { Vec::new() }, None);
+                }
                 let forged = self.forge_acks_of_change(host);
                 return ([input].into_iter().chain(forged).collect(), None);
             }

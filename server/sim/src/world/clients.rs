@@ -93,7 +93,8 @@ impl World {
     }
 
     fn client_thinks(&mut self, client: usize) {
-        let is_fast = self.responses < FAST_RESPONSES_MAX;
+        let is_timed = self.clients[client].profile.pinned_to.is_some();
+        let is_fast = is_timed || self.responses < FAST_RESPONSES_MAX;
         self.client_sleeps(client, if is_fast { self.profile.think_us } else { SLOW_THINK_US });
     }
 
@@ -113,6 +114,7 @@ impl World {
         if it.session.is_some_and(|(id, _)| model.is_local(id)) && it.random.one_in(2) {
             host = it.host;
         }
+        let host = it.profile.pinned_to.unwrap_or(host);
         it.begin_attempt(host, self.now);
         it.resumes_global_session = it.session.is_some_and(|(id, _)| !model.is_local(id));
         let attempt = it.attempt;

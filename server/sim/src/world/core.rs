@@ -373,6 +373,7 @@ fn check_report(check: &mut Check, host: usize, now: Millis, report: &Report, ti
             check.fail("EqualDigests", format!("{} reports another digest at {zxid}", name(host)));
         }
         Report::ReadOnlyStarted => check.on_read_only_started(host),
+        Report::Failover(event) => check.coverage.on_failover(event),
         Report::Audit(event) => check.on_audit(event),
         _ => {}
     }

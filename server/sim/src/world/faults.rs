@@ -80,7 +80,10 @@ impl World {
                 self.hosts[host].disk.fail_next_sync(shown);
             }
             Fault::SlowDisk => self.hosts[host].slow_until = self.until(),
-            Fault::Pause if self.runs(host) && !self.hosts[host].is_paused => self.pause(host),
+            Fault::Pause if self.runs(host) && !self.hosts[host].is_paused => {
+                let until = self.until();
+                self.pause(host, until);
+            }
             Fault::Cut | Fault::OneWayCut if self.hosts.len() > 1 => {
                 let other = (host + 1 + self.below(self.hosts.len() - 1)) % self.hosts.len();
                 let until = self.until();
@@ -156,12 +159,11 @@ impl World {
         }
     }
 
-    fn pause(&mut self, host: usize) {
+    pub(crate) fn pause(&mut self, host: usize, until: Time) {
         self.trace.line(self.now, || format!("{} pauses", name(host)));
         self.hosts[host].is_paused = true;
-        let at = self.until();
         let incarnation = self.hosts[host].incarnation;
-        self.schedule(at, Event::Resume { host, incarnation });
+        self.schedule(until, Event::Resume { host, incarnation });
     }
 
     fn set_clock(&mut self, host: usize) {

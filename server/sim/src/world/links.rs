@@ -317,11 +317,17 @@ impl World {
         self.election_host_stopped(host);
     }
 
-    /// Blocks all traffic from one host to another until the time `until`.
-    pub(super) fn cut(&mut self, from: usize, to: usize, until: Time) {
+    /// Blocks all traffic from one host to another until the time `until`. No connection fails, so
+    /// only the servers' own timeouts can detect it.
+    pub(crate) fn drop_packets(&mut self, from: usize, to: usize, until: Time) {
         self.trace.line(self.now, || format!("{} cannot reach {}", name(from), name(to)));
         self.network.cut(from, to, until);
         self.schedule(until, Event::Heal);
+    }
+
+    /// Like [`Self::drop_packets`], but the connections between the hosts may also fail.
+    pub(crate) fn cut(&mut self, from: usize, to: usize, until: Time) {
+        self.drop_packets(from, to, until);
         for connection in self.network.links_between(from, to) {
             for side in 0..2 {
                 // An end that has nothing to send may never notice the cut.

@@ -176,6 +176,7 @@ impl World {
         }
         self.draw_reconfig_key(host, &mut config, recovered);
         self.draw_passwords(host, &mut config, recovered);
+        self.vary_failure_timeout(&mut config.zab);
         Some(config)
     }
 
@@ -347,6 +348,10 @@ impl World {
     }
 
     fn log_step(&mut self, host: usize) {
+        let stalled_until = self.hosts[host].stalled_until;
+        if self.now < stalled_until {
+            return self.schedule_host(stalled_until, host, HostEvent::LogStep);
+        }
         let Some(process) = &mut self.hosts[host].process else { return };
         process.log.is_scheduled = false;
         let done = match process.log.step(&mut self.check) {

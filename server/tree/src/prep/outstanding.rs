@@ -52,18 +52,22 @@ impl PendingNode {
 pub(super) struct PathEntry<'p> {
     path: &'p str,
     hash: u64,
-    /// The path's existing allocation in the tree or the overlay, if it has one.
-    shared: Option<Arc<str>>,
     /// The znode's digest term, or 0 if there is no znode.
     term: u32,
     pub(super) node: Option<PendingNode>,
 }
 
-/// The newest outstanding change to one path. `node` is `None` for a delete.
-#[derive(Clone, Debug)]
-struct PendingChange {
-    path: Arc<str>,
+/// A path with its newest outstanding change.
+#[derive(Debug)]
+struct PendingPath {
+    path: Box<str>,
     hash: u64,
+    change: PendingChange,
+}
+
+/// An outstanding change to one path. `node` is `None` for a delete.
+#[derive(Debug)]
+struct PendingChange {
     zxid: i64,
     node: Option<PendingNode>,
     term: u32,
@@ -85,20 +89,24 @@ struct PendingSession {
 /// The znode or session that an outstanding change applies to.
 #[derive(Debug)]
 enum ChangeKey {
-    Node { path: Arc<str>, hash: u64 },
+    /// Paths with the same hash may be pruned in either order, because they are pruned together.
+    Node {
+        hash: u64,
+    },
     Session(i64),
 }
 
 /// The state before a change, for rolling the change back.
 #[derive(Debug)]
 struct Undo {
+    path: Box<str>,
     before: Option<Box<PendingChange>>,
     digest: Option<u64>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Outstanding {
-    nodes: HashTable<PendingChange>,
+    nodes: HashTable<PendingPath>,
     sessions: HashMap<i64, PendingSession, FixedState>,
     /// The sessions with an outstanding close, each with the zxid of the close. Their znodes in the
     /// tree count as deleted without an entry in `nodes`, because there may be a hundred thousand
@@ -125,27 +133,30 @@ impl Outstanding {
         self.order.len()
     }
 
+    #[inline]
+    fn find(&self, hash: u64, path: &str) -> Option<&PendingChange> {
+        self.nodes.find(hash, |it| it.hash == hash && *it.path == *path).map(|it| &it.change)
+    }
+
     /// Returns the state that `path` will have once all outstanding changes are applied.
     pub(super) fn lookup<'p>(&self, tree: &DataTree, path: &'p str) -> PathEntry<'p> {
-        let hash = tree.nodes.hash(path);
-        if let Some(change) = self.nodes.find(hash, |it| *it.path == *path) {
-            let shared = Some(change.path.clone());
-            return PathEntry { path, hash, shared, term: change.term, node: change.node.clone() };
+        let hash = tree.nodes.hash(path.as_bytes());
+        if let Some(change) = self.find(hash, path) {
+            return PathEntry { path, hash, term: change.term, node: change.node.clone() };
         }
         let is_closed =
             |owner| matches!(owner, Owner::Session(it) if self.closed.contains_key(&it));
-        match tree.nodes.get_hashed(hash, path).filter(|node| !is_closed(node.owner())) {
-            None => PathEntry { path, hash, shared: None, term: 0, node: None },
+        match tree.nodes.get_hashed(hash, path.as_bytes()).filter(|node| !is_closed(node.owner())) {
+            None => PathEntry { path, hash, term: 0, node: None },
             Some(node) => {
                 let pending = PendingNode {
-                    stat: node.stat,
+                    stat: node.persisted(),
                     num_children: node.num_children(),
                     acl: tree.acl(node).clone(),
-                    content_crc: node.content_crc,
+                    content_crc: node.record.content_crc(),
                     data_bytes: node.data_bytes(),
                 };
-                let shared = Some(node.path.clone());
-                PathEntry { path, hash, shared, term: node.term, node: Some(pending) }
+                PathEntry { path, hash, term: node.record.term(), node: Some(pending) }
             }
         }
     }
@@ -188,16 +199,16 @@ impl Outstanding {
         session: i64,
         path: &str,
     ) -> bool {
-        let hash = tree.nodes.hash(path);
-        match self.nodes.find(hash, |it| *it.path == *path) {
+        let hash = tree.nodes.hash(path.as_bytes());
+        match self.find(hash, path) {
             Some(change) if change.session() != Some(session) => return false,
             Some(_) => self.put(tree, zxid, PathEntry { node: None, ..self.lookup(tree, path) }),
             None => {
                 let node = tree
                     .nodes
-                    .get_hashed(hash, path)
+                    .get_hashed(hash, path.as_bytes())
                     .expect("a session's ephemeral exists in the tree");
-                self.digest = Some(digest::exchange(self.digest(tree), node.term, 0));
+                self.digest = Some(digest::exchange(self.digest(tree), node.record.term(), 0));
                 self.path_operations += path_cost(path);
             }
         }
@@ -214,22 +225,20 @@ impl Outstanding {
     /// Records `entry` as the state of its path after the transaction `zxid`. An entry without a
     /// node records a delete.
     pub(super) fn put(&mut self, tree: &DataTree, zxid: i64, entry: PathEntry<'_>) {
-        let PathEntry { path, hash, shared, term: before, node } = entry;
+        let PathEntry { path, hash, term: before, node } = entry;
         self.path_operations += path_cost(path);
         let term = node.as_ref().map_or(0, |node| digest::term(path, node.content_crc, &node.stat));
         let digest = digest::exchange(self.digest(tree), before, term);
-        let path = shared.unwrap_or_else(|| path.into());
-        let change = PendingChange { path: path.clone(), hash, zxid, node, term };
-        let before = self.replace(&path, hash, Some(change));
+        let before = self.replace(path, hash, Some(PendingChange { zxid, node, term }));
         let digest = self.digest.replace(digest);
         // Queue a path only once per transaction, even if it is the parent of many changed znodes.
         if before.as_ref().is_some_and(|it| it.zxid == zxid) {
             return;
         }
         if let Some(group) = &mut self.group {
-            group.push(Undo { before: before.map(Box::new), digest });
+            group.push(Undo { path: path.into(), before: before.map(Box::new), digest });
         }
-        self.order.push_back((zxid, ChangeKey::Node { path, hash }));
+        self.order.push_back((zxid, ChangeKey::Node { hash }));
     }
 
     /// Records that the transaction `zxid` creates or closes a session.
@@ -251,8 +260,8 @@ impl Outstanding {
     /// Rolls back the open group, newest change first, until `budget` is spent. Returns true when
     /// the rollback is complete.
     pub(super) fn roll_back(&mut self, budget: &mut Budget) -> bool {
-        while let Some(Undo { before, digest }) = self.group.as_mut().and_then(Vec::pop) {
-            let Some((_, ChangeKey::Node { path, hash })) = self.order.pop_back() else {
+        while let Some(Undo { path, before, digest }) = self.group.as_mut().and_then(Vec::pop) {
+            let Some((_, ChangeKey::Node { hash })) = self.order.pop_back() else {
                 unreachable!("an open group holds the newest changes, all of them to znodes")
             };
             self.replace(&path, hash, before.map(|it| *it));
@@ -278,7 +287,7 @@ impl Outstanding {
             let first = self.order.pop_front_if(|(change_zxid, _)| *change_zxid <= self.applied);
             let Some((change_zxid, key)) = first else { break };
             match key {
-                ChangeKey::Node { path, hash } => self.forget(&path, hash, change_zxid),
+                ChangeKey::Node { hash } => self.forget(hash, change_zxid),
                 ChangeKey::Session(session) => {
                     if self.closed.get(&session) == Some(&change_zxid) {
                         self.closed.remove(&session);
@@ -295,40 +304,41 @@ impl Outstanding {
     }
 
     /// Removes the change that `zxid` made to a path, unless a later change has replaced it.
-    fn forget(&mut self, path: &Arc<str>, hash: u64, zxid: i64) {
-        let is_it = |it: &PendingChange| it.zxid == zxid && it.path == *path;
+    fn forget(&mut self, hash: u64, zxid: i64) {
+        let is_it = |it: &PendingPath| it.change.zxid == zxid && it.hash == hash;
         if let Ok(entry) = self.nodes.find_entry(hash, is_it) {
             let (gone, _) = entry.remove();
-            if let Some(session) = gone.session() {
-                self.owned.remove(&(session, gone.path));
+            if let Some(session) = gone.change.session() {
+                self.owned.remove(&(session, gone.path.into()));
             }
         }
     }
 
     fn replace(
         &mut self,
-        path: &Arc<str>,
+        path: &str,
         hash: u64,
         change: Option<PendingChange>,
     ) -> Option<PendingChange> {
         let owner = change.as_ref().and_then(PendingChange::session);
-        let before = match self.nodes.entry(hash, |it| it.path == *path, |it| it.hash) {
+        let is_it = |it: &PendingPath| it.hash == hash && *it.path == *path;
+        let before = match self.nodes.entry(hash, is_it, |it| it.hash) {
             Entry::Occupied(mut entry) => Some(match change {
-                Some(change) => std::mem::replace(entry.get_mut(), change),
-                None => entry.remove().0,
+                Some(change) => std::mem::replace(&mut entry.get_mut().change, change),
+                None => entry.remove().0.change,
             }),
             Entry::Vacant(entry) => {
                 if let Some(change) = change {
-                    entry.insert(change);
+                    entry.insert(PendingPath { path: path.into(), hash, change });
                 }
                 None
             }
         };
         if let Some(session) = before.as_ref().and_then(PendingChange::session) {
-            self.owned.remove(&(session, path.clone()));
+            self.owned.remove(&(session, path.into()));
         }
         if let Some(session) = owner {
-            self.owned.insert((session, path.clone()));
+            self.owned.insert((session, path.into()));
         }
         before
     }

@@ -23,7 +23,7 @@ use crate::acl::{self, AclList};
 use crate::budget::Budget;
 use crate::node::{self, Owner, TTL_MAX_MS};
 use crate::tree::{CONFIG_VERSION, DataTree};
-use crate::{digest, memory, path, users};
+use crate::{digest, memory, node_store, path, users};
 
 /// The fields that all kinds of create requests share.
 struct Create<'r> {
@@ -170,8 +170,15 @@ impl<'a> TxnBuilder<'a> {
         }
         let acl = self.inherit(acl, &parent.acl)?;
         self.limits.check_quota(self.tree, &path, 1, node::data_bytes(create.data))?;
+        let mut bytes = node_store::new_znode_bytes(&path, create.data);
+        if parent.num_children == 0 {
+            bytes += memory::of_directory(path::name_offset(parent_path));
+        }
+        if owner != Owner::Persistent {
+            bytes += memory::of_set_entry(&path);
+        }
         // The ACL counts even if the tree has it already, which saves a lookup.
-        self.reserve(memory::of_znode(&path, create.data) + acl.memory_bytes())?;
+        self.reserve(bytes + acl.memory_bytes())?;
 
         let parent_cversion = parent.stat.cversion.wrapping_add(1);
         parent.stat.cversion = parent_cversion;

@@ -11,6 +11,9 @@ use crate::path;
 /// `jute.maxbuffer` in use, but low enough to reject most garbage immediately.
 const LENGTH_MAX: usize = 1 << 28;
 
+/// The bytes of a chunk that are copied first to complete an entry. Most entries are smaller.
+const COPIED_BYTES_MIN: usize = 1024;
+
 /// The result of feeding a chunk to a reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FeedStatus {
@@ -107,22 +110,24 @@ impl EntryReader {
         chunk: &[u8],
         mut visit: impl FnMut(Entry<'_>) -> Result<(), String>,
     ) -> Result<FeedStatus, SnapshotError> {
-        if self.partial.is_empty() {
-            let used = self.take_entries(chunk, &mut visit)?;
-            if matches!(self.state, State::Done) {
-                return Ok(FeedStatus::Done { consumed: used });
-            }
-            self.partial.extend_from_slice(&chunk[used..]);
-        } else {
+        let mut start = 0;
+        while !self.partial.is_empty() && start < chunk.len() {
+            // Copy little more than the rest of the entry. Doubling keeps the total work linear.
             let had = self.partial.len();
+            let added = had.max(COPIED_BYTES_MIN).min(chunk.len() - start);
             let mut bytes = std::mem::take(&mut self.partial);
-            bytes.extend_from_slice(chunk);
-            let used = self.take_entries(&bytes, &mut visit)?;
-            if matches!(self.state, State::Done) {
-                return Ok(FeedStatus::Done { consumed: used - had });
+            bytes.extend_from_slice(&chunk[start..start + added]);
+            match self.take_entries(&bytes, &mut visit)? {
+                0 => (self.partial, start) = (bytes, start + added),
+                used => start += used - had,
             }
-            bytes.drain(..used);
-            self.partial = bytes;
+        }
+        if self.partial.is_empty() {
+            start += self.take_entries(&chunk[start..], &mut visit)?;
+            if matches!(self.state, State::Done) {
+                return Ok(FeedStatus::Done { consumed: start });
+            }
+            self.partial.extend_from_slice(&chunk[start..]);
         }
         Ok(FeedStatus::NeedMore)
     }
@@ -188,7 +193,7 @@ fn parse<'a>(
         State::Node => match <&str>::decode(reader)? {
             path::ROOT => (Some(Entry::End), State::Done),
             path => {
-                let path = if path.is_empty() { path::ROOT } else { path };
+                let path = path::or_root(path);
                 let data = Option::<&[u8]>::decode(reader)?;
                 let (acl, stat) = (i64::decode(reader)?, StatPersisted::decode(reader)?);
                 (Some(Entry::Znode { path, data, acl, stat }), State::Node)

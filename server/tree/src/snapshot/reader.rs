@@ -1,9 +1,17 @@
 //! Deserializes a tree from chunks of any size.
 
+use jute::data::StatPersisted;
+
 use super::entries::{Entry, EntryReader, FeedStatus, SnapshotError};
 use crate::acl::AclList;
+use crate::descendants::Slot;
+use crate::name_block::BlockBuilder;
+use crate::name_set::Name;
+use crate::node::Owner;
+use crate::node_store::NewNode;
+use crate::pages::Location;
 use crate::path;
-use crate::tree::{DataTree, NewNode};
+use crate::tree::DataTree;
 
 /// The highest number of an ACL list in a snapshot. Numbers count up from 1, so a higher one is
 /// garbage, and the numbers of later lists could overflow.
@@ -12,15 +20,40 @@ const ACL_NUMBER_MAX: i64 = i64::MAX / 2;
 /// Builds a [`DataTree`] from the chunks of a stream.
 #[derive(Debug)]
 pub struct TreeReader {
-    tree: DataTree,
+    builder: Builder,
     entries: EntryReader,
+}
+
+/// Adds entries to a tree. Siblings usually follow each other, so their parent is looked up once
+/// and they are added to its directory and to the index in batches.
+#[derive(Debug)]
+struct Builder {
+    tree: DataTree,
+    /// The path and the directory of the last znode's parent.
+    parent_path: String,
+    parent: Option<Slot>,
+    /// The names that are not yet in the directory `parent`.
+    names: BlockBuilder,
+    /// The records that are not yet in the index.
+    unindexed: Vec<(u32, Location)>,
+    /// Whether all children of `parent` have passed through `names` in ascending order. A greater
+    /// name is then no duplicate. Apache ZooKeeper writes children in any order.
+    is_ascending: bool,
 }
 
 impl TreeReader {
     /// Creates a reader. See [`DataTree::new`] for `hash_seed`.
     #[must_use]
     pub fn new(hash_seed: u64) -> Self {
-        Self { tree: DataTree::empty(hash_seed), entries: EntryReader::default() }
+        let builder = Builder {
+            tree: DataTree::empty(hash_seed),
+            parent_path: String::new(),
+            parent: None,
+            names: BlockBuilder::default(),
+            unindexed: Vec::new(),
+            is_ascending: false,
+        };
+        Self { builder, entries: EntryReader::default() }
     }
 
     /// Consumes the next chunk. Call [`finish`](Self::finish) after [`FeedStatus::Done`].
@@ -28,62 +61,129 @@ impl TreeReader {
     /// # Errors
     /// If the stream is invalid. The reader is unusable after an error.
     pub fn feed(&mut self, chunk: &[u8]) -> Result<FeedStatus, SnapshotError> {
-        self.entries.feed(chunk, |entry| add(&mut self.tree, entry))
+        self.entries.feed(chunk, |entry| self.builder.add(entry))
     }
 
     /// Returns the tree, with `last_zxid` as its last transaction.
     ///
     /// # Errors
     /// If the stream is incomplete.
-    pub fn finish(mut self, last_zxid: i64) -> Result<DataTree, SnapshotError> {
+    pub fn finish(self, last_zxid: i64) -> Result<DataTree, SnapshotError> {
         self.entries.finish()?;
-        self.tree.acls.drop_unused();
-        self.tree.ensure_config_node();
-        self.tree.recount_quotas();
-        self.tree.last_zxid = last_zxid;
-        Ok(self.tree)
+        let mut tree = self.builder.tree;
+        tree.acls.drop_unused();
+        tree.ensure_config_node();
+        tree.recount_quotas();
+        tree.last_zxid = last_zxid;
+        Ok(tree)
     }
 }
 
-fn add(tree: &mut DataTree, entry: Entry<'_>) -> Result<(), String> {
-    match entry {
-        Entry::Session { id, timeout_ms } => {
-            tree.sessions.insert(id, timeout_ms);
-        }
-        Entry::Acl { number, list } => {
-            if number > ACL_NUMBER_MAX {
-                return Err(format!("ACL list number {number} is above {ACL_NUMBER_MAX}"));
+impl Builder {
+    fn add(&mut self, entry: Entry<'_>) -> Result<(), String> {
+        match entry {
+            Entry::Session { id, timeout_ms } => {
+                self.tree.sessions.insert(id, timeout_ms);
             }
-            if !tree.acls.register(number, AclList::from_wire(&list)) {
-                return Err(format!("duplicate ACL list {number}"));
+            Entry::Acl { number, list } => {
+                if number > ACL_NUMBER_MAX {
+                    return Err(format!("ACL list number {number} is above {ACL_NUMBER_MAX}"));
+                }
+                if !self.tree.acls.register(number, AclList::from_wire(&list)) {
+                    return Err(format!("duplicate ACL list {number}"));
+                }
             }
-        }
-        Entry::Znode { path, data, acl, stat } => {
-            check_znode(tree, path, acl)?;
-            tree.acls.count_use(acl);
-            tree.insert_node(&NewNode { path, data, acl, stat });
-            tree.register_quota(path);
-        }
-        Entry::End => {
-            if tree.get(path::ROOT).is_none() {
-                return Err("the tree has no root znode".to_owned());
+            Entry::Znode { path, data, acl, stat } => self.add_znode(path, data, acl, stat)?,
+            Entry::End => {
+                self.flush();
+                if self.tree.get(path::ROOT).is_none() {
+                    return Err("the tree has no root znode".to_owned());
+                }
             }
         }
-    }
-    Ok(())
-}
-
-fn check_znode(tree: &DataTree, path: &str, acl: i64) -> Result<(), String> {
-    let is_root = path == path::ROOT;
-    if is_root && tree.get(path).is_some() {
-        Err("duplicate root znode".to_owned())
-    } else if !is_root && path::parent(path).is_none_or(|parent| tree.get(parent).is_none()) {
-        Err(format!("znode {path} comes before its parent"))
-    } else if tree.get(path).is_some() {
-        Err(format!("duplicate znode {path}"))
-    } else if !tree.acls.contains(acl) {
-        Err(format!("znode {path} refers to ACL list {acl}, which is not in the stream"))
-    } else {
         Ok(())
+    }
+
+    fn add_znode(
+        &mut self,
+        path: &str,
+        data: Option<&[u8]>,
+        acl: i64,
+        stat: StatPersisted,
+    ) -> Result<(), String> {
+        let is_sibling = self.parent.is_some() && path::parent(path) == Some(&self.parent_path);
+        let parent = match path {
+            path::ROOT => None,
+            _ if is_sibling => self.parent,
+            _ => Some(self.open_parent(path)?),
+        };
+        self.is_ascending &= !is_sibling
+            || self.names.follows_last(&path.as_bytes()[path::name_offset(&self.parent_path)..]);
+        let may_exist = !self.is_ascending || parent.is_none();
+        if may_exist {
+            self.flush_index();
+        }
+        let tree = &mut self.tree;
+        let hash = tree.nodes.hash(path.as_bytes());
+        if may_exist && tree.nodes.find(hash, path.as_bytes()).is_some() {
+            return Err(match parent {
+                None => "duplicate root znode".to_owned(),
+                Some(_) => format!("duplicate znode {path}"),
+            });
+        }
+        if !tree.acls.contains(acl) {
+            return Err(format!(
+                "znode {path} refers to ACL list {acl}, which is not in the stream"
+            ));
+        }
+        tree.acls.count_use(acl);
+        let new = NewNode { path, hash, parent, data, acl, stat };
+        let (at, name) = tree.nodes.insert_unlisted(&new);
+        self.unindexed.push((hash as u32, at));
+        tree.register_owner(Owner::from_persisted(stat.ephemeral_owner), || path.into());
+        tree.register_quota(path);
+        match (parent, name) {
+            (None, _) => {}
+            (Some(_), Name::Short(name)) => {
+                if !self.names.accepts(name) {
+                    self.flush();
+                }
+                self.names.push(name);
+            }
+            (Some(parent), name) => {
+                self.is_ascending = false;
+                tree.nodes.change_names(parent, |names| names.insert(&name));
+            }
+        }
+        Ok(())
+    }
+
+    /// Switches to the directory that lists the znode `path`.
+    fn open_parent(&mut self, path: &str) -> Result<Slot, String> {
+        let missing = || format!("znode {path} comes before its parent");
+        let parent_path = path::parent(path).ok_or_else(missing)?;
+        self.flush();
+        let nodes = &mut self.tree.nodes;
+        let at = nodes.locate(parent_path).ok_or_else(missing)?;
+        let parent = nodes.open_directory(at, parent_path);
+        nodes.compact();
+        self.is_ascending = nodes.directory(parent).names.len() == 0;
+        parent_path.clone_into(&mut self.parent_path);
+        Ok(*self.parent.insert(parent))
+    }
+
+    fn flush_index(&mut self) {
+        self.tree.nodes.index_batch(&self.unindexed);
+        self.unindexed.clear();
+    }
+
+    fn flush(&mut self) {
+        self.flush_index();
+        if let Some((parent, block)) = self.parent.zip(self.names.take()) {
+            self.tree.nodes.change_names(parent, |names| {
+                names.insert_block(&block);
+                block.size_bytes()
+            });
+        }
     }
 }

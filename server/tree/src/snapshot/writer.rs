@@ -1,11 +1,13 @@
 //! Serializes a frozen tree in chunks.
 
-use std::sync::Arc;
+use std::iter;
 
 use bytes::{BufMut, BytesMut};
 use jute::Encode;
 
+use crate::name_set::NameCursor;
 use crate::node::Znode;
+use crate::node_map::{NodeMap, PREFETCH_PATHS_MAX};
 use crate::path;
 use crate::tree::FrozenTree;
 
@@ -23,37 +25,57 @@ pub enum Progress {
 pub struct TreeWriter {
     tree: FrozenTree,
     at: Position,
+    /// The stack of a depth-first traversal of the znodes, from the root down.
+    stack: Vec<Parent>,
+    /// The path of the znode that was written last.
+    path: Vec<u8>,
 }
 
 #[derive(Debug)]
 enum Position {
     Start,
-    Session {
-        after: i64,
-    },
+    Session { after: i64 },
     AclCount,
-    Acl {
-        after: Option<i64>,
-    },
-    /// The stack of a depth-first traversal, from the root down. Each entry has the child that was
-    /// visited last.
-    Node {
-        stack: Vec<Visited>,
-    },
+    Acl { after: Option<i64> },
+    Node,
     Done,
 }
 
+/// A znode whose children are being written.
 #[derive(Debug)]
-struct Visited {
-    node: Arc<Znode>,
-    child: Option<Arc<str>>,
+struct Parent {
+    /// The offset of a child's name in its path.
+    name_offset: usize,
+    names: NameCursor,
+    /// The names of the children that are not prefetched yet.
+    ahead: NameCursor,
+    /// The number of children that have been written.
+    written: usize,
+}
+
+impl Parent {
+    /// Sets `path`, which must start with this znode's path and a slash, to that of the next child.
+    /// Returns false if no child is left.
+    fn advance(&mut self, nodes: &NodeMap, path: &mut Vec<u8>) -> bool {
+        let offset = self.name_offset;
+        let next = |names: &mut NameCursor, path: &mut Vec<u8>| {
+            path.truncate(offset);
+            names.advance().map(|name| path.extend_from_slice(name))
+        };
+        if self.written.is_multiple_of(PREFETCH_PATHS_MAX) {
+            let hashes = iter::from_fn(|| next(&mut self.ahead, path).map(|()| nodes.hash(path)));
+            nodes.prefetch(hashes.take(PREFETCH_PATHS_MAX));
+        }
+        self.written += 1;
+        next(&mut self.names, path).is_some()
+    }
 }
 
 impl TreeWriter {
     /// Creates a writer for `tree`.
     #[must_use]
     pub const fn new(tree: FrozenTree) -> Self {
-        Self { tree, at: Position::Start }
+        Self { tree, at: Position::Start, stack: Vec::new(), path: Vec::new() }
     }
 
     /// Returns the tree that is being written.
@@ -104,27 +126,21 @@ impl TreeWriter {
                     Position::Acl { after: Some(number) }
                 }
                 None => {
-                    let root = self.tree.nodes.get_shared(path::ROOT);
-                    let node = root.expect("every tree has a root").clone();
-                    put_node("", &node, out);
-                    Position::Node { stack: vec![Visited { node, child: None }] }
+                    let root = self.tree.nodes.get(path::ROOT.as_bytes());
+                    let root = root.expect("every tree has a root");
+                    put_node(root, &mut self.path, &mut self.stack, out);
+                    Position::Node
                 }
             }),
-            Position::Node { stack } => {
-                let mut stack = std::mem::take(stack);
-                while let Some(Visited { node, child }) = stack.last_mut() {
-                    let Some(next) = node.next_child_after(child.as_deref()).cloned() else {
-                        stack.pop();
+            Position::Node => {
+                while let Some(parent) = self.stack.last_mut() {
+                    if !parent.advance(&self.tree.nodes, &mut self.path) {
+                        self.stack.pop();
                         continue;
-                    };
-                    *child = Some(next.clone());
-                    let node =
-                        self.tree.nodes.get_shared(&next).expect("every child is in the node map");
-                    put_node(&next, node, out);
-                    if node.child_index.is_some() {
-                        stack.push(Visited { node: node.clone(), child: None });
                     }
-                    return Some(Position::Node { stack });
+                    let node = self.tree.nodes.get(&self.path).expect("every child is in the map");
+                    put_node(node, &mut self.path, &mut self.stack, out);
+                    return Some(Position::Node);
                 }
                 path::ROOT.encode(out);
                 None
@@ -140,9 +156,15 @@ fn put_session(session: i64, timeout_ms: i32, out: &mut BytesMut) -> Position {
     Position::Session { after: session }
 }
 
-fn put_node(path: &str, node: &Znode, out: &mut BytesMut) {
-    path.encode(out);
+/// Writes the znode at `path`, and descends into it if it has children.
+fn put_node(node: Znode<'_>, path: &mut Vec<u8>, stack: &mut Vec<Parent>, out: &mut BytesMut) {
+    Some(&path[..]).encode(out);
     node.data().encode(out);
-    out.put_i64(node.acl);
-    node.stat.encode(out);
+    out.put_i64(node.record.acl());
+    node.persisted().encode(out);
+    if let Some(directory) = node.directory() {
+        path.push(b'/');
+        let (names, ahead) = (directory.names.cursor(), directory.names.cursor());
+        stack.push(Parent { name_offset: path.len(), names, ahead, written: 0 });
+    }
 }

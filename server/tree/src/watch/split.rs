@@ -5,7 +5,7 @@ use hashbrown::HashTable;
 
 const PARTS: usize = 256;
 
-/// A hash table that grows in small steps. It allocates nothing until the first insertion.
+/// A hash table that resizes in small steps. It allocates nothing until the first insertion.
 #[derive(Debug)]
 pub(super) struct SplitTable<T> {
     parts: Vec<HashTable<T>>,
@@ -28,17 +28,14 @@ const fn part(hash: u64) -> usize {
     ((share * (0x4_0000 - share) * PARTS as u64 / 3) >> 32) as usize
 }
 
-impl<T> SplitTable<T> {
+impl<T: Eq> SplitTable<T> {
     pub(super) const fn len(&self) -> usize {
         self.len
     }
 
-    pub(super) fn find(&self, hash: u64, is: impl FnMut(&T) -> bool) -> Option<&T> {
-        self.parts.get(part(hash))?.find(hash, is)
-    }
-
-    pub(super) fn find_mut(&mut self, hash: u64, is: impl FnMut(&T) -> bool) -> Option<&mut T> {
-        self.parts.get_mut(part(hash))?.find_mut(hash, is)
+    /// Returns the entries that may have this hash.
+    pub(super) fn candidates(&self, hash: u64) -> impl Iterator<Item = &T> {
+        self.parts.get(part(hash)).into_iter().flat_map(move |table| table.iter_hash(hash))
     }
 
     /// Adds an entry that is not in the table yet.
@@ -49,19 +46,17 @@ impl<T> SplitTable<T> {
         self.len += 1;
     }
 
-    /// Applies `change` to an entry if it exists, and removes the entry if `change` returns true.
-    pub(super) fn update_or_remove(
-        &mut self,
-        hash: u64,
-        is: impl FnMut(&T) -> bool,
-        change: impl FnOnce(&mut T) -> bool,
-    ) {
+    /// Removes an entry if it exists, and shrinks a part that is mostly empty.
+    pub(super) fn remove(&mut self, entry: &T, hash_of: impl Fn(&T) -> u64) {
+        let hash = hash_of(entry);
         if let Some(table) = self.parts.get_mut(part(hash))
-            && let Ok(mut entry) = table.find_entry(hash, is)
-            && change(entry.get_mut())
+            && let Ok(found) = table.find_entry(hash, |it| it == entry)
         {
-            entry.remove();
+            found.remove();
             self.len -= 1;
+            if table.len() < table.num_buckets() / 8 {
+                table.shrink_to(2 * table.len(), hash_of);
+            }
         }
     }
 

@@ -1,5 +1,7 @@
 //! Tests event delivery and memory accounting in the watch table.
 
+mod model;
+
 use super::*;
 
 const WATCHER: WatcherId = WatcherId(1);
@@ -47,7 +49,7 @@ fn setting_a_watch_again_loses_no_change_in_flight() {
 fn table_drops_paths_and_watchers_without_watches() {
     let mut table = WatchTable::new(0);
     for watcher in (0..50).map(WatcherId) {
-        for &kind in KINDS {
+        for kind in KINDS {
             table.add(kind, "/a", watcher, 0);
             table.add(kind, "/b", watcher, 0);
         }
@@ -66,20 +68,21 @@ fn table_drops_paths_and_watchers_without_watches() {
 fn watcher_memory_counts_its_watches_and_their_paths() {
     let mut table = WatchTable::new(0);
     table.add(WatchKind::Data, "/a", WATCHER, 0);
-    let first = table.bytes_of(WATCHER);
+    let short = table.bytes_of(WATCHER) - WATCHER_BYTES;
     table.add(WatchKind::Child, "/a", WATCHER, 0);
-    assert_eq!(table.bytes_of(WATCHER), 2 * first);
+    assert_eq!(table.bytes_of(WATCHER), WATCHER_BYTES + 2 * short);
     assert!(table.remove(WatchKind::Child, "/a", WATCHER));
     let long = "/long".repeat(1000);
     table.add(WatchKind::Data, &long, WATCHER, 0);
-    assert_eq!(table.bytes_of(WATCHER), 2 * first + 4998);
+    let both = table.bytes_of(WATCHER);
+    assert!((5000..5100).contains(&(both - WATCHER_BYTES - short)), "{both}");
     table.add(WatchKind::Data, &long, WatcherId(2), 0);
-    assert_eq!(table.bytes(), 2 * first + 4998 + WATCH_BYTES, "a shared path counts once");
+    assert_eq!(table.bytes(), both + WATCHER_BYTES + WATCH_BYTES, "a shared path counts once");
     assert!(table.remove(WatchKind::Data, &long, WATCHER));
-    assert_eq!(table.bytes_of(WATCHER), first);
+    assert_eq!(table.bytes_of(WATCHER), WATCHER_BYTES + short);
     table.add(WatchKind::Child, "/a", WATCHER, 0);
     table.remove_watcher(WATCHER);
-    assert_eq!(table.bytes(), first + 4998);
+    assert_eq!(table.bytes(), both - short);
     // A one-shot watch is removed when it fires.
     fired(&mut table, &change(1, ChangeKind::Deleted, &long));
     assert_eq!(table.bytes(), 0);
@@ -91,10 +94,10 @@ fn event_hashing_is_linear_in_the_path_depth() {
         let path = "/name".repeat(names);
         let mut table = WatchTable::new(0);
         table.add(WatchKind::PersistentRecursive, "/", WATCHER, 0);
-        table.hashing.bytes.set(0);
+        table.paths.hashing.bytes.set(0);
         let event = fired(&mut table, &change(1, ChangeKind::DataChanged, &path));
         assert_eq!(event.len(), 1);
-        table.hashing.bytes.get()
+        table.paths.hashing.bytes.get()
     };
     assert!(hashed(10_000) <= 10 * hashed(1000) + 100, "{}", hashed(10_000));
     assert!(hashed(1000) <= 4 * 1000, "{}", hashed(1000));
@@ -159,7 +162,7 @@ fn event_cost_grows_with_path_length_and_ignores_untriggered_watches() {
 /// change would compare all of them at each depth.
 #[test]
 fn path_hash_depends_on_the_seed() {
-    let [one, other] = [1, 2].map(|seed| WatchTable::new(seed).hashing.hash("/a"));
+    let [one, other] = [1, 2].map(|seed| WatchTable::new(seed).paths.hashing.hash("/a"));
     assert_ne!(one, other);
 }
 
@@ -187,11 +190,33 @@ fn watches_on_long_paths_are_removed_fewer_at_a_time() {
 fn table_grows_in_small_steps() {
     let mut table = WatchTable::new(0);
     for slice in 0..130 {
-        let before = table.paths.capacity();
+        let before = table.paths.ids.capacity();
         for name in 0..2000 {
             table.add(WatchKind::Data, &format!("/{slice}-{name}"), WATCHER, 0);
         }
-        let more = table.paths.capacity() - before;
+        let more = table.paths.ids.capacity() - before;
         assert!(more < 10_000, "capacity grew by {more} in slice {slice}");
     }
+}
+
+#[test]
+fn zxid_of_a_watch_is_stored_only_until_the_changes_in_flight_have_passed() {
+    let mut table = WatchTable::new(0);
+    table.set_processed(5);
+    table.add(WatchKind::Data, "/a", WATCHER, 5);
+    assert_eq!(table.start_zxids.bytes(), 0);
+    table.add(WatchKind::Data, "/b", WATCHER, 7);
+    fired(&mut table, &change(7, ChangeKind::DataChanged, "/c"));
+    assert_ne!(table.start_zxids.bytes(), 0);
+    fired(&mut table, &change(8, ChangeKind::DataChanged, "/c"));
+    assert_eq!(table.start_zxids.bytes(), 0);
+}
+
+#[test]
+fn watch_ignores_changes_in_flight_after_the_tree_is_replaced_by_an_older_one() {
+    let mut table = WatchTable::new(0);
+    table.set_processed(100);
+    table.set_processed(5);
+    table.add(WatchKind::Data, "/a", WATCHER, 6);
+    assert!(fired(&mut table, &change(6, ChangeKind::DataChanged, "/a")).is_empty());
 }

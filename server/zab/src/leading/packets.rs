@@ -9,6 +9,7 @@ use crate::io::{LinkId, Output};
 use crate::learners::counts_toward_quorum;
 use crate::message::Message;
 use crate::progress::{self, AckVerdict, Progress};
+use crate::run::RunKind;
 use crate::server::{Server, Transition, close, send};
 use crate::zxid::{EPOCHS_AHEAD_MAX, Epoch, Millis, Zxid};
 
@@ -25,7 +26,8 @@ impl Leading {
         message: Message,
         outputs: &mut Vec<Output>,
     ) -> PacketResult {
-        let Message::LearnerInfo { id, membership, accepted, config_version } = message else {
+        let Message::LearnerInfo { id, membership, accepted, config_version, extensions } = message
+        else {
             return Err("the first packet must be FOLLOWERINFO or OBSERVERINFO".to_string());
         };
         if id == server.id() {
@@ -51,7 +53,13 @@ impl Leading {
                  server's {version:x}"
             ));
         }
-        let progress = Progress::new(id, link, membership, accepted, config_version, now);
+        if server.configurations.is_voter(id) {
+            let grace_ms = extensions.session_grace_ms.min(server.config.sync_limit_ms());
+            server.failover.extend_session_grace(now.plus(grace_ms));
+        }
+        let capabilities = extensions.capabilities.intersection(server.failover.capabilities());
+        let progress =
+            Progress::new(id, link, membership, accepted, config_version, capabilities, now);
         if let Some(old) = self.learners.link_to_probe(&progress) {
             // Probe the old link. Its learner responds if it is alive.
             send(old, Message::Ping { zxid: server.log.last(), sessions: Bytes::new() }, outputs);
@@ -112,12 +120,21 @@ impl Leading {
                     return Ok(None);
                 }
             }
+            Message::Run(run) if run.kind() == RunKind::Ack => {
+                run.zxids().try_for_each(|zxid| self.on_ack(server, now, link, zxid))?;
+                if self.is_redundant_ack(server, run.last()) {
+                    return Ok(None);
+                }
+            }
             Message::Ping { zxid, .. } => {
                 self.on_ping(server, link, zxid, outputs);
                 return Ok(None);
             }
             Message::LearnerInfo { .. } => {
                 return Err(format!("learner {id} sent FOLLOWERINFO or OBSERVERINFO twice"));
+            }
+            Message::Heartbeat { .. } => {
+                return Err(format!("learner {id} sent HEARTBEAT out of order"));
             }
             _ => return Err(format!("learner {id} sent a packet that only leaders send")),
         }

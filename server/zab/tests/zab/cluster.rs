@@ -4,6 +4,7 @@
 mod confirmations;
 mod fake_peers;
 mod faults;
+mod timers;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -27,6 +28,8 @@ pub(crate) struct Server {
     /// Whether the test plays this server. A fake server accepts links, and its incoming packets
     /// are only traced.
     pub(crate) fake: bool,
+    /// Whether the process is stopped, so that its inputs wait.
+    pub(crate) paused: bool,
     /// The election notifications that a fake server received.
     pub(crate) received: Vec<(ServerId, Notification)>,
     pub(crate) disk: Disk,
@@ -94,6 +97,8 @@ pub(crate) struct Cluster {
     /// The pairs of servers that are partitioned. Packets between them are delayed until the
     /// partition heals.
     cuts: BTreeSet<(ServerId, ServerId)>,
+    /// The senders and receivers between which packets are delayed in that direction only.
+    one_way_cuts: BTreeSet<(ServerId, ServerId)>,
 }
 
 fn pair(a: ServerId, b: ServerId) -> (ServerId, ServerId) {
@@ -123,6 +128,7 @@ impl Cluster {
             packets: BTreeMap::new(),
             flushes: Vec::new(),
             cuts: BTreeSet::new(),
+            one_way_cuts: BTreeSet::new(),
         };
         for (id, _) in initial.ensemble.members() {
             cluster.add(id, initial.clone(), &edit);
@@ -142,6 +148,7 @@ impl Cluster {
             init_limit_ticks: 10,
             sync_limit_ticks: 5,
             finalize_wait_ms: 200,
+            failure_timeout_ms: 0,
             history_bytes_max: 1 << 20,
             epoch_length_max: EPOCH_LENGTH_MAX,
         };
@@ -150,6 +157,7 @@ impl Cluster {
             config,
             peer: None,
             fake: false,
+            paused: false,
             received: Vec::new(),
             disk: Disk { trusted: true, ..Disk::default() },
             state: History::new(),
@@ -261,7 +269,9 @@ impl Cluster {
                         || dialer.is_none_or(|it| it.configurations().is_member(leader));
                     self.dials.push(((id, link), if is_known { leader } else { NO_SERVER }));
                 }
-                Output::Send { link, message } => self.send(id, link, message),
+                Output::Send { link, message } => {
+                    message.into_packets().for_each(|packet| self.send(id, link, packet));
+                }
                 Output::Flush { link } => self.flushes.push((id, link)),
                 Output::ReadLog { link, after } => self.store(id, Operation::Read { link, after }),
                 Output::Close { link, .. } => self.hang_up((id, link)),
@@ -291,6 +301,7 @@ impl Cluster {
                 Output::StatusChanged(member_status) => self.on_status_changed(id, member_status),
                 Output::ElectionBackoffStarted { .. }
                 | Output::DiscardsCommitted { .. }
+                | Output::Failover(_)
                 | Output::HandedOff => {}
             }
         }
@@ -300,7 +311,9 @@ impl Cluster {
     fn trace_output(&mut self, id: ServerId, output: &Output) {
         let shown = match output {
             Output::Notify { .. } => self.show_notifications,
-            Output::Send { message: Message::Ping { .. }, .. } => self.show_pings,
+            Output::Send { message: Message::Ping { .. } | Message::Heartbeat { .. }, .. } => {
+                self.show_pings
+            }
             Output::Flush { .. } => false,
             _ => true,
         };
@@ -386,14 +399,13 @@ impl Cluster {
     pub(crate) fn events(&self) -> Vec<Event> {
         let mut events = Vec::new();
         for ((from, to), queue) in &self.notifications {
-            if !queue.is_empty() && !self.cuts.contains(&pair(*from, *to)) {
+            if !queue.is_empty() && !self.is_delayed(*from, *to) {
                 events.push(Event::Notification(*from, *to));
             }
         }
         events.extend((0..self.dials.len()).map(Event::Dial));
         for (end, queue) in &self.packets {
-            let cut =
-                self.far_ends.get(end).is_some_and(|far| self.cuts.contains(&pair(end.0, far.0)));
+            let cut = self.far_ends.get(end).is_some_and(|far| self.is_delayed(far.0, end.0));
             if !queue.is_empty() && !cut {
                 events.push(Event::Packet(*end));
             }
@@ -411,6 +423,7 @@ impl Cluster {
                 events.push(Event::Disk(*id));
             }
         }
+        events.retain(|event| !self.waits_for_paused_server(*event));
         events
     }
 
@@ -516,41 +529,6 @@ impl Cluster {
             self.fire(event);
         }
         panic!("the cluster does not stabilize; pending events: {:?}", self.events());
-    }
-
-    /// Advances time by `duration_ms` and fires all events on the way.
-    pub(crate) fn run(&mut self, duration_ms: u64) {
-        let end = self.now.plus(duration_ms);
-        self.stabilize();
-        while let Some(next) = self.next_wake().filter(|at| *at <= end) {
-            self.now = self.now.max(next);
-            self.tick();
-            self.stabilize();
-        }
-        self.now = end;
-    }
-
-    /// Returns the earliest timer deadline of any server.
-    pub(crate) fn next_wake(&self) -> Option<Millis> {
-        self.servers.values().filter_map(|server| server.peer.as_ref()?.wake_at()).min()
-    }
-
-    /// Sends a tick to each server whose deadline has passed.
-    pub(crate) fn tick(&mut self) {
-        let ids: Vec<ServerId> = self.servers.keys().copied().collect();
-        for id in ids {
-            let now = self.now;
-            let due = |member: &Option<QuorumPeer>| {
-                member.as_ref().and_then(QuorumPeer::wake_at).is_some_and(|at| at <= now)
-            };
-            if due(&self.server(id).peer) {
-                self.handle(id, Input::Tick);
-                assert!(
-                    !due(&self.server(id).peer),
-                    "s{id} still has an expired deadline after a tick"
-                );
-            }
-        }
     }
 
     /// Returns the established leader with the highest epoch.

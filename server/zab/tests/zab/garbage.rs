@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use testkit::Random;
 use zab::{
-    Epoch, Input, LinkId, Membership, Message, Notification, ServerId, ServerState, Vote, Zxid,
+    Capabilities, Epoch, Extensions, Input, LinkId, Membership, Message, Millis, Notification,
+    PreVote, ServerId, ServerState, Vote, Zxid,
 };
 
 use crate::cluster::Cluster;
@@ -33,14 +34,18 @@ fn any_epoch(random: &mut Random) -> Epoch {
 fn any_message(random: &mut Random) -> Message {
     let (zxid, epoch) = (any_zxid(random), any_epoch(random));
     let payload = Bytes::from_static(b"x");
-    match random.below(14) {
+    match random.below(15) {
         0 => Message::LearnerInfo {
             id: ServerId(random.below(5)),
             membership: if random.one_in(3) { Membership::Observer } else { Membership::Voter },
             accepted: epoch,
             config_version: i64::from(random.one_in(9)),
+            extensions: Extensions {
+                capabilities: Capabilities::HEARTBEATS,
+                session_grace_ms: u64::MAX,
+            },
         },
-        1 => Message::LeaderInfo { epoch },
+        1 => Message::LeaderInfo { epoch, capabilities: Capabilities::HEARTBEATS },
         2 => Message::AckEpoch { current: (!random.one_in(3)).then_some(epoch), last: zxid },
         3 => Message::Diff { to: zxid },
         4 => Message::Trunc { to: zxid },
@@ -51,6 +56,7 @@ fn any_message(random: &mut Random) -> Message {
         10 => Message::Inform { zxid, payload },
         11 => Message::NewLeader { epoch, config: Bytes::new() },
         12 => Message::UpToDate,
+        13 => Message::Heartbeat { sent_at: u64::try_from(zxid.0).ok().map(Millis) },
         _ => Message::Ping { zxid, sessions: Bytes::new() },
     }
 }
@@ -72,6 +78,8 @@ fn any_notification(random: &mut Random) -> Notification {
         round: if random.one_in(20) { u64::MAX } else { random.below(5) },
         configuration: Bytes::new(),
         leader_address: None,
+        pre_vote: (!random.one_in(3))
+            .then(|| PreVote { suspects: random.one_in(2), wants_response: random.one_in(2) }),
         affiliation: zab::Affiliation::Unknown,
     }
 }
@@ -85,7 +93,10 @@ fn valid_message(cluster: &Cluster, id: ServerId, link: LinkId, sent: u64) -> Me
     let next = if last.epoch() == epoch { last.next() } else { Zxid::new(epoch, 1) };
     let payload = Bytes::from_static(b"x");
     match (link.is_dialed(), sent) {
-        (true, 0) => Message::LeaderInfo { epoch: Epoch(epoch.0 + 1) },
+        (true, 0) => Message::LeaderInfo {
+            epoch: Epoch(epoch.0 + 1),
+            capabilities: Capabilities::HEARTBEATS,
+        },
         (true, 1) => Message::Diff { to: last },
         (true, 2 | 5) => Message::Propose { zxid: next, payload },
         (true, 3) => Message::NewLeader { epoch, config: Bytes::new() },
@@ -97,6 +108,7 @@ fn valid_message(cluster: &Cluster, id: ServerId, link: LinkId, sent: u64) -> Me
             membership: Membership::Voter,
             accepted: epoch,
             config_version: 0,
+            extensions: Extensions { capabilities: Capabilities::HEARTBEATS, session_grace_ms: 0 },
         },
         (false, 1) => Message::AckEpoch { current: Some(Epoch(0)), last: Zxid::ZERO },
         (false, 2) => Message::Ack { zxid: epoch.start() },
@@ -109,7 +121,7 @@ fn run(seed: u64) -> usize {
     let mut random = Random::new(seed);
     let garbage_in = [2, 8, 40][random.below(3) as usize];
     let mut sent: BTreeMap<LinkId, u64> = BTreeMap::new();
-    let mut cluster = Cluster::new(3, 0, |_| {});
+    let mut cluster = Cluster::new(3, 0, |config| config.failure_timeout_ms = seed % 2 * 500);
     let id = ServerId(1);
     for other in [2, 3] {
         cluster.server(ServerId(other)).fake = true;
@@ -134,6 +146,7 @@ fn run(seed: u64) -> usize {
                     round,
                     configuration: Bytes::new(),
                     leader_address: None,
+                    pre_vote: Some(PreVote::default()),
                     affiliation: zab::Affiliation::Unknown,
                 };
                 for from in [ServerId(2), ServerId(3)] {
@@ -194,7 +207,7 @@ fn input_for_a_closed_link_is_ignored() {
     let mut cluster = Cluster::new(3, 0, |_| {});
     let id = ServerId(1);
     cluster.start(id, false);
-    let message = Message::LeaderInfo { epoch: Epoch(3) };
+    let message = Message::LeaderInfo { epoch: Epoch(3), capabilities: Capabilities::HEARTBEATS };
     for link in [LinkId(7), LinkId::DIALED] {
         let before = cluster.trace.len();
         cluster.handle(id, Input::Message { link, message: message.clone() });

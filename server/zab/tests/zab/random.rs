@@ -43,6 +43,12 @@ impl Run {
                 cluster.join(ServerId(voters + observers + id));
             }
         }
+        // No server, all servers, or a mix of them have heartbeats. The timeout is long, because
+        // time passes in large steps.
+        for server in cluster.servers.values_mut() {
+            let has_heartbeats = seed % 4 >= 2 || seed % 4 == 1 && random.one_in(2);
+            server.config.failure_timeout_ms = if has_heartbeats { 1500 } else { 0 };
+        }
         let ids = cluster.servers.keys().copied().collect();
         let changes = joiners == Joiners::Accepted;
         Self { cluster, random, ids, proposed: 0, changes, configured: 0, fault_in }
@@ -132,7 +138,8 @@ impl Run {
             4 => self.cluster.cut(a, b),
             5 => self.cluster.heal(),
             6 => self.cluster.reset(a, b),
-            _ => match self.random.below(4) {
+            _ => match self.random.below(5) {
+                4 => self.cluster.cut_one_way(a, b),
                 3 => self.crash_leader_with_a_tail(),
                 0 => self.cluster.handle(a, Input::HandOff),
                 1 => self.cluster.server(a).disk.held = true,
@@ -268,7 +275,7 @@ fn ensemble_keeps_committed_transactions_and_recovers_under_random_faults() {
     }
     println!("{committed} transactions committed");
     assert!(committed > 0, "no schedule committed a transaction");
-    let kinds = "AckEpoch Ack Commit CommitAndActivate Diff FollowerInfo Inform InformAndActivate LeaderInfo NewLeader ObserverInfo Ping Propose Snap Trunc UpToDate";
+    let kinds = "AckEpoch Ack Commit CommitAndActivate Diff FollowerInfo Heartbeat Inform InformAndActivate LeaderInfo NewLeader ObserverInfo Ping Propose Snap Trunc UpToDate";
     for kind in kinds.split(' ') {
         assert!(one || kinds_sent.contains(kind), "no schedule sent a {kind} packet");
     }

@@ -98,6 +98,7 @@ fn new_cluster(arguments: &Arguments) -> Result<Cluster, Box<dyn Error>> {
     let observers = arguments.number("observers", 0)?;
     let tick_ms = arguments.number("tick-ms", 1000)?;
     let epoch_length = arguments.number("epoch-length", u64::from(EPOCH_LENGTH_MAX))?;
+    let failure_timeout_ms = arguments.number("failure-timeout-ms", 0)?;
     let (joiners, codec): (_, &'static dyn ConfigurationCodec) = match arguments.key("joiners") {
         Some("welcome") => (Joiners::Accepted, &TestCodec),
         _ => (Joiners::Refused, &FixedMembership),
@@ -107,6 +108,7 @@ fn new_cluster(arguments: &Arguments) -> Result<Cluster, Box<dyn Error>> {
         config.joiners = joiners;
         config.codec = codec;
         config.tick_ms = tick_ms;
+        config.failure_timeout_ms = failure_timeout_ms;
         config.epoch_length_max = epoch_length as u32;
     });
     cluster.live = std::env::var_os("LIVE").is_some();
@@ -123,7 +125,8 @@ impl Runner {
                 cluster.show_notifications = shown.contains(&"notifications");
                 cluster.show_pings = shown.contains(&"pings");
             }
-            "log" | "epochs" | "snapshot" | "untrusted" | "files" | "fake" => {
+            "log" | "epochs" | "snapshot" | "untrusted" | "files" | "without-heartbeats"
+            | "fake" => {
                 self.prepare(arguments)?;
             }
             "start" => {
@@ -157,6 +160,8 @@ impl Runner {
             "stabilize" => cluster.stabilize(),
             "run" => cluster.run(arguments.at(0)?.parse()?),
             "cut" => cluster.cut(arguments.id(0)?, arguments.id(1)?),
+            "cut-one-way" => cluster.cut_one_way(arguments.id(0)?, arguments.id(1)?),
+            "pause" | "resume" | "failover" => self.failover(arguments)?,
             "heal" => cluster.heal(),
             "reset" => cluster.reset(arguments.id(0)?, arguments.id(1)?),
             "hand-off" => cluster.handle(arguments.id(0)?, Input::HandOff),
@@ -177,6 +182,23 @@ impl Runner {
             }
             other => return Err(format!("unknown command {other}").into()),
         }
+        Ok(())
+    }
+
+    /// Runs the `pause` and `resume` commands, and `failover`, which shows the failure detection.
+    fn failover(&mut self, arguments: &Arguments) -> Outcome {
+        let cluster = &mut self.cluster;
+        for id in arguments.ids()? {
+            match arguments.command.name.as_str() {
+                "failover" => {
+                    let peer = cluster.servers[&id].peer.as_ref().ok_or("does not run")?;
+                    cluster.trace.push(trace::failover_line(peer, cluster.now));
+                }
+                name => cluster.server(id).paused = name == "pause",
+            }
+        }
+        // A process that wakes up may run its timers before it reads its sockets.
+        cluster.tick();
         Ok(())
     }
 
@@ -218,6 +240,7 @@ impl Runner {
                 server.disk.snapshot = server.disk.history.partition_point(|(z, _)| *z <= end);
             }
             "untrusted" => server.disk.trusted = false,
+            "without-heartbeats" => server.config.failure_timeout_ms = 0,
             "files" => {
                 let version = arguments.zxid("version")?;
                 let members = configuration(version, &rest.join(" "));
@@ -272,12 +295,15 @@ fn message(arguments: &Arguments) -> Result<(Message, History), Box<dyn Error>> 
             membership,
             accepted: Epoch(arguments.number("accepted", 0)? as u32),
             config_version: arguments.number("config", 0)? as i64,
+            extensions: zab::Extensions::default(),
         })
     };
     let message = match arguments.at(2)? {
         "FollowerInfo" => info(Membership::Voter)?,
         "ObserverInfo" => info(Membership::Observer)?,
-        "LeaderInfo" => Message::LeaderInfo { epoch: epoch()? },
+        "LeaderInfo" => {
+            Message::LeaderInfo { epoch: epoch()?, capabilities: zab::Capabilities::NONE }
+        }
         "AckEpoch" => Message::AckEpoch {
             current: match arguments.key("current") {
                 Some("none") | None => None,
@@ -342,7 +368,15 @@ fn notification(arguments: &Arguments) -> Result<Notification, Box<dyn Error>> {
         Some("same") => Affiliation::SameEnsemble,
         _ => Affiliation::Unknown,
     };
-    Ok(Notification { state, vote, round, configuration, leader_address: None, affiliation })
+    Ok(Notification {
+        state,
+        vote,
+        round,
+        configuration,
+        leader_address: None,
+        affiliation,
+        pre_vote: None,
+    })
 }
 
 impl goldenscript::Runner for Runner {
@@ -394,6 +428,11 @@ fn broadcast_scripts_pass() {
 #[test]
 fn hand_off_scripts_pass() {
     run_directory("handoff");
+}
+
+#[test]
+fn failover_scripts_pass() {
+    run_directory("failover");
 }
 
 #[test]

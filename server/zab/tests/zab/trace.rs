@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 
 use zab::{
-    ConfigurationCodec, Configurations, MemberStatus, Membership, Message, Notification, Output,
-    ServerId, ServerState, Status, Zxid,
+    ConfigurationCodec, Configurations, FailoverEvent, MemberStatus, Membership, Message, Millis,
+    Notification, Output, QuorumPeer, ServerId, ServerState, Status, Zxid,
 };
 
 use crate::codec::{TestCodec, members};
@@ -41,6 +41,7 @@ pub(crate) fn line(id: ServerId, output: &Output, other: Option<ServerId>) -> St
         Output::DiscardsCommitted { after, committed } => {
             format!("s{id} discards after={after} committed={committed}")
         }
+        Output::Failover(event) => format!("s{id} {}", failover_text(*event)),
         Output::HandedOff => format!("s{id} handed off"),
     }
 }
@@ -68,7 +69,7 @@ pub(crate) fn message_text(message: &Message) -> String {
         Message::LearnerInfo { membership: Membership::Observer, accepted, .. } => {
             format!("ObserverInfo accepted={accepted}")
         }
-        Message::LeaderInfo { epoch } => format!("LeaderInfo epoch={epoch}"),
+        Message::LeaderInfo { epoch, .. } => format!("LeaderInfo epoch={epoch}"),
         Message::AckEpoch { current: Some(current), last } => {
             format!("AckEpoch current={current} last={last}")
         }
@@ -79,6 +80,7 @@ pub(crate) fn message_text(message: &Message) -> String {
         Message::Propose { zxid, .. } => format!("Propose {zxid}"),
         Message::Ack { zxid } => format!("Ack {zxid}"),
         Message::Commit { zxid } => format!("Commit {zxid}"),
+        Message::Run(run) => format!("{:?} {} to {}", run.kind(), run.first(), run.last()),
         Message::CommitAndActivate { zxid, leader } => {
             format!("CommitAndActivate {zxid} leader=s{leader}")
         }
@@ -97,6 +99,23 @@ pub(crate) fn message_text(message: &Message) -> String {
             format!("Ping round={}", zxid.0.abs_diff(i64::MIN))
         }
         Message::Ping { zxid, .. } => format!("Ping {zxid}"),
+        Message::Heartbeat { sent_at: Some(_) } => "Heartbeat".to_string(),
+        Message::Heartbeat { sent_at: None } => "Heartbeat missing".to_string(),
+    }
+}
+
+fn failover_text(event: FailoverEvent) -> String {
+    match event {
+        FailoverEvent::LeaderSuspected { leader: peer, silent_ms }
+        | FailoverEvent::FollowerSuspected { follower: peer, silent_ms } => {
+            format!("suspects s{peer} after {silent_ms} ms")
+        }
+        FailoverEvent::LeaderRecovered { leader } => format!("hears s{leader} again"),
+        FailoverEvent::LeaderAbandoned { leader, silent_ms } => {
+            format!("abandons s{leader} after {silent_ms} ms")
+        }
+        FailoverEvent::DiskStalled { for_ms } => format!("has waited {for_ms} ms for its disk"),
+        FailoverEvent::Superseded { by } => format!("is superseded by s{by}"),
     }
 }
 
@@ -111,6 +130,16 @@ fn member_status_text(member_status: MemberStatus) -> String {
             format!("OBSERVING s{leader} epoch={epoch}")
         }
     }
+}
+
+/// Formats the state of a server's failure detection.
+pub(crate) fn failover_line(peer: &QuorumPeer, now: Millis) -> String {
+    let Status { id, member_status, elections, failure_timeout_ms, .. } = peer.status();
+    format!(
+        "s{id} {} elections={elections} timeout={failure_timeout_ms} session-grace={}",
+        member_status_text(member_status),
+        peer.session_timeouts_start(now).since(now)
+    )
 }
 
 /// Formats the status of a server.

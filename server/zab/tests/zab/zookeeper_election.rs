@@ -57,6 +57,7 @@ impl LookingZooKeeper {
             round: self.round,
             configuration: Bytes::new(),
             leader_address: None,
+            pre_vote: None,
             affiliation: zab::Affiliation::Unknown,
         };
         self.last_sent = Some(notification.clone());

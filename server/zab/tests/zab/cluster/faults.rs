@@ -1,8 +1,8 @@
-//! Network faults.
+//! Network faults and pauses.
 
 use zab::ServerId;
 
-use super::{Cluster, End, Packet, pair};
+use super::{Cluster, End, Event, Packet, pair};
 
 impl Cluster {
     /// Partitions two servers. No messages arrive, and neither server is notified.
@@ -16,7 +16,26 @@ impl Cluster {
         self.cuts.contains(&pair(a, b))
     }
 
+    /// Delays the packets from `from` to `to`, but not those in the other direction.
+    pub(crate) fn cut_one_way(&mut self, from: ServerId, to: ServerId) {
+        self.one_way_cuts.insert((from, to));
+    }
+
+    pub(super) fn is_delayed(&self, from: ServerId, to: ServerId) -> bool {
+        self.is_cut(from, to) || self.one_way_cuts.contains(&(from, to))
+    }
+
+    pub(super) fn waits_for_paused_server(&self, event: Event) -> bool {
+        let id = match event {
+            Event::Notification(_, id) | Event::Disk(id) => id,
+            Event::Packet((id, _)) | Event::Flushed((id, _)) => id,
+            Event::Dial(position) => self.dials[position].0.0,
+        };
+        self.servers.get(&id).is_some_and(|server| server.paused)
+    }
+
     pub(crate) fn heal(&mut self) {
+        self.one_way_cuts.clear();
         self.cuts.clear();
     }
 

@@ -1,21 +1,25 @@
 //! Tests the deadlines, time slices and shutdown of one connection over a real socket.
 
-use std::cell::RefCell;
+use std::ops::Deref;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use bytes::BytesMut;
 use jute::request::{ConnectRequest, ReadRequest, RequestHeader};
 use jute::txn::{SetDataTxn, Txn, TxnHeader};
 use jute::{Encode, OpCode, Trailing};
 use replica::shard::Limits;
-use replica::{Changes, Client, ConnectionId, Input, SessionId, ShardId, ShardOutput};
+use replica::{Changes, Client, Input, SessionId, ShardId, ShardOutput};
 use shell::ShardDriver;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::{JoinHandle, LocalSet};
+use tokio::task::LocalSet;
 use tree::{AclList, ApplyMode, Change, ChangeKind, DataTree, SharedTree};
 use zab::Zxid;
 
 use super::*;
+use crate::clients::connection_slots::ConnectionSlots;
+use crate::clients::stream::HANDSHAKE_TIMEOUT_MS;
 use crate::handshake_slots::HandshakeSlots;
 
 /// A core that only records its inputs.
@@ -28,10 +32,36 @@ impl CoreSink for IdleCore {
     }
 }
 
+/// A shard with the task that serves its sockets.
+struct Shard(ShardLoop<IdleCore>, SocketLoop<IdleCore>);
+
+impl Deref for Shard {
+    type Target = ShardLoop<IdleCore>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
+/// The server's side of one connection, which holds the only slot until its socket is closed.
+struct Serving(Arc<ConnectionSlots>);
+
+impl Serving {
+    fn is_finished(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    async fn finished(&self) {
+        while !self.is_finished() {
+            sleep(Duration::from_millis(10)).await;
+        }
+    }
+}
+
 const VALUE_BYTES: usize = 1 << 20;
 
 /// Returns a serving shard whose root has a large value.
-fn shard() -> ShardLoop<IdleCore> {
+fn shard() -> Shard {
     let mut tree = DataTree::new(0);
     let header = TxnHeader { client_id: 9, cxid: 1, zxid: 1, time_ms: 0, op: OpCode::SetData };
     let data = vec![7; VALUE_BYTES];
@@ -41,22 +71,21 @@ fn shard() -> ShardLoop<IdleCore> {
     let driver = ShardDriver::new(ShardId(0), limits, None, SharedTree::new(tree));
     let shard = ShardLoop::new(driver, IdleCore::default());
     shard.on_core_batch(vec![ShardOutput::Serving { generation: 0 }]);
-    shard
+    Shard(shard.clone(), SocketLoop::start(shard))
 }
 
-/// Opens a connection. Returns the client's socket and the server's task.
-async fn connected(
-    shard: &ShardLoop<IdleCore>,
-    slots: &HandshakeSlots,
-) -> (TcpStream, JoinHandle<()>) {
+/// Opens a connection. Returns the client's socket and the server's side.
+async fn connected(shard: &Shard, slots: &HandshakeSlots) -> (TcpStream, Serving) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     let (stream, address) = listener.accept().await.unwrap();
     let (first, handshake_slot) = (BytesMut::new(), slots.admit(address.ip()));
     let arrival =
         NewConnection { address, first, handshake_slot, subject: None, is_secure_port: false };
-    let serving = serve(stream.into(), arrival, shard.clone());
-    (client, tokio::task::spawn_local(serving))
+    let serving = Serving(ConnectionSlots::new(0, 0));
+    let (stream, slot) = (stream.into_std().unwrap(), serving.0.acquire(address).unwrap());
+    shard.1.open(Handover { stream, tls: None, arrival, slot });
+    (client, serving)
 }
 
 /// Returns `count` handshake slots.
@@ -65,15 +94,15 @@ fn handshake_slots(count: usize) -> HandshakeSlots {
 }
 
 /// Opens a connection and establishes a session with the given timeout.
-async fn established(shard: &ShardLoop<IdleCore>, timeout_ms: i32) -> (TcpStream, JoinHandle<()>) {
+async fn established(shard: &Shard, timeout_ms: i32) -> (TcpStream, Serving) {
     established_among(shard, timeout_ms, &handshake_slots(1)).await
 }
 
 async fn established_among(
-    shard: &ShardLoop<IdleCore>,
+    shard: &Shard,
     timeout_ms: i32,
     slots: &HandshakeSlots,
-) -> (TcpStream, JoinHandle<()>) {
+) -> (TcpStream, Serving) {
     let (mut client, serving) = connected(shard, slots).await;
     let request = ConnectRequest {
         protocol_version: 0,
@@ -86,7 +115,7 @@ async fn established_among(
     let mut out = BytesMut::new();
     jute::frame::write(&mut out, |out| request.encode(out));
     client.write_all(&out).await.unwrap();
-    // Yielding runs the connection's task, which is the only other task.
+    // Yielding runs the task that serves the sockets.
     while !has_session(shard) {
         tokio::task::yield_now().await;
         let client = Client { shard: ShardId(0), connection: ConnectionId(0) };
@@ -98,7 +127,7 @@ async fn established_among(
 }
 
 /// Whether the first connection has a session.
-fn has_session(shard: &ShardLoop<IdleCore>) -> bool {
+fn has_session(shard: &Shard) -> bool {
     shard.status(ConnectionId(0)).timeout_ms.is_some()
 }
 
@@ -119,7 +148,7 @@ fn requests(op: OpCode, count: i32) -> BytesMut {
 }
 
 /// Waits until the client's socket is full.
-async fn wait_until_socket_is_full(shard: &ShardLoop<IdleCore>) {
+async fn wait_until_socket_is_full(shard: &Shard) {
     let sent = || shard.stats().bytes_sent.load(Relaxed);
     let (mut last, mut unchanged) = (0, 0);
     while last == 0 || unchanged < 100 {
@@ -140,7 +169,7 @@ async fn connection_with_half_a_connect_frame_is_closed() {
         let (mut client, serving) = connected(&shard, &handshake_slots(1)).await;
         client.write_all(&[0, 0, 0, 44, 0, 0]).await.unwrap();
         tokio::time::pause();
-        serving.await.unwrap();
+        serving.finished().await;
     })
     .await;
 }
@@ -155,8 +184,8 @@ async fn connection_without_a_handshake_is_evicted_by_the_next() {
         first.write_all(&[0, 0, 0, 44, 0, 0]).await.unwrap();
         let start = Instant::now();
         let (_second, waiting) = connected(&shard, &slots).await;
-        serving.await.unwrap();
-        assert!(start.elapsed() < HANDSHAKE_TIMEOUT / 2);
+        serving.finished().await;
+        assert!(start.elapsed() < Duration::from_millis(HANDSHAKE_TIMEOUT_MS / 2));
         assert!(!waiting.is_finished() && !served.is_finished());
     })
     .await;
@@ -219,7 +248,7 @@ async fn idle_connection_is_closed_after_the_session_timeout() {
         let (_client, serving) = established(&shard, 6000).await;
         tokio::time::pause();
         let start = Instant::now();
-        serving.await.unwrap();
+        serving.finished().await;
         let idle = start.elapsed().as_secs();
         assert!((5..=6).contains(&idle), "closed after {idle} s of simulated time");
     })
@@ -250,7 +279,7 @@ async fn shard_timer_skips_the_ticks_missed_during_a_pause() {
         let (shard, every) = (shard(), Duration::from_secs(1));
         let (_client, _serving) = established(&shard, 60_000).await;
         tokio::time::pause();
-        tokio::task::spawn_local(shard.clone().run_timer(every));
+        tokio::task::spawn_local(shard.0.clone().run_timer(every));
         yield_now().await;
         tokio::time::advance(every * 10 + every / 2).await;
         yield_now().await;
@@ -276,7 +305,7 @@ async fn connection_closes_while_its_socket_is_full() {
         shard.on_core_batch(vec![ShardOutput::Halted]);
         tokio::time::pause();
         let start = Instant::now();
-        serving.await.unwrap();
+        serving.finished().await;
         assert!(
             start.elapsed() < Duration::from_secs(60),
             "the close timeout applies, in simulated time"
@@ -327,7 +356,7 @@ async fn client_that_has_shut_down_its_side_gets_all_output() {
 async fn event_queued_while_the_socket_is_full_is_sent_later() {
     in_local_set(async {
         let shard = shard();
-        let (mut client, serving) = established(&shard, 60_000).await;
+        let (mut client, _serving) = established(&shard, 60_000).await;
         let mut out = BytesMut::new();
         jute::frame::write(&mut out, |out| {
             RequestHeader { xid: 99, op: OpCode::Exists.code() }.encode(out);
@@ -347,7 +376,7 @@ async fn event_queued_while_the_socket_is_full_is_sent_later() {
             zxid: Zxid(2),
             changes: Changes::Few(Some(change)),
         }]);
-        // The connection's task is notified while it cannot write.
+        // The connection is woken while it cannot write.
         wait_until_socket_is_full(&shard).await;
         tokio::time::pause();
         let start = Instant::now();
@@ -370,7 +399,48 @@ async fn event_queued_while_the_socket_is_full_is_sent_later() {
             start.elapsed() < Duration::from_secs(1),
             "the event was delayed, in simulated time"
         );
-        serving.abort();
     })
     .await;
+}
+
+/// The kernel reports the last request and the end of the input in one event.
+#[tokio::test(flavor = "current_thread")]
+async fn end_of_input_is_seen_behind_a_short_read() {
+    in_local_set(async {
+        let shard = shard();
+        let (mut client, _serving) = established(&shard, 60_000).await;
+        client.write_all(&requests(OpCode::Exists, 1)).await.unwrap();
+        client.shutdown().await.unwrap();
+        client.read_to_end(&mut Vec::new()).await.unwrap();
+        let stats = shard.stats();
+        assert_eq!((stats.dropped.load(Relaxed), stats.idle_closed.load(Relaxed)), (1, 0));
+    })
+    .await;
+}
+
+/// The kernel reports no further event for input that has already arrived.
+#[tokio::test(flavor = "current_thread")]
+async fn input_that_needs_several_reads_is_answered() {
+    const REQUESTS: usize = READ_BYTES_MAX / 10;
+    const RESPONSE_BYTES: usize = 88;
+    in_local_set(async {
+        let shard = shard();
+        let (mut client, _serving) = established(&shard, 6000).await;
+        let (input, (mut reader, mut writer)) =
+            (requests(OpCode::Exists, REQUESTS as i32), client.split());
+        assert!(input.len() > READ_BYTES_MAX);
+        let mut output = vec![0; REQUESTS * RESPONSE_BYTES];
+        let start = Instant::now();
+        tokio::try_join!(writer.write_all(&input), reader.read_exact(&mut output)).unwrap();
+        assert!(start.elapsed() < Duration::from_secs(6), "only the idle timer read the rest");
+    })
+    .await;
+}
+
+/// With the 16 bytes of a socket, the allocator rounds any larger size up to 192 bytes or more. The
+/// socket itself is larger in debug builds.
+#[test]
+fn entry_of_a_connection_is_small() {
+    let bytes = size_of::<Entry>() - size_of::<PolledSocket>();
+    assert!(bytes <= 136, "{bytes} bytes");
 }

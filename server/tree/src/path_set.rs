@@ -1,11 +1,8 @@
-//! A sorted set of full paths, used for the children of a znode and the ephemerals of a session.
+//! A sorted set of full paths, used for the ephemerals of a session and for the containers and TTL
+//! znodes.
 //!
-//! The set shares each znode's `Arc<str>` path, so an entry takes 16 bytes and copies no text.
-//! Siblings differ only in their last segment, so path order equals name order.
-//!
-//! A small set is a sorted vector, and a large set is a persistent B+ tree. A znode is copied on
-//! its first change after a freeze, and for a parent with 10⁷ children that copy must take O(log n)
-//! time.
+//! A small set is a sorted vector, and a large set is a persistent B+ tree. A large read holds a
+//! clone of the set, and the first change after that must take O(log n) time.
 
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
@@ -21,18 +18,18 @@ const MANY_MIN: usize = 24;
 
 /// A sorted set of paths.
 #[derive(Clone, Debug)]
-pub(crate) enum Children {
+pub(crate) enum PathSet {
     Few(Vec<Arc<str>>),
     Many(OrdSet<Arc<str>>),
 }
 
-impl Default for Children {
+impl Default for PathSet {
     fn default() -> Self {
         Self::new()
     }
 }
 
-impl Children {
+impl PathSet {
     pub(crate) const fn new() -> Self {
         Self::Few(Vec::new())
     }
@@ -50,7 +47,7 @@ impl Children {
             Self::Few(paths) => match paths.binary_search(&path) {
                 Ok(_) => false,
                 Err(at) if paths.len() < FEW_MAX => {
-                    // Most parents have few children, so grow by half instead of doubling.
+                    // Most sessions own few znodes, so grow by half instead of doubling.
                     if paths.len() == paths.capacity() {
                         paths.reserve_exact(paths.len() / 2 + 1);
                     }
@@ -166,45 +163,45 @@ impl ExactSizeIterator for Iter<'_> {}
 mod tests {
     use super::*;
 
-    fn paths(children: &Children) -> Vec<String> {
-        children.iter().map(ToString::to_string).collect()
+    fn paths(set: &PathSet) -> Vec<String> {
+        set.iter().map(ToString::to_string).collect()
     }
 
     #[test]
     fn set_stays_sorted_while_it_grows_into_a_tree_and_shrinks_back() {
-        let mut children = Children::new();
+        let mut set = PathSet::new();
         let mut model = std::collections::BTreeSet::new();
         for step in 0..400_u32 {
             let path = format!("/{:04}", step * 7919 % 400);
-            assert!(children.insert(path.as_str().into()));
-            assert!(!children.insert(path.as_str().into()));
+            assert!(set.insert(path.as_str().into()));
+            assert!(!set.insert(path.as_str().into()));
             model.insert(path);
         }
-        assert!(matches!(children, Children::Many(_)));
-        assert_eq!(paths(&children), model.iter().cloned().collect::<Vec<_>>());
-        let copy = children.clone();
+        assert!(matches!(set, PathSet::Many(_)));
+        assert_eq!(paths(&set), model.iter().cloned().collect::<Vec<_>>());
+        let copy = set.clone();
         for step in 0..390_u32 {
             let path = format!("/{:04}", step * 7919 % 400);
-            assert!(children.remove(&path));
-            assert!(!children.remove(&path));
+            assert!(set.remove(&path));
+            assert!(!set.remove(&path));
             model.remove(&path);
         }
-        assert!(matches!(children, Children::Few(_)));
-        assert_eq!(paths(&children), model.into_iter().collect::<Vec<_>>());
+        assert!(matches!(set, PathSet::Few(_)));
+        assert_eq!(paths(&set), model.into_iter().collect::<Vec<_>>());
         assert_eq!(copy.len(), 400);
     }
 
     #[test]
     fn iteration_resumes_after_any_path() {
         for size in [0, 1, 64, 65, 500] {
-            let mut children = Children::new();
+            let mut set = PathSet::new();
             for i in 0..size {
-                children.insert(format!("/{i:05}").as_str().into());
+                set.insert(format!("/{i:05}").as_str().into());
             }
-            let all = paths(&children);
-            assert!(children.after(None).map(|path| &**path).eq(all.iter()));
+            let all = paths(&set);
+            assert!(set.after(None).map(|path| &**path).eq(all.iter()));
             for (at, path) in all.iter().enumerate() {
-                let rest = children.after(Some(path)).map(|path| &**path);
+                let rest = set.after(Some(path)).map(|path| &**path);
                 assert!(rest.eq(all[at + 1..].iter()));
             }
         }
@@ -213,17 +210,17 @@ mod tests {
     #[test]
     fn stepping_visits_every_path_once() {
         for size in [0, 1, 64, 65, 500] {
-            let mut children = Children::new();
+            let mut set = PathSet::new();
             for i in 0..size {
-                children.insert(format!("/{i:05}").as_str().into());
+                set.insert(format!("/{i:05}").as_str().into());
             }
             let mut at: Option<Arc<str>> = None;
             let mut seen = Vec::new();
-            while let Some(next) = children.next_after(at.as_deref()) {
+            while let Some(next) = set.next_after(at.as_deref()) {
                 seen.push(next.to_string());
                 at = Some(next.clone());
             }
-            assert_eq!(seen, paths(&children));
+            assert_eq!(seen, paths(&set));
         }
     }
 }

@@ -1,0 +1,198 @@
+//! Runs a typical ensemble with faults that a test chooses, and measures its outages in simulated
+//! time.
+//!
+//! Servers are numbered from 0. Each has one client that writes only through it. All invariants are
+//! checked as in a random run.
+
+use std::time::Duration;
+
+use testkit::Random;
+use zab::{Epoch, MemberStatus};
+
+use crate::client::State;
+use crate::options::Options;
+use crate::profile::{MS, Profile};
+use crate::run::heal_and_verify;
+use crate::trace::{Show, Time};
+use crate::world::World;
+
+/// The resolution of the measured times.
+const STEP_US: Time = 5 * MS;
+
+/// The time that an ensemble gets to start. Without faults it needs a fraction of that.
+const STARTUP: Duration = Duration::from_secs(30);
+
+/// A simulated ensemble under a test's control. Its methods panic when an invariant is violated.
+#[derive(Debug)]
+pub struct Scenario {
+    world: World,
+    writes: Vec<Writes>,
+}
+
+/// The acknowledged writes of one client.
+#[derive(Clone, Copy, Debug, Default)]
+struct Writes {
+    count: u64,
+    last_at: Time,
+    longest_gap: Time,
+}
+
+fn micros(duration: Duration) -> Time {
+    Time::try_from(duration.as_micros()).unwrap_or(Time::MAX)
+}
+
+/// Setup and time.
+impl Scenario {
+    /// Creates an ensemble whose servers are about to start. `adjust` may change the typical
+    /// profile. The seed determines all delays.
+    pub fn new(voters: usize, seed: u64, show: Show, adjust: impl FnOnce(&mut Profile)) -> Self {
+        let mut profile = Profile::typical(voters);
+        adjust(&mut profile);
+        let options = Options { show, ..Options::default() };
+        let world = World::scripted(profile, Random::new(seed), options);
+        Self { world, writes: vec![Writes::default(); voters] }
+    }
+
+    /// Runs until every client has written, and starts to measure gaps. Returns the leader.
+    ///
+    /// # Panics
+    /// If the ensemble does not start.
+    pub fn start(&mut self) -> usize {
+        let has_started = self.run_until(STARTUP, |it| it.writes.iter().all(|it| it.count > 0));
+        assert!(has_started, "the ensemble did not start");
+        self.reset_gaps();
+        self.leader().expect("an ensemble that commits has a leader").0
+    }
+
+    /// Runs for `time`.
+    pub fn run_for(&mut self, time: Duration) {
+        self.run_until(time, |_| false);
+    }
+
+    /// Runs until `condition` holds, for at most `time`. Returns whether it holds.
+    pub fn run_until(&mut self, time: Duration, condition: impl Fn(&Self) -> bool) -> bool {
+        let end = self.after(time);
+        while !condition(self) {
+            if self.world.now >= end {
+                return false;
+            }
+            self.world.run_until(end.min(self.world.now + STEP_US));
+            self.assert_invariants();
+            for (writes, client) in self.writes.iter_mut().zip(&self.world.clients) {
+                writes.longest_gap = writes.longest_gap.max(self.world.now - writes.last_at);
+                if writes.count != client.acknowledged_since_heal {
+                    (writes.count, writes.last_at) =
+                        (client.acknowledged_since_heal, self.world.now);
+                }
+            }
+        }
+        true
+    }
+
+    /// Ends all faults, and checks that all servers recover and have every acknowledged write.
+    pub fn finish(mut self) {
+        heal_and_verify(&mut self.world);
+        self.assert_invariants();
+    }
+
+    fn assert_invariants(&self) {
+        if let Some(violation) = self.world.check.violation() {
+            panic!("{violation}");
+        }
+    }
+
+    fn after(&self, time: Duration) -> Time {
+        self.world.now.saturating_add(micros(time))
+    }
+}
+
+/// Faults.
+impl Scenario {
+    /// Stops all threads of a server for `time`.
+    pub fn pause(&mut self, server: usize, time: Duration) {
+        self.world.pause(server, self.after(time));
+    }
+
+    /// Silently drops the packets from one server to another for `time`.
+    pub fn drop_packets(&mut self, from: usize, to: usize, time: Duration) {
+        self.world.drop_packets(from, to, self.after(time));
+    }
+
+    /// Like [`Self::drop_packets`], but the connections between the two may also fail.
+    pub fn cut(&mut self, from: usize, to: usize, time: Duration) {
+        self.world.cut(from, to, self.after(time));
+    }
+
+    /// Silently drops all packets between `side` and the other servers for `time`.
+    pub fn partition(&mut self, side: &[usize], time: Duration) {
+        for outside in (0..self.writes.len()).filter(|it| !side.contains(it)) {
+            for inside in side {
+                self.drop_packets(*inside, outside, time);
+                self.drop_packets(outside, *inside, time);
+            }
+        }
+    }
+
+    /// Makes a server's disk complete no write for `time`.
+    pub fn stall_disk(&mut self, server: usize, time: Duration) {
+        self.world.hosts[server].stalled_until = self.after(time);
+    }
+
+    /// Sets the range of the duration of a sync, on all disks.
+    pub fn set_sync_time(&mut self, min: Duration, max: Duration) {
+        self.world.profile.sync_us = (micros(min), micros(max));
+    }
+}
+
+/// Observations.
+impl Scenario {
+    /// Returns the server that leads the newest epoch, with that epoch.
+    #[must_use]
+    pub fn leader(&self) -> Option<(usize, Epoch)> {
+        let leads = |server: usize| match self.world.hosts[server].process.as_ref()?.member_status {
+            MemberStatus::Leading { epoch } => Some((server, epoch)),
+            MemberStatus::Looking | MemberStatus::Following { .. } => None,
+        };
+        (0..self.writes.len()).filter_map(leads).max_by_key(|(_, epoch)| *epoch)
+    }
+
+    /// Returns how many elections each server has entered.
+    #[must_use]
+    pub fn elections(&self) -> Vec<u64> {
+        let processes = self.world.hosts.iter().filter_map(|it| it.process.as_ref());
+        processes.map(|it| it.core.replica().status().elections).collect()
+    }
+
+    /// Returns the number of acknowledged writes of a server's client.
+    #[must_use]
+    pub fn writes(&self, server: usize) -> u64 {
+        self.writes[server].count
+    }
+
+    /// Returns the longest time for which a server's client had no write acknowledged. It includes
+    /// the client's pauses before a write and before it reconnects.
+    #[must_use]
+    pub fn longest_gap(&self, server: usize) -> Duration {
+        Duration::from_micros(self.writes[server].longest_gap)
+    }
+
+    /// Starts the measurement of [`Self::longest_gap`] again.
+    pub fn reset_gaps(&mut self) {
+        for writes in &mut self.writes {
+            (writes.last_at, writes.longest_gap) = (self.world.now, 0);
+        }
+    }
+
+    /// Whether a server's client has a connection on which it gets responses or pings.
+    #[must_use]
+    pub fn is_client_connected(&self, server: usize) -> bool {
+        self.world.clients[server].state == State::Ready
+    }
+
+    /// Whether a leader has expired the session that a server's client holds.
+    #[must_use]
+    pub fn has_session_expired(&self, server: usize) -> bool {
+        let session = self.world.clients[server].session;
+        session.is_some_and(|(id, _)| self.world.check.model.may_be_over(id))
+    }
+}

@@ -1,0 +1,22 @@
+//! A world without random faults, into which a [`Scenario`](crate::Scenario) injects its own.
+
+use testkit::Random;
+
+use super::{Phase, World};
+use crate::client::Client;
+use crate::options::Options;
+use crate::profile::Profile;
+use crate::shards::ShardProfile;
+
+impl World {
+    /// Creates a world in which client *i* writes through host *i*.
+    pub(crate) fn scripted(profile: Profile, mut random: Random, options: Options) -> Self {
+        let shards = ShardProfile::typical();
+        let mut world = Self::build(profile, shards, options, random.fork(), random.fork());
+        let hosts = 0..world.hosts.len();
+        world.clients = hosts.map(|host| Client::pinned(random.fork(), host)).collect();
+        world.phase = Phase::Liveness;
+        world.begin();
+        world
+    }
+}

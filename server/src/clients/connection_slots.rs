@@ -1,0 +1,88 @@
+//! Limits the number of open client connections.
+
+use std::collections::HashMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::handshake_slots::HandshakeSlots;
+
+/// The most connections that may be waiting to send their handshake. Real clients send it
+/// immediately, so few are in this state. The cap keeps idle connections from using up all
+/// connection slots, even if they come from many IPs.
+const HANDSHAKE_SLOTS_MAX: usize = 512;
+
+/// Counts the open connections, in total and per IP. It is shared between threads.
+#[derive(Debug)]
+pub struct ConnectionSlots {
+    per_address_max: usize,
+    total_max: usize,
+    open: Mutex<(usize, HashMap<IpAddr, usize>)>,
+    /// The handshake slots of all client ports, which are at most half of all connection slots.
+    pub(super) handshakes: HandshakeSlots,
+}
+
+/// One open connection in [`ConnectionSlots`]. Dropping it frees the slot.
+#[derive(Debug)]
+pub struct ConnectionSlot {
+    slots: Arc<ConnectionSlots>,
+    address: SocketAddr,
+}
+
+impl ConnectionSlots {
+    /// Creates the counters. A limit of 0 means unlimited.
+    #[must_use]
+    pub fn new(per_address_max: usize, total_max: usize) -> Arc<Self> {
+        let half = if total_max == 0 { usize::MAX } else { total_max.div_ceil(2) };
+        let handshakes_max = half.min(HANDSHAKE_SLOTS_MAX);
+        let handshakes = HandshakeSlots::new(handshakes_max, handshakes_max);
+        Arc::new(Self { per_address_max, total_max, open: Mutex::default(), handshakes })
+    }
+
+    /// Takes a slot, or returns a message that names the limit that was reached.
+    pub(super) fn acquire(self: &Arc<Self>, client: SocketAddr) -> Result<ConnectionSlot, String> {
+        let (mut open, address) = (self.open.lock(), client.ip());
+        let (total, per_address) = &mut *open;
+        if self.total_max != 0 && *total >= self.total_max {
+            return Err(format!("maxCnxns reached: {} connections are open", self.total_max));
+        }
+        let count = per_address.entry(address).or_default();
+        if self.per_address_max != 0 && *count >= self.per_address_max {
+            let max = self.per_address_max;
+            return Err(format!(
+                "maxClientCnxns reached: {max} connections from {address} are open"
+            ));
+        }
+        *total += 1;
+        *count += 1;
+        Ok(ConnectionSlot { slots: self.clone(), address: client })
+    }
+
+    /// Whether no connection is open.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.open.lock().0 == 0
+    }
+}
+
+impl ConnectionSlot {
+    /// Returns the client's address.
+    pub(super) fn address(&self) -> SocketAddr {
+        self.address
+    }
+}
+
+impl Drop for ConnectionSlot {
+    fn drop(&mut self) {
+        let mut open = self.slots.open.lock();
+        let (total, per_address) = &mut *open;
+        *total -= 1;
+        if let Some(count) = per_address.get_mut(&self.address.ip()) {
+            *count -= 1;
+            if *count == 0 {
+                per_address.remove(&self.address.ip());
+            }
+        }
+    }
+}

@@ -1,0 +1,298 @@
+//! Changes the znodes of the live tree, and maintains their digest and their sizes.
+//!
+//! A [`Location`] stays valid until its own record changes, or until [`NodeStore::compact`].
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use jute::data::StatPersisted;
+
+use crate::descendants::{Descendants, Slot};
+use crate::digest;
+use crate::memory;
+use crate::name_block::NAME_BYTES_MAX;
+use crate::name_set::{Name, NameSet};
+use crate::node;
+use crate::node_map::{Directory, NodeMap};
+use crate::pages::{self, Compacted, Location, PageAllocator};
+use crate::path;
+use crate::record::{self, INLINE_DATA_BYTES_MAX, Metadata, Value};
+use crate::table::Numbers;
+
+/// The most holes that one call to [`NodeStore::compact`] fills. One change leaves at most two, so
+/// the holes from the time of a freeze disappear too.
+const COMPACTION_STEPS: usize = 4;
+
+/// The memory of the branches that one change copies while a clone shares a set of names.
+const COPIED_BRANCH_BYTES: u64 = 1024;
+
+/// The fields of a new znode, from a create transaction or a snapshot.
+pub(crate) struct NewNode<'a> {
+    pub(crate) path: &'a str,
+    /// The [hash](NodeMap::hash) of the path.
+    pub(crate) hash: u64,
+    /// The [directory](NodeStore::open_directory) of the parent, or `None` for the root.
+    pub(crate) parent: Option<Slot>,
+    pub(crate) data: Option<&'a [u8]>,
+    pub(crate) acl: i64,
+    pub(crate) stat: StatPersisted,
+}
+
+/// The live [`NodeMap`], with the state that only changes need. A frozen tree has only the map.
+pub(crate) struct NodeStore {
+    map: NodeMap,
+    allocator: PageAllocator,
+    value_numbers: Numbers,
+    pub(crate) descendants: Descendants,
+    digest: u64,
+    /// The total size of all paths and data.
+    data_size: u64,
+    /// The memory of the shared values and the directories.
+    heap_bytes: u64,
+    /// The record that is being written.
+    scratch: Vec<u8>,
+}
+
+impl Deref for NodeStore {
+    type Target = NodeMap;
+
+    fn deref(&self) -> &NodeMap {
+        &self.map
+    }
+}
+
+impl NodeStore {
+    pub(crate) fn new(hash_seed: u64) -> Self {
+        Self {
+            map: NodeMap::new(hash_seed),
+            allocator: PageAllocator::default(),
+            value_numbers: Numbers::default(),
+            descendants: Descendants::default(),
+            digest: 0,
+            data_size: 0,
+            heap_bytes: 0,
+            scratch: Vec::new(),
+        }
+    }
+
+    pub(crate) fn freeze(&self) -> NodeMap {
+        self.map.clone()
+    }
+
+    pub(crate) const fn digest(&self) -> u64 {
+        self.digest
+    }
+
+    pub(crate) const fn data_size(&self) -> u64 {
+        self.data_size
+    }
+
+    /// Returns an estimate of the memory of all znodes. It depends only on their contents.
+    pub(crate) const fn memory_bytes(&self) -> u64 {
+        let index_bytes = self.map.len() as u64 * memory::INDEX_ENTRY_BYTES;
+        self.allocator.record_bytes() + index_bytes + self.heap_bytes
+    }
+
+    /// Returns the directory of the znode `path`, which is at `at`. It is created if it is missing,
+    /// so the caller must add a child.
+    #[inline]
+    pub(crate) fn open_directory(&mut self, at: Location, path: &str) -> Slot {
+        self.record(at).directory().unwrap_or_else(|| self.create_directory(at, path))
+    }
+
+    fn create_directory(&mut self, at: Location, path: &str) -> Slot {
+        let metadata = self.record(at).metadata();
+        let slot = self.descendants.add(metadata.parent);
+        let prefix = if path == path::ROOT { path.into() } else { [path, "/"].concat().into() };
+        let directory = Directory { prefix, names: NameSet::default(), replaced_bytes: 0 };
+        self.heap_bytes += directory.memory_bytes();
+        self.map.directories.set(slot.number(), Arc::new(directory));
+        self.set_metadata(at, &Metadata { directory: Some(slot), ..metadata });
+        slot
+    }
+
+    /// Changes the names in a directory. `change` returns the size of the leaf that it replaced.
+    #[inline]
+    pub(crate) fn change_names(&mut self, slot: Slot, change: impl FnOnce(&mut NameSet) -> usize) {
+        let directory = Arc::make_mut(self.map.directories.get_mut(slot.number()));
+        self.heap_bytes -= directory.names.memory_bytes();
+        directory.replaced_bytes += COPIED_BRANCH_BYTES + change(&mut directory.names) as u64;
+        self.heap_bytes += directory.names.memory_bytes();
+    }
+
+    /// Inserts a znode whose path is free, without changing the parent's Stat.
+    pub(crate) fn insert(&mut self, new: &NewNode<'_>) {
+        let (at, name) = self.insert_unlisted(new);
+        self.map.index.insert(new.hash as u32, at);
+        if let Some(parent) = new.parent {
+            self.change_names(parent, |names| names.insert(&name));
+        }
+    }
+
+    /// Like [`insert`](Self::insert), but the caller must add the name to the parent's directory,
+    /// and [index](Self::index_batch) the record before any record moves.
+    pub(crate) fn insert_unlisted<'a>(&mut self, new: &NewNode<'a>) -> (Location, Name<'a>) {
+        let NewNode { path, hash, parent, data, acl, stat } = *new;
+        let offset = parent.map_or(path.len(), |parent| self.directory(parent).prefix.len());
+        let name = self.store(&path.as_bytes()[offset..], NAME_BYTES_MAX);
+        let stored = data.map(|data| self.store(data, INLINE_DATA_BYTES_MAX));
+        let (hash, content_crc) = (hash as u32, digest::content_crc(path, data));
+        let term = digest::term(path, content_crc, &stat);
+        let metadata = Metadata { hash, parent, directory: None, content_crc, term, acl, stat };
+        record::encode(&metadata, name, stored, &mut self.scratch);
+        let at = self.allocator.append(&mut self.map.pages, &self.scratch);
+        self.digest = digest::exchange(self.digest, 0, term);
+        self.data_size += data.unwrap_or_default().len() as u64;
+        if let Some(parent) = parent {
+            // The root's path counts as empty.
+            self.data_size += path.len() as u64;
+            self.descendants.child_added(parent, node::data_bytes(data));
+        }
+        match name {
+            Value::Inline(name) => (at, Name::Short(name)),
+            Value::Shared(number) => (at, Name::Long(self.values.get(number).clone())),
+        }
+    }
+
+    /// Adds records to the index, each with the low bits of its hash.
+    pub(crate) fn index_batch(&mut self, batch: &[(u32, Location)]) {
+        self.map.index.insert_batch(batch);
+    }
+
+    /// Removes the znode `path`, which is at `at` and has no children, and returns its metadata.
+    /// It does not change the parent's Stat.
+    pub(crate) fn remove(&mut self, at: Location, path: &str) -> Metadata {
+        let (metadata, data_bytes) = (self.record(at).metadata(), self.node(at).data_bytes());
+        let parent = metadata.parent.expect("the root is never removed");
+        self.release_value(self.record(at).name().number());
+        self.release_value(self.record(at).data().and_then(Value::number));
+        self.allocator.release(&self.map.pages, at);
+        self.map.index.remove(metadata.hash, at);
+        self.digest = digest::exchange(self.digest, metadata.term, 0);
+        self.data_size -= path.len() as u64 + data_bytes.cast_unsigned();
+        self.descendants.child_removed(parent, data_bytes);
+        let name = &path.as_bytes()[self.directory(parent).prefix.len()..];
+        self.change_names(parent, |names| names.remove(name));
+        if self.directory(parent).names.len() == 0 {
+            self.heap_bytes -= self.map.directories.take(parent.number()).memory_bytes();
+            self.descendants.remove(parent);
+            let at = path::parent(path).and_then(|path| self.locate(path));
+            let at = at.expect("every znode but the root has a parent");
+            self.set_metadata(at, &Metadata { directory: None, ..self.record(at).metadata() });
+        }
+        metadata
+    }
+
+    /// Changes the Stat or the ACL of the znode `path`, which is at `at`. Returns its new location.
+    #[inline]
+    pub(crate) fn change(
+        &mut self,
+        at: Location,
+        path: &str,
+        change: impl FnOnce(&mut Metadata),
+    ) -> Location {
+        let mut metadata = self.record(at).metadata();
+        change(&mut metadata);
+        self.update_term(path, &mut metadata);
+        self.set_metadata(at, &metadata)
+    }
+
+    /// Replaces the data of the znode `path`, which is at `at`, and changes its Stat. Returns its
+    /// new location and the change in the size of its data.
+    #[inline]
+    pub(crate) fn replace_data(
+        &mut self,
+        at: Location,
+        path: &str,
+        data: Option<&[u8]>,
+        change: impl FnOnce(&mut StatPersisted),
+    ) -> (Location, i64) {
+        let content_crc = digest::content_crc(path, data);
+        let old = self.node(at);
+        let mut metadata = Metadata { content_crc, ..old.record.metadata() };
+        let added_bytes = node::data_bytes(data) - old.data_bytes();
+        self.release_value(old.record.data().and_then(Value::number));
+        change(&mut metadata.stat);
+        self.update_term(path, &mut metadata);
+        self.data_size = self.data_size.wrapping_add_signed(added_bytes);
+        if let Some(parent) = metadata.parent.filter(|_| added_bytes != 0) {
+            self.descendants.child_resized(parent, added_bytes);
+        }
+        let data = data.map(|data| self.store(data, INLINE_DATA_BYTES_MAX));
+        record::encode(&metadata, self.map.record(at).name(), data, &mut self.scratch);
+        (self.write_scratch(at, metadata.hash), added_bytes)
+    }
+
+    /// Fills some of the holes that changes have left in the pages. This moves other records.
+    #[inline]
+    pub(crate) fn compact(&mut self) {
+        for _ in 0..COMPACTION_STEPS {
+            match self.allocator.compact(&mut self.map.pages, &mut self.scratch) {
+                Compacted::Nothing => return,
+                Compacted::Trimmed => {}
+                Compacted::Moved { from, to } => {
+                    let hash = self.record(to).hash();
+                    self.map.index.relocate(hash, from, to);
+                }
+            }
+        }
+    }
+
+    #[inline]
+    fn update_term(&mut self, path: &str, metadata: &mut Metadata) {
+        let term = digest::term(path, metadata.content_crc, &metadata.stat);
+        self.digest = digest::exchange(self.digest, metadata.term, term);
+        metadata.term = term;
+    }
+
+    fn set_metadata(&mut self, at: Location, metadata: &Metadata) -> Location {
+        let old = self.map.record(at);
+        record::encode(metadata, old.name(), old.data(), &mut self.scratch);
+        self.write_scratch(at, metadata.hash)
+    }
+
+    /// Replaces the record at `at` with the one in `scratch`, and returns its location.
+    #[inline]
+    fn write_scratch(&mut self, at: Location, hash: u32) -> Location {
+        if self.map.pages.overwrite(at, &self.scratch) {
+            return at;
+        }
+        self.allocator.release(&self.map.pages, at);
+        let to = self.allocator.append(&mut self.map.pages, &self.scratch);
+        self.map.index.relocate(hash, at, to);
+        to
+    }
+
+    #[inline]
+    fn store<'a>(&mut self, bytes: &'a [u8], inline_bytes_max: usize) -> Value<'a> {
+        if bytes.len() <= inline_bytes_max {
+            return Value::Inline(bytes);
+        }
+        let number = self.value_numbers.allocate();
+        self.map.values.set(number, bytes.into());
+        self.heap_bytes += memory::of_value(bytes.len());
+        Value::Shared(number)
+    }
+
+    #[inline]
+    fn release_value(&mut self, number: Option<u32>) {
+        if let Some(number) = number {
+            self.heap_bytes -= memory::of_value(self.map.values.take(number).len());
+            self.value_numbers.release(number);
+        }
+    }
+}
+
+/// Returns the memory of a new persistent znode with the open ACL, if its name compresses well and
+/// its parent has other children.
+pub(crate) fn new_znode_bytes(path: &str, data: Option<&[u8]>) -> u64 {
+    let name_bytes = path.len() - path::parent(path).map_or(0, path::name_offset);
+    let sizes = |bytes, inline_bytes_max| match bytes <= inline_bytes_max {
+        true => (bytes, 0),
+        false => (size_of::<u32>(), memory::of_value(bytes)),
+    };
+    let (name, shared_name) = sizes(name_bytes, NAME_BYTES_MAX);
+    let (data, shared_data) = sizes(data.unwrap_or_default().len(), INLINE_DATA_BYTES_MAX);
+    let slot_bytes = pages::slot_bytes(record::new_record_bytes(name + data)) as u64;
+    slot_bytes + shared_name + shared_data + memory::INDEX_ENTRY_BYTES + memory::NAME_ENTRY_BYTES
+}

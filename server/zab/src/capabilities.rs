@@ -1,0 +1,60 @@
+//! The extensions of ZooKeeper's quorum protocol that a leader and a learner negotiate.
+//!
+//! A learner offers its capabilities in FOLLOWERINFO or OBSERVERINFO. The leader responds in
+//! LEADERINFO with those that both have. Apache ZooKeeper and earlier releases name none, so they
+//! are sent only the packets that they know.
+
+/// A set of protocol extensions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Capabilities(u8);
+
+impl Capabilities {
+    /// The empty set.
+    pub const NONE: Self = Self(0);
+
+    /// The link carries [`Message::Heartbeat`](crate::Message::Heartbeat).
+    pub const HEARTBEATS: Self = Self(1);
+
+    /// Each capability with its name on the wire.
+    const NAMED: &[(Self, &str)] = &[(Self::HEARTBEATS, "heartbeats")];
+
+    /// Returns the set with these names. It ignores unknown names, which later releases may send.
+    #[must_use]
+    pub fn from_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
+        let find = |name| Self::NAMED.iter().find(|(_, known)| *known == name);
+        names.into_iter().filter_map(find).fold(Self::NONE, |all, (one, _)| all.union(*one))
+    }
+
+    /// Returns the names of the capabilities in this set.
+    pub fn names(self) -> impl Iterator<Item = &'static str> {
+        Self::NAMED.iter().filter(move |(one, _)| self.contains(*one)).map(|(_, name)| *name)
+    }
+
+    /// Whether this set has all capabilities of `other`.
+    #[must_use]
+    pub fn contains(self, other: Self) -> bool {
+        self.intersection(other) == other
+    }
+
+    /// Returns the capabilities that are in either set.
+    #[must_use]
+    pub fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    /// Returns the capabilities that are in both sets.
+    #[must_use]
+    pub fn intersection(self, other: Self) -> Self {
+        Self(self.0 & other.0)
+    }
+}
+
+/// What a zab-server learner adds to ZooKeeper's handshake. The default adds nothing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Extensions {
+    /// The capabilities that the learner offers.
+    pub capabilities: Capabilities,
+    /// How much longer the learner would have followed its previous leader without heartbeats, in
+    /// milliseconds. That leader may serve clients meanwhile, so their sessions must not time out.
+    pub session_grace_ms: u64,
+}

@@ -1,0 +1,48 @@
+//! What the layer above contributes to fast failover, and what it must take from it.
+
+use super::{QuorumPeer, Role};
+use crate::io::LinkId;
+use crate::zxid::Millis;
+
+impl QuorumPeer {
+    /// Records that a packet outside the Zab protocol arrived on `link`. Heartbeats may be queued
+    /// behind many such packets.
+    pub fn on_link_activity(&mut self, link: LinkId) {
+        match &mut self.role {
+            Role::Standalone | Role::Looking(_) => {}
+            Role::Following(following) => following.on_link_activity(link),
+            Role::Leading(leading) => leading.on_link_activity(link),
+        }
+    }
+
+    /// Records that the caller is holding back an `Input::Durable`. The delay so far then does not
+    /// count as a stall of the disk.
+    pub fn excuse_disk(&mut self) {
+        if let Role::Leading(leading) = &mut self.role {
+            leading.excuse_disk();
+        }
+    }
+
+    /// Whether this server may be cut off from a quorum that elects another leader. A client that
+    /// connects to it could then wait until `syncLimit`.
+    #[must_use]
+    pub fn may_be_cut_off(&self) -> bool {
+        let server = &self.server;
+        match &self.role {
+            Role::Standalone | Role::Looking(_) => false,
+            Role::Following(_) => server.failover.suspects_leader,
+            Role::Leading(leading) => {
+                server.failover.timeout.is_enabled()
+                    && server.failover.is_supported_by_all(&server.configurations)
+                    && !leading.hears_quorum(server)
+            }
+        }
+    }
+
+    /// Returns the time from which a leader counts the timeouts of sessions that it has not heard
+    /// from. It is later than `now` while a leader that was replaced early may still serve them.
+    #[must_use]
+    pub fn session_timeouts_start(&self, now: Millis) -> Millis {
+        now.max(self.server.failover.session_grace_until())
+    }
+}
