@@ -61,15 +61,20 @@ lab-shell: ## open a shell with kubectl and helm configured for the lab
 lab-down: ## remove the lab
 	@$(lab) down
 
-ROUNDS ?= 5
-SECONDS ?= 4
+ROUNDS ?= 3
+SECONDS ?= 1.5
 BENCHMARKS ?= docs/benchmarks.md
+# The parts to measure again, such as failover,memory. The page keeps the saved results of the others.
+PARTS ?=
+# More options, such as --trials 9. `target/release/zab-bench compare --help` lists them and the parts.
+BENCH_OPTIONS ?=
 
 .PHONY: bench
-bench: ## benchmark beside Apache ZooKeeper and write docs/benchmarks.md; ROUNDS=1 SECONDS=3 is a short run, BASELINE=binary adds an earlier build
+bench: ## benchmark beside Apache ZooKeeper and write docs/benchmarks.md; PARTS=memory runs one part, ROUNDS=5 SECONDS=4 is a longer run, BASELINE=binary adds an earlier build
 	cargo build --release -p zab-server -p zab-bench
 	$(release)/zab-bench compare --server $(release)/zab-server \
-		$(if $(BASELINE),--baseline $(BASELINE)) --rounds $(ROUNDS) --seconds $(SECONDS) --output $(BENCHMARKS) --json target/bench/results.json
+		$(if $(BASELINE),--baseline $(BASELINE)) $(if $(PARTS),--parts $(PARTS)) --rounds $(ROUNDS) --seconds $(SECONDS) \
+		--output $(BENCHMARKS) --json target/bench/results.json $(BENCH_OPTIONS)
 
 # The `zab` command is built with the settings of server/Dockerfile, because this target measures it.
 .PHONY: bench-backup

@@ -11,22 +11,18 @@ pub mod results;
 
 pub mod summary;
 
-pub mod markdown;
-
-use std::fs;
 use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
-use e2e::machine::Machine;
+use anyhow::Result;
 
 use crate::cpu;
-use crate::load::{self, Target};
-use crate::process::{Kind, Servers, Transport};
+use crate::load;
+use crate::process::{Kind, Options, Servers, Transport};
 use crate::report::Outcome;
-use plan::{Group, Row};
-use results::{Cell, Results, RowResult, Run};
+use plan::Row;
+use results::{Cell, RowResult, Run, Throughput};
 
 /// A run is disturbed if CPU steal time exceeds this share of the machine.
 const STEAL_LIMIT: f64 = 0.05;
@@ -36,7 +32,10 @@ const FOREIGN_LIMIT: f64 = 0.10;
 
 /// The pause before each run. Background work from the previous run, such as a snapshot, either
 /// finishes or shows up as a disturbance.
-const PAUSE_BETWEEN_RUNS: Duration = Duration::from_millis(500);
+const PAUSE_BETWEEN_RUNS: Duration = Duration::from_millis(100);
+
+/// The maximum number of repeats in a whole comparison. It bounds the duration on a busy machine.
+const REPEATS_MAX: usize = 20;
 
 /// The parameters of a comparison.
 #[derive(Clone, Debug)]
@@ -51,7 +50,7 @@ pub struct Comparison {
     pub rounds: usize,
     /// The measured duration of each run.
     pub measured: Duration,
-    /// The duration of the JVM warm-up load before each group of rows.
+    /// The duration of the load that warms up a JVM after its start.
     pub java_warm_up: Duration,
     /// The maximum number of times that a disturbed run is repeated.
     pub repeats: usize,
@@ -63,23 +62,20 @@ pub struct Comparison {
 
 impl Comparison {
     /// Runs the comparison and prints progress to standard error.
-    pub fn run(&self) -> Result<Results> {
-        fs::create_dir_all(&self.directory)
-            .with_context(|| format!("failed to create {}", self.directory.display()))?;
-        let cpus = cpu::allowed()?;
-        let first = cpus.first().copied();
-        let last = *cpus.last().context("the CPU affinity mask is empty")?;
+    pub fn run(&self) -> Result<Throughput> {
         let (mut one, mut three) = (Vec::new(), Vec::new());
+        let mut repeats_left = REPEATS_MAX;
         for &transport in &self.transports {
-            cpu::pin_to(last)?;
-            let groups = self.selected(plan::one_server(transport));
-            one.extend(self.table("one server", &self.one, transport, 1, first, &groups)?);
-            cpu::spread_over(&cpus)?;
-            let groups = self.selected(plan::three_servers(transport));
-            three.extend(self.table("three servers", &self.three, transport, 3, None, &groups)?);
+            let split = cpu::Split::new()?;
+            let options = Options { transport, prefix: split.server_prefix(), has_links: false };
+            let rows = plan::one_server(transport);
+            one.extend(self.table(&self.one, 1, &options, rows, &mut repeats_left));
+            drop(split);
+            let options = Options { transport, ..Options::default() };
+            let (kinds, rows) = (self.three_contenders(transport), plan::three_servers(transport));
+            three.extend(self.table(&kinds, 3, &options, rows, &mut repeats_left));
         }
-        Ok(Results {
-            machine: Machine::detect(&self.directory)?,
+        Ok(Throughput {
             rounds: self.rounds,
             seconds: self.measured.as_secs_f64(),
             java_warm_up_seconds: self.java_warm_up.as_secs_f64(),
@@ -88,33 +84,34 @@ impl Comparison {
         })
     }
 
-    fn selected(&self, groups: Vec<Group>) -> Vec<Group> {
-        let wanted = |row: &Row| self.only.as_ref().is_none_or(|only| row.name.contains(only));
-        groups
-            .into_iter()
-            .map(|group| Group { rows: group.rows.into_iter().filter(wanted).collect() })
-            .filter(|group| !group.rows.is_empty())
-            .collect()
+    /// With TLS, only the tuned Apache ZooKeeper runs, because each configuration needs a warm-up.
+    fn three_contenders(&self, transport: Transport) -> Vec<Kind> {
+        let mut kinds = self.three.clone();
+        let has_tuned = kinds.iter().any(|kind| matches!(kind, Kind::Java { tuned: true }));
+        if transport == Transport::Tls && has_tuned {
+            kinds.retain(|kind| !matches!(kind, Kind::Java { tuned: false }));
+        }
+        kinds
     }
 
     fn table(
         &self,
-        title: &str,
         kinds: &[Kind],
-        transport: Transport,
         count: u8,
-        cpu: Option<usize>,
-        groups: &[Group],
-    ) -> Result<Vec<RowResult>> {
-        let mut results = Vec::new();
-        if kinds.is_empty() || groups.is_empty() {
-            return Ok(results);
+        options: &Options,
+        mut rows: Vec<Row>,
+        repeats_left: &mut usize,
+    ) -> Vec<RowResult> {
+        rows.retain(|row| self.only.as_ref().is_none_or(|only| row.name.contains(only)));
+        if kinds.is_empty() || rows.is_empty() {
+            return Vec::new();
         }
+        let title = if count == 1 { "one server" } else { "three servers" };
         let mut contenders = Vec::new();
         for kind in kinds {
             eprintln!("{title}: starting {}", kind.name());
             let name = format!("{count}-{}", kind.name().replace(' ', "-").to_lowercase());
-            let servers = Servers::start(kind, transport, count, &self.directory.join(name), cpu);
+            let servers = Servers::start(kind, count, &self.directory.join(name), options);
             if let Err(error) = &servers {
                 eprintln!("{title}: failed to start {}: {error:#}", kind.name());
             }
@@ -123,28 +120,29 @@ impl Comparison {
                 servers: servers.map_err(|error| format!("failed to start: {error:#}")),
             });
         }
-        for group in groups {
-            for contender in contenders.iter().filter(|one| one.kind.needs_warm_up()) {
-                eprintln!("{title}: warming up {}", contender.kind.name());
-                // A failure here will recur in the measured run, which reports it.
-                let _ = contender.run(&group.rows[0], self.java_warm_up);
-            }
-            for row in &group.rows {
-                results.push(self.row(title, row, &contenders));
-            }
+        for contender in contenders.iter().filter(|one| one.kind.is_java()) {
+            eprintln!("{title}: warming up {}", contender.kind.name());
+            // A failure here will recur in the measured run, which reports it.
+            let _ = contender.run(&plan::warm_up(), self.java_warm_up);
         }
-        Ok(results)
+        rows.iter().map(|row| self.row(title, row, &contenders, repeats_left)).collect()
     }
 
     /// Runs all rounds of one row, alternating between the contenders.
-    fn row(&self, title: &str, row: &Row, contenders: &[Contender<'_>]) -> RowResult {
+    fn row(
+        &self,
+        title: &str,
+        row: &Row,
+        contenders: &[Contender<'_>],
+        repeats_left: &mut usize,
+    ) -> RowResult {
         let mut cells: Vec<_> = contenders.iter().map(Contender::cell).collect();
         for round in 1..=self.rounds {
             for (contender, cell) in contenders.iter().zip(&mut cells) {
                 if cell.failure.is_some() {
                     continue;
                 }
-                let run = contender.run_undisturbed(row, self.measured, self.repeats);
+                let run = self.run_undisturbed(contender, row, repeats_left);
                 let shown = match &run {
                     Ok(run) => summary::one_line(run),
                     Err(failure) => format!("failed: {failure}"),
@@ -160,6 +158,26 @@ impl Comparison {
             }
         }
         RowResult { name: row.name.clone(), measures_rate: row.measures_rate(), cells }
+    }
+
+    fn run_undisturbed(
+        &self,
+        contender: &Contender<'_>,
+        row: &Row,
+        repeats_left: &mut usize,
+    ) -> Result<Run, String> {
+        let mut repeats = 0;
+        loop {
+            thread::sleep(PAUSE_BETWEEN_RUNS);
+            let outcome = contender.run(row, self.measured)?;
+            let disturbed = outcome.cpu.steal > STEAL_LIMIT || outcome.cpu.foreign > FOREIGN_LIMIT;
+            if !disturbed || repeats == self.repeats || *repeats_left == 0 {
+                return Ok(Run { outcome, disturbed });
+            }
+            repeats += 1;
+            *repeats_left -= 1;
+            eprintln!("  the run was disturbed, repeating it: {}", summary::cpu_line(&outcome.cpu));
+        }
     }
 }
 
@@ -179,35 +197,11 @@ impl Contender<'_> {
 
     fn run(&self, row: &Row, measured: Duration) -> Result<Outcome, String> {
         let servers = self.servers.as_ref().map_err(Clone::clone)?;
-        let target = Target {
-            servers: servers.addresses(),
-            secure: servers.secure_ports(),
-            processes: servers.processes(),
-            read_back: true,
-        };
-        let outcome = load::run(&row.workload(measured), &target);
+        let outcome = load::run(&row.workload(measured), &servers.target());
         let outcome = outcome.map_err(|error| format!("{error:#}"))?;
         match outcome.failure() {
             Some(failure) => Err(failure),
             None => Ok(outcome),
-        }
-    }
-
-    fn run_undisturbed(
-        &self,
-        row: &Row,
-        measured: Duration,
-        mut repeats: usize,
-    ) -> Result<Run, String> {
-        loop {
-            thread::sleep(PAUSE_BETWEEN_RUNS);
-            let outcome = self.run(row, measured)?;
-            let disturbed = outcome.cpu.steal > STEAL_LIMIT || outcome.cpu.foreign > FOREIGN_LIMIT;
-            if !disturbed || repeats == 0 {
-                return Ok(Run { outcome, disturbed });
-            }
-            repeats -= 1;
-            eprintln!("  the run was disturbed, repeating it: {}", summary::cpu_line(&outcome.cpu));
         }
     }
 }

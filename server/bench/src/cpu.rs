@@ -6,7 +6,7 @@ use std::fs;
 use anyhow::{Context, Result};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use rustix::time::{ClockId, clock_gettime};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// A snapshot of cumulative CPU times. Only the difference between two snapshots is meaningful.
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,7 +25,7 @@ struct MachineTicks {
 }
 
 /// The CPU use during an interval.
-#[derive(Clone, Copy, Debug, Default, Serialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CpuUse {
     /// The user and system time of all server threads, in ns.
@@ -83,6 +83,41 @@ pub fn pin_to(cpu: usize) -> Result<()> {
     let mut set = CpuSet::new();
     set.set(cpu);
     sched_setaffinity(None, &set).with_context(|| format!("failed to pin the thread to CPU {cpu}"))
+}
+
+/// Gives a server and the load generator a CPU each. The calling thread is pinned to the last CPU
+/// until this is dropped.
+#[derive(Debug)]
+pub struct Split {
+    cpus: Vec<usize>,
+}
+
+impl Split {
+    /// Pins the calling thread.
+    pub fn new() -> Result<Self> {
+        let cpus = allowed()?;
+        pin_to(*cpus.last().context("the CPU affinity mask is empty")?)?;
+        Ok(Self { cpus })
+    }
+
+    /// Returns the CPU for the server.
+    #[must_use]
+    pub fn server_cpu(&self) -> usize {
+        self.cpus[0]
+    }
+
+    /// Returns the command prefix that pins a server to its CPU.
+    #[must_use]
+    pub fn server_prefix(&self) -> Vec<String> {
+        vec!["taskset".to_owned(), "-c".to_owned(), self.server_cpu().to_string()]
+    }
+}
+
+impl Drop for Split {
+    fn drop(&mut self) {
+        // The kernel accepted this mask before.
+        let _ = spread_over(&self.cpus);
+    }
 }
 
 /// Returns the CPUs in the calling thread's affinity mask, in ascending order.

@@ -1,7 +1,7 @@
 //! Latency histograms and their summary statistics.
 
 use hdrhistogram::Histogram;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// The resolution of the histogram, in ns.
 const SHORTEST_NS: u64 = 1_000;
@@ -60,7 +60,7 @@ impl Latencies {
 }
 
 /// Latency statistics in µs. All fields are 0 if nothing was recorded.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the field names are self-explanatory")]
 #[serde(rename_all = "camelCase")]
 pub struct LatencySummary {

@@ -7,12 +7,15 @@
 //!
 //! - [`load`] runs one [`workload::Workload`] and returns a [`report::Outcome`].
 //! - [`stub`] is a server that does no work, for measuring the generator's own limit.
-//! - [`compare`] compares zab-server with Apache ZooKeeper and writes `docs/benchmarks.md`.
+//! - [`compare`] compares the throughput of zab-server and Apache ZooKeeper.
+//! - [`parts`] has the other measurements, such as failover, memory and restart.
+//! - [`suite`] runs them all, and [`page`] renders their [`results`] as `docs/benchmarks.md`.
 //! - [`backup`] measures backup and restore, and writes the last section of that page.
 //! - [`smoke`] runs several short loads against zab-server.
 
 pub mod cpu;
 pub mod latency;
+pub mod statistics;
 
 pub mod workload;
 
@@ -36,5 +39,12 @@ pub mod process;
 pub mod smoke;
 
 pub mod compare;
+
+pub mod parts;
+
+pub mod results;
+
+pub mod page;
+pub mod suite;
 
 pub mod backup;

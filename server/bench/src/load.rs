@@ -39,9 +39,16 @@ pub struct Target {
 pub fn run(workload: &Workload, target: &Target) -> Result<Outcome> {
     workload.check()?;
     let first = *target.servers.first().context("no server address was given")?;
+    prepare::create_keys(first, workload, &Requests::new(workload, 0))?;
+    run_on_existing_keys(workload, target)
+}
+
+/// Like [`run`], for servers that have all keys already.
+pub fn run_on_existing_keys(workload: &Workload, target: &Target) -> Result<Outcome> {
+    workload.check()?;
+    let first = *target.servers.first().context("no server address was given")?;
     let run = run_number();
     let requests = Requests::new(workload, run);
-    prepare::create_keys(first, workload, &requests)?;
     prepare::sync(&target.servers)?;
 
     let mut driver = Driver::connect(workload, &target.servers, target.secure.as_ref(), &requests)?;

@@ -8,15 +8,20 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bench::backup::{self, BackupBench};
-use bench::compare::{Comparison, markdown};
+use bench::compare::Comparison;
 use bench::cpu;
 use bench::load::{self, Target};
+use bench::page;
 use bench::process::{Kind, Transport};
 use bench::report::Outcome;
+use bench::results::{Part, Results};
 use bench::smoke;
 use bench::stub::{self, Behaviour};
+use bench::suite::{Sizes, Suite};
 use bench::workload::{Mix, Pace, PathShape, Workload};
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand, ValueEnum};
+use e2e::machine::Machine;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Load generator for ZooKeeper servers. Measures throughput, latency and CPU time per operation.
 #[derive(Parser)]
@@ -47,8 +52,17 @@ enum Command {
         #[arg(long)]
         cpu: Option<usize>,
     },
-    /// Compare zab-server with Apache ZooKeeper under the same loads.
-    Compare(CompareOptions),
+    /// Compare zab-server with Apache ZooKeeper: failover, memory, restart and throughput.
+    Compare(Box<CompareOptions>),
+    /// Write the report of `compare` and its plots from saved results.
+    Render {
+        /// The file that `compare --json` wrote.
+        #[arg(long, default_value = "target/bench/results.json")]
+        json: PathBuf,
+        /// Write the Markdown report to this file instead of standard output.
+        #[arg(long)]
+        output: Option<PathBuf>,
+    },
     /// Measure the writes at risk, the latency during a backup, and the time to restore.
     Backup(BackupOptions),
     /// Run a few seconds of mixed loads against one zab-server and check the results.
@@ -75,37 +89,44 @@ struct CompareOptions {
     /// Path of the zab-server binary.
     #[arg(long, default_value = "target/release/zab-server")]
     server: PathBuf,
-    /// An earlier zab-server binary. It runs every load too, and the change is printed.
+    /// An earlier zab-server binary. It runs every part too, and its figures are printed.
     #[arg(long)]
     baseline: Option<PathBuf>,
+    /// Comma-separated parts to run (default: all, or throughput with --only).
+    #[arg(long, value_enum, value_delimiter = ',')]
+    parts: Vec<Part>,
     /// Number of runs for each load and server.
-    #[arg(long, default_value_t = 5)]
+    #[arg(long, default_value_t = 3)]
     rounds: usize,
     /// Measured duration of each run, in seconds.
-    #[arg(long, default_value_t = 4.0)]
+    #[arg(long, default_value_t = 1.5)]
     seconds: f64,
-    /// JVM warm-up load before each group of rows, in seconds (default: 20, or 5 with fewer than
+    /// JVM warm-up load before the throughput rows, in seconds (default: 20, or 5 with fewer than
     /// three rounds).
     #[arg(long)]
     java_warm_up: Option<f64>,
     /// Maximum number of repeats of a run that steal time or other processes disturbed.
     #[arg(long, default_value_t = 2)]
     repeats: usize,
-    /// Run only the rows whose name contains this text.
+    /// Run only the throughput rows whose name contains this text.
     #[arg(long)]
     only: Option<String>,
-    /// Comma-separated parts of the comparison to skip.
+    /// Comma-separated servers and throughput rows to skip.
     #[arg(long, value_enum, value_delimiter = ',')]
     without: Vec<Without>,
     /// Directory for the servers' data, on the disk to measure. Data from earlier runs is deleted.
     #[arg(long, default_value = "target/bench")]
     directory: PathBuf,
-    /// Write the Markdown report to this file instead of standard output.
+    /// Write the Markdown report to this file instead of standard output. The plots go into the
+    /// directory of the same name without the extension.
     #[arg(long)]
     output: Option<PathBuf>,
-    /// Write the results of every run to this file as JSON.
+    /// Save the results in this file after each part. With --parts or --only, they are merged into
+    /// the results that it holds.
     #[arg(long)]
     json: Option<PathBuf>,
+    #[command(flatten)]
+    sizes: Sizes,
 }
 
 #[derive(Args)]
@@ -139,8 +160,8 @@ struct BackupOptions {
     output: Option<PathBuf>,
 }
 
-/// A part of the comparison that can be skipped.
-#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+/// Servers or throughput rows that can be skipped.
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Without {
     /// zab-server.
     Zab,
@@ -265,6 +286,10 @@ fn execute(command: Command) -> Result<ExitCode> {
             Ok(ExitCode::SUCCESS)
         }
         Command::Compare(options) => options.compare(),
+        Command::Render { json, output } => {
+            let results = read_results(&json)?;
+            write_page(&results, output.as_deref())
+        }
         Command::Backup(options) => options.measure(),
         Command::Smoke { server, directory } => {
             smoke::run(&server, &directory)?;
@@ -280,23 +305,36 @@ fn execute(command: Command) -> Result<ExitCode> {
 
 impl CompareOptions {
     fn compare(self) -> Result<ExitCode> {
-        let comparison = self.comparison()?;
-        let results = comparison.run()?;
-        if let Some(path) = &self.json {
-            write(path, &serde_json::to_string_pretty(&results)?)?;
-        }
-        let document = markdown::document(&results);
-        match &self.output {
-            Some(path) => write(path, &(document + backup::markdown::split(&read(path)?).1))?,
-            None => print!("{document}"),
+        let suite = self.suite()?;
+        let parts = match (&self.parts[..], &self.only) {
+            ([], None) => Part::value_variants(),
+            ([], Some(_)) => &[Part::Throughput],
+            (parts, _) => parts,
+        };
+        let is_partial = !self.parts.is_empty() || self.only.is_some();
+        let mut results = match &self.json {
+            Some(path) if is_partial && path.exists() => read_results(path)?,
+            _ => Results::default(),
+        };
+        std::fs::create_dir_all(&self.directory)
+            .with_context(|| format!("failed to create {}", self.directory.display()))?;
+        results.machine = Machine::detect(&self.directory)?;
+        // Each of thousands of sessions needs a file descriptor.
+        let limit = getrlimit(Resource::Nofile);
+        setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })?;
+        for &part in parts {
+            suite.run(part, &mut results);
+            if let Some(path) = &self.json {
+                write(path, &serde_json::to_string_pretty(&results)?)?;
+            }
         }
         if self.baseline.is_some() {
-            eprint!("{}", markdown::change_from_baseline(&results));
+            eprint!("{}", page::change_from_baseline(&results.throughput));
         }
-        Ok(if results.has_failure() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+        write_page(&results, self.output.as_deref())
     }
 
-    fn comparison(&self) -> Result<Comparison> {
+    fn suite(&self) -> Result<Suite> {
         ensure!(self.rounds > 0, "--rounds: expected at least 1");
         let with = |part| !self.without.contains(&part);
         let mut one = Vec::new();
@@ -316,7 +354,8 @@ impl CompareOptions {
         }
         let none = Vec::new;
         let warm_up = if self.rounds < 3 { 5.0 } else { 20.0 };
-        Ok(Comparison {
+        let kinds = one.clone();
+        let comparison = Comparison {
             one: if with(Without::One) { one } else { none() },
             three: if with(Without::Three) { three } else { none() },
             transports: [
@@ -332,8 +371,31 @@ impl CompareOptions {
             repeats: self.repeats,
             only: self.only.clone(),
             directory: self.directory.clone(),
-        })
+        };
+        Ok(Suite { server: self.server.clone(), kinds, comparison, sizes: self.sizes.clone() })
     }
+}
+
+fn read_results(path: &Path) -> Result<Results> {
+    let text = std::fs::read_to_string(path)
+        .with_context(|| format!("failed to read {}", path.display()))?;
+    serde_json::from_str(&text).with_context(|| format!("failed to parse {}", path.display()))
+}
+
+/// Writes the report and its plots, and keeps the section about backups. The exit code tells
+/// whether a measurement failed.
+fn write_page(results: &Results, output: Option<&Path>) -> Result<ExitCode> {
+    if let Some(path) = output {
+        let name = path.file_stem().context("--output: expected the name of a file")?;
+        let page = page::render(results, &name.to_string_lossy())?;
+        for (file, svg) in &page.plots {
+            write(&path.with_file_name(file), svg)?;
+        }
+        write(path, &(page.markdown + backup::markdown::split(&read(path)?).1))?;
+    } else {
+        print!("{}", page::render(results, "benchmarks")?.markdown);
+    }
+    Ok(if results.has_failure() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
 impl BackupOptions {

@@ -8,7 +8,7 @@ use jute::codec::{Decode, Encode};
 use jute::request::{DeleteRequest, PathRequest, SetDataRequest};
 use jute::response::GetDataResponse;
 use jute::{ErrorCode, OpCode};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::ledger::{KeyWrite, Ledger};
 use crate::namespace::{ROOT, created_path, directories, key_path};
@@ -26,7 +26,7 @@ const SAMPLE: usize = 2_000;
 const EXAMPLES_MAX: usize = 5;
 
 /// The result of reading back acknowledged writes.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Verification {
     /// The number of writes that were read back, counted once per server.
     pub checked: u64,

@@ -1,13 +1,15 @@
 //! Starts the servers under test on loopback: one or three of zab-server or Apache ZooKeeper.
 
+use std::collections::BTreeMap;
 use std::fs;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use e2e::local::links::Links;
 use e2e::local::server::{Program, Server, Setup};
 use e2e::scratch::free_port;
 
+use crate::load::Target;
 use crate::plain_client::PlainClient;
 use crate::secure::{self, SecurePorts};
 
@@ -18,6 +20,9 @@ const TUNING: [&str; 3] = [
     "-Dzookeeper.commitProcessor.maxCommitBatchSize=200",
     "-Dzookeeper.digest.enabled=false",
 ];
+
+/// The settings of all servers. The timers are those of Apache ZooKeeper's `zoo_sample.cfg`.
+pub const CONFIGURATION: &str = "tickTime=2000\ninitLimit=10\nsyncLimit=5\nmaxClientCnxns=0\n";
 
 /// The session timeout of the readiness check, in milliseconds.
 const TIMEOUT_MS: i32 = 10_000;
@@ -48,19 +53,21 @@ impl Kind {
         }
     }
 
-    /// Whether the server has a JIT compiler that needs a warm-up.
+    /// Whether the server runs on a JVM.
     #[must_use]
-    pub fn needs_warm_up(&self) -> bool {
+    pub fn is_java(&self) -> bool {
         matches!(self, Self::Java { .. })
     }
 
-    fn program(&self, heap_mb: u32) -> Program {
+    /// Returns the executable. A JVM's heap starts at the first size and may grow to the second.
+    #[must_use]
+    pub fn program(&self, (initial_heap_mib, heap_mib): (u32, u32)) -> Program {
         match self {
             Self::Zab(binary) | Self::Baseline(binary) => Program::Zab(binary.clone()),
             Self::Java { tuned } => {
                 let mut options = vec![
-                    format!("-Xms{heap_mb}m"),
-                    format!("-Xmx{heap_mb}m"),
+                    format!("-Xms{initial_heap_mib}m"),
+                    format!("-Xmx{heap_mib}m"),
                     "-XX:+UseG1GC".to_owned(),
                 ];
                 options.extend(TUNING.iter().filter(|_| *tuned).map(|&option| option.to_owned()));
@@ -71,12 +78,24 @@ impl Kind {
 }
 
 /// How the load and the servers' own traffic are sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Transport {
     /// Without encryption.
+    #[default]
     Plaintext,
     /// With mutual TLS, on the client and quorum ports.
     Tls,
+}
+
+/// How servers are started.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// How the load and the servers' own traffic are sent.
+    pub transport: Transport,
+    /// A command that wraps each server, such as `taskset -c 0`.
+    pub prefix: Vec<String>,
+    /// Whether the members connect to each other through [`Links`].
+    pub has_links: bool,
 }
 
 /// Running servers. Dropping this kills them.
@@ -84,34 +103,33 @@ pub enum Transport {
 pub struct Servers {
     members: Vec<Server>,
     secure: Option<SecurePorts>,
+    links: Option<Links>,
 }
 
 impl Servers {
     /// Starts `count` servers with empty data directories under `directory`, and waits until all of
-    /// them serve. If `cpu` is set, the servers are pinned to it.
-    pub fn start(
-        kind: &Kind,
-        transport: Transport,
-        count: u8,
-        directory: &Path,
-        cpu: Option<usize>,
-    ) -> Result<Self> {
-        if directory.exists() {
-            fs::remove_dir_all(directory)
-                .with_context(|| format!("failed to delete {}", directory.display()))?;
-        }
-        let program = kind.program(if count == 1 { 1024 } else { 512 });
-        let cpu = cpu.map(|cpu| cpu.to_string());
-        let pinned = cpu.as_ref().map(|cpu| ["taskset", "-c", cpu]);
-        let mut shared = configuration(count)?;
-        let mut servers = Self { members: Vec::new(), secure: None };
-        if transport == Transport::Tls {
+    /// them serve.
+    pub fn start(kind: &Kind, count: u8, directory: &Path, options: &Options) -> Result<Self> {
+        delete_directory(directory)?;
+        let program = kind.program(if count == 1 { (1024, 1024) } else { (512, 512) });
+        let prefix: Vec<_> = options.prefix.iter().map(String::as_str).collect();
+        let ids = (1..=count).filter(|_| count > 1);
+        let peer_ports: BTreeMap<_, _> = ids.map(|id| (id, (free_port(), free_port()))).collect();
+        let links = options.has_links.then(|| Links::start(&peer_ports)).transpose()?;
+        let mut shared = CONFIGURATION.to_owned();
+        let mut servers = Self { members: Vec::new(), secure: None, links };
+        if options.transport == Transport::Tls {
             let (lines, config) = secure::issue_certificates(directory)?;
             shared += &lines;
             servers.secure = Some(SecurePorts { servers: Vec::new(), config });
         }
         for id in 1..=count {
             let mut zoo_cfg = shared.clone();
+            for (&other, &direct) in &peer_ports {
+                let links = servers.links.as_ref().filter(|_| other != id);
+                let (quorum, election) = links.map_or(direct, |links| links.ports(id, other));
+                zoo_cfg += &format!("server.{other}=127.0.0.1:{quorum}:{election}\n");
+            }
             if let Some(secure) = &mut servers.secure {
                 let port = free_port();
                 zoo_cfg += &format!("secureClientPort={port}\n");
@@ -122,45 +140,57 @@ impl Servers {
                 client_port: free_port(),
                 server_id: (count > 1).then_some(id),
                 zoo_cfg: &zoo_cfg,
-                prefix: pinned.as_ref().map_or(&[], |words| &words[..]),
+                prefix: &prefix,
             };
             servers.members.push(Server::start(&program, &setup)?);
         }
         for server in &mut servers.members {
             let address = server.client_address();
             server.wait_until("the server is serving", || {
-                let client = PlainClient::connect(address, TIMEOUT_MS);
+                let client = PlainClient::connect_if_serving(address, TIMEOUT_MS);
                 client.and_then(PlainClient::close).is_ok()
             })?;
         }
         Ok(servers)
     }
 
-    /// Returns the client addresses.
+    /// Returns the servers as the target of a load whose writes are read back.
     #[must_use]
-    pub fn addresses(&self) -> Vec<SocketAddr> {
-        self.members.iter().map(Server::client_address).collect()
+    pub fn target(&self) -> Target {
+        Target {
+            servers: self.members.iter().map(Server::client_address).collect(),
+            secure: self.secure.clone(),
+            processes: self.members.iter().map(Server::process_id).collect(),
+            read_back: true,
+        }
     }
 
-    /// Returns the secure client ports, if the servers use TLS.
+    /// Returns the servers. A server's id is its index plus one.
     #[must_use]
-    pub fn secure_ports(&self) -> Option<SecurePorts> {
-        self.secure.clone()
+    pub fn members(&self) -> &[Server] {
+        &self.members
     }
 
-    /// Returns the process ids.
+    /// Returns the links between the members, if [`Options::has_links`] was set.
     #[must_use]
-    pub fn processes(&self) -> Vec<u32> {
-        self.members.iter().map(Server::process_id).collect()
+    pub fn links(&self) -> Option<&Links> {
+        self.links.as_ref()
+    }
+
+    /// Returns the index of the leader.
+    pub fn leader(&self) -> Result<usize> {
+        let leads = |server: &Server| server.mode().as_deref() == Some("leader");
+        self.members.iter().position(leads).context("no server is the leader")
     }
 }
 
-/// Returns the configuration lines that all members share.
-fn configuration(count: u8) -> Result<String> {
-    let mut text = "tickTime=2000\ninitLimit=10\nsyncLimit=5\nmaxClientCnxns=0\n".to_owned();
-    for id in (1..=count).filter(|_| count > 1) {
-        let ports = [(); 2].map(|()| free_port());
-        text += &format!("server.{id}=127.0.0.1:{}:{}\n", ports[0], ports[1]);
+/// Deletes `directory` if it exists.
+pub fn delete_directory(directory: &Path) -> Result<()> {
+    if directory.exists() {
+        fs::remove_dir_all(directory)
+            .with_context(|| format!("failed to delete {}", directory.display()))?;
+        // Freeing the blocks can stall the disk, which must not happen during a measurement.
+        rustix::fs::syncfs(fs::File::open(directory.with_file_name("."))?)?;
     }
-    Ok(text)
+    Ok(())
 }

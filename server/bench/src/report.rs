@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::cpu::CpuUse;
 use crate::latency::LatencySummary;
@@ -12,7 +12,7 @@ use crate::prepare::Verification;
 use crate::workload::{Operation, Pace, PathShape, Workload};
 
 /// The outcome of one run.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Outcome {
     /// The workload that was run.
@@ -44,7 +44,7 @@ pub struct Outcome {
 }
 
 /// The parameters of a workload, as they appear in reports.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Load {
     /// The operation mix.
@@ -82,7 +82,7 @@ impl From<&Workload> for Load {
 }
 
 /// The results for one operation of the mix.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Kind {
     /// The operation.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
-use crate::load::{self, Target};
-use crate::process::{Kind, Servers, Transport};
+use crate::load;
+use crate::process::{Kind, Options, Servers};
 use crate::workload::{Pace, PathShape, Workload};
 
 /// The mix, session count, pace and path shape of each load.
@@ -24,13 +24,8 @@ const LOADS: [(&str, usize, Pace, PathShape); 5] = [
 /// Fails if the server does not start, a request fails, or a write is lost.
 pub fn run(binary: &Path, directory: &Path) -> Result<()> {
     let kind = Kind::Zab(binary.to_owned());
-    let servers = Servers::start(&kind, Transport::Plaintext, 1, directory, None)?;
-    let target = Target {
-        servers: servers.addresses(),
-        secure: None,
-        processes: servers.processes(),
-        read_back: true,
-    };
+    let servers = Servers::start(&kind, 1, directory, &Options::default())?;
+    let target = servers.target();
     let mut failures = Vec::new();
     for (mix, sessions, pace, paths) in LOADS {
         let outcome = load::run(

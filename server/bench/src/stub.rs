@@ -276,20 +276,14 @@ fn reply(record: &[u8]) -> Vec<u8> {
 
 /// Measures the generator's limit, with a stub on the first CPU and the generator on the last.
 pub fn load_stub(workload: &Workload) -> Result<Outcome> {
-    let cpus = cpu::allowed()?;
-    let (first, last) = (cpus.first().copied(), cpus.last().copied());
+    let split = cpu::Split::new()?;
     let behaviour = Behaviour { value_bytes: workload.value_bytes, stall: None };
-    let stub = Background::start(behaviour, first)?;
-    if let Some(last) = last {
-        cpu::pin_to(last)?;
-    }
+    let stub = Background::start(behaviour, Some(split.server_cpu()))?;
     let target = Target {
         servers: vec![stub.address()],
         secure: None,
         processes: Vec::new(),
         read_back: false,
     };
-    let outcome = load::run(workload, &target);
-    cpu::spread_over(&cpus)?;
-    outcome
+    load::run(workload, &target)
 }

@@ -12,14 +12,7 @@ pub const VALUE_BYTES: usize = 100;
 pub const KEYS: u32 = 10_000;
 
 /// The duration of the unmeasured load before each run.
-const WARM_UP: Duration = Duration::from_secs(1);
-
-/// Rows with the same operation mix, which share one JVM warm-up.
-#[derive(Clone, Debug)]
-pub struct Group {
-    /// The rows of the group. The warm-up uses the load of the first row.
-    pub rows: Vec<Row>,
-}
+const WARM_UP: Duration = Duration::from_millis(300);
 
 /// One load, shown as one table row.
 #[derive(Clone, Debug)]
@@ -72,53 +65,55 @@ impl Row {
     }
 }
 
+/// The name of the row with a fixed request rate.
+pub const OPEN_LOOP_ROW: &str = "50/50, 16 sessions, 10000/s offered";
+
+/// The labels of the pipelined loads that differ only in their share of reads, with that share in
+/// percent.
+pub const READ_SHARES: [(&str, u32); 5] =
+    [("read", 100), ("90/10", 90), ("75/25", 75), ("50/50", 50), ("set", 0)];
+
+/// Returns the load that warms up a JVM. It has the operations of all rows.
+#[must_use]
+pub fn warm_up() -> Row {
+    Row::closed("warm-up", mix("get=8,set=8,create=1,delete=1"), 48, 16)
+}
+
 /// Returns the rows for a standalone server.
 #[must_use]
-pub fn one_server(transport: Transport) -> Vec<Group> {
+pub fn one_server(transport: Transport) -> Vec<Row> {
     if transport == Transport::Tls {
-        return tls_rows(&[(64, 16), (16, 1)]);
+        return tls_rows(64);
     }
-    let pairs = [(64, 16), (16, 1), (1, 1)];
-    let all = |label: &str, mix: &Mix| {
-        let row = |(sessions, outstanding)| Row::closed(label, mix.clone(), sessions, outstanding);
-        pairs.map(row).to_vec()
-    };
-    let half = half();
-    vec![
-        Group { rows: all("read", &Mix::only(Operation::Get)) },
-        Group { rows: all("set", &Mix::only(Operation::Set)) },
-        Group {
-            rows: vec![
-                Row::closed("50/50", half.clone(), 64, 16),
-                Row::open("50/50", half, 16, 10_000),
-            ],
-        },
-        Group { rows: vec![Row::closed("create", Mix::only(Operation::Create), 16, 16)] },
-    ]
+    let mut rows: Vec<_> = READ_SHARES.iter().map(|&share| by_read_share(share, 64)).collect();
+    for (label, operation) in [("read", Operation::Get), ("set", Operation::Set)] {
+        rows.extend([16, 1].map(|sessions| Row::closed(label, Mix::only(operation), sessions, 1)));
+    }
+    rows.push(Row::open("50/50", mix("50/50"), 16, 10_000));
+    rows.push(Row::closed("create", Mix::only(Operation::Create), 16, 16));
+    rows
 }
 
 /// Returns the rows for three servers. Sessions are spread over the servers.
 #[must_use]
-pub fn three_servers(transport: Transport) -> Vec<Group> {
+pub fn three_servers(transport: Transport) -> Vec<Row> {
     if transport == Transport::Tls {
-        return tls_rows(&[(48, 16)]);
+        return tls_rows(48);
     }
-    [("read", Mix::only(Operation::Get)), ("50/50", half()), ("set", Mix::only(Operation::Set))]
-        .map(|(label, mix)| Group { rows: vec![Row::closed(label, mix, 48, 16)] })
-        .to_vec()
+    // A row of this table takes longer, because it has two configurations of Apache ZooKeeper.
+    let shares = READ_SHARES.into_iter().filter(|&(_, percent)| percent != 75);
+    shares.map(|share| by_read_share(share, 48)).collect()
 }
 
-/// Returns reads and writes for each pair of sessions and requests in flight.
-fn tls_rows(pairs: &[(usize, usize)]) -> Vec<Group> {
-    let group = |(label, operation)| {
-        let row = |&(sessions, outstanding): &_| {
-            Row::closed(label, Mix::only(operation), sessions, outstanding)
-        };
-        Group { rows: pairs.iter().map(row).collect() }
-    };
-    [("TLS read", Operation::Get), ("TLS set", Operation::Set)].map(group).to_vec()
+fn by_read_share((label, percent): (&str, u32), sessions: usize) -> Row {
+    Row::closed(label, mix(&format!("{percent}/{}", 100 - percent)), sessions, 16)
 }
 
-fn half() -> Mix {
-    "50/50".parse().expect("50/50 is a valid mix")
+fn tls_rows(sessions: usize) -> Vec<Row> {
+    let row = |(label, operation)| Row::closed(label, Mix::only(operation), sessions, 16);
+    [("TLS read", Operation::Get), ("TLS set", Operation::Set)].map(row).to_vec()
+}
+
+fn mix(text: &str) -> Mix {
+    text.parse().expect("the mixes of the plan are valid")
 }

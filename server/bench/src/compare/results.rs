@@ -1,21 +1,18 @@
 //! The raw results of a comparison. A row has one cell per contender, and a cell has several runs.
 
-use e2e::machine::Machine;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::report::Outcome;
 
-/// All results of a comparison.
-#[derive(Debug, Serialize)]
+/// The rows of a comparison, and the settings with which they were measured.
+#[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Results {
-    /// The machine on which the comparison ran.
-    pub machine: Machine,
+pub struct Throughput {
     /// The number of runs for each row and contender.
     pub rounds: usize,
     /// The measured duration of each run, in seconds.
     pub seconds: f64,
-    /// The duration of the JVM warm-up load before each group of rows, in seconds.
+    /// The duration of the load that warms up a JVM, in seconds.
     pub java_warm_up_seconds: f64,
     /// The rows for a standalone server.
     pub one: Vec<RowResult>,
@@ -23,8 +20,32 @@ pub struct Results {
     pub three: Vec<RowResult>,
 }
 
+impl Throughput {
+    /// Takes the settings and the rows of `newer`. A row replaces the one of the same name.
+    pub fn merge(&mut self, newer: Self) {
+        for (old, new) in [(&mut self.one, newer.one), (&mut self.three, newer.three)] {
+            for row in new {
+                match old.iter_mut().find(|old| old.name == row.name) {
+                    Some(old) => *old = row,
+                    None => old.push(row),
+                }
+            }
+        }
+        self.rounds = newer.rounds;
+        self.seconds = newer.seconds;
+        self.java_warm_up_seconds = newer.java_warm_up_seconds;
+    }
+
+    /// Whether any contender failed in any row.
+    #[must_use]
+    pub fn has_failure(&self) -> bool {
+        let mut cells = self.one.iter().chain(&self.three).flat_map(|row| &row.cells);
+        cells.any(|cell| cell.failure.is_some())
+    }
+}
+
 /// The results of all contenders for one load.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RowResult {
     /// The label in the table.
@@ -36,7 +57,7 @@ pub struct RowResult {
 }
 
 /// The runs of one contender in one row.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Cell {
     /// The contender's name.
@@ -48,20 +69,11 @@ pub struct Cell {
 }
 
 /// One measured run.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Run {
     /// The measurements.
     pub outcome: Outcome,
     /// Whether the run was still disturbed after all repeats.
     pub disturbed: bool,
-}
-
-impl Results {
-    /// Whether any contender failed in any row.
-    #[must_use]
-    pub fn has_failure(&self) -> bool {
-        let cells = self.one.iter().chain(&self.three).flat_map(|row| &row.cells);
-        cells.into_iter().any(|cell| cell.failure.is_some())
-    }
 }

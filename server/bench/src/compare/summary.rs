@@ -1,7 +1,8 @@
 //! Reduces the runs of a cell to their medians.
 
-use super::results::{Cell, Run};
+use super::results::{Cell, RowResult, Run};
 use crate::cpu::CpuUse;
+use crate::statistics;
 
 /// The share of one CPU at which the load generator may have been the bottleneck.
 const GENERATOR_LIMIT: f64 = 0.95;
@@ -15,6 +16,8 @@ pub struct Summary {
     pub rates: (f64, f64),
     /// The median latency, in µs.
     pub p50_us: f64,
+    /// The 90th percentile latency, in µs.
+    pub p90_us: f64,
     /// The 99th percentile latency, in µs.
     pub p99_us: f64,
     /// The 99.9th percentile latency, in µs.
@@ -37,26 +40,14 @@ impl Summary {
             return None;
         }
         let runs = &cell.runs;
-        let sorted = |of: fn(&Run) -> f64| {
-            let mut values: Vec<f64> = runs.iter().map(of).collect();
-            values.sort_by(f64::total_cmp);
-            values
-        };
-        let median = |of| {
-            let values = sorted(of);
-            let middle = values.len() / 2;
-            if values.len() % 2 == 1 {
-                values[middle]
-            } else {
-                f64::midpoint(values[middle - 1], values[middle])
-            }
-        };
-        let rates = sorted(|run| run.outcome.rate);
+        let values = |of: fn(&Run) -> f64| runs.iter().map(of).collect::<Vec<_>>();
+        let median = |of| statistics::median(&values(of));
         let checked = |run: &Run| run.outcome.verification.as_ref().map_or(0, |it| it.checked);
         Some(Self {
             rate: median(|run| run.outcome.rate),
-            rates: (rates[0], rates[rates.len() - 1]),
+            rates: statistics::range(&values(|run| run.outcome.rate)),
             p50_us: median(|run| run.outcome.latency.p50_us),
+            p90_us: median(|run| run.outcome.latency.p90_us),
             p99_us: median(|run| run.outcome.latency.p99_us),
             p999_us: median(|run| run.outcome.latency.p999_us),
             cpu_us: median(|run| run.outcome.server_us_per_operation),
@@ -67,6 +58,22 @@ impl Summary {
                 .any(|run| run.outcome.generator_share() >= GENERATOR_LIMIT),
         })
     }
+}
+
+/// Returns the summary of `contender` in `row`.
+#[must_use]
+pub fn summary_of(row: &RowResult, contender: &str) -> Option<Summary> {
+    Summary::of(row.cells.iter().find(|cell| cell.contender == contender)?)
+}
+
+/// Returns the name and summary of the Apache ZooKeeper configuration with the highest throughput.
+#[must_use]
+pub fn best_java(row: &RowResult) -> Option<(&str, Summary)> {
+    row.cells
+        .iter()
+        .filter(|cell| cell.contender.starts_with("Java"))
+        .filter_map(|cell| Some((cell.contender.as_str(), Summary::of(cell)?)))
+        .max_by(|(_, one), (_, other)| one.rate.total_cmp(&other.rate))
 }
 
 /// Formats one run for the progress log.

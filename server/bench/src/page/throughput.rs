@@ -1,34 +1,33 @@
-//! Renders the results of a comparison as `docs/benchmarks.md`.
+//! Renders the throughput tables.
 
 use std::fmt::Write as _;
 
-use super::results::{Results, RowResult};
-use super::summary::Summary;
+use super::units::{ABSENT, duration, thousands, times};
+use crate::compare::results::{RowResult, Throughput};
+use crate::compare::summary::{Summary, best_java, summary_of};
 
-/// Returns the complete Markdown document.
-#[must_use]
-pub fn document(results: &Results) -> String {
-    let mut text = introduction(results);
+/// Returns the tables and the notes about them.
+pub(super) fn tables(results: &Throughput) -> String {
+    let mut text = String::new();
     if !results.one.is_empty() {
         text.push_str(
-            "\n## One server\n\nThe server and the load generator each have their own CPU.\n\n",
+            "\n### One server\n\nThe server and the load generator each have their own CPU.\n\n",
         );
         text.push_str(&table(&results.one));
     }
     if !results.three.is_empty() {
         text.push_str(
-            "\n## Three servers\n\nThe servers and the load generator share all CPUs. Sessions are \
+            "\n### Three servers\n\nThe servers and the load generator share all CPUs. Sessions are \
              spread over the servers, and CPU time is the sum over all three.\n\n",
         );
         text.push_str(&table(&results.three));
     }
-    text.push_str(&notes(results));
-    text
+    text + &notes(results)
 }
 
 /// Returns a table of how zab-server differs from the baseline build in each row.
 #[must_use]
-pub fn change_from_baseline(results: &Results) -> String {
+pub fn change_from_baseline(results: &Throughput) -> String {
     let mut text = String::from("| Servers | Load | ops/s | CPU/op |\n|---|---|---|---|\n");
     let one = results.one.iter().map(|row| (1, row));
     for (servers, row) in one.chain(results.three.iter().map(|row| (3, row))) {
@@ -42,38 +41,6 @@ pub fn change_from_baseline(results: &Results) -> String {
     text
 }
 
-fn introduction(results: &Results) -> String {
-    let machine = &results.machine;
-    format!(
-        "# Benchmarks\n\n\
-         This page compares zab-server {} with Apache ZooKeeper {}. `make bench` runs the \
-         comparison and generates the page. In the tables, *zab* is zab-server and *Java* is \
-         Apache ZooKeeper.\n\n\
-         ## Method\n\n\
-         - **Machine:** {}. Absolute figures depend on the machine more than the ratios do.\n\
-         - **JVM:** {}, with G1 and a heap of 1 GiB for one server or 512 MiB each for three. It \
-         is warmed up for {} s before each group of rows.\n\
-         - **Data:** 10,000 znodes with values of 100 bytes. Both servers sync every write to the \
-         same disk before they acknowledge it.\n\
-         - **Load:** 64×16 means 64 sessions with 16 requests in flight on each. A row with an \
-         offered rate sends on a fixed schedule, and measures latency from the scheduled send \
-         time.\n\
-         - **TLS:** these rows use TLS 1.3 with client certificates, and `sslQuorum` between three \
-         servers. Apache ZooKeeper runs on Netty with the JDK's TLS provider.\n\
-         - **Runs:** each figure is the median of {} runs of {} s, which alternate between the \
-         servers. The slowest and fastest run are in parentheses.\n\
-         - **CPU/op:** the user and system time of the server processes per operation. It is the \
-         figure least affected by noise.\n",
-        machine.zab_server,
-        machine.zookeeper,
-        machine.hardware(),
-        machine.java,
-        results.java_warm_up_seconds,
-        results.rounds,
-        results.seconds,
-    )
-}
-
 fn table(rows: &[RowResult]) -> String {
     let mut text = String::from(
         "| Load | zab ops/s | Java ops/s | Throughput ratio | zab p50 / p99 / p99.9 | Java p50 / p99 / p99.9 | zab CPU/op | Java CPU/op | CPU ratio |\n\
@@ -83,12 +50,12 @@ fn table(rows: &[RowResult]) -> String {
         let (zab, java) = (summary_of(row, "zab"), best_java(row));
         let ratio = |of: fn(&Summary) -> f64, better: fn(f64, f64) -> f64| match (zab, java) {
             (Some(zab), Some((_, java))) => times(better(of(&zab), of(&java))),
-            _ => "–".to_owned(),
+            _ => ABSENT.to_owned(),
         };
         let rates = if row.measures_rate {
             ratio(|it| it.rate, |zab, java| zab / java)
         } else {
-            "–".to_owned()
+            ABSENT.to_owned()
         };
         let java_summary = java.map(|(_, summary)| summary);
         let tuned = java.is_some_and(|(name, _)| name == "Java tuned");
@@ -110,7 +77,7 @@ fn table(rows: &[RowResult]) -> String {
     text
 }
 
-fn notes(results: &Results) -> String {
+fn notes(results: &Throughput) -> String {
     let cells: Vec<_> = results
         .one
         .iter()
@@ -120,7 +87,7 @@ fn notes(results: &Results) -> String {
     let summaries: Vec<_> = cells.iter().filter_map(|(_, cell)| Summary::of(cell)).collect();
     let read_back: u64 = summaries.iter().map(|summary| summary.read_back).sum();
     let mut text = format!(
-        "\n## Notes\n\n\
+        "\n### Notes\n\n\
          After each run with writes, a sample of the acknowledged writes is read back from every \
          server. {read_back} writes were checked{}.\n",
         if results.has_failure() { "" } else { ", and none was missing or different" }
@@ -129,7 +96,8 @@ fn notes(results: &Results) -> String {
         text.push_str(
             "\nFor three servers, the Java figures are the better of two configurations: the \
              defaults, and *tuned* (`commitProcessor.maxReadBatchSize=200`, \
-             `commitProcessor.maxCommitBatchSize=200`, `digest.enabled=false`).\n",
+             `commitProcessor.maxCommitBatchSize=200`, `digest.enabled=false`). With TLS, only \
+             *tuned* runs.\n",
         );
     }
     if summaries.iter().any(|summary| summary.generator_bound) {
@@ -146,27 +114,16 @@ fn notes(results: &Results) -> String {
     }
     for (row, cell) in cells {
         if let Some(failure) = &cell.failure {
+            let failure = failure.lines().next().unwrap_or_default();
             let _ = write!(text, "\n**{row}, {}: failed.** {failure}\n", cell.contender);
         }
     }
     text
 }
 
-fn summary_of(row: &RowResult, contender: &str) -> Option<Summary> {
-    Summary::of(row.cells.iter().find(|cell| cell.contender == contender)?)
-}
-
-fn best_java(row: &RowResult) -> Option<(&str, Summary)> {
-    row.cells
-        .iter()
-        .filter(|cell| cell.contender.starts_with("Java"))
-        .filter_map(|cell| Some((cell.contender.as_str(), Summary::of(cell)?)))
-        .max_by(|(_, one), (_, other)| one.rate.total_cmp(&other.rate))
-}
-
 fn rate(summary: Option<Summary>) -> String {
     let Some(summary) = summary else {
-        return "–".to_owned();
+        return ABSENT.to_owned();
     };
     let mark = match (summary.generator_bound, summary.disturbed) {
         (true, true) => ">~",
@@ -181,45 +138,19 @@ fn rate(summary: Option<Summary>) -> String {
 
 fn latencies(summary: Option<Summary>) -> String {
     let Some(it) = summary else {
-        return "–".to_owned();
+        return ABSENT.to_owned();
     };
     [it.p50_us, it.p99_us, it.p999_us].map(duration).join(" / ")
 }
 
 fn cpu(summary: Option<Summary>) -> String {
-    summary.map_or_else(|| "–".to_owned(), |it| format!("{:.2} µs", it.cpu_us))
-}
-
-fn times(ratio: f64) -> String {
-    let digits = if ratio < 9.95 { 1 } else { 0 };
-    format!("**{ratio:.digits$}×**")
-}
-
-fn thousands(rate: f64) -> String {
-    if rate < 9_950.0 {
-        format!("{:.2} k", rate / 1e3)
-    } else if rate < 99_500.0 {
-        format!("{:.1} k", rate / 1e3)
-    } else {
-        format!("{:.0} k", rate / 1e3)
-    }
-}
-
-fn duration(us: f64) -> String {
-    if us < 999.5 {
-        format!("{us:.0} µs")
-    } else if us < 9_995.0 {
-        format!("{:.2} ms", us / 1e3)
-    } else {
-        format!("{:.1} ms", us / 1e3)
-    }
+    summary.map_or_else(|| ABSENT.to_owned(), |it| format!("{:.2} µs", it.cpu_us))
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
 
-    use e2e::machine::Machine;
     use expect_test::expect;
 
     use super::*;
@@ -274,8 +205,7 @@ mod tests {
             cell("zab", vec![run(90_000.0, 1.0, 2.2)]),
             cell("baseline", vec![run(100_000.0, 1.0, 2.0)]),
         ];
-        let results = Results {
-            machine: Machine::default(),
+        let results = Throughput {
             rounds: 1,
             seconds: 1.0,
             java_warm_up_seconds: 0.0,
@@ -292,8 +222,7 @@ mod tests {
         disturbed.disturbed = true;
         disturbed.outcome.cpu.generator_ns = 990_000_000;
         let zab = vec![disturbed, run(400_000.0, 700.0, 2.0), run(450_000.0, 650.0, 1.75)];
-        let results = Results {
-            machine: Machine::default(),
+        let results = Throughput {
             rounds: 3,
             seconds: 1.0,
             java_warm_up_seconds: 20.0,
@@ -318,8 +247,8 @@ mod tests {
                 ],
             }],
         };
-        let document = document(&results);
-        let (_, tables) = document.split_once("## One server").unwrap();
+        let document = tables(&results);
+        let (_, tables) = document.split_once("### One server").unwrap();
         expect![[r#"
 
 
@@ -329,7 +258,7 @@ mod tests {
             |---|---|---|---|---|---|---|---|---|
             | set 64×16 | >~450 k (400 k–500 k) | 45.0 k (45.0 k–45.0 k) tuned | **10×** | 650 µs / 1.30 ms / 6.50 ms | 18.0 ms / 36.0 ms / 180.0 ms | 1.75 µs | 20.00 µs | **11×** |
 
-            ## Three servers
+            ### Three servers
 
             The servers and the load generator share all CPUs. Sessions are spread over the servers, and CPU time is the sum over all three.
 
@@ -337,11 +266,11 @@ mod tests {
             |---|---|---|---|---|---|---|---|---|
             | read 48×16 | – | 61.0 k (60.0 k–62.0 k) | – | – | 920 µs / 1.84 ms / 9.20 ms | – | 29.50 µs | – |
 
-            ## Notes
+            ### Notes
 
             After each run with writes, a sample of the acknowledged writes is read back from every server. 700 writes were checked.
 
-            For three servers, the Java figures are the better of two configurations: the defaults, and *tuned* (`commitProcessor.maxReadBatchSize=200`, `commitProcessor.maxCommitBatchSize=200`, `digest.enabled=false`).
+            For three servers, the Java figures are the better of two configurations: the defaults, and *tuned* (`commitProcessor.maxReadBatchSize=200`, `commitProcessor.maxCommitBatchSize=200`, `digest.enabled=false`). With TLS, only *tuned* runs.
 
             `>` marks a figure for which the load generator saturated its CPU, so the server may be able to do more.
 

@@ -1,0 +1,152 @@
+//! Renders the results as `docs/benchmarks.md` and its plots. A part without results has no
+//! section.
+
+mod chart;
+mod units;
+
+mod cells;
+mod plots;
+mod throughput;
+
+mod headline;
+mod sections;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+
+use crate::results::Results;
+pub use throughput::change_from_baseline;
+
+/// The files of the report.
+#[derive(Debug)]
+pub struct Page {
+    /// The text.
+    pub markdown: String,
+    /// The SVG of each plot, by its path relative to the text.
+    pub plots: BTreeMap<String, String>,
+}
+
+/// Renders `results`. The text refers to plots in the relative directory `directory`.
+pub fn render(results: &Results, directory: &str) -> Result<Page> {
+    let mut files = BTreeMap::new();
+    let mut image = |name: &str, chart: chart::Chart| -> Result<String> {
+        if chart.is_empty() {
+            return Ok(String::new());
+        }
+        let path = format!("{directory}/{name}.svg");
+        let link = format!("\n![{}]({path})\n", chart.description());
+        files.insert(path, chart.svg()?);
+        Ok(link)
+    };
+    let throughput_plots = [
+        image("throughput", plots::throughput(&results.throughput.one, "One server"))?,
+        image("throughput-three", plots::throughput(&results.throughput.three, "Three servers"))?,
+        image("latency", plots::latency(&results.throughput))?,
+    ];
+    let markdown = [
+        introduction(results),
+        headline::table(results),
+        missing(results),
+        method(results),
+        sections::limit(results),
+        sections::failover(results, &image("failover", plots::failover(results))?),
+        sections::stability(results),
+        sections::memory(results, &image("memory", plots::memory(results))?),
+        sections::restart(results),
+        sections::large_tree(results),
+        sections::throughput(results, &throughput_plots.concat()),
+        sections::fan_out(results),
+        sections::etcd(results),
+        sections::load_gen(results),
+    ];
+    Ok(Page { markdown: markdown.concat(), plots: files })
+}
+
+fn introduction(results: &Results) -> String {
+    format!(
+        "# Benchmarks\n\n\
+         This page compares zab-server {} with Apache ZooKeeper {}. `make bench` runs the \
+         comparison and generates the page. In the tables, *zab* is zab-server and *Java* is \
+         Apache ZooKeeper. A dash marks a figure that was not measured.\n",
+        results.machine.zab_server, results.machine.zookeeper,
+    )
+}
+
+fn missing(results: &Results) -> String {
+    let lines = results.missing.iter().map(|(name, missing)| {
+        let verdict = if missing.is_failure { "failed" } else { "not measured" };
+        // Later lines quote logs and commands.
+        format!("\n**{name}: {verdict}.** {}\n", missing.reason.lines().next().unwrap_or_default())
+    });
+    lines.collect()
+}
+
+fn method(results: &Results) -> String {
+    let machine = &results.machine;
+    let minutes = results.parts.values().map(|run| run.seconds).sum::<f64>() / 60.0;
+    let older = results.parts.values().map(|run| run.version.as_str());
+    let older: BTreeSet<_> = older.filter(|&version| version != machine.zab_server).collect();
+    let older = if older.is_empty() {
+        String::new()
+    } else {
+        format!(" Some parts ran earlier, with zab-server {}.", Vec::from_iter(older).join(" or "))
+    };
+    format!(
+        "\n## Method\n\n\
+         - **Machine:** {}. All processes run on it and connect over loopback. Absolute figures \
+         depend on the machine more than the ratios do.\n\
+         - **JVM:** {}, with G1. Its heap is 1 GiB for one server, 512 MiB each for three, and 3 \
+         GiB for a restart. For the memory figures, it grows from 64 MiB to at most 3 GiB.\n\
+         - **Settings:** both servers have `tickTime=2000`, `initLimit=10`, `syncLimit=5` and no \
+         connection limit. Both sync every write to the same disk before they acknowledge it.\n\
+         - **Data:** znodes are children of one parent, with paths of 16 bytes and values of 100 \
+         bytes.\n\
+         - **Figures:** a repeated measurement shows the median, with the lowest and the highest \
+         value in parentheses. A kB is 1,000 bytes.\n\
+         - **Duration:** the measurements took {minutes:.0} min.{older} `make bench PARTS=memory` \
+         repeats one part, and `zab-bench render` writes this page from the saved results.\n",
+        machine.hardware(),
+        machine.java,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::parts::failover::{End, Fault, Trial};
+    use crate::results::Missing;
+
+    fn results() -> Results {
+        let trials = |end, gaps: &[f64]| gaps.iter().map(|&gap_ms| Trial { gap_ms, end }).collect();
+        let mut results = Results::default();
+        let hung = results.failover.entry(Fault::Hung).or_default();
+        hung.insert("zab".to_owned(), trials(End::NewLeader, &[700.0, 500.0, 520.0]));
+        hung.insert("Java".to_owned(), trials(End::NoCommit, &[20_000.0]));
+        let missing = Missing { is_failure: false, reason: "it needs Go\ndetails".to_owned() };
+        results.missing.insert("etcd".to_owned(), missing);
+        results
+    }
+
+    #[test]
+    fn page_shows_only_what_was_measured_and_why_the_rest_is_missing() {
+        let Page { markdown, plots } = render(&results(), "plots").unwrap();
+        for expected in [
+            "| Leader hung, until the next commit | 520 ms | > 20.0 s | ≤ 1 s |\n",
+            "| Leader hung | 520 ms (500 ms–700 ms) | 3 | > 20.0 s | 1 |\n",
+            "\n**etcd: not measured.** it needs Go\n\n",
+            "zab-server: Leader hung 520 ms. Apache ZooKeeper: Leader hung 20.0 s.](plots/failover.svg)",
+        ] {
+            assert!(markdown.contains(expected), "no `{expected}` in:\n{markdown}");
+        }
+        assert!(!markdown.contains("## Memory") && !markdown.contains("## etcd"), "{markdown}");
+        assert_eq!(Vec::from_iter(plots.keys()), ["plots/failover.svg"]);
+    }
+
+    #[test]
+    fn saved_results_give_the_same_page() {
+        let saved = serde_json::from_str(&serde_json::to_string(&results()).unwrap()).unwrap();
+        let [before, after] = [results(), saved].map(|results| render(&results, "plots").unwrap());
+        assert_eq!((before.markdown, before.plots), (after.markdown, after.plots));
+    }
+}

@@ -1,0 +1,68 @@
+//! Builds the tables, and the cells that both the headline table and a section show.
+
+use super::units::{ABSENT, bytes, milliseconds};
+use crate::compare::results::RowResult;
+use crate::compare::summary::{Summary, best_java, summary_of};
+use crate::parts::failover::{End, Trial};
+use crate::results::ByServer;
+use crate::statistics::{median, range};
+
+/// The names of the two servers in the results.
+pub(super) const SERVERS: [&str; 2] = ["zab", "Java"];
+
+/// Returns a table. The cells of the header and of each row are separated by ` | `.
+pub(super) fn table(header: &str, rows: impl IntoIterator<Item = String>) -> String {
+    let rule = "---|".repeat(header.split(" | ").count());
+    let rows: String = rows.into_iter().map(|row| format!("| {row} |\n")).collect();
+    format!("\n| {header} |\n|{rule}\n{rows}")
+}
+
+/// Returns one cell for each of the two servers.
+pub(super) fn both<T>(results: &ByServer<T>, show: impl Fn(&T) -> String) -> String {
+    SERVERS.map(|server| or_absent(results.get(server).map(&show))).join(" | ")
+}
+
+pub(super) fn or_absent(cell: Option<String>) -> String {
+    cell.unwrap_or_else(|| ABSENT.to_owned())
+}
+
+/// Returns the result of zab-server, or else that of another server. All have the same sizes.
+pub(super) fn any<T>(results: &ByServer<T>) -> Option<&T> {
+    results.get("zab").or_else(|| results.values().next())
+}
+
+/// Returns the summaries of the two servers in the row `name`.
+pub(super) fn summaries(rows: &[RowResult], name: &str) -> [Option<Summary>; 2] {
+    let row = rows.iter().find(|row| row.name == name);
+    let java = row.and_then(best_java).map(|(_, summary)| summary);
+    [row.and_then(|row| summary_of(row, "zab")), java]
+}
+
+pub(super) fn median_time(times_ms: &[f64]) -> String {
+    milliseconds(median(times_ms))
+}
+
+/// Returns the lowest and the highest time in parentheses, if there are several.
+pub(super) fn spread(times_ms: &[f64]) -> String {
+    let (low, high) = range(times_ms);
+    match times_ms {
+        [_] => String::new(),
+        _ => format!(" ({}–{})", milliseconds(low), milliseconds(high)),
+    }
+}
+
+pub(super) fn gaps_ms(trials: &[Trial]) -> Vec<f64> {
+    trials.iter().map(|trial| trial.gap_ms).collect()
+}
+
+/// Returns the median gap. It is a lower bound if the client of a trial was still waiting.
+pub(super) fn median_gap(trials: &[Trial]) -> String {
+    let any_ends_with = |end| trials.iter().any(|trial| trial.end == end);
+    let bound = if any_ends_with(End::NoCommit) { "> " } else { "" };
+    let note = if any_ends_with(End::SameLeader) { ", no election" } else { "" };
+    format!("{bound}{}{note}", median_time(&gaps_ms(trials)))
+}
+
+pub(super) fn slope(bytes_each: Option<f64>) -> String {
+    or_absent(bytes_each.map(bytes))
+}

@@ -1,0 +1,269 @@
+//! Renders the section of each part: how it was measured, and its table.
+
+use super::cells::{
+    SERVERS, any, both, gaps_ms, median_gap, median_time, or_absent, slope, spread, summaries,
+    table,
+};
+use super::throughput::tables;
+use super::units::{bytes, count, duration, milliseconds, thousands, times};
+use crate::latency::LatencySummary;
+use crate::parts::{failover, fan_out, large_tree, load_gen, memory};
+use crate::results::Results;
+
+pub(super) fn limit(results: &Results) -> String {
+    let Some(limit) = &results.limit else { return String::new() };
+    let rows = limit.rows.iter().map(|(name, stub)| {
+        let [zab, _] = summaries(&results.throughput.one, name);
+        format!(
+            "{name} | {} | {} | {:.2} µs | {}",
+            thousands(stub.rate),
+            duration(stub.latency.p50_us),
+            stub.generator_us_per_operation,
+            or_absent(zab.map(|zab| format!("{:.0} %", zab.rate / stub.rate * 100.0))),
+        )
+    });
+    format!(
+        "\n## Hardware limit\n\n\
+         The stub is a server on one CPU that answers every request with a prepared response and \
+         stores nothing. It shows what the kernel and the load generator allow for the \
+         throughput rows.\n{}\n\
+         A durable write also needs a sync. Overwriting one page and syncing it takes {} \
+         (p50 / p99 / p99.9).\n\n\
+         A watch event needs a system call. A loop that only sends one event to each of {} sockets \
+         takes {}.\n",
+        table(
+            "Load | Stub ops/s | Stub p50 | Generator CPU/op | zab's share of the stub's ops/s",
+            rows
+        ),
+        percentiles(&limit.sync),
+        count(limit.sockets),
+        time(&limit.sends_ms),
+    )
+}
+
+pub(super) fn failover(results: &Results, plot: &str) -> String {
+    if results.failover.is_empty() {
+        return String::new();
+    }
+    let rows = results.failover.iter().map(|(fault, trials)| {
+        let cells = SERVERS.map(|server| {
+            let trials = trials.get(server);
+            let gap = trials.map(|trials| median_gap(trials) + &spread(&gaps_ms(trials)));
+            format!("{} | {}", or_absent(gap), trials.map_or(0, Vec::len))
+        });
+        format!("{} | {}", fault.name(), cells.join(" | "))
+    });
+    format!(
+        "\n## Failover\n\n\
+         A client of a follower writes every millisecond. When it loses its connection, it resumes \
+         its session on either follower at once. A client library may add a delay of its \
+         own before it reconnects. The figure is the longest time without a commit, from the fault to \
+         the first commit of a new leader.\n{plot}{}\n\
+         - **Faults:** a hung leader gets SIGSTOP, and a killed one SIGKILL. A leader is cut off by \
+         relays that withhold its peer traffic without an error. Its disk is stalled by a \
+         preloaded library that blocks `fsync` and `fdatasync`.\n\
+         - **Trials:** each has a new ensemble of three. No trial of a fault starts after {} s.\n\
+         - **No election:** the old leader still committed writes after {} s, so the trial ended \
+         there. Two followers are a quorum without the leader's disk. `>` marks a client that was still waiting when its trial ended.\n\
+         - **Zones:** the Kubernetes tests measure the loss of the leader's zone. `e2e/README.md` \
+         lists them.\n",
+        table("Fault | zab | Trials | Java | Trials", rows),
+        failover::BUDGET.as_secs(),
+        failover::WATCHED.as_secs(),
+    )
+}
+
+pub(super) fn stability(results: &Results) -> String {
+    if results.stability.is_empty() {
+        return String::new();
+    }
+    let rows = results.stability.iter().map(|(disturbance, results)| {
+        let cells = both(results, |it| {
+            let failure = it.load_failure.as_ref().and_then(|failure| failure.lines().next());
+            let failure = failure.map(|failure| format!("; {failure}")).unwrap_or_default();
+            format!("{} in {} interruptions{failure}", it.elections, it.interruptions)
+        });
+        format!("{} | {cells}", disturbance.name())
+    });
+    format!(
+        "\n## Unwanted elections\n\n\
+         A short failure timeout must not replace a leader that is only slow.\n{}\n\
+         - **Pauses:** the leader and both followers are stopped in turn for 300 ms, with 400 ms \
+         between two pauses, under 500 writes per second.\n\
+         - **Throttling:** each server has a cgroup with a quota of 10 ms in 100 ms, which is a \
+         Kubernetes limit of `100m`. Twelve sessions keep 64 writes in flight each. An \
+         interruption is a period in which the kernel throttled a server.\n",
+        table("Measure | zab | Java", rows),
+    )
+}
+
+pub(super) fn memory(results: &Results, plot: &str) -> String {
+    if results.memory.is_empty() {
+        return String::new();
+    }
+    let rows = results.memory.iter().map(|(item, growth)| {
+        let last = any(growth).and_then(|it| it.samples.last());
+        format!(
+            "{} | {} | {} | {}",
+            item.name(),
+            or_absent(last.map(|sample| count(sample.count))),
+            both(growth, |it| slope(it.resident_bytes_each)),
+            slope(growth.get("Java").and_then(|it| it.live_heap_bytes_each)),
+        )
+    });
+    format!(
+        "\n## Memory\n\n\
+         A new standalone server grows to the count in {} equal steps. Each figure is the \
+         least-squares slope of its memory after the steps, so fixed costs do not count.\n{plot}{}\n\
+         - **Resident:** the resident set of the process. The kernel's memory for sockets is not \
+         part of it. zab-server is idle for some seconds first, in which it returns free memory.\n\
+         - **Live heap:** the objects that survive a full garbage collection. It is the least that \
+         a JVM needs, and the fair figure to compare. A JVM's resident set also depends on how it \
+         sizes its heap, so that slope varies from run to run and can be negative.\n\
+         - **Watches:** {} sessions set data watches on existing znodes. Either each znode has one \
+         watcher, or all sessions watch the same znodes.\n",
+        memory::STEPS,
+        table("Measure | Count | zab resident | Java resident | Java live heap", rows),
+        memory::WATCHING_SESSIONS,
+    )
+}
+
+pub(super) fn restart(results: &Results) -> String {
+    let Some(first) = any(&results.restart) else { return String::new() };
+    let rows = [
+        format!("A snapshot | {}", both(&results.restart, |it| time(&it.from_snapshot_ms))),
+        format!("The log alone | {}", both(&results.restart, |it| time(&it.from_log_ms))),
+    ];
+    format!(
+        "\n## Restart\n\n\
+         The time from starting a standalone server until a new session has read the last of {} \
+         znodes. Both servers start {} times on all CPUs, from copies of the files of a killed \
+         zab-server. The files are in the page cache, and the previous process has just exited. \
+         The log has one transaction per znode.\n{}",
+        count(first.znodes),
+        first.from_log_ms.len(),
+        table("Restart from | zab | Java", rows),
+    )
+}
+
+pub(super) fn large_tree(results: &Results) -> String {
+    let large = &results.large_tree;
+    let Some(first) = any(large) else { return String::new() };
+    let rows = [
+        ("Resident memory", both(large, |it| bytes(it.resident_bytes as f64))),
+        ("Peak resident memory", both(large, |it| bytes(it.peak_resident_bytes as f64))),
+        ("Write p50 / p99 / p99.9", both(large, |it| percentiles(&it.without_snapshots))),
+        ("The same during snapshots", both(large, |it| percentiles(&it.during_snapshots))),
+        ("One snapshot", both(large, |it| time(&it.snapshots_ms))),
+        ("Restart from the snapshot", both(large, |it| milliseconds(it.restart_ms))),
+    ];
+    format!(
+        "\n## Large tree\n\n\
+         A standalone server on all CPUs holds {} znodes. Clients offer {} writes per second to \
+         random znodes, first without snapshots, and then while one snapshot follows another on \
+         the same disk. Apache ZooKeeper takes minutes for this, so it runs only with \
+         `BENCH_OPTIONS=--large-java`, with a heap of up to 8 GiB.\n{}",
+        count(first.znodes),
+        count(large_tree::RATE),
+        table("Measure | zab | Java", rows.map(|(name, cells)| format!("{name} | {cells}"))),
+    )
+}
+
+pub(super) fn throughput(results: &Results, plots: &str) -> String {
+    let results = &results.throughput;
+    if results.one.is_empty() && results.three.is_empty() {
+        return String::new();
+    }
+    format!(
+        "\n## Throughput and latency\n\n\
+         - **Load:** 64×16 means 64 sessions with 16 requests in flight on each, for 10,000 znodes. \
+         90/10 is the ratio of reads to writes. A row with an offered rate sends on a fixed \
+         schedule, and measures latency from the scheduled send time.\n\
+         - **Runs:** each row has {} runs of {} s, which alternate between the servers. A JVM is \
+         first warmed up for {} s with all operations.\n\
+         - **TLS:** these rows use TLS 1.3 with client certificates, and `sslQuorum` between three \
+         servers. Apache ZooKeeper runs on Netty with the JDK's TLS provider.\n\
+         - **CPU/op:** the user and system time of the server processes per operation. It is the \
+         figure least affected by noise.\n{plots}{}",
+        results.rounds,
+        results.seconds,
+        results.java_warm_up_seconds,
+        tables(results),
+    )
+}
+
+pub(super) fn fan_out(results: &Results) -> String {
+    let Some(first) = any(&results.fan_out) else { return String::new() };
+    let cells = both(&results.fan_out, |it| time(&it.last_event_ms));
+    format!(
+        "\n## Watch events\n\n\
+         The time from sending one write until its event is in the socket of every watching \
+         session. The server and the clients each have their own CPU. {} changes are measured \
+         after {} for warming up.\n{}",
+        first.last_event_ms.len(),
+        fan_out::WARM_UP_CHANGES,
+        table("Watchers | zab | Java", [format!("{} | {cells}", count(first.watchers))]),
+    )
+}
+
+pub(super) fn etcd(results: &Results) -> String {
+    let Some(etcd) = &results.etcd else { return String::new() };
+    let loads = [
+        ("Durable write", etcd.put, summaries(&results.throughput.one, "set 64×16")),
+        ("Local read", etcd.serializable_read, summaries(&results.throughput.one, "read 64×16")),
+        ("Linearizable read", etcd.linearizable_read, [None; 2]),
+    ];
+    let rows = loads.map(|(name, etcd, others)| {
+        let cpu = others.map(|it| or_absent(it.map(|it| format!("{:.2} µs", it.cpu_us))));
+        let ratio = or_absent(others[0].map(|zab| times(etcd.cpu_us / zab.cpu_us)));
+        let rate = thousands(etcd.rate);
+        format!("{name} | {} | {:.2} µs | {ratio} | {rate}", cpu.join(" | "), etcd.cpu_us)
+    });
+    format!(
+        "\n## etcd\n\n\
+         One etcd {} server with default settings runs on one CPU, and etcd's own `benchmark` tool \
+         on another. The tool sends {} requests per row over gRPC, with 1,024 in flight on 64 \
+         connections. The other servers' figures are those of the 64×16 rows.\n{}\n\
+         - **Reads:** a local read is answered from the server's own state and is not \
+         linearizable. All of ZooKeeper's reads are local, and etcd calls them *serializable*. \
+         etcd's default is the linearizable read. Its tool reads a single key.\n\
+         - **Writes:** etcd does more per write, because it also keeps every revision in a B+tree \
+         on disk.\n\
+         - **Throughput:** the tool may limit it, so compare CPU/op.\n",
+        etcd.version,
+        count(etcd.requests),
+        table("Operation | zab CPU/op | Java CPU/op | etcd CPU/op | etcd / zab | etcd ops/s", rows),
+    )
+}
+
+pub(super) fn load_gen(results: &Results) -> String {
+    let results = &results.load_gen;
+    if results.is_empty() {
+        return String::new();
+    }
+    let rates = load_gen::PHASES.iter().enumerate().map(|(phase, (name, _))| {
+        format!("{name}, ops/s | {}", both(results, |it| thousands(it.rates[phase])))
+    });
+    let totals = [
+        format!("CPU/op | {}", both(results, |it| format!("{:.2} µs", it.cpu_us))),
+        format!("Measured cycles | {}", both(results, |it| it.cycles.to_string())),
+    ];
+    format!(
+        "\n## Another load generator\n\n\
+         `load_gen` is part of Apache ZooKeeper's C client, here from Debian's package \
+         `zookeeper-bin`. On one session, it creates, sets, reads and deletes {} znodes in a \
+         cycle, without waiting within a phase. The server and the tool each have their own CPU, \
+         and the first half of the cycles is the warm-up. The tool sends its requests one by \
+         one, so it can limit the rate of a fast server.\n{}",
+        count(load_gen::CHILDREN),
+        table("Measure | zab | Java", rates.chain(totals)),
+    )
+}
+
+fn time(times_ms: &[f64]) -> String {
+    median_time(times_ms) + &spread(times_ms)
+}
+
+fn percentiles(latency: &LatencySummary) -> String {
+    [latency.p50_us, latency.p99_us, latency.p999_us].map(duration).join(" / ")
+}

@@ -1,0 +1,19 @@
+//! The measurements other than throughput. Each starts its own servers in a directory of its own.
+
+pub mod tool;
+
+mod cgroup;
+mod fill;
+mod standalone;
+mod writer;
+
+pub mod etcd;
+pub mod failover;
+pub mod fan_out;
+pub mod limit;
+pub mod load_gen;
+pub mod memory;
+pub mod restart;
+pub mod stability;
+
+pub mod large_tree;

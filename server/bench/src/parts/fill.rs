@@ -1,0 +1,59 @@
+//! Creates many znodes with the paths and the value size of the throughput rows.
+
+use std::ops::Range;
+
+use anyhow::{Result, ensure};
+use jute::multi::{MultiHeader, MultiOp, MultiRequest};
+use jute::{Decode as _, Encode as _, OpCode, Reader};
+
+use crate::compare::plan::VALUE_BYTES;
+use crate::namespace::{ROOT, key_path};
+use crate::plain_client::PlainClient;
+use crate::requests::create;
+use crate::workload::PathShape;
+
+/// The number of creates in one `multi`.
+const BATCH: u32 = 100;
+
+/// Returns the path of znode number `key`.
+pub(super) fn path(key: u32) -> String {
+    key_path(PathShape::Short, key)
+}
+
+/// Creates the parent of the znodes.
+pub(super) fn parent(client: &mut PlainClient) -> Result<()> {
+    let response = client.call(OpCode::Create, &create(ROOT, None))?;
+    response.expect_ok(|| format!("create {ROOT}")).map(drop)
+}
+
+/// Creates the znodes `keys`, each in its own transaction.
+pub(super) fn singly(client: &mut PlainClient, keys: Range<u32>) -> Result<()> {
+    let bodies = keys.map(|key| create(&path(key), Some(&value(key))).to_bytes());
+    client.call_all(OpCode::Create, bodies, |_, response| {
+        response.expect_ok(|| "create a znode".to_owned()).map(drop)
+    })
+}
+
+/// Creates the znodes `keys` with `multi`, which is faster.
+pub(super) fn in_batches(client: &mut PlainClient, keys: Range<u32>) -> Result<()> {
+    let bodies = keys.clone().step_by(BATCH as usize).map(|first| {
+        let batch = first..keys.end.min(first + BATCH);
+        let znodes: Vec<_> = batch.map(|key| (path(key), value(key))).collect();
+        let ops = znodes.iter().map(|(path, value)| MultiOp::Create(create(path, Some(value))));
+        MultiRequest { ops: ops.collect() }.to_bytes()
+    });
+    client.call_all(OpCode::Multi, bodies, |_, response| {
+        let body = response.expect_ok(|| "create a batch of znodes".to_owned())?;
+        // In a failed multi, every result is an error.
+        let first = MultiHeader::decode(&mut Reader::new(&body))?;
+        ensure!(first.op == OpCode::Create.code(), "the server refused a batch of znodes");
+        Ok(())
+    })
+}
+
+/// Returns the value of znode number `key`. Values differ, so that a server cannot share them.
+pub(super) fn value(key: u32) -> [u8; VALUE_BYTES] {
+    let mut value = [b'x'; VALUE_BYTES];
+    value[..4].copy_from_slice(&key.to_be_bytes());
+    value
+}

@@ -1,0 +1,99 @@
+//! Runs `load_gen`, the load generator of Apache ZooKeeper's C client.
+//!
+//! It creates, sets, reads and deletes the children of one znode in an endless cycle, and logs the
+//! start of each phase. It has one session, and sends all requests of a phase without waiting.
+
+use std::io::{BufRead as _, BufReader};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use e2e::local::process;
+use serde::{Deserialize, Serialize};
+
+use super::tool::{self, Unavailable, output_of};
+use crate::cpu::{self, CpuTimes};
+use crate::process::{Kind, Options, Servers};
+use crate::statistics::median;
+
+/// The number of requests in each phase.
+pub const CHILDREN: u32 = 10_000;
+
+/// The name of each phase, and the message that starts it.
+pub const PHASES: [(&str, &str); 4] = [
+    ("create", "Creating children"),
+    ("set", "Starting the write cycle"),
+    ("read", "Starting the read cycle"),
+    ("delete", "Starting the delete cycle"),
+];
+
+/// The results of one server.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct LoadGen {
+    /// The number of measured cycles.
+    pub cycles: usize,
+    /// The median throughput of each phase, in operations per second.
+    pub rates: [f64; PHASES.len()],
+    /// The CPU time of the server per operation, in µs.
+    pub cpu_us: f64,
+}
+
+/// Runs the tool for `duration`. The first half of its cycles is the warm-up.
+pub fn measure(kind: &Kind, directory: &Path, duration: Duration) -> Result<LoadGen> {
+    output_of(Command::new(tool::script()).arg("load_gen"))
+        .context(Unavailable("`e2e/tool` failed to unpack Debian's package `zookeeper-bin`"))?;
+    let split = cpu::Split::new()?;
+    let options = Options { prefix: split.server_prefix(), ..Options::default() };
+    let servers = Servers::start(kind, 1, directory, &options)?;
+    let target = servers.target();
+    let mut command = process::command("timeout");
+    command.arg(duration.as_secs_f64().to_string()).arg(tool::script()).arg("load_gen");
+    command.args([&target.servers[0].to_string(), "/load_gen", &CHILDREN.to_string()]);
+    let mut child = command.stdin(Stdio::null()).stderr(Stdio::piped()).spawn()?;
+    let log = BufReader::new(child.stderr.take().context("load_gen has no standard error")?);
+    let (mut starts, mut first_error) = (Vec::new(), None);
+    for line in log.lines().map_while(Result::ok) {
+        if line.contains(PHASES[starts.len() % PHASES.len()].1) {
+            starts.push((Instant::now(), CpuTimes::now(&target.processes)));
+        } else if line.contains("ZOO_ERROR") {
+            first_error.get_or_insert(line);
+        }
+    }
+    child.wait()?;
+    ensure!(first_error.is_none(), "load_gen reported: {}", first_error.unwrap_or_default());
+    let starts = starts.into_iter().map(|(at, cpu)| Ok((at, cpu?)));
+    summarize(&starts.collect::<Result<Vec<_>>>()?)
+}
+
+/// Reduces the start of each phase to the figures of the later half of the complete cycles.
+fn summarize(starts: &[(Instant, CpuTimes)]) -> Result<LoadGen> {
+    let complete = starts.len().saturating_sub(1) / PHASES.len();
+    ensure!(complete > 0, "load_gen completed no cycle");
+    let starts = &starts[complete / 2 * PHASES.len()..=complete * PHASES.len()];
+    let phases = starts.len() - 1;
+    let rates = std::array::from_fn(|phase| {
+        let spans = starts.windows(2).skip(phase).step_by(PHASES.len());
+        let rates = spans.map(|span| f64::from(CHILDREN) / (span[1].0 - span[0].0).as_secs_f64());
+        median(&rates.collect::<Vec<_>>())
+    });
+    let cpu_us = starts[phases].1.since(&starts[0].1).servers_ns as f64 / 1e3;
+    let operations = phases as f64 * f64::from(CHILDREN);
+    Ok(LoadGen { cycles: phases / PHASES.len(), rates, cpu_us: cpu_us / operations })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warm_up_and_the_incomplete_cycle_are_not_counted() {
+        let start = Instant::now();
+        let seconds = [0, 50, 100, 150, 200, 201, 203, 207, 212, 300];
+        let starts = seconds.map(|at| (start + Duration::from_secs(at), CpuTimes::default()));
+        let summary = summarize(&starts).unwrap();
+        assert_eq!((summary.cycles, summary.rates), (1, [10_000.0, 5_000.0, 2_500.0, 2_000.0]));
+        assert!(summarize(&starts[..4]).is_err());
+    }
+}

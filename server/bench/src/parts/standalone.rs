@@ -1,0 +1,130 @@
+//! A standalone server that can be restarted on its data, and whose memory can be read.
+
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::Command;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use e2e::local::server::{ADMIN_SERVER, Server, Setup};
+use e2e::scratch::free_port;
+
+use super::tool::output_of;
+use crate::plain_client::PlainClient;
+use crate::process::{CONFIGURATION, Kind};
+
+/// The session timeout, in ms. It is so long that idle sessions need no pings.
+const SESSION_TIMEOUT_MS: i32 = 1_200_000;
+
+/// How long a server may take to load its data, or to write a snapshot of it.
+const TIMEOUT: Duration = Duration::from_secs(180);
+
+/// The time between two attempts to connect. It is the resolution of a restart time.
+const RETRY_INTERVAL: Duration = Duration::from_millis(2);
+
+/// The initial and the maximum heap of a JVM. It holds a million znodes with room to spare.
+pub(super) const HEAP_MIB: (u32, u32) = (3 << 10, 3 << 10);
+
+/// The `zoo.cfg` line that turns off snapshots by transaction count.
+pub(super) const NO_SNAPSHOTS: &str = "-Dzookeeper.snapCount=2000000000\n";
+
+/// Returns the `zoo.cfg` lines with which a server takes snapshots only in
+/// [`Standalone::take_snapshot`]. The digest is that of `super:bench`.
+pub(super) fn snapshots_on_request() -> String {
+    format!(
+        "{NO_SNAPSHOTS}{ADMIN_SERVER}\
+         -Dzookeeper.DigestAuthenticationProvider.superDigest=super:cL126Z+IU/oqNpdKfBqjqSGtCms=\n\
+         -Dzookeeper.admin.snapshot.enabled=true\n-Dzookeeper.admin.rateLimiterIntervalInMS=0\n"
+    )
+}
+
+/// A running server on all CPUs. Dropping it kills the process.
+#[derive(Debug)]
+pub(super) struct Standalone {
+    pub(super) server: Server,
+    is_java: bool,
+}
+
+impl Standalone {
+    /// Starts a server on the data in `directory`, with the additional `zoo.cfg` lines `lines`.
+    /// Also returns the first session that it accepts.
+    pub(super) fn start(
+        kind: &Kind,
+        directory: &Path,
+        heap_mib: (u32, u32),
+        lines: &str,
+    ) -> Result<(Self, PlainClient)> {
+        let setup = Setup {
+            directory,
+            client_port: free_port(),
+            server_id: None,
+            zoo_cfg: &format!("{CONFIGURATION}maxSessionTimeout={SESSION_TIMEOUT_MS}\n{lines}"),
+            prefix: &[],
+        };
+        let server = Server::start(&kind.program(heap_mib), &setup)?;
+        let address = server.client_address();
+        let mut standalone = Self { server, is_java: kind.is_java() };
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            match PlainClient::connect_if_serving(address, SESSION_TIMEOUT_MS) {
+                Ok(client) => return Ok((standalone, client)),
+                Err(error) if Instant::now() > deadline => return Err(error),
+                Err(_) => standalone.server.ensure_running()?,
+            }
+            thread::sleep(RETRY_INTERVAL);
+        }
+    }
+
+    /// Opens a session.
+    pub(super) fn connect(&self) -> Result<PlainClient> {
+        PlainClient::connect(self.server.client_address(), SESSION_TIMEOUT_MS)
+    }
+
+    /// Waits until the server has written a snapshot. It needs [`snapshots_on_request`].
+    pub(super) fn take_snapshot(&self) -> Result<()> {
+        let address = self.server.admin_address()?;
+        let connect = || Ok(Some(TcpStream::connect(address)?));
+        let mut stream = e2e::wait::poll_for(TIMEOUT, "the AdminServer to listen", connect)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.write_all(
+            b"GET /commands/snapshot?streaming=false HTTP/1.1\r\nHost: localhost\r\n\
+              Authorization: digest super:bench\r\nConnection: close\r\n\r\n",
+        )?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response).context("failed to wait for a snapshot")?;
+        ensure!(response.starts_with("HTTP/1.1 200"), "failed to take a snapshot: {response}");
+        Ok(())
+    }
+
+    /// Returns the resident memory of the process, in bytes.
+    pub(super) fn resident_bytes(&self) -> Result<u64> {
+        self.status_bytes("VmRSS:")
+    }
+
+    /// Returns the highest resident memory so far, in bytes.
+    pub(super) fn peak_resident_bytes(&self) -> Result<u64> {
+        self.status_bytes("VmHWM:")
+    }
+
+    fn status_bytes(&self, name: &str) -> Result<u64> {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.server.process_id()))?;
+        let line = status.lines().find_map(|line| line.strip_prefix(name));
+        let kib = line.and_then(|line| line.split_whitespace().next());
+        Ok(kib.context("the server has exited")?.parse::<u64>()? << 10)
+    }
+
+    /// For a JVM, runs a full garbage collection and returns the bytes of the remaining objects.
+    pub(super) fn live_heap_bytes(&self) -> Result<Option<u64>> {
+        if !self.is_java {
+            return Ok(None);
+        }
+        let id = self.server.process_id().to_string();
+        let histogram = output_of(Command::new("jcmd").args([&id, "GC.class_histogram"]))?;
+        let total = histogram.lines().rfind(|line| line.starts_with("Total"));
+        let bytes = total.and_then(|line| line.split_whitespace().last());
+        Ok(Some(bytes.context("the class histogram of `jcmd` has no total")?.parse()?))
+    }
+}

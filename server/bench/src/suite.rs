@@ -1,0 +1,276 @@
+//! Runs the parts of the benchmark. A failed measurement is recorded, and the others still run.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use serde::Serialize;
+
+use crate::compare::Comparison;
+use crate::parts::failover::{self, Fault};
+use crate::parts::memory::{self, Item};
+use crate::parts::stability::{self, Disturbance};
+use crate::parts::tool::Unavailable;
+use crate::parts::{etcd, fan_out, large_tree, limit, load_gen, restart};
+use crate::process::{Kind, delete_directory};
+use crate::results::{ByServer, Missing, Part, PartRun, Results};
+
+/// The maximum number of restarts of each kind. They vary little.
+const RESTARTS_MAX: usize = 3;
+
+/// The sizes of the parts other than throughput.
+#[derive(Clone, Debug, clap::Args)]
+#[command(next_help_heading = "Sizes")]
+pub struct Sizes {
+    /// Maximum number of trials of each fault and restart.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
+    trials: u8,
+    /// Comma-separated faults of the failover part (default: all).
+    #[arg(long, value_enum, value_delimiter = ',')]
+    faults: Vec<Fault>,
+    /// Number of znodes for memory and restart. 0 skips those measurements.
+    #[arg(long, default_value_t = 1_000_000)]
+    znodes: u32,
+    /// Number of idle sessions for memory. 0 skips that measurement.
+    #[arg(long, default_value_t = 18_000)]
+    idle_sessions: u32,
+    /// Number of watches for memory. Less than 100 skips those measurements.
+    #[arg(long, default_value_t = 1_000_000)]
+    watches: u32,
+    /// Seconds for which zab-server is idle before its memory is read. It returns free memory to
+    /// the system every 10 s.
+    #[arg(long, default_value_t = 11)]
+    memory_wait: u64,
+    /// Number of sessions that watch one znode.
+    #[arg(long, default_value_t = 4_000)]
+    watchers: u32,
+    /// Number of znodes of the large tree.
+    #[arg(long, default_value_t = 10_000_000, value_parser = clap::value_parser!(u32).range(1..))]
+    large_znodes: u32,
+    /// Measure the large tree with Apache ZooKeeper too. It takes minutes and 8 GiB of heap.
+    #[arg(long)]
+    large_java: bool,
+    /// Seconds of each disturbance and of each load on the large tree. load_gen runs twice as long.
+    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..))]
+    long_seconds: u64,
+    /// Number of requests of each load on etcd.
+    #[arg(long, default_value_t = 60_000, value_parser = clap::value_parser!(u32).range(1..))]
+    etcd_requests: u32,
+}
+
+/// The parameters of the benchmark.
+#[derive(Clone, Debug)]
+pub struct Suite {
+    /// The zab-server binary.
+    pub server: PathBuf,
+    /// The servers of the parts other than throughput.
+    pub kinds: Vec<Kind>,
+    /// The throughput part. Its directory is the parent of all data directories.
+    pub comparison: Comparison,
+    /// The sizes of the other parts.
+    pub sizes: Sizes,
+}
+
+type MissingByName = BTreeMap<String, Missing>;
+
+impl Suite {
+    /// Runs `part`, and replaces what it measured in `results`. Progress goes to standard error.
+    pub fn run(&self, part: Part, results: &mut Results) {
+        let start = Instant::now();
+        self.measure(part, results);
+        let seconds = start.elapsed().as_secs_f64();
+        eprintln!("{part:?} took {seconds:.0} s");
+        results
+            .parts
+            .insert(part, PartRun { version: results.machine.zab_server.clone(), seconds });
+    }
+
+    fn measure(&self, part: Part, results: &mut Results) {
+        let (sizes, missing) = (&self.sizes, &mut results.missing);
+        let trials = usize::from(sizes.trials);
+        let long = Duration::from_secs(sizes.long_seconds);
+        match part {
+            Part::Failover => {
+                let all = <Fault as clap::ValueEnum>::value_variants();
+                for &fault in if sizes.faults.is_empty() { all } else { &sizes.faults } {
+                    let into = results.failover.entry(fault).or_default();
+                    self.each(fault.name(), &self.kinds, into, missing, |kind, directory| {
+                        failover::measure(kind, directory, fault, trials)
+                    });
+                }
+            }
+            Part::Stability => {
+                for disturbance in [Disturbance::Pauses, Disturbance::Throttling] {
+                    let into = results.stability.entry(disturbance).or_default();
+                    self.each(disturbance.name(), &self.kinds, into, missing, |kind, directory| {
+                        stability::measure(kind, directory, disturbance, long)
+                    });
+                }
+            }
+            Part::Memory => self.memory(results),
+            Part::Restart if sizes.znodes == 0 => {}
+            Part::Restart => {
+                let zab = Kind::Zab(self.server.clone());
+                self.each("Restart", &self.kinds, &mut results.restart, missing, |kind, path| {
+                    // Apache ZooKeeper would take half a minute to write the same files.
+                    let writer = if kind.is_java() { &zab } else { kind };
+                    restart::measure(kind, writer, path, sizes.znodes, trials.min(RESTARTS_MAX))
+                });
+            }
+            Part::FanOut => {
+                self.each("Fan-out", &self.kinds, &mut results.fan_out, missing, |kind, path| {
+                    fan_out::measure(kind, path, sizes.watchers)
+                });
+            }
+            Part::Throughput => {
+                let measured = record("Throughput", self.comparison.run(), missing);
+                measured.into_iter().for_each(|rows| results.throughput.merge(rows));
+            }
+            Part::Limit => {
+                let measure =
+                    |path: &Path| limit::measure(path, self.comparison.measured, sizes.watchers);
+                results.limit = record("Limit", self.in_directory("Limit", measure), missing);
+            }
+            Part::Etcd => {
+                let measure = |path: &Path| etcd::measure(path, sizes.etcd_requests);
+                results.etcd = record("etcd", self.in_directory("etcd", measure), missing);
+            }
+            Part::LoadGen => {
+                self.each("load_gen", &self.kinds, &mut results.load_gen, missing, |kind, path| {
+                    load_gen::measure(kind, path, 2 * long)
+                });
+            }
+            Part::LargeTree => {
+                let mut kinds = self.kinds.clone();
+                kinds.retain(|kind| sizes.large_java || !kind.is_java());
+                let wait = Duration::from_secs(sizes.memory_wait);
+                self.each("Large tree", &kinds, &mut results.large_tree, missing, |kind, path| {
+                    large_tree::measure(kind, path, sizes.large_znodes, long, wait)
+                });
+            }
+        }
+    }
+
+    /// Runs all measurements at once. They spend most of their time waiting, and none is timed.
+    fn memory(&self, results: &mut Results) {
+        let sizes = &self.sizes;
+        let watches = sizes.watches - sizes.watches % memory::WATCHING_SESSIONS;
+        let counts = [
+            (Item::Znode, sizes.znodes),
+            (Item::Session, sizes.idle_sessions),
+            (Item::OwnWatch, watches),
+            (Item::SharedWatch, watches),
+        ];
+        let wait = Duration::from_secs(sizes.memory_wait);
+        // The sessions of two servers would exceed a common limit of file descriptors.
+        let descriptors = Mutex::new(());
+        let measure = |kind: &Kind, item: Item, count| {
+            let _guard = (item == Item::Session).then(|| descriptors.lock());
+            let measure = |path: &Path| memory::measure(kind, path, item, count, wait);
+            self.in_directory(&label(item.name(), kind), measure)
+        };
+        thread::scope(|scope| {
+            let mut running = Vec::new();
+            for kind in &self.kinds {
+                for (item, count) in counts.into_iter().filter(|&(_, count)| count > 0) {
+                    running.push((kind, item, scope.spawn(move || measure(kind, item, count))));
+                }
+            }
+            for (kind, item, thread) in running {
+                let result = thread.join().expect("a measurement does not panic");
+                let into = results.memory.entry(item).or_default();
+                store(item.name(), kind, result, into, &mut results.missing);
+            }
+        });
+    }
+
+    /// Measures one server after the other.
+    fn each<T: Serialize>(
+        &self,
+        name: &str,
+        kinds: &[Kind],
+        into: &mut ByServer<T>,
+        missing: &mut MissingByName,
+        measure: impl Fn(&Kind, &Path) -> Result<T>,
+    ) {
+        for kind in kinds {
+            let result = self.in_directory(&label(name, kind), |path| measure(kind, path));
+            store(name, kind, result, into, missing);
+        }
+    }
+
+    /// Runs `measure` in a new directory, and prints its result. After an error, the directory is
+    /// kept for its logs.
+    fn in_directory<T: Serialize>(
+        &self,
+        label: &str,
+        measure: impl FnOnce(&Path) -> Result<T>,
+    ) -> Result<T> {
+        let name = label.to_lowercase().replace(|it: char| !it.is_alphanumeric(), "-");
+        let directory = self.comparison.directory.join(name);
+        delete_directory(&directory)?;
+        let result = measure(&directory)?;
+        eprintln!("{label}: {}", serde_json::to_string(&result)?);
+        delete_directory(&directory)?;
+        Ok(result)
+    }
+}
+
+fn label(name: &str, kind: &Kind) -> String {
+    format!("{name}, {}", kind.name())
+}
+
+/// Replaces the earlier result of `kind`. After an error, it has none.
+fn store<T>(
+    name: &str,
+    kind: &Kind,
+    result: Result<T>,
+    into: &mut ByServer<T>,
+    missing: &mut MissingByName,
+) {
+    match record(&label(name, kind), result, missing) {
+        Some(value) => into.insert(kind.name().to_owned(), value),
+        None => into.remove(kind.name()),
+    };
+}
+
+/// Returns the value of `result`, or records why it has none.
+fn record<T>(label: &str, result: Result<T>, missing: &mut MissingByName) -> Option<T> {
+    missing.remove(label);
+    let on_error = |error: anyhow::Error| {
+        let is_failure = error.downcast_ref::<Unavailable>().is_none();
+        eprintln!("{label}: {}: {error:#}", if is_failure { "FAILED" } else { "skipped" });
+        let reason = if is_failure { format!("{error:#}") } else { error.to_string() };
+        missing.insert(label.to_owned(), Missing { is_failure, reason });
+    };
+    result.map_err(on_error).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use anyhow::anyhow;
+
+    use super::*;
+
+    #[test]
+    fn newer_result_replaces_a_figure_or_a_failure_of_the_same_server() {
+        let (java, mut missing) = (Kind::Java { tuned: false }, MissingByName::new());
+        let mut into = ByServer::from([("zab".to_owned(), 1), ("Java".to_owned(), 2)]);
+        store("Restart", &java, Err(anyhow!("it exited")), &mut into, &mut missing);
+        assert_eq!(into, ByServer::from([("zab".to_owned(), 1)]));
+        assert!(missing["Restart, Java"].is_failure);
+        store("Restart", &java, Ok(3), &mut into, &mut missing);
+        assert_eq!((into["zab"], into["Java"], missing.len()), (1, 3, 0));
+    }
+
+    #[test]
+    fn missing_tool_is_not_a_failure() {
+        let mut missing = MissingByName::new();
+        let error = anyhow!("no such file").context(Unavailable("it needs Go"));
+        assert_eq!(record::<()>("etcd", Err(error), &mut missing), None);
+        assert_eq!((missing["etcd"].is_failure, &*missing["etcd"].reason), (false, "it needs Go"));
+    }
+}
