@@ -23,6 +23,10 @@ impl Replica {
         outputs: &mut Vec<Output>,
     ) {
         if self.zab.may_be_cut_off() {
+            // The client is alive, and this server may regain its quorum before the next attempt.
+            if connect.session != SessionId(0) && self.has_right_password(&connect) {
+                self.touch_sessions(now, &[connect.session]);
+            }
             return outputs.push(Output::Shard(ShardOutput::Undecided { client }));
         }
         let timeout_ms = self.config.session_timeout_ms(connect.timeout_ms);
