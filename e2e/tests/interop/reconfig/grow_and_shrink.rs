@@ -75,6 +75,9 @@ fn grows_and_shrinks(name: &str, kinds: &[Kind; 5]) -> Result<()> {
         write(&clients, &admin, &mut written)?;
         ensemble.kill(leaver)?;
         ensemble.wait_for_leader(&members)?;
+        // The administrator may have been connected to that server. A change that it sent before
+        // reconnecting would fail without reaching the ensemble.
+        write(&clients, &admin, &mut written)?;
     }
     for id in [4, 5] {
         ensemble.kill(id)?;
