@@ -246,7 +246,10 @@ fn reconfig(
 ) -> Result<Step, ErrorCode> {
     check_session(draft)?;
     let znode = draft.get(CONFIG).ok_or(ErrorCode::NoNode)?;
-    if ![-1, znode.modified_zxid].contains(&request.current_config_id) {
+    // With mixed settings, the model does not know the leader's version. See `may_refuse`.
+    if !draft.model.mixes_reconfig
+        && ![-1, znode.modified_zxid].contains(&request.current_config_id)
+    {
         return Err(ErrorCode::BadVersion);
     }
     let text = String::from_utf8_lossy(znode.data.as_deref().unwrap_or_default());
@@ -264,6 +267,9 @@ fn reconfig(
 /// Whether a leader may refuse a request with `code` for a reason outside the model's state. It
 /// refuses a reconfig while another one is in progress, if the new quorum is not in sync, or if it
 /// lacks `reconfigEnabled`.
+///
+/// A server without that key keeps its own version when a change leaves the voters as they are. Any
+/// expected version may therefore be wrong if there are such servers.
 pub(super) fn may_refuse(
     draft: &Draft<'_>,
     request: &WriteRequest,
@@ -273,11 +279,16 @@ pub(super) fn may_refuse(
     let was_changed = draft.get(CONFIG).is_some_and(|it| it.modified_zxid > 0);
     let is_in_order = matches!(correct, Verdict::Done(_))
         || *correct == Verdict::Refused(ErrorCode::NoAuth.code());
+    let expects_version = || {
+        read::<ReconfigRequest<'_>>(&mut Reader::new(&request.body))
+            .is_ok_and(|it| it.current_config_id != -1)
+    };
     request.op == OpCode::Reconfig
         && match ErrorCode::from_code(code) {
             Some(ErrorCode::ReconfigInProgress) => was_changed,
             Some(ErrorCode::NewConfigNoQuorum) => is_in_order,
             Some(ErrorCode::ReconfigDisabled) => draft.model.mixes_reconfig,
+            Some(ErrorCode::BadVersion) => draft.model.mixes_reconfig && expects_version(),
             _ => false,
         }
 }
