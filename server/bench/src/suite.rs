@@ -18,7 +18,7 @@ use crate::parts::{etcd, fan_out, large_tree, limit, load_gen, restart};
 use crate::process::{Kind, delete_directory};
 use crate::results::{ByServer, Missing, Part, PartRun, Results};
 
-/// The maximum number of restarts of each kind. They vary little.
+/// The maximum number of restarts of zab-server in each way. They vary little.
 const RESTARTS_MAX: usize = 3;
 
 /// The sizes of the parts other than throughput.
@@ -115,9 +115,11 @@ impl Suite {
             Part::Restart => {
                 let zab = Kind::Zab(self.server.clone());
                 self.each("Restart", &self.kinds, &mut results.restart, missing, |kind, path| {
-                    // Apache ZooKeeper would take half a minute to write the same files.
-                    let writer = if kind.is_java() { &zab } else { kind };
-                    restart::measure(kind, writer, path, sizes.znodes, trials.min(RESTARTS_MAX))
+                    // Apache ZooKeeper would take a minute to write the files, and needs over
+                    // 10 s for each start.
+                    let (writer, trials) =
+                        if kind.is_java() { (&zab, 1) } else { (kind, trials.min(RESTARTS_MAX)) };
+                    restart::measure(kind, writer, path, sizes.znodes, trials)
                 });
             }
             Part::FanOut => {

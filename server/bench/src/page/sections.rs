@@ -121,10 +121,12 @@ pub(super) fn memory(results: &Results, plot: &str) -> String {
          a JVM needs, and the fair figure to compare. A JVM's resident set also depends on how it \
          sizes its heap, so that slope varies from run to run and can be negative.\n\
          - **Watches:** {} sessions set data watches on existing znodes. Either each znode has one \
-         watcher, or all sessions watch the same znodes.\n",
+         watcher, or all sessions watch the same znodes. To save time, Apache ZooKeeper gets 1/{} of \
+         the count.\n",
         memory::STEPS,
         table("Measure | Count | zab resident | Java resident | Java live heap", rows),
         memory::WATCHING_SESSIONS,
+        memory::JAVA_WATCH_DIVISOR,
     )
 }
 
@@ -137,8 +139,8 @@ pub(super) fn restart(results: &Results) -> String {
     format!(
         "\n## Restart\n\n\
          The time from starting a standalone server until a new session has read the last of {} \
-         znodes. Both servers start {} times on all CPUs, from copies of the files of a killed \
-         zab-server. The files are in the page cache, and the previous process has just exited. \
+         znodes. Both servers start on all CPUs, from copies of the files of a killed zab-server. \
+         zab-server starts {} times and Apache ZooKeeper once. The files are in the page cache, and the previous process has just exited. \
          The log has one transaction per znode.\n{}",
         count(first.znodes),
         first.from_log_ms.len(),

@@ -27,6 +27,9 @@ pub const STEPS: u32 = 4;
 /// The number of sessions that set the watches. It is a multiple of [`STEPS`].
 pub const WATCHING_SESSIONS: u32 = 100;
 
+/// Apache ZooKeeper gets this fraction of the watches, because all of them would take minutes.
+pub const JAVA_WATCH_DIVISOR: u32 = 4;
+
 /// The heap of a JVM starts small, so that its resident memory follows its data.
 const INITIAL_HEAP_MIB: u32 = 64;
 
@@ -95,9 +98,8 @@ pub fn measure(
     fill::parent(&mut client)?;
     let wait = if kind.is_java() { Duration::ZERO } else { wait };
     let mut sessions = Vec::new();
-    let watches_each = count / WATCHING_SESSIONS;
     match item {
-        Item::Znode => grow(&server, count, wait, |keys| fill::singly(&mut client, keys)),
+        Item::Znode => grow(&server, count, wait, |keys| fill::in_batches(&mut client, keys)),
         Item::Session => grow(&server, count, wait, |numbers| {
             for _ in numbers {
                 let mut session = server.connect()?;
@@ -108,11 +110,14 @@ pub fn measure(
         }),
         Item::OwnWatch | Item::SharedWatch => {
             let is_shared = item == Item::SharedWatch;
+            let divisor = if kind.is_java() { JAVA_WATCH_DIVISOR } else { 1 };
+            let watches_each = (count / WATCHING_SESSIONS).div_ceil(divisor);
+            let count = watches_each * WATCHING_SESSIONS;
             fill::in_batches(&mut client, 0..if is_shared { watches_each } else { count })?;
             for _ in 0..WATCHING_SESSIONS {
                 sessions.push(server.connect()?);
             }
-            grow(&server, watches_each * WATCHING_SESSIONS, wait, |watches| {
+            grow(&server, count, wait, |watches| {
                 for first in watches.step_by(watches_each as usize) {
                     let session = &mut sessions[(first / watches_each) as usize];
                     let first_key = if is_shared { 0 } else { first };
