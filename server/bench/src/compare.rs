@@ -118,6 +118,7 @@ impl Comparison {
             contenders.push(Contender {
                 kind,
                 servers: servers.map_err(|error| format!("failed to start: {error:#}")),
+                has_keys: std::cell::Cell::new(false),
             });
         }
         for contender in contenders.iter().filter(|one| one.kind.is_java()) {
@@ -184,6 +185,8 @@ impl Comparison {
 struct Contender<'a> {
     kind: &'a Kind,
     servers: Result<Servers, String>,
+    /// All rows use the same keys. Resetting them would take Apache ZooKeeper longer than a run.
+    has_keys: std::cell::Cell<bool>,
 }
 
 impl Contender<'_> {
@@ -197,8 +200,10 @@ impl Contender<'_> {
 
     fn run(&self, row: &Row, measured: Duration) -> Result<Outcome, String> {
         let servers = self.servers.as_ref().map_err(Clone::clone)?;
-        let outcome = load::run(&row.workload(measured), &servers.target());
+        let run = if self.has_keys.get() { load::run_on_existing_keys } else { load::run };
+        let outcome = run(&row.workload(measured), &servers.target());
         let outcome = outcome.map_err(|error| format!("{error:#}"))?;
+        self.has_keys.set(true);
         match outcome.failure() {
             Some(failure) => Err(failure),
             None => Ok(outcome),

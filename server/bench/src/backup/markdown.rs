@@ -55,7 +55,7 @@ fn method(bench: &BackupBench) -> String {
          killed, and each restore must reach the last zxid that it reported.\n\
          - **Latency:** {sessions} sessions offer {rate} requests per second, with {mix} reads and \
          writes. Each figure is the median of {} runs of {} s. One backup follows another during a \
-         run.\n\
+         run. A ratio below 1 means that the noise of the machine exceeds the effect of a backup.\n\
          - **Backups:** `zab backup create` compresses and stores a snapshot. For Java, `curl` \
          downloads and discards the AdminServer's `snapshot`. The JVM has a heap of 3 GiB.\n\
          - **Restore:** `zab restore --to latest` writes a data directory from a store that is in \

@@ -17,8 +17,8 @@ use crate::cpu::{self, CpuTimes};
 use crate::process::{Kind, Options, Servers};
 use crate::statistics::median;
 
-/// The number of requests in each phase.
-pub const CHILDREN: u32 = 10_000;
+/// The number of requests in each phase. With more, a JVM would not finish a cycle to warm up.
+pub const CHILDREN: u32 = 2_000;
 
 /// The name of each phase, and the message that starts it.
 pub const PHASES: [(&str, &str); 4] = [
@@ -93,7 +93,7 @@ mod tests {
         let seconds = [0, 50, 100, 150, 200, 201, 203, 207, 212, 300];
         let starts = seconds.map(|at| (start + Duration::from_secs(at), CpuTimes::default()));
         let summary = summarize(&starts).unwrap();
-        assert_eq!((summary.cycles, summary.rates), (1, [10_000.0, 5_000.0, 2_500.0, 2_000.0]));
+        assert_eq!((summary.cycles, summary.rates), (1, [2_000.0, 1_000.0, 500.0, 400.0]));
         assert!(summarize(&starts[..4]).is_err());
     }
 }
