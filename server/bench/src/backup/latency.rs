@@ -9,7 +9,7 @@ use anyhow::{Result, anyhow, bail};
 use e2e::local::server::Server;
 
 use super::bench::{BackupBench, PASSWORD, USER, VALUE_BYTES, idle_command, timed};
-use super::results::{Latency, median};
+use super::results::{Latency, Spread, median};
 use crate::load::{self, Target};
 use crate::workload::{Pace, PathShape, Workload};
 
@@ -77,8 +77,8 @@ fn measure(
         during.push(disturbed);
     }
     Ok(Latency {
-        p99_without: median(without),
-        p99_during: median(during),
+        p99_without: Spread::of(without),
+        p99_during: Spread::of(during),
         backup: median(backups),
     })
 }

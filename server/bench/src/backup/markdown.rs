@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::bench::{BackupBench, VALUE_BYTES};
 use super::latency::LOAD;
-use super::results::{Results, ServerResults};
+use super::results::{Results, ServerResults, Spread};
 
 const HEADING: &str = "\n## Backup and restore\n";
 
@@ -21,14 +21,12 @@ pub fn section(bench: &BackupBench, results: &Results) -> String {
     let both = |show: fn(&ServerResults) -> String| {
         [show(zab), java.as_ref().map_or("–".to_owned(), show)].join(" | ")
     };
-    let ratio = |it: &ServerResults| {
-        format!("{:.2}×", it.latency.p99_during.div_duration_f64(it.latency.p99_without))
-    };
     let rows = [
         format!("Writes at risk | {} | – | 60 s", seconds(*at_risk)),
-        format!("p99 without a backup | {} |", both(|it| milliseconds(it.latency.p99_without))),
-        format!("p99 during backups | {} |", both(|it| milliseconds(it.latency.p99_during))),
-        format!("Ratio of the two | {} | 1.2×", both(ratio)),
+        format!("p99 without a backup | {} |", both(|it| spread(it.latency.p99_without))),
+        format!("p99 during backups | {} |", both(|it| spread(it.latency.p99_during))),
+        format!("Ratio of the medians | {} | 1.2×", both(|it| ratio(it, |p99| p99.median))),
+        format!("Ratio of the lowest | {} |", both(|it| ratio(it, |p99| p99.lowest))),
         format!("One backup | {} |", both(|it| seconds(it.latency.backup))),
         format!("`zab restore` | {} | – | 10 s", seconds(*restore)),
         format!("Start on the restored data | {} |", both(|it| seconds(it.startup))),
@@ -54,8 +52,9 @@ fn method(bench: &BackupBench) -> String {
          backup run` reported it as stored, in {} s at the default settings. The archiver is then \
          killed, and each restore must reach the last zxid that it reported.\n\
          - **Latency:** {sessions} sessions offer {rate} requests per second, with {mix} reads and \
-         writes. Each figure is the median of {} runs of {} s. One backup follows another during a \
-         run. A ratio below 1 means that the noise of the machine exceeds the effect of a backup.\n\
+         writes. Each figure is the median of {} runs of {} s, with the lowest and the highest in \
+         parentheses. One backup follows another during a run. If the two ranges overlap widely, \
+         the ratio of the medians shows the noise of the machine and not the cost of a backup.\n\
          - **Backups:** `zab backup create` compresses and stores a snapshot. For Java, `curl` \
          downloads and discards the AdminServer's `snapshot`. The JVM has a heap of 3 GiB.\n\
          - **Restore:** `zab restore --to latest` writes a data directory from a store that is in \
@@ -65,6 +64,15 @@ fn method(bench: &BackupBench) -> String {
         bench.rounds,
         bench.measured.as_secs_f64(),
     )
+}
+
+fn ratio(results: &ServerResults, pick: fn(Spread) -> Duration) -> String {
+    let [without, during] = [results.latency.p99_without, results.latency.p99_during].map(pick);
+    format!("{:.2}×", during.div_duration_f64(without))
+}
+
+fn spread(Spread { lowest, median, highest }: Spread) -> String {
+    format!("{} ({}–{})", milliseconds(median), milliseconds(lowest), milliseconds(highest))
 }
 
 fn seconds(duration: Duration) -> String {
@@ -78,6 +86,12 @@ fn milliseconds(duration: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn latency_shows_its_range() {
+        let runs = [30, 2, 5].map(Duration::from_millis).to_vec();
+        assert_eq!(spread(Spread::of(runs)), "5.00 ms (2.00 ms–30.00 ms)");
+    }
 
     #[test]
     fn page_is_split_before_the_section_if_it_has_one() {

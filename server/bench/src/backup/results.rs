@@ -27,10 +27,28 @@ pub(super) struct ServerResults {
 /// The effect of a backup on clients.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Latency {
-    pub(super) p99_without: Duration,
-    pub(super) p99_during: Duration,
+    pub(super) p99_without: Spread,
+    pub(super) p99_during: Spread,
     /// The duration of one backup under load.
     pub(super) backup: Duration,
+}
+
+/// One figure over several runs.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Spread {
+    pub(super) lowest: Duration,
+    pub(super) median: Duration,
+    pub(super) highest: Duration,
+}
+
+impl Spread {
+    pub(super) fn of(values: Vec<Duration>) -> Self {
+        Self {
+            lowest: values.iter().min().copied().unwrap_or_default(),
+            highest: values.iter().max().copied().unwrap_or_default(),
+            median: median(values),
+        }
+    }
 }
 
 /// Returns the median, or the upper of two. Returns zero if there are no values.
