@@ -140,8 +140,8 @@ pub(super) fn restart(results: &Results) -> String {
         "\n## Restart\n\n\
          The time from starting a standalone server until a new session has read the last of {} \
          znodes. Both servers start on all CPUs, from copies of the files of a killed zab-server. \
-         zab-server starts {} times and Apache ZooKeeper once. The files are in the page cache, and the previous process has just exited. \
-         The log has one transaction per znode.\n{}",
+         zab-server starts {} times and Apache ZooKeeper once. The files are in the page cache, \
+         and the previous process has just exited. The log has one transaction per znode.\n{}",
         count(first.znodes),
         first.from_log_ms.len(),
         table("Restart from | zab | Java", rows),
