@@ -11,6 +11,7 @@ pub mod commands;
 pub mod http;
 pub mod promtool;
 pub mod scratch;
+pub mod trust_file;
 pub mod wait;
 pub mod workload;
 

@@ -6,7 +6,6 @@
 //! value, and no rejected znode may exist.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -14,6 +13,8 @@ use anyhow::{Context as _, bail};
 use client::{Acl, Client, Config, CreateMode, Error, ErrorCode, Options, Tls, Watch};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, watch};
+
+use crate::trust_file::TrustFile;
 
 /// The parameters of the workload.
 #[derive(Clone, Debug)]
@@ -28,18 +29,6 @@ pub struct Plan {
     pub writes_per_second: u32,
     /// The requested session timeout, in milliseconds.
     pub session_timeout_ms: u32,
-}
-
-/// A file with the CAs to trust, as PEM. The workload uses TLS while the file has content, and
-/// opens new sessions when it changes.
-#[derive(Clone, Debug, Default)]
-pub struct TrustFile(pub Option<PathBuf>);
-
-impl TrustFile {
-    fn read(&self) -> anyhow::Result<Vec<u8>> {
-        let content = self.0.as_ref().map(std::fs::read).transpose();
-        Ok(content.context("failed to read the CAs")?.unwrap_or_default())
-    }
 }
 
 /// The result of the workload.

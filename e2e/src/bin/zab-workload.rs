@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::Parser;
-use e2e::workload::{Plan, TrustFile, run_trusting};
+use e2e::trust_file::TrustFile;
+use e2e::workload::{Plan, run_trusting};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Writes to a ZooKeeper ensemble and verifies that no acknowledged write is lost.

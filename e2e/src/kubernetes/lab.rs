@@ -290,7 +290,10 @@ fn start_writer(kubectl: &Kubectl, manifest: &str) -> anyhow::Result<()> {
 /// # Errors
 /// Fails if the writer reports no outcome, or takes more than three minutes.
 pub fn stop_writing(kubectl: &Kubectl) -> anyhow::Result<Outcome> {
-    kubectl.run(&["exec", "writer", "--", "/zab-workload", "stop"])?;
+    kubectl.run(&["exec", "writer", "--", "/zab-workload", "stop"]).with_context(|| {
+        let log = kubectl.run(&["logs", "writer"]).unwrap_or_else(|error| format!("{error:#}"));
+        format!("failed to stop the writer pod; its log: {log}")
+    })?;
     let phase = wait_for(Duration::from_secs(180), "the writer pod to exit", || {
         let pod = kubectl.get(&["pod", "writer"])?;
         let phase = pod["status"]["phase"].as_str().unwrap_or_default().to_owned();
