@@ -4,7 +4,7 @@
 mod chart;
 mod units;
 
-mod cells;
+pub(crate) mod cells;
 mod plots;
 mod throughput;
 

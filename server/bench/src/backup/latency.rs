@@ -9,7 +9,7 @@ use anyhow::{Result, anyhow, bail};
 use e2e::local::server::Server;
 
 use super::bench::{BackupBench, PASSWORD, USER, VALUE_BYTES, idle_command, timed};
-use super::results::{Latency, Spread, median};
+use super::results::Latency;
 use crate::load::{self, Target};
 use crate::workload::{Pace, PathShape, Workload};
 
@@ -57,38 +57,34 @@ fn measure(
 ) -> Result<Latency> {
     let (mut without, mut during, mut backups) = (Vec::new(), Vec::new(), Vec::new());
     for round in 1..=bench.rounds {
-        let alone = p99(bench, server)?;
+        let alone = p99_ms(bench, server)?;
         let has_load_ended = AtomicBool::new(false);
         let (disturbed, repeated) = thread::scope(|scope| {
             let repeat = scope.spawn(|| -> Result<()> {
-                while !has_load_ended.load(Ordering::Relaxed) {
-                    backups.push(back_up(backups.len())?);
+                while backups.is_empty() || !has_load_ended.load(Ordering::Relaxed) {
+                    backups.push(back_up(backups.len())?.as_secs_f64() * 1e3);
                 }
                 Ok(())
             });
-            let disturbed = p99(bench, server);
+            let disturbed = p99_ms(bench, server);
             has_load_ended.store(true, Ordering::Relaxed);
             (disturbed, repeat.join())
         });
         repeated.map_err(|_| anyhow!("the thread that takes the backups panicked"))??;
         let disturbed = disturbed?;
-        eprintln!("  round {round}: p99 {alone:.2?} without backups, {disturbed:.2?} during them");
+        eprintln!("  round {round}: p99 {alone:.2} ms without backups, {disturbed:.2} ms with");
         without.push(alone);
         during.push(disturbed);
     }
-    Ok(Latency {
-        p99_without: Spread::of(without),
-        p99_during: Spread::of(during),
-        backup: median(backups),
-    })
+    Ok(Latency { p99_without_ms: without, p99_during_ms: during, backups_ms: backups })
 }
 
-fn p99(bench: &BackupBench, server: &Server) -> Result<Duration> {
+fn p99_ms(bench: &BackupBench, server: &Server) -> Result<f64> {
     let workload = workload(bench, Pace::PerSecond(LOAD.2), bench.measured)?;
     let outcome = load::run(&workload, &target(server))?;
     match outcome.failure() {
         Some(failure) => bail!("the load failed: {failure}"),
-        None => Ok(Duration::from_secs_f64(outcome.latency.p99_us / 1e6)),
+        None => Ok(outcome.latency.p99_us / 1e3),
     }
 }
 

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use super::bench::{BackupBench, VALUE_BYTES};
 use super::latency::LOAD;
-use super::results::{Results, ServerResults, Spread};
+use super::results::{Results, ServerResults};
+use crate::page::cells::{median_time, spread};
+use crate::statistics::{median, range};
 
 const HEADING: &str = "\n## Backup and restore\n";
 
@@ -23,11 +25,11 @@ pub fn section(bench: &BackupBench, results: &Results) -> String {
     };
     let rows = [
         format!("Writes at risk | {} | – | 60 s", seconds(*at_risk)),
-        format!("p99 without a backup | {} |", both(|it| spread(it.latency.p99_without))),
-        format!("p99 during backups | {} |", both(|it| spread(it.latency.p99_during))),
-        format!("Ratio of the medians | {} | 1.2×", both(|it| ratio(it, |p99| p99.median))),
-        format!("Ratio of the lowest | {} |", both(|it| ratio(it, |p99| p99.lowest))),
-        format!("One backup | {} |", both(|it| seconds(it.latency.backup))),
+        format!("p99 without a backup | {} |", both(|it| with_range(&it.latency.p99_without_ms))),
+        format!("p99 during backups | {} |", both(|it| with_range(&it.latency.p99_during_ms))),
+        format!("Ratio of the medians | {} | 1.2×", both(|it| ratio(it, median))),
+        format!("Ratio of the lowest | {} |", both(|it| ratio(it, |p99| range(p99).0))),
+        format!("One backup | {} |", both(|it| median_time(&it.latency.backups_ms))),
         format!("`zab restore` | {} | – | 10 s", seconds(*restore)),
         format!("Start on the restored data | {} |", both(|it| seconds(it.startup))),
     ];
@@ -66,21 +68,17 @@ fn method(bench: &BackupBench) -> String {
     )
 }
 
-fn ratio(results: &ServerResults, pick: fn(Spread) -> Duration) -> String {
-    let [without, during] = [results.latency.p99_without, results.latency.p99_during].map(pick);
-    format!("{:.2}×", during.div_duration_f64(without))
+fn ratio(results: &ServerResults, pick: fn(&[f64]) -> f64) -> String {
+    let latency = &results.latency;
+    format!("{:.2}×", pick(&latency.p99_during_ms) / pick(&latency.p99_without_ms))
 }
 
-fn spread(Spread { lowest, median, highest }: Spread) -> String {
-    format!("{} ({}–{})", milliseconds(median), milliseconds(lowest), milliseconds(highest))
+fn with_range(times_ms: &[f64]) -> String {
+    median_time(times_ms) + &spread(times_ms)
 }
 
 fn seconds(duration: Duration) -> String {
     format!("{:.1} s", duration.as_secs_f64())
-}
-
-fn milliseconds(duration: Duration) -> String {
-    format!("{:.2} ms", duration.as_secs_f64() * 1e3)
 }
 
 #[cfg(test)]
@@ -89,8 +87,7 @@ mod tests {
 
     #[test]
     fn latency_shows_its_range() {
-        let runs = [30, 2, 5].map(Duration::from_millis).to_vec();
-        assert_eq!(spread(Spread::of(runs)), "5.00 ms (2.00 ms–30.00 ms)");
+        assert_eq!(with_range(&[30.0, 2.0, 5.0]), "5.00 ms (2.00 ms–30.0 ms)");
     }
 
     #[test]

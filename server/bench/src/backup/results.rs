@@ -17,42 +17,18 @@ pub struct Results {
 }
 
 /// The figures of one implementation.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct ServerResults {
     pub(super) latency: Latency,
     /// The time from the start on restored data until the server serves.
     pub(super) startup: Duration,
 }
 
-/// The effect of a backup on clients.
-#[derive(Clone, Copy, Debug)]
+/// The effect of a backup on clients. Each list has at least one value.
+#[derive(Clone, Debug)]
 pub(super) struct Latency {
-    pub(super) p99_without: Spread,
-    pub(super) p99_during: Spread,
-    /// The duration of one backup under load.
-    pub(super) backup: Duration,
-}
-
-/// One figure over several runs.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Spread {
-    pub(super) lowest: Duration,
-    pub(super) median: Duration,
-    pub(super) highest: Duration,
-}
-
-impl Spread {
-    pub(super) fn of(values: Vec<Duration>) -> Self {
-        Self {
-            lowest: values.iter().min().copied().unwrap_or_default(),
-            highest: values.iter().max().copied().unwrap_or_default(),
-            median: median(values),
-        }
-    }
-}
-
-/// Returns the median, or the upper of two. Returns zero if there are no values.
-pub(super) fn median(mut values: Vec<Duration>) -> Duration {
-    values.sort_unstable();
-    values.get(values.len() / 2).copied().unwrap_or_default()
+    pub(super) p99_without_ms: Vec<f64>,
+    pub(super) p99_during_ms: Vec<f64>,
+    /// The duration of each backup under load.
+    pub(super) backups_ms: Vec<f64>,
 }

@@ -10,9 +10,10 @@ use e2e::local::server::{Program, Server};
 use e2e::machine::Machine;
 
 use super::bench::{BackupBench, timed};
-use super::results::{Results, ServerResults, median};
+use super::results::{Results, ServerResults};
 use super::{at_risk, latency};
 use crate::cpu;
+use crate::statistics::median;
 
 /// The subdirectory of the server that starts on restored data.
 const RESTORED: &str = "restored";
@@ -48,8 +49,8 @@ impl BackupBench {
         remove(&self.directory.join("source"))?;
 
         eprintln!("restoring");
-        let restores = (0..self.rounds).map(|_| self.restore(&store, archived));
-        let restore = median(restores.collect::<Result<_>>()?);
+        let restores = (0..self.rounds).map(|_| Ok(self.restore(&store, archived)?.as_secs_f64()));
+        let restore = Duration::from_secs_f64(median(&restores.collect::<Result<Vec<_>>>()?));
         let zab = ServerResults { latency, startup: self.start_restored(&program, first)?.1 };
         let java = self.includes_java.then(|| self.java(&store, archived, first)).transpose()?;
         remove(&self.directory)?;

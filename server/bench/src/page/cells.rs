@@ -38,12 +38,12 @@ pub(super) fn summaries(rows: &[RowResult], name: &str) -> [Option<Summary>; 2] 
     [row.and_then(|row| summary_of(row, "zab")), java]
 }
 
-pub(super) fn median_time(times_ms: &[f64]) -> String {
+pub(crate) fn median_time(times_ms: &[f64]) -> String {
     milliseconds(median(times_ms))
 }
 
 /// Returns the lowest and the highest time in parentheses, if there are several.
-pub(super) fn spread(times_ms: &[f64]) -> String {
+pub(crate) fn spread(times_ms: &[f64]) -> String {
     let (low, high) = range(times_ms);
     match times_ms {
         [_] => String::new(),
