@@ -79,7 +79,12 @@ impl Policy {
             ],
             words: WORDS,
             machine_paths: &["/home/", "/root/", "/work/", "/Users/"],
-            unchecked_text: &["e2e/tidy/", "tests/released/5455eba/", "tests/released/eb5989e/"],
+            unchecked_text: &[
+                "e2e/tidy/",
+                "tests/released/5455eba/",
+                "tests/released/eb5989e/",
+                "tests/released/f96aa6b/",
+            ],
             maps: &["ARCHITECTURE.md", "CONTRIBUTING.md", "docs/internals/", "e2e/README.md"],
             exceptions: EXCEPTIONS,
         }

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use planner::crd::{definition, pool_definition};
+use planner::crd;
 use serde_json::{Value, json};
 
 /// The names of `eb5989e` that `5455eba` had already removed. Never add to this list.
@@ -40,7 +40,7 @@ fn read(path: &Path) -> String {
 
 /// Returns each released CRD with its path and the current CRD of the same name.
 fn definitions() -> Vec<(PathBuf, Value, Value)> {
-    let today = [json!(definition()), json!(pool_definition())];
+    let today = crd::definitions().map(|definition| json!(definition));
     let files = releases().into_iter().flat_map(|it| fs::read_dir(it.join("crds")).unwrap());
     let pair = |path: PathBuf| {
         let old: Value = serde_saphyr::from_str(&read(&path)).unwrap();
@@ -122,7 +122,7 @@ fn definitions_keep_their_names_columns_and_subresources() {
 #[test]
 fn fields_that_no_release_had_have_no_default() {
     let definitions = definitions();
-    for today in [json!(definition()), json!(pool_definition())] {
+    for today in crd::definitions().map(|definition| json!(definition)) {
         let released = definitions.iter().filter(|(_, _, new)| *new == today);
         let released: Vec<&Value> = released.map(|(_, old, _)| schema_of(old)).collect();
         assert_eq!(schema::new_defaults(&released, schema_of(&today), ""), Vec::<String>::new());

@@ -5,9 +5,12 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Duration;
 
+use planner::backups::reasons::BackupReason;
 use planner::crd::ZabClusterStatus;
 use planner::crd::status::RolloutStatus;
 use planner::reasons::{ConditionType, EventReason, Reason};
+use planner::users::reasons::UserReason;
+use serde_json::json;
 use zab_operator::metrics::Metrics;
 
 pub(crate) fn today() -> BTreeSet<String> {
@@ -16,11 +19,21 @@ pub(crate) fn today() -> BTreeSet<String> {
     names.extend(metrics());
     names.extend(ConditionType::ALL.iter().map(|name| format!("condition {name}")));
     names.extend(Reason::ALL.iter().map(|name| format!("reason {name}")));
+    names.extend(UserReason::ALL.iter().map(|name| format!("user-reason {name}")));
+    names.extend(BackupReason::ALL.iter().map(|name| format!("backup-reason {name}")));
     names.extend(EventReason::all().iter().map(|name| format!("event {name}")));
 
     // The remaining names cannot be listed at run time, so they are read from the source.
     let routes = between(include_str!("../../src/http.rs"), ".route(\"", "\"");
     names.extend(routes.map(|route| format!("route {route}")));
+    for source in [
+        include_str!("../../src/metrics/archive.rs"),
+        include_str!("../../src/metrics/conditions.rs"),
+    ] {
+        let code = source.split("#[cfg(test)]").take(1);
+        let found = code.flat_map(|code| between(code, "\"zab_operator_", "\""));
+        names.extend(found.map(|name| format!("metric zab_operator_{name} gauge")));
+    }
     let labels = [
         ("step", include_str!("../../planner/src/plan/step.rs"), "pub fn kind("),
         ("stage", include_str!("../../src/error.rs"), "pub fn stage("),
@@ -37,7 +50,8 @@ pub(crate) fn today() -> BTreeSet<String> {
 /// Checks that `names` has every metric in the source. A metric is rendered only once it is used,
 /// so a new one can be missed.
 pub(crate) fn assert_every_metric_is_listed(names: &BTreeSet<String>) {
-    for name in between(include_str!("../../src/metrics.rs"), "\"zab_operator_", "\"") {
+    let code = include_str!("../../src/metrics.rs").split("#[cfg(test)]").take(1);
+    for name in code.flat_map(|code| between(code, "\"zab_operator_", "\"")) {
         let line = format!("metric zab_operator_{name} ");
         let is_listed = names.iter().any(|it| it.starts_with(&line));
         assert!(is_listed, "zab_operator_{name} is not rendered; use it in names::metrics");
@@ -80,8 +94,13 @@ fn command_line() -> Vec<String> {
 
 fn metrics() -> Vec<String> {
     let metrics = Metrics::new();
-    let status =
-        ZabClusterStatus { rollout: Some(RolloutStatus::default()), ..ZabClusterStatus::default() };
+    let tls =
+        json!({ "client": "Required", "quorum": "Required", "caNotAfter": "2030-01-01T00:00:00Z" });
+    let status = ZabClusterStatus {
+        rollout: Some(RolloutStatus::default()),
+        tls: serde_json::from_value(tls).unwrap(),
+        ..ZabClusterStatus::default()
+    };
     metrics.update(("ns", "x"), 3, &ZabClusterStatus::default(), &status);
     metrics.scrape_failed("ns", "x");
     metrics.step("apply", "ok");
