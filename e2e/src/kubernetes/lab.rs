@@ -92,7 +92,21 @@ pub fn apply_crds() -> anyhow::Result<()> {
 pub fn uninstall_operator() -> anyhow::Result<()> {
     let arguments = ["uninstall", "zab-operator", "--namespace", OPERATOR_NAMESPACE];
     let arguments = [&arguments[..], &["--ignore-not-found", "--wait", "--timeout=60s"]].concat();
-    run(Duration::from_secs(70), "helm", &arguments).map(drop)
+    run(Duration::from_secs(70), "helm", &arguments)?;
+    // Rendered manifests leave admission policies behind, which would keep the CRDs.
+    let kubectl = Kubectl::new(OPERATOR_NAMESPACE);
+    let kinds = "validatingadmissionpolicies,validatingadmissionpolicybindings";
+    let policies = kubectl.run(&["get", kinds, "--output=name"])?;
+    for policy in policies.lines().filter(|name| name.ends_with(".zab.dev")) {
+        kubectl.run(&[
+            "patch",
+            policy,
+            "--type=merge",
+            r#"-p={"metadata":{"finalizers":null}}"#,
+        ])?;
+        kubectl.run(&["delete", policy, "--ignore-not-found"])?;
+    }
+    Ok(())
 }
 
 fn arguments_shown(chart: &str) -> String {

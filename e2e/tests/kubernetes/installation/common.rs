@@ -7,6 +7,8 @@ use e2e::repository;
 use serde_json::Value;
 
 pub(crate) const MINUTE: Duration = Duration::from_secs(60);
+/// The API server reloads its admission policies every second.
+pub(crate) const POLICY_DELAY: Duration = Duration::from_secs(3);
 
 pub(crate) fn chart() -> String {
     repository().join("charts/zab-operator").display().to_string()

@@ -11,7 +11,7 @@ use e2e::kubernetes::registry::{self, Registry};
 use e2e::repository;
 use e2e::scratch::{Scratch, free_port};
 
-use crate::common::MINUTE;
+use crate::common::{MINUTE, POLICY_DELAY};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const QUICK_START: &str = "docs/quickstart-kubernetes.md";
@@ -118,6 +118,7 @@ fn quick_start_leads_from_the_packages_to_a_znode() {
         outcome.and(cleaned)?;
         let crd = kubectl.get(&["customresourcedefinition", "zabclusters.zab.dev"])?;
         ensure!(crd["metadata"]["deletionTimestamp"].is_null(), "uninstalling deletes the CRDs");
+        check_repeated_deletion(&user, kubectl)?;
         check_publishing(&user)?;
         check_chart(&user, kubectl)
     })
@@ -149,6 +150,25 @@ fn check_steps(user: &User, kubectl: &Kubectl, steps: &str) -> Result<()> {
     let notices = fs::read_to_string(user.home.join(".local/share/doc/zab/THIRD-PARTY-LICENSES"))?;
     ensure!(notices.contains("Tokio Contributors"), "the libraries' licenses are missing");
     Ok(())
+}
+
+/// Deletes all of `install.yaml` twice, while the operator's namespace has an ensemble's volume.
+fn check_repeated_deletion(user: &User, kubectl: &Kubectl) -> Result<()> {
+    let system = Kubectl::new("zab-system");
+    system.apply(
+        "apiVersion: v1\nkind: PersistentVolumeClaim\n\
+         metadata: {name: data-kept-0, labels: {zab.dev/ensemble: kept}}\n\
+         spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}",
+    )?;
+    for _ in 0..2 {
+        std::thread::sleep(POLICY_DELAY);
+        let printed = user.run(kubectl, "! kubectl delete --filename dist/install.yaml 2>&1")?;
+        ensure!(printed.contains("it has the PVC data-kept-0"), "{printed}");
+        ensure!(printed.matches("the CRD is kept").count() == lab::CRDS.len(), "{printed}");
+    }
+    system.run(&["delete", "pvc/data-kept-0"])?;
+    std::thread::sleep(POLICY_DELAY);
+    system.run(&["delete", "namespace/zab-system", "--dry-run=server"]).map(drop)
 }
 
 /// Runs the scripts of the release workflow.

@@ -6,7 +6,7 @@ use e2e::commands::{Kubectl, run, run_with_input};
 use e2e::kubernetes::lab::{self, CRDS, in_namespace};
 use e2e::wait::wait_for;
 
-use crate::common::{MINUTE, chart, install_with};
+use crate::common::{MINUTE, POLICY_DELAY, chart, install_with};
 
 const NAMESPACE: &str = "install-team";
 /// Each user is named after the built-in role that it has in the namespace.
@@ -102,7 +102,8 @@ fn check_scaling(kubectl: &Kubectl) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Deletes the rendered `manifests`, and checks that only the CRDs and their resources remain.
+/// Deletes the rendered `manifests` twice. Only the CRDs, their resources, and a policy with its
+/// binding remain.
 fn check_deletion(kubectl: &Kubectl, manifests: &str) -> anyhow::Result<()> {
     let wait_for_dry_run = |crd: &str, is_refused: bool| {
         wait_for(MINUTE, &format!("the policy to decide on {crd}"), || {
@@ -122,12 +123,15 @@ fn check_deletion(kubectl: &Kubectl, manifests: &str) -> anyhow::Result<()> {
     allowed?;
     CRDS.into_iter().try_for_each(|crd| wait_for_dry_run(crd, true))?;
 
-    let deleted = run_with_input(MINUTE, "kubectl", &["delete", "--filename=-"], manifests);
-    let error = deleted.err().context("the CRDs were deleted")?.to_string();
-    ensure!(error.matches("the CRD is kept").count() == CRDS.len(), "{error}");
-    kubectl.get(&["zab/example", "zabop/reads"])?;
     let get = ["get", "--ignore-not-found", "--output=name", "--filename=-"];
-    let left = run_with_input(MINUTE, "kubectl", &get, manifests)?;
-    ensure!(left.lines().count() == CRDS.len(), "{left}");
+    for _ in 0..2 {
+        let deleted = run_with_input(MINUTE, "kubectl", &["delete", "--filename=-"], manifests);
+        let error = deleted.err().context("the CRDs were deleted")?.to_string();
+        ensure!(error.matches("the CRD is kept").count() == CRDS.len(), "{error}");
+        kubectl.get(&["zab/example", "zabop/reads"])?;
+        let left = run_with_input(MINUTE, "kubectl", &get, manifests)?;
+        ensure!(left.lines().count() == CRDS.len() + 2, "{left}");
+        std::thread::sleep(POLICY_DELAY);
+    }
     Ok(())
 }
