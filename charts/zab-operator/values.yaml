@@ -79,7 +79,7 @@ resources:
 
 # Node selector of the operator pods.
 nodeSelector: {}
-# Tolerations of the operator pods.
+# Tolerations of the operator pods. Unless they say otherwise, a pod is replaced 15 s after its node is reported lost.
 tolerations: []
 # Affinity of the operator pods.
 affinity: {}

@@ -10,9 +10,20 @@ metadata:
     {{- include "zab-operator.labels" . | nindent 4 }}
 spec:
   replicas: {{ .Values.replicas }}
-  # The Lease allows only one active operator. The old pod releases it on shutdown.
+  {{- $live := lookup "apps/v1" "Deployment" .Release.Namespace $name }}
+  {{- if and $live (not (toJson $live.spec.template | contains "--lease-name=")) }}
+  # The first release has another Lease, so its operator must stop before this one starts.
   strategy:
     type: Recreate
+  {{- else }}
+  # The Lease allows only one active operator, so a new pod need not wait for one on a lost node.
+  strategy:
+    type: RollingUpdate
+    rollingUpdate:
+      maxSurge: 1
+      {{- /* Several replicas may fill all allowed nodes. With one, `helm --wait` would wait for no pod. */}}
+      maxUnavailable: {{ gt (int .Values.replicas) 1 | ternary 1 0 }}
+  {{- end }}
   selector:
     matchLabels:
       {{- include "zab-operator.selector" . | nindent 6 }}
@@ -88,10 +99,14 @@ spec:
       nodeSelector:
         {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with .Values.tolerations }}
       tolerations:
+        {{- with .Values.tolerations }}
         {{- toYaml . | nindent 8 }}
-      {{- end }}
+        {{- end }}
+        # By default, a pod on a lost node is replaced after five minutes. The first toleration of a taint applies.
+        {{- range list "not-ready" "unreachable" }}
+        - { key: node.kubernetes.io/{{ . }}, operator: Exists, effect: NoExecute, tolerationSeconds: 15 }
+        {{- end }}
       {{- if .Values.affinity }}
       affinity:
         {{- toYaml .Values.affinity | nindent 8 }}
