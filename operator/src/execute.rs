@@ -210,14 +210,14 @@ impl Writer<'_> {
     }
 
     /// Creates the object, or merges it into the version that it names. Unlike an apply, a merge
-    /// keeps the keys that an earlier write has set.
+    /// keeps the keys and the owners that an earlier write has set.
     async fn create_or_merge(&self, object: &Object) -> kube::Result<()> {
         if !object.has_precondition() {
             return self.create(object).await;
         }
         let params =
             PatchParams { field_manager: Some(FIELD_MANAGER.into()), ..Default::default() };
-        let patch = Patch::Merge(&object.value);
+        let patch = Patch::Strategic(&object.value);
         self.objects(object.key.kind).patch(&object.key.name, &params, &patch).await.map(drop)
     }
 

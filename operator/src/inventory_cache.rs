@@ -88,6 +88,11 @@ impl InventoryCache {
         (read == version).then(|| inventory.clone())
     }
 
+    /// Returns the number of resources that have an entry.
+    pub fn resources(&self) -> usize {
+        self.0.lock().expect("the mutex is not poisoned").len()
+    }
+
     /// Whether the Secrets were last read at least `interval` ago. If so, the interval restarts.
     pub fn is_secret_check_due(&self, key: &Key, uptime: Duration, interval: Duration) -> bool {
         let mut entries = self.0.lock().expect("the mutex is not poisoned");

@@ -22,6 +22,7 @@ use planner::ownership::{Contention, Ownership, decide_ownership};
 use planner::plan::step::Step;
 use planner::plan::{Clock, Plan, plan, promotion};
 use planner::reasons::Reason;
+use planner::secret_owners;
 use planner::stalls::memory_after;
 use planner::status::{status, without_foreign_conditions};
 use planner::unreadable::{self, unreadable};
@@ -172,7 +173,8 @@ async fn reconcile_from_cache(
 ) -> Option<Action> {
     let at = Instant::now();
     let mut inventory = context.cache.get(key, &cluster.resource_version()?)?;
-    if context.cache.is_secret_check_due(key, context.start.elapsed(), secret_interval(&inventory))
+    let interval = secret_interval(&inventory, context.cache.resources());
+    if context.cache.is_secret_check_due(key, context.start.elapsed(), interval)
         && !(is_secret_unchanged(context, key, &inventory).await
             && are_certificates_unchanged(context, cluster, &inventory).await
             && connection::is_current(&context.client, cluster).await)
@@ -201,14 +203,16 @@ async fn reconcile_from_cache(
 }
 
 /// Returns how often the Secrets of a cached inventory are read again. No watch reports their
-/// changes.
-fn secret_interval(inventory: &Inventory) -> Duration {
-    match &inventory.certificates {
+/// changes. The interval grows with the number of `ensembles`, to limit the load on the API server.
+fn secret_interval(inventory: &Inventory, ensembles: usize) -> Duration {
+    let shortest = Duration::from_secs(10);
+    let longest = match &inventory.certificates {
         None => Duration::from_mins(5),
         Some(_) if inventory.has_condition_reason(Reason::Valid) => Duration::from_mins(1),
         // A user or cert-manager may be about to write a Secret.
-        Some(_) => Duration::from_secs(10),
-    }
+        Some(_) => shortest,
+    };
+    Duration::from_millis(300 * ensembles as u64).clamp(shortest, longest)
 }
 
 /// Whether the certificates are still those in `inventory`.
@@ -286,7 +290,10 @@ async fn reconcile_once(context: &Context, watched: &ZabCluster) -> Result<Actio
         name,
         observed_at,
     };
-    let outcome = execute(&writer, plan.steps.clone()).await;
+    let steps =
+        [plan.steps.clone(), secret_owners::plan(&plan.report.desired, &inventory)].concat();
+    let has_steps = !steps.is_empty();
+    let outcome = execute(&writer, steps).await;
     let mut status = status(&inventory, &plan, &outcome, Timestamp::now());
     let window = WriteWindow { guard: &context.guard, observed_at };
     let is_connection_done =
@@ -296,7 +303,7 @@ async fn reconcile_once(context: &Context, watched: &ZabCluster) -> Result<Actio
     context.failing_since.lock().expect("the mutex is not poisoned").remove(&key);
     let mut memory = memory_after(&plan, &outcome, before);
     let mut wake = plan.requeue_after;
-    let mut is_steady = is_connection_done && plan.steps.is_empty() && status == *before;
+    let mut is_steady = is_connection_done && !has_steps && status == *before;
     // A volume expansion may be rejected indefinitely, and must not block the pools.
     if plan.steps.iter().all(Step::is_for_volume) {
         let pools = observers::plan(&plan.report, &inventory);

@@ -36,6 +36,16 @@ pub fn events_for(
         if let Step::WriteCertificates(_) = step {
             events.push(normal(EventReason::CertificatesChanged, "Write", step.to_string()));
         }
+        if let Step::GeneratePassword(secret) = step
+            && before.bootstrapped
+        {
+            let note = format!(
+                "{} was missing or had no password, so the operator generated a new one. The \
+                 servers restart one at a time to load it.",
+                secret.key
+            );
+            events.push(warning(EventReason::PasswordReplaced, "Write", note));
+        }
         events.extend(for_server_step(step, "ZabCluster"));
     }
     let is_new =

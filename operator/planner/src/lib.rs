@@ -55,6 +55,7 @@ pub mod memory;
 pub mod plan;
 
 pub mod outcome;
+pub mod secret_owners;
 
 pub mod stalls;
 

@@ -308,6 +308,8 @@ pub enum EventReason {
     RolloutComplete,
     /// Another operator manages the resource.
     OtherOperator,
+    /// The superuser's Secret was missing or had no password, and got a new one.
+    PasswordReplaced,
     /// A server of a standby becomes the first voter.
     Promoted,
     /// The servers of a standby follow the source again.
@@ -379,6 +381,7 @@ impl EventReason {
             Self::MembersRemoved,
             Self::NetworkPolicyFailed,
             Self::OtherOperator,
+            Self::PasswordReplaced,
             Self::Promoted,
             Self::PromotionCanceled,
             Self::PromotionRefused,

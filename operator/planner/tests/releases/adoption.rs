@@ -5,6 +5,7 @@ use planner::drift;
 use planner::inventory::Kind;
 use planner::names;
 use planner::plan::step::Step;
+use planner::secret_owners;
 use serde_json::{Value, json};
 
 use crate::fixture::{Fixture, RELEASES};
@@ -209,4 +210,23 @@ fn stored_members_and_revisions_are_written_back_byte_for_byte() {
     let revisions = inventory.voters.revisions.unwrap();
     let written = revisions.values().map(|it| serde_json::to_string(&*it.revision).unwrap());
     assert_eq!(stored(names::REVISION_KEY).collect::<Vec<_>>(), written.collect::<Vec<_>>());
+}
+
+#[test]
+fn secrets_of_every_release_get_the_volumes_as_owners_once() {
+    for mut fixture in healthy_fixtures() {
+        fixture.settle();
+        let plan =
+            |fixture: &Fixture| secret_owners::plan(&fixture.desired(), &fixture.inventory());
+        let steps = plan(&fixture);
+        let [Step::Patch { key, patch, .. }] = &steps[..] else { panic!("{steps:?}") };
+        let added = patch["metadata"]["ownerReferences"].as_array().unwrap();
+        let claims = fixture.of_kind(Kind::PersistentVolumeClaim).map(|it| &it["metadata"]["uid"]);
+        assert_eq!(Vec::from_iter(added.iter().map(|it| &it["uid"])), Vec::from_iter(claims));
+
+        let secret = fixture.objects.iter_mut().find(|it| it["metadata"]["name"] == key.name);
+        let owners = secret.unwrap()["metadata"]["ownerReferences"].as_array_mut().unwrap();
+        owners.extend(added.clone());
+        assert_eq!((plan(&fixture), fixture.settle().steps), (vec![], vec![]));
+    }
 }
