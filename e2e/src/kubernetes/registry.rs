@@ -84,9 +84,14 @@ pub fn docker(directory: &Path, target: &Path) -> Result<PathBuf> {
          CARGO_HOME={cargo} RUSTUP_HOME={rustup} CARGO_NET_OFFLINE=true\n"
     );
     fs::write(directory.join("Dockerfile"), base)?;
+    // The images have files in /usr/local, so that directory must not come from the host.
+    let system =
+        ["bin", "include", "lib", "lib64", "libexec", "share"].map(|it| format!("/usr/{it}"));
+    let system = system.iter().filter(|path| Path::new(path).exists());
+    let system = system.map(|path| format!("\"{path}:{path}:ro\", ")).collect::<Vec<_>>().concat();
     // On Debian `cc` is a link into /etc/alternatives.
     let volumes = format!(
-        "[containers]\nvolumes = [\"/usr:/usr:ro\", \"/etc/alternatives:/etc/alternatives:ro\", \"{cargo}:{cargo}\", \"{rustup}:{rustup}\", \
+        "[containers]\nvolumes = [{system}\"/etc/alternatives:/etc/alternatives:ro\", \"{cargo}:{cargo}\", \"{rustup}:{rustup}\", \
          \"{}:/source/target\"]\n",
         target.display()
     );
