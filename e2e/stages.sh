@@ -6,7 +6,7 @@
 lab=e2e/lab/lab
 cache=${ZAB_LAB_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/zab-lab}
 target=${CARGO_TARGET_DIR:-$PWD/target}
-releases=(eb5989e 5455eba)
+releases=(eb5989e 5455eba f96aa6b)
 # Property tests use the same cases in every run, so a failure points at the change. Set another seed for other cases.
 export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED-1}
 

@@ -17,7 +17,8 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 const FIRST: &str = "eb5989e";
-const PREVIOUS: &str = "5455eba";
+const SECOND: &str = "5455eba";
+const PREVIOUS: &str = "f96aa6b";
 
 /// Short log files and frequent snapshots, so that every release writes and purges both.
 const COMMON_CONFIG: &str =
@@ -25,8 +26,8 @@ const COMMON_CONFIG: &str =
 const ALL: [u8; 3] = [1, 2, 3];
 
 #[test]
-fn ensemble_upgrades_from_the_previous_release_and_rolls_back() -> Result<()> {
-    upgrade_and_roll_back_ensemble(PREVIOUS)
+fn ensemble_upgrades_from_the_later_releases_and_rolls_back() -> Result<()> {
+    [SECOND, PREVIOUS].into_iter().try_for_each(upgrade_and_roll_back_ensemble)
 }
 
 #[test]
@@ -35,8 +36,8 @@ fn ensemble_upgrades_from_the_first_release_and_is_downgraded() -> Result<()> {
 }
 
 #[test]
-fn standalone_server_upgrades_from_the_previous_release_and_rolls_back() -> Result<()> {
-    upgrade_and_roll_back_standalone(PREVIOUS)
+fn standalone_server_upgrades_from_the_later_releases_and_rolls_back() -> Result<()> {
+    [SECOND, PREVIOUS].into_iter().try_for_each(upgrade_and_roll_back_standalone)
 }
 
 #[test]
@@ -64,8 +65,8 @@ fn first_release_can_lead_again_halfway_through_an_upgrade() -> Result<()> {
 }
 
 #[test]
-fn secret_sessions_survive_a_rolling_rollback_to_the_previous_release() -> Result<()> {
-    roll_back_secret_sessions(PREVIOUS)
+fn secret_sessions_survive_a_rolling_rollback_to_the_later_releases() -> Result<()> {
+    [SECOND, PREVIOUS].into_iter().try_for_each(roll_back_secret_sessions)
 }
 
 #[test]

@@ -41,7 +41,8 @@ const OTHER_VARIABLES: &[&str] = &[
     "ZAB_SERVER_NAME=localhost",
 ];
 
-const ROUTES: &[&str] = &["/livez", "/metrics", "/readyz", "/status"];
+const ROUTES: &[&str] =
+    &["/livez", "/metrics", "/readyz", "/status", "/status-page", "/status-page.json"];
 
 /// All four-letter words of ZooKeeper 3.9.
 const WORDS: &str =

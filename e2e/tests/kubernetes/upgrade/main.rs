@@ -38,13 +38,56 @@ fn upgrade_from_eb5989e_restarts_no_server_and_loses_no_write() {
 
 #[test]
 fn upgrade_from_5455eba_and_rollback_restart_no_server_and_lose_no_write() {
-    under_load("5455eba", |kubectl| {
+    upgrade_and_roll_back("5455eba");
+}
+
+#[test]
+fn upgrade_from_f96aa6b_and_rollback_restart_no_server_and_lose_no_write() {
+    upgrade_and_roll_back("f96aa6b");
+}
+
+#[test]
+fn operator_is_upgraded_and_replaced_while_its_zone_is_lost() {
+    let in_lost_zone = |action: &dyn Fn() -> Result<()>| {
+        let (lost, zone) = active_operator()?;
+        lab::lab_fault(&["power-off", &zone])?;
+        let outcome = action().and_then(|()| {
+            wait_for(Duration::from_secs(120), "an operator in another zone", || {
+                Ok((active_operator()?.0 != lost).then_some(()))
+            })
+        });
+        lab::lab_fault(&["power-on", &zone])?;
+        lab::lab_command(&["wait"])?;
+        outcome
+    };
+    release::installed("f96aa6b", || {
+        in_lost_zone(&release::upgrade)?;
+        in_lost_zone(&|| Ok(()))
+    })
+    .unwrap();
+}
+
+/// Returns the pod that holds the operator's Lease, and its node.
+fn active_operator() -> Result<(String, String)> {
+    let kubectl = Kubectl::new("zab-system");
+    wait_for(TIMEOUT, "an operator to hold the Lease", || {
+        let holder = "--output=jsonpath={.spec.holderIdentity}";
+        let holder = kubectl.run(&["get", "lease/zab-operator", holder])?;
+        // The identity is the pod's name, a process id and a time.
+        let pod = holder.rsplitn(3, '-').last().unwrap_or_default();
+        let node = kubectl.run(&["get", "pod", pod, "--output=jsonpath={.spec.nodeName}"])?;
+        Ok(Some((pod.to_owned(), node)))
+    })
+}
+
+fn upgrade_and_roll_back(commit: &str) {
+    under_load(commit, |kubectl| {
         without_restarts(kubectl, release::upgrade)?;
-        lost_pod_comes_back_unchanged(kubectl, "5455eba")?;
+        lost_pod_comes_back_unchanged(kubectl, commit)?;
         upgrade_servers(kubectl, CURRENT)?;
         change(kubectl, &[ZONED], &json!({ "replicas": 5 }))?;
         without_restarts(kubectl, || helm(&["rollback", "zab-operator"]))?;
-        upgrade_servers(kubectl, "5455eba")?;
+        upgrade_servers(kubectl, commit)?;
         change(kubectl, &[ZONED], &json!({ "replicas": 3 }))
     });
 }

@@ -20,7 +20,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 /// The releases that have fixtures.
-pub(crate) const RELEASES: [&str; 2] = ["eb5989e", "5455eba"];
+pub(crate) const RELEASES: [&str; 3] = ["eb5989e", "5455eba", "f96aa6b"];
 
 #[derive(Deserialize)]
 pub(crate) struct Fixture {

@@ -1,6 +1,6 @@
-//! An archive of format 1, which every release must read. Never change its files.
+//! Archives of format 1, which every release must read. Never change their files.
 //!
-//! `zab backup run` and `zab backup create` wrote it while a client created `/before` ahead of the
+//! `zab backup run` and `zab backup create` wrote each while a client created `/before` ahead of the
 //! first backup, `/between` ahead of the second, and `/after` after it.
 
 use std::path::Path;
@@ -11,19 +11,23 @@ use backup::restore::{Reader, replay};
 use backup::target::Target;
 use backup::verify::verify;
 
-const STORE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/format-1");
-
 #[test]
 fn archive_of_format_1_is_restored_and_would_be_written_the_same() {
+    for name in ["format-1", "f96aa6b"] {
+        check(&Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(name));
+    }
+}
+
+fn check(directory: &Path) {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let handle = runtime.handle().clone();
     std::thread::spawn(move || runtime.block_on(std::future::pending::<()>()));
-    let store = Store::directory(Path::new(STORE));
+    let store = Store::directory(directory);
     let catalog = handle.block_on(catalog::load_one(&store, None)).unwrap();
     assert_eq!((catalog.backups.len(), catalog.markers.len(), catalog.ranges().len()), (2, 1, 1));
     assert_eq!(catalog.labels()["name"], "orders");
 
-    let contents = |key: String| std::fs::read(Path::new(STORE).join(key)).unwrap();
+    let contents = |key: String| std::fs::read(directory.join(key)).unwrap();
     for backup in &catalog.backups {
         assert_eq!(backup.encode(), contents(backup.manifest_key()));
     }
