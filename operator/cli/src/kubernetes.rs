@@ -183,7 +183,7 @@ async fn find_fenced(api: &ApiServer, name: Option<&str>) -> Result<Ensemble> {
 async fn show_status(api: &ApiServer, ensemble: &Ensemble, console: &Console) -> Result<()> {
     let spinner = apply::spinner(console, "Asking the servers");
     let (observations, liveness) = futures::join!(
-        servers::observe(api, &ensemble.name),
+        servers::observe(api, &ensemble.name, forward::HEAD_START),
         operator::liveness(api, ensemble.operator())
     );
     drop(spinner);

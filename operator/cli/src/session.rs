@@ -249,7 +249,8 @@ async fn connect(
         connect_timeout_ms: settings.connect_timeout.as_millis() as u64,
         ..client::Config::new(&endpoint.servers.join(","))
     };
-    let mut options = client::Options::new().max_response_bytes(RESPONSE_BYTES_MAX);
+    let mut options =
+        client::Options::new().max_response_bytes(RESPONSE_BYTES_MAX).leave_hung_servers();
     if let Some(tls) = &endpoint.tls {
         options = options.tls(tls.clone());
     }

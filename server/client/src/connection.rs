@@ -24,6 +24,7 @@ use crate::config::Session;
 use crate::error::Error;
 use crate::event::Event;
 use crate::options::Options;
+use crate::probe::{Probe, find_alternative};
 use crate::transport::{self, Socket};
 use crate::watches::{Change, Kind, Watches};
 
@@ -40,6 +41,15 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// down.
 const DIALS_PER_TIMEOUT: u32 = 6;
 
+/// With [`Options::leave_hung_servers`], the time between pings.
+const QUICK_PING: Duration = Duration::from_secs(1);
+
+/// With [`Options::leave_hung_servers`], the silence after which the servers are probed. Leaving
+/// costs nothing during a handshake, but leaves the result of a write unknown.
+const HANDSHAKE_PATIENCE: Duration = Duration::from_millis(500);
+const READ_PATIENCE: Duration = Duration::from_secs(2);
+const WRITE_PATIENCE: Duration = Duration::from_secs(5);
+
 /// The state of the connection task that persists across connections.
 pub(crate) struct Task {
     pub(crate) servers: Vec<String>,
@@ -53,6 +63,8 @@ pub(crate) struct Task {
     pub(crate) watches: Watches,
     /// The auth packets that a server has accepted. They are resent on every new connection.
     pub(crate) auth: Vec<Bytes>,
+    /// How often the task has left a server that seemed hung.
+    pub(crate) servers_left: u32,
 }
 
 /// The reason why a connection ended.
@@ -98,6 +110,8 @@ struct Connection {
     sent_auth: VecDeque<Call>,
     /// The number of outstanding responses to auth packets that were resent on reconnect.
     resent_auth: usize,
+    /// The number of requests in `sent` that cannot be repeated.
+    writes: usize,
 }
 
 impl Task {
@@ -110,7 +124,7 @@ impl Task {
                 Ok((socket, session)) => {
                     self.shared.session.send_replace(State::Connected(session));
                     self.emit(Event::Connected { server: server.clone(), session_id: session.id });
-                    let end = self.serve(socket).await;
+                    let end = self.serve(&server, socket).await;
                     self.emit(Event::Disconnected);
                     end
                 }
@@ -174,7 +188,39 @@ impl Task {
                 dial_timeout.as_millis()
             ))
         };
-        timeout_at(deadline, self.open_session(server)).await.map_err(late)?
+        let (patience, probe) = (self.patience(HANDSHAKE_PATIENCE), self.probe(server));
+        let is_hung = async {
+            sleep(patience.unwrap_or_default()).await;
+            find_alternative(&probe).await;
+        };
+        tokio::select! {
+            biased;
+            opened = timeout_at(deadline, self.open_session(server)) => opened.map_err(late)?,
+            () = is_hung, if patience.is_some() => Err(self.leave()),
+        }
+    }
+
+    /// Returns the silence after which to look for another server, or `None` to keep waiting.
+    ///
+    /// Behind a single address, a slow server looks like a hung one. The client then stays for a
+    /// write, and waits longer each time.
+    fn patience(&self, usual: Duration) -> Option<Duration> {
+        match self.servers.len() {
+            _ if !self.options.leaves_hung_servers => None,
+            1 if usual == WRITE_PATIENCE => None,
+            1 => Some(READ_PATIENCE * (1 + self.servers_left)),
+            _ => Some(usual),
+        }
+    }
+
+    fn probe(&self, server: &str) -> Probe {
+        let (servers, tls) = (self.servers.clone(), self.options.tls.clone());
+        Probe { servers, current: server.to_owned(), tls }
+    }
+
+    fn leave(&mut self) -> Disconnect {
+        self.servers_left += 1;
+        Disconnect::Broken("the server does not respond".into())
     }
 
     async fn open_session(
@@ -219,7 +265,7 @@ impl Task {
 
     /// Exchanges requests and responses until the connection ends, then fails all outstanding
     /// requests.
-    async fn serve(&mut self, socket: Socket) -> Disconnect {
+    async fn serve(&mut self, server: &str, socket: Socket) -> Disconnect {
         let mut connection = Connection {
             input: BytesMut::new(),
             output: BytesMut::new(),
@@ -227,6 +273,7 @@ impl Task {
             sent: VecDeque::new(),
             sent_auth: VecDeque::new(),
             resent_auth: self.auth.len(),
+            writes: 0,
         };
         for packet in &self.auth {
             connection.write(xid::AUTH, OpCode::Auth, packet);
@@ -238,7 +285,7 @@ impl Task {
         for request in self.watches.to_persistent_requests(zxid) {
             connection.write(xid::SET_WATCHES, OpCode::SetWatches2, &request.to_bytes());
         }
-        let end = match self.exchange(&mut connection, socket).await {
+        let end = match self.exchange(&mut connection, server, socket).await {
             Ok(never) => match never {},
             Err(end) => end,
         };
@@ -256,23 +303,36 @@ impl Task {
     async fn exchange(
         &mut self,
         connection: &mut Connection,
+        server: &str,
         socket: Socket,
     ) -> std::result::Result<std::convert::Infallible, Disconnect> {
         let (mut reader, mut writer) = tokio::io::split(socket);
         let mut is_flushed = true;
-        let ping_after = self.session_timeout / 3;
+        let mut ping_after = self.session_timeout / 3;
+        if self.options.leaves_hung_servers {
+            ping_after = ping_after.min(QUICK_PING);
+        }
+        let probe = self.probe(server);
+        let mut search = None;
         let silence_limit = self.session_timeout * 2 / 3;
         let mut last_received = Instant::now();
         let mut sent = Instant::now();
         loop {
+            let usual = if connection.writes > 0 { WRITE_PATIENCE } else { READ_PATIENCE };
+            let patience = self.patience(usual);
+            let probe_at = last_received + patience.unwrap_or_default();
             tokio::select! {
                 read = reader.read_buf(&mut connection.input) => {
                     if read? == 0 {
                         return Err(Disconnect::Broken("the server closed the connection".into()));
                     }
-                    last_received = Instant::now();
+                    (last_received, search) = (Instant::now(), None);
                     self.receive(connection)?;
                 }
+                () = async {
+                    sleep_until(probe_at).await;
+                    search.get_or_insert_with(|| Box::pin(find_alternative(&probe))).await;
+                }, if patience.is_some() => return Err(self.leave()),
                 () = sleep_until(last_received + silence_limit) => {
                     return Err(Disconnect::Broken("the server sent nothing for two thirds of the session timeout".into()));
                 }
@@ -338,6 +398,7 @@ impl Task {
                             "received a response with xid {xid}, expected xid {expected}"
                         )));
                     }
+                    connection.writes -= usize::from(!is_repeatable(call.op));
                     self.record_zxid(header.zxid);
                     self.complete(header, body, call)?;
                 }
@@ -454,6 +515,22 @@ async fn write_or_flush(
     }
 }
 
+/// Whether the caller loses nothing if the request's connection is closed.
+const fn is_repeatable(op: OpCode) -> bool {
+    matches!(
+        op,
+        OpCode::Exists
+            | OpCode::GetData
+            | OpCode::GetAcl
+            | OpCode::GetChildren
+            | OpCode::GetChildren2
+            | OpCode::GetAllChildrenNumber
+            | OpCode::WhoAmI
+            | OpCode::Sync
+            | OpCode::CloseSession
+    )
+}
+
 impl Connection {
     fn send(&mut self, call: Call) {
         if call.op == OpCode::Auth {
@@ -464,6 +541,7 @@ impl Connection {
         let xid = self.next_xid;
         self.next_xid = self.next_xid.checked_add(1).unwrap_or(1);
         self.write(xid, call.op, &call.body);
+        self.writes += usize::from(!is_repeatable(call.op));
         self.sent.push_back((xid, call));
     }
 

@@ -31,6 +31,7 @@ mod results;
 
 mod call;
 mod connection;
+mod probe;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -143,6 +144,7 @@ impl Client {
             shared: Arc::clone(&shared),
             watches: Watches::default(),
             auth: Vec::new(),
+            servers_left: 0,
         };
         tokio::spawn(task.run());
         let client = Self { calls, shared };

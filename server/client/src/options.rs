@@ -11,6 +11,7 @@ pub struct Options {
     pub(crate) tls: Option<Tls>,
     pub(crate) login: Option<Login>,
     pub(crate) allows_read_only: bool,
+    pub(crate) leaves_hung_servers: bool,
     pub(crate) response_bytes_max: Option<usize>,
 }
 
@@ -39,6 +40,13 @@ impl Options {
     #[must_use]
     pub fn allow_read_only(self) -> Self {
         Self { allows_read_only: true, ..self }
+    }
+
+    /// Leaves a hung server within seconds if another one answers, however long the session timeout
+    /// is. The client then pings every second, and sends `srvr` to the servers when one is silent.
+    #[must_use]
+    pub fn leave_hung_servers(self) -> Self {
+        Self { leaves_hung_servers: true, ..self }
     }
 
     /// Accepts responses of up to `bytes`, instead of 4 MiB. A larger one ends the connection.

@@ -1,6 +1,8 @@
 //! Opens the socket of a connection, in plaintext or with TLS.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{fmt, io};
 
 use rustls::client::{ResolvesClientCert, Resumption};
@@ -10,7 +12,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio_rustls::TlsConnector;
 
 /// The TLS settings of a client. Cheap to clone.
@@ -123,9 +125,21 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
 pub(crate) type Socket = Box<dyn Duplex>;
 
+/// Returns the addresses of `server`. Each call starts with another one of the preferred family,
+/// because a hung server still accepts connections.
+async fn resolve(server: &str) -> io::Result<Vec<SocketAddr>> {
+    static CALLS: AtomicUsize = AtomicUsize::new(0);
+    let mut addresses = Vec::from_iter(lookup_host(server).await?);
+    let preferred = addresses.iter().take_while(|it| it.is_ipv4() == addresses[0].is_ipv4());
+    if let count @ 2.. = preferred.count() {
+        addresses[..count].rotate_left(CALLS.fetch_add(1, Ordering::Relaxed) % count);
+    }
+    Ok(addresses)
+}
+
 /// Connects to `server`. With `tls`, it returns only after the server has been verified.
 pub(crate) async fn open(server: &str, tls: Option<&Tls>) -> io::Result<Socket> {
-    let socket = TcpStream::connect(server).await?;
+    let socket = TcpStream::connect(&resolve(server).await?[..]).await?;
     socket.set_nodelay(true)?;
     let Some(tls) = tls else { return Ok(Box::new(socket)) };
     let name = tls.expected_name(server).map_err(io::Error::other)?;

@@ -22,13 +22,13 @@ use super::ensemble::Ensemble;
 use super::pods;
 use crate::exit::Code;
 
-/// A pod on an unreachable node never answers, so this is how long `status` takes then.
-const HTTP_TIMEOUT: Duration = Duration::from_secs(8);
+/// A pod on an unreachable node never answers, so this is how long a command may take then.
+pub(super) const HTTP_TIMEOUT: Duration = Duration::from_secs(8);
 /// Far above the size of a server's metrics.
 const BODY_BYTES_MAX: usize = 16 << 20;
 /// How long a pod may take before the next one is tried too. The pod of an unreachable node stays
 /// ready for most of a minute.
-const HEAD_START: Duration = Duration::from_secs(2);
+pub(super) const HEAD_START: Duration = Duration::from_secs(2);
 
 async fn open(api: &ApiServer, pod: &str, port: i32) -> Result<DuplexStream> {
     let (pods, ports) = (api.api::<Pod>(), [u16::try_from(port)?]);
@@ -56,21 +56,23 @@ pub(super) async fn http_get(api: &ApiServer, pod: &str, path: &str) -> Result<S
 }
 
 /// Listens on a loopback port until the process ends. Each connection goes to a server that is
-/// ready at that time, so a session survives a rolling restart.
+/// ready at that time, so a session survives a rolling restart. The voters are used in rotation, so that a
+/// client can leave one that is hung but still ready.
 pub(super) async fn listen(api: ApiServer, ensemble: Ensemble) -> Result<SocketAddr> {
     // The first port-forward is opened here, so that the user sees why it fails.
-    let mut first = Some(open_ready(&api, &ensemble).await?);
+    let mut first = Some(open_ready(&api, &ensemble, 0).await?);
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
     let listener = listener.context("cannot listen on a loopback port")?;
     let address = listener.local_addr()?;
     tokio::spawn(async move {
-        while let Ok((mut local, _)) = listener.accept().await {
+        for number in 0.. {
+            let Ok((mut local, _)) = listener.accept().await else { return };
             let (api, ensemble, first) = (api.clone(), ensemble.clone(), first.take());
             // A failure closes the connection. The client then retries, and reports if it gives up.
             tokio::spawn(async move {
                 let mut remote = match first {
                     Some(remote) => remote,
-                    None => open_ready(&api, &ensemble).await?,
+                    None => open_ready(&api, &ensemble, number).await?,
                 };
                 local.set_nodelay(true)?;
                 anyhow::Ok(copy_bidirectional(&mut local, &mut remote).await?)
@@ -80,8 +82,8 @@ pub(super) async fn listen(api: ApiServer, ensemble: Ensemble) -> Result<SocketA
     Ok(address)
 }
 
-async fn open_ready(api: &ApiServer, ensemble: &Ensemble) -> Result<DuplexStream> {
-    let candidates = candidates(&api.server_pods(&ensemble.name).await?, ensemble.leader());
+async fn open_ready(api: &ApiServer, ensemble: &Ensemble, number: usize) -> Result<DuplexStream> {
+    let candidates = candidates(&api.server_pods(&ensemble.name).await?, ensemble.leader(), number);
     if candidates.is_empty() {
         let (name, summary) = (&ensemble.name, ensemble.summary());
         return Err(Code::Unavailable.error(format!(
@@ -104,12 +106,15 @@ async fn open_ready(api: &ApiServer, ensemble: &Ensemble) -> Result<DuplexStream
 }
 
 /// Returns the ready pods, best first. The leader has every write of earlier commands. Observers
-/// come last, because they learn a new superuser password only when they restart.
-fn candidates(all: &[Pod], leader: Option<&str>) -> Vec<String> {
+/// come last, because they learn a new superuser password only when they restart. The
+/// voters are rotated by the `number` of the connection.
+fn candidates(all: &[Pod], leader: Option<&str>, number: usize) -> Vec<String> {
     let mut ready: Vec<&Pod> = all.iter().filter(|pod| pods::is_ready(pod)).collect();
     ready.sort_by_key(|pod| {
         (pod.metadata.name.as_deref() != leader, pod.labels().contains_key(POOL_LABEL))
     });
+    let voters = ready.iter().take_while(|pod| !pod.labels().contains_key(POOL_LABEL)).count();
+    ready[..voters].rotate_left(number % voters.max(1));
     ready.into_iter().map(ResourceExt::name_any).collect()
 }
 
@@ -132,6 +137,8 @@ mod tests {
             pod("example-1", "True", json!({})),
             pod("example-2", "True", json!({})),
         ];
-        assert_eq!(candidates(&all, Some("example-2")), ["example-2", "example-1", "a-observer-0"]);
+        let order = |number| candidates(&all, Some("example-2"), number);
+        assert_eq!(order(0), ["example-2", "example-1", "a-observer-0"]);
+        assert_eq!(order(1), ["example-1", "example-2", "a-observer-0"]);
     }
 }

@@ -11,6 +11,7 @@ use super::api_server::ApiServer;
 use super::apply::spinner;
 use super::change::{self, Change, Goal, refusal};
 use super::ensemble::Ensemble;
+use super::forward::HTTP_TIMEOUT;
 use super::options::pod_name;
 use super::servers::{self, Server};
 use super::status::Source;
@@ -69,7 +70,8 @@ pub(super) async fn preview(
 ) -> Result<Option<String>> {
     check_spec(ensemble)?;
     let spinner = spinner(console, "Asking the servers");
-    let observations = servers::observe(api, &ensemble.name).await?;
+    // A slow server may have the newest data.
+    let observations = servers::observe(api, &ensemble.name, HTTP_TIMEOUT).await?;
     drop(spinner);
     if Source::of(&observations) == Source::Operator {
         let message = "comparing the servers' data needs the permission to open pods/portforward";

@@ -26,6 +26,7 @@ use serde_json::{Value, json};
 use super::api_server::ApiServer;
 use super::apply::spinner;
 use super::ensemble::Ensemble;
+use super::forward::HEAD_START;
 use super::logs::{self, CONCURRENT_LOGS, Line};
 use super::options::{Options, Target};
 use super::redact::Redactor;
@@ -219,7 +220,7 @@ impl Bundle {
         let ensemble = self.part(ensemble);
         let lease = ensemble.as_ref().and_then(Ensemble::operator);
         let (observations, liveness, operators) = futures::join!(
-            servers::observe(api, name),
+            servers::observe(api, name, HEAD_START),
             operator::liveness(api, lease),
             operator::pods(api, lease)
         );

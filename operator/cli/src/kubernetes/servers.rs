@@ -1,8 +1,9 @@
 //! Asks the servers for their state. This needs no operator.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use futures::{StreamExt, stream};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
@@ -10,6 +11,7 @@ use planner::crd::status::{Position, Role};
 use planner::names::{CONTAINER, POOL_LABEL, ZONE_LABEL};
 use planner::server_report::{HoldReason, ServerReport};
 use serde_json::Value;
+use tokio::sync::watch;
 
 use super::api_server::ApiServer;
 use super::ensemble::Ensemble;
@@ -28,14 +30,30 @@ pub(super) struct Responses {
 /// A pod, and what its server answered. A server that does not run is not asked.
 pub(super) type Observation = (Pod, Option<Result<Responses>>);
 
-pub(super) async fn observe(api: &ApiServer, ensemble: &str) -> Result<Vec<Observation>> {
+/// Asks all servers. Once one has answered, the others may take `patience`.
+pub(super) async fn observe(
+    api: &ApiServer,
+    ensemble: &str,
+    patience: Duration,
+) -> Result<Vec<Observation>> {
+    let has_answer = watch::Sender::new(false);
     let ask = async |pod: Pod| {
         if !pods::is_running(&pod, CONTAINER) {
             return (pod, None);
         }
         let name = pod.name_any();
         let get = |path| forward::http_get(api, &name, path);
-        let both = futures::try_join!(get("/metrics"), get("/status"));
+        let is_late = async {
+            let _ = has_answer.subscribe().wait_for(|has_answer| *has_answer).await;
+            tokio::time::sleep(patience).await;
+        };
+        let both = tokio::select! {
+            both = futures::future::try_join(get("/metrics"), get("/status")) => both,
+            () = is_late => Err(anyhow!("no response within {} s", patience.as_secs())),
+        };
+        if both.is_ok() {
+            has_answer.send_replace(true);
+        }
         (pod, Some(both.map(|(metrics, status)| Responses { metrics, status })))
     };
     let all = stream::iter(api.server_pods(ensemble).await?);
