@@ -7,6 +7,8 @@ mod pods;
 mod redact;
 pub(crate) mod table;
 
+mod proxy;
+
 mod kubeconfig;
 
 mod api_server;

@@ -3,11 +3,14 @@
 use std::env;
 use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use kube::Config;
-use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
+use kube::config::{Cluster, Kubeconfig, KubeconfigError};
 
 use super::options::Options;
+use super::proxy;
 use crate::exit::Code;
 
 /// Returns the client settings, and the name of the context unless they are those of a pod.
@@ -37,9 +40,46 @@ pub(super) async fn load(options: &Options) -> Result<(Config, Option<String>)> 
             known.join(", ")
         )));
     };
-    let choice = KubeConfigOptions { context: Some(context.to_owned()), ..Default::default() };
-    let config = Config::from_custom_kubeconfig(merged, &choice).await;
-    Ok((config.map_err(|error| unusable(&error))?, choice.context))
+    let config = settings(&merged, context).map_err(|error| unusable(&format!("{error:#}")))?;
+    Ok((config, Some(context.to_owned())))
+}
+
+/// Returns the client settings of a context. `Config::from_custom_kubeconfig` would compare
+/// `NO_PROXY` with the proxy instead of the API server, and would refuse an empty entry.
+fn settings(file: &Kubeconfig, context: &str) -> Result<Config> {
+    let named = file.contexts.iter().find(|it| it.name == context);
+    let context = named.and_then(|it| it.context.as_ref()).context("the context is empty")?;
+    let named = file.clusters.iter().find(|it| it.name == context.cluster);
+    let cluster = named.and_then(|it| it.cluster.as_ref());
+    let cluster = cluster.with_context(|| format!("it has no cluster {:?}", context.cluster))?;
+    let server = cluster.server.as_deref().context("the cluster has no server")?;
+    let mut config = Config::new(server.parse().context("the cluster's server is not a URL")?);
+    let own_proxy = cluster.proxy_url.clone().filter(|url| !url.is_empty());
+    let proxy =
+        own_proxy.or_else(|| proxy::for_server(&config.cluster_url, |it| env::var(it).ok()));
+    let invalid = "proxy-url, HTTPS_PROXY or HTTP_PROXY is not a URL";
+    config.proxy_url = proxy.map(|url| url.parse()).transpose().context(invalid)?;
+    config.root_cert = authorities(cluster).context("cannot read the certificate authority")?;
+    config.accept_invalid_certs = cluster.insecure_skip_tls_verify.unwrap_or(false);
+    config.disable_compression = cluster.disable_compression.unwrap_or(false);
+    config.tls_server_name.clone_from(&cluster.tls_server_name);
+    config.default_namespace = context.namespace.clone().unwrap_or(config.default_namespace);
+    let user = file.auth_infos.iter().find(|it| Some(&it.name) == context.user.as_ref());
+    config.auth_info = user.and_then(|it| it.auth_info.clone()).unwrap_or_default();
+    if let Some(plugin) = config.auth_info.exec.as_mut().filter(|it| it.provide_cluster_info) {
+        plugin.cluster = Some(cluster.try_into()?);
+    }
+    Ok(config)
+}
+
+fn authorities(cluster: &Cluster) -> Result<Option<Vec<Vec<u8>>>> {
+    let text = match (&cluster.certificate_authority_data, &cluster.certificate_authority) {
+        (Some(data), _) => STANDARD.decode(data)?,
+        (None, Some(file)) => std::fs::read(file).with_context(|| file.clone())?,
+        (None, None) => return Ok(None),
+    };
+    let certificates = pem::parse_many(text)?.into_iter().filter(|it| it.tag() == "CERTIFICATE");
+    Ok(Some(certificates.map(pem::Pem::into_contents).collect()))
 }
 
 /// Returns the files in `KUBECONFIG`, or else the user's file. kubectl ignores missing ones too.
@@ -65,6 +105,6 @@ fn read(file: &Path) -> Result<Kubeconfig> {
     })
 }
 
-fn unusable(error: &KubeconfigError) -> anyhow::Error {
+fn unusable(error: &dyn std::fmt::Display) -> anyhow::Error {
     Code::Usage.error(format!("the kubeconfig is unusable: {error}"))
 }

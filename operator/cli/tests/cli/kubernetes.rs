@@ -60,6 +60,24 @@ fn failed_request_names_the_namespace_and_the_api_server() {
 }
 
 #[test]
+fn proxy_of_the_kubeconfig_has_priority_over_the_environment() {
+    let (server, directory) = (closing_server(), TempDir::new().unwrap());
+    let [environment, own] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let url = |listener: &TcpListener| format!("http://{}", listener.local_addr().unwrap());
+    let (proxy, own_field) = (url(&environment), format!("proxy-url: \"{}\", server:", url(&own)));
+    let own = std::thread::spawn(move || own.accept().map(drop));
+    for field in ["server:", &own_field] {
+        let file = directory.path().join("config");
+        fs::write(&file, kubeconfig(&server).replace("server:", field)).unwrap();
+        let mut command = zab(&["status"]);
+        command.env("KUBECONFIG", file).env("NO_PROXY", "a b, 127.0.0.1,");
+        run(command.env("HTTPS_PROXY", &proxy).env("HTTP_PROXY", &proxy), b"").failure(6);
+    }
+    environment.set_nonblocking(true).unwrap();
+    assert!(own.is_finished() && environment.accept().is_err());
+}
+
+#[test]
 fn two_different_ensembles_are_refused() {
     let content = kubeconfig(&closing_server());
     let error = with_kubeconfig(&content, &["stop", "a", "--ensemble", "b", "--yes"]).failure(2);
