@@ -27,7 +27,8 @@ pub async fn prune(
     }
     let segments = removal.segments.iter().map(|segment| segment.object.key.clone());
     let markers = removal.markers.iter().map(|marker| marker.key(ensemble));
-    let keys = markers.chain(segments).chain(removal.leftovers.iter().map(|it| it.key.clone()));
+    // The markers go last, because they are young and a store's retention period may protect them.
+    let keys = segments.chain(removal.leftovers.iter().map(|it| it.key.clone())).chain(markers);
     let requests = keys.map(|key| async move { store.delete(&key).await });
     let mut requests = futures::stream::iter(requests).buffer_unordered(CONCURRENT_REQUESTS);
     while requests.try_next().await?.is_some() {

@@ -57,7 +57,8 @@ pub(super) trait Backend: Send + Sync {
 
     fn put<'a>(&'a self, key: &'a str, contents: Bytes) -> Reply<'a, ()>;
 
-    fn start_upload<'a>(&'a self, key: &'a str) -> Reply<'a, Box<dyn Parts>>;
+    /// Starts an upload with its first part.
+    fn start_upload<'a>(&'a self, key: &'a str, first: Bytes) -> Reply<'a, Box<dyn Parts>>;
 
     fn delete<'a>(&'a self, key: &'a str) -> Reply<'a, ()>;
 }

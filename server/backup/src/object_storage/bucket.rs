@@ -1,6 +1,7 @@
 //! A store below a prefix of a bucket.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
@@ -13,8 +14,39 @@ use super::backend::{Backend, Chunks, Entry, Failure, Parts, Reply};
 const SECRET_BYTES_MIN: usize = 6;
 
 pub(super) struct Bucket {
-    pub(super) client: Box<dyn ObjectStore>,
+    pub(super) client: Arc<dyn ObjectStore>,
+    /// The client for a bucket that refuses writes without a checksum, as Object Lock does.
+    pub(super) with_checksums: Option<Arc<dyn ObjectStore>>,
+    /// Whether the bucket has refused a write, and then accepted it with a checksum.
+    pub(super) needs_checksums: AtomicBool,
     pub(super) errors: ErrorFilter,
+}
+
+impl Bucket {
+    /// Runs `write`, and repeats it with checksums if the bucket may have refused it for their lack.
+    async fn write<T, F: Future<Output = object_store::Result<T>>>(
+        &self,
+        write: impl Fn(Arc<dyn ObjectStore>) -> F,
+    ) -> object_store::Result<T> {
+        let Some(with_checksums) = &self.with_checksums else {
+            return write(Arc::clone(&self.client)).await;
+        };
+        if self.needs_checksums.load(Ordering::Relaxed) {
+            return write(Arc::clone(with_checksums)).await;
+        }
+        let refusal = match write(Arc::clone(&self.client)).await {
+            Ok(written) => return Ok(written),
+            Err(refusal) => refusal,
+        };
+        let text = self.errors.describe(&refusal).to_lowercase();
+        let is_explicit = text.contains("checksum") || text.contains("content-md5");
+        if !is_explicit && !text.contains("400 bad request") {
+            return Err(refusal);
+        }
+        let written = write(Arc::clone(with_checksums)).await;
+        self.needs_checksums.store(written.is_ok(), Ordering::Relaxed);
+        written.map_err(|error| if is_explicit { error } else { refusal })
+    }
 }
 
 /// Turns the client's errors into messages without secrets.
@@ -101,13 +133,26 @@ impl Backend for Bucket {
 
     fn put<'a>(&'a self, key: &'a str, contents: Bytes) -> Reply<'a, ()> {
         self.errors.reply(async move {
-            self.client.put(&Path::parse(key)?, contents.into()).await.map(drop)
+            let (path, contents) = (&Path::parse(key)?, &contents);
+            let put = |client: Arc<dyn ObjectStore>| async move {
+                client.put(path, contents.clone().into()).await
+            };
+            self.write(put).await.map(drop)
         })
     }
 
-    fn start_upload<'a>(&'a self, key: &'a str) -> Reply<'a, Box<dyn Parts>> {
+    fn start_upload<'a>(&'a self, key: &'a str, first: Bytes) -> Reply<'a, Box<dyn Parts>> {
         self.errors.reply(async move {
-            let upload = self.client.put_multipart(&Path::parse(key)?).await?;
+            let (path, first) = (&Path::parse(key)?, &first);
+            let start = |client: Arc<dyn ObjectStore>| async move {
+                let mut upload = client.put_multipart(path).await?;
+                if let Err(error) = upload.put_part(first.clone().into()).await {
+                    let _ = upload.abort().await;
+                    return Err(error);
+                }
+                Ok(upload)
+            };
+            let upload = self.write(start).await?;
             Ok(Box::new(Multipart { upload, errors: self.errors.clone() }) as Box<dyn Parts>)
         })
     }

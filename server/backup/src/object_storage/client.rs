@@ -1,9 +1,10 @@
 //! Builds the client of a provider. Building sends no request.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::prefix::PrefixStore;
@@ -20,7 +21,11 @@ const READ_TIMEOUT: Duration = Duration::from_secs(120);
 /// A few quick retries hide throttling and closed connections. An outage is reported instead.
 const RETRIES_MAX: usize = 5;
 
+/// The variable with which a user chooses the checksum of uploads to S3.
+const CHECKSUM: &str = "AWS_CHECKSUM_ALGORITHM";
+
 /// What the builders of all providers need.
+#[derive(Clone)]
 struct Common<'a> {
     bucket: &'a str,
     endpoint: Option<&'a str>,
@@ -56,17 +61,23 @@ pub(super) fn open(
         retry: RetryConfig { max_retries: RETRIES_MAX, ..RetryConfig::default() },
     };
     let errors = ErrorFilter { secrets: variables.secrets().into() };
-    let client = match provider {
-        Provider::S3 => s3(common, options.region.as_deref()),
-        Provider::Google => google(common),
-        Provider::Azure => azure(common),
+    // Amazon accepts checksums. Some compatible stores refuse them, so those must ask first.
+    let is_amazon = endpoint.is_none_or(|endpoint| endpoint.contains(".amazonaws.com"));
+    let (region, has_choice) = (options.region.as_deref(), variables.get(CHECKSUM).is_some());
+    let (client, with_checksums) = match provider {
+        Provider::S3 if is_amazon || has_choice => (s3(common, region, true), None),
+        Provider::S3 => (s3(common.clone(), region, false), Some(s3(common, region, true))),
+        Provider::Google => (google(common), None),
+        Provider::Azure => (azure(common), None),
     };
     let invalid = |error: object_store::Error| {
         Error::Config(format!("invalid settings for {}: {}", options.url, errors.describe(&error)))
     };
     let prefix = object_store::path::Path::parse(prefix).map_err(|error| invalid(error.into()))?;
-    let client = Box::new(PrefixStore::new(client.map_err(invalid)?, prefix));
-    Ok(Bucket { client, errors })
+    let below = |client| Arc::new(PrefixStore::new(client, prefix.clone())) as Arc<dyn ObjectStore>;
+    let client = below(client.map_err(invalid)?);
+    let with_checksums = with_checksums.transpose().map_err(invalid)?.map(below);
+    Ok(Bucket { client, with_checksums, needs_checksums: false.into(), errors })
 }
 
 /// Checks an endpoint, and returns whether it uses HTTP without TLS.
@@ -109,7 +120,11 @@ fn http_options(ca_file: Option<&Path>) -> Result<ClientOptions> {
     Ok(roots.into_iter().fold(options, ClientOptions::with_root_certificate))
 }
 
-fn s3(common: Common<'_>, region: Option<&str>) -> object_store::Result<Box<dyn ObjectStore>> {
+fn s3(
+    common: Common<'_>,
+    region: Option<&str>,
+    sends_checksums: bool,
+) -> object_store::Result<Box<dyn ObjectStore>> {
     // Several S3-compatible stores lack bulk deletes. A dot in a host name breaks its certificate.
     let mut builder = AmazonS3Builder::new()
         .with_client_options(common.http)
@@ -118,6 +133,9 @@ fn s3(common: Common<'_>, region: Option<&str>) -> object_store::Result<Box<dyn 
         .with_virtual_hosted_style_request(
             common.endpoint.is_none() && !common.bucket.contains('.'),
         );
+    if sends_checksums {
+        builder = builder.with_checksum_algorithm(Checksum::SHA256);
+    }
     for (key, value) in common.variables.settings() {
         builder = builder.with_config(key, value);
     }

@@ -31,7 +31,9 @@ impl Variables {
         let mut values: BTreeMap<_, _> =
             environment.filter(|it| it.0.starts_with(prefix)).collect();
         if let Some(directory) = directory {
-            values.retain(|name, _| !is_secret(name) && !name.ends_with("_CREDENTIALS"));
+            let is_login = |name: &str| is_secret(name) || name.ends_with("_CREDENTIALS");
+            let is_encryption = |name: &str| name.contains("_SSE_") || name.contains("_ENCRYPTION");
+            values.retain(|name, _| !is_login(name) || is_encryption(name));
             values.extend(read_files(directory, prefix)?);
         }
         // Editors and `echo` add a byte order mark or a line end.
@@ -141,10 +143,14 @@ mod tests {
         std::fs::write(directory.path().join("AWS_ACCESS_KEY_ID"), "\u{feff}id\r\n").unwrap();
         std::fs::write(directory.path().join("AWS_SECRET_ACCESS_KEY"), "secret\n").unwrap();
         std::fs::write(directory.path().join("credentials.json"), "{}").unwrap();
-        let environment = [("AWS_SESSION_TOKEN", "other"), ("AWS_REGION", "region")];
+        let environment = [
+            ("AWS_SESSION_TOKEN", "other"),
+            ("AWS_REGION", "region"),
+            ("AWS_SSE_CUSTOMER_KEY_BASE64", "key"),
+        ];
         let variables = read(Provider::S3, &environment, Some(directory.path()));
         variables.require_keys().unwrap();
-        assert_eq!(variables.secrets(), ["id", "secret"]);
+        assert_eq!(variables.secrets(), ["id", "secret", "key"]);
         assert_eq!(variables.get("AWS_REGION"), Some("region"));
         read(Provider::Google, &[], Some(directory.path())).require_keys().unwrap();
     }

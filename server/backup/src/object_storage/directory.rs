@@ -68,9 +68,13 @@ impl Backend for Directory {
         })
     }
 
-    fn start_upload<'a>(&'a self, key: &'a str) -> Reply<'a, Box<dyn Parts>> {
+    fn start_upload<'a>(&'a self, key: &'a str, first: Bytes) -> Reply<'a, Box<dyn Parts>> {
         let path = self.0.join(key);
-        blocking(move || Ok(Box::new(Arc::new(PartialFile::create(path)?)) as Box<dyn Parts>))
+        blocking(move || {
+            let partial = PartialFile::create(path)?;
+            partial.write(&first)?;
+            Ok(Box::new(Arc::new(partial)) as Box<dyn Parts>)
+        })
     }
 
     fn delete<'a>(&'a self, key: &'a str) -> Reply<'a, ()> {

@@ -51,11 +51,12 @@ impl Upload {
     }
 
     async fn send_part(&mut self) -> std::result::Result<(), Failure> {
-        let parts = match self.parts.take() {
-            Some(parts) => parts,
-            None => self.backend.start_upload(&self.key).await?,
-        };
-        self.parts.insert(parts).append(std::mem::take(&mut self.pending).into()).await
+        let part = std::mem::take(&mut self.pending).into();
+        match &mut self.parts {
+            Some(parts) => parts.append(part).await?,
+            None => self.parts = Some(self.backend.start_upload(&self.key, part).await?),
+        }
+        Ok(())
     }
 
     /// Makes the object visible and durable.

@@ -109,16 +109,49 @@ async fn bucket_trusts_a_private_ca_only_if_it_is_given() {
 }
 
 mod s3 {
+    use std::io::Read as _;
+    use std::net::TcpStream;
+
+    use bytes::Bytes;
     use testkit::s3::{ACCESS_KEY_ID, S3Server, SECRET_ACCESS_KEY};
 
     use super::*;
+
+    /// Forwards requests to `server`, and refuses uploads unless they have a checksum exactly if
+    /// `needs_checksum`. SeaweedFS accepts both kinds. Returns the endpoint.
+    fn strict_gateway(server: &S3Server, needs_checksum: bool) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+        let (endpoint, server) = (listener.local_addr().expect("it is bound"), server.address());
+        let forward = move |mut client: TcpStream| {
+            let (mut input, mut head) = (BufReader::new(client.try_clone()?), String::new());
+            while input.read_line(&mut head)? > 2 {}
+            let length = head.lines().find_map(|it| it.strip_prefix("content-length: "));
+            let mut body = vec![0; length.map_or(0, |it| it.parse().expect("it is a number"))];
+            input.read_exact(&mut body)?;
+            if head.starts_with("PUT") && head.contains("x-amz-checksum-") != needs_checksum {
+                return write!(client, "HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n");
+            }
+            let mut server = TcpStream::connect(server)?;
+            write!(server, "{}\r\nConnection: close\r\n\r\n", head.trim_end())?;
+            server.write_all(&body)?;
+            std::io::copy(&mut server, &mut client).map(drop)
+        };
+        std::thread::spawn(move || listener.incoming().flatten().for_each(|it| drop(forward(it))));
+        format!("http://{endpoint}")
+    }
 
     #[tokio::test]
     #[ignore = "needs SeaweedFS; the stage s3 of make test runs it"]
     async fn bucket_stores_whole_objects_and_reports_wrong_keys() {
         let (server, directory) = (S3Server::start(), tempfile::tempdir().unwrap());
-        let options = bucket(server.endpoint(), directory.path(), ACCESS_KEY_ID, SECRET_ACCESS_KEY);
-        check_store(&Store::open(&options).unwrap()).await;
+        for needs_checksum in [false, true] {
+            let endpoint = strict_gateway(&server, needs_checksum);
+            let options = bucket(endpoint, directory.path(), ACCESS_KEY_ID, SECRET_ACCESS_KEY);
+            Store::open(&options).unwrap().put(KEY, Bytes::new()).await.unwrap();
+            let store = Store::open(&options).unwrap();
+            store.delete(KEY).await.unwrap();
+            check_store(&store).await;
+        }
         assert_eq!(server.keys().unwrap(), [format!("some/prefix/{KEY}")]);
 
         let options = bucket(server.endpoint(), directory.path(), ACCESS_KEY_ID, "wrong-secret");

@@ -1,5 +1,8 @@
 //! `zab backup create`, `list` and `prune`.
 
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpListener;
+
 use serde_json::{Value, json};
 
 use super::setup::{Store, count, standalone, text};
@@ -72,4 +75,54 @@ fn prune_removes_only_old_leftovers_of_interrupted_uploads() {
     assert_eq!(store.run(&["backup", "prune", "-y", "--json"]).json()[0]["leftovers"], 1);
     assert!(!old.exists() && running.exists());
     assert_eq!(count(&store.list()[0], "backups"), 1);
+}
+
+/// Plays a proxy, a source of credentials and an empty bucket. Returns its URL and its requests.
+fn recording_service() -> (String, std::sync::mpsc::Receiver<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+    let url = format!("http://{}", listener.local_addr().expect("the port is bound"));
+    let (sender, requests) = std::sync::mpsc::channel();
+    let serve = move |mut socket: std::net::TcpStream| {
+        let (mut input, mut head) = (BufReader::new(socket.try_clone()?), String::new());
+        while input.read_line(&mut head)? > 2 {}
+        let length = head.lines().find_map(|it| it.strip_prefix("content-length: ")?.parse().ok());
+        input.read_exact(&mut vec![0; length.unwrap_or(0)])?;
+        let body = match head.starts_with("GET /identity") {
+            true => {
+                r#"{"AccessKeyId": "temporary", "SecretAccessKey": "s", "Token": "t",
+                    "Expiration": "2999-01-01T00:00:00Z"}"#
+            }
+            false => "<ListBucketResult/>",
+        };
+        let _ = sender.send(head);
+        write!(socket, "HTTP/1.1 200 OK\r\nETag: 1\r\nConnection: close\r\n\r\n{body}")
+    };
+    std::thread::spawn(move || listener.incoming().flatten().for_each(|it| drop(serve(it))));
+    (url, requests)
+}
+
+#[test]
+fn proxy_encryption_and_checksum_apply_with_a_workload_identity() {
+    let (server, mut store, (url, requests)) = (standalone(""), Store::new(), recording_service());
+    let endpoint = url.replace("127.0.0.1", "localhost");
+    store.url = "s3://bucket".to_owned();
+    store.environment = vec![
+        ("ZABCLI_STORE_IDENTITY", "true".to_owned()),
+        ("AWS_ENDPOINT_URL", endpoint.clone()),
+        ("AWS_METADATA_ENDPOINT", url.clone()),
+        ("AWS_CONTAINER_CREDENTIALS_FULL_URI", format!("{url}/identity")),
+        ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", server.write("token", "token")),
+        ("HTTP_PROXY", url),
+        ("NO_PROXY", "example.invalid, 127.0.0.0/8,".to_owned()),
+        ("AWS_SERVER_SIDE_ENCRYPTION", "aws:kms".to_owned()),
+        ("AWS_SSE_KMS_KEY_ID", "the-key".to_owned()),
+        ("AWS_CHECKSUM_ALGORITHM", "crc64nvme".to_owned()),
+    ];
+    store.backup(&server);
+    let last = requests.try_iter().last().unwrap();
+    // Only a proxy gets the whole URL.
+    assert!(last.starts_with(&format!("PUT {endpoint}/bucket/")), "{last}");
+    for part in ["Credential=temporary/", "aws-kms-key-id: the-key", "x-amz-checksum-crc64nvme: "] {
+        assert!(last.contains(part), "{last}");
+    }
 }
