@@ -1,5 +1,6 @@
-//! zab-server and Apache ZooKeeper start from what `zab restore` reads from a real S3 server.
+//! Backups and restores of whole ensembles, with a real S3 server.
 
 mod archive;
 
+mod hung;
 mod s3;

@@ -4,6 +4,8 @@
 //! segment starts at the exact position where the one before it ends. A *range* is a backup
 //! with the rest of the chain that contains it.
 
+mod order;
+
 mod contents;
 
 mod chains;
@@ -16,4 +18,5 @@ pub use chains::Missing;
 pub use contents::{Catalog, Unreadable};
 pub(crate) use load::reload;
 pub use load::{ensembles, load, load_one};
+pub(crate) use ranges::ARCHIVER_SILENCE_MS;
 pub use ranges::{Gap, Point, Range};

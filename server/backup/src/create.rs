@@ -4,20 +4,26 @@ use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use store::formats::Compressor;
 use store::{Compression, EnsembleId};
+use zab::Zxid;
 
+use crate::catalog::{Catalog, Point};
 use crate::error::{Error, Result};
 use crate::history::{self, Destination, ENSEMBLE_ID_WAIT, may_get_id};
 use crate::layout::{self, Object};
 use crate::manifest::Backup;
 use crate::object_storage::{Store, Upload};
 use crate::retention::LEFTOVER_AGE_MS;
-use crate::source::{self, Snapshot, Source};
+use crate::source::{self, PATIENCE, Position, Snapshot, Source};
 use crate::time;
 
 /// How often a backup asks whether a new ensemble has its id.
 const ID_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How often a backup starts again after its download was interrupted.
+const RESTARTS_MAX: u32 = 4;
 
 /// What a user can say about the backups of an ensemble.
 #[derive(Clone, Debug, Default)]
@@ -36,9 +42,9 @@ pub async fn create(
     source: &Source,
     naming: &Naming,
     cancelled: impl Future<Output = ()>,
-    on_progress: impl FnMut(u64, u64),
+    mut on_progress: impl FnMut(u64, u64),
 ) -> Result<Option<Backup>> {
-    let prepare = async {
+    let prepare = async || {
         let (started, mut server) = (Instant::now(), source.info().await?);
         while naming.ensemble.is_none()
             && may_get_id(&server)
@@ -50,14 +56,47 @@ pub async fn create(
         let Destination { catalog, head } =
             history::destination(store, source, &server, naming.ensemble.as_deref()).await?;
         let timeline = head.map(|head| head.timeline);
-        Pending::start(source, server.ensemble, catalog.ensemble, timeline).await
+        Pending::start(source, server.ensemble, Ends::of(&catalog), timeline).await
     };
     tokio::pin!(cancelled);
-    let pending = tokio::select! {
-        pending = prepare => pending?,
-        () = &mut cancelled => return Ok(None),
-    };
-    pending.write(store, &naming.labels, cancelled, on_progress).await
+    let mut failures = 0;
+    loop {
+        let pending = tokio::select! {
+            pending = prepare() => pending?,
+            () = &mut cancelled => return Ok(None),
+        };
+        match pending.write(store, &naming.labels, failures, &mut cancelled, &mut on_progress).await
+        {
+            Err(Error::Source(source::Error::Unavailable(_))) if failures < RESTARTS_MAX => {}
+            result => return result,
+        }
+        failures += 1;
+    }
+}
+
+/// Where the timelines of an archive end, before a snapshot is requested.
+pub(crate) struct Ends {
+    ensemble: String,
+    /// The start and the end of each timeline's last range.
+    timelines: BTreeMap<String, (Point, Position)>,
+}
+
+impl Ends {
+    pub(crate) fn of(catalog: &Catalog) -> Self {
+        let ranges = catalog.ranges().into_iter();
+        let timelines = ranges.map(|it| (it.timeline.to_owned(), (it.from, it.end().clone())));
+        Self { ensemble: catalog.ensemble.clone(), timelines: timelines.collect() }
+    }
+
+    /// Returns the other timelines that seem newer than `snapshot`, which is known to be newer.
+    fn followed_by(&self, snapshot: &Snapshot, timeline: &str) -> BTreeMap<String, Zxid> {
+        let Snapshot { position, time_ms, .. } = snapshot;
+        let others = self.timelines.iter().filter(|(id, (from, end))| {
+            let seems_newer = end.zxid >= position.zxid || from.time_ms > *time_ms;
+            seems_newer && *id != timeline && !end.matches(position)
+        });
+        others.map(|(id, (_, end))| (id.clone(), end.zxid)).collect()
+    }
 }
 
 /// A backup whose snapshot a server has started to send.
@@ -65,17 +104,19 @@ pub async fn create(
 pub(crate) struct Pending {
     pub(crate) snapshot: Snapshot,
     pub(crate) timeline: String,
+    source: Source,
+    follows: BTreeMap<String, Zxid>,
     ensemble: String,
     id: String,
     started: Instant,
 }
 
 impl Pending {
-    /// Requests a snapshot for the archive `ensemble`. Without a timeline, it starts a new one.
+    /// Requests a snapshot for the archive of `ends`. Without a timeline, it starts a new one.
     pub(crate) async fn start(
         source: &Source,
         expected: Option<EnsembleId>,
-        ensemble: String,
+        ends: Ends,
         timeline: Option<String>,
     ) -> Result<Self> {
         let (started, snapshot) = (Instant::now(), source.snapshot().await?);
@@ -86,27 +127,28 @@ impl Pending {
             ))));
         }
         let id = layout::new_id(snapshot.time_ms);
-        Ok(Self {
-            snapshot,
-            timeline: timeline.unwrap_or_else(|| id.clone()),
-            ensemble,
-            id,
-            started,
-        })
+        let timeline = timeline.unwrap_or_else(|| id.clone());
+        let (follows, source) = (ends.followed_by(&snapshot, &timeline), source.clone());
+        Ok(Self { snapshot, timeline, source, follows, ensemble: ends.ensemble, id, started })
     }
 
     /// Uploads the snapshot and the manifest. Returns `None` if `cancelled` completes first.
+    ///
+    /// The download may pause for longer after each of the earlier `failures`, so that a slow
+    /// server is not taken for a hung one every time.
     pub(crate) async fn write(
         mut self,
         store: &Store,
         labels: &BTreeMap<String, String>,
+        failures: u32,
         cancelled: impl Future<Output = ()>,
         on_progress: impl FnMut(u64, u64),
     ) -> Result<Option<Backup>> {
         let name = layout::snapshot_name(self.snapshot.position.zxid);
         let mut upload = store.upload(&layout::backup_key(&self.ensemble, &self.id, &name));
+        let pause = (&self.source, PATIENCE * (2 << failures.min(RESTARTS_MAX)));
         let copied = tokio::select! {
-            copied = copy(&mut self.snapshot, &mut upload, on_progress) => copied.map(Some),
+            copied = copy(&mut self.snapshot, pause, &mut upload, on_progress) => copied.map(Some),
             () = cancelled => Ok(None),
         };
         let Ok(Some((object, uncompressed_bytes))) = copied else {
@@ -135,21 +177,44 @@ impl Pending {
             duration_ms,
             server_version: self.snapshot.server.version,
             labels: labels.clone(),
+            follows: Some(self.follows),
         };
         store.put(&backup.manifest_key(), backup.encode().into()).await?;
         Ok(Some(backup))
     }
 }
 
+/// Returns the next chunk. Fails if it takes longer than `pause` while a server of `source` answers.
+async fn next_chunk(
+    snapshot: &mut Snapshot,
+    (source, pause): (&Source, Duration),
+) -> std::result::Result<Option<Bytes>, source::Error> {
+    let has_alternative = async {
+        tokio::time::sleep(pause).await;
+        while source.info().await.is_err() {
+            tokio::time::sleep(PATIENCE).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        chunk = snapshot.chunk() => chunk,
+        () = has_alternative => Err(source::Error::Unavailable(format!(
+            "{}: the server sent nothing of its snapshot for {pause:?}",
+            snapshot.server.address
+        ))),
+    }
+}
+
 /// Returns the stored object, and its size before compression.
 async fn copy(
     snapshot: &mut Snapshot,
+    pause: (&Source, Duration),
     upload: &mut Upload,
     mut on_progress: impl FnMut(u64, u64),
 ) -> Result<(Object, u64)> {
     const IN_MEMORY: &str = "writing to memory does not fail";
     let (mut compressor, mut bytes) = (Compressor::new(Compression::Gzip, Vec::new()), 0);
-    while let Some(chunk) = snapshot.chunk().await? {
+    while let Some(chunk) = next_chunk(snapshot, pause).await? {
         compressor.write_all(&chunk).expect(IN_MEMORY);
         upload.write(&std::mem::take(compressor.get_mut())).await?;
         bytes += chunk.len() as u64;

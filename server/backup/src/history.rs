@@ -2,15 +2,20 @@
 
 use std::time::Duration;
 
+use futures::StreamExt as _;
+
 use crate::catalog::{self, Catalog, Range};
 use crate::error::{Error, Result};
 use crate::layout::{self, NO_ID_PREFIX};
 use crate::object_storage::Store;
-use crate::source::{self, Position, ServerInfo, Source};
+use crate::source::{self, PATIENCE, Position, ServerInfo, Source};
 
 /// A load balancer chooses a server for each request, and another one may still have the log.
 /// If one of three servers has it, these attempts miss it in 0.15 % of the cases.
 const PURGED_ATTEMPTS: usize = 16;
+
+/// Some attempts may reach a hung server. A server sends at most 8 streams at the same time.
+const CONCURRENT_ATTEMPTS: usize = 4;
 
 /// How long an ensemble may take to generate its id, which needs all voters to connect once.
 /// Writers wait for it, or a new ensemble would get one archive without its id and one with it.
@@ -74,12 +79,17 @@ pub(crate) async fn destination(
 
 /// Prefers the archiver's newest range to a later backup, because continuing it leaves no gap.
 async fn head(source: &Source, catalog: &Catalog) -> Result<Option<Head>> {
-    let ranges = catalog.ranges();
-    let archived = ranges.iter().rfind(|range| range.is_continuous);
-    let is_candidate = |range: &&Range<'_>| {
-        !range.is_continuous && archived.is_none_or(|it| it.timeline != range.timeline)
-    };
-    for range in archived.into_iter().chain(ranges.last().filter(is_candidate)) {
+    let (ranges, order) = (catalog.ranges(), catalog.order());
+    let archived = ranges.iter().rfind(|it| it.is_continuous && !order.is_discarded(it.timeline));
+    let is_other = |range: &&Range<'_>| archived.is_none_or(|it| it.timeline != range.timeline);
+    let newest = ranges.last().filter(is_other);
+    // Only the backup of a new timeline records that the newest history was discarded.
+    if let Some((newest, _)) = newest.zip(archived)
+        && let Err(source::Error::Diverged(_)) = check(source, newest.end()).await
+    {
+        return Ok(None);
+    }
+    for range in archived.into_iter().chain(newest) {
         let checked = match backup_ahead(catalog, range.timeline, range.end()) {
             Some(ahead) => check(source, &ahead).await.and(check(source, range.end()).await),
             None => check(source, range.end()).await,
@@ -118,11 +128,14 @@ pub(crate) async fn check(
     source: &Source,
     position: &Position,
 ) -> std::result::Result<(), source::Error> {
-    for _ in 1..PURGED_ATTEMPTS {
-        match source.transactions(position).await {
-            Err(source::Error::Purged(_)) => {}
-            result => return result.map(drop),
+    let first = source.transactions(position).await.map(drop);
+    if matches!(first, Err(source::Error::Purged(_))) && source.has_one_address() {
+        let attempt = |_| tokio::time::timeout(PATIENCE, source.transactions(position));
+        let attempts = futures::stream::iter(1..PURGED_ATTEMPTS).map(attempt);
+        let attempts = attempts.buffer_unordered(CONCURRENT_ATTEMPTS);
+        if attempts.any(async |result| matches!(result, Ok(Ok(_)))).await {
+            return Ok(());
         }
     }
-    source.transactions(position).await.map(drop)
+    first
 }

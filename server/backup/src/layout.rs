@@ -157,6 +157,11 @@ pub fn snapshot_name(zxid: Zxid) -> String {
     format!("snapshot.{:x}.gz", zxid.0)
 }
 
+/// Returns the zxid in the key of a snapshot.
+pub(crate) fn snapshot_zxid(key: &str) -> Option<Zxid> {
+    parse_zxid(backup_file(key)?.1.strip_prefix("snapshot.")?.strip_suffix(".gz")?)
+}
+
 /// Returns a new backup id. The id of the backup that starts a timeline also names the timeline.
 pub(crate) fn new_id(time_ms: i64) -> String {
     let time = Timestamp::from_millisecond(time_ms).unwrap_or_default();

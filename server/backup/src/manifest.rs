@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use zab::Zxid;
 
 use crate::layout::{self, Object};
 use crate::source::Position;
@@ -36,6 +37,9 @@ pub struct Backup {
     pub server_version: String,
     /// What the user said about the backup, such as the ensemble's name.
     pub labels: BTreeMap<String, String>,
+    /// The ends of the other timelines that seemed newer when the backup was taken, by their zxid
+    /// or their time. Release 0.2.0 does not record them.
+    pub follows: Option<BTreeMap<String, Zxid>>,
 }
 
 #[derive(Deserialize)]
@@ -74,6 +78,8 @@ struct Manifest {
     server_version: String,
     #[serde(rename = "labels")]
     labels: BTreeMap<String, String>,
+    #[serde(rename = "follows", skip_serializing_if = "Option::is_none")]
+    follows: Option<BTreeMap<String, String>>,
 }
 
 impl Backup {
@@ -101,6 +107,9 @@ impl Backup {
             duration_ms: self.duration_ms,
             server_version: self.server_version.clone(),
             labels: self.labels.clone(),
+            follows: self.follows.as_ref().map(|ends| {
+                ends.iter().map(|(id, zxid)| (id.clone(), layout::format_zxid(*zxid))).collect()
+            }),
         };
         let text = serde_json::to_string_pretty(&manifest).expect("a manifest has only text keys");
         (text + "\n").into_bytes()
@@ -120,10 +129,16 @@ impl Backup {
             ));
         }
         let manifest: Manifest = serde_json::from_slice(contents).map_err(invalid)?;
-        let zxid = manifest.zxid.strip_prefix("0x").and_then(layout::parse_zxid);
-        let zxid = zxid.ok_or_else(|| {
-            format!("the manifest has the zxid {:?}, expected one like 0x10000002a", manifest.zxid)
-        })?;
+        let parse_zxid = |text: &str| {
+            text.strip_prefix("0x").and_then(layout::parse_zxid).ok_or_else(|| {
+                format!("the manifest has the zxid {text:?}, expected one like 0x10000002a")
+            })
+        };
+        let zxid = parse_zxid(&manifest.zxid)?;
+        let follows = manifest.follows.map(|ends| {
+            let ends = ends.into_iter().map(|(id, zxid)| Ok((id, parse_zxid(&zxid)?)));
+            ends.collect::<Result<_, String>>()
+        });
         let time_ms = time::parse(&manifest.time).ok_or_else(|| {
             format!("the manifest has the time {:?}, expected RFC 3339", manifest.time)
         })?;
@@ -143,6 +158,7 @@ impl Backup {
             duration_ms: manifest.duration_ms,
             server_version: manifest.server_version,
             labels: manifest.labels,
+            follows: follows.transpose()?,
         })
     }
 }

@@ -5,6 +5,8 @@
 
 mod reader;
 
+mod times;
+
 mod deletion;
 mod directory;
 mod new_ensemble;

@@ -11,7 +11,9 @@ mod transactions;
 
 mod servers;
 
+pub(crate) use servers::PATIENCE;
 pub use servers::Source;
 pub use snapshot::Snapshot;
 pub use transactions::{Event, Transaction, Transactions};
+pub(crate) use types::transaction_time_ms;
 pub use types::{Error, Login, Position, ServerInfo, Settings};

@@ -1,8 +1,11 @@
 //! Chooses the backup and the log segments that restore a target.
 
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
 use zab::Zxid;
 
-use crate::catalog::{Catalog, Range};
+use crate::catalog::{Catalog, Range, Unreadable};
 use crate::error::{Error, Result};
 use crate::layout::{self, Segment, format_zxid};
 use crate::manifest::Backup;
@@ -31,8 +34,6 @@ pub enum Stop {
     End,
     /// After this transaction.
     Zxid(Zxid),
-    /// Before the first transaction with a later time.
-    Time(i64),
 }
 
 /// The objects that restore a target.
@@ -40,26 +41,33 @@ pub enum Stop {
 pub struct Plan {
     /// The backup to load.
     pub backup: Backup,
-    /// The segments to replay. The first may start with transactions that the backup has. For a
-    /// time, the replay usually stops before the last.
+    /// The segments to replay. The first may start with transactions that the backup has.
     pub segments: Vec<Segment>,
     /// Where the replay ends.
     pub stop: Stop,
 }
 
+/// Returns the lowest and the highest zxid that may have been a range's last one at a time.
+pub type Locate<'a> = &'a dyn Fn(&Range<'_>, i64) -> Result<RangeInclusive<Zxid>>;
+
 /// Returns the plan for `target`. With `timeline`, only that timeline is considered.
 ///
 /// # Errors
-/// [`Error::NotRestorable`], with the ranges and the known damage.
-pub fn select(catalog: &Catalog, target: &Target, timeline: Option<&str>) -> Result<Plan> {
+/// [`Error::NotRestorable`], with the ranges and the known damage. The errors of `locate`.
+pub fn select(
+    catalog: &Catalog,
+    target: &Target,
+    timeline: Option<&str>,
+    locate: Locate<'_>,
+) -> Result<Plan> {
     let all = catalog.ranges();
-    let ranges = all.iter().filter(|range| timeline.is_none_or(|id| id == range.timeline));
-    let ranges = Vec::from_iter(ranges);
+    let mut ranges = all.clone();
+    ranges.retain(|range| timeline.is_none_or(|id| id == range.timeline));
     let plan = match target {
         Target::Latest => latest(catalog, &ranges),
         Target::Zxid(zxid) => at_zxid(&ranges, *zxid),
-        Target::Time(time_ms) => at_time(&ranges, *time_ms),
-        Target::Backup(id) => named(&ranges, id),
+        Target::Time(time_ms) => at_time(&ranges, *time_ms, locate)?,
+        Target::Backup(id) => named(catalog, timeline, id),
     };
     plan.map_err(|reason| {
         let scope = timeline.map(|id| format!(" with timeline {id:?}")).unwrap_or_default();
@@ -82,9 +90,9 @@ fn plan(backup: &Backup, segments: &[&Segment], stop: Stop) -> Plan {
     Plan { backup: backup.clone(), segments: segments.iter().copied().cloned().collect(), stop }
 }
 
-fn named(ranges: &[&Range<'_>], name: &str) -> Choice {
-    let mut backups = Vec::from_iter(ranges.iter().flat_map(|range| &range.backups));
-    backups.sort_by_key(|backup| std::cmp::Reverse(backup.time_ms));
+fn named(catalog: &Catalog, timeline: Option<&str>, name: &str) -> Choice {
+    let backups = catalog.backups.iter().rev();
+    let backups = Vec::from_iter(backups.filter(|it| timeline.is_none_or(|id| id == it.timeline)));
     let by_id = backups.iter().find(|it| it.id == name);
     let by_label = backups.iter().find(|it| it.labels.get("backup").is_some_and(|it| it == name));
     by_id.or(by_label).map(|backup| plan(backup, &[], Stop::End)).ok_or_else(|| {
@@ -94,21 +102,48 @@ fn named(ranges: &[&Range<'_>], name: &str) -> Choice {
     })
 }
 
+/// Fails if the archive does not show which of `ranges` is the newest.
+pub(crate) fn check_order(
+    catalog: &Catalog,
+    ranges: &[Range<'_>],
+) -> std::result::Result<(), String> {
+    let others = catalog.maybe_newer(ranges);
+    let Some((other, newest)) = others.last().zip(ranges.last()) else { return Ok(()) };
+    Err(format!(
+        "its newest state is ambiguous: timeline {} ends with the higher zxid {}, and timeline {} \
+         with the zxid {} has later times. A clock was wrong, or the ensemble went back to older \
+         data. Choose one with --timeline",
+        newest.timeline,
+        format_zxid(newest.to.zxid),
+        other.timeline,
+        format_zxid(other.to.zxid)
+    ))
+}
+
+/// Whether a backup that cannot be used may lead to a newer state than `range` has.
+fn may_be_newer(catalog: &Catalog, lost: &Unreadable, range: &Range<'_>) -> bool {
+    let id = layout::backup_file(&lost.key).map_or("", |(id, _)| id);
+    let (order, timeline) = (catalog.order(), lost.timeline.as_deref().unwrap_or(id));
+    let is_newer = |zxid| order.key(timeline, zxid) > order.key(range.timeline, range.to.zxid);
+    if timeline == range.timeline || order.is_discarded(timeline) {
+        return lost.zxid.is_some_and(is_newer);
+    }
+    // The backup may have replaced the range's history, so a later time is a reason to refuse too.
+    // An id has whole seconds. In a continuous range, the log has what a backup of that second had.
+    let precision_ms = if range.is_continuous { 0 } else { 1000 };
+    let mut log = catalog.segments.iter().filter(|it| it.timeline == id);
+    lost.zxid.is_some_and(is_newer)
+        || log.any(|it| is_newer(it.last.zxid) || it.complete_until_ms > range.to.time_ms)
+        || layout::id_time_ms(id) > Some(range.to.time_ms - precision_ms)
+}
+
 /// Fails if damage hides a newer state, because the user would get older data without knowing.
-fn latest(catalog: &Catalog, ranges: &[&Range<'_>]) -> Choice {
+fn latest(catalog: &Catalog, ranges: &[Range<'_>]) -> Choice {
     let range = ranges.last().ok_or("it has no usable backup")?;
+    check_order(catalog, ranges)?;
     let is_later = |timeline: &str, zxid: Zxid| timeline == range.timeline && zxid > range.to.zxid;
     let has_lost_segments = catalog.missing().iter().any(|it| is_later(&it.timeline, it.last));
-    let mut lost = catalog.unreadable.iter().filter_map(|it| layout::backup_file(&it.key));
-    // An id has whole seconds, so a backup from the same second may be newer. In a continuous
-    // range, the log has what such a backup had.
-    let precision_ms = if range.is_continuous { 0 } else { 1000 };
-    let has_lost_backup = lost.any(|(id, _)| {
-        let has_log = catalog.segments.iter().any(|it| {
-            it.timeline == id && id != range.timeline && it.complete_until_ms > range.to.time_ms
-        });
-        has_log || layout::id_time_ms(id) > Some(range.to.time_ms - precision_ms)
-    });
+    let has_lost_backup = catalog.unreadable.iter().any(|it| may_be_newer(catalog, it, range));
     if has_lost_segments || has_lost_backup {
         return Err(format!(
             "its newest data is damaged. To restore the newest intact state, choose the zxid {}",
@@ -119,7 +154,7 @@ fn latest(catalog: &Catalog, ranges: &[&Range<'_>]) -> Choice {
     Ok(plan(backup, range.segments_after(backup.position.zxid), Stop::End))
 }
 
-fn at_zxid(ranges: &[&Range<'_>], zxid: Zxid) -> Choice {
+fn at_zxid(ranges: &[Range<'_>], zxid: Zxid) -> Choice {
     let covering = ranges.iter().filter(|range| (range.from.zxid..=range.to.zxid).contains(&zxid));
     let covering = Vec::from_iter(covering);
     let text = format_zxid(zxid);
@@ -130,19 +165,38 @@ fn at_zxid(ranges: &[&Range<'_>], zxid: Zxid) -> Choice {
             "several timelines contain the zxid {text}. Choose one with --timeline"
         ));
     }
-    let backup = range.backups.iter().rfind(|backup| backup.position.zxid <= zxid);
-    let backup = backup.expect("a range starts at a backup");
-    let segments = range.segments_after(backup.position.zxid);
-    let is_needed = |it: &&Segment| it.after.zxid < zxid && backup.position.zxid < zxid;
-    Ok(plan(backup, &segments[..segments.partition_point(is_needed)], Stop::Zxid(zxid)))
+    Ok(up_to(range, zxid, i64::MAX))
 }
 
-fn at_time(ranges: &[&Range<'_>], time_ms: i64) -> Choice {
-    let range = ranges.iter().rfind(|it| (it.from.time_ms..=it.to.time_ms).contains(&time_ms));
-    let range = range.ok_or_else(|| format!("no range contains {}", time::format(time_ms)))?;
-    // A backup has the time of the server that took it, and a transaction that of the leader.
-    let backup = range.backups.iter().rfind(|backup| backup.time_ms <= time_ms - CLOCK_SKEW_MS);
+/// A backup of exactly `zxid` from after `time_ms` is avoided, because the result shows its time.
+fn up_to(range: &Range<'_>, zxid: Zxid, time_ms: i64) -> Plan {
+    let backup = range.backups.iter().rfind(|it| (it.position.zxid, it.time_ms) <= (zxid, time_ms));
     let backup = backup.unwrap_or(&range.backups[0]);
-    // A segment's time may be from another clock too, so only the replay can find the end.
-    Ok(plan(backup, range.segments_after(backup.position.zxid), Stop::Time(time_ms)))
+    let segments = range.segments_after(backup.position.zxid);
+    let is_needed = |it: &&Segment| it.after.zxid < zxid && backup.position.zxid < zxid;
+    plan(backup, &segments[..segments.partition_point(is_needed)], Stop::Zxid(zxid))
+}
+
+fn at_time(ranges: &[Range<'_>], time_ms: i64, locate: Locate<'_>) -> Result<Choice> {
+    let (mut candidates, mut chosen) = (BTreeSet::new(), None);
+    for range in ranges {
+        if (range.from.time_ms..=range.to.time_ms).contains(&time_ms) {
+            let (lowest, highest) = locate(range, time_ms)?.into_inner();
+            candidates.extend([lowest, highest]);
+            chosen = Some(range);
+        } else if chosen.is_some() && range.to.time_ms < time_ms - CLOCK_SKEW_MS {
+            // A newer state has an earlier time.
+            candidates.insert(range.to.zxid);
+        }
+    }
+    let (time, candidates) = (time::format(time_ms), Vec::from_iter(candidates));
+    Ok(match (chosen, &candidates[..]) {
+        (None, _) => Err(format!("no range contains {time}")),
+        (Some(range), [zxid]) => Ok(up_to(range, *zxid, time_ms)),
+        (Some(_), _) => Err(format!(
+            "{time} is ambiguous, because the times in the archive contradict each other. A clock \
+             was wrong. Choose the zxid {}, or one in between that `zab backup log` shows",
+            Vec::from_iter(candidates.into_iter().map(format_zxid)).join(" or ")
+        )),
+    })
 }

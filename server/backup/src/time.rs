@@ -8,6 +8,9 @@ pub const HOUR_MS: i64 = 60 * 60 * 1000;
 /// How far the clocks of two hosts may differ. Synchronized clocks differ much less.
 pub const CLOCK_SKEW_MS: i64 = 10_000;
 
+/// How far a time may go back before a clock counts as wrong. A new leader causes smaller steps.
+pub(crate) const CLOCK_STEP_MS: i64 = 1000;
+
 /// Returns the time of this host.
 #[must_use]
 pub fn now_ms() -> i64 {

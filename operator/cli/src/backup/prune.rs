@@ -100,7 +100,7 @@ impl Outcome {
             false => format!("{verb} {}", self.summary()),
         }];
         lines.extend(self.backups.iter().map(|it| format!("  {}  {}", it.id, it.time)));
-        let oldest = self.ranges.iter().map(|range| &range.from_time).min();
+        let oldest = self.ranges.first().map(|range| &range.from_time);
         lines.extend(oldest.map(|time| format!("Oldest state that stays restorable: {time}")));
         lines.join("\n")
     }

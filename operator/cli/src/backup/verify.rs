@@ -62,7 +62,7 @@ fn check(reader: &Reader, catalog: &Catalog, console: &Console) -> Result<u64> {
     Ok(found.problems.len() as u64)
 }
 
-fn lines(Verification { intact, problems, transactions }: &Verification) -> Vec<String> {
+fn lines(Verification { intact, problems, warnings, transactions }: &Verification) -> Vec<String> {
     let mut lines = vec![format!(
         "{}: {} and {} with {} are intact",
         intact.location,
@@ -71,6 +71,7 @@ fn lines(Verification { intact, problems, transactions }: &Verification) -> Vec<
         count(*transactions, "transaction"),
     )];
     lines.extend(problems.iter().map(|problem| format!("DAMAGED     {problem}")));
+    lines.extend(warnings.iter().map(|warning| format!("WARNING     {warning}")));
     lines.extend(intact.ranges().iter().map(|range| format!("restorable  {range}")));
     if intact.backups.is_empty() {
         lines.push("Nothing is restorable.".to_owned());
@@ -78,13 +79,14 @@ fn lines(Verification { intact, problems, transactions }: &Verification) -> Vec<
     lines
 }
 
-fn to_json(Verification { intact, problems, transactions }: &Verification) -> Value {
+fn to_json(Verification { intact, problems, warnings, transactions }: &Verification) -> Value {
     json!({
         "ensembleId": intact.ensemble,
         "backups": intact.backups.len(),
         "segments": intact.segments.len(),
         "transactions": transactions,
         "problems": problems,
+        "warnings": warnings,
         "ranges": Vec::from_iter(intact.ranges().iter().map(RangeReport::from)),
     })
 }

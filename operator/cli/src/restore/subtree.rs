@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ::backup::catalog::Catalog;
+use ::backup::catalog::{Catalog, Point, Range};
 use ::backup::restore::{self, Deletion, EARLIER_DELETES_MS, Reader, Replayed};
 use ::backup::target::Target;
 use ::backup::time;
@@ -44,14 +44,19 @@ pub(super) fn run(options: &Options, path: &str, invocation: &Invocation<'_>) ->
         let (target, timeline) = match target {
             Some(target) => (target, options.timeline.clone()),
             None => {
-                let mut found = find_deletion(options, (&reader, &catalog), &root, console)?;
-                runtime.block_on(check_is_latest(&found.0, &session, &root))?;
-                let wait = wait_for_upload(options, context, &catalog, (&root, &found.0));
-                if let Some(newer) = runtime.block_on(wait)? {
-                    catalog = newer;
-                    found = find_deletion(options, (&reader, &catalog), &root, console)?;
+                let wait = wait_for_upload(options, context, &mut catalog, &root);
+                let is_complete = runtime.block_on(wait)?;
+                let (deletion, timeline) =
+                    find_deletion(options, (&reader, &catalog), &root, console)?;
+                runtime.block_on(check_is_latest(&deletion, &session, &root))?;
+                if !is_complete {
+                    return Err(Code::NotFound.error(format!(
+                        "the latest deletion of {root} may not be archived: its parent has changed \
+                         since the end of the archive. Check that the archiver runs. To undo the \
+                         archived deletion, pass --to {}",
+                        format::id(deletion.before.0)
+                    )));
                 }
-                let (deletion, timeline) = found;
                 (Target::Zxid(deletion.before), Some(timeline))
             }
         };
@@ -86,13 +91,13 @@ fn find_deletion(
     let bar = console.progress("Searching the archive", Progress::Bytes(bytes));
     let timeline = options.timeline.as_deref();
     let found = restore::find_deletion(reader, catalog, timeline, root, &|bytes| bar.inc(bytes));
-    let end = catalog.ranges().iter().map(|range| range.to.time_ms).max();
-    let end =
-        end.map_or_else(|| "is empty".to_owned(), |it| format!("ends at {}", stat_text::time(it)));
+    let end = log_end(catalog).map(|end| end.time_ms);
+    let end = end
+        .map_or_else(|| "has no log".to_owned(), |it| format!("ends at {}", stat_text::time(it)));
     let Some((deletion, timeline)) = found.map_err(convert)? else {
         return Err(Code::NotFound.error(format!(
-            "the archive has no deletion of {root}. It {end}, so try again if the deletion was \
-             later. If only descendants were deleted, find the zxid with `zab backup log --path`, \
+            "the archive has no deletion of {root}. It {end}. If the deletion was later, check \
+             that the archiver runs. If only descendants were deleted, find the zxid with `zab backup log --path`, \
              and pass --to"
         )));
     };
@@ -112,7 +117,8 @@ fn find_deletion(
             EARLIER_DELETES_MS / 60_000
         ));
     }
-    if catalog.ranges().last().is_some_and(|newest| deletion.time_ms < newest.from.time_ms) {
+    let is_after_gap = |it: &Range<'_>| it.timeline != timeline || it.from.zxid > deletion.before;
+    if !catalog.gaps().is_empty() && catalog.settled_ranges().last().is_some_and(is_after_gap) {
         console.warn("the archive has a gap after this deletion, which may hide a later one");
     }
     Ok((deletion, timeline))
@@ -135,44 +141,54 @@ async fn check_is_latest(deletion: &Deletion, session: &Session, root: &str) -> 
     }
 }
 
-/// Waits until the archive has the last change to the children of the root's parent. The root may
-/// have been created and deleted again since the archive's end. Returns the newer catalog, if the
-/// given one lacks that change.
+/// Returns the end of the newest log. A backup after it does not show what was deleted.
+fn log_end(catalog: &Catalog) -> Option<Point> {
+    catalog.ranges().iter().rfind(|range| range.is_continuous).map(|range| range.to)
+}
+
+/// Returns the zxid of the last change to the children of the nearest existing ancestor of `root`.
+/// No deletion of `root` is later.
+async fn last_change(session: &Session, root: &str) -> Result<i64> {
+    let mut path = root;
+    loop {
+        path = tree::path::parent(path).unwrap_or("/");
+        match session.at_root().stat(path).await {
+            Ok(stat) => return Ok(stat.pzxid),
+            Err(Error::Zookeeper(ErrorCode::NoNode)) if path != "/" => {}
+            Err(Error::Zookeeper(_)) => return Ok(i64::MAX),
+            Err(error) => return Err(error).explain("read", path),
+        }
+    }
+}
+
+/// Loads `catalog` again until it has every deletion of `root`. Returns false if that takes too
+/// long.
 async fn wait_for_upload(
     options: &Options,
     Context { session, console, .. }: Context<'_>,
-    catalog: &Catalog,
-    (root, deletion): (&str, &Deletion),
-) -> Result<Option<Catalog>> {
+    catalog: &mut Catalog,
+    root: &str,
+) -> Result<bool> {
     let (start, start_ms) = (Instant::now(), time::now_ms());
-    let parent = tree::path::parent(root).unwrap_or(root);
-    let changed = match session.at_root().stat(parent).await {
-        Ok(stat) => stat.pzxid,
-        // Without the parent, only the time can show that the archive is complete.
-        Err(Error::Zookeeper(_)) => i64::MAX,
-        Err(error) => return Err(error).explain("read", parent),
+    let changed = last_change(session, root).await?;
+    let Some(mut end) = log_end(catalog).filter(|end| end.zxid.0 < changed) else {
+        return Ok(true);
     };
-    let is_complete = |catalog: &Catalog| {
-        catalog
-            .ranges()
-            .last()
-            .is_some_and(|it| it.to.zxid.0 >= changed || it.to.time_ms > start_ms)
-    };
-    if is_complete(catalog) {
-        return Ok(None);
-    }
-    console.note(format_args!("Waiting for the archiver, because {parent} has changed since."));
+    console
+        .note(format_args!("Waiting for the archiver, because the parent of {root} has changed."));
+    let mut uploads = 0;
     while start.elapsed() < UPLOAD_WAIT {
-        tokio::time::sleep(Duration::from_secs(2)).await;
-        if let Some(newer) = Some(options.store.load().await?.1).filter(is_complete) {
-            return Ok(Some(newer));
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        *catalog = options.store.load().await?.1;
+        let newer = log_end(catalog).unwrap_or(end);
+        uploads += u32::from(std::mem::replace(&mut end, newer) != newer);
+        // The archive never reaches a zxid of another ensemble. The first upload may have begun
+        // before the command, and a clock that is ahead would hide that.
+        if end.zxid.0 >= changed || uploads >= 2 && end.time_ms > start_ms {
+            return Ok(true);
         }
     }
-    Err(Code::NotFound.error(format!(
-        "the latest deletion of {root} may not be archived: {parent} has changed since the end of \
-         the archive. Check that the archiver runs. To undo the archived deletion, pass --to {}",
-        format::id(deletion.before.0)
-    )))
+    Ok(false)
 }
 
 fn check_root(replayed: &Replayed, root: &str, result: &Value) -> Result<()> {

@@ -5,3 +5,4 @@ mod setup;
 mod archiver;
 mod commands;
 mod histories;
+mod hung;

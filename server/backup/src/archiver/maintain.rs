@@ -2,12 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use super::schedule::{self, Backoff};
+use super::announce::shared_policy;
+use super::schedule::{self, Backoff, BackupAge};
 use super::session::{Session, wait_until_set};
 use super::status::Operation;
-use crate::create::Pending;
+use crate::create::{Ends, Pending};
 use crate::error::Result;
 use crate::layout::format_zxid;
+use crate::retention::Policy;
 use crate::{catalog, history, prune, retention, time};
 
 /// The time between full listings. Two weeks of log segments need about 40 requests.
@@ -22,15 +24,26 @@ const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(30);
 /// never get a backup either.
 pub(super) async fn maintain(session: &Session<'_>, mut first: Option<Pending>) {
     let (context, mut backoff, mut pruned) = (session.context, Backoff::SNAPSHOT, None);
+    let (timeline, mut failures) = (session.head.borrow().timeline.clone(), 0);
+    let mut age = BackupAge::new(&session.catalog.borrow(), &timeline, time::now_ms());
     loop {
+        if session.catalog.borrow().order().is_discarded(&timeline) {
+            tracing::warn!(timeline, "another writer has replaced the timeline");
+            session.is_replaced.notify_one();
+            return;
+        }
         let mut delay = context.settings.interval.min(CHECK_INTERVAL_MAX);
-        if let Some(reason) = backup_reason(session) {
+        if let Some(reason) = backup_reason(session, &mut age) {
             tracing::info!(reason, "taking a backup");
-            match take_backup(session, first.take()).await {
-                Ok(()) => (backoff, pruned) = (Backoff::SNAPSHOT, None),
+            match take_backup(session, first.take(), failures).await {
+                Ok(()) => {
+                    (backoff, pruned, failures) = (Backoff::SNAPSHOT, None, 0);
+                    // The next interval starts now, and not when the loop looks again.
+                    age.get(&session.catalog.borrow(), &timeline);
+                }
                 Err(error) => {
                     context.failed(Operation::Backup, &error);
-                    delay = backoff.delay();
+                    (delay, failures) = (backoff.delay(), failures + 1);
                 }
             }
         } else {
@@ -52,13 +65,13 @@ pub(super) async fn maintain(session: &Session<'_>, mut first: Option<Pending>) 
     }
 }
 
-fn backup_reason(session: &Session<'_>) -> Option<&'static str> {
+fn backup_reason(session: &Session<'_>, age: &mut BackupAge) -> Option<&'static str> {
     let (catalog, head) = (session.catalog.borrow(), session.head.borrow());
     let interval = session.context.settings.backup_interval;
-    schedule::backup_reason(&catalog.ranges(), &head, interval, time::now_ms())
+    schedule::backup_reason(&catalog.ranges(), &head, interval, age.get(&catalog, &head.timeline))
 }
 
-async fn take_backup(session: &Session<'_>, first: Option<Pending>) -> Result<()> {
+async fn take_backup(session: &Session<'_>, first: Option<Pending>, failures: u32) -> Result<()> {
     let context = session.context;
     let pending = match first {
         Some(pending) => pending,
@@ -68,7 +81,7 @@ async fn take_backup(session: &Session<'_>, first: Option<Pending>) -> Result<()
         },
     };
     let (store, labels) = (context.store(), &context.settings.naming.labels);
-    let written = pending.write(&store, labels, context.stopping(), |_, _| {}).await?;
+    let written = pending.write(&store, labels, failures, context.stopping(), |_, _| {}).await?;
     let Some(backup) = written else { return Ok(()) };
     let (zxid, bytes) = (format_zxid(backup.position.zxid), backup.snapshot.bytes);
     let duration_ms = backup.duration_ms;
@@ -85,14 +98,17 @@ async fn start_backup(session: &Session<'_>) -> Result<Pending> {
     // A snapshot of another history must not join the timeline.
     history::check(&source, &position).await?;
     let timeline = Some(session.head.borrow().timeline.clone());
-    Pending::start(&source, session.server.ensemble, session.ensemble(), timeline).await
+    let ends = Ends::of(&session.catalog.borrow());
+    Pending::start(&source, session.server.ensemble, ends, timeline).await
 }
 
-/// Prunes when the backups have changed, and periodically. `pruned` is the time of the last run.
-async fn prune_if_due(session: &Session<'_>, pruned: &mut Option<Instant>) -> Result<()> {
+/// Prunes when the backups or the policy have changed, and periodically. `pruned` has the time and
+/// the policy of the last run.
+async fn prune_if_due(session: &Session<'_>, pruned: &mut Option<(Instant, Policy)>) -> Result<()> {
     let (store, ensemble) = (session.context.store(), session.ensemble());
     let known = session.catalog.borrow().backups.clone();
-    if pruned.is_some_and(|pruned| pruned.elapsed() < PRUNE_INTERVAL) {
+    let policy = shared_policy(session).await.inspect_err(|_| *pruned = None)?;
+    if pruned.is_some_and(|(time, used)| time.elapsed() < PRUNE_INTERVAL && used == policy) {
         let stored = catalog::reload(&store, &ensemble, "backups", &known).await;
         if stored.is_ok_and(|stored| stored.backups == known) {
             return Ok(());
@@ -115,11 +131,14 @@ async fn prune_if_due(session: &Session<'_>, pruned: &mut Option<Instant>) -> Re
     for problem in missing.chain(catalog.backup_problems()) {
         tracing::warn!(problem, "the archive is damaged");
     }
-    let removal = retention::plan(&catalog, session.context.settings.retention, time::now_ms());
+    if policy != session.context.settings.retention {
+        tracing::info!(?policy, "pruning keeps more, because another archiver does");
+    }
+    let removal = retention::plan(&catalog, policy, time::now_ms());
     session.catalog.replace(catalog);
     session.publish();
     // A store that refuses deletions is not listed again until the next period.
-    *pruned = Some(Instant::now());
+    *pruned = Some((Instant::now(), policy));
     prune::prune(&store, &ensemble, &removal, || {}).await?;
     if !removal.backups.is_empty() || !removal.segments.is_empty() {
         let (backups, segments) = (removal.backups.len(), removal.segments.len());

@@ -1,6 +1,5 @@
 //! Receives transactions into the session's buffer, and changes servers when one fails.
 
-use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use super::schedule::Backoff;
@@ -8,7 +7,7 @@ use super::session::Session;
 use super::status::Operation;
 use crate::error::{Error, Result};
 use crate::history::{self, ENSEMBLE_ID_WAIT, may_get_id};
-use crate::source::{self, Event};
+use crate::source::{self, Event, PATIENCE, Transactions};
 use crate::time;
 
 /// How long a stopping archiver waits for the transactions that were committed before the signal.
@@ -16,16 +15,15 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Receives until the archiver stops, or until the servers cannot continue the timeline.
 pub(super) async fn receive(session: &Session<'_>) {
-    let stop_ms = Cell::new(None);
     let give_up = async {
         session.context.stopping().await;
-        stop_ms.set(Some(time::now_ms()));
         tokio::time::sleep(CATCH_UP_TIMEOUT).await;
     };
     let follow_any = async {
         let mut backoff = Backoff::REQUEST;
         loop {
-            match follow(session, &stop_ms, &mut backoff).await {
+            let is_last = *session.context.is_stopping.borrow();
+            match follow(session, is_last, &mut backoff).await {
                 Ok(Next::Reconnect) => {}
                 Ok(Next::End) => return,
                 Err(Error::Source(
@@ -33,7 +31,7 @@ pub(super) async fn receive(session: &Session<'_>) {
                 )) => {
                     return tracing::warn!(reason, "the servers cannot continue the stream");
                 }
-                Err(_) if stop_ms.get().is_some() => return,
+                Err(_) if is_last => return,
                 Err(error) => {
                     session.context.failed(Operation::Source, &error);
                     tokio::select! {
@@ -47,6 +45,7 @@ pub(super) async fn receive(session: &Session<'_>) {
     tokio::select! {
         biased;
         () = give_up => {}
+        () = session.is_replaced.notified() => {}
         () = follow_any => {}
     }
     session.has_ended.send_replace(true);
@@ -57,26 +56,47 @@ enum Next {
     End,
 }
 
-/// Receives from one server.
-async fn follow(
-    session: &Session<'_>,
-    stop_ms: &Cell<Option<i64>>,
-    backoff: &mut Backoff,
-) -> Result<Next> {
+/// Returns a stream that continues the buffer, or `None` if the ensemble has got an id.
+async fn open(session: &Session<'_>) -> Result<Option<Transactions>> {
     let position = session.buffer.borrow().position();
     let (source, timeline) = ((session.context.connect)()?, session.head.borrow().timeline.clone());
     let ahead = history::backup_ahead(&session.catalog.borrow(), &timeline, &position);
     if let Some(ahead) = ahead {
         history::check(&source, &ahead).await?;
     }
-    let mut stream = source.transactions(&position).await?;
+    let stream = source.transactions(&position).await?;
     if stream.server.ensemble.is_some_and(|id| Some(id) != session.server.ensemble) {
         tracing::warn!(server = stream.server.address, "the server has a new ensemble id");
-        return Ok(Next::End);
+        return Ok(None);
     }
+    Ok(Some(stream))
+}
+
+/// Receives until a server fails, and replaces one that is silent.
+///
+/// A stream's first heartbeat covers all that was committed before its request. So a stopping
+/// archiver opens one more stream, which `is_last`, and needs no clock to know when it has all.
+async fn follow(session: &Session<'_>, is_last: bool, backoff: &mut Backoff) -> Result<Next> {
+    let Some(mut stream) = open(session).await? else { return Ok(Next::End) };
     let (connected, mut has_caught_up) = (Instant::now(), false);
     loop {
-        match stream.next().await? {
+        let replacement = async {
+            tokio::time::sleep(PATIENCE).await;
+            open(session).await
+        };
+        let event = tokio::select! {
+            biased;
+            () = session.context.stopping(), if !is_last => return Ok(Next::Reconnect),
+            event = stream.next() => event?,
+            replacement = replacement => {
+                let Some(replacement) = replacement? else { return Ok(Next::End) };
+                let (silent, next) = (&stream.server.address, &replacement.server.address);
+                tracing::warn!(silent, next, "replacing the stream of a silent server");
+                (stream, has_caught_up) = (replacement, false);
+                continue;
+            }
+        };
+        match event {
             Event::Transactions(transactions) => {
                 let now_ms = time::now_ms();
                 for transaction in transactions {
@@ -91,7 +111,7 @@ async fn follow(
             }
             Event::Heartbeat { time_ms } => {
                 session.received_until(time_ms, time::now_ms());
-                if stop_ms.get().is_some_and(|stop_ms| time_ms > stop_ms) {
+                if is_last {
                     return Ok(Next::End);
                 }
                 // What was committed during an interruption is at risk for longer than planned.

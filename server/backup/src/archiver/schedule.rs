@@ -1,9 +1,11 @@
 //! Decides when the archiver takes a backup, and how long it waits after a failure.
 
-use std::time::Duration;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
-use crate::catalog::Range;
+use crate::catalog::{Catalog, Range};
 use crate::history::Head;
+use crate::time::CLOCK_SKEW_MS;
 
 /// A log of this compressed size replays in a few seconds, so a smaller one needs no new backup.
 const REPLAY_BYTES_MIN: u64 = 64 * 1024 * 1024;
@@ -21,18 +23,46 @@ fn current<'a>(ranges: &'a [Range<'a>], head: &Head) -> Option<&'a Range<'a>> {
     ranges.iter().rfind(|it| it.timeline == head.timeline && it.to.zxid >= head.position.zxid)
 }
 
-/// Returns the reason for a new backup, if one is due.
+/// Measures the time since a timeline got its last backup. Only the first value comes from wall
+/// clocks, so a wrong one neither stops nor repeats backups.
+pub(super) struct BackupAge {
+    known: BTreeSet<String>,
+    since: Instant,
+    before: Duration,
+}
+
+impl BackupAge {
+    pub(super) fn new(catalog: &Catalog, timeline: &str, now_ms: i64) -> Self {
+        let last = catalog.backups.iter().rfind(|backup| backup.timeline == timeline);
+        // The age of a backup from the future is unknown.
+        let last = last.filter(|backup| backup.time_ms <= now_ms + CLOCK_SKEW_MS);
+        let age_ms = last.map_or(i64::MAX, |backup| (now_ms - backup.time_ms).max(0));
+        let known = catalog.backups.iter().map(|backup| backup.id.clone()).collect();
+        Self { known, since: Instant::now(), before: Duration::from_millis(age_ms.cast_unsigned()) }
+    }
+
+    pub(super) fn get(&mut self, catalog: &Catalog, timeline: &str) -> Duration {
+        let own = || catalog.backups.iter().filter(|backup| backup.timeline == timeline);
+        if own().any(|backup| !self.known.contains(&backup.id)) {
+            self.known = own().map(|backup| backup.id.clone()).collect();
+            (self.since, self.before) = (Instant::now(), Duration::ZERO);
+        }
+        self.before + self.since.elapsed()
+    }
+}
+
+/// Returns the reason for a new backup, if one is due. `age` is that of the last backup.
 pub(super) fn backup_reason(
     ranges: &[Range<'_>],
     head: &Head,
     backup_interval: Duration,
-    now_ms: i64,
+    age: Duration,
 ) -> Option<&'static str> {
     let Some(range) = current(ranges, head) else { return Some("no backup precedes the log") };
     let backup = range.newest_backup();
     let replay = range.segments_after(backup.position.zxid);
     let replay_bytes: u64 = replay.iter().map(|segment| segment.object.bytes).sum();
-    if i128::from(now_ms - backup.time_ms) >= backup_interval.as_millis().cast_signed() {
+    if age >= backup_interval {
         Some("the backup interval has passed")
     } else if replay_bytes > backup.snapshot.bytes.max(REPLAY_BYTES_MIN)
         || replay.len() > REPLAY_SEGMENTS_MAX
@@ -75,6 +105,7 @@ mod tests {
     use crate::layout::{Object, Segment};
     use crate::manifest::Backup;
     use crate::source::Position;
+    use crate::time::HOUR_MS;
 
     #[test]
     fn backup_is_due_when_none_continues_or_the_last_is_old_or_the_log_is_long() {
@@ -84,7 +115,7 @@ mod tests {
             "uncompressedBytes": 9, "znodes": 1, "durationMs": 1, "serverVersion": "",
             "labels": {}}"#;
         let backup = Backup::decode("e", "b", manifest).unwrap();
-        let reason = |head_zxid, log_bytes, now_ms| {
+        let reason = |head_zxid, log_bytes, age_ms| {
             let segment = Segment {
                 timeline: "t".to_owned(),
                 after: position(1),
@@ -96,7 +127,7 @@ mod tests {
             let (backups, segments) = (vec![&backup], vec![&segment]);
             let range = Range { timeline: "t", from, to, backups, segments, is_continuous: true };
             let head = Head { timeline: "t".to_owned(), position: position(head_zxid), time_ms: 0 };
-            backup_reason(&[range], &head, Duration::from_secs(1), now_ms)
+            backup_reason(&[range], &head, Duration::from_secs(1), Duration::from_millis(age_ms))
         };
         assert_eq!(reason(2, REPLAY_BYTES_MIN, 999), None);
         assert_eq!(reason(3, 1, 0), Some("no backup precedes the log"));
@@ -105,5 +136,13 @@ mod tests {
             reason(2, REPLAY_BYTES_MIN + 1, 0),
             Some("the log after the last backup is long")
         );
+
+        let mut catalog = Catalog { backups: vec![backup.clone()], ..Catalog::default() };
+        let hours = |age: &mut BackupAge, catalog: &Catalog| age.get(catalog, "t").as_secs() / 3600;
+        assert!(hours(&mut BackupAge::new(&catalog, "t", -HOUR_MS), &catalog) > 24);
+        let mut age = BackupAge::new(&catalog, "t", 5 * HOUR_MS);
+        assert_eq!(hours(&mut age, &catalog), 5);
+        catalog.add_backup(Backup { id: "with the same old time".to_owned(), ..backup });
+        assert_eq!(hours(&mut age, &catalog), 0);
     }
 }

@@ -19,6 +19,8 @@ const SEGMENT_BYTES: usize = 16 * 1024 * 1024;
 
 /// What lasts as long as the archiver.
 pub(super) struct Context<'a> {
+    /// Random digits that tell this archiver from others.
+    pub(super) id: String,
     pub(super) settings: &'a Settings,
     pub(super) monitor: &'a Monitor,
     /// Returns the servers with the current password and certificates.
@@ -75,6 +77,8 @@ pub(super) struct Session<'a> {
     pub(super) upload_now: Notify,
     /// Signals that the buffer was emptied.
     pub(super) emptied: Notify,
+    /// Signals that another timeline has replaced this one.
+    pub(super) is_replaced: Notify,
     /// Whether no more transactions will be received.
     pub(super) has_ended: watch::Sender<bool>,
 }
@@ -98,6 +102,7 @@ impl<'a> Session<'a> {
             uploading_bytes: Cell::new(0),
             upload_now: Notify::new(),
             emptied: Notify::new(),
+            is_replaced: Notify::new(),
             has_ended: watch::Sender::new(false),
         }
     }
@@ -117,7 +122,7 @@ impl<'a> Session<'a> {
                 "a server's clock is ahead of this host's; synchronize the clocks"
             );
         }
-        self.received_until_ms.update(|it| it.max(time_ms.min(limit_ms)));
+        self.received_until_ms.update(|it| it.max(time_ms).min(limit_ms));
     }
 
     pub(super) fn is_buffer_full(&self) -> bool {

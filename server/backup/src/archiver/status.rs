@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 
 use super::schedule;
-use crate::catalog::{Catalog, Gap};
+use crate::catalog::{Catalog, Gap, Range};
 use crate::error::Error;
 use crate::history::Head;
 use crate::layout::format_zxid;
@@ -238,6 +238,11 @@ impl Monitor {
             ranges.retain(|it| !is_ahead(it.timeline, it.from.zxid));
         }
         let gaps = Gap::between(&ranges);
+        // The time of a backup at the end of the log may be wrong, and must not affect the lag.
+        let end_ms = |it: &Range<'_>| match it.end() == &head.position {
+            true => head.time_ms,
+            false => it.to.time_ms,
+        };
         let mut state = self.state();
         state.is_continued = Some(is_continued);
         state.status = Status {
@@ -251,7 +256,7 @@ impl Monitor {
             ranges: newest(&ranges).iter().map(RangeReport::from).collect(),
             gaps: newest(&gaps).iter().map(GapReport::from).collect(),
             gap_count: gaps.len(),
-            restorable_ms: ranges.last().map(|range| (range.from.time_ms, range.to.time_ms)),
+            restorable_ms: ranges.last().map(|range| (range.from.time_ms, end_ms(range))),
             last_backup_ms: catalog.backups.last().map(|backup| backup.time_ms),
             ..std::mem::take(&mut state.status)
         };

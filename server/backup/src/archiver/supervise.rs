@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
+use super::announce::announce;
 use super::maintain::maintain;
 use super::receive::receive;
 use super::schedule::Backoff;
@@ -12,10 +13,10 @@ use super::session::{Context, Session};
 use super::settings::Settings;
 use super::status::{Monitor, Operation};
 use super::upload::upload;
-use crate::create::Pending;
+use crate::create::{Ends, Pending};
 use crate::error::{Error, Result};
 use crate::history::{self, Destination, ENSEMBLE_ID_WAIT, Head, may_get_id};
-use crate::layout::format_zxid;
+use crate::layout::{self, format_zxid};
 use crate::object_storage::Store;
 use crate::source::{self, Source};
 
@@ -40,7 +41,8 @@ pub async fn run(
 ) -> Result<()> {
     let store = RefCell::new(Store::open(&settings.store)?);
     let is_stopping = watch::Sender::new(false);
-    let context = Context { settings, monitor, connect, store, is_stopping };
+    let context =
+        Context { id: layout::random_digits(), settings, monitor, connect, store, is_stopping };
     let deadline = async {
         stop.await;
         tracing::info!("stopping after the last transactions are stored");
@@ -73,7 +75,8 @@ async fn run_sessions(context: &Context<'_>) {
         };
         let session_started = Instant::now();
         session.publish();
-        tokio::join!(receive(&session), upload(&session), maintain(&session, first));
+        let (receive, upload) = (receive(&session), upload(&session));
+        tokio::join!(receive, upload, announce(&session), maintain(&session, first));
         context.monitor.stopped();
         if session_started.elapsed() > STABLE_SESSION {
             backoff = Backoff::SNAPSHOT;
@@ -118,8 +121,7 @@ async fn start<'a>(
     let (head, first) = match head {
         Some(head) => (head, None),
         None => {
-            let ensemble = catalog.ensemble.clone();
-            let first = Pending::start(&source, server.ensemble, ensemble, None).await?;
+            let first = Pending::start(&source, server.ensemble, Ends::of(&catalog), None).await?;
             context.monitor.update(|status| status.counters.timelines += 1);
             let (timeline, position) = (first.timeline.clone(), first.snapshot.position.clone());
             (Head { timeline, position, time_ms: first.snapshot.time_ms }, Some(first))

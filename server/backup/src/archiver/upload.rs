@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::schedule::Backoff;
 use super::session::{Session, wait_until_set};
@@ -11,8 +11,8 @@ use super::status::Operation;
 use crate::layout::IdleMarker;
 use crate::log_segment::Builder;
 
-/// How long a stopping archiver tries to store an idle marker.
-const MARKER_STOP_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the deletion of an idle marker may take, and its upload once the archiver stops.
+const MARKER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Uploads until the session has ended and everything that it received is stored.
 pub(super) async fn upload(session: &Session<'_>) {
@@ -29,7 +29,7 @@ pub(super) async fn upload(session: &Session<'_>) {
         let outdated = if session.buffer.borrow().transactions() > 0 {
             store_segment(session, until_ms).await;
             marker.take()
-        } else if until_ms > head.time_ms {
+        } else if until_ms != head.time_ms {
             let (timeline, zxid) = (head.timeline, head.position.zxid);
             let newer = IdleMarker { timeline, zxid, complete_until_ms: until_ms };
             if !store_marker(session, &newer).await {
@@ -48,7 +48,9 @@ pub(super) async fn upload(session: &Session<'_>) {
         if let Some(outdated) = outdated {
             session.catalog.borrow_mut().markers.retain(|marker| *marker != outdated);
             let key = outdated.key(&session.ensemble());
-            if let Err(error) = session.context.store().delete(&key).await {
+            // Pruning removes a marker that stays, so a slow refusal must not delay the log.
+            let store = session.context.store();
+            if let Ok(Err(error)) = timeout(MARKER_TIMEOUT, store.delete(&key)).await {
                 session.context.failed(Operation::Prune, &error);
             }
         }
@@ -62,7 +64,7 @@ pub(super) async fn upload(session: &Session<'_>) {
 async fn store_marker(session: &Session<'_>, marker: &IdleMarker) -> bool {
     let give_up = async {
         session.context.stopping().await;
-        tokio::time::sleep(MARKER_STOP_TIMEOUT).await;
+        tokio::time::sleep(MARKER_TIMEOUT).await;
     };
     let key = marker.key(&session.ensemble());
     tokio::select! {

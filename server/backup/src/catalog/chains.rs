@@ -49,14 +49,22 @@ impl Catalog {
     /// Two archivers cut the same transactions into different segments. A chain follows only exact
     /// positions, so it never mixes two histories. A chain that adds no transaction is left out.
     pub(super) fn chains(&self) -> Vec<Chain<'_>> {
-        // Of the segments that end at one position, the longest is last.
         let mut unused: BTreeMap<_, Vec<&Segment>> = BTreeMap::new();
         for segment in &self.segments {
             let (last, timeline) = (&segment.last, segment.timeline.as_str());
-            let ending =
-                unused.entry((timeline, last.zxid, last.fingerprint.as_str())).or_default();
-            ending.push(segment);
-            ending.sort_by_key(|it| std::cmp::Reverse(it.after.zxid));
+            let end = (timeline, last.zxid, last.fingerprint.as_str());
+            unused.entry(end).or_default().push(segment);
+        }
+        // Of the segments that end at one position, the one whose chain starts first is last.
+        let mut starts = BTreeMap::new();
+        for (end, ending) in &mut unused {
+            let start = |Segment { after, .. }: &Segment| {
+                let linked = starts.get(&(end.0, after.zxid, after.fingerprint.as_str()));
+                (linked.copied().unwrap_or(after.zxid), after.zxid)
+            };
+            ending.sort_by_key(|it| std::cmp::Reverse(start(it)));
+            let first = start(ending[ending.len() - 1]).0;
+            starts.insert(*end, first);
         }
         let mut chains: Vec<Chain<'_>> = Vec::new();
         while let Some(((timeline, last, _), mut ending)) = unused.pop_last() {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use zab::Zxid;
 
+use super::order::Order;
 use crate::layout::{IdleMarker, Segment};
 use crate::manifest::Backup;
 use crate::object_storage::Entry;
@@ -25,6 +26,8 @@ pub struct Catalog {
     pub unreadable: Vec<Unreadable>,
     /// The files of uploads that are running or were interrupted.
     pub unfinished: Vec<Entry>,
+    /// The time of the last write to the archive, by the store's clock.
+    pub modified_ms: Option<i64>,
 }
 
 /// A backup whose manifest cannot be read, or whose snapshot is missing or has the wrong size.
@@ -34,6 +37,10 @@ pub struct Unreadable {
     pub key: String,
     /// What is wrong with the object.
     pub problem: String,
+    /// The backup's zxid, if its manifest or the name of its snapshot has it.
+    pub zxid: Option<Zxid>,
+    /// The backup's timeline, if its manifest is readable.
+    pub timeline: Option<String>,
 }
 
 impl Catalog {
@@ -63,19 +70,29 @@ impl Catalog {
         labels
     }
 
-    /// Adds a backup in the order of time, unless the catalog has it.
+    /// Adds a backup, unless the catalog has it.
     pub fn add_backup(&mut self, backup: Backup) {
         if self.backups.iter().all(|known| known.id != backup.id) {
-            let key = |it: &Backup| (it.time_ms, it.position.zxid, it.id.clone());
-            let index = self.backups.partition_point(|known| key(known) <= key(&backup));
-            self.backups.insert(index, backup);
+            self.backups.push(backup);
+            self.sort_backups();
         }
+    }
+
+    /// The time orders only backups of the same state.
+    pub(super) fn sort_backups(&mut self) {
+        let order = self.order();
+        let key = |it: &Backup| (order.key(&it.timeline, it.position.zxid), it.time_ms);
+        self.backups.sort_by(|one, other| (key(one), &one.id).cmp(&(key(other), &other.id)));
+    }
+
+    pub(crate) fn order(&self) -> Order {
+        Order::new(&self.backups)
     }
 
     /// Returns a sentence for each backup that cannot be used.
     #[must_use]
     pub fn backup_problems(&self) -> Vec<String> {
-        let describe = |Unreadable { key, problem }: &Unreadable| {
+        let describe = |Unreadable { key, problem, .. }: &Unreadable| {
             let path = key.strip_prefix(&self.ensemble).unwrap_or(key);
             format!("{}{path}: {problem}", self.location)
         };

@@ -112,6 +112,7 @@ async fn read(store: &Store, ensemble: &str, prefix: &str, known: &[Backup]) -> 
     let mut files: BTreeMap<String, Vec<Entry>> = BTreeMap::new();
     let mut entries = store.list(prefix).await?;
     entries.sort_unstable_by(|left, right| left.key.cmp(&right.key));
+    catalog.modified_ms = entries.iter().map(|entry| entry.modified_ms).max();
     for entry in entries {
         if let Some(segment) = Segment::parse(&entry.key, entry.bytes) {
             catalog.segments.push(segment);
@@ -127,11 +128,12 @@ async fn read(store: &Store, ensemble: &str, prefix: &str, known: &[Backup]) -> 
     let mut backups = futures::stream::iter(reads).buffered(CONCURRENT_REQUESTS);
     while let Some(found) = backups.try_next().await? {
         match found {
-            Found::Backup(backup) => catalog.add_backup(*backup),
+            Found::Backup(backup) => catalog.backups.push(*backup),
             Found::Unreadable(unreadable) => catalog.unreadable.push(unreadable),
             Found::Unfinished(files) => catalog.unfinished.extend(files),
         }
     }
+    catalog.sort_backups();
     Ok(catalog)
 }
 
@@ -168,7 +170,10 @@ async fn read_backup(
     };
     let backup = match decoded {
         Ok(backup) => backup,
-        Err(problem) => return Ok(Found::Unreadable(Unreadable { key, problem })),
+        Err(problem) => {
+            let zxid = files.iter().find_map(|file| layout::snapshot_zxid(&file.key));
+            return Ok(Found::Unreadable(Unreadable { key, problem, zxid, timeline: None }));
+        }
     };
     let expected = backup.snapshot.bytes;
     let problem = match size(&backup.snapshot.key) {
@@ -179,5 +184,6 @@ async fn read_backup(
         Some(bytes) => format!("the snapshot has {bytes} bytes, expected {expected}"),
         None => "the snapshot is missing".to_owned(),
     };
-    Ok(Found::Unreadable(Unreadable { key: backup.snapshot.key, problem }))
+    let (zxid, timeline) = (Some(backup.position.zxid), Some(backup.timeline));
+    Ok(Found::Unreadable(Unreadable { key: backup.snapshot.key, problem, zxid, timeline }))
 }

@@ -5,11 +5,16 @@ use std::fmt;
 
 use zab::Zxid;
 
+use super::chains::Missing;
 use super::contents::Catalog;
 use crate::layout::{Segment, format_zxid};
 use crate::manifest::Backup;
 use crate::source::Position;
-use crate::time;
+use crate::time::{self, HOUR_MS};
+
+/// An archiver that wrote within this time may still be writing. It is the longest interval
+/// between segments.
+pub(crate) const ARCHIVER_SILENCE_MS: i64 = HOUR_MS;
 
 /// A state of the ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,9 +94,7 @@ impl Catalog {
             groups.entry((timeline, end, chain)).or_default().push(backup);
         }
         let mut ranges = Vec::new();
-        for ((timeline, end, chain), mut backups) in groups {
-            backups.sort_by_key(|backup| (backup.position.zxid, backup.time_ms));
-            let from = Point { zxid: backups[0].position.zxid, time_ms: backups[0].time_ms };
+        for ((timeline, end, chain), backups) in groups {
             let chain = chain.map_or(&[][..], |index| &chains[index].segments);
             let markers =
                 self.markers.iter().filter(|it| it.timeline == timeline && it.zxid == end);
@@ -99,37 +102,80 @@ impl Catalog {
                 .map(|marker| marker.complete_until_ms)
                 .chain(chain.last().map(|segment| segment.complete_until_ms))
                 .max();
-            let times = backups.iter().map(|backup| backup.time_ms).chain(archived_ms);
-            let to = Point { zxid: end, time_ms: times.max().unwrap_or(from.time_ms) };
-            let segments = chain.iter().copied().filter(|it| it.last.zxid > from.zxid).collect();
+            let first = backups[0];
+            let segments = chain.iter().copied().filter(|it| it.last.zxid > first.position.zxid);
+            let segments = Vec::from_iter(segments);
+            // A backup with a time in the future must not move the ends of the log.
+            let logged_ms = segments.first().map_or(i64::MAX, |it| it.complete_until_ms);
+            let from = Point { zxid: first.position.zxid, time_ms: first.time_ms.min(logged_ms) };
+            let at_end = backups.iter().filter(|backup| backup.position.zxid == end);
+            let times = at_end.map(|backup| backup.time_ms).chain(archived_ms);
+            let to = Point { zxid: end, time_ms: times.fold(from.time_ms, i64::max) };
             let is_continuous = archived_ms.is_some();
             ranges.push(Range { timeline, from, to, backups, segments, is_continuous });
         }
-        ranges.sort_by_key(|range| (range.to.time_ms, range.to.zxid));
+        let order = self.order();
+        ranges.sort_by_key(|range| (order.key(range.timeline, range.to.zxid), range.to.time_ms));
         ranges
+    }
+
+    /// Returns the ranges that may be newer than the last of `ranges`, despite their lower zxids.
+    ///
+    /// Release 0.2.0 does not record that a history was discarded. A later time with a lower zxid
+    /// can mean that, or a wrong clock.
+    pub(crate) fn maybe_newer<'a, 'b>(&self, ranges: &'b [Range<'a>]) -> Vec<&'b Range<'a>> {
+        let Some((newest, others)) = ranges.split_last() else { return Vec::new() };
+        let is_recorded = |timeline: &str| {
+            self.backups.iter().any(|backup| match &backup.follows {
+                Some(ends) => backup.timeline == timeline || ends.contains_key(timeline),
+                None => false,
+            })
+        };
+        let others = others.iter().filter(|it| it.timeline != newest.timeline);
+        let later = others.filter(|it| it.from.time_ms > newest.to.time_ms);
+        later.filter(|it| !it.end().matches(newest.end()) && !is_recorded(it.timeline)).collect()
     }
 
     /// Returns the intervals between the ranges, oldest first.
     #[must_use]
     pub fn gaps(&self) -> Vec<Gap> {
-        Gap::between(&self.ranges())
+        Gap::between(&self.settled_ranges())
+    }
+
+    /// Returns the ranges without the backups that are only ahead of a running archiver. Its next
+    /// segment joins them to its range.
+    #[must_use]
+    pub fn settled_ranges(&self) -> Vec<Range<'_>> {
+        let mut ranges = self.ranges();
+        if let Some(index) = ranges.iter().rposition(|range| range.is_continuous) {
+            let log = &ranges[index];
+            let is_pending = |it: &Range<'_>| {
+                it.timeline == log.timeline && it.to.time_ms - log.to.time_ms <= ARCHIVER_SILENCE_MS
+            };
+            let is_lost = |it: &Missing| it.timeline == log.timeline && it.last > log.to.zxid;
+            if ranges[index + 1..].iter().all(is_pending) && !self.missing().iter().any(is_lost) {
+                ranges.truncate(index + 1);
+            }
+        }
+        ranges
     }
 }
 
 impl Gap {
-    /// Returns the intervals between `ranges`, oldest first.
+    /// Returns the intervals between `ranges`, which are ordered by their end, oldest first.
     #[must_use]
     pub fn between(ranges: &[Range<'_>]) -> Vec<Self> {
-        let mut intervals =
-            Vec::from_iter(ranges.iter().map(|it| (it.from.time_ms, it.to.time_ms)));
-        intervals.sort_unstable();
-        let (mut gaps, mut covered_ms) = (Vec::new(), None);
-        for (start_ms, end_ms) in intervals {
-            if let Some(from_ms) = covered_ms.filter(|covered_ms| *covered_ms < start_ms) {
-                gaps.push(Self { from_ms, to_ms: start_ms });
+        let Some((newest, older)) = ranges.split_last() else { return Vec::new() };
+        let (mut gaps, mut start) = (Vec::new(), newest.from);
+        for Range { from, to, .. } in older.iter().rev() {
+            if to.zxid < start.zxid || to.time_ms < start.time_ms {
+                gaps.push(Self { from_ms: to.time_ms, to_ms: start.time_ms });
+                start = *from;
             }
-            covered_ms = covered_ms.max(Some(end_ms));
+            start.zxid = start.zxid.min(from.zxid);
+            start.time_ms = start.time_ms.min(from.time_ms);
         }
+        gaps.reverse();
         gaps
     }
 }

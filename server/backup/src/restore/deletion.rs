@@ -8,8 +8,11 @@ use jute::txn::{LogPayload, Txn};
 use zab::Zxid;
 
 use super::reader::{Reader, decode};
+use super::times::{Ages, plausible_times};
 use crate::catalog::Catalog;
-use crate::error::Result;
+use crate::error::{Error, Result};
+use crate::source::transaction_time_ms;
+use crate::target;
 
 /// The longest pause within one recursive delete. It allows for a reconnection.
 const PAUSE_MS_MAX: i64 = 30_000;
@@ -38,7 +41,8 @@ pub struct Deletion {
 /// Returns the latest deletion of `root` and its timeline. `progress` gets the bytes that are read.
 ///
 /// # Errors
-/// If a log segment after the start of the deletion is unreadable.
+/// If a log segment after the start of the deletion is unreadable, or if the order of the
+/// timelines is ambiguous.
 pub fn find_deletion(
     reader: &Reader,
     catalog: &Catalog,
@@ -46,19 +50,28 @@ pub fn find_deletion(
     root: &str,
     progress: &dyn Fn(u64),
 ) -> Result<Option<(Deletion, String)>> {
-    let (ranges, mut search) = (catalog.ranges(), Search::new(root));
-    for range in ranges.iter().rev().filter(|it| timeline.is_none_or(|id| id == it.timeline)) {
+    let (mut ranges, mut search) = (catalog.ranges(), Search::new(root));
+    ranges.retain(|range| timeline.is_none_or(|id| id == range.timeline));
+    target::check_order(catalog, &ranges).map_err(|reason| {
+        Error::NotRestorable(format!("cannot restore from {}: {reason}", catalog.location))
+    })?;
+    for range in ranges.iter().rev() {
         let segments = Vec::from_iter(range.segments.iter().rev().copied().cloned());
-        'segments: for (segment, transactions) in reader.segments(&segments) {
+        let (mut clock, numbers) = (Ages::default(), (0..segments.len()).rev());
+        'segments: for ((segment, transactions), number) in reader.segments(&segments).zip(numbers)
+        {
             let transactions = match transactions {
                 // Only the count of earlier deletes needs this segment.
                 Err(_) if search.has_found_start => break,
                 transactions => transactions?,
             };
+            let times = Vec::from_iter(transactions.iter().map(|it| transaction_time_ms(&it.1)));
+            let ages = clock.of(&times, &plausible_times(range, number));
             for (index, (_, payload)) in transactions.iter().enumerate().rev() {
                 let previous = index.checked_sub(1).map(|index| transactions[index].0);
                 let before = previous.unwrap_or(segment.after.zxid);
-                if search.step_back(&decode(reader, segment, payload)?, before) == Step::Done {
+                let payload = decode(reader, segment, payload)?;
+                if search.step_back(&payload, before, ages[index]) == Step::Done {
                     break 'segments;
                 }
             }
@@ -81,8 +94,10 @@ enum Step {
 struct Search<'a> {
     root: &'a str,
     found: Option<Deletion>,
-    /// The time of the session's oldest delete so far, within the subtree or not.
-    active_ms: i64,
+    /// The age of the first delete of `found`.
+    found_age_ms: i64,
+    /// The age of the session's oldest delete so far, within the subtree or not.
+    active_age_ms: i64,
     /// Whether `found` cannot move further back.
     has_found_start: bool,
     recreated: Option<Zxid>,
@@ -90,10 +105,17 @@ struct Search<'a> {
 
 impl<'a> Search<'a> {
     const fn new(root: &'a str) -> Self {
-        Self { root, found: None, active_ms: 0, has_found_start: false, recreated: None }
+        Self {
+            root,
+            found: None,
+            found_age_ms: 0,
+            active_age_ms: 0,
+            has_found_start: false,
+            recreated: None,
+        }
     }
 
-    fn step_back(&mut self, payload: &LogPayload<'_>, before: Zxid) -> Step {
+    fn step_back(&mut self, payload: &LogPayload<'_>, before: Zxid, age_ms: i64) -> Step {
         let LogPayload { header, txn, .. } = payload;
         if txn.is_failed() {
             return Step::Continue;
@@ -106,12 +128,12 @@ impl<'a> Search<'a> {
         }
         if !self.has_found_start {
             self.has_found_start =
-                self.find_start(payload, before, (&deleted, inside)) == Step::Done;
+                self.find_start(payload, (before, age_ms), (&deleted, inside)) == Step::Done;
         }
         let Some(found) = self.found.as_mut().filter(|found| found.before != before) else {
             return Step::Continue;
         };
-        if found.time_ms - header.time_ms <= EARLIER_DELETES_MS && !creates_root {
+        if age_ms - self.found_age_ms <= EARLIER_DELETES_MS && !creates_root {
             found.earlier_znodes += inside;
         } else if self.has_found_start {
             return Step::Done;
@@ -124,7 +146,7 @@ impl<'a> Search<'a> {
     fn find_start(
         &mut self,
         LogPayload { header, txn, .. }: &LogPayload<'_>,
-        before: Zxid,
+        (before, age_ms): (Zxid, i64),
         (deleted, inside): (&[&str], u64),
     ) -> Step {
         // The server deletes a container soon after a client has deleted its last child.
@@ -136,14 +158,15 @@ impl<'a> Search<'a> {
             Some(Deletion { session: None, znodes, .. }) if inside > 0 => znodes + inside,
             Some(Deletion { session: None, .. }) if creates(txn, self.root) => return Step::Done,
             Some(Deletion { session: None, .. }) => return Step::Continue,
-            Some(_) if self.active_ms - time_ms > PAUSE_MS_MAX => return Step::Done,
+            Some(_) if age_ms - self.active_age_ms > PAUSE_MS_MAX => return Step::Done,
             Some(_) if creates(txn, self.root) => return Step::Done,
             Some(found) if found.session != session => return Step::Continue,
             Some(_) if deleted.is_empty() => return Step::Done,
             Some(found) => found.znodes + inside,
         };
-        self.active_ms = time_ms;
+        self.active_age_ms = age_ms;
         if inside > 0 {
+            self.found_age_ms = age_ms;
             self.found = Some(Deletion {
                 before,
                 time_ms,
@@ -202,7 +225,7 @@ mod tests {
             let (zxid, time_ms) = (before as i64 + 1, second * 1000);
             let header = TxnHeader { client_id, cxid: 0, zxid, time_ms, op };
             let payload = LogPayload { header, txn, digest: None };
-            if search.step_back(&payload, Zxid(zxid - 1)) == Step::Done {
+            if search.step_back(&payload, Zxid(zxid - 1), -time_ms) == Step::Done {
                 break;
             }
         }

@@ -1,5 +1,6 @@
 //! Rebuilds the tree of one point: loads a backup, and applies the transactions that follow it.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::hash::{BuildHasher as _, RandomState};
 
@@ -9,6 +10,7 @@ use tree::{ApplyMode, Change, DataTree};
 use zab::Zxid;
 
 use super::reader::{Reader, decode};
+use super::times;
 use crate::catalog::{Catalog, Range};
 use crate::error::{Error, Result};
 use crate::layout::{Segment, format_zxid};
@@ -79,34 +81,47 @@ pub fn replay(
     timeline: Option<&str>,
     observe: &dyn Fn(Event<'_>),
 ) -> Result<Replayed> {
-    let mut plan = target::select(catalog, target, timeline)?;
-    catalog.backup_problems().iter().for_each(|problem| observe(Event::Avoided(problem)));
-    let timeline = plan.backup.timeline.clone();
-    // Without the damaged object, the latest point may be an earlier one.
-    let fixed = match target {
-        Target::Latest => {
-            Target::Zxid(plan.segments.last().map_or(&plan.backup.position, |it| &it.last).zxid)
-        }
-        Target::Backup(_) => Target::Backup(plan.backup.id.clone()),
-        other => other.clone(),
+    let locate = |range: &Range<'_>, time_ms| {
+        let on_start = |bytes| observe(Event::Started { bytes });
+        times::locate(reader, range, time_ms, &on_start, &|bytes| observe(Event::Read { bytes }))
     };
-    let mut intact = None;
+    let (mut target, mut timeline) = (target.clone(), timeline.map(str::to_owned));
+    let (mut intact, mut damage) = (Cow::Borrowed(catalog), None::<(String, String)>);
     loop {
-        let (location, problem) = match run(reader, &plan, observe) {
+        let selected = target::select(&intact, &target, timeline.as_deref(), &locate);
+        match (damage.take(), &selected) {
+            (Some((location, problem)), Err(Error::NotRestorable(_))) => {
+                let problem = format!("{problem}. {}", describe_ranges(&intact));
+                return Err(Error::Damaged { location, problem });
+            }
+            (Some((location, problem)), _) => {
+                observe(Event::Avoided(&Error::Damaged { location, problem }.to_string()));
+            }
+            (None, Ok(_)) => {
+                catalog.backup_problems().iter().for_each(|it| observe(Event::Avoided(it)));
+            }
+            (None, Err(_)) => {}
+        }
+        let replayed = selected.and_then(|plan| {
+            // Without a damaged object, the same request could give an earlier point.
+            let end = plan.segments.last().map_or(&plan.backup.position, |it| &it.last).zxid;
+            target = match (&target, plan.stop) {
+                (Target::Backup(_), _) => Target::Backup(plan.backup.id.clone()),
+                (_, Stop::Zxid(zxid)) => Target::Zxid(zxid),
+                (_, Stop::End) => Target::Zxid(end),
+            };
+            timeline = Some(plan.backup.timeline.clone());
+            run(reader, &plan, observe)
+        });
+        let (location, problem) = match replayed {
             Err(Error::Damaged { location, problem }) => (location, problem),
             Err(Error::Missing { location }) => (location, "it no longer exists".to_owned()),
             result => return result,
         };
-        let intact = intact.get_or_insert_with(|| catalog.clone());
-        let has_changed = reader.exclude(intact, &location);
-        match target::select(intact, &fixed, Some(&timeline)) {
-            Ok(next) if has_changed => plan = next,
-            _ => {
-                let problem = format!("{problem}. {}", describe_ranges(intact));
-                return Err(Error::Damaged { location, problem });
-            }
+        if !reader.exclude(intact.to_mut(), &location) {
+            return Err(Error::Damaged { location, problem });
         }
-        observe(Event::Avoided(&Error::Damaged { location, problem }.to_string()));
+        damage = Some((location, problem));
     }
 }
 
@@ -175,12 +190,10 @@ impl Replay<'_> {
             if *zxid <= start {
                 continue;
             }
-            let payload = decode(reader, segment, payload)?;
-            match *stop {
-                Stop::Zxid(last) if *zxid > last => return Ok(true),
-                Stop::Time(time_ms) if payload.header.time_ms > time_ms => return Ok(true),
-                _ => {}
+            if matches!(*stop, Stop::Zxid(last) if *zxid > last) {
+                return Ok(true);
             }
+            let payload = decode(reader, segment, payload)?;
             changes.clear();
             // Live mode would panic on a difference that the digest reports.
             replayed.tree.apply(&payload.header, &payload.txn, ApplyMode::Replay, changes);

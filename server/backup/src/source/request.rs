@@ -121,15 +121,15 @@ fn cause(mut error: &(dyn std::error::Error + 'static)) -> String {
     error.to_string()
 }
 
-/// Requests `target`, which is a path with its query.
+/// Requests `target`, which is a path with its query. The response must start within `limit`.
 pub(super) async fn get(
     settings: &Settings,
     address: &str,
     target: &str,
+    limit: Duration,
 ) -> Result<Response, Error> {
-    timeout(settings.timeout, exchange(settings, address, target)).await.unwrap_or_else(|_| {
-        Err(unavailable(address, &format!("no response within {:?}", settings.timeout)))
-    })
+    let response = timeout(limit, exchange(settings, address, target)).await;
+    response.unwrap_or_else(|_| Err(unavailable(address, &format!("no response within {limit:?}"))))
 }
 
 async fn exchange(settings: &Settings, address: &str, target: &str) -> Result<Response, Error> {

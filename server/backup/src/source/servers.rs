@@ -1,5 +1,6 @@
 //! Chooses a server, and tries the others if it fails.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use store::Fingerprint;
 use store::formats::stream::{INFO_PATH, SNAPSHOT_PATH, TRANSACTIONS_PATH};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::request::{self, Response};
 use super::snapshot::Snapshot;
@@ -18,9 +19,17 @@ use super::types::{Error, Position, ServerInfo, Settings};
 /// otherwise delay every call by the whole timeout.
 const ROLE_WAIT: Duration = Duration::from_secs(1);
 
+/// How long a server may be silent before another one is asked too. A stream has a heartbeat
+/// every 0.5 s, and a busy ensemble keeps its log for only about 10 s.
+pub(crate) const PATIENCE: Duration = Duration::from_millis(1500);
+
+/// The pause between the extra rounds of a call. Each round may take this much longer.
+const ROUND_PAUSE: Duration = Duration::from_millis(250);
+
 /// The servers of an ensemble. Cheap to clone.
 ///
-/// Each call tries every server once: followers first, then observers, then the leader.
+/// Each call tries followers first, then observers, then the leader. It does not wait for a silent
+/// server while another one answers.
 #[derive(Clone, Debug)]
 pub struct Source(Arc<Settings>);
 
@@ -59,45 +68,80 @@ impl Source {
         Ok(Transactions::new(self.get(&target).await?, after.zxid))
     }
 
-    async fn get(&self, target: &str) -> Result<Response, Error> {
-        let (candidates, mut errors) = self.candidates().await;
-        for address in candidates {
-            match request::get(&self.0, address, target).await {
-                Ok(response) => return Ok(response),
-                Err(error) => errors.push(error),
-            }
-        }
-        Err(combine(errors))
+    /// Whether the only address may be that of a load balancer.
+    pub(crate) fn has_one_address(&self) -> bool {
+        self.0.servers.len() == 1
     }
 
-    /// Returns the servers to try, best first, and the errors of the others.
-    async fn candidates(&self) -> (Vec<&str>, Vec<Error>) {
-        let servers = &self.0.servers;
-        if let [only] = &servers[..] {
-            return (vec![only], Vec::new());
+    /// One round waits as long as a slow server may need. If it is late, quick rounds run beside
+    /// it, which reach another server even behind a single address.
+    async fn get(&self, target: &str) -> Result<Response, Error> {
+        let quick_rounds = async {
+            sleep(PATIENCE).await;
+            let mut limit = ROLE_WAIT;
+            loop {
+                match self.round(target, limit).await {
+                    Err(error) if !is_answer(&error) => sleep(ROUND_PAUSE).await,
+                    result => return result,
+                }
+                limit += ROUND_PAUSE;
+            }
+        };
+        tokio::select! {
+            biased;
+            result = self.round(target, self.0.timeout) => result,
+            result = quick_rounds => result,
         }
-        let mut pending = FuturesUnordered::new();
-        for (index, address) in servers.iter().enumerate() {
-            pending.push(async move { (index, request::get(&self.0, address, INFO_PATH).await) });
+    }
+
+    /// Tries each server that reports its role, once. Each request may take `limit`.
+    async fn round(&self, target: &str, limit: Duration) -> Result<Response, Error> {
+        let settings = &self.0;
+        if let [only] = &settings.servers[..] {
+            return request::get(settings, only, target, limit).await;
         }
-        let (mut ranks, mut errors) = (vec![Some(rank("")); servers.len()], Vec::new());
-        let mut deadline = Instant::now() + self.0.timeout + ROLE_WAIT;
-        while let Ok(Some((index, result))) = timeout_at(deadline, pending.next()).await {
-            ranks[index] = result.as_ref().ok().map(|response| rank(&response.server.role));
-            match result {
-                Ok(_) => deadline = deadline.min(Instant::now() + ROLE_WAIT),
-                Err(error) => errors.push(error),
+        let role = |address| request::get(settings, address, INFO_PATH, settings.timeout);
+        let mut roles = FuturesUnordered::from_iter(settings.servers.iter().map(|it| role(it)));
+        let end = Instant::now() + limit + ROUND_PAUSE;
+        let (mut serving, mut errors, mut deadline) = (Vec::<ServerInfo>::new(), Vec::new(), end);
+        loop {
+            let reported = timeout_at(deadline, roles.next()).await.ok().flatten();
+            let is_last = reported.is_none();
+            match reported {
+                Some(Ok(Response { server, .. })) => serving.push(server),
+                Some(Err(error)) => errors.push(error),
+                None => {}
+            }
+            if !serving.is_empty() || errors.iter().any(is_answer) {
+                deadline = deadline.min(Instant::now() + ROLE_WAIT);
+            }
+            // No later report can be better than a follower's.
+            serving.sort_by_key(|server| Reverse(rank(&server.role)));
+            while let Some(server) = serving.pop_if(|it| is_last || rank(&it.role) == 0) {
+                match request::get(settings, &server.address, target, limit).await {
+                    Ok(response) => return Ok(response),
+                    Err(error) => errors.push(error),
+                }
+                // The other reports made no progress during the request.
+                deadline = Instant::now() + ROLE_WAIT;
+            }
+            if is_last {
+                if errors.iter().any(is_answer) || roles.is_empty() || Instant::now() >= end {
+                    return Err(combine(errors));
+                }
+                // A slow server may still deliver. Quick rounds ask the others again meanwhile.
+                deadline = end;
             }
         }
-        let ranked = ranks.into_iter().zip(servers).filter_map(|(rank, it)| Some((rank?, it)));
-        let mut ranked: Vec<_> = ranked.collect();
-        ranked.sort_by_key(|(rank, _)| *rank);
-        (ranked.into_iter().map(|(_, address)| address.as_str()).collect(), errors)
     }
 }
 
-/// Orders the roles. The leader is the busiest server, and an observer may be far away. A server
-/// that has not reported its role comes last.
+/// Whether asking again would give the same error.
+fn is_answer(error: &Error) -> bool {
+    matches!(error, Error::Diverged(_) | Error::Purged(_) | Error::Denied(_))
+}
+
+/// Orders the roles. The leader is the busiest server, and an observer may be far away.
 fn rank(role: &str) -> usize {
     let roles = ["follower", "observer", "leader", "standalone"];
     roles.iter().position(|it| *it == role).unwrap_or(roles.len())

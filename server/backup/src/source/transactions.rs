@@ -8,7 +8,7 @@ use store::formats::stream::{Item, take_item};
 use zab::Zxid;
 
 use super::request::{Body, Response};
-use super::types::{Error, ServerInfo, TIME_OFFSET, header_field};
+use super::types::{Error, ServerInfo, transaction_time_ms};
 
 /// A committed transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,7 +92,7 @@ impl Transactions {
                 return Err(format!("transaction {zxid} follows {}", self.last));
             }
             self.last = zxid;
-            let next = Transaction { zxid, time_ms: header_field(&payload, TIME_OFFSET), payload };
+            let next = Transaction { zxid, time_ms: transaction_time_ms(&payload), payload };
             match self.events.back_mut() {
                 Some(Event::Transactions(batch)) => batch.push(next),
                 _ => self.events.push_back(Event::Transactions(vec![next])),

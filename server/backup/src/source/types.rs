@@ -74,11 +74,16 @@ impl Position {
     }
 }
 
+/// Returns the leader's time in the log payload of a transaction.
+pub(crate) fn transaction_time_ms(payload: &[u8]) -> i64 {
+    header_field(payload, TIME_OFFSET)
+}
+
 const ZXID_OFFSET: usize = 12;
-pub(super) const TIME_OFFSET: usize = 20;
+const TIME_OFFSET: usize = 20;
 
 /// Reads a field of the transaction header. Unlike the decoder, it accepts unknown operations.
-pub(super) fn header_field(payload: &[u8], offset: usize) -> i64 {
+fn header_field(payload: &[u8], offset: usize) -> i64 {
     let field = payload[offset..].first_chunk();
     i64::from_be_bytes(*field.expect("a payload starts with a transaction header"))
 }

@@ -1,12 +1,15 @@
 //! Ranges, gaps, missing segments and the choice of a restore's objects.
 
-use backup::catalog::{self, Catalog, Gap, Unreadable};
+use backup::catalog::{self, Catalog, Gap};
 use backup::error::Error;
 use backup::object_storage::Store;
-use backup::target::{Target, select};
+use backup::target::Target;
 use zab::Zxid;
 
-use crate::model::{ENSEMBLE, backup, id, marker, minutes, segment, timeline, with_timeline};
+use crate::model::{
+    ENSEMBLE, backup, change, damaged, id, marker, minutes, segment, select, timeline,
+    with_timeline,
+};
 
 fn ranges(catalog: &Catalog) -> Vec<(i64, i64)> {
     catalog.ranges().iter().map(|range| (range.from.zxid.0, range.to.zxid.0)).collect()
@@ -35,14 +38,52 @@ fn plan_starts_at_the_newest_backup_before_the_target() {
     assert_eq!(plan(&catalog, Target::Zxid(Zxid(25))), (25, vec![]));
     assert_eq!(plan(&catalog, Target::Zxid(Zxid(40))), (25, vec![30, 40]));
     assert_eq!(plan(&catalog, Target::Backup(id(10))), (10, vec![]));
-    assert_eq!(plan(&catalog, Target::Time(minutes(35))), (25, vec![30, 40, 50, 60]));
+    assert_eq!(plan(&catalog, Target::Time(minutes(35))), (25, vec![30, 40]));
 }
 
 #[test]
-fn plan_for_a_time_just_after_a_backup_starts_at_the_one_before() {
-    let catalog = timeline(&[10, 25], &[10, 20, 30]);
-    assert_eq!(plan(&catalog, Target::Time(minutes(25) + 1)).0, 10);
-    assert_eq!(plan(&catalog, Target::Time(minutes(10))).0, 10);
+fn wrong_time_of_a_backup_changes_neither_the_latest_state_nor_the_end_of_the_log() {
+    for (zxid, time) in [(10, 5000), (25, 5000), (45, -5000)] {
+        for cuts in [&[][..], &[10, 20, 30, 40, 50]] {
+            let mut catalog = timeline(&[10, 25, 45], cuts);
+            change(&mut catalog, zxid, |backup| backup.time_ms = minutes(time));
+            assert_eq!(plan(&catalog, Target::Latest).0, 45);
+            refusal(&catalog, Target::Time(minutes(51)));
+            assert_eq!(catalog.gaps().len(), if cuts.is_empty() { 2 } else { 0 });
+            assert!(cuts.is_empty() || plan(&catalog, Target::Time(minutes(27))).0 == 25);
+        }
+    }
+}
+
+#[test]
+fn timeline_with_lower_zxids_is_the_latest_only_if_it_records_that() {
+    let mut catalog = with_timeline(timeline(&[50], &[50, 60]), &[10], &[10, 20]);
+    change(&mut catalog, 10, |backup| backup.time_ms = minutes(70));
+    catalog.segments[1].complete_until_ms = minutes(80);
+    let message = refusal(&catalog, Target::Latest);
+    assert!(message.contains("higher zxid 0x3c") && message.contains("zxid 0x14"), "{message}");
+    assert!(select(&catalog, &Target::Latest, Some(&id(10))).is_ok());
+    for (zxid, follows, latest) in
+        [(10, vec![(id(50), Zxid(60))], 10), (10, vec![], 50), (50, vec![(id(10), Zxid(20))], 50)]
+    {
+        let mut catalog = catalog.clone();
+        change(&mut catalog, zxid, |backup| backup.follows = Some(follows.into_iter().collect()));
+        assert_eq!(plan(&catalog, Target::Latest).0, latest);
+        assert_eq!(catalog.backups[1].position.zxid.0, latest);
+    }
+}
+
+#[test]
+fn time_is_ambiguous_if_a_newer_state_has_an_earlier_one() {
+    let mut catalog = with_timeline(timeline(&[10], &[10, 20]), &[30], &[]);
+    catalog.markers.push(marker(10, 20, 90));
+    assert!(refusal(&catalog, Target::Time(minutes(40))).contains("the zxid 0x14 or 0x1e"));
+}
+
+#[test]
+fn backup_that_is_ahead_of_a_running_archiver_leaves_no_gap() {
+    assert_eq!(timeline(&[10, 21, 22], &[10, 20]).gaps(), []);
+    assert_eq!(timeline(&[10, 500], &[10, 20]).gaps().len(), 1);
 }
 
 #[test]
@@ -98,7 +139,7 @@ fn backup_after_a_missing_segment_makes_the_latest_state_restorable() {
 #[test]
 fn latest_state_is_refused_if_a_newer_backup_is_damaged() {
     let mut catalog = timeline(&[10], &[10, 20]);
-    let damaged = |zxid| Unreadable { key: backup(10, zxid).snapshot.key, problem: "lost".into() };
+    let damaged = |zxid| damaged(backup(10, zxid));
     catalog.unreadable.push(damaged(15));
     assert_eq!(plan(&catalog, Target::Latest), (10, vec![20]));
     catalog.unreadable.push(damaged(30));
@@ -116,6 +157,13 @@ fn segments_of_two_archivers_are_never_mixed() {
     foreign.after.fingerprint = "other".to_owned();
     catalog.segments.push(foreign);
     assert_eq!(plan(&catalog, Target::Latest), (10, vec![15, 25, 35]));
+}
+
+#[test]
+fn chain_follows_the_archiver_whose_log_starts_first() {
+    let mut catalog = timeline(&[10, 18], &[10, 15, 20, 30, 40]);
+    catalog.segments.push(segment(10, 18, 30));
+    assert_eq!((missing(&catalog), ranges(&catalog)), (vec![], vec![(10, 40)]));
 }
 
 #[tokio::test]

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use backup::catalog::Catalog;
+use backup::catalog::{Catalog, Range, Unreadable};
+use backup::error::Result;
 use backup::layout::{self, IdleMarker, Object, Segment};
 use backup::manifest::Backup;
 use backup::source::Position;
+use backup::target::{self, Plan, Target};
 use zab::Zxid;
 
 pub(crate) const ENSEMBLE: &str = "ensemble";
@@ -38,6 +40,7 @@ pub(crate) fn backup(timeline: i64, zxid: i64) -> Backup {
         duration_ms: 1,
         server_version: String::new(),
         labels: BTreeMap::new(),
+        follows: None,
     }
 }
 
@@ -69,4 +72,26 @@ pub(crate) fn with_timeline(mut catalog: Catalog, backups: &[i64], cuts: &[i64])
 
 pub(crate) fn timeline(backups: &[i64], cuts: &[i64]) -> Catalog {
     with_timeline(Catalog::default(), backups, cuts)
+}
+
+/// Changes the backup at `zxid`, and orders the backups as loading the archive would.
+pub(crate) fn change(catalog: &mut Catalog, zxid: i64, change: impl FnOnce(&mut Backup)) {
+    let index = catalog.backups.iter().position(|backup| backup.position.zxid.0 == zxid);
+    let mut backup = catalog.backups.remove(index.expect("there is such a backup"));
+    change(&mut backup);
+    catalog.add_backup(backup);
+}
+
+/// Returns a backup whose snapshot is lost.
+pub(crate) fn damaged(backup: Backup) -> Unreadable {
+    let (zxid, timeline) = (Some(backup.position.zxid), Some(backup.timeline));
+    Unreadable { key: backup.snapshot.key, problem: "lost".to_owned(), zxid, timeline }
+}
+
+pub(crate) fn select(catalog: &Catalog, target: &Target, timeline: Option<&str>) -> Result<Plan> {
+    let locate = |range: &Range<'_>, time_ms: i64| {
+        let zxid = Zxid(time_ms / minutes(1)).clamp(range.from.zxid, range.to.zxid);
+        Ok(zxid..=zxid)
+    };
+    target::select(catalog, target, timeline, &locate)
 }

@@ -1,13 +1,16 @@
 //! What pruning keeps and removes.
 
 use backup::catalog::{Catalog, Unreadable};
+use backup::manifest::Backup;
 use backup::object_storage::Entry;
 use backup::retention::{self, LEFTOVER_AGE_MS, Policy};
-use backup::target::{Target, select};
+use backup::target::Target;
 use proptest::prelude::*;
 use zab::Zxid;
 
-use crate::model::{backup, marker, minutes, segment, timeline, with_timeline};
+use crate::model::{
+    backup, change, damaged, marker, minutes, segment, select, timeline, with_timeline,
+};
 
 fn policy(keep_for_minutes: Option<i64>, keep_last: Option<usize>) -> Policy {
     Policy { keep_for_ms: keep_for_minutes.map(minutes), keep_last }
@@ -52,6 +55,45 @@ fn timeline_of_a_running_archiver_stays_after_a_backup_in_another_timeline() {
 }
 
 #[test]
+fn wrong_time_of_a_backup_removes_no_newer_backup() {
+    let rest = |zxid, time, policy| {
+        let mut catalog = timeline(&[10, 20, 30, 40], &[]);
+        change(&mut catalog, zxid, |backup| backup.time_ms = minutes(time));
+        contents(&pruned(&catalog, policy, minutes(40))).0
+    };
+    assert_eq!(rest(10, 5000, policy(None, Some(1))), [40]);
+    assert_eq!(rest(40, -5000, policy(None, Some(2))), [30, 40]);
+    assert_eq!(rest(10, 5000, policy(Some(15), None)), [10, 30, 40]);
+    assert_eq!(rest(30, -5000, policy(Some(25), None)), [20, 30, 40]);
+}
+
+#[test]
+fn backup_from_the_future_does_not_displace_a_later_one_of_the_same_state() {
+    let mut catalog = timeline(&[10], &[]);
+    catalog.add_backup(Backup { id: "ahead".into(), time_ms: minutes(5000), ..backup(10, 10) });
+    assert_eq!(pruned(&catalog, policy(None, Some(1)), minutes(10)).backups[0], backup(10, 10));
+}
+
+#[test]
+fn both_timelines_stay_while_their_order_is_ambiguous() {
+    let mut catalog = with_timeline(timeline(&[10], &[]), &[20, 30], &[]);
+    change(&mut catalog, 10, |backup| backup.time_ms = minutes(35));
+    assert_eq!(contents(&pruned(&catalog, policy(None, Some(1)), minutes(35))).0, [10, 30]);
+}
+
+#[test]
+fn clock_that_is_ahead_does_not_shorten_the_period() {
+    let mut catalog = timeline(&[10, 25, 45], &[10, 20, 30, 40, 50]);
+    let rest =
+        |catalog: &Catalog| contents(&pruned(catalog, policy(Some(10), None), minutes(9000)));
+    assert_eq!(rest(&catalog), (vec![25, 45], vec![30, 40, 50]));
+    // The servers' clocks are ahead too, and only the store's is right.
+    catalog.markers.push(marker(10, 50, 9000));
+    catalog.modified_ms = Some(minutes(50));
+    assert_eq!(rest(&catalog), (vec![25, 45], vec![30, 40, 50]));
+}
+
+#[test]
 fn timelines_of_two_running_archivers_both_stay() {
     let catalog = with_timeline(timeline(&[10], &[10, 20]), &[11], &[11, 21]);
     assert_eq!(retention::plan(&catalog, policy(None, Some(1)), minutes(22)).objects(), 0);
@@ -63,15 +105,21 @@ fn objects_without_a_backup_stay_while_the_backup_may_be_running() {
     catalog.segments.push(segment(50, 50, 60));
     let key = backup(50, 50).snapshot.key;
     catalog.unfinished.push(Entry { key, bytes: 1, modified_ms: minutes(60) });
-    let objects = |now_ms| retention::plan(&catalog, policy(Some(1), Some(1)), now_ms).objects();
-    assert_eq!(objects(minutes(60) + LEFTOVER_AGE_MS), 0);
-    assert_eq!(objects(minutes(61) + LEFTOVER_AGE_MS), 2);
+    let objects = |age_minutes| {
+        let later = age_minutes + LEFTOVER_AGE_MS / minutes(1);
+        let catalog = with_timeline(catalog.clone(), &[later], &[]);
+        retention::plan(&catalog, Policy::default(), minutes(later)).objects()
+    };
+    assert_eq!((objects(60), objects(61)), (0, 2));
+    assert_eq!(retention::plan(&catalog, Policy::default(), 9 * LEFTOVER_AGE_MS).objects(), 0);
 }
 
 #[test]
 fn log_stays_while_a_manifest_is_unreadable() {
     let mut catalog = timeline(&[10, 30], &[10, 20, 30, 40]);
-    catalog.unreadable.push(Unreadable { key: backup(10, 15).manifest_key(), problem: "".into() });
+    catalog
+        .unreadable
+        .push(Unreadable { key: backup(10, 15).manifest_key(), ..damaged(backup(10, 15)) });
     let rest = pruned(&catalog, policy(None, Some(1)), minutes(40));
     assert_eq!(contents(&rest), (vec![30], vec![20, 30, 40]));
 }
@@ -92,7 +140,8 @@ fn catalogs() -> impl Strategy<Value = Catalog> {
             let others = Vec::from_iter(others.filter(|it| !catalog.segments.contains(it)));
             catalog.segments.extend(others);
             let end = cuts[cuts.len() - 1].max(other_cuts[other_cuts.len() - 1]);
-            catalog.markers.extend((idle > 10).then(|| marker(start, end, end + idle)));
+            let is_idle = idle > 10 && catalog.backups.iter().all(|it| it.position.zxid.0 <= end);
+            catalog.markers.extend(is_idle.then(|| marker(start, end, end + idle)));
         }
         if lost < catalog.segments.len() {
             catalog.segments.remove(lost);

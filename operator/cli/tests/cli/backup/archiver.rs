@@ -91,21 +91,32 @@ fn archiver_adopts_a_created_backup_and_prunes_the_older_one() {
 }
 
 #[test]
-fn two_archivers_with_frequent_backups_keep_the_archive_intact() {
+fn two_archivers_keep_the_archive_intact_and_keep_what_either_keeps() {
     let (server, store) = (voter(""), Store::new());
     store.backup(&server);
-    let archivers = ["--interval=20ms", "--interval=70ms"]
-        .map(|interval| store.archiver(&server, &[interval, "--backup-interval=300ms"]));
-    archivers.iter().for_each(|archiver| drop(archiver.catch_up()));
+    let settings = [["--interval=70ms", "--keep-for=1h"], ["--interval=20ms", "--keep-last=1"]];
+    let [keeping, pruning] = settings.map(|[interval, retention]| {
+        let archiver = store.archiver(&server, &[interval, retention, "--backup-interval=300ms"]);
+        archiver.catch_up();
+        archiver
+    });
+    let start = keeping.catch_up();
     let mut paths = Vec::new();
-    for archiver in archivers.iter().cycle().take(4) {
+    for archiver in [&keeping, &pruning].into_iter().cycle().take(4) {
         paths.push(format!("/{}", paths.len()));
         server.run(&["create", &paths[paths.len() - 1]]).success();
         let backups = archiver.wait_for_reason("Archiving")["lastBackup"].clone();
         archiver.wait_for("another backup", |status| status["lastBackup"] != backups);
     }
-    std::thread::scope(|scope| archivers.map(|it| drop(scope.spawn(|| it.terminate()))));
-    assert_eq!(count(&store.list()[0], "ranges"), 1);
+    let archive = store.list().remove(0);
+    assert_eq!((count(&archive, "gaps"), count(&archive, "problems")), (0, 0), "{archive}");
+    assert_eq!(store.restored(&["--to", text(&start, "archivedUntil")]), [""; 0]);
+    store.run(&["backup", "verify"]).success();
+
+    // The retention of a killed archiver expires.
+    drop(keeping);
+    pruning.wait_for("pruning", |status| status["backups"] == 1);
+    pruning.terminate();
     assert_eq!(store.restored(&["--to", "latest"]), paths);
     store.run(&["backup", "verify"]).success();
 }

@@ -1,5 +1,6 @@
 //! Archives of servers whose history does not continue the archived one.
 
+use std::net::TcpListener;
 use std::process::Command;
 
 use super::setup::{Store, count, standalone, text, voter, wait_for};
@@ -91,7 +92,10 @@ fn purged_log_starts_a_new_timeline_after_a_reported_gap() {
         let oldest = starts.min();
         if oldest > Some(end + 1) { Ok(()) } else { Err(format!("the log starts at {oldest:?}")) }
     });
-    let status = store.archiver(&server, &[FAST]).catch_up();
+    // A hung server may still have the log, but the archiver does not wait for it.
+    let hung = TcpListener::bind("127.0.0.1:0").unwrap();
+    let servers = format!("--server={},{}", hung.local_addr().unwrap(), server.address);
+    let status = store.archiver(&server, &[FAST, &servers]).catch_up();
     assert_ne!(status["timeline"], first["timeline"]);
     assert_eq!((count(&status, "ranges"), &status["gaps"][0]["fromTime"]), (2, &first["time"]));
     assert!(store.run(&["backup", "list"]).success().contains("\nGap: "));

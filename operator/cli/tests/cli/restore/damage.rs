@@ -40,6 +40,7 @@ fn intact_archive_passes_verification() {
     let archive = Generated::new();
     let report = archive.run(&["backup", "verify", "store"]).success();
     assert!(report.contains("2 backups and 3 log segments with 30 transactions"), "{report}");
+    assert!(!report.contains("WARNING"), "{report}");
     fs::create_dir(archive.path("empty")).unwrap();
     assert!(archive.run(&["backup", "verify", "empty"]).failure(3).contains("has no backups"));
 }
@@ -104,6 +105,36 @@ fn backup_from_a_discarded_history_is_named_and_avoided() {
         assert!(restored.stderr.contains(object), "{restored:?}");
         let summary = restored.success();
         assert!(summary.contains(BACKUPS[1]) && summary.contains("0x200000002"), "{summary}");
+    }
+}
+
+#[test]
+fn wrong_clock_is_reported_and_gives_the_right_state_or_the_candidates() {
+    let with_time = |changed: u32, time_ms: i64| {
+        Generated::with(|counter, payload| {
+            let mut bytes = payload.to_vec();
+            if counter == changed {
+                bytes[20..28].copy_from_slice(&time_ms.to_be_bytes());
+            }
+            Bytes::from(bytes)
+        })
+    };
+    let to = |archive: &Generated, time_ms| {
+        archive.restore(&["--to", &backup::time::format(time_ms), "--ignore-digest", "--dry-run"])
+    };
+    for (archive, exact, ambiguous, candidates) in [
+        (with_time(32, 3_600_000), [15, 30, 36], 32, [31, 32]),
+        (with_time(20, 3_600_000), [15, 21, 36], 20, [19, 20]),
+        (with_time(35, -3_600_000), [36, 38, 40], 15, [15, 35]),
+    ] {
+        for counter in exact {
+            let restored = to(&archive, counter.into()).success();
+            assert!(restored.contains(&format!("zxid {} ", zxid(counter))), "{restored}");
+        }
+        let error = to(&archive, ambiguous).failure(3);
+        assert!(error.contains(&candidates.map(zxid).join(" or ")), "{error}");
+        let report = archive.run(&["backup", "verify", "store"]).success();
+        assert!(report.contains("WARNING     the time goes backwards"), "{report}");
     }
 }
 

@@ -114,6 +114,7 @@ impl Generated {
             duration_ms: 0,
             server_version: String::new(),
             labels: [("backup".to_owned(), "nightly".to_owned())].into(),
+            follows: None,
         };
         self.put(&backup.manifest_key(), &backup.encode());
     }

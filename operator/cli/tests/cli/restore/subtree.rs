@@ -61,26 +61,39 @@ fn old_deletion_is_not_undone_in_place_of_one_that_is_not_archived_yet() {
     let by_deletion = ["--path", "/app", "--before-delete"];
     let plan = source.restore(&[&by_deletion[..], &["--dry-run"]].concat()).success();
     assert!(plan.starts_with("create /app/old\n"), "{plan}");
-    for script in ["delete /app", "create /app"] {
-        source.server.shell(script).success();
-        assert!(source.restore(&by_deletion).failure(3).contains("is not archived yet"));
-    }
-    assert_eq!(source.server.run(&["ls", "/app"]).success(), "");
+    source.server.shell("create /app/new\ndeleteall /app").success();
+    restore_while_the_archiver_resumes(&mut source, "/app");
+    assert_eq!(source.server.run(&["ls", "/app"]).success(), "new\n");
+}
+
+fn restore_while_the_archiver_resumes(source: &mut Archiving, path: &str) {
+    let arguments = ["restore", &source.store, "--path", path, "--before-delete"];
+    let mut command = source.server.command(&arguments);
+    let restore = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
+    let mut restore = restore.expect("the binary starts");
+    let mut notes = BufReader::new(restore.stderr.take().expect("it is a pipe")).lines();
+    let has_waited = notes.any(|line| line.is_ok_and(|it| it.contains("Waiting for the archiver")));
+    source.resume_archiver();
+    assert!(restore.wait().expect("it ends").success() && has_waited);
+    source.stop_archiver();
 }
 
 #[test]
-fn restore_waits_for_a_creation_and_deletion_that_are_not_archived_yet() {
+fn restore_waits_for_a_deletion_that_is_not_archived_yet() {
     let mut source = Archiving::start("");
-    source.write("create /app old\ndelete /app");
+    source.write("create /app old");
     source.stop_archiver();
-    source.server.shell("create /app new\ndelete /app").success();
-    let arguments = ["restore", &source.store, "--path", "/app", "--before-delete"];
-    let mut command = source.server.command(&arguments);
-    let mut restore = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-    let mut notes = BufReader::new(restore.stderr.take().unwrap()).lines();
-    let has_waited = notes.any(|line| line.unwrap().contains("Waiting for the archiver"));
-    source.resume_archiver();
-    assert!(restore.wait().unwrap().success() && has_waited);
+    source.server.shell("delete /app").success();
+    // This backup is later than the deletion, but does not show it.
+    let mut create = source.server.command(&["backup", "create", &source.store, "--digest"]);
+    run(create.args(["--user", "super"]).env("ZABCLI_PASSWORD", "test"), b"").success();
+    let listing = run(&mut zab(&["backup", "list", &source.store]), b"").success();
+    assert!(!listing.contains("Gap:"), "{listing}");
+    restore_while_the_archiver_resumes(&mut source, "/app");
+    assert_eq!(source.server.run(&["get", "/app"]).success(), "old");
+
+    source.server.shell("delete /app\ncreate /app new\ndelete /app").success();
+    restore_while_the_archiver_resumes(&mut source, "/app");
     assert_eq!(source.server.run(&["get", "/app"]).success(), "new");
 }
 
