@@ -122,13 +122,16 @@ fn two_archivers_keep_the_archive_intact_and_keep_what_either_keeps() {
 }
 
 mod s3 {
+    use std::io::{Read as _, Write as _};
+    use std::net::{Shutdown, TcpListener, TcpStream};
+
     use testkit::s3::{ACCESS_KEY_ID, S3Server, SECRET_ACCESS_KEY};
 
     use super::*;
 
     #[test]
     #[ignore = "needs SeaweedFS; the stage s3 of make test runs it"]
-    fn archiver_reads_changed_keys_and_writes_to_a_bucket() {
+    fn archiver_reads_changed_keys_and_continues_without_deletes() {
         let (bucket, server, mut store) = (S3Server::start(), voter(""), Store::new());
         let keys = store.path("");
         std::fs::write(keys.join("AWS_ACCESS_KEY_ID"), ACCESS_KEY_ID).unwrap();
@@ -148,5 +151,38 @@ mod s3 {
         archiver.wait_for("pruning", |it| it["lastBackup"] == created && it["backups"] == 1);
         archiver.terminate();
         assert_eq!(store.restored(&["--to", "latest"]), ["/archived"]);
+
+        store.environment[0].1 = gateway_without_deletes(&bucket);
+        let archiver = store.archiver(&server, &[FAST, "--keep-last=1"]);
+        store.backup(&server);
+        archiver.wait_for("a refusal", |it| text(it, "message").contains("cannot delete"));
+        server.run(&["create", "/refused"]).success();
+        archiver.catch_up();
+        archiver.terminate();
+        assert_eq!(store.restored(&["--to", "latest"]), ["/archived", "/refused"]);
+    }
+
+    /// Forwards requests to `server`, but refuses to delete. Returns the endpoint.
+    fn gateway_without_deletes(server: &S3Server) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+        let (endpoint, server) = (listener.local_addr().expect("it is bound"), server.address());
+        let forward = move |mut client: TcpStream| {
+            let (mut server, mut buffer) = (TcpStream::connect(server)?, [0; 4096]);
+            let (mut from, mut to) = (server.try_clone()?, client.try_clone()?);
+            std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+            while let bytes @ 1.. = client.read(&mut buffer)? {
+                match buffer.starts_with(b"DELETE ") {
+                    true => write!(client, "HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n")?,
+                    false => server.write_all(&buffer[..bytes])?,
+                }
+            }
+            server.shutdown(Shutdown::Both)
+        };
+        std::thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                std::thread::spawn(move || forward(client));
+            }
+        });
+        format!("http://{endpoint}")
     }
 }
