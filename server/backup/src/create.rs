@@ -184,7 +184,7 @@ impl Pending {
     }
 }
 
-/// Returns the next chunk. Fails if it takes longer than `pause` while a server of `source` answers.
+/// Returns the next chunk. Fails after `pause` if a server of `source` answers.
 async fn next_chunk(
     snapshot: &mut Snapshot,
     (source, pause): (&Source, Duration),

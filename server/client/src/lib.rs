@@ -27,11 +27,11 @@ mod transport;
 mod watches;
 
 mod options;
+mod probe;
 mod results;
 
 mod call;
 mod connection;
-mod probe;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};

@@ -56,8 +56,8 @@ pub(super) async fn http_get(api: &ApiServer, pod: &str, path: &str) -> Result<S
 }
 
 /// Listens on a loopback port until the process ends. Each connection goes to a server that is
-/// ready at that time, so a session survives a rolling restart. The voters are used in rotation, so that a
-/// client can leave one that is hung but still ready.
+/// ready at that time, so a session survives a rolling restart. The voters are used in rotation,
+/// so that a client can leave one that is hung but still ready.
 pub(super) async fn listen(api: ApiServer, ensemble: Ensemble) -> Result<SocketAddr> {
     // The first port-forward is opened here, so that the user sees why it fails.
     let mut first = Some(open_ready(&api, &ensemble, 0).await?);

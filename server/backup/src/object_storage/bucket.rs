@@ -23,7 +23,7 @@ pub(super) struct Bucket {
 }
 
 impl Bucket {
-    /// Runs `write`, and repeats it with checksums if the bucket may have refused it for their lack.
+    /// Runs `write`, and repeats it with checksums if the bucket seems to need them.
     async fn write<T, F: Future<Output = object_store::Result<T>>>(
         &self,
         write: impl Fn(Arc<dyn ObjectStore>) -> F,
