@@ -184,6 +184,7 @@ impl Reason {
             | Self::Serving
             | Self::SharedNode
             | Self::TlsRequired
+            | Self::TreeFull
             | Self::UpToDate
             | Self::Valid
             | Self::ZoneTooBig => After(SHORT, CHECK_SERVERS),

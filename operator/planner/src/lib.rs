@@ -45,6 +45,7 @@ pub mod backup_pods;
 pub mod objects;
 pub mod server;
 
+pub mod full_tree;
 pub mod network_policy;
 pub mod pod_problems;
 pub mod quorum_view;

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use crate::crd::status::Position;
 use crate::desired::Desired;
+use crate::full_tree::FullTree;
 use crate::inventory::Readiness;
 use crate::pod_problems::PodProblems;
 use crate::quorum::{ServerId, majority};
@@ -39,6 +40,8 @@ pub struct Memory {
     samples: BTreeMap<ServerId, ServerSample>,
     /// The problems of all pods, including pods of non-members.
     pub(crate) pod_problems: PodProblems,
+    /// Whether the leader refuses writes for lack of memory.
+    pub(crate) full_tree: FullTree,
     /// How long each wait and error has made no progress.
     pub(crate) timers: Timers,
     /// How the most recent request to the leader failed, if it did.
@@ -136,7 +139,10 @@ impl Memory {
         let steady = (uptime.saturating_sub(settled_at) >= FLAPPING_AFTER).then(steady).flatten();
         let agreed_for = if steady.is_some() { desired.agreement() } else { agreed_for };
         let history = History { agreed_for, steady, committed: self.committed, ages };
+        let leader = servers.iter().find(|server| server.member.id == leader_view.leader);
+        let report = leader.and_then(|leader| leader.report.as_ref());
         let next = Self {
+            full_tree: report.map_or(self.full_tree, |it| self.full_tree.observe(it, uptime)),
             settled_at,
             in_sync_since,
             agreed: Some((leader_view.clone(), since)),

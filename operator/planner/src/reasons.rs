@@ -41,7 +41,7 @@ string_enum! {
         Available,
         /// Whether a change is in progress.
         Progressing,
-        /// Whether a server is down, a step failed or a rollout is halted.
+        /// Whether a server is down, a step failed, a rollout is halted or the tree is full.
         Degraded,
         /// Whether a majority follows one leader.
         QuorumHealthy,
@@ -253,6 +253,8 @@ string_enum! {
         TlsRequired,
         /// Too few servers are observable.
         TooFewSeen,
+        /// The leader refuses writes because the tree has reached its memory budget.
+        TreeFull,
         /// Claims without the operator's annotations may hold data.
         UnmarkedVolumes,
         /// A ready server does not respond to the operator.

@@ -50,6 +50,34 @@ pub struct ServerReport {
     pub quorum_tls: Option<LoadedCertificates>,
     /// The state of a server that belongs to a standby.
     pub standby: Option<StandbyReport>,
+    /// The memory of the data tree, if the server reports it.
+    pub tree: Option<TreeMemory>,
+}
+
+/// The memory of a server's data tree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TreeMemory {
+    /// The size of the tree.
+    pub used_bytes: i64,
+    /// The size at which the server refuses writes that enlarge the tree, while it is the leader.
+    pub budget_bytes: i64,
+    /// The number of writes that the server has refused for that reason.
+    pub refused_writes: i64,
+}
+
+impl TreeMemory {
+    fn read(samples: &[Sample<'_>]) -> Option<Self> {
+        let value = |name: &str| {
+            let mut named = samples.iter().filter(|sample| sample.name == name);
+            let sample = named.find(|it| it.label("budget").is_none_or(|name| name == "tree"))?;
+            integer(name, sample.value).ok()
+        };
+        Some(Self {
+            used_bytes: value("zab_memory_used_bytes")?,
+            budget_bytes: value("zab_memory_budget_bytes")?,
+            refused_writes: value("zab_memory_writes_refused_total")?,
+        })
+    }
 }
 
 /// The certificates that a server uses now.
@@ -176,6 +204,7 @@ impl ServerReport {
             client_tls: None,
             quorum_tls: None,
             standby: None,
+            tree: TreeMemory::read(&samples),
         })
     }
 
@@ -290,6 +319,10 @@ zab_voter_lag_transactions{id="3"} 1400
 zab_serving 1
 zab_recovery_progress_ratio 1
 zab_build_info{version="0.1.0 \"}\" x",revision="abc"} 1
+zab_memory_budget_bytes{budget="connections"} 5
+zab_memory_budget_bytes{budget="tree"} 900
+zab_memory_used_bytes{budget="tree"} 800
+zab_memory_writes_refused_total 7
 avg_latency 0.5 1700000000000
 "#;
 
@@ -303,6 +336,8 @@ avg_latency 0.5 1700000000000
         assert_eq!(report.voters, [ServerId(1), ServerId(2), ServerId(3)].into());
         assert_eq!(report.synced, [ServerId(1), ServerId(2)].into());
         assert_eq!(report.version.as_deref(), Some("0.1.0 \"}\" x"));
+        let tree = TreeMemory { used_bytes: 800, budget_bytes: 900, refused_writes: 7 };
+        assert_eq!(report.tree, Some(tree));
     }
 
     #[test]

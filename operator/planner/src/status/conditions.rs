@@ -29,7 +29,7 @@ pub(super) fn findings(
     let report = &plan.report;
     let quorum = standby::quorum(report).unwrap_or_else(|| quorum::healthy(report));
     let progressing = progress::progressing(plan, outcome, status);
-    let degraded = progress::degraded(report, outcome, &inventory.recorded);
+    let degraded = progress::degraded(plan, outcome, &inventory.recorded);
     let membership = spec::membership(report);
     let stalled = progress::stalled(plan, outcome, &inventory.recorded);
     let storage = spec::storage(inventory, report, outcome);

@@ -417,6 +417,7 @@ impl Servers {
             client_tls: None,
             quorum_tls: None,
             standby: None,
+            tree: None,
         })
     }
 }
@@ -442,5 +443,6 @@ fn held((id, hold): &(ServerId, HoldReason)) -> ServerReport {
         client_tls: None,
         quorum_tls: None,
         standby: None,
+        tree: None,
     }
 }

@@ -13,6 +13,7 @@ use planner::inventory::{ContainerState, Kind};
 use planner::memory::Memory;
 use planner::names;
 use planner::quorum::ServerId;
+use planner::server_report::TreeMemory;
 use serde_json::json;
 
 use crate::ensemble::is_observer;
@@ -75,7 +76,7 @@ impl Runner for Script {
             "standby" => standby::command(world, &mut args, &mut output)?,
             "restore" => output = world.restore_command(pos(&mut args)?, args.next_pos()),
             "pools" => print_pools(world, &mut output)?,
-            "conditions" => print_conditions(world, &mut output)?,
+            "conditions" => print_conditions(world, args.next_pos(), &mut output)?,
             "tls" => writeln!(output, "{}", world.describe_tls().join("\n"))?,
             "volumes" => writeln!(output, "{}", world.describe_volumes().join("\n"))?,
             "writes" => {
@@ -155,6 +156,9 @@ fn edit(world: &mut World, key: &str, value: &str) -> Result<(), Box<dyn Error>>
         "template" => {
             let template = serde_json::from_str(value)?;
             world.edit(|spec| spec.pods.template = Some(template));
+        }
+        "resources" => {
+            world.edit(|spec| spec.pods.resources = serde_json::from_str(value).unwrap());
         }
         "claim" => world.edit(|spec| {
             spec.storage.data.annotations.insert(text, "mine".to_owned());
@@ -278,6 +282,12 @@ fn persistent_fault(
         },
         "lock-image" => world.locked_image = Some(pos(args)?.to_owned()),
         "loaded" => world.loaded = Some(pos(args)?.parse::<f64>()? / 100.0),
+        "tree" => {
+            let mut number = |key| args.take_key(key).unwrap_or("0").parse::<i64>();
+            let (used_bytes, budget_bytes) = (number("used")? << 20, number("budget")? << 20);
+            let refused_writes = number("refused")?;
+            world.tree = Some(TreeMemory { used_bytes, budget_bytes, refused_writes });
+        }
         "skip-days" => world.skip_days(pos(args)?.parse()?),
         "delete-certificates" => world.delete_certificates(pos(args)?),
         "certificate" => {
@@ -413,8 +423,13 @@ fn reconcile(world: &mut World, limit: usize, output: &mut String) -> Result<(),
     Ok(())
 }
 
-fn print_conditions(world: &World, output: &mut String) -> Result<(), Box<dyn Error>> {
-    for condition in world.status().conditions {
+fn print_conditions(
+    world: &World,
+    only: Option<&str>,
+    output: &mut String,
+) -> Result<(), Box<dyn Error>> {
+    let conditions = world.status().conditions.into_iter();
+    for condition in conditions.filter(|it| only.is_none_or(|only| it.type_ == only)) {
         let (type_, status) = (condition.type_, condition.status);
         writeln!(output, "{type_}={status} {}: {}", condition.reason, condition.message)?;
     }

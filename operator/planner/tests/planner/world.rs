@@ -37,6 +37,7 @@ use planner::outcome::Outcome;
 use planner::plan::step::Step;
 use planner::plan::{Clock, Plan, plan};
 use planner::revision::Revision;
+use planner::server_report::TreeMemory;
 use planner::stalls::memory_after;
 use planner::status::status;
 use serde_json::{Value, json};
@@ -154,6 +155,8 @@ pub(crate) struct World {
     pub(crate) stop_causes: BTreeMap<String, (String, String)>,
     /// The progress of servers that are loading their data, from 0 to 1.
     pub(crate) loaded: Option<f64>,
+    /// The memory of the tree, as all servers report it.
+    pub(crate) tree: Option<TreeMemory>,
     /// Whether a server has received writes as part of a standby.
     pub(crate) has_followed: bool,
     pub(crate) restores: restores::Restores,
@@ -203,6 +206,7 @@ impl World {
             conflicting: None,
             stop_causes: BTreeMap::new(),
             loaded: None,
+            tree: None,
             has_followed: false,
             restores: Default::default(),
             pki: Pki::default(),

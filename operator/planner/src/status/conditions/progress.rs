@@ -100,7 +100,8 @@ fn current_activity(report: &Report, outcome: &Outcome, status: &ZabClusterStatu
     }
 }
 
-pub(super) fn degraded(report: &Report, outcome: &Outcome, recorded: &ZabClusterStatus) -> Finding {
+pub(super) fn degraded(plan: &Plan, outcome: &Outcome, recorded: &ZabClusterStatus) -> Finding {
+    let report = &plan.report;
     let finding =
         |status, reason, message| Finding::new(ConditionType::Degraded, status, reason, message);
     if let Phase::Halted(halt) = &report.rollout.phase {
@@ -141,14 +142,37 @@ pub(super) fn degraded(report: &Report, outcome: &Outcome, recorded: &ZabCluster
             "The servers are starting for the first time.".to_owned(),
         );
     }
+    let full_tree = full_tree_message(plan);
     if let Some(message) = down(report.servers.iter()) {
-        return finding(ConditionStatus::True, Reason::MembersDown, message);
+        let full_tree = full_tree.map(|message| format!(" {message}")).unwrap_or_default();
+        return finding(ConditionStatus::True, Reason::MembersDown, message + &full_tree);
+    }
+    if let Some(message) = full_tree {
+        return finding(ConditionStatus::True, Reason::TreeFull, message);
     }
     if let Some(wait) = report.wait(&[Reason::NameTaken]) {
         return finding(ConditionStatus::True, wait.reason, wait.message.clone());
     }
     let voters = report.servers.iter().filter(|server| server.has_vote).count();
     finding(ConditionStatus::False, Reason::AllUp, format!("{} up.", all_servers_are(voters)))
+}
+
+/// Returns a message if the leader refuses writes for lack of memory. It names the field that
+/// determines the budget.
+fn full_tree_message(plan: &Plan) -> Option<String> {
+    let budget = match plan.memory.full_tree.exhausted_budget_bytes()? {
+        bytes @ ..0x10_0000 => format!("{bytes} bytes"),
+        bytes => format!("{} MiB", bytes >> 20),
+    };
+    let limit = "spec.pods.resources.limits.memory";
+    let config = &plan.report.desired.servers.config;
+    let key = ["zab.treeBytes", "zab.memoryBytes"].into_iter().find(|it| config.contains_key(*it));
+    let field =
+        key.map_or(limit.to_owned(), |it| format!("spec.config.{it}, and {limit} to match"));
+    Some(format!(
+        "The data tree has reached its memory budget of {budget}, so writes that enlarge it fail \
+         with QuotaExceeded. Delete znodes, or raise {field}."
+    ))
 }
 
 /// Whether servers are down only because they start for the first time. The ensemble forms with the

@@ -139,7 +139,7 @@ impl World {
                 None => report,
             });
         report
-            .map(|report| self.with_certificates(pod, report))
+            .map(|report| self.with_certificates(pod, ServerReport { tree: self.tree, ..report }))
             .ok_or_else(|| "no connection".to_owned())
     }
 
