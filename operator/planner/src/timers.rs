@@ -14,6 +14,9 @@ const FORGET_AFTER: Duration = Duration::from_mins(2);
 /// A cause that lasts longer without a break is not intermittent. A kubelet backs off for at most
 /// five minutes.
 const INTERMITTENT_MAX: Duration = Duration::from_mins(7);
+/// How long the operator may take to replace a failing pod after an edit of the spec. Its cause
+/// can disappear and return meanwhile, because some reconciles only update objects.
+const EDIT_TAKES: Duration = Duration::from_mins(1);
 /// The most that one reconcile adds to a timer. Time in which the operator was not running must not
 /// count.
 const TICK_MAX: Duration = Duration::from_mins(1);
@@ -96,6 +99,8 @@ pub struct Timers {
     timers: Vec<Timer>,
     /// The uptime and the spec generation at the previous reconcile.
     previous: Option<(Duration, i64)>,
+    /// The uptime at which the generation last changed.
+    edited_at: Option<Duration>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -144,11 +149,14 @@ impl Timers {
             });
         }
         timers.extend(old.into_iter().filter_map(|timer| timer.miss(observation)));
+        let edited_at = (generation != observation.generation).then_some(observation.uptime);
+        let edited_at = edited_at.or(self.edited_at);
         for timer in &mut timers {
             // After an edit of the spec, a cause that disappears has probably been fixed.
-            timer.returned = timer.returned.filter(|_| generation == observation.generation);
+            timer.returned =
+                timer.returned.filter(|at| edited_at.is_none_or(|edit| *at >= edit + EDIT_TAKES));
         }
-        Self { timers, previous: Some((observation.uptime, observation.generation)) }
+        Self { timers, previous: Some((observation.uptime, observation.generation)), edited_at }
     }
 
     /// Returns the most important cause that is past its deadline. An intermittent cause still
