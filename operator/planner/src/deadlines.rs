@@ -127,11 +127,7 @@ impl Reason {
                 NEW_NODE,
                 "check the servers' nodes, and that the operator can reach the pods on port 7000",
             ),
-            Self::ResizeRefused | Self::Resizing => After(
-                START,
-                "check the events of the PVCs; if one reports FileSystemResizePending, \
-                 restart the servers with a new spec.rollout.restartNonce",
-            ),
+            Self::ResizeRefused | Self::Resizing => After(START, "check the events of the PVCs"),
             Self::Founding | Self::StandbySyncing | Self::Starting => After(START, CHECK_SERVERS),
             Self::SourceUnreachable => After(
                 SHORT,

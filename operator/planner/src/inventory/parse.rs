@@ -24,6 +24,9 @@ use crate::revision::Revision;
 /// The kubelet's reason for a container that the kernel killed for lack of memory.
 pub const OUT_OF_MEMORY: &str = "OOMKilled";
 
+/// The condition of a PVC whose volume has grown, but whose file system has not.
+pub const RESIZE_PENDING: &str = "FileSystemResizePending";
+
 /// Parses the bootstrap ConfigMap of the `ZabCluster` with this `name` and `uid`.
 ///
 /// # Errors
@@ -168,7 +171,7 @@ pub fn volume(claim: PersistentVolumeClaim) -> (String, Volume) {
     let problem = status.and_then(|status| status.conditions.as_ref()).and_then(|conditions| {
         let resizing = ["ControllerResizeError", "NodeResizeError"];
         let error = conditions.iter().find(|c| resizing.contains(&c.type_.as_str()));
-        let pending = conditions.iter().find(|c| c.type_ == "FileSystemResizePending");
+        let pending = conditions.iter().find(|c| c.type_ == RESIZE_PENDING);
         error.and_then(|error| error.message.clone()).or_else(|| Some(pending?.type_.clone()))
     });
     let may_hold_data = claim.spec.as_ref().is_some_and(|spec| {

@@ -14,6 +14,7 @@ use crate::crd::spec::WhenScaled;
 use crate::desired::Desired;
 use crate::drift::quantity;
 use crate::ensemble::{Ensemble, Member};
+use crate::inventory::parse::RESIZE_PENDING;
 use crate::inventory::{Inventory, Kind, ObjectKey, Volume};
 use crate::names;
 
@@ -48,6 +49,7 @@ pub fn plan(
     let mut pending = Vec::new();
     let mut resized = 0;
     let mut sizes = BTreeSet::new();
+    let mut to_restart = BTreeSet::new();
     let claims = ensemble.members.iter().flat_map(|member| desired.storage.claims(&member.pod));
     for (name, claim) in claims {
         let size = &claim.size;
@@ -71,6 +73,10 @@ pub fn plan(
             let detail = volume.resize_problem.as_ref().map(|detail| format!(": {detail}"));
             pending.push(format!("{name}{}", detail.unwrap_or_default()));
             sizes.insert(size.as_str());
+            if volume.resize_problem.as_deref() == Some(RESIZE_PENDING) {
+                let set = names::pod(&name).and_then(|pod| pod.rsplit_once('-'));
+                to_restart.extend(set.map(|(set, _)| format!("statefulset/{set}")));
+            }
         } else {
             resized += 1;
         }
@@ -78,10 +84,19 @@ pub fn plan(
     if pending.is_empty() {
         return Resize::Done;
     }
+    let restart = (!to_restart.is_empty()).then(|| {
+        format!(
+            " Some drivers grow a file system only when its pod restarts. If this lasts for two \
+             minutes, run: kubectl -n {} rollout restart {}.",
+            desired.namespace,
+            Vec::from_iter(to_restart).join(" ")
+        )
+    });
     let message = format!(
-        "Waiting for these PVCs to expand to {}: {}.",
+        "Waiting for these PVCs to expand to {}: {}.{}",
         Vec::from_iter(sizes).join(" or "),
-        pending.join(", ")
+        pending.join(", "),
+        restart.unwrap_or_default()
     );
     Resize::InProgress { message, resized }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use planner::inventory::parse::RESIZE_PENDING;
 use planner::inventory::{Kind, ObjectKey, ObjectVersion};
 use planner::members_json::MemberTable;
 use planner::names;
@@ -340,7 +341,10 @@ impl World {
         }
         if let Some(size) = size {
             volume.requested = size.to_owned();
-            volume.capacity = Some(size.to_owned());
+            match volume.storage_class.as_deref() {
+                Some("offline") => volume.resize_problem = Some(RESIZE_PENDING.to_owned()),
+                _ => volume.capacity = Some(size.to_owned()),
+            }
         }
         volume.resource_version = version;
         Ok(())

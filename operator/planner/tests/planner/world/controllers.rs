@@ -168,6 +168,11 @@ impl World {
         claims.retain(|claim| {
             mounts.iter().any(|it| *claim == format!("{}-{name}", it["name"].as_str().unwrap()))
         });
+        for volume in self.volumes.iter_mut().filter(|it| claims.contains(it.0)).map(|it| it.1) {
+            if volume.resize_problem.take().is_some() {
+                volume.capacity = Some(volume.requested.clone());
+            }
+        }
         let version = self.unique();
         let annotation =
             |name: &str| template["metadata"]["annotations"][name].as_str().unwrap().to_owned();
