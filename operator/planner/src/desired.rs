@@ -99,6 +99,8 @@ pub struct Desired {
     pub newer_image: Option<String>,
     /// Whether pods get default resource requests, as those of a new ensemble do.
     pub has_pod_defaults: bool,
+    /// Whether the servers already run as the default user, who therefore owns their files.
+    pub has_default_user: bool,
     /// The validation error, if the spec is invalid. An invalid spec changes nothing.
     pub problem: Option<SpecError>,
     /// `spec.storage`, without labels and annotations that are reserved for the operator.
@@ -172,6 +174,7 @@ impl Desired {
             image_defaults,
             newer_image: None,
             has_pod_defaults: true,
+            has_default_user: false,
             classes: spec.storage.classes(),
             storage: Storage {
                 data: without_reserved_keys(spec.storage.data.clone()),

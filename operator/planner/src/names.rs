@@ -50,6 +50,8 @@ pub const RESTORED_ANNOTATION: &str = "zab.dev/restored";
 pub const LAST_GOOD_ANNOTATION: &str = "zab.dev/last-good";
 /// The claim annotation that says that the ensemble's pods have default resource requests.
 pub const POD_DEFAULTS_ANNOTATION: &str = "zab.dev/pod-defaults";
+/// The claim annotation that says that the ensemble's pods run as the default user.
+pub const DEFAULT_USER_ANNOTATION: &str = "zab.dev/default-user";
 /// The pod template annotation in which `kubectl rollout restart` writes the time.
 pub const RESTARTED_AT_ANNOTATION: &str = "kubectl.kubernetes.io/restartedAt";
 /// The StatefulSet annotation with the [`RESTARTED_AT_ANNOTATION`] that an earlier release ignored.

@@ -1,5 +1,6 @@
 //! Builds Kubernetes objects from the desired state, with one file per kind.
 
+pub mod security_context;
 mod standby;
 
 pub mod certificate;

@@ -521,3 +521,33 @@ fn thread_count_of_a_pool_follows_its_own_request_unless_the_config_sets_it() {
         assert_eq!([sizing(&voters).1, sizing(&pool).1], expected.map(Some));
     }
 }
+
+#[test]
+fn security_contexts_are_merged_without_conflicts() {
+    let pod = |pods: Value| pods::revision(&desired(json!({ "pods": pods }))).pods["spec"].clone();
+    let context = |given: Value| pod(json!({ "securityContext": given }))["securityContext"].take();
+    let mut expected = context(Value::Null);
+    expected["runAsUser"] = json!(7);
+    assert_eq!(context(json!({ "runAsUser": 7 })), expected);
+    assert_eq!(context(json!({ "runAsUser": 7, "fsGroup": null })).get("fsGroup"), None);
+    assert_eq!(context(json!({ "runAsUser": 1_000_680_000 })).get("fsGroup"), None);
+    assert_eq!(context(json!({ "runAsUser": 0 }))["runAsNonRoot"], false);
+    let profile = json!({ "type": "Localhost", "localhostProfile": "zab.json" });
+    assert_eq!(context(json!({ "seccompProfile": profile }))["seccompProfile"], profile);
+
+    let template = json!({ "spec": {
+        "initContainers": [{ "name": "chown", "securityContext": { "runAsUser": 0 } }],
+        "containers": [
+            { "name": "server", "securityContext": { "privileged": true } },
+            { "name": "proxy" },
+        ],
+    }});
+    let pod = pod(json!({ "securityContext": { "fsGroup": 7 }, "template": template }));
+    let server = &pod["containers"][0]["securityContext"];
+    assert_eq!(server["allowPrivilegeEscalation"], true);
+    assert_eq!(server["readOnlyRootFilesystem"], true);
+    assert_eq!(server.get("runAsNonRoot"), None);
+    for other in [&pod["initContainers"][0], &pod["containers"][1]] {
+        assert_eq!(other["securityContext"]["runAsNonRoot"], false, "{other}");
+    }
+}

@@ -6,10 +6,9 @@ use std::fmt::Write as _;
 
 use k8s_openapi::api::core::v1::{
     Capabilities, ConfigMapKeySelector, ConfigMapProjection, Container, ContainerPort, EnvVar,
-    EnvVarSource, HTTPGetAction, KeyToPath, LocalObjectReference, ObjectFieldSelector,
-    PodSecurityContext, PodSpec, PodTemplateSpec, Probe, ProjectedVolumeSource,
-    ResourceRequirements, SeccompProfile, SecretKeySelector, SecurityContext,
-    TopologySpreadConstraint, Volume, VolumeMount, VolumeProjection,
+    EnvVarSource, HTTPGetAction, KeyToPath, LocalObjectReference, ObjectFieldSelector, PodSpec,
+    PodTemplateSpec, Probe, ProjectedVolumeSource, ResourceRequirements, SecretKeySelector,
+    SecurityContext, TopologySpreadConstraint, Volume, VolumeMount, VolumeProjection,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -17,7 +16,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use super::{pod_defaults, standby};
+use super::{pod_defaults, security_context, standby};
 use crate::crd::spec::PullPolicy;
 use crate::desired::{Desired, SpecError};
 use crate::names::{self, DIGEST_KEY, DYNAMIC_CFG_KEY, INITIALIZE_KEY, ZOO_CFG_KEY, ports};
@@ -25,8 +24,6 @@ use crate::pool::DesiredPool;
 use crate::revision::{Rendered, Revision, ServerSettings};
 use crate::tls::Stage;
 
-/// An arbitrary non-root user id. The image has no user database.
-const USER_ID: i64 = 10_001;
 /// The mount path of the separate log volume.
 const LOG_PATH: &str = "/log";
 /// The values of the role label.
@@ -50,7 +47,7 @@ pub fn revision(desired: &Desired) -> Revision {
         image_defaults: desired.image_defaults.clone(),
         placement: settings.placement.clone(),
         zoo_cfg: zoo_cfg(settings),
-        pods: pods(&desired.name, settings),
+        pods: pods(desired),
         tls: Stage::PLAINTEXT,
         has_pod_defaults: desired.has_pod_defaults,
     };
@@ -89,7 +86,8 @@ fn zoo_cfg(requested: &ServerSettings) -> String {
 
 /// Renders the pod template: the operator's defaults, then the pass-through fields of `spec.pods`,
 /// then `spec.pods.template`.
-fn pods(cluster: &str, settings: &ServerSettings) -> Value {
+fn pods(desired: &Desired) -> Value {
+    let (cluster, settings) = (&desired.name, &desired.servers);
     let requested = &settings.pods;
     let mut pods =
         serde_json::to_value(template(cluster, settings)).expect("pods serialize to JSON");
@@ -97,7 +95,7 @@ fn pods(cluster: &str, settings: &ServerSettings) -> Value {
     let given = [
         ("affinity", requested.affinity.clone()),
         ("topologySpreadConstraints", spread),
-        ("securityContext", requested.security_context.clone()),
+        ("securityContext", Some(security_context::of_pods(desired))),
     ];
     for (field, value) in given {
         if let Some(value) = value {
@@ -108,6 +106,7 @@ fn pods(cluster: &str, settings: &ServerSettings) -> Value {
     if let Some(overlay) = &requested.template {
         merge_template(&mut pods, overlay);
     }
+    security_context::remove_conflicts(desired, &mut pods["spec"]);
     let is_spread_by_user = requested.topology_spread_constraints.is_some()
         || !pods["spec"]["affinity"]["podAntiAffinity"].is_null();
     // An invalid template may have left any value here; `checked` reports that.
@@ -137,7 +136,7 @@ fn template_problem(desired: &Desired, overlay: &Value) -> Option<String> {
     if let Err(error) = PodTemplateSpec::deserialize(overlay) {
         return Some(error.to_string());
     }
-    let pods = match PodTemplateSpec::deserialize(pods(&desired.name, &desired.servers)) {
+    let pods = match PodTemplateSpec::deserialize(pods(desired)) {
         Ok(pods) => pods.spec.unwrap_or_default(),
         Err(error) => return Some(error.to_string()),
     };
@@ -220,18 +219,6 @@ fn template(cluster: &str, settings: &ServerSettings) -> PodTemplateSpec {
             automount_service_account_token: Some(false),
             // Service environment variables could be mistaken for server settings.
             enable_service_links: Some(false),
-            security_context: Some(PodSecurityContext {
-                run_as_non_root: Some(true),
-                run_as_user: Some(USER_ID),
-                run_as_group: Some(USER_ID),
-                fs_group: Some(USER_ID),
-                fs_group_change_policy: Some("OnRootMismatch".to_owned()),
-                seccomp_profile: Some(SeccompProfile {
-                    type_: "RuntimeDefault".to_owned(),
-                    localhost_profile: None,
-                }),
-                ..PodSecurityContext::default()
-            }),
             volumes: Some(vec![config_volume(cluster)]),
             ..PodSpec::default()
         }),

@@ -534,6 +534,7 @@ pub fn complete(
             voting: voting.as_ref(),
             last_good: persisted.or(last_good.name.as_deref()),
             has_pod_defaults: last_good.has_pod_defaults(inventory),
+            has_default_user: last_good.has_default_user(inventory),
             source: standby.map(|standby| &standby.source),
         };
         builder.steps.extend(annotate(desired, ensemble, annotations, inventory));

@@ -26,6 +26,8 @@ pub struct EnsembleAnnotations<'a> {
     pub last_good: Option<&'a str>,
     /// Whether the pods have default resource requests. This annotation is never removed.
     pub has_pod_defaults: bool,
+    /// Whether the pods of the last good revision run as the default user.
+    pub has_default_user: bool,
     /// The source of a standby. This annotation is never removed.
     pub source: Option<&'a Source>,
 }
@@ -81,6 +83,10 @@ pub fn annotate<'a>(
         }});
         if annotations.has_pod_defaults {
             patch["metadata"]["annotations"][names::POD_DEFAULTS_ANNOTATION] = json!("true");
+        }
+        if annotations.last_good.is_some() {
+            let value = annotations.has_default_user.then_some("true");
+            patch["metadata"]["annotations"][names::DEFAULT_USER_ANNOTATION] = json!(value);
         }
         if let Some(source) = source_json(annotations) {
             patch["metadata"]["annotations"][names::SOURCE_ANNOTATION] = json!(source);

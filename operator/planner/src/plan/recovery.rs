@@ -345,6 +345,7 @@ fn restart_survivor(
     }
     let alone = EnsembleAnnotations {
         has_pod_defaults: context.desired.has_pod_defaults,
+        has_default_user: context.desired.has_default_user,
         voting: table.configuration.as_ref(),
         last_good: table.last_good.as_deref(),
         source: None,

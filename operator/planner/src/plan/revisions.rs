@@ -7,6 +7,7 @@ use crate::desired::Desired;
 use crate::ensemble::{Ensemble, Placement, ZoneName};
 use crate::inventory::Inventory;
 use crate::names;
+use crate::objects::security_context::USER_ID;
 use crate::objects::{self, pods};
 use crate::revision::{Revision, template_revision};
 use crate::server::Server;
@@ -44,7 +45,20 @@ impl LastGood {
         let mut desired =
             defaults.map_or_else(|| desired.clone(), |it| desired.with_image_defaults(it));
         desired.has_pod_defaults = self.has_pod_defaults(inventory);
+        desired.has_default_user = self.has_default_user(inventory);
         desired
+    }
+
+    /// Whether the servers run as the default user. The revision says so, or else the PVCs.
+    pub fn has_default_user(&self, inventory: &Inventory) -> bool {
+        let mut volumes = inventory.voters.volumes.iter().flatten().map(|(_, volume)| volume);
+        match &self.revision {
+            Some(good) => good.pods["spec"]["securityContext"]["runAsUser"] == USER_ID,
+            None => volumes.any(|it| {
+                it.belongs_to_member()
+                    && it.annotations.contains_key(names::DEFAULT_USER_ANNOTATION)
+            }),
+        }
     }
 
     /// Whether the ensemble's pods have default resource requests. Its revisions say so, or else

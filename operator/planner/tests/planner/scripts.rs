@@ -79,6 +79,10 @@ impl Runner for Script {
             "conditions" => print_conditions(world, args.next_pos(), &mut output)?,
             "tls" => writeln!(output, "{}", world.describe_tls().join("\n"))?,
             "volumes" => writeln!(output, "{}", world.describe_volumes().join("\n"))?,
+            "security" => {
+                let set = &world.objects[&world.sets()[0]];
+                writeln!(output, "{}", set["spec"]["template"]["spec"]["securityContext"])?;
+            }
             "writes" => {
                 writeln!(output, "{} status writes", std::mem::take(&mut world.writes))?;
             }
@@ -159,6 +163,9 @@ fn edit(world: &mut World, key: &str, value: &str) -> Result<(), Box<dyn Error>>
         }
         "resources" => {
             world.edit(|spec| spec.pods.resources = serde_json::from_str(value).unwrap());
+        }
+        "security" => {
+            world.edit(|spec| spec.pods.security_context = serde_json::from_str(value).unwrap());
         }
         "claim" => world.edit(|spec| {
             spec.storage.data.annotations.insert(text, "mine".to_owned());

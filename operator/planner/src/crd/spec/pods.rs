@@ -40,8 +40,9 @@ pub struct Pods {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub service_account_name: Option<String>,
-    /// Pod security context, as in a pod spec. It replaces the default, which runs as user and
-    /// group 10001. Set `{}` to let the cluster assign the ids, as OpenShift requires.
+    /// Pod security context, as in a pod spec. Its fields are merged over the defaults, which run
+    /// as user and group 10001. Without `runAsUser`, a new ensemble gets no default ids. `{}`
+    /// removes all defaults, so that the cluster assigns the ids, as OpenShift requires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "opaque_object")]
     pub security_context: Option<Value>,
