@@ -169,6 +169,7 @@ impl Reason {
             | Self::AsSpecified
             | Self::CertificateExpiring
             | Self::Complete
+            | Self::LikelyMistake
             | Self::ManualTls
             | Self::NoZones
             | Self::NotStalled

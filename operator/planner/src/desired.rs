@@ -53,6 +53,9 @@ pub enum SpecError {
     /// The source of a standby is invalid.
     #[error("spec.bootstrap.fromZooKeeper: {0}")]
     Source(String),
+    /// A setting would stop the servers, or restart them without effect.
+    #[error("{0}")]
+    Mistake(String),
     /// A `spec.config` value is invalid.
     #[error("spec.config.{key}: {problem}")]
     Config {
@@ -103,6 +106,10 @@ pub struct Desired {
     pub has_default_user: bool,
     /// The validation error, if the spec is invalid. An invalid spec changes nothing.
     pub problem: Option<SpecError>,
+    /// The likely mistakes that do not keep the spec from being applied, as clauses.
+    pub warnings: Vec<String>,
+    /// The settings that the user has exempted from checks.
+    pub unchecked: BTreeSet<String>,
     /// `spec.storage`, without labels and annotations that are reserved for the operator.
     pub storage: Storage,
     /// The storage classes in the spec, even if `storage` keeps those of the existing volumes.
@@ -154,6 +161,8 @@ impl Desired {
                 .or_else(|| tick_ms(&config).err())
                 .or_else(|| multiline_value(&config))
                 .or_else(|| standby.clone().err()),
+            warnings: Vec::new(),
+            unchecked: names::unchecked(cluster.annotations()),
             counts: counts.unwrap_or_default(),
             leader_zones: spec.preferred_leader_zones.iter().cloned().collect(),
             leader_transfer: spec.leader_transfer.clone(),

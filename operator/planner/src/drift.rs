@@ -158,33 +158,22 @@ fn merge(into: &mut Value, other: Value) {
 /// Parses a quantity into thousandths. Quantities must be compared by value, because the API server
 /// rewrites `1000m` as `1` and `1024Mi` as `1Gi`.
 pub fn quantity(text: &str) -> Option<i128> {
+    let text = text.strip_prefix('+').unwrap_or(text);
     let end = text.find(|char: char| !char.is_ascii_digit() && char != '.').unwrap_or(text.len());
     let (number, suffix) = text.split_at_checked(end)?;
-    let factor: i128 = match suffix {
-        "m" => 1,
-        "" => 1000,
-        "k" => 1_000_000,
-        "M" => 1_000_000_000,
-        "G" => 1_000_000_000_000,
-        "T" => 1_000_000_000_000_000,
-        "P" => 1_000_000_000_000_000_000,
-        "Ki" => 1000 << 10,
-        "Mi" => 1000 << 20,
-        "Gi" => 1000 << 30,
-        "Ti" => 1000 << 40,
-        "Pi" => 1000 << 50,
-        _ => {
-            let exponent = suffix.strip_prefix(['e', 'E'])?.parse().ok()?;
-            10_i128.checked_pow(exponent)?.checked_mul(1000)?
-        }
+    let mut binary = ["Ki", "Mi", "Gi", "Ti", "Pi", "Ei"].into_iter().zip(1..);
+    let mut decimal = ["n", "u", "m", "", "k", "M", "G", "T", "P", "E"].into_iter().zip(-3..);
+    let is_suffix = |(name, _): &(&str, i32)| *name == suffix;
+    let (factor, exponent) = match (binary.find(is_suffix), decimal.find(is_suffix)) {
+        (Some((_, power)), _) => (1_i128 << (10 * power), 0),
+        (_, Some((_, power))) => (1, 3 * power),
+        _ => (1, i32::from(suffix.strip_prefix(['e', 'E'])?.parse::<i8>().ok()?)),
     };
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    if fraction.len() > 9 {
-        return None;
-    }
-    let scale = 10_i128.pow(u32::try_from(fraction.len()).ok()?);
-    let digits: i128 = format!("{whole}{fraction}").parse().ok()?;
-    digits.checked_mul(factor).map(|value| value / scale)
+    let digits = format!("{whole}{fraction}").parse::<i128>().ok()?.checked_mul(factor)?;
+    let exponent = exponent + 3 - i32::try_from(fraction.len()).ok()?;
+    let scale = 10_i128.checked_pow(exponent.unsigned_abs())?;
+    if exponent < 0 { Some(digits / scale) } else { digits.checked_mul(scale) }
 }
 
 #[cfg(test)]
@@ -200,6 +189,8 @@ mod tests {
             ("1.5Gi", "1536Mi"),
             ("1000e6", "1G"),
             ("1E3", "1k"),
+            ("+5e-1", "500000u"),
+            ("1Ei", "1024Pi"),
         ];
         for (a, b) in same {
             assert_eq!(quantity(a).unwrap(), quantity(b).unwrap(), "{a} {b}");

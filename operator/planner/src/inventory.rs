@@ -117,6 +117,12 @@ impl ObservedServers {
             .chain(self.reports.get(pod).into_iter().flatten().map(|report| report.id))
     }
 
+    /// Returns the size of the largest tree that a server reports, or 0.
+    pub fn tree_bytes(&self) -> i64 {
+        let trees = self.reports.values().flatten().filter_map(|report| report.tree);
+        trees.map(|tree| tree.used_bytes).max().unwrap_or(0)
+    }
+
     /// Returns the data PVC of `pod`, if it was observed.
     pub fn volume_of(&self, pod: &str) -> Option<&Volume> {
         self.volumes.as_ref().ok()?.get(&names::volume_claim(pod))

@@ -13,6 +13,7 @@ pub mod ownership;
 pub mod drift;
 pub mod quorum;
 pub mod reasons;
+pub mod server_keys;
 
 pub mod deadlines;
 pub mod timers;
@@ -35,6 +36,7 @@ pub mod server_report;
 
 pub mod certificates;
 pub mod format1;
+pub mod mistakes;
 pub mod pool;
 
 pub mod inventory;

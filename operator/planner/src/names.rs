@@ -1,6 +1,6 @@
 //! The names of objects, labels and annotations, and the hash that names revisions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use sha1::{Digest, Sha1};
@@ -27,6 +27,9 @@ pub const REVISION_ANNOTATION: &str = "zab.dev/revision";
 pub const REVISION_CONTENT_ANNOTATION: &str = "zab.dev/revision-content";
 /// The annotation with the hash of an applied object, which makes removed fields detectable.
 pub const APPLIED_ANNOTATION: &str = "zab.dev/applied";
+/// The annotation of a `ZabCluster` or a pool with the settings that the operator applies without
+/// checking them, separated by commas.
+pub const UNCHECKED_ANNOTATION: &str = "zab.dev/unchecked";
 /// The claim annotation with the id of the ensemble whose data the volume holds.
 pub const ENSEMBLE_ID_ANNOTATION: &str = "zab.dev/ensemble-id";
 /// The claim annotation with the id of the server whose data the volume holds.
@@ -228,6 +231,12 @@ pub fn log_claim(pod: &str) -> String {
 pub fn pod(claim: &str) -> Option<&str> {
     let mut volumes = [DATA_VOLUME, LOG_VOLUME].into_iter();
     volumes.find_map(|volume| claim.strip_prefix(volume)?.strip_prefix('-'))
+}
+
+/// Returns the words of the [`UNCHECKED_ANNOTATION`] among `annotations`.
+pub fn unchecked(annotations: &BTreeMap<String, String>) -> BTreeSet<String> {
+    let words = annotations.get(UNCHECKED_ANNOTATION).into_iter().flat_map(|it| it.split(','));
+    words.map(|word| word.trim().to_owned()).filter(|word| !word.is_empty()).collect()
 }
 
 /// Returns the labels of every object of a `ZabCluster`.

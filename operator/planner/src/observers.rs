@@ -13,6 +13,7 @@ pub mod pool_state;
 
 pub mod members;
 mod restarts;
+mod spec_check;
 mod volume_replacement;
 
 pub mod provision;
@@ -64,7 +65,14 @@ pub fn plan(voters: &Report, inventory: &Inventory) -> Plan {
         };
         let servers = voters.observers.iter().filter(is_in_pool).cloned().collect();
         let recorded = status::recorded_status(resource);
-        PoolState { pool, recorded, servers, steps: Vec::new(), waits: Vec::new() }
+        PoolState {
+            pool,
+            recorded,
+            servers,
+            steps: Vec::new(),
+            waits: Vec::new(),
+            warnings: Vec::new(),
+        }
     });
     let mut pools: Vec<PoolState> = state.collect();
     let mut builder = PlanBuilder::default();

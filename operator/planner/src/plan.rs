@@ -15,6 +15,7 @@ pub mod revisions;
 pub mod existing_volumes;
 mod from_backup_objects;
 pub mod rebuild_members;
+mod spec_check;
 pub mod standby_record;
 
 pub mod from_backup;
@@ -267,7 +268,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
 /// Returns `desired` with what only the inventory shows: further problems, and a class change.
 fn checked(desired: &Desired, inventory: &Inventory) -> Desired {
     let desired = tls_stages::checked(pods::checked(desired), inventory);
-    existing_volumes::with_class_change(desired, inventory)
+    existing_volumes::with_class_change(spec_check::checked(desired, inventory), inventory)
 }
 
 /// Returns `desired`, adjusted for what the existing ensemble determines.

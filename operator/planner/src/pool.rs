@@ -1,5 +1,7 @@
 //! [`DesiredPool`]: a `ZabObserverPool` with the defaults that it inherits from its ensemble.
 
+use std::collections::BTreeSet;
+
 use kube_core::ResourceExt;
 
 use crate::crd::ZabObserverPool;
@@ -33,6 +35,8 @@ pub struct DesiredPool {
     pub classes: StorageStatus,
     /// The client Service.
     pub service: ClientService,
+    /// The settings that the user has exempted from checks, on the pool or on its ensemble.
+    pub unchecked: BTreeSet<String>,
 }
 
 impl DesiredPool {
@@ -78,6 +82,7 @@ impl DesiredPool {
             storage,
             classes: classes.following(recorded),
             service: spec.service.clone(),
+            unchecked: &names::unchecked(pool.annotations()) | &desired.unchecked,
         }
     }
 }

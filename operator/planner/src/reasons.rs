@@ -65,6 +65,8 @@ string_enum! {
         CertificatesValid,
         /// Whether `spec.bootstrap.fromZooKeeper` has no effect because the ensemble has data.
         BootstrapIgnored,
+        /// Whether the applied spec has settings that are probably mistakes.
+        SpecWarning,
     }
 }
 
@@ -135,6 +137,8 @@ string_enum! {
         InvalidSpec,
         /// The leader is not in a preferred zone.
         LeaderElsewhere,
+        /// A setting is probably not what the user meant.
+        LikelyMistake,
         /// Restarting the next server would leave no majority in sync.
         MajorityAtRisk,
         /// `spec.config` has TLS keys.

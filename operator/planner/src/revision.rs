@@ -288,7 +288,7 @@ impl Revision {
     }
 
     /// Returns the lines of `zoo.cfg` as key-value pairs.
-    fn config(&self) -> BTreeSet<(&str, &str)> {
+    pub fn config(&self) -> BTreeSet<(&str, &str)> {
         self.zoo_cfg.lines().filter_map(|line| line.split_once('=')).collect()
     }
 }

@@ -122,6 +122,15 @@ fn pods(desired: &Desired) -> Value {
     pods
 }
 
+/// Renders a pod template with only the resources of the server, and `spec.pods.template`.
+pub fn containers(desired: &Desired) -> Value {
+    let requested = &desired.servers.pods;
+    let server = json!({ "name": names::CONTAINER, "resources": requested.resources });
+    let mut pods = json!({ "spec": { "containers": [server] } });
+    requested.template.iter().for_each(|overlay| merge_template(&mut pods, overlay));
+    pods
+}
+
 /// Validates `spec.pods.template`, and returns `desired` with the error, if any. The template must
 /// not break the server container or let it start with an empty database.
 pub fn checked(desired: &Desired) -> Desired {

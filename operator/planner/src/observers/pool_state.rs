@@ -19,6 +19,8 @@ pub struct PoolState {
     pub steps: Vec<Step>,
     /// The reasons why the pool does not match its spec yet.
     pub waits: Vec<Wait>,
+    /// The likely mistakes that do not keep the spec from being applied, as clauses.
+    pub warnings: Vec<String>,
 }
 
 impl PoolState {

@@ -16,7 +16,7 @@ use crate::revision::{Revision, template_content};
 use crate::server::{Server, not_up_message};
 
 use super::pool_state::PoolState;
-use super::{restarts, volume_replacement};
+use super::{restarts, spec_check, volume_replacement};
 
 /// Plans the pool's objects. Returns the name of the revision that the observers should run, or
 /// `None` if the pool cannot be provisioned.
@@ -42,6 +42,9 @@ pub fn plan(
              Create the pool under a different name."
         );
         state.wait(Reason::NameTaken, message);
+        return None;
+    }
+    if !spec_check::check(observed, state) {
         return None;
     }
     let revision = pods::pool_revision(good, &desired.name, &state.pool);

@@ -37,6 +37,7 @@ pub fn status(
     let failed: Vec<&Failure> = outcome.failed.iter().filter(is_of_pool).collect();
     let lines = failed.iter().map(ToString::to_string);
     let waits = state.waits.iter().map(|wait| format!("waiting: {}", wait.message));
+    let warnings = state.warnings.iter().map(|warning| format!("warning: {warning}."));
     let ready =
         |status, reason, message| Finding::new(ConditionType::Ready, status, reason, message);
     let finding = match (failed.iter().find(|it| it.kind.is_error()), state.waits.first()) {
@@ -60,7 +61,7 @@ pub fn status(
         ready_replicas: count(up),
         selector: Some(names::selector(&names::pool_selector(cluster, &pool.name))),
         storage: Some(pool.classes.clone()),
-        plan: lines.chain(waits).take(PLAN_LINES_MAX).collect(),
+        plan: lines.chain(waits).chain(warnings).take(PLAN_LINES_MAX).collect(),
         last_progress_time: waiting.map(|(_, since)| since),
         conditions: merge(&state.recorded.conditions, vec![finding, stalled], pool.generation, now),
     }

@@ -54,6 +54,7 @@ pub(super) fn findings(
     ];
     findings.extend(tls::certificates_valid(inventory, report, status));
     findings.extend(standby::ignored(report));
+    findings.extend(spec::warning(&report.desired));
     findings
 }
 

@@ -167,6 +167,10 @@ fn edit(world: &mut World, key: &str, value: &str) -> Result<(), Box<dyn Error>>
         "security" => {
             world.edit(|spec| spec.pods.security_context = serde_json::from_str(value).unwrap());
         }
+        "unchecked" => {
+            let annotation = (names::UNCHECKED_ANNOTATION.to_owned(), text);
+            world.cluster.metadata.annotations = Some([annotation].into());
+        }
         "claim" => world.edit(|spec| {
             spec.storage.data.annotations.insert(text, "mine".to_owned());
         }),
@@ -279,6 +283,10 @@ fn persistent_fault(
         }
         "create-classes" => world.create_classes(),
         "pool-class" => world.set_pool_class(pos(args)?, pos(args)?),
+        "pool-resources" => {
+            let pool = world.pools.get_mut(pos(args)?).ok_or("no such pool")?;
+            pool.spec.resources = serde_json::from_str(pos(args)?)?;
+        }
         "upgrade-from-release" => {
             world.memory = Memory::default();
             world.forget_newer_records();

@@ -1,5 +1,5 @@
-//! The conditions that compare the ensemble with its spec: `MembershipInSync`, `StorageResized` and
-//! `UpdateAvailable`.
+//! The conditions that compare the ensemble with its spec: `MembershipInSync`, `StorageResized`,
+//! `UpdateAvailable` and `SpecWarning`.
 
 use super::finding::{Finding, unknown_finding};
 use super::standby;
@@ -104,4 +104,13 @@ pub(super) fn update_available(desired: &Desired) -> Finding {
             ),
         ),
     }
+}
+
+/// Evaluates `SpecWarning`. Only a spec with likely mistakes has this condition.
+pub(super) fn warning(desired: &Desired) -> Option<Finding> {
+    (!desired.warnings.is_empty()).then(|| {
+        let message = format!("Check these settings: {}.", desired.warnings.join("; "));
+        let (type_, status) = (ConditionType::SpecWarning, ConditionStatus::True);
+        Finding::new(type_, status, Reason::LikelyMistake, message)
+    })
 }

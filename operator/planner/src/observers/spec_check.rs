@@ -1,0 +1,33 @@
+//! Checks a pool's own settings for mistakes. Those that it inherits are checked with its ensemble.
+
+use serde_json::json;
+
+use super::pool_state::PoolState;
+use crate::desired::SpecError;
+use crate::inventory::Inventory;
+use crate::mistakes::{self, Mistake};
+use crate::objects;
+use crate::reasons::Reason;
+use crate::revision::{Revision, template_content};
+
+/// Reports the mistakes of the pool, and returns whether its spec may be applied.
+pub(super) fn check(observed: &Inventory, state: &mut PoolState) -> bool {
+    let pool = &state.pool;
+    let tree_bytes = Some(observed.voters.tree_bytes());
+    let find = |resources| mistakes::in_resources("spec.resources", &resources, tree_bytes);
+    let found = find(json!(pool.resources));
+    // Kubernetes already restarts the observers with what a StatefulSet has.
+    let sets = observed.voters.objects.iter().flatten().map(|(_, live)| live);
+    let sets = sets.filter(|live| !found.is_empty() && objects::is_owned_by_pool(live, pool));
+    let known: Vec<Vec<Mistake>> = sets
+        .filter_map(|live| Revision::read(template_content(live)?).ok())
+        .map(|revision| find(revision.pods["spec"]["containers"][0]["resources"].clone()))
+        .collect();
+    let known = (!known.is_empty()).then(|| known.concat());
+    let verdict = mistakes::judge(found, known, &pool.unchecked);
+    state.warnings = verdict.warnings;
+    state.warnings.extend(mistakes::in_size("the volume size", &pool.storage.data.claim, 0));
+    let Some(problem) = verdict.problem else { return true };
+    state.wait(Reason::InvalidSpec, SpecError::Mistake(problem).message());
+    false
+}
