@@ -6,6 +6,7 @@
 //! servers.
 
 mod from_backup;
+mod volume_probe;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use futures::future::join_all;
 use k8s_openapi::api::core::v1::{self as core, ConfigMap, PersistentVolumeClaim};
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, Client, Resource, ResourceExt};
+use planner::crd::status::StorageStatus;
 use planner::crd::{ZabClusterStatus, ZabObserverPool};
 use planner::desired::Desired;
 use planner::ensemble::Observer;
@@ -60,7 +62,10 @@ pub async fn collect(client: &Client, desired: &Desired, recorded: ZabClusterSta
         collect_pools(client, desired, resources, observers, (known, &maps, &claims)),
     );
     let create_errors = create_errors(client, desired, &voters.pods, &objects).await;
+    let probe = StorageStatus::may_be_changing(recorded.storage.as_ref())
+        .then(|| names::volume_probe(&desired.name));
     let voters = ObservedServers {
+        probes: volume_probe::read(client, namespace, Vec::from_iter(probe)).await,
         objects,
         revisions: maps.map(|maps| parse::revisions(&maps, desired, ensemble, &recorded)),
         pods: voters.pods,
@@ -132,7 +137,12 @@ async fn collect_pools(
     let volumes = claims.map(|claims| {
         claims.iter().filter(|it| belongs_to_pool(*it)).cloned().map(parse::volume).collect()
     });
+    let changing = resources.iter().flatten().filter(|pool| {
+        StorageStatus::may_be_changing(pool.status.as_ref().and_then(|it| it.storage.as_ref()))
+    });
+    let probes = changing.map(|pool| names::pool_volume_probe(&pool.name_any())).collect();
     let observers = ObservedServers {
+        probes: volume_probe::read(client, &desired.namespace, probes).await,
         objects,
         revisions: all,
         pods: observers.pods,

@@ -24,6 +24,8 @@ pub enum Rule {
 
 /// The deadline for failing requests, which are retried at least twice in this time.
 pub const RETRIES: Duration = Duration::from_mins(1);
+/// The time within which a volume is expected to be provisioned and attached.
+const NEW_VOLUME: Duration = Duration::from_mins(2);
 /// The deadline for short waits. An election takes seconds, and Kubernetes marks a dead node within
 /// this time.
 pub const SHORT: Duration = Duration::from_mins(5);
@@ -104,6 +106,10 @@ impl Reason {
             Self::StorageClassChanging => AfterRestart(
                 START,
                 "check the events of the PVCs and pods, or revert the storage class in the spec",
+            ),
+            Self::StorageClassUnproven => After(
+                NEW_VOLUME,
+                "fix the cause, or correct or revert the storage class in the spec",
             ),
             Self::TemplatePending => After(SHORT, "check that kube-controller-manager is running"),
             Self::RestoreFailed => After(

@@ -8,6 +8,7 @@ mod stored;
 
 pub mod from_backup;
 pub mod parse;
+pub mod volume_probe;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -96,6 +97,9 @@ pub struct ObservedServers {
     pub create_errors: BTreeMap<String, String>,
     /// The PVCs, by name.
     pub volumes: Observed<BTreeMap<String, Volume>>,
+    /// The Jobs that test a storage class, by name. They are read only while a class may be
+    /// changing.
+    pub probes: BTreeMap<String, Observed<Option<volume_probe::VolumeProbe>>>,
     /// The report of each server, or the error of the failed scrape, by pod name.
     pub reports: BTreeMap<String, Result<ServerReport, String>>,
 }
@@ -138,6 +142,7 @@ impl Default for ObservedServers {
             pods: Ok(BTreeMap::new()),
             create_errors: BTreeMap::new(),
             volumes: Ok(BTreeMap::new()),
+            probes: BTreeMap::new(),
             reports: BTreeMap::new(),
         }
     }
@@ -186,8 +191,8 @@ impl Inventory {
     }
 
     /// Whether watches report every change to this inventory of the ensemble `name`, which makes it
-    /// safe to cache. Watches do not cover failed reads, objects without the ensemble label, the
-    /// restore Job, or the reason why a pod is missing.
+    /// safe to cache. Watches do not cover failed reads, objects without the ensemble label,
+    /// Jobs, or the reason why a pod is missing.
     pub fn is_watched(&self, name: &str) -> bool {
         let has_observers = self.pools != Pools::default();
         self.is_all_watched(name)
@@ -205,6 +210,7 @@ impl Inventory {
         self.bootstrap.is_ok()
             && self.table.is_ok()
             && self.voters.revisions.is_ok()
+            && self.voters.probes.values().all(|probe| *probe == Ok(None))
             && self.voters.volumes.as_ref().is_ok_and(|it| it.values().all(labelled))
             && self.voters.objects.as_ref().is_ok_and(|it| {
                 it.values().all(|live| live["metadata"]["labels"][names::ENSEMBLE_LABEL] == name)

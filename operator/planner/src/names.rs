@@ -46,6 +46,9 @@ pub const VOTERS_ANNOTATION: &str = "zab.dev/voters";
 /// The annotation of a claim that the operator has created for a restore. Its value is a hash of
 /// the claim's settings.
 pub const RESTORE_PENDING_ANNOTATION: &str = "zab.dev/restore-pending";
+/// The claim annotation with the UID of the server's other claim, which is deleted first when the
+/// storage class changes.
+pub const OTHER_CLAIM_ANNOTATION: &str = "zab.dev/other-claim";
 /// The claim annotation with the result of a restore, as JSON.
 pub const RESTORED_ANNOTATION: &str = "zab.dev/restored";
 
@@ -154,6 +157,16 @@ pub fn bootstrap_config_map(cluster: &str) -> String {
 /// Returns the name of the Job that restores a backup.
 pub fn restore_job(cluster: &str) -> String {
     format!("{cluster}-restore")
+}
+
+/// Returns the name of the Job that tests a storage class for the voters of `cluster`.
+pub fn volume_probe(cluster: &str) -> String {
+    format!("{cluster}-volume-probe")
+}
+
+/// Returns the name of the Job that tests a storage class for the observers of `pool`.
+pub fn pool_volume_probe(pool: &str) -> String {
+    volume_probe(&observer_set(pool, None))
 }
 
 /// Returns the name of the members ConfigMap.

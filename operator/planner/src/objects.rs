@@ -12,6 +12,8 @@ pub mod secret;
 pub mod service;
 pub mod stateful_set;
 
+pub mod volume_probe;
+
 use std::collections::BTreeSet;
 
 use serde::Serialize;

@@ -50,6 +50,7 @@ pub mod restore;
 pub mod rollout;
 
 pub mod gates;
+pub mod volume_probe;
 
 pub mod password;
 pub mod restart_requests;

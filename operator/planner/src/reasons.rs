@@ -247,6 +247,8 @@ string_enum! {
         Stopping,
         /// Volumes are being replaced by those of another storage class.
         StorageClassChanging,
+        /// A server keeps its volumes until a test shows that the new storage class works.
+        StorageClassUnproven,
         /// The spec asks for volumes that the operator cannot give the ensemble.
         StorageElsewhere,
         /// The StatefulSet controller has not observed a new pod template yet.

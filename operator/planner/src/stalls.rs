@@ -129,7 +129,10 @@ fn wait_cause(report: &Report, wait: &Wait) -> Option<Cause> {
         }
         (Reason::TlsChanging, _) => report.observers.iter().flat_map(milestones).collect(),
         // These restart servers on the same revision.
-        (Reason::RollingRestart | Reason::StorageClassChanging, _) => {
+        (
+            Reason::RollingRestart | Reason::StorageClassChanging | Reason::StorageClassUnproven,
+            _,
+        ) => {
             let pod = |it: &Server| Some(Milestone::Pod(it.member.id, it.live_pod()?.uid.clone()));
             servers().filter_map(pod).map(|pod| (pod, 1)).chain(progress(report)).collect()
         }

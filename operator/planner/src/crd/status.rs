@@ -138,6 +138,11 @@ pub struct StorageStatus {
 }
 
 impl StorageStatus {
+    /// Whether a change of the classes may be in progress. A `recorded` one can have been lost.
+    pub fn may_be_changing(recorded: Option<&Self>) -> bool {
+        recorded.is_none_or(|recorded| recorded.changing)
+    }
+
     /// Returns these classes, as changing if they differ from the `recorded` ones or those were
     /// changing. Without a record they are not: an earlier release may have ignored an edit, and an
     /// operator upgrade must delete no volume.

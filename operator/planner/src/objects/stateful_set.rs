@@ -180,7 +180,11 @@ fn set(
     set
 }
 
-fn claims(selector: &BTreeMap<String, String>, storage: &Storage) -> Vec<PersistentVolumeClaim> {
+/// Builds the claim templates for `storage`.
+pub(super) fn claims(
+    selector: &BTreeMap<String, String>,
+    storage: &Storage,
+) -> Vec<PersistentVolumeClaim> {
     let data = (names::DATA_VOLUME, &storage.data.claim);
     let log = storage.log.iter().map(|log| (names::LOG_VOLUME, log));
     let claim = |(name, requested): (&str, &Claim)| PersistentVolumeClaim {

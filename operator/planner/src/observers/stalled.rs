@@ -26,11 +26,16 @@ pub(super) fn cause(state: &PoolState, failed: &[&Failure]) -> Option<Wait> {
 }
 
 /// Returns `status.lastProgressTime` for a waiting pool of which `up` observers are up. A spec
-/// change or an additional ready observer counts as progress.
+/// change, an additional ready observer or a new probe counts as progress.
 pub(super) fn last_progress(state: &PoolState, up: i32, now: Timestamp) -> Time {
     let recorded = &state.recorded;
-    let has_progressed =
-        recorded.observed_generation != Some(state.pool.generation) || up > recorded.ready_replicas;
+    let unproven = Reason::StorageClassUnproven;
+    let is_probe_new = state.waits.first().is_some_and(|wait| wait.reason == unproven)
+        && recorded.conditions.iter().all(|it| it.reason != unproven.as_str())
+        && !recorded.plan.iter().any(|line| line.starts_with("failed"));
+    let has_progressed = recorded.observed_generation != Some(state.pool.generation)
+        || up > recorded.ready_replicas
+        || is_probe_new;
     let earlier = recorded.last_progress_time.clone().filter(|_| !has_progressed);
     // The API server stores whole seconds.
     earlier.unwrap_or_else(|| Time(Timestamp::from_second(now.as_second()).unwrap_or(now)))

@@ -1,17 +1,19 @@
 //! Decides when an observer may give up its volumes for those of another storage class.
 //!
 //! An observer's volume may be the last copy of the data after the voters are lost. It is deleted
-//! only while the voters have a quorum. The voters move first, so that a class that does not work
-//! stops one server in total.
+//! only while the voters have a quorum. The voters move first.
 
 use super::pool_state::PoolState;
 use super::restarts;
 use crate::inventory::Inventory;
+use crate::names;
+use crate::objects::volume_probe;
 use crate::plan::Report;
 use crate::plan::gates::Blocker;
-use crate::plan::step::{PlanBuilder, Step};
-use crate::plan::storage_class::ClassChange;
+use crate::plan::step::PlanBuilder;
+use crate::plan::storage_class::{ClassChange, Next};
 use crate::plan::timing;
+use crate::plan::volume_probe::{Probe, UNCHECKED};
 use crate::quorum_view::QuorumView;
 use crate::reasons::Reason;
 use crate::revision::Revision;
@@ -38,7 +40,16 @@ pub(super) fn plan(
     state: &mut PoolState,
     builder: &mut PlanBuilder,
 ) {
-    let Some(change) = change(observed, state) else { return };
+    let (change, pool) = (change(observed, state), &state.pool);
+    let name = names::pool_volume_probe(&pool.name);
+    let next = change.as_ref().and_then(|it| it.next(None).filter(|next| it.needs_probe(next)));
+    let wanted = next.filter(|_| !pool.unchecked.contains(UNCHECKED)).map(|next| {
+        volume_probe::job(&voters.desired, &name, &next.member, revision, &pool.storage)
+            .owned_by_pool(pool)
+    });
+    let probe = Probe { name, owner: &pool.uid, observed: &observed.voters, wanted };
+    builder.steps.extend(probe.clean_up());
+    let Some(change) = change else { return };
     if change.is_complete() && has_all_servers(state) {
         state.pool.classes.changing = false;
         return;
@@ -51,14 +62,15 @@ pub(super) fn plan(
     let repairs = if is_paused && is_rolling { Vec::new() } else { change.repair(true) };
     let next = match repairs.is_empty() {
         _ if !may_act => Err(Blocker::new("waiting for other changes")),
-        false => Ok(("replacing the PVCs that were never bound".to_owned(), repairs)),
+        false => Ok(Next::changing(repairs, "replacing the PVCs that were never bound")),
         true if is_paused => Err(Blocker::new("spec.rollout.paused of the ZabCluster is true")),
-        true => next_steps(voters, observed, revision, state, &change),
+        true => movable_server(voters, observed, revision, state, &change)
+            .and_then(|server| change.advance(server, &probe)),
     };
-    let (detail, steps) = next.unwrap_or_else(|blocker| (blocker.detail, Vec::new()));
-    builder.steps.extend(steps);
-    let message = change.message(&detail);
-    let reason = if is_paused { Reason::RolloutPaused } else { Reason::StorageClassChanging };
+    let next = next.unwrap_or_else(|blocker| Next::changing(Vec::new(), blocker.detail));
+    builder.steps.extend(next.steps);
+    let message = change.message(&next.detail);
+    let reason = if is_paused { Reason::RolloutPaused } else { next.reason };
     state.wait(reason, message);
 }
 
@@ -68,14 +80,14 @@ fn has_all_servers(state: &PoolState) -> bool {
     state.pool.slots.iter().all(|slot| state.servers.iter().any(|it| it.member.pod == slot.pod))
 }
 
-/// Returns the next steps, and a clause that describes them.
-fn next_steps(
+/// Returns the observer that moves next, if it may move now.
+fn movable_server<'a>(
     voters: &Report,
     observed: &Inventory,
     revision: &Revision,
     state: &PoolState,
-    change: &ClassChange<'_>,
-) -> Result<(String, Vec<Step>), Blocker> {
+    change: &ClassChange<'a>,
+) -> Result<&'a Server, Blocker> {
     // The classes that a pool inherits are uncertain in these states.
     let uncertain = [Reason::StorageElsewhere, Reason::ObjectsUnknown, Reason::InvalidSpec];
     if voters.desired.classes.changing || voters.wait(&uncertain).is_some() {
@@ -92,7 +104,9 @@ fn next_steps(
             || server.runs_other_than(revision.name())
             || restarts::is_outdated(observed, state, server)
     };
-    if state.servers.iter().any(is_changing) || !has_all_servers(state) {
+    // An observer that has restarted with one of its two volumes keeps all restarts waiting.
+    let is_urgent = change.has_begun(next) && next.is_stopped();
+    if (state.servers.iter().any(is_changing) && !is_urgent) || !has_all_servers(state) {
         return Err(Blocker::new("waiting for other changes"));
     }
     let mut others = state.servers.iter().filter(|server| server.member != next.member);
@@ -100,6 +114,5 @@ fn next_steps(
         let (id, seconds) = (other.member.id, voters.desired.rollout.min_ready_seconds);
         return Err(Blocker::new(format!("waiting until server {id} has been up for {seconds} s")));
     }
-    let detail = format!("moving server {} ({})", next.member.id, next.member.pod);
-    Ok((detail, change.steps(next)?))
+    Ok(next)
 }

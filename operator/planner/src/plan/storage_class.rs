@@ -1,7 +1,7 @@
 //! The steps that move a group of servers, the voters or one pool, to other storage classes.
 //!
-//! A server moves in three steps. Each follows from the objects, so the operator can crash and the
-//! spec can change between any two.
+//! A server moves in three steps, once a probe has proven the class. Each step follows from the
+//! objects, so the operator can crash and the spec can change between any two.
 //!
 //! 1. Its StatefulSet is deleted without its pods, because claim templates are immutable. It is
 //!    then created again like any missing object.
@@ -10,16 +10,19 @@
 //!
 //! The callers decide when a server may move.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::format::counted;
 use super::gates::Blocker;
 use super::step::Step;
+use super::volume_probe::{self, Probe};
 use crate::crd::spec::{Claim, Storage};
 use crate::drift;
 use crate::inventory::{Kind, ObjectKey, ObservedServers, Volume};
+use crate::names::OTHER_CLAIM_ANNOTATION;
 use crate::objects::{self, Object, stateful_set};
 use crate::quorum::ServerId;
+use crate::reasons::Reason;
 use crate::server::Server;
 
 /// Servers whose storage classes are changing.
@@ -34,6 +37,23 @@ pub struct ClassChange<'a> {
     pub servers: &'a [Server],
 }
 
+/// What a change does next.
+pub struct Next {
+    /// The steps, if any are due.
+    pub steps: Vec<Step>,
+    /// The reason of the wait.
+    pub reason: Reason,
+    /// What happens, as a clause for [`ClassChange::message`].
+    pub detail: String,
+}
+
+impl Next {
+    /// Returns steps of the change itself, or a wait for it.
+    pub fn changing(steps: Vec<Step>, detail: impl Into<String>) -> Self {
+        Self { steps, reason: Reason::StorageClassChanging, detail: detail.into() }
+    }
+}
+
 impl<'a> ClassChange<'a> {
     /// Whether all servers are up on their new volumes, and all StatefulSets are recreated.
     pub fn is_complete(&self) -> bool {
@@ -42,6 +62,7 @@ impl<'a> ClassChange<'a> {
             && self.observed.objects.is_ok()
             && self.servers.iter().all(is_done)
             && self.empty_sets().next().is_none()
+            && !volume_probe::may_exist(self.observed, self.owner)
     }
 
     /// Returns the message of the wait, which ends with the clause `detail`.
@@ -55,21 +76,51 @@ impl<'a> ClassChange<'a> {
     /// last.
     pub fn next(&self, leader: Option<ServerId>) -> Option<&'a Server> {
         let left = self.servers.iter().filter(|server| self.must_move(server));
-        left.min_by_key(|it| {
-            (!self.is_losing_volumes(it), it.is_up(), Some(it.member.id) == leader)
-        })
+        left.min_by_key(|it| (!self.has_begun(it), it.is_up(), Some(it.member.id) == leader))
     }
 
-    /// Whether a PVC of the server has another class, or is being deleted.
+    /// Whether a PVC of the server has another class, or the server has begun to move.
     pub fn needs_new_volumes(&self, server: &Server) -> bool {
-        self.claims(server).any(|(_, claim, it)| it.terminating || has_other_class(it, claim))
+        self.has_begun(server)
+            || self.claims(server).any(|(_, claim, it)| has_other_class(it, claim))
+    }
+
+    /// Whether the server has volumes to lose to the next steps. Those of a deleted pod are lost
+    /// already.
+    pub fn needs_probe(&self, server: &Server) -> bool {
+        let keeps_one = self.claims(server).any(|(_, _, volume)| !volume.terminating);
+        self.needs_new_volumes(server) && (keeps_one || server.live_pod().is_some())
+    }
+
+    /// Whether a PVC of the server was deleted, and the server does not have only new ones yet.
+    pub fn has_begun(&self, server: &Server) -> bool {
+        self.is_losing_volumes(server)
+            || self.claims(server).any(|(_, _, volume)| self.is_left_alone(server, volume))
+    }
+
+    /// Whether `volume` has outlived the other volume of its server, which cannot start like that.
+    fn is_left_alone(&self, server: &Server, volume: &Volume) -> bool {
+        let other = volume.annotations.get(OTHER_CLAIM_ANNOTATION);
+        other.is_some_and(|uid| self.claims(server).all(|(_, _, it)| it.uid != *uid))
     }
 
     /// Returns the next steps for `next`. The caller has checked that the other servers are up.
     ///
     /// # Errors
     /// Fails if the server must wait for Kubernetes, or its volumes must be kept.
-    pub fn steps(&self, next: &Server) -> Result<Vec<Step>, Blocker> {
+    pub fn advance(&self, next: &Server, probe: &Probe<'_>) -> Result<Next, Blocker> {
+        let (id, pod) = (next.member.id, &next.member.pod);
+        if let Err(error) = &self.observed.volumes {
+            return Err(Blocker::new(format!("failed to list the PVCs: {error}")));
+        }
+        if let Some((step, detail)) = probe.pending(pod, self.storage) {
+            let reason = Reason::StorageClassUnproven;
+            return Ok(Next { steps: Vec::from_iter(step), reason, detail });
+        }
+        Ok(Next::changing(self.steps(next)?, format!("moving server {id} ({pod})")))
+    }
+
+    fn steps(&self, next: &Server) -> Result<Vec<Step>, Blocker> {
         let (id, pod) = (next.member.id, &next.member.pod);
         let is_other = |it: &&Server| it.member != next.member;
         if let Some(other) =
@@ -94,10 +145,17 @@ impl<'a> ClassChange<'a> {
         let Some(live) = next.live_pod() else {
             return Err(Blocker::new(format!("waiting for the new pod of server {id}")));
         };
-        // A server cannot start with only one of its volumes. The one in the wrong class is deleted
-        // last, so that a crash in between leaves a reason to continue.
+        // A server cannot start with only one of its volumes. The one that is deleted last names
+        // the other, so that a crash in between leaves a reason to continue even after a revert.
         let mut kept: Vec<_> = self.claims(next).filter(|(_, _, it)| !it.terminating).collect();
-        kept.sort_by_key(|(_, claim, volume)| has_other_class(volume, claim));
+        kept.sort_by_key(|(_, claim, it)| {
+            (self.is_left_alone(next, it), has_other_class(it, claim))
+        });
+        if let [(_, _, first), (name, _, last)] = &kept[..]
+            && !last.annotations.contains_key(OTHER_CLAIM_ANNOTATION)
+        {
+            return Ok(vec![name_other_claim(name, last, first)]);
+        }
         if kept.is_empty() {
             let cause = "it gets empty volumes of the new storage class, and resyncs";
             return Ok(vec![Step::restart_pod(&next.member, live, cause)]);
@@ -194,6 +252,17 @@ impl<'a> ClassChange<'a> {
 /// because the operator cannot know the default class.
 pub fn has_other_class(volume: &Volume, claim: &Claim) -> bool {
     claim.storage_class_name.is_some() && volume.storage_class != claim.storage_class_name
+}
+
+/// Returns the step that annotates the PVC `name` with the UID of `other`.
+fn name_other_claim(name: &str, volume: &Volume, other: &Volume) -> Step {
+    let patch = json!({ "metadata": {
+        "uid": volume.uid,
+        "resourceVersion": volume.resource_version,
+        "annotations": { OTHER_CLAIM_ANNOTATION: other.uid },
+    }});
+    let key = ObjectKey { kind: Kind::PersistentVolumeClaim, name: name.to_owned() };
+    Step::Patch { key, patch, purpose: "record the server's other PVC on" }
 }
 
 fn was_never_bound(volume: &Volume) -> bool {

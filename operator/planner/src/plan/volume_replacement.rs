@@ -1,8 +1,7 @@
 //! Decides when a voter may give up its volumes for those of another storage class.
 //!
 //! Volumes are deleted only while all other voters are in sync and are a majority. Each of them
-//! then has every acknowledged write. A server whose new volume never binds therefore blocks all
-//! others.
+//! then has every acknowledged write. A server that does not come back therefore blocks all others.
 
 use std::time::Duration;
 
@@ -13,10 +12,14 @@ use super::phase::Phase;
 use super::restart_requests;
 use super::rollout::RolloutState;
 use super::step::{PlanBuilder, Step};
-use super::storage_class::ClassChange;
+use super::storage_class::{ClassChange, Next};
 use super::timing;
+use super::volume_probe::{Probe, UNCHECKED};
 use crate::desired::Desired;
 use crate::inventory::Inventory;
+use crate::names;
+use crate::objects::volume_probe;
+use crate::quorum::ServerId;
 use crate::quorum_view::QuorumView;
 use crate::reasons::Reason;
 use crate::server::Server;
@@ -40,7 +43,10 @@ pub fn plan(
     is_idle: bool,
     builder: &mut PlanBuilder,
 ) {
-    let Some(change) = change(context.desired, context.inventory, context.servers) else { return };
+    let change = change(context.desired, context.inventory, context.servers);
+    let probe = probe(context, change.as_ref());
+    builder.steps.extend(probe.clean_up());
+    let Some(change) = change else { return };
     let may_act = may_act(context, rollout);
     let repairs = change.repair(rollout.phase == Phase::Complete);
     if may_act && !repairs.is_empty() {
@@ -59,14 +65,27 @@ pub fn plan(
     if let Some(pause) = gates::pause(context) {
         return builder.wait(Reason::RolloutPaused, change.message(pause));
     }
-    let (left, detail) = match next_steps(context, rollout, &change, may_act && is_idle) {
-        Ok((next, steps)) => {
-            builder.steps.extend(steps);
-            (Duration::MAX, format!("moving server {} ({})", next.member.id, next.member.pod))
-        }
-        Err(Blocker { left, detail }) => (left, detail),
+    let server = movable_server(context, rollout, &change, may_act && is_idle);
+    let (left, next) = match server.and_then(|server| change.advance(server, &probe)) {
+        Ok(next) => (Duration::MAX, next),
+        Err(Blocker { left, detail }) => (left, Next::changing(Vec::new(), detail)),
     };
-    builder.wait_until(left, Reason::StorageClassChanging, change.message(&detail));
+    builder.steps.extend(next.steps);
+    builder.wait_until(left, next.reason, change.message(&next.detail));
+}
+
+fn probe<'a>(context: &PlanContext<'a>, change: Option<&ClassChange<'_>>) -> Probe<'a> {
+    let (desired, name) = (context.desired, names::volume_probe(&context.desired.name));
+    let next = change.and_then(|it| it.next(leader(context)).filter(|next| it.needs_probe(next)));
+    let revision = context.last_good.revision.as_ref().unwrap_or(context.target);
+    let wanted = next
+        .filter(|_| !desired.unchecked.contains(UNCHECKED))
+        .map(|it| volume_probe::job(desired, &name, &it.member, revision, &desired.storage));
+    Probe { name, owner: &desired.uid, observed: &context.inventory.voters, wanted }
+}
+
+fn leader(context: &PlanContext<'_>) -> Option<ServerId> {
+    context.view.leader_view().map(|leader_view| leader_view.leader)
 }
 
 /// Returns a server whose deleted PVCs may have the last copy of the data, with a warning. The
@@ -110,17 +129,20 @@ fn may_act(context: &PlanContext<'_>, rollout: &RolloutState) -> bool {
         })
 }
 
-fn next_steps<'a>(
+/// Returns the server that moves next, if it may move now.
+fn movable_server<'a>(
     context: &PlanContext<'_>,
     rollout: &RolloutState,
     change: &ClassChange<'a>,
     is_idle: bool,
-) -> Result<(&'a Server, Vec<Step>), Blocker> {
-    let leader = context.view.leader_view().map(|leader_view| leader_view.leader);
-    let Some(next) = change.next(leader) else {
+) -> Result<&'a Server, Blocker> {
+    let Some(next) = change.next(leader(context)) else {
         return Err(Blocker::new("waiting for all servers to come up"));
     };
-    if rollout.phase != Phase::Complete {
+    // A server that has restarted with one of its two volumes cannot start on any revision, and
+    // all other restarts wait for it.
+    let is_urgent = change.has_begun(next) && next.is_stopped();
+    if rollout.phase != Phase::Complete && !is_urgent {
         return Err(Blocker::new("waiting for the rollout"));
     }
     // In sync, the voters are one or at least three, so the majority below is one of other voters.
@@ -134,8 +156,9 @@ fn next_steps<'a>(
         return Err(Blocker::new(format!("waiting until server {id} has been up for {seconds} s")));
     }
     // Recreating a StatefulSet would drop its request for a restart.
-    if !is_idle || context.servers.iter().any(|it| restart_requests::is_pending(context, it)) {
+    let is_requested = context.servers.iter().any(|it| restart_requests::is_pending(context, it));
+    if !is_idle || (is_requested && !is_urgent) {
         return Err(Blocker::new("waiting for other changes"));
     }
-    Ok((next, change.steps(next)?))
+    Ok(next)
 }

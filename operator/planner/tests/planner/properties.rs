@@ -247,7 +247,10 @@ impl Scenario {
             let advises = |what| plan.report.waits.iter().any(|wait| wait.message.contains(what));
             let class = self.world.cluster.spec.storage.data.claim.storage_class_name.as_deref();
             let wants_missing_class = class.is_some_and(|class| class.starts_with("no-"));
+            let mut pool_waits = self.world.observed.0.pools.iter().flat_map(|pool| &pool.waits);
             if advises("if there is none of that name, create it")
+                || advises("no volume was provisioned")
+                || pool_waits.any(|wait| wait.message.contains("storage class no-"))
                 || (wants_missing_class && advises("is waiting for a volume of storage class"))
             {
                 self.world.create_classes();
@@ -382,6 +385,7 @@ pub(crate) fn assert_converged(scenario: &mut Scenario) -> Result<(), TestCaseEr
         let request = restarted_at(&set["spec"]);
         prop_assert!(request.is_none() || request == pod.restarted_at, "{name} was not restarted");
     }
+    prop_assert!(scenario.world.objects.keys().all(|key| key.kind != Kind::Job), "a probe is left");
     let images: Vec<_> = scenario.world.pods.values().map(|pod| pod.image.as_str()).collect();
     prop_assert!(images.iter().all(|image| image.ends_with(":final")), "{images:?}");
     Ok(())

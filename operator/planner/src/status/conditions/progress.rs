@@ -15,8 +15,12 @@ use crate::server::{Server, not_up_message};
 use crate::stalls;
 
 /// The waits of changes that continue although all servers run the target revision.
-const GRADUAL_CHANGES: [Reason; 3] =
-    [Reason::RollingRestart, Reason::StorageClassChanging, Reason::TlsChanging];
+const GRADUAL_CHANGES: [Reason; 4] = [
+    Reason::RollingRestart,
+    Reason::StorageClassChanging,
+    Reason::StorageClassUnproven,
+    Reason::TlsChanging,
+];
 
 pub(super) fn progressing(plan: &Plan, outcome: &Outcome, status: &ZabClusterStatus) -> Finding {
     let (type_, report) = (ConditionType::Progressing, &plan.report);

@@ -219,22 +219,19 @@ impl World {
         Some(format!("volumeMounts: Not found: {}", unknown["name"]))
     }
 
-    /// Creates a pod's PVC if it is missing, and returns its name. A class whose name starts with
-    /// "no-" provisions no volumes.
+    /// Creates a pod's PVC if it is missing, and returns its name.
     pub(super) fn claim(&mut self, pod: &str, template: &Value) -> String {
         let name = format!("{}-{pod}", template["metadata"]["name"].as_str().unwrap());
         if self.volumes.contains_key(&name) {
             return name;
         }
         let spec = &template["spec"];
+        let zone = template["metadata"]["labels"][names::ZONE_LABEL].as_str();
+        let has_class = self.can_provision(spec, zone);
         self.make_volume(&name, spec["resources"]["requests"]["storage"].as_str().unwrap());
         let volume = self.volumes.get_mut(&name).unwrap();
         volume.labels = serde_json::from_value(template["metadata"]["labels"].clone()).unwrap();
         volume.storage_class = spec["storageClassName"].as_str().map(str::to_owned);
-        let has_class = match &volume.storage_class {
-            Some(class) => !class.starts_with("no-") || self.has_all_classes,
-            None => self.has_default_class,
-        };
         if !has_class {
             volume.may_hold_data = false;
             volume.capacity = None;

@@ -35,7 +35,9 @@ impl World {
         let volumes = volumes.filter(|(_, it)| !it.labels.contains_key(names::POOL_LABEL));
         let revisions = revisions
             .filter_map(|(_, map)| read(self, &self.parse_cache.revisions, map, parse::revision));
+        let recorded = self.cluster.status.clone().unwrap_or_default();
         let seen = ObservedServers {
+            probes: self.observe_probe(names::volume_probe("x"), recorded.storage.as_ref()),
             objects: Ok(objects.map(|(key, value)| (key.clone(), value.clone())).collect()),
             revisions: Ok(revisions.collect()),
             pods: Ok(voters().map(|(name, pod)| self.pod(name, pod)).collect()),
@@ -43,7 +45,6 @@ impl World {
             volumes: Ok(volumes.map(|(name, it)| (name.clone(), it.clone())).collect()),
             reports: voters().map(|(pod, _)| (pod.clone(), self.report(pod))).collect(),
         };
-        let recorded = self.cluster.status.clone().unwrap_or_default();
         let mut inventory = Inventory {
             recorded,
             bootstrap: record,

@@ -111,7 +111,12 @@ impl World {
         let pods = self.pods.iter().filter(|(name, _)| is_observer(name));
         let volumes =
             self.volumes.iter().filter(|(_, it)| it.labels.contains_key(names::POOL_LABEL));
+        let probes = self.pools.iter().flat_map(|(name, pool)| {
+            let recorded = pool.status.as_ref().and_then(|status| status.storage.as_ref());
+            self.observe_probe(names::pool_volume_probe(name), recorded)
+        });
         let seen = ObservedServers {
+            probes: probes.collect(),
             objects: Ok(keys.filter_map(live).collect()),
             revisions: Ok(revisions),
             pods: Ok(pods.clone().map(|(name, pod)| self.pod(name, pod)).collect()),

@@ -1,14 +1,65 @@
-//! Deletes PVCs and StatefulSets in the model, and checks that no needed data is deleted.
+//! Provisions and deletes volumes in the model, and checks that no needed data is deleted.
+
+use std::collections::BTreeMap;
 
 use planner::crd::spec::WhenScaled;
-use planner::inventory::{ObjectKey, ObjectVersion};
+use planner::crd::status::StorageStatus;
+use planner::inventory::volume_probe::{ProbeState, VolumeProbe};
+use planner::inventory::{Kind, ObjectKey, ObjectVersion, Observed};
 use planner::names;
 use planner::quorum::majority;
+use serde_json::Value;
 
-use super::World;
+use super::{ApiRead, World, key};
 use crate::ensemble::is_observer;
 
 impl World {
+    /// Whether the PVC spec `claim` gets a volume in `zone`. A class whose name
+    /// starts with "no-" provisions none, and "only-a" only in zone a.
+    pub(super) fn can_provision(&self, claim: &Value, zone: Option<&str>) -> bool {
+        match claim["storageClassName"].as_str() {
+            Some("only-a") => zone == Some("a"),
+            Some(class) => !class.starts_with("no-") || self.has_all_classes,
+            None => self.has_default_class,
+        }
+    }
+
+    /// Returns what the operator would read of the probe `name`, given the `recorded` classes.
+    pub(super) fn observe_probe(
+        &self,
+        name: String,
+        recorded: Option<&StorageStatus>,
+    ) -> BTreeMap<String, Observed<Option<VolumeProbe>>> {
+        if !StorageStatus::may_be_changing(recorded) {
+            return BTreeMap::new();
+        }
+        if self.failing_reads.contains(&ApiRead::Objects) {
+            return [(name, Err("the API server did not respond".to_owned()))].into();
+        }
+        let probe = self.objects.get(&key(Kind::Job, &name)).map(|job| {
+            let pod = &job["spec"]["template"]["spec"];
+            let volumes = pod["volumes"].as_array().unwrap().iter();
+            let mut claims = volumes.map(|it| &it["ephemeral"]["volumeClaimTemplate"]["spec"]);
+            let zone = pod["nodeSelector"]["topology.kubernetes.io/zone"].as_str();
+            let state = match claims.all(|claim| self.can_provision(claim, zone)) {
+                true => ProbeState::Passed,
+                false => ProbeState::Pending(Some("no volume was provisioned".to_owned())),
+            };
+            VolumeProbe { job: (**job).clone(), state }
+        });
+        [(name, Ok(probe))].into()
+    }
+
+    /// Whether the StatefulSet of `pod` would get new volumes for it.
+    fn would_get_volumes(&self, pod: &str) -> bool {
+        let set = self.objects.get(&key(Kind::StatefulSet, pod.rsplit_once('-').unwrap().0));
+        set.is_none_or(|set| {
+            let mut claims = set["spec"]["volumeClaimTemplates"].as_array().unwrap().iter();
+            let zone = set["spec"]["selector"]["matchLabels"][names::ZONE_LABEL].as_str();
+            claims.all(|claim| self.can_provision(&claim["spec"], zone))
+        })
+    }
+
     /// Deletes a PVC. One that a scheduled pod uses remains until that pod is gone.
     pub(super) fn delete_claim(
         &mut self,
@@ -24,6 +75,10 @@ impl World {
         let is_needed = claim.may_hold_data && !self.is_only_restored(&key.name, claim);
         if is_needed && !has_left && !self.may_replace_volumes(pod) {
             self.violation = Some(format!("{key} was deleted although it may hold data"));
+        }
+        let is_checked = self.desired().unchecked.is_empty();
+        if is_needed && !has_left && is_checked && !self.would_get_volumes(pod) {
+            self.violation = Some(format!("{key} was deleted although it cannot be replaced"));
         }
         if self.is_claim_in_use(&key.name) {
             let version = self.unique().to_string();

@@ -1,0 +1,126 @@
+//! The observed state of the Job that tests a storage class.
+
+use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
+use kube_core::ResourceExt;
+use serde_json::Value;
+
+use crate::names;
+
+/// The end of the annotations that Kubernetes gives a PVC when it asks for a new volume.
+const PROVISIONER_ANNOTATION: &str = "kubernetes.io/storage-provisioner";
+
+/// The Job that mounts new volumes where a server runs, before that server gives up its own.
+#[derive(Clone, Debug, PartialEq)]
+pub struct VolumeProbe {
+    /// The Job.
+    pub job: Value,
+    /// What the Job has shown so far.
+    pub state: ProbeState,
+}
+
+/// What a [`VolumeProbe`] has shown.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ProbeState {
+    /// The container has not run yet. Holds the explanation of Kubernetes, if there is one.
+    Pending(Option<String>),
+    /// The container has run with newly provisioned volumes.
+    Passed,
+    /// The Job got this existing PersistentVolume, so the class may have no other.
+    TookVolume(String),
+}
+
+impl VolumeProbe {
+    /// Evaluates `job` from its `pod`, that pod's `claims`, and the `events` of all of them.
+    pub fn new(
+        job: Value,
+        pod: Option<&Pod>,
+        claims: &[PersistentVolumeClaim],
+        events: &[Event],
+    ) -> Self {
+        let volume = |claim: &PersistentVolumeClaim| claim.spec.as_ref()?.volume_name.clone();
+        let is_provisioned = |claim: &&PersistentVolumeClaim| {
+            claim.annotations().keys().any(|key| key.ends_with(PROVISIONER_ANNOTATION))
+        };
+        // The container decides, because an injected sidecar can keep the Job from completing.
+        let statuses = pod.and_then(|pod| pod.status.as_ref()?.container_statuses.as_ref());
+        let has_run = statuses.into_iter().flatten().any(|status| {
+            let ended = status.state.as_ref().and_then(|state| state.terminated.as_ref());
+            status.name == names::CONTAINER && ended.is_some_and(|it| it.exit_code == 0)
+        });
+        let unbound: Vec<_> = claims.iter().filter(|it| volume(it).is_none()).collect();
+        let state = match claims.iter().filter(|it| !is_provisioned(it)).find_map(volume) {
+            Some(name) => ProbeState::TookVolume(name),
+            None if has_run || job["status"]["succeeded"] == 1 => ProbeState::Passed,
+            None => ProbeState::Pending(cause(pod, &unbound, events)),
+        };
+        Self { job, state }
+    }
+}
+
+/// Returns the message of the most specific event that still applies.
+fn cause(
+    pod: Option<&Pod>,
+    unbound: &[&PersistentVolumeClaim],
+    events: &[Event],
+) -> Option<String> {
+    let is_scheduled = pod.is_some_and(|it| it.spec.iter().any(|spec| spec.node_name.is_some()));
+    let rank = |event: &Event| {
+        let (object, reason) = (&event.involved_object, event.reason.as_deref()?);
+        let is_warning = event.type_.as_deref() == Some("Warning");
+        match object.kind.as_deref()? {
+            "Job" => (is_warning && pod.is_none()).then_some(0),
+            "Pod" if reason == "FailedScheduling" => (!is_scheduled).then_some(1),
+            "Pod" => is_warning.then_some(2),
+            _ if unbound.iter().all(|claim| claim.uid() != object.uid) => None,
+            _ if is_warning => Some(4),
+            _ => ["ExternalProvisioning", "FailedBinding"].contains(&reason).then_some(3),
+        }
+    };
+    let ranked = events.iter().filter_map(|event| Some((rank(event)?, event)));
+    let (_, event) = ranked.max_by_key(|(rank, it)| (*rank, it.last_timestamp.clone()))?;
+    event.message.as_ref().map(|message| message.trim_end_matches(['.', ' ']).to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    fn state(claim: Value, container: Value) -> ProbeState {
+        let container = json!({
+            "name": "server", "image": "", "imageID": "", "ready": false, "restartCount": 0,
+            "state": container,
+        });
+        let pod = json!({ "metadata": {}, "status": { "containerStatuses": [container] } });
+        let event = |kind: &str, reason: &str| {
+            let object = json!({ "kind": kind, "uid": "u" });
+            json!({
+                "metadata": {}, "involvedObject": object, "type": "Warning", "reason": reason,
+                "message": format!("{reason}."),
+            })
+        };
+        let events = json!([
+            event("PersistentVolumeClaim", "ProvisioningFailed"),
+            event("Pod", "FailedScheduling"),
+            event("Job", "FailedCreate"),
+        ]);
+        let (pod, events): (Pod, Vec<Event>) =
+            (from_value(pod).unwrap(), from_value(events).unwrap());
+        VolumeProbe::new(json!({}), Some(&pod), &[from_value(claim).unwrap()], &events).state
+    }
+
+    #[test]
+    fn probe_passes_only_when_it_has_run_on_a_provisioned_volume() {
+        let annotations = json!({ "volume.kubernetes.io/storage-provisioner": "p" });
+        let mut claim = json!({ "metadata": { "uid": "u", "annotations": annotations } });
+        let pending = |cause: &str| ProbeState::Pending(Some(cause.to_owned()));
+        assert_eq!(state(claim.clone(), json!({})), pending("ProvisioningFailed"));
+        claim["spec"]["volumeName"] = json!("v");
+        assert_eq!(state(claim.clone(), json!({})), pending("FailedScheduling"));
+        let ended = json!({ "terminated": { "exitCode": 0 } });
+        assert_eq!(state(claim.clone(), ended.clone()), ProbeState::Passed);
+        claim["metadata"]["annotations"] = json!({});
+        assert_eq!(state(claim, ended), ProbeState::TookVolume("v".to_owned()));
+    }
+}
