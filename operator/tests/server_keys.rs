@@ -43,7 +43,11 @@ fn rule(key: &str, values: &str) -> Option<String> {
         let min = lowest.map_or(min, |it| if it < 0 { i64::MIN } else { it });
         return Some(format!("{effect} number {min} {max}"));
     }
-    let choices: Vec<&str> = values.split(", ").flat_map(|it| it.split(" or ")).collect();
+    let mut choices: Vec<&str> = values.split(", ").flat_map(|it| it.split(" or ")).collect();
+    // `skipACL` accepts this value without listing it.
+    if choices.contains(&"no") && accepts("false") {
+        choices.push("false");
+    }
     let is_list = choices.len() > 1 && choices.iter().all(|it| !it.contains(' '));
     is_list.then(|| format!("{effect} one-of {}", choices.join(" ")))
 }

@@ -10,7 +10,7 @@ use crate::objects::pods;
 use crate::revision::Revision;
 
 /// Returns `desired` with its mistakes, as its problem or as warnings.
-pub fn checked(mut desired: Desired, inventory: &Inventory) -> Desired {
+pub(super) fn checked(mut desired: Desired, inventory: &Inventory) -> Desired {
     if desired.problem.is_some() {
         return desired;
     }
