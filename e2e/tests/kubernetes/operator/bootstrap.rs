@@ -163,7 +163,9 @@ fn startup_error_of_a_server_reaches_the_status() {
     with_operator("bootstrap-error", |fixture| {
         fixture.apply(NAME, &spec(1, json!({ "config": { "secureClientPort": 2281 } })))?;
         let message = wait_until_stalled(fixture.kubectl, "CannotStart")?;
-        ensure!(message.contains("secureClientPort") && message.contains("TLS"), "{message}");
+        for key in ["secureClientPort", "ssl.keyStore.location"] {
+            ensure!(message.contains(key), "{message}");
+        }
         fixture.apply(NAME, &spec(1, json!({})))?;
         fixture.wait_until_done(NAME)
     });
