@@ -1,4 +1,7 @@
-//! The times of a cron expression.
+//! The times of a cron expression, as a CronJob reads it.
+//!
+//! The library differs from a CronJob in the meaning of steps, and in when it combines the two day
+//! fields. It therefore gets each field as `*` or as a list of numbers, where both agree.
 
 use cronexpr::Crontab;
 use jiff::Timestamp;
@@ -13,6 +16,58 @@ const ABBREVIATIONS: [(&str, &str); 7] = [
     ("@yearly", "0 0 1 1 *"),
     ("@annually", "0 0 1 1 *"),
 ];
+
+/// The range of a field, and the names of its values from the lowest one.
+struct Field {
+    min: usize,
+    max: usize,
+    names: &'static str,
+}
+
+const FIELDS: [Field; 5] = [
+    Field { min: 0, max: 59, names: "" },
+    Field { min: 0, max: 23, names: "" },
+    Field { min: 1, max: 31, names: "" },
+    Field { min: 1, max: 12, names: "JAN FEB MAR APR MAY JUN JUL AUG SEP OCT NOV DEC" },
+    Field { min: 0, max: 6, names: "SUN MON TUE WED THU FRI SAT" },
+];
+
+impl Field {
+    /// Returns `text` as the library must get it. A day matches if either day field matches, unless
+    /// one of them has an item that is `*` or `?` without a step above 1.
+    fn expand(&self, text: &str) -> String {
+        let items = text.split(',').filter(|item| !item.is_empty());
+        // The library reads its own extensions, such as `L`, and explains all errors.
+        let items = items.map(|item| self.expand_item(item).unwrap_or_else(|| item.to_owned()));
+        let mut items = Vec::from_iter(items);
+        // The library looks for the asterisk only at the start.
+        items.sort_by_key(|item| item != "*");
+        if items.is_empty() { text.to_owned() } else { items.join(",") }
+    }
+
+    fn expand_item(&self, item: &str) -> Option<String> {
+        let (range, step) = match item.split_once('/') {
+            Some((range, step)) => (range, Some(step.parse().ok().filter(|step| *step > 0)?)),
+            None => (item, None),
+        };
+        let (first, last) = match (range, range.split_once('-'), step) {
+            ("*" | "?", _, None | Some(1)) => return Some("*".to_owned()),
+            ("*" | "?", ..) => (self.min, self.max),
+            (_, Some((first, last)), _) => (self.value(first)?, self.value(last)?),
+            (_, None, Some(_)) => self.value(range).map(|first| (first, self.max.max(first)))?,
+            (_, None, None) => self.value(range).map(|value| (value, value))?,
+        };
+        let values = (first..=last).step_by(step.unwrap_or(1)).map(|value| value.to_string());
+        (first <= last).then(|| Vec::from_iter(values).join(","))
+    }
+
+    fn value(&self, text: &str) -> Option<usize> {
+        let named = self.names.split_whitespace().position(|name| name == text);
+        // The library also accepts 7 for Sunday.
+        let number = text.parse().ok().filter(|number| *number <= self.max.max(7));
+        named.map(|index| self.min + index).or(number)
+    }
+}
 
 /// A cron expression in a time zone.
 pub(super) struct Cron(Crontab);
@@ -29,16 +84,15 @@ impl Cron {
         }
         let expanded = ABBREVIATIONS.iter().find(|(short, _)| *short == schedule.trim());
         let fields = expanded.map_or(schedule, |(_, long)| long).split_ascii_whitespace();
-        // A CronJob also accepts `?`, and names in lower case.
-        let fields = fields.map(|it| if it == "?" { "*".to_owned() } else { it.to_uppercase() });
-        let fields = Vec::from_iter(fields);
-        if fields.len() != 5 {
+        let fields = Vec::from_iter(fields.map(str::to_uppercase));
+        if fields.len() != FIELDS.len() {
             return Err(format!(
                 "spec.schedule {schedule:?} must have five fields (minute, hour, day of month, \
                  month, day of week), but has {}. There is no field for seconds.",
                 fields.len()
             ));
         }
+        let fields = Vec::from_iter(FIELDS.iter().zip(fields).map(|(it, text)| it.expand(&text)));
         cronexpr::parse_crontab(&format!("{} {zone}", fields.join(" "))).map(Self).map_err(
             |error| {
                 // The first lines repeat the input, and the last one points into it.

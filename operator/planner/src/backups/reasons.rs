@@ -43,6 +43,8 @@ string_enum! {
         NameTaken,
         /// The `ZabCluster` is paused, and has no archiver.
         Paused,
+        /// The API server refuses the pod of a backup, for example because of a quota.
+        PodRefused,
         /// Another backup of the ensemble comes first.
         Queued,
         /// A Job takes the backup.
