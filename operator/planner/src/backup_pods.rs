@@ -3,9 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use kube_core::ResourceExt;
 use serde_json::{Value, json};
 
-use crate::crd::spec::BackupStore;
+use crate::crd::spec::{BackupStore, Variable};
 use crate::names::{self, CA_KEY};
 use crate::revision::Revision;
 
@@ -36,6 +38,24 @@ const INHERITED_FIELDS: [&str; 6] = [
     "hostAliases",
     "dnsConfig",
 ];
+
+/// The fields of the server container's security context that override the pod's. The servers may
+/// depend on them to pass admission.
+const INHERITED_SECURITY_FIELDS: [&str; 6] = [
+    "runAsNonRoot",
+    "runAsUser",
+    "runAsGroup",
+    "seccompProfile",
+    "seLinuxOptions",
+    "appArmorProfile",
+];
+
+/// The taints of a node that does not respond.
+const LOST_NODE_TAINTS: [&str; 2] =
+    ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
+/// How long a pod stays on such a node. The default of five minutes suits pods that are costly to
+/// move, and the servers could purge their logs meanwhile.
+const LOST_NODE_TOLERATION_S: i64 = 15;
 
 /// What a pod does with the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,6 +129,68 @@ pub(crate) fn variable(name: &str, value: &str) -> Value {
 /// Appends `item` to a list that [`pod_template`] rendered.
 pub(crate) fn push(list: &mut Value, item: Value) {
     list.as_array_mut().expect("the pod template has this list").push(item);
+}
+
+/// Adds the user's variables to `template`, except those that it has already.
+pub(crate) fn add_variables(template: &mut Value, variables: &[Variable]) {
+    let env = &mut template["spec"]["containers"][0]["env"];
+    let own = env.as_array().cloned().unwrap_or_default();
+    // An apply fails if a name is repeated. As in a pod, the last value counts.
+    let added = variables.iter().enumerate().filter(|(index, variable)| {
+        own.iter().all(|own| own["name"] != variable.name)
+            && variables.iter().skip(index + 1).all(|later| later.name != variable.name)
+    });
+    // The user's come first, because `$(NAME)` expands only earlier variables.
+    *env = added.map(|(_, variable)| json!(variable)).chain(own.iter().cloned()).collect();
+}
+
+/// Makes the pod of `template` leave a lost node soon, except for the taints with these `keys`.
+pub(crate) fn leave_lost_nodes(template: &mut Value, keys: &[&str]) {
+    let own = LOST_NODE_TAINTS.into_iter().filter(|key| !keys.contains(key)).map(|key| {
+        json!({
+            "key": key,
+            "operator": "Exists",
+            "effect": "NoExecute",
+            "tolerationSeconds": LOST_NODE_TOLERATION_S,
+        })
+    });
+    let tolerations = &mut template["spec"]["tolerations"];
+    // Kubernetes uses the first toleration that matches a taint.
+    *tolerations = own.chain(tolerations.as_array().cloned().unwrap_or_default()).collect();
+}
+
+/// Makes the pod of `template` run on the node of the archiver of `cluster`. Most volumes can be
+/// attached to one node only.
+pub(crate) fn join_archiver(template: &mut Value, cluster: &str) {
+    let affinity = &mut template["spec"]["affinity"]["podAffinity"];
+    let terms = &mut affinity["requiredDuringSchedulingIgnoredDuringExecution"];
+    let term = json!({
+        "topologyKey": "kubernetes.io/hostname",
+        "labelSelector": { "matchLabels": archiver_selector(cluster) },
+    });
+    *terms = terms.as_array().into_iter().flatten().cloned().chain([term]).collect();
+}
+
+/// Returns the ensemble whose archiver among `pods` has `claim` on a node, unless several nodes can
+/// attach the claim.
+pub fn archiver_on_claim(claim: &PersistentVolumeClaim, pods: &[Pod]) -> Option<String> {
+    let mut modes = claim.spec.iter().flat_map(|spec| spec.access_modes.iter().flatten());
+    if modes.any(|mode| mode.ends_with("Many")) {
+        return None;
+    }
+    let has_claim = |pod: &&Pod| {
+        let specs = pod.spec.iter().filter(|spec| spec.node_name.is_some());
+        let volumes = specs.flat_map(|spec| spec.volumes.iter().flatten());
+        let mut claims = volumes.filter_map(|volume| volume.persistent_volume_claim.as_ref());
+        let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
+        pod.labels().get(COMPONENT_LABEL).is_some_and(|it| it == ARCHIVER_COMPONENT)
+            && pod.metadata.deletion_timestamp.is_none()
+            && !matches!(phase, Some("Succeeded" | "Failed"))
+            && claims.any(|it| it.claim_name == claim.name_any())
+    };
+    // The archiver of a second ensemble may wait for the volume on another node.
+    let oldest = pods.iter().filter(has_claim).min_by_key(|pod| pod.creation_timestamp())?;
+    oldest.labels().get(BACKUP_LABEL).cloned()
 }
 
 /// Returns the URL of `store`, as a container sees it.
@@ -218,6 +300,10 @@ pub fn pod_template(
     });
     for field in INHERITED_FIELDS.into_iter().filter(|field| !servers[field].is_null()) {
         spec[field] = servers[field].clone();
+    }
+    let security = &server["securityContext"];
+    for field in INHERITED_SECURITY_FIELDS.into_iter().filter(|field| !security[field].is_null()) {
+        spec["containers"][0]["securityContext"][field] = security[field].clone();
     }
     let mut labels = json!({});
     // The servers' account may have the image pull Secrets.

@@ -33,11 +33,12 @@ pub(super) async fn reconcile(
     source: Result<&Source<'_>, &Finding>,
     pods: &[Value],
 ) -> Result<BackupPart, Unwritten> {
-    let plan = match execute(writer, cluster, source).await {
+    let mut plan = match execute(writer, cluster, source).await {
         Ok(plan) => plan,
         Err(Unwritten::Failed(problem)) if cluster.spec.backup.is_some() => Plan::failed(problem),
         Err(unwritten) => return Err(unwritten),
     };
+    plan.check_volume(pods, Timestamp::now());
     let Some(pod) = plan.pod(pods) else { return Ok(plan.status(cluster, None, Timestamp::now())) };
     let report = report(pod).await;
     Ok(plan.status(cluster, Some((pod, &report)), Timestamp::now()))

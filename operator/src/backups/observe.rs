@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use k8s_openapi::api::core::v1::{ConfigMap, Event, Secret};
 use k8s_openapi::serde::de::DeserializeOwned;
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, Client, Resource, ResourceExt};
@@ -36,6 +36,14 @@ pub(super) async fn labelled<K: Resource<DynamicType = ()>>(
     let selector = ListParams::default().labels(&format!("{BACKUP_LABEL}={name}"));
     let objects = with_timeout(untyped::<K>(client, namespace).list(&selector)).await?;
     Ok(objects.items.iter().map(|object| json!(object)).collect())
+}
+
+/// Lists the events about Jobs that could not create a pod. They only explain a wait, so a failed
+/// request yields none.
+pub(super) async fn refusals(client: &Client, namespace: &str) -> Vec<Value> {
+    let selector = ListParams::default().fields("involvedObject.kind=Job,reason=FailedCreate");
+    let events = with_timeout(untyped::<Event>(client, namespace).list(&selector)).await;
+    events.iter().flatten().map(|event| json!(event)).collect()
 }
 
 /// Lists the resources of `api` that are not being deleted. Without the CRD or the RBAC rule, there

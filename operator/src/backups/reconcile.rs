@@ -10,7 +10,7 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, Client, ResourceExt};
 use planner::backups::archive_status::BackupPart;
-use planner::backups::archiver::poll_delay;
+use planner::backups::archiver::{lost_pods, poll_delay};
 use planner::backups::backup::{self, Workloads};
 use planner::backups::reasons::{BackupReason, Finding};
 use planner::backups::source::{Source, not_found};
@@ -167,10 +167,19 @@ impl<'a> Pass<'a> {
         // Pods are read after Jobs, so that the pod of a finished Job shows its result.
         let pods = observe::labelled::<Pod>(client, self.key).await?;
         if let Some(cluster) = &cluster {
+            for pod in lost_pods(cluster, &pods, Timestamp::now()) {
+                self.note(self.writer.force_delete(pod).await);
+            }
             let result = self.update_archiver(cluster, source.as_ref(), &pods).await;
             self.note(result);
         }
-        let (workloads, now) = (Workloads { jobs: &jobs?, pods: &pods }, Timestamp::now());
+        let jobs = jobs?;
+        let refusals = match backup::needs_refusals(&backups, &jobs) {
+            true => observe::refusals(client, namespace).await,
+            false => Vec::new(),
+        };
+        let workloads = Workloads { jobs: &jobs, pods: &pods, refusals: &refusals };
+        let now = Timestamp::now();
         for (backup, action) in backup::plan(&backups, source.as_ref(), workloads, now) {
             self.note(execute_backup(self.writer, backup, action).await);
         }

@@ -1,5 +1,6 @@
 //! The writes of one reconcile of backups.
 
+use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions};
 use kube::{Api, Resource, ResourceExt};
 use planner::backups::archive_status::FIELD_MANAGER;
@@ -66,6 +67,16 @@ impl Writer<'_> {
         let params = DeleteParams::background().preconditions(read);
         let result = self.window.write(self.api::<K>().delete(name, &params)).await;
         outcome("delete", &K::kind(&()), name, result)
+    }
+
+    /// Deletes `pod` without waiting for its node to stop it.
+    pub(super) async fn force_delete(&self, pod: &Value) -> Result<(), Unwritten> {
+        let [name, uid] = ["name", "uid"].map(|field| pod["metadata"][field].as_str());
+        let read = Preconditions { uid: uid.map(str::to_owned), resource_version: None };
+        let params = DeleteParams::default().grace_period(0).preconditions(read);
+        let name = name.unwrap_or_default();
+        let result = self.window.write(self.api::<Pod>().delete(name, &params)).await;
+        outcome("delete", "Pod", name, result)
     }
 
     /// Records the events, then applies the status of `resource`. With `version`, a delayed write

@@ -1,17 +1,18 @@
 //! Reads the Job that restores a backup, and its pods.
 
+use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::{Event, Pod};
+use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
-use planner::backup_pods::CONTAINER;
+use planner::backup_pods::{BACKUP_LABEL, CONTAINER, archiver_on_claim};
 use planner::desired::Desired;
 use planner::inventory::from_backup::{Attempt, RestoreJob, RestorePod};
 use planner::inventory::{Observed, parse};
 use planner::names;
 use serde_json::json;
 
-use crate::api_server::with_timeout;
+use crate::api_server::{RequestError, with_timeout};
 
 /// Reads the Job first and its pods second, so that a completed Job never has older pod states.
 pub(super) async fn read(client: &Client, desired: &Desired) -> Observed<RestoreJob> {
@@ -24,20 +25,39 @@ pub(super) async fn read(client: &Client, desired: &Desired) -> Observed<Restore
     let mut pods = with_timeout(pods.list(&selector)).await.map_err(|error| error.message())?.items;
     pods.sort_by_key(ResourceExt::creation_timestamp);
     let latest_pod = pods.last().and_then(ResourceExt::uid);
-    let pods: Vec<RestorePod> = pods.iter().map(|pod| RestorePod::new(pod, CONTAINER)).collect();
+    let pods =
+        Vec::from_iter(pods.iter().map(|it| RestorePod::new(it, CONTAINER, Timestamp::now())));
     let events = &Api::namespaced(client.clone(), namespace);
-    let start_error = match pods.last().map(|pod| &pod.attempt) {
+    let start_error = match pods.last() {
         // A new namespace briefly has no default service account.
         None => event_message(events, job.as_ref().and_then(ResourceExt::uid), "FailedCreate")
             .await
             .filter(|error| !error.contains("serviceaccount \"default\" not found")),
-        // Other mount errors usually end when the volume is attached.
-        Some(Attempt::Pending(None)) => event_message(events, latest_pod, "FailedMount")
-            .await
-            .filter(|error| error.contains("\" not found") || error.contains("non-existent")),
+        Some(RestorePod { attempt: Attempt::Pending(None), is_due, .. }) => {
+            // Other mount errors usually end when the volume is attached.
+            let error = event_message(events, latest_pod.clone(), "FailedMount").await;
+            match error.filter(|it| it.contains("\" not found") || it.contains("non-existent")) {
+                None if *is_due => event_message(events, latest_pod, "FailedAttachVolume").await,
+                error => error,
+            }
+        }
         Some(_) => None,
     };
-    Ok(RestoreJob { job: job.map(|job| json!(job)), pods, start_error })
+    let archiver = archiver(client, desired).await.map_err(|error| error.message())?;
+    Ok(RestoreJob { job: job.map(|job| json!(job)), pods, start_error, archiver })
+}
+
+/// Returns the ensemble whose archiver keeps the store's volume on its node.
+async fn archiver(client: &Client, desired: &Desired) -> Result<Option<String>, RequestError> {
+    let volume = desired.from_backup.as_ref().and_then(|source| source.store.volume.as_ref());
+    let Some(volume) = volume else { return Ok(None) };
+    let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &desired.namespace);
+    let Some(claim) = with_timeout(claims.get_opt(&volume.claim_name)).await? else {
+        return Ok(None);
+    };
+    let pods: Api<Pod> = Api::namespaced(client.clone(), &desired.namespace);
+    let pods = with_timeout(pods.list(&ListParams::default().labels(BACKUP_LABEL))).await?;
+    Ok(archiver_on_claim(&claim, &pods.items))
 }
 
 /// Returns the message of the latest event with `reason` about the object with this UID.

@@ -1,12 +1,13 @@
 //! Backups to a real S3 server and restores from it, with TLS and authentication on.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use client::{Acl, CreateMode, Id, permission};
-use e2e::commands::{Kubectl, run};
+use e2e::commands::{Kubectl, run, run_with_input};
 use e2e::kubernetes::fixture::{OperatorFixture, TIMEOUT};
-use e2e::kubernetes::lab::{lab_command, pods};
+use e2e::kubernetes::lab::{archive_to_volume, in_namespace, lab_command, lab_fault, pods};
+use e2e::kubernetes::operator::Clock;
 use e2e::local::clients::Clients;
 use e2e::wait::wait_for;
 use serde_json::{Value, json};
@@ -14,7 +15,7 @@ use testkit::Random;
 
 use crate::application::{Endpoint, LEDGER, LOCKS, Tree, Writer, ensure_same};
 use crate::bucket::{Bucket, STORE};
-use crate::common::{NAME, in_zones, wait_for_reason, with_operator};
+use crate::common::{NAME, in_zones, spec, wait_for_reason, with_operator};
 use crate::examples::example;
 use crate::plugin::Plugin;
 use crate::users::apply_user;
@@ -351,4 +352,153 @@ fn archive_is_complete_after_each_process_is_killed_during_a_backup() {
         writer.release_lock(&live)?;
         fixture.ensure_quiescent(Duration::from_secs(1))
     });
+}
+
+/// Limits the namespace to the pods that have memory limits, and to `count` of them.
+fn set_quota(kubectl: &Kubectl, count: usize) -> Result<()> {
+    let quota = json!({
+        "apiVersion": "v1", "kind": "ResourceQuota", "metadata": { "name": "team" },
+        "spec": { "hard": { "limits.memory": "100Gi", "pods": count } },
+    });
+    kubectl.apply(&quota.to_string())?;
+    kubectl
+        .run(&["wait", "quota/team", &format!("--for=jsonpath={{.status.hard.pods}}={count}")])
+        .map(drop)
+}
+
+/// Waits until the condition `type_` of `object` has `reason` and names the quota.
+fn wait_for_quota(kubectl: &Kubectl, object: &str, type_: &str, reason: &str) -> Result<()> {
+    wait_for(TIMEOUT, &format!("{object} to name the quota"), || {
+        let message = wait_for_reason(kubectl, object, type_, &[reason])?;
+        ensure!(message.contains("quota: team"), "{message}");
+        Ok(Some(()))
+    })
+}
+
+#[test]
+#[ignore = "takes minutes; run by `make test-long`"]
+fn quota_is_named_and_limits_let_the_backup_and_the_restore_from_a_volume_proceed() {
+    with_operator("backup-quota", |fixture| {
+        let kubectl = fixture.kubectl;
+        fixture.apply(NAME, &spec(1, json!({})))?;
+        fixture.wait_until_done(NAME)?;
+        // The archive is in the last zone that a restore tries.
+        let mut pods = json!({ "nodeSelector": { "topology.kubernetes.io/zone": "zone-c" } });
+        let set_pods = |pods: &Value| {
+            let patch = json!({ "spec": { "backup": { "pods": pods } } });
+            kubectl.run(&["patch", "zab", NAME, "--type=merge", &format!("--patch={patch}")])
+        };
+        let store = json!({ "volume": { "claimName": "archive" } });
+        fixture.apply(NAME, &spec(1, json!({ "backup": { "store": store, "pods": pods } })))?;
+        archive_to_volume(kubectl, NAME)?;
+
+        set_quota(kubectl, 20)?;
+        let node = json!({ "fieldRef": { "fieldPath": "spec.nodeName" } });
+        pods["env"] = json!([{ "name": "NODE", "valueFrom": node }]);
+        set_pods(&pods)?;
+        wait_for_quota(kubectl, &format!("zab/{NAME}"), "BackupReady", "ArchiverUnavailable")?;
+        request_backup(kubectl, "first")?;
+        wait_for_quota(kubectl, "zabbackup/first", "Ready", "PodRefused")?;
+        let mut schedule = example(kubectl, "backup.yaml", "ZabBackupSchedule")?;
+        schedule["spec"]["immediate"] = json!(true);
+        kubectl.apply(&schedule.to_string())?;
+        let later = wait_for_scheduled_backup(kubectl, "")?;
+        wait_for_quota(kubectl, &format!("zabbackup/{later}"), "Ready", "Queued")?;
+        let mut restored = in_zones(3);
+        restored["bootstrap"] = json!({ "fromBackup": { "store": store } });
+        fixture.apply(RESTORED, &restored)?;
+        wait_for_quota(kubectl, &format!("zab/{RESTORED}"), "Ready", "RestoreFailed")?;
+
+        let resources =
+            json!({ "requests": { "memory": "64Mi" }, "limits": { "memory": "512Mi" } });
+        pods["resources"] = resources.clone();
+        set_pods(&pods)?;
+        for name in ["first", &later] {
+            let backup = wait_for_backup(kubectl, name)?;
+            ensure!(backup["phase"] == "Completed", "{backup}");
+        }
+        wait_until_archiving(kubectl)?;
+        restored["pods"] = json!({ "resources": resources });
+        fixture.apply(RESTORED, &restored)?;
+        fixture.wait_until_done(RESTORED)?;
+        let claim = kubectl.get(&["pvc", &format!("data-{RESTORED}-c-0")])?;
+        let record = claim["metadata"]["annotations"]["zab.dev/restored"].as_str();
+        ensure!(record.is_some_and(|it| it.contains("pvc://archive")), "{claim}");
+        Ok(())
+    });
+}
+
+/// Returns the node of the pod of `component` that is not being deleted.
+fn node_of(kubectl: &Kubectl, component: &str) -> Result<String> {
+    let selector = format!("--selector=app.kubernetes.io/component={component}");
+    let pods = kubectl.get(&["pods", &selector])?["items"].take();
+    let pod = pods
+        .as_array()
+        .into_iter()
+        .flatten()
+        .find(|it| it["metadata"]["deletionTimestamp"].is_null());
+    let node = pod.and_then(|pod| pod["spec"]["nodeName"].as_str());
+    Ok(node.with_context(|| format!("no {component} has a node"))?.to_owned())
+}
+
+/// Applies the strategy of release 0.2.0 to the archiver, as that operator does after a rollback.
+fn apply_recreate_strategy(kubectl: &Kubectl) -> Result<()> {
+    let live = kubectl.get(&["deployment", &format!("{NAME}-backup")])?;
+    let mut old = json!({ "apiVersion": "apps/v1", "kind": "Deployment", "spec": live["spec"] });
+    for field in ["name", "namespace", "labels", "ownerReferences"] {
+        old["metadata"][field] = live["metadata"][field].clone();
+    }
+    old["spec"]["strategy"] = json!({ "type": "Recreate" });
+    let apply = ["apply", "--server-side", "--field-manager=zab-operator-backup", "--filename=-"];
+    run_with_input(TIMEOUT, "kubectl", &apply, &old.to_string()).map(drop)
+}
+
+#[test]
+#[ignore = "powers off a node of the lab; run by `make test-long`"]
+fn zone_loss_moves_the_archiver_and_a_running_backup_within_a_full_quota() {
+    let bucket = Bucket::start().unwrap();
+    let outcome = in_namespace("backup-zone-loss", |kubectl| {
+        let fixture = OperatorFixture::new(kubectl, &["operator"], Clock::Accurate)?;
+        let mut spec = bucket.backup_spec(kubectl)?;
+        spec["zones"] = in_zones(3)["zones"].take();
+        let in_zone_c =
+            json!({ "key": "topology.kubernetes.io/zone", "operator": "In", "values": ["zone-c"] });
+        let preference =
+            json!({ "weight": 100, "preference": { "matchExpressions": [in_zone_c] } });
+        spec["backup"]["pods"] = json!({
+            "resources": { "requests": { "memory": "64Mi" }, "limits": { "memory": "512Mi" } },
+            "affinity": { "nodeAffinity": {
+                "preferredDuringSchedulingIgnoredDuringExecution": [preference],
+            }},
+        });
+        let live = start_archived(&fixture, &spec)?;
+        apply_recreate_strategy(kubectl)?;
+        create_orders(&live, ORDERS)?;
+        create_large_znodes(&live)?;
+        let last = live.read(ORDERS)?.values().map(|znode| znode.2.mzxid).max();
+        wait_until_archived(kubectl, last.unwrap_or_default())?;
+
+        // The quota has room for three servers, the archiver and one backup.
+        set_quota(kubectl, 5)?;
+        let node = node_of(kubectl, "archiver")?;
+        let power_off = || {
+            ensure!(node_of(kubectl, "backup")? == node, "the backup is on another node");
+            lab_fault(&["power-off", &node])
+        };
+        bucket.relay.during_upload(|| request_backup(kubectl, "interrupted"), power_off)?;
+        let start = Instant::now();
+        spec["backup"]["retention"]["days"] = json!(7);
+        fixture.apply(NAME, &spec)?;
+        wait_until_archiving(kubectl)?;
+        let backup = wait_for_backup(kubectl, "interrupted")?;
+        ensure!(backup["phase"] == "Completed", "{backup}");
+        ensure!(node_of(kubectl, "archiver")? != node);
+        eprintln!("archiving and the backup were back after {:?}", start.elapsed());
+        // Without the operator's help, the quota would count the lost pods for five more minutes.
+        ensure!(start.elapsed() < Duration::from_secs(240));
+        Ok(())
+    });
+    // Heal the fault even after a failure, so that the next test has all nodes.
+    lab_fault(&["heal"]).unwrap();
+    outcome.unwrap();
 }

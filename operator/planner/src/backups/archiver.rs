@@ -7,7 +7,7 @@ use kube_core::ResourceExt;
 use serde_json::{Value, json};
 
 use super::archive_status::{BackupPart, archive};
-use super::pod_state::{self, condition, text};
+use super::pod_state::{self, condition, text, time};
 use super::reasons::{BACKUP_READY, BackupReason, Finding};
 use super::report::ArchiverReport;
 use super::source::Source;
@@ -17,6 +17,8 @@ use crate::{backup_pods, drift, names, objects};
 
 /// How long a new pod may take to respond before that counts as a problem.
 const START_TIME_MAX: SignedDuration = SignedDuration::from_mins(2);
+/// How long a Deployment may take to create that pod.
+const CREATE_TIME_MAX: SignedDuration = SignedDuration::from_secs(15);
 /// The bounds of the time between two reads of the archiver's report. No watch reports its changes.
 const POLL_MIN: Duration = Duration::from_secs(5);
 const POLL_MAX: Duration = Duration::from_secs(30);
@@ -88,6 +90,23 @@ fn is_owned(live: &Value, cluster: &ZabCluster) -> bool {
     }
 }
 
+/// Returns the pods on lost nodes that must be deleted without waiting for their nodes, because
+/// they use up the quota that their replacements need. A pod with a volume stays: Kubernetes would
+/// detach the volume, although the node may still write to it.
+pub fn lost_pods<'a>(cluster: &ZabCluster, pods: &'a [Value], now: Timestamp) -> Vec<&'a Value> {
+    let is_due = |pod: &&Value| {
+        pod_state::is_lost(pod, now)
+            && !has_claim(pod)
+            && pod["metadata"]["deletionGracePeriodSeconds"] != 0
+    };
+    pods.iter().filter(|_| !cluster.spec.maintenance.paused).filter(is_due).collect()
+}
+
+fn has_claim(pod: &Value) -> bool {
+    let mut volumes = pod["spec"]["volumes"].as_array().into_iter().flatten();
+    volumes.any(|volume| volume["persistentVolumeClaim"].is_object())
+}
+
 impl Plan {
     /// Returns a plan that could not be made, because a request to the API server failed.
     pub fn failed(problem: Finding) -> Self {
@@ -106,10 +125,26 @@ impl Plan {
                 && pod["metadata"]["deletionTimestamp"].is_null()
         });
         // An evicted pod remains beside its replacement.
-        current.max_by_key(|pod| {
-            let has_ended = matches!(text(&pod["status"]["phase"]), "Failed" | "Succeeded");
-            (!has_ended, text(&pod["metadata"]["creationTimestamp"]))
+        current.max_by_key(|it| {
+            (!pod_state::has_ended(it), text(&it["metadata"]["creationTimestamp"]))
         })
+    }
+
+    /// Notes the problem if the archiver cannot start because a lost node has its volume.
+    pub fn check_volume(&mut self, pods: &[Value], now: Timestamp) {
+        let is_waiting = |pod: &Value| has_claim(pod) && pod["status"]["phase"] == "Pending";
+        let holder = pods.iter().find(|pod| pod_state::is_lost(pod, now) && has_claim(pod));
+        let Some(holder) = holder.filter(|_| self.pod(pods).is_some_and(is_waiting)) else {
+            return;
+        };
+        let message = format!(
+            "The archiver waits for its volume, which pod {} has on node {}. That node does not \
+             respond. If it is shut down, give it the taint node.kubernetes.io/out-of-service. If \
+             no other node can attach the volume, change spec.backup.store.",
+            text(&holder["metadata"]["name"]),
+            text(&holder["spec"]["nodeName"]),
+        );
+        self.problem.get_or_insert(Finding::new(BackupReason::ArchiverUnavailable, message));
     }
 
     /// Returns the status, given the archiver's pod and the result of asking it.
@@ -126,7 +161,7 @@ impl Plan {
         let finding = self.problem.clone().unwrap_or_else(|| match archiver {
             Some((_, Ok(report))) => report.finding(location),
             Some((pod, Err(error))) => without_report(pod, error, now),
-            None => self.without_pod(),
+            None => self.without_pod(now),
         });
         let report = archiver.and_then(|(_, report)| report.as_ref().ok());
         let generation = cluster.metadata.generation;
@@ -141,16 +176,25 @@ impl Plan {
         }
     }
 
-    fn without_pod(&self) -> Finding {
+    fn without_pod(&self, now: Timestamp) -> Finding {
         let name = text(&self.deployment["metadata"]["name"]);
         let failure = condition(&self.deployment, "ReplicaFailure", "True");
-        match failure.or_else(|| condition(&self.deployment, "Progressing", "False")) {
-            Some(failure) => Finding::new(
-                BackupReason::ArchiverUnavailable,
-                format!("Deployment {name} has no pod: {}", text(&failure["message"])),
-            ),
-            None => Finding::new(BackupReason::Starting, "The archiver's pod is starting."),
+        if let Some(failure) = failure {
+            let cause = pod_state::refusal(text(&failure["message"]));
+            let message = format!("Deployment {name} cannot create its pod: {cause}");
+            return Finding::new(BackupReason::ArchiverUnavailable, message);
         }
+        let progress = condition(&self.deployment, "Progressing", "True");
+        let changed = progress.and_then(|it| time(&it["lastUpdateTime"]));
+        let is_new = !drift::is_observed(&self.deployment)
+            || changed.is_some_and(|it| now.duration_since(it).abs() < CREATE_TIME_MAX);
+        let message = format!(
+            "Deployment {name} has no pod with the current settings yet. If this lasts, run \
+             `kubectl describe deployment {name}`."
+        );
+        let reason =
+            if is_new { BackupReason::Starting } else { BackupReason::ArchiverUnavailable };
+        Finding::new(reason, message)
     }
 }
 
@@ -158,8 +202,8 @@ fn without_report(pod: &Value, error: &str, now: Timestamp) -> Finding {
     if let Some(problem) = pod_state::problem(pod, BackupReason::ArchiverUnavailable) {
         return problem;
     }
-    let created = text(&pod["metadata"]["creationTimestamp"]).parse::<Timestamp>();
-    if created.is_ok_and(|created| now.duration_since(created) < START_TIME_MAX) {
+    let created = time(&pod["metadata"]["creationTimestamp"]);
+    if created.is_some_and(|created| now.duration_since(created).abs() < START_TIME_MAX) {
         return Finding::new(BackupReason::Starting, "The archiver's pod is starting.");
     }
     let name = text(&pod["metadata"]["name"]);

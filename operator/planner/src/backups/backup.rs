@@ -8,13 +8,14 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube_core::ResourceExt;
 use serde_json::Value;
 
-use super::pod_state::{self, condition, text};
+use super::pod_state::{self, condition, text, time};
 use super::reasons::{BackupReason, Finding, is_own};
 use super::report::ReportedBackup;
 use super::source::Source;
 use super::workloads::{self, BACKUP_UID_LABEL, LOCATION_ANNOTATION};
 use crate::crd::backup::BackupPhase;
 use crate::crd::{ZabBackup, ZabBackupStatus};
+use crate::names::APPLIED_ANNOTATION;
 
 /// The Jobs and the pods that have the backup label of one ensemble.
 #[derive(Clone, Copy, Debug)]
@@ -23,6 +24,35 @@ pub struct Workloads<'a> {
     pub jobs: &'a [Value],
     /// The pods.
     pub pods: &'a [Value],
+    /// The `FailedCreate` events of Jobs. Nothing else says why a Job has no pod.
+    pub refusals: &'a [Value],
+}
+
+impl<'a> Workloads<'a> {
+    /// Returns the pods of `job`, without those of a Job that it has replaced.
+    fn pods_of(self, job: &'a Value) -> impl Iterator<Item = &'a Value> + Clone {
+        let uid = &job["metadata"]["uid"];
+        self.pods.iter().filter(move |pod| pod["metadata"]["ownerReferences"][0]["uid"] == *uid)
+    }
+
+    /// Returns why the API server has refused the latest pod of `job`, if it has.
+    fn refusal(self, job: &'a Value) -> Option<String> {
+        let time_of = |event: &Value| time(&event["lastTimestamp"]).or(time(&event["eventTime"]));
+        let own =
+            self.refusals.iter().filter(|it| it["involvedObject"]["uid"] == job["metadata"]["uid"]);
+        let latest = own.max_by_key(|event| time_of(event))?;
+        let is_earlier = |pod: &Value| {
+            pod_state::has_ended(pod)
+                && time(&pod["metadata"]["creationTimestamp"]) < time_of(latest)
+        };
+        self.pods_of(job).all(is_earlier).then(|| pod_state::refusal(text(&latest["message"])))
+    }
+}
+
+/// Whether the plan needs the events that explain why one of `jobs` has no pod.
+pub fn needs_refusals(backups: &[ZabBackup], jobs: &[Value]) -> bool {
+    let mut idle = jobs.iter().filter(|job| job["status"]["active"].as_i64().unwrap_or(0) == 0);
+    idle.any(|job| backups.iter().any(|backup| !backup.is_finished() && belongs_to(job, backup)))
 }
 
 /// The next action for one backup.
@@ -32,8 +62,8 @@ pub enum Action {
     CreateJob(Value),
     /// Write this status, which differs from the recorded one.
     Report(Box<ZabBackupStatus>),
-    /// Delete the Job with this name. Its pod would keep a claim from being deleted. The Job of a
-    /// failed backup is kept for its logs.
+    /// Delete the Job with this name, because it is complete or must be replaced. Its pod would
+    /// keep a claim from being deleted. The Job of a failed backup is kept for its logs.
     DeleteJob(String),
 }
 
@@ -56,17 +86,24 @@ pub fn plan<'a>(
     let unfinished = backups.iter().filter(|backup| !backup.is_finished());
     let first = unfinished
         .min_by_key(|it| (job(it).is_none(), &it.metadata.creation_timestamp, &it.metadata.name));
+    let delete = |job: &Value| Some(Action::DeleteJob(text(&job["metadata"]["name"]).to_owned()));
     let action = |backup: &ZabBackup| {
         let ahead = first.filter(|first| first.metadata.name != backup.metadata.name);
         let status = match (backup.phase(), job(backup), source, ahead) {
-            (BackupPhase::Completed, Some(job), ..) => {
-                return Some(Action::DeleteJob(text(&job["metadata"]["name"]).to_owned()));
-            }
+            (BackupPhase::Completed, Some(job), ..) => return delete(job),
             (BackupPhase::Completed | BackupPhase::Failed, ..) => return None,
-            (_, Some(job), ..) => from_job(backup, job, workloads.pods, now),
+            (_, Some(job), ..) => {
+                let status = from_job(backup, job, workloads, now);
+                let wanted = source.ok().map(|source| workloads::job(source, backup));
+                if status.completion_time.is_none() && is_stuck(job, wanted, workloads, now) {
+                    return delete(job);
+                }
+                status
+            }
             (_, None, Err(problem), _) => pending(backup, problem, now),
             (_, None, Ok(_), Some(ahead)) => {
-                let message = format!("Waiting for ZabBackup {} to finish.", ahead.name_any());
+                let (name, error) = (ahead.name_any(), recorded(ahead).error.unwrap_or_default());
+                let message = format!("Waiting for ZabBackup {name} to finish. {error}");
                 pending(backup, &Finding::new(BackupReason::Queued, message), now)
             }
             (_, None, Ok(source), None) => {
@@ -82,7 +119,17 @@ fn belongs_to(object: &Value, backup: &ZabBackup) -> bool {
     backup.uid().is_some_and(|uid| object["metadata"]["labels"][BACKUP_UID_LABEL] == uid)
 }
 
-/// Returns the status of a backup that has no Job because of `finding`.
+/// Whether `job` must be replaced. Its pod template cannot change, so only a new Job gets corrected
+/// settings. A Job with a failure policy also never replaces a pod on a lost node.
+fn is_stuck(job: &Value, wanted: Option<Value>, workloads: Workloads<'_>, now: Timestamp) -> bool {
+    let hash = |job: &Value| job["metadata"]["annotations"][APPLIED_ANNOTATION].clone();
+    let is_outdated = wanted.is_some_and(|wanted| hash(&wanted) != hash(job));
+    let mut pods = workloads.pods_of(job);
+    pods.clone().any(|pod| pod_state::is_lost(pod, now))
+        || is_outdated && !pods.any(pod_state::is_running)
+}
+
+/// Returns the status of a backup that cannot start because of `finding`.
 pub fn pending(backup: &ZabBackup, finding: &Finding, now: Timestamp) -> ZabBackupStatus {
     let error = (finding.reason != BackupReason::Queued).then(|| finding.message.clone());
     ZabBackupStatus { error, ..in_phase(backup, BackupPhase::Pending, finding, now) }
@@ -105,18 +152,21 @@ fn in_phase(
     }
 }
 
-fn from_job(backup: &ZabBackup, job: &Value, pods: &[Value], now: Timestamp) -> ZabBackupStatus {
-    let mut pods = Vec::from_iter(pods.iter().filter(|pod| belongs_to(pod, backup)));
-    pods.sort_by_key(|pod| text(&pod["metadata"]["creationTimestamp"]));
+fn from_job(
+    backup: &ZabBackup,
+    job: &Value,
+    workloads: Workloads<'_>,
+    now: Timestamp,
+) -> ZabBackupStatus {
     let location = text(&job["spec"]["template"]["metadata"]["annotations"][LOCATION_ANNOTATION]);
-    let result = pods.iter().find_map(|pod| pod_state::result(pod));
+    let result = workloads.pods_of(job).find_map(pod_state::result);
     let status = match result.or_else(|| condition(job, "Complete", "True").map(|_| "")) {
         Some(result) => completed(backup, result, location, now),
-        None => incomplete(backup, job, &pods, now),
+        None => incomplete(backup, job, workloads, now),
     };
     ZabBackupStatus {
         location: Some(location.to_owned()),
-        start_time: text(&job["metadata"]["creationTimestamp"]).parse().ok().map(Time),
+        start_time: time(&job["metadata"]["creationTimestamp"]).map(Time),
         ..status
     }
 }
@@ -144,13 +194,30 @@ fn completed(backup: &ZabBackup, result: &str, location: &str, now: Timestamp) -
     }
 }
 
-fn incomplete(backup: &ZabBackup, job: &Value, pods: &[&Value], now: Timestamp) -> ZabBackupStatus {
+fn incomplete(
+    backup: &ZabBackup,
+    job: &Value,
+    workloads: Workloads<'_>,
+    now: Timestamp,
+) -> ZabBackupStatus {
     let name = text(&job["metadata"]["name"]);
+    let mut pods = Vec::from_iter(workloads.pods_of(job));
+    pods.sort_by_key(|pod| text(&pod["metadata"]["creationTimestamp"]));
+    let refusal = workloads.refusal(job).map(|cause| {
+        Finding::new(BackupReason::PodRefused, format!("Job {name} cannot create its pod: {cause}"))
+    });
+    // A Job gets `Failed` only when its pods have stopped, which a lost node prevents.
+    let failed = ["Failed", "FailureTarget"].iter().find_map(|type_| condition(job, type_, "True"));
+    if let Some(refusal) = refusal.as_ref().filter(|_| failed.is_none()) {
+        return pending(backup, refusal, now);
+    }
     let problem = pods.iter().rev().find_map(|pod| pod_state::problem(pod, BackupReason::Failed));
     // A Job deletes its pod at the deadline, so the status may hold the only copy of the error.
-    let earlier = recorded(backup).error.filter(|_| backup.phase() == BackupPhase::Running);
-    let error = problem.map(|it| it.message).or(earlier);
-    if let Some(failed) = condition(job, "Failed", "True") {
+    let earlier = recorded(backup)
+        .error
+        .filter(|_| backup.phase() == BackupPhase::Running || failed.is_some());
+    let error = refusal.or(problem).map(|it| it.message).or(earlier);
+    if let Some(failed) = failed {
         let error = error.unwrap_or_else(|| text(&failed["message"]).to_owned());
         let finding = Finding::new(BackupReason::Failed, format!("Job {name} has failed. {error}"));
         let status = in_phase(backup, BackupPhase::Failed, &finding, now);

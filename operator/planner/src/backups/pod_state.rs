@@ -1,9 +1,11 @@
 //! Explains the state of a pod that runs `zab backup`.
 
+use jiff::Timestamp;
 use serde_json::Value;
 
 use super::reasons::{BackupReason, Finding};
 use crate::backup_pods::{COMMAND, CONTAINER};
+use crate::inventory::from_backup::STOP_DELAY_MAX;
 
 /// The reasons for which a healthy container waits.
 const STARTING_REASONS: [&str; 2] = ["ContainerCreating", "PodInitializing"];
@@ -17,6 +19,27 @@ pub(super) fn text(value: &Value) -> &str {
 pub(super) fn condition<'a>(object: &'a Value, type_: &str, status: &str) -> Option<&'a Value> {
     let mut conditions = object["status"]["conditions"].as_array()?.iter();
     conditions.find(|it| it["type"] == type_ && it["status"] == status)
+}
+
+/// Returns the time in a JSON string.
+pub(super) fn time(value: &Value) -> Option<Timestamp> {
+    text(value).parse().ok()
+}
+
+/// Whether the containers of `pod` have ended permanently.
+pub(super) fn has_ended(pod: &Value) -> bool {
+    matches!(text(&pod["status"]["phase"]), "Failed" | "Succeeded")
+}
+
+/// Whether `pod` is being deleted, and its node has not stopped it in time.
+pub(super) fn is_lost(pod: &Value, now: Timestamp) -> bool {
+    let deadline = time(&pod["metadata"]["deletionTimestamp"]);
+    !has_ended(pod) && deadline.is_some_and(|it| now.duration_since(it) > STOP_DELAY_MAX)
+}
+
+/// Whether the command runs in `pod`, as far as Kubernetes knows.
+pub(super) fn is_running(pod: &Value) -> bool {
+    container(pod).is_some_and(|it| it["state"]["running"].is_object())
 }
 
 fn container(pod: &Value) -> Option<&Value> {
@@ -40,6 +63,14 @@ pub(super) fn problem(pod: &Value, reason: BackupReason) -> Option<Finding> {
     if let Some(evicted) = pod["status"]["message"].as_str() {
         return finding(format!("has failed: {evicted}"));
     }
+    // When a node is lost, Kubernetes changes only the first of these conditions.
+    let readiness = [("Ready", "False"), ("ContainersReady", "True")];
+    if readiness.iter().all(|(type_, status)| condition(pod, type_, status).is_some())
+        && pod["spec"]["readinessGates"].is_null()
+    {
+        let node = text(&pod["spec"]["nodeName"]);
+        return finding(format!("is on node {node}, which does not respond."));
+    }
     let container = container(pod).filter(|it| it["state"]["running"].is_null())?;
     let (state, waiting) = (&container["state"], &container["state"]["waiting"]);
     let mut ends = [&state["terminated"], &container["lastState"]["terminated"]].into_iter();
@@ -58,6 +89,16 @@ pub(super) fn problem(pod: &Value, reason: BackupReason) -> Option<Finding> {
     }
     let cause = waiting["reason"].as_str().filter(|it| !STARTING_REASONS.contains(it))?;
     finding(format!("cannot start ({cause}): {output}"))
+}
+
+/// Returns the cause in a controller's `message` about a pod that the API server has refused.
+pub(super) fn refusal(message: &str) -> String {
+    // The name of the pod differs with each attempt.
+    let cause = message.split_once("\" is forbidden: ").map_or(message, |(_, cause)| cause);
+    match ["cpu", "memory"].iter().any(|resource| cause.contains(resource)) {
+        true => format!("{cause}. The pod's resources are set in spec.backup.pods.resources."),
+        false => cause.to_owned(),
+    }
 }
 
 /// Returns the error at the end of a container's `log`. Advice may follow it on further lines.

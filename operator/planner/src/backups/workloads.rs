@@ -73,8 +73,12 @@ pub fn deployment(source: &Source<'_>) -> Value {
         "spec": {
             "replicas": 1,
             "revisionHistoryLimit": 1,
-            // The old pod uploads its last transactions and releases its volume first.
-            "strategy": { "type": "Recreate" },
+            // `Recreate` would wait for a pod on a lost node, and a surge needs room in a quota.
+            // With both numbers in the apply, an apply of `Recreate` removes them again.
+            "strategy": {
+                "type": "RollingUpdate",
+                "rollingUpdate": { "maxSurge": 0, "maxUnavailable": 1 },
+            },
             "selector": { "matchLabels": backup_pods::archiver_selector(&name) },
             "template": template,
         },
@@ -94,12 +98,9 @@ pub fn job(source: &Source<'_>, backup: &ZabBackup) -> Value {
     template["metadata"]["labels"][BACKUP_UID_LABEL] = json!(backup.uid());
     template["spec"]["restartPolicy"] = json!("Never");
     if source.settings.store.volume.is_some() {
-        // Most volumes can be mounted on one node only, and the archiver has this one.
-        let archiver = json!({ "matchLabels": backup_pods::archiver_selector(&cluster) });
-        template["spec"]["affinity"] = json!({ "podAffinity": {
-            "requiredDuringSchedulingIgnoredDuringExecution":
-                [{ "topologyKey": "kubernetes.io/hostname", "labelSelector": archiver }],
-        }});
+        // The user's affinity has placed the archiver already.
+        template["spec"]["affinity"] = json!({});
+        backup_pods::join_archiver(&mut template, &cluster);
     }
     json!({
         "apiVersion": "batch/v1",
@@ -108,6 +109,7 @@ pub fn job(source: &Source<'_>, backup: &ZabBackup) -> Value {
             "name": job_name(backup),
             "namespace": backup.namespace(),
             "labels": labels,
+            "annotations": { names::APPLIED_ANNOTATION: names::hash8(&template) },
             "ownerReferences": owner_references(backup),
         },
         "spec": {
@@ -220,6 +222,9 @@ fn apply_pod_settings(source: &Source<'_>, template: &mut Value) {
     for (field, value) in given.into_iter().filter(|(_, value)| !value.is_null()) {
         template["spec"][field] = value;
     }
+    let tolerated = pods.tolerations.iter().flatten().filter_map(|it| it.key.as_deref());
+    backup_pods::leave_lost_nodes(template, &Vec::from_iter(tolerated));
+    backup_pods::add_variables(template, &pods.env);
     template["metadata"]["annotations"] = json!(pods.annotations);
     // With the operator's labels, the pod would be taken for a server.
     for (label, value) in pods.labels.iter().filter(|(it, _)| !it.starts_with(names::DOMAIN)) {

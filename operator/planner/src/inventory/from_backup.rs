@@ -1,13 +1,21 @@
 //! The observed state of the Job that restores a backup, and of its pods.
 
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube_core::ResourceExt;
 use serde_json::Value;
 
 use crate::from_backup_json::RestoreResult;
+use crate::names;
 
 /// The kubelet's reasons for a container that is about to start. Every other reason is an error.
 const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
+
+/// How long a deleted pod may outlast its grace period before its node counts as lost.
+pub(crate) const STOP_DELAY_MAX: SignedDuration = SignedDuration::from_secs(5);
+/// The age at which a pod should have a node and its volumes.
+const PLACEMENT_TIME_MAX: SignedDuration = SignedDuration::from_secs(20);
 
 /// The restore Job and its pods.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -16,8 +24,10 @@ pub struct RestoreJob {
     pub job: Option<Value>,
     /// The pods of that Job and of earlier restore Jobs, oldest first.
     pub pods: Vec<RestorePod>,
-    /// The error that keeps the Job from creating a pod, or its pod from mounting a Secret.
+    /// The error that keeps the Job from creating a pod, or its pod from mounting a volume.
     pub start_error: Option<String>,
+    /// The ensemble whose archiver has the store's volume, if no other node can attach that volume.
+    pub archiver: Option<String>,
 }
 
 /// A pod of a restore Job.
@@ -25,8 +35,14 @@ pub struct RestoreJob {
 pub struct RestorePod {
     /// The UID of the pod's Job.
     pub job_uid: Option<String>,
+    /// The pod name of the voter whose PVCs the pod writes.
+    pub voter: String,
     /// Whether the pod's containers have ended permanently.
     pub has_ended: bool,
+    /// Whether the pod is old enough to have a node and its volumes.
+    pub is_due: bool,
+    /// The pod's node, if the pod is being deleted and that node has not stopped it in time.
+    pub lost_node: Option<String>,
     /// The state of `zab restore`.
     pub attempt: Attempt,
 }
@@ -46,7 +62,7 @@ pub enum Attempt {
 
 impl RestorePod {
     /// Converts a pod whose `container` runs `zab restore`.
-    pub fn new(pod: &Pod, container: &str) -> Self {
+    pub fn new(pod: &Pod, container: &str, now: Timestamp) -> Self {
         let status = pod.status.clone().unwrap_or_default();
         let mut containers = status.container_statuses.iter().flatten();
         let mut conditions = status.conditions.iter().flatten();
@@ -55,9 +71,18 @@ impl RestorePod {
             Some(container) => attempt(container),
             None => Attempt::Pending(unscheduled.and_then(|it| it.message.clone())),
         };
+        let spec = pod.spec.clone().unwrap_or_default();
+        let data = spec.volumes.into_iter().flatten().find(|it| it.name == names::DATA_VOLUME);
+        let claim = data.and_then(|it| it.persistent_volume_claim).unwrap_or_default().claim_name;
+        let has_ended = matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"));
+        let age = |time: &Option<Time>| time.as_ref().map(|time| now.duration_since(time.0));
+        let is_lost = !has_ended && age(&pod.metadata.deletion_timestamp) > Some(STOP_DELAY_MAX);
         Self {
             job_uid: pod.owner_references().first().map(|owner| owner.uid.clone()),
-            has_ended: matches!(status.phase.as_deref(), Some("Succeeded" | "Failed")),
+            voter: names::pod(&claim).unwrap_or_default().to_owned(),
+            has_ended,
+            is_due: age(&pod.metadata.creation_timestamp) > Some(PLACEMENT_TIME_MAX),
+            lost_node: spec.node_name.filter(|_| is_lost),
             attempt,
         }
     }
@@ -118,7 +143,22 @@ mod tests {
             "state": state, "lastState": last,
         });
         let pod = json!({ "metadata": {}, "status": { "containerStatuses": [container] } });
-        RestorePod::new(&serde_json::from_value(pod).expect("a pod"), "backup").attempt
+        let pod = serde_json::from_value(pod).expect("a pod");
+        RestorePod::new(&pod, "backup", Timestamp::UNIX_EPOCH).attempt
+    }
+
+    #[test]
+    fn pod_is_lost_when_it_outlasts_its_grace_period() {
+        let volume =
+            json!({ "name": "data", "persistentVolumeClaim": { "claimName": "data-x-0" } });
+        let pod = serde_json::from_value(json!({
+            "metadata": { "deletionTimestamp": "1970-01-01T00:00:30Z" },
+            "spec": { "containers": [], "nodeName": "n", "volumes": [volume] },
+        }));
+        let pod: Pod = pod.expect("a pod");
+        let at = |second| RestorePod::new(&pod, "backup", Timestamp::constant(second, 0));
+        assert_eq!((at(30).lost_node, at(30).voter), (None, "x-0".to_owned()));
+        assert_eq!(at(40).lost_node.as_deref(), Some("n"));
     }
 
     fn ended(code: i32, reason: &str, message: &str) -> Value {

@@ -7,6 +7,9 @@
 //!    only voter. This write completes the restore.
 //! 4. It deletes the Job, and waits until no pod of it can run.
 //!
+//! The first voter is that of the first zone. If the Job cannot run there, the restore starts again
+//! in the next zone.
+//!
 //! The bootstrap then finds the PVC of an existing ensemble. It never lets a server start empty,
 //! and an ordinary membership change adds the other voters.
 
@@ -15,6 +18,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::claim_annotations::{EnsembleAnnotations, annotate};
+use super::from_backup_objects::ARCHIVER_ANNOTATION;
 use super::step::{PlanBuilder, Step};
 use super::{existing_volumes, from_backup_objects};
 use crate::backup_pods::location;
@@ -23,13 +27,16 @@ use crate::crd::spec::FromBackup;
 use crate::desired::Desired;
 use crate::ensemble::{Configuration, Ensemble, Member, PodSlot, pod_slots};
 use crate::from_backup_json::{RestoreRecord, RestoreResult};
-use crate::inventory::from_backup::{Attempt, RestoreJob};
+use crate::inventory::from_backup::{Attempt, RestoreJob, RestorePod};
 use crate::inventory::{Inventory, Kind, ObjectKey, Volume};
 use crate::names;
 use crate::objects::{self, Object};
 use crate::quorum::ServerId;
 use crate::reasons::Reason;
 use crate::server_report::ServerReport;
+
+/// The annotation of a PVC whose volume is being provisioned for a node.
+const SELECTED_NODE_ANNOTATION: &str = "volume.kubernetes.io/selected-node";
 
 type Volumes = BTreeMap<String, Volume>;
 
@@ -103,6 +110,12 @@ fn is_pending(volume: &Volume) -> bool {
         && volume.annotations.contains_key(names::RESTORE_PENDING_ANNOTATION)
 }
 
+/// Whether the scheduler finds no node for `pod`, for a reason that may not apply in another zone.
+fn lacks_node(pod: &RestorePod) -> bool {
+    let Attempt::Pending(Some(cause)) = &pod.attempt else { return false };
+    pod.is_due && !cause.contains("unbound immediate")
+}
+
 /// The inputs and the output of one reconcile of a restore.
 struct Restore<'a> {
     desired: &'a Desired,
@@ -112,10 +125,10 @@ struct Restore<'a> {
     builder: &'a mut PlanBuilder,
 }
 
-impl Restore<'_> {
+impl<'a> Restore<'a> {
     fn advance(&mut self, source: &FromBackup) {
         let slots = pod_slots(&self.desired.name, &self.desired.counts);
-        let Some(first) = slots.first() else { return };
+        let Some((first, is_moving)) = self.first_voter(source, &slots) else { return };
         let claims = from_backup_objects::claims(self.desired, first);
         if let Some(message) = self.conflict(&slots, &claims) {
             return self.builder.wait(Reason::RestoreBlocked, message);
@@ -128,12 +141,16 @@ impl Restore<'_> {
             let key = ObjectKey { kind: Kind::ConfigMap, name };
             return self.builder.step(Step::delete(key, &stored.version));
         }
-        let Some(claim_uids) = self.provide_claims(claims) else { return };
+        let Some(claim_uids) = self.provide_claims(claims, is_moving) else { return };
         let claim_uids: Vec<&str> = claim_uids.iter().map(String::as_str).collect();
-        let wanted = from_backup_objects::job(self.desired, source, first, &claim_uids);
-        let hash = |job: &Value| job["metadata"]["annotations"][names::APPLIED_ANNOTATION].clone();
+        let archiver = self.observed.archiver.as_deref();
+        let wanted = from_backup_objects::job(self.desired, source, first, &claim_uids, archiver);
+        let has_started = self.pods().any(|pod| !matches!(pod.attempt, Attempt::Pending(_)));
         let is_current = |job: &&Value| {
-            hash(job) == hash(&wanted.value) && job["metadata"]["deletionTimestamp"].is_null()
+            let [live, wanted] = [*job, &wanted.value].map(|it| &it["metadata"]["annotations"]);
+            live[names::APPLIED_ANNOTATION] == wanted[names::APPLIED_ANNOTATION]
+                && (has_started || live[ARCHIVER_ANNOTATION] == wanted[ARCHIVER_ANNOTATION])
+                && job["metadata"]["deletionTimestamp"].is_null()
         };
         match self.observed.job.as_ref().filter(is_current) {
             Some(job) => self.follow(source, first, job),
@@ -143,6 +160,51 @@ impl Restore<'_> {
                 self.running(progress(self.desired, source));
             }
         }
+    }
+
+    /// Returns the voter that gets the data, and whether the restore must move to it from another
+    /// zone. The operator may not read nodes or volumes, so only an attempt shows whether a zone is
+    /// up and can reach the store's volume.
+    fn first_voter<'s>(
+        &self,
+        source: &FromBackup,
+        slots: &'s [PodSlot],
+    ) -> Option<(&'s PodSlot, bool)> {
+        let mut voters = Vec::from_iter(slots);
+        voters.dedup_by_key(|slot| slot.zone.clone());
+        let claim = |slot: &PodSlot| {
+            let claim = self.volumes.get(&names::volume_claim(&slot.pod));
+            claim.filter(|it| is_pending(it) && !it.terminating)
+        };
+        let current = voters.iter().position(|slot| claim(slot).is_some()).unwrap_or(0);
+        voters.rotate_left(current);
+        let &current = voters.first()?;
+        let is_unschedulable = claim(current).is_some_and(|claim| {
+            // Leaving a bound PVC wastes a volume. Only a store on a volume justifies that.
+            let can_move = match claim.may_hold_data {
+                true => source.store.volume.is_some(),
+                false => !claim.annotations.contains_key(SELECTED_NODE_ANNOTATION),
+            };
+            can_move && self.pods().any(|pod| pod.voter == current.pod && lacks_node(pod))
+        });
+        let mut usable = voters.into_iter().skip(usize::from(is_unschedulable));
+        let first = usable.find(|slot| !self.is_lost(&slot.pod)).unwrap_or(current);
+        Some((first, first.pod != current.pod))
+    }
+
+    /// Whether a pod on a lost node has the PVCs of `voter`.
+    fn is_lost(&self, voter: &str) -> bool {
+        self.observed.pods.iter().any(|pod| pod.lost_node.is_some() && pod.voter == voter)
+    }
+
+    /// Returns the pods that matter, oldest first. One on a lost node is left out once its PVC is
+    /// being deleted, because no other pod can then use that PVC.
+    fn pods(&self) -> impl DoubleEndedIterator<Item = &'a RestorePod> + use<'a> {
+        let volumes = self.volumes;
+        self.observed.pods.iter().filter(move |pod| {
+            let claim = volumes.get(&names::volume_claim(&pod.voter));
+            pod.lost_node.is_none() || claim.is_some_and(|claim| !claim.terminating)
+        })
     }
 
     /// Returns a message if objects that the restore did not create are in its way.
@@ -181,7 +243,7 @@ impl Restore<'_> {
     }
 
     /// Plans the PVCs. Returns their UIDs once all of them exist.
-    fn provide_claims(&mut self, claims: Vec<Object>) -> Option<Vec<String>> {
+    fn provide_claims(&mut self, claims: Vec<Object>, is_moving: bool) -> Option<Vec<String>> {
         let is_wanted = |name: &String, volume: &Volume| {
             let hash = volume.annotations.get(names::RESTORE_PENDING_ANNOTATION);
             claims.iter().filter(|claim| claim.key.name == *name).any(|claim| {
@@ -190,8 +252,15 @@ impl Restore<'_> {
             })
         };
         let obsolete = self.volumes.iter().filter(|(name, volume)| {
-            volume.terminating || (is_pending(volume) && !is_wanted(name, volume))
+            let is_abandoned = names::pod(name).is_some_and(|voter| self.is_lost(voter))
+                && claims.iter().all(|claim| claim.key.name != **name);
+            match volume.terminating {
+                true => !is_abandoned,
+                false => is_pending(volume) && !is_wanted(name, volume),
+            }
         });
+        let missing = claims.iter().filter(|it| !self.volumes.contains_key(&it.key.name));
+        let missing = Vec::from_iter(missing.cloned().map(Step::Create));
         let obsolete: Vec<(&String, &Volume)> = obsolete.collect();
         let pods = self.inventory.voters.pods.iter().flatten().map(|(pod, _)| pod.as_str());
         let leftovers: Vec<&str> = pods.chain(obsolete.iter().map(|it| it.0.as_str())).collect();
@@ -200,6 +269,8 @@ impl Restore<'_> {
             self.delete_job();
             let undeleted = obsolete.iter().filter(|(_, volume)| !volume.terminating);
             self.builder.steps.extend(undeleted.map(|(name, it)| Step::delete_claim(name, it)));
+            // Only the new PVCs record the zone to which the restore has moved.
+            self.builder.steps.extend(missing.into_iter().filter(|_| is_moving));
             let leftovers = leftovers.join(", ");
             self.running(format!("The restore waits for the deletion of {leftovers}."));
             return None;
@@ -207,8 +278,7 @@ impl Restore<'_> {
         let uid = |claim: &Object| Some(self.volumes.get(&claim.key.name)?.uid.clone());
         let uids: Option<Vec<String>> = claims.iter().map(uid).collect();
         if uids.is_none() {
-            let missing = claims.into_iter().filter(|it| !self.volumes.contains_key(&it.key.name));
-            self.builder.steps.extend(missing.map(Step::Create));
+            self.builder.steps.extend(missing);
             self.running("Creating the first voter's PVCs for the restore.".to_owned());
         }
         uids
@@ -217,10 +287,9 @@ impl Restore<'_> {
     /// Reports the state of the current Job, or records its success.
     fn follow(&mut self, source: &FromBackup, first: &PodSlot, job: &Value) {
         let job_uid = job["metadata"]["uid"].as_str();
-        let pods = &self.observed.pods;
-        let latest = pods.iter().rfind(|pod| pod.job_uid.as_deref() == job_uid);
+        let latest = self.pods().rfind(|pod| pod.job_uid.as_deref() == job_uid);
         // A second pod on the same volumes could replace the data after the first has succeeded.
-        let is_alone = pods.iter().all(|pod| pod.has_ended || Some(pod) == latest);
+        let is_alone = self.pods().all(|pod| pod.has_ended || Some(pod) == latest);
         let mut conditions = job["status"]["conditions"].as_array().into_iter().flatten();
         let has_ended = conditions.any(|it| {
             it["status"] == "True" && (it["type"] == "Complete" || it["type"] == "Failed")
@@ -244,7 +313,11 @@ impl Restore<'_> {
             }
             (Some(Attempt::Pending(Some(cause))), _) => {
                 let cause = cause.trim_end_matches('.');
-                self.running(format!("{progress} Its pod has no node: {cause}."));
+                let beside = self.observed.archiver.iter().map(|name| {
+                    format!(" It must join the archiver of {name}, which has the store's volume.")
+                });
+                let beside = String::from_iter(beside);
+                self.running(format!("{progress} Its pod has no node: {cause}.{beside}"));
             }
             _ => self.running(progress),
         }
@@ -311,7 +384,7 @@ impl Restore<'_> {
     fn remove_job(&mut self, cause: &str) -> bool {
         self.delete_job();
         let has_job = self.observed.job.as_ref().is_some_and(|job| self.is_restore_job(job));
-        let exists = has_job || self.observed.pods.iter().any(|pod| !pod.has_ended);
+        let exists = has_job || self.pods().any(|pod| !pod.has_ended);
         if exists {
             let job = names::restore_job(&self.desired.name);
             self.running(format!("{cause} Waiting for Job {job} and its pods to be deleted."));
@@ -331,7 +404,13 @@ impl Restore<'_> {
         job["metadata"]["labels"][names::RESTORE_LABEL] == self.desired.name
     }
 
-    fn running(&mut self, message: String) {
+    fn running(&mut self, mut message: String) {
+        if let Some(node) = self.observed.pods.iter().find_map(|pod| pod.lost_node.as_ref()) {
+            message += &format!(
+                " An earlier pod is on node {node}, which does not respond. If that node is shut \
+                 down, give it the taint node.kubernetes.io/out-of-service."
+            );
+        }
         self.builder.wait(Reason::RestoreRunning, message);
     }
 }

@@ -22,6 +22,9 @@ const SERVER_FIELDS: [&str; 7] = [
     "volumes",
 ];
 
+/// The annotation of the Job with the ensemble whose archiver its pod joins.
+pub(super) const ARCHIVER_ANNOTATION: &str = "zab.dev/archiver";
+
 /// Returns the PVCs of the voter in `slot` as its StatefulSet would create them, with the
 /// annotation that reserves them for the restore. Like all PVCs, they have no owner.
 pub(super) fn claims(desired: &Desired, slot: &PodSlot) -> Vec<Object> {
@@ -53,17 +56,24 @@ pub(super) fn claims(desired: &Desired, slot: &PodSlot) -> Vec<Object> {
 
 /// Returns the Job that restores `source` onto the PVCs of `slot`, which have the UIDs
 /// `claim_uids`. Its annotation changes with everything that affects the result.
+/// `archiver` names the ensemble whose archiver the pod joins, which does not affect the result.
 pub(super) fn job(
     desired: &Desired,
     source: &FromBackup,
     slot: &PodSlot,
     claim_uids: &[&str],
+    archiver: Option<&str>,
 ) -> Object {
     let name = names::restore_job(&desired.name);
     // The kubelet retries with a back-off and reads the Secrets again each time, so the Job never
     // gives up.
-    let spec = json!({ "backoffLimit": i32::MAX, "template": template(desired, source, slot) });
+    let mut spec = json!({ "backoffLimit": i32::MAX, "template": template(desired, source, slot) });
     let hash = names::hash8(&(&desired.uid, &spec, claim_uids));
+    let mut annotations = json!({ names::APPLIED_ANNOTATION: hash });
+    if let Some(archiver) = archiver {
+        backup_pods::join_archiver(&mut spec["template"], archiver);
+        annotations[ARCHIVER_ANNOTATION] = json!(archiver);
+    }
     let mut labels = labels(desired);
     labels[names::ENSEMBLE_LABEL] = json!(desired.name);
     let value = json!({
@@ -73,7 +83,7 @@ pub(super) fn job(
             "name": name,
             "namespace": desired.namespace,
             "labels": labels,
-            "annotations": { names::APPLIED_ANNOTATION: hash },
+            "annotations": annotations,
             "ownerReferences": objects::owner_references(desired),
         },
         "spec": spec,
@@ -139,6 +149,8 @@ fn template(desired: &Desired, source: &FromBackup, slot: &PodSlot) -> Value {
         let mount = json!({ "name": name, "mountPath": format!("/{name}") });
         push(&mut spec["containers"][0]["volumeMounts"], mount);
     }
+    backup_pods::leave_lost_nodes(&mut pod, &[]);
+    backup_pods::add_variables(&mut pod, source.env.as_deref().unwrap_or_default());
     pod
 }
 

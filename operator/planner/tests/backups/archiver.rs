@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::SignedDuration;
 use planner::backups::archive_status::BackupPart;
-use planner::backups::archiver::{Plan, Write, plan};
+use planner::backups::archiver::{Plan, Write, lost_pods, plan};
 use planner::backups::report::ArchiverReport;
 use serde_json::{Value, json};
 
@@ -243,4 +243,68 @@ fn gap_is_announced_once() {
     let reasons = Vec::from_iter(after.events(&before).into_iter().map(|event| event.reason));
     assert_eq!(reasons, ["ArchiveGap"]);
     assert_eq!(after.events(&after), []);
+}
+
+#[test]
+fn deployment_that_recreates_its_pod_is_changed_in_place() {
+    let ensemble = Ensemble::new(json!({}));
+    let mut live = running(&ensemble);
+    live["spec"]["strategy"] = json!({ "type": "Recreate" });
+    let Some(Write::Apply(wanted)) = planned(&ensemble, Some(&live)).write else { panic!() };
+    let expected = json!({ "maxSurge": 0, "maxUnavailable": 1 });
+    assert_eq!(wanted["spec"]["strategy"]["rollingUpdate"], expected);
+}
+
+#[test]
+fn deployment_without_a_pod_never_reports_a_starting_one() {
+    let ensemble = Ensemble::new(json!({}));
+    let progress =
+        |time| json!({ "type": "Progressing", "status": "True", "lastUpdateTime": time });
+    let refusal = r#"pods "x-1" is forbidden: violates PodSecurity"#;
+    let refusal = json!({ "type": "ReplicaFailure", "status": "True", "message": refusal });
+    for (condition, expected, detail) in [
+        (progress(NOW), "Starting", "has no pod"),
+        (progress("2026-06-01T11:59:00Z"), "ArchiverUnavailable", "has no pod"),
+        (refusal, "ArchiverUnavailable", "its pod: violates PodSecurity"),
+    ] {
+        let mut live = running(&ensemble);
+        live["metadata"]["generation"] = json!(1);
+        live["status"] = json!({ "observedGeneration": 1, "conditions": [condition] });
+        let part = planned(&ensemble, Some(&live)).status(&ensemble.cluster, None, time(NOW));
+        assert_eq!(reason(&part), expected);
+        assert!(part.conditions[0].message.contains(detail), "{part:?}");
+    }
+}
+
+#[test]
+fn young_archiver_on_a_lost_node_is_not_starting() {
+    let ensemble = Ensemble::new(json!({}));
+    let live = running(&ensemble);
+    let mut pod = pod(&live, json!({ "running": {} }));
+    pod["spec"]["nodeName"] = json!("n");
+    pod["status"]["conditions"] = json!([
+        { "type": "Ready", "status": "False" }, { "type": "ContainersReady", "status": "True" },
+    ]);
+    let archiver = Some((&pod, &Err("timeout".to_owned())));
+    let part = planned(&ensemble, Some(&live)).status(&ensemble.cluster, archiver, time(NOW));
+    assert_eq!(part.conditions[0].message, "Pod p is on node n, which does not respond.");
+}
+
+#[test]
+fn pod_on_a_lost_node_is_deleted_unless_it_has_the_volume() {
+    for (store, is_deleted) in
+        [(Value::Null, true), (json!({ "volume": { "claimName": "c" } }), false)]
+    {
+        let ensemble = Ensemble::new(json!({ "backup": { "store": store } }));
+        let live = running(&ensemble);
+        let mut pods = [pod(&live, json!({ "running": {} })), pod(&live, Value::Null)];
+        pods[0]["metadata"]["deletionTimestamp"] = json!(NOW);
+        pods[1]["status"] = json!({ "phase": "Pending" });
+        assert!(lost_pods(&ensemble.cluster, &pods, time(NOW)).is_empty());
+        let later = time(NOW) + SignedDuration::from_secs(10);
+        assert_eq!(lost_pods(&ensemble.cluster, &pods, later).len(), usize::from(is_deleted));
+        let mut plan = planned(&ensemble, Some(&live));
+        plan.check_volume(&pods, later);
+        assert_eq!(plan.problem.is_some_and(|it| it.message.contains("its volume")), !is_deleted);
+    }
 }

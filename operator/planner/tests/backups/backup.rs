@@ -10,6 +10,8 @@ use crate::fixture::{Ensemble, NOW, backup, exited, pod, time};
 const RESULT: &str =
     r#"{"id":"i","ensemble":"e","zxid":"0x2a","time":"2026-06-01T12:00:00Z","bytes":7}"#;
 const ERROR: &str = r#"{"error":"the store is down","exitCode":6}"#;
+const REFUSAL: &str =
+    r#"Error creating: pods "b-1" is forbidden: failed quota: team: must specify limits.cpu"#;
 
 /// The objects of one ensemble. The planner has no memory, so each step is that of a new operator.
 struct World {
@@ -17,18 +19,29 @@ struct World {
     backups: Vec<ZabBackup>,
     jobs: Vec<Value>,
     pods: Vec<Value>,
+    refusals: Vec<Value>,
+    /// The number of Jobs that were created.
+    job_count: usize,
 }
 
 impl World {
     fn new() -> Self {
         let (ensemble, backups) = (Ensemble::new(json!({})), vec![backup("b", NOW)]);
-        Self { ensemble, backups, jobs: Vec::new(), pods: Vec::new() }
+        Self {
+            ensemble,
+            backups,
+            jobs: Vec::new(),
+            pods: Vec::new(),
+            refusals: Vec::new(),
+            job_count: 0,
+        }
     }
 
     /// Executes plans until one is empty, and returns the status of the first backup.
     fn settle(&mut self) -> Value {
         for _ in 0..5 {
-            let workloads = Workloads { jobs: &self.jobs, pods: &self.pods };
+            let workloads =
+                Workloads { jobs: &self.jobs, pods: &self.pods, refusals: &self.refusals };
             let backups = self.backups.clone();
             let actions = plan(&backups, self.ensemble.source().as_ref(), workloads, time(NOW));
             if actions.is_empty() {
@@ -36,7 +49,11 @@ impl World {
             }
             for (backup, action) in actions {
                 match action {
-                    Action::CreateJob(job) => self.jobs.push(job),
+                    Action::CreateJob(mut job) => {
+                        self.job_count += 1;
+                        job["metadata"]["uid"] = json!(self.job_count);
+                        self.jobs.push(job);
+                    }
                     Action::DeleteJob(name) => {
                         self.jobs.retain(|it| it["metadata"]["name"] != name)
                     }
@@ -52,6 +69,19 @@ impl World {
 
     fn add_pod(&mut self, state: Value) -> Value {
         self.pods.push(pod(&self.jobs[0], state));
+        self.settle()
+    }
+
+    fn refuse_pod(&mut self, time: &str) -> Value {
+        let (job, message) = (&self.jobs[0]["metadata"], REFUSAL);
+        let event = json!({ "involvedObject": job, "message": message, "lastTimestamp": time });
+        self.refusals.push(event);
+        self.settle()
+    }
+
+    fn set_limits(&mut self) -> Value {
+        let pods = json!({ "resources": { "limits": { "cpu": "1" } } });
+        self.ensemble.edit(|it| it["spec"]["backup"]["pods"] = pods);
         self.settle()
     }
 
@@ -108,7 +138,7 @@ fn deleted_job_of_a_running_backup_is_recreated() {
     world.settle();
     let jobs = std::mem::take(&mut world.jobs);
     world.settle();
-    assert_eq!(world.jobs, jobs);
+    assert_eq!(world.jobs[0]["spec"], jobs[0]["spec"]);
 }
 
 #[test]
@@ -132,4 +162,64 @@ fn backups_run_one_at_a_time_and_the_oldest_first() {
     assert_eq!(world.jobs.len(), 1);
     assert_eq!(world.add_pod(exited(0, RESULT))["phase"], "Running");
     assert_eq!(world.backups[1].phase(), BackupPhase::Completed);
+}
+
+#[test]
+fn refused_pod_is_explained_and_new_settings_replace_the_job() {
+    let mut world = World::new();
+    world.backups.push(backup("later", "2026-06-01T13:00:00Z"));
+    world.settle();
+    let status = world.refuse_pod(NOW);
+    assert_eq!(status["phase"], "Pending");
+    assert_eq!(status["conditions"][0]["reason"], "PodRefused");
+    for status in [status, json!(world.backups[1].status)] {
+        let message = status["conditions"][0]["message"].as_str().unwrap();
+        assert!(message.contains("its pod: failed quota: team"), "{message}");
+        assert!(message.contains("spec.backup.pods.resources"), "{message}");
+    }
+    assert!(world.set_limits()["error"].is_null());
+    assert_eq!((world.job_count, world.jobs.len()), (2, 1));
+    assert_eq!(world.add_pod(exited(0, RESULT))["phase"], "Completed");
+}
+
+#[test]
+fn refusal_counts_only_until_the_next_pod_and_explains_a_failure() {
+    let mut world = World::new();
+    world.settle();
+    world.refuse_pod("2026-06-01T11:59:00Z");
+    world.add_pod(exited(6, ERROR));
+    world.pods[0]["status"]["phase"] = json!("Failed");
+    assert!(world.settle()["error"].as_str().unwrap().contains("the store is down"));
+    assert_eq!(world.refuse_pod("2026-06-01T12:01:00Z")["phase"], "Pending");
+    (world.pods, world.refusals) = (Vec::new(), Vec::new());
+    assert!(world.end_job("Failed")["error"].as_str().unwrap().contains("quota"));
+}
+
+#[test]
+fn new_settings_do_not_interrupt_a_running_backup() {
+    let mut world = World::new();
+    world.settle();
+    world.add_pod(json!({ "running": {} }));
+    world.set_limits();
+    assert_eq!(world.job_count, 1);
+}
+
+#[test]
+fn job_is_replaced_once_when_its_pod_is_on_a_lost_node() {
+    let mut world = World::new();
+    world.settle();
+    world.add_pod(json!({ "running": {} }));
+    for (deadline, job_count) in [(NOW, 1), ("2026-06-01T11:59:00Z", 2)] {
+        world.pods[0]["metadata"]["deletionTimestamp"] = json!(deadline);
+        assert_eq!(world.settle()["phase"], "Running");
+        assert_eq!(world.job_count, job_count);
+    }
+}
+
+#[test]
+fn backup_fails_at_its_deadline_although_its_pod_does_not_stop() {
+    let mut world = World::new();
+    world.settle();
+    world.add_pod(json!({ "running": {} }));
+    assert_eq!(world.end_job("FailureTarget")["phase"], "Failed");
 }

@@ -80,6 +80,7 @@ pub(crate) fn backup(name: &str, created: &str) -> ZabBackup {
 pub(crate) fn pod(workload: &Value, state: Value) -> Value {
     let mut pod = workload["spec"]["template"].clone();
     (pod["metadata"]["name"], pod["metadata"]["creationTimestamp"]) = (json!("p"), json!(NOW));
+    pod["metadata"]["ownerReferences"] = json!([{ "uid": workload["metadata"]["uid"] }]);
     pod["status"] = json!({ "containerStatuses": [{ "name": "backup", "state": state }] });
     pod
 }

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::batch::v1::Job;
-use planner::backup_pods::location;
+use planner::backup_pods::{archiver_on_claim, location};
 use planner::backups::workloads::job_name;
 use planner::desired::{Desired, Settings};
 use planner::drift::covers;
@@ -85,7 +85,7 @@ fn placement_defaults_to_that_of_the_servers() {
     assert_eq!(pod_spec(&ensemble)["nodeSelector"], servers["nodeSelector"]);
     ensemble.edit(|it| it["spec"]["backup"]["pods"] = json!({ "nodeSelector": {} }));
     assert_eq!(pod_spec(&ensemble)["nodeSelector"], json!({}));
-    assert_eq!(pod_spec(&ensemble)["tolerations"], servers["tolerations"]);
+    assert_eq!(pod_spec(&ensemble)["tolerations"][2], servers["tolerations"][0]);
 }
 
 #[test]
@@ -194,4 +194,88 @@ fn job_joins_the_archiver_on_its_node_if_the_store_is_a_volume() {
 fn job_name_fits_into_a_label_value() {
     let name = job_name(&backup(&"a.".repeat(120), NOW));
     assert!(name.len() <= 63 && !name.contains('.'), "{name}");
+}
+
+#[test]
+fn pods_leave_a_lost_node_soon_unless_their_own_tolerations_name_its_taint() {
+    const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
+    let forever = json!({ "tolerations": [{ "key": UNREACHABLE, "operator": "Exists" }] });
+    for (spec, seconds) in [
+        (json!({}), json!(15)),
+        (json!({ "pods": forever }), json!(15)),
+        (json!({ "backup": { "pods": forever } }), Value::Null),
+    ] {
+        let ensemble = Ensemble::new(spec);
+        for workload in [ensemble.deployment(), ensemble.job(&backup("b", NOW))] {
+            let all = workload["spec"]["template"]["spec"]["tolerations"].as_array().unwrap();
+            let first = all.iter().find(|it| it["key"] == UNREACHABLE).unwrap();
+            assert_eq!(first["tolerationSeconds"], seconds);
+        }
+    }
+}
+
+#[test]
+fn variables_of_the_user_are_added_once_and_never_replace_the_operators() {
+    let source = json!({ "secretKeyRef": { "name": "s", "key": "k" } });
+    let env = json!([
+        { "name": "HTTPS_PROXY", "value": "first" },
+        { "name": "KEY", "valueFrom": source },
+        { "name": "HTTPS_PROXY", "value": "http://$(KEY)@proxy" },
+        { "name": "ZABCLI_STORE", "value": "other" },
+    ]);
+    let store =
+        json!({ "s3": { "bucket": "b" }, "workloadIdentity": { "serviceAccountName": "a" } });
+    let ensemble = Ensemble::new(json!({ "backup": { "store": store, "pods": { "env": env } } }));
+    assert_eq!(variable(&ensemble, "KEY"), source);
+    assert_eq!(variable(&ensemble, "HTTPS_PROXY"), "http://$(KEY)@proxy");
+    assert_eq!(variable(&ensemble, "ZABCLI_STORE"), "s3://b");
+    let job = ensemble.job(&backup("b", NOW));
+    let of_job = &job["spec"]["template"]["spec"]["containers"][0]["env"];
+    assert_eq!(*of_job, pod_spec(&ensemble)["containers"][0]["env"]);
+}
+
+#[test]
+fn restore_gets_the_variables_of_backups_unless_it_has_its_own() {
+    let settings = Settings { server_image_repository: "s".into(), server_version: "1".into() };
+    let of_backups = json!([{ "name": "HTTPS_PROXY", "value": "proxy" }]);
+    for (own, expected) in [(Value::Null, of_backups.clone()), (json!([]), json!([]))] {
+        let source = json!({ "store": { "volume": { "claimName": "c" } }, "env": own });
+        let ensemble = Ensemble::new(json!({
+            "backup": { "pods": { "env": of_backups } }, "bootstrap": { "fromBackup": source },
+        }));
+        let source = Desired::read(&ensemble.cluster, &settings).from_backup.unwrap();
+        assert_eq!(json!(source.env), expected);
+    }
+}
+
+#[test]
+fn pods_pass_admission_with_the_security_context_of_the_server_container() {
+    let own = json!({ "runAsNonRoot": true, "runAsUser": 7, "readOnlyRootFilesystem": false });
+    let template =
+        json!({ "spec": { "containers": [{ "name": "server", "securityContext": own }] } });
+    let ensemble = Ensemble::new(json!({ "pods": { "template": template } }));
+    let expected = json!({
+        "runAsNonRoot": true, "runAsUser": 7, "readOnlyRootFilesystem": true,
+        "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] },
+    });
+    assert_eq!(pod_spec(&ensemble)["containers"][0]["securityContext"], expected);
+}
+
+#[test]
+fn restore_joins_only_an_archiver_that_keeps_its_claim_on_one_node() {
+    let ensemble =
+        Ensemble::new(json!({ "backup": { "store": { "volume": { "claimName": "c" } } } }));
+    let mut archiver = ensemble.deployment()["spec"]["template"].take();
+    for (name, mode, node, expected) in [
+        ("c", "ReadWriteOnce", Some("n"), Some("x")),
+        ("c", "ReadWriteOnce", None, None),
+        ("c", "ReadWriteMany", Some("n"), None),
+        ("other", "ReadWriteOnce", Some("n"), None),
+    ] {
+        let claim = json!({ "metadata": { "name": name }, "spec": { "accessModes": [mode] } });
+        archiver["spec"]["nodeName"] = json!(node);
+        let pods = [serde_json::from_value(archiver.clone()).unwrap()];
+        let found = archiver_on_claim(&serde_json::from_value(claim).unwrap(), &pods);
+        assert_eq!(found.as_deref(), expected, "{name} {mode} {node:?}");
+    }
 }

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::backup_store::BackupStore;
+use super::backup_store::{BackupStore, Variable};
 use super::pods::{Resources, opaque_object};
 
 /// Continuous archiving.
@@ -71,6 +71,11 @@ pub struct BackupPods {
     /// Additional pod annotations.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
+    /// Additional environment variables, for example for a proxy. The operator's own take
+    /// precedence.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    pub env: Vec<Variable>,
 }
 
 fn default_interval() -> i64 {

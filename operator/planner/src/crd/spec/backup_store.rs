@@ -3,6 +3,9 @@
 use kube_derive::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::pods::opaque_object;
 
 /// The name of a Kubernetes object.
 const NAME: &str = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$";
@@ -159,4 +162,20 @@ pub struct WorkloadIdentity {
     /// Name of the service account, in the same namespace.
     #[schemars(length(min = 1, max = 253), regex(pattern = NAME))]
     pub service_account_name: String,
+}
+
+/// An environment variable of a pod that uses a store.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Variable {
+    /// Name of the variable.
+    #[schemars(length(min = 1, max = 253))]
+    pub name: String,
+    /// Value of the variable, as in a container spec.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value: Option<String>,
+    /// Source of the value, as in a container spec.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "opaque_object")]
+    pub value_from: Option<Value>,
 }

@@ -4,7 +4,8 @@ use kube_derive::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::backup_store::BackupStore;
+use super::backup::Backup;
+use super::backup_store::{BackupStore, Variable};
 
 /// The archive that a new ensemble gets its data from.
 #[derive(JsonSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -20,6 +21,10 @@ pub struct FromBackup {
     /// The point to restore. Defaults to the latest point in the archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<RestoreTarget>,
+    /// Additional environment variables of the restore's pod. Defaults to `spec.backup.pods.env`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub env: Option<Vec<Variable>>,
 }
 
 /// The point in an archive to restore.
@@ -46,6 +51,12 @@ pub struct RestoreTarget {
 }
 
 impl FromBackup {
+    /// Returns the same source with the defaults that `spec.backup` provides.
+    pub fn with_defaults(&self, backup: Option<&Backup>) -> Self {
+        let env = self.env.clone().or_else(|| Some(backup?.pods.as_ref()?.env.clone()));
+        Self { env, ..self.clone() }
+    }
+
     /// Returns the option of `zab restore` that selects the target, and its value.
     pub fn target_option(&self) -> (&'static str, &str) {
         match &self.target {

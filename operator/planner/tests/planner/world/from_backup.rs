@@ -17,6 +17,8 @@ const RESTORE_SECONDS: i64 = 8;
 const STOP_SECONDS: i64 = 7;
 /// The number of writes in the archive.
 const ARCHIVED_WRITES: u64 = 10;
+/// The scheduler's explanation for a pod that cannot run in its zone.
+const NO_NODE: &str = "0/3 nodes are available";
 
 fn job_key() -> ObjectKey {
     key(Kind::Job, &names::restore_job("x"))
@@ -28,7 +30,10 @@ impl World {
         match action {
             "from" => {
                 let mut source: Value = serde_json::from_str(value.unwrap_or("{}")).expect("JSON");
-                source["store"] = json!({ "s3": { "bucket": "b", "credentialsSecret": "keys" } });
+                if source["store"].is_null() {
+                    source["store"] =
+                        json!({ "s3": { "bucket": "b", "credentialsSecret": "keys" } });
+                }
                 let bootstrap = serde_json::from_value(json!({ "fromBackup": source }));
                 self.edit(|spec| spec.bootstrap = bootstrap.expect("a valid source"));
             }
@@ -36,6 +41,18 @@ impl World {
             "error" => self.restores.error = value.map(str::to_owned),
             "delete-job" => drop(self.objects.remove(&job_key()).expect("the Job exists")),
             "delete-pod" => self.restores.pods.clear(),
+            "archiver" => self.restores.archiver = value.map(str::to_owned),
+            "only-at" => self.restores.only_voter = value.map(str::to_owned),
+            "lose-node" => {
+                let pod = self.restores.pods.last_mut().expect("the Job has a pod");
+                (pod.is_terminating, pod.due) = (true, i64::MAX);
+                pod.observed.lost_node = Some("n".to_owned());
+            }
+            "find-node" => self.restores.pods.retain(|pod| pod.observed.lost_node.is_none()),
+            "affinity" => {
+                let pod = &self.objects[&job_key()]["spec"]["template"]["spec"];
+                return format!("{}\n", pod["affinity"]["podAffinity"]);
+            }
             "status" => {
                 let (count, status) = (self.restores.count, json!(self.status().restore));
                 return format!("{count} restores: {status}\n");
@@ -85,15 +102,35 @@ impl World {
         if let Some(job) = job.as_ref().filter(|job| lacks_pod && job["status"].is_null()) {
             let volumes = job["spec"]["template"]["spec"]["volumes"].as_array().expect("volumes");
             let claims = volumes.iter().map(|it| it["persistentVolumeClaim"]["claimName"].as_str());
+            let claims = Vec::from_iter(claims.flatten().filter(|it| names::pod(it).is_some()));
+            let voter = names::pod(claims[0]).expect("the PVC has a pod").to_owned();
+            let is_elsewhere = self.restores.only_voter.as_ref().is_some_and(|only| *only != voter);
+            let attempt = match is_elsewhere
+                || pods
+                    .iter()
+                    .any(|it| it.observed.lost_node.is_some() && it.observed.voter == voter)
+            {
+                true => Attempt::Pending(Some(NO_NODE.to_owned())),
+                false => Attempt::Running,
+            };
             let job_uid = job_uid.map(str::to_owned);
             pods.push(JobPod {
-                observed: RestorePod { job_uid, has_ended: false, attempt: Attempt::Running },
-                claims: claims.flatten().map(str::to_owned).collect(),
+                observed: RestorePod {
+                    job_uid,
+                    voter,
+                    has_ended: false,
+                    is_due: false,
+                    lost_node: None,
+                    attempt,
+                },
+                claims: claims.into_iter().map(str::to_owned).collect(),
                 due: now + RESTORE_SECONDS,
                 is_terminating: false,
             });
         }
-        let running = pods.iter().filter(|pod| !pod.observed.has_ended).count();
+        // A pod on a lost node keeps its PVCs from every other pod.
+        let reachable = pods.iter().filter(|pod| pod.observed.lost_node.is_none());
+        let running = reachable.filter(|pod| !pod.observed.has_ended).count();
         if running > 1 || (running == 1 && !self.pods.is_empty()) {
             self.violation = Some("a restore runs beside a server or another restore".to_owned());
         }
@@ -101,7 +138,10 @@ impl World {
     }
 
     fn attempt_restore(&mut self, pod: &mut JobPod) {
-        pod.due = self.now + RESTORE_SECONDS;
+        (pod.due, pod.observed.is_due) = (self.now + RESTORE_SECONDS, true);
+        if pod.observed.attempt == Attempt::Pending(Some(NO_NODE.to_owned())) {
+            return;
+        }
         let is_bound = |claim| self.volumes.get(claim).is_some_and(|it| it.capacity.is_some());
         if !pod.claims.iter().all(is_bound) {
             let cause = "pod has unbound immediate PersistentVolumeClaims".to_owned();
@@ -140,6 +180,7 @@ impl World {
             job: self.objects.get(&job_key()).map(|job| (**job).clone()),
             pods: self.restores.pods.iter().map(|pod| pod.observed.clone()).collect(),
             start_error: None,
+            archiver: self.restores.archiver.clone(),
         };
         inventory.restore = Some(match self.failing_reads.contains(&ApiRead::Objects) {
             true => Err("the API server did not respond".to_owned()),

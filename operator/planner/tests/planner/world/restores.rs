@@ -7,6 +7,10 @@ use planner::inventory::from_backup::RestorePod;
 pub(crate) struct Restores {
     /// The error with which the command fails.
     pub(crate) error: Option<String>,
+    /// The ensemble whose archiver has the store's volume.
+    pub(super) archiver: Option<String>,
+    /// The only voter in whose zone the pod can be scheduled.
+    pub(super) only_voter: Option<String>,
     /// The number of times that the command has written a data directory.
     pub(super) count: u32,
     pub(super) pods: Vec<JobPod>,
