@@ -44,6 +44,8 @@ pub mod http;
 
 pub mod core_sink;
 
+mod spool;
+
 pub mod peers;
 
 mod thread_priority;

@@ -78,13 +78,14 @@ fn environment() -> BTreeMap<String, String> {
 }
 
 fn start(file: &Path, environment: BTreeMap<String, String>) -> anyhow::Result<()> {
-    reclaimer::start().context("failed to start the reclaimer thread")?;
     let config = Config::load(file, &environment)?;
+    let memory_bytes = config.process.memory.limit.bytes;
+    reclaimer::start(memory_bytes).context("failed to start the reclaimer thread")?;
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
     #[cfg(target_os = "linux")]
-    if config.process.memory.limit.bytes < HUGE_PAGES_MEMORY_MIN
+    if memory_bytes < HUGE_PAGES_MEMORY_MIN
         && let Err(error) = rustix::thread::disable_transparent_huge_pages(true)
     {
         tracing::warn!(%error, "failed to disable huge pages; a full tree may exhaust the memory");

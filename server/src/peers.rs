@@ -104,6 +104,7 @@ impl<S: CoreSink> Peers<S> {
         known: &StartupMembers,
         identity: EnsembleIdentity,
         security: PeerSecurity,
+        files: store::Maintenance,
         sink: S,
     ) -> io::Result<Self> {
         let (ensemble, process, id) = (&config.ensemble, &config.process, known.id);
@@ -148,6 +149,7 @@ impl<S: CoreSink> Peers<S> {
             }),
             identity: identity.clone(),
             security: security.clone(),
+            files,
             limits: LinkLimits {
                 stall_timeout: ticks(ensemble.init_limit_ticks.max(ensemble.sync_limit_ticks)),
                 queue_bytes_max: process.link_queue_bytes_max,
@@ -428,7 +430,8 @@ mod tests {
         let configurations = Configurations::new(members.configuration());
         let known = StartupMembers { id, own, configurations };
         let (identity, security) = (EnsembleIdentity::default(), PeerSecurity::default());
-        let peers = Peers::start(&config, &known, identity, security, sink.clone());
+        let peers =
+            Peers::start(&config, &known, identity, security, testing::files(), sink.clone());
         (peers.await.unwrap(), sink)
     }
 

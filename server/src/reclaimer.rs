@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 
 use replica::DeferredDrop;
 
+use crate::process_stats;
+
 /// The most batches that may be queued. It covers the clients that can disconnect in one or two
 /// event-loop iterations.
 const QUEUE_LENGTH_MAX: usize = 1024;
@@ -16,24 +18,42 @@ const QUEUE_LENGTH_MAX: usize = 1024;
 /// zeroed again, which would cost 1 to 2% of write throughput at an interval of one second.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The fastest growth of the resident memory that is expected, in bytes per second. It decides how
+/// soon the memory is measured again.
+const GROWTH_PER_SECOND_MAX: f64 = 1e9;
+
+/// The shortest time between two measurements.
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(10);
+
 static RECLAIMER: OnceLock<SyncSender<DeferredDrop>> = OnceLock::new();
 
-/// Starts the reclaimer thread.
+/// Starts the reclaimer thread of a process that may use `memory_bytes`.
 ///
 /// # Errors
 /// Fails if the thread cannot be spawned.
-pub fn start() -> io::Result<()> {
+pub fn start(memory_bytes: usize) -> io::Result<()> {
     let (sender, receiver) = sync_channel(QUEUE_LENGTH_MAX);
-    std::thread::Builder::new().name("reclaimer".to_owned()).spawn(move || reclaim(&receiver))?;
+    let run = move || reclaim(&receiver, memory_bytes as u64);
+    std::thread::Builder::new().name("reclaimer".to_owned()).spawn(run)?;
     RECLAIMER.get_or_init(|| sender);
     Ok(())
 }
 
-fn reclaim(receiver: &Receiver<DeferredDrop>) {
+fn reclaim(receiver: &Receiver<DeferredDrop>, memory_bytes: u64) {
+    let resident_bytes = || process_stats::resident_bytes().unwrap_or(0);
     loop {
+        // The allocator cannot use all free memory for blocks of another size, so the process can
+        // grow while much of it is free. Near the limit, that memory is returned early.
+        let resident_max = (resident_bytes() + memory_bytes / 32).max(memory_bytes / 4 * 3);
         let due = Instant::now() + RELEASE_INTERVAL;
-        while let Some(left) = due.checked_duration_since(Instant::now()) {
-            drop(receiver.recv_timeout(left));
+        while let Some(free) = resident_max.checked_sub(resident_bytes())
+            && Instant::now() < due
+        {
+            let wait = Duration::from_secs_f64(free as f64 / GROWTH_PER_SECOND_MAX);
+            let check = due.min(Instant::now() + wait.clamp(CHECK_INTERVAL_MIN, RELEASE_INTERVAL));
+            while let Some(left) = check.checked_duration_since(Instant::now()) {
+                drop(receiver.recv_timeout(left));
+            }
         }
         allocator::purge();
     }

@@ -59,6 +59,7 @@ fn features(config: &Config, mode: Mode, saved: PasswordState) -> Features {
         providers: Providers { x509: auth.has_x509_provider, sasl: auth.has_sasl_provider },
         enforce_quota: given.enforce_quota,
         tree_bytes_max: Some(process.memory.tree_bytes),
+        tree_memory_max: Some(process.memory.tree_memory_bytes()),
         local_sessions: match (has_local_sessions, given.local_sessions_upgrading) {
             (false, _) => LocalSessions::Disabled,
             (true, false) => LocalSessions::Enabled,

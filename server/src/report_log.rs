@@ -44,6 +44,11 @@ pub(crate) fn log_report(report: Report) {
             "refused a write with QuotaExceeded because the data tree has used up its memory \
              budget; delete znodes, give the servers more memory, or raise zab.treeBytes"
         ),
+        Report::WritesWaitForMemory { bytes } => tracing::warn!(
+            bytes,
+            "writes are delayed until a snapshot is on the disk, because the old values that it \
+             keeps have used up the free memory; give the server more memory or a faster disk"
+        ),
         Report::DigestMismatch { zxid } => tracing::error!(
             %zxid,
             "the data tree of this server differs from the leader's; compare the digests of all \

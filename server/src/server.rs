@@ -174,7 +174,8 @@ async fn run_member(
     let incarnation = incarnation(&config);
     monitor.recovered(&log, housekeeping.clone(), shards.stats, identity.clone(), incarnation);
     let security = || peer_security(&config, &certificates, &authentication);
-    let start = start_peers(&config, members.as_ref(), &identity, security, &core);
+    let start =
+        start_peers(&config, members.as_ref(), &identity, security, housekeeping.files(), &core);
     // Binding may retry for as long as `electionPortBindRetry` allows.
     let peers = unless_stopped(&mut shutdown, BINDING, start).await;
     let Some(peers) = peers.transpose()? else { return Ok(()) };
@@ -236,10 +237,13 @@ async fn start_peers(
     members: Option<&StartupMembers>,
     identity: &EnsembleIdentity,
     security: impl FnOnce() -> io::Result<PeerSecurity>,
+    files: &store::Maintenance,
     core: &CoreHandle,
 ) -> io::Result<Option<Peers<CoreHandle>>> {
     let Some(members) = members else { return Ok(None) };
-    Peers::start(config, members, identity.clone(), security()?, core.clone()).await.map(Some)
+    Peers::start(config, members, identity.clone(), security()?, files.clone(), core.clone())
+        .await
+        .map(Some)
 }
 
 /// Finds the id of this server, and applies its `server.N` line to `config`.

@@ -60,6 +60,9 @@ pub struct Features {
     pub enforce_quota: bool,
     /// The size of the tree, in bytes, above which the leader refuses writes that grow it.
     pub tree_bytes_max: Option<usize>,
+    /// The memory for the tree and for the old versions that frozen trees retain, in bytes. Above
+    /// it, the server applies transactions slowly.
+    pub tree_memory_max: Option<usize>,
     /// Whether new sessions are local to their server.
     pub local_sessions: LocalSessions,
     /// Whether a server without a leader serves reads to clients that allow it

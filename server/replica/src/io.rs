@@ -569,6 +569,11 @@ pub enum Report {
         /// The limit, in bytes.
         bytes_max: usize,
     },
+    /// Writes have begun to wait, because the tree and its old versions exceed `tree_memory_max`.
+    WritesWaitForMemory {
+        /// The memory of the old versions, in bytes.
+        bytes: u64,
+    },
     /// The tree differs from the leader's. Reported once, until the digests match again.
     DigestMismatch {
         /// The transaction after which the digests differ.

@@ -17,7 +17,7 @@ use bytes::{Buf as _, BytesMut};
 use jute::codec::encode_length;
 use jute::response::ReplyHeader;
 use jute::{Encode, ErrorCode};
-use tree::{DataTree, NameList, Znode};
+use tree::{DataTree, NameList, SharedData, Znode};
 
 use crate::deferred_drop::DeferredDrop;
 
@@ -51,32 +51,33 @@ const EVENT_BYTES_MAX: usize = LAZY_BYTES_MIN_IN_BULK + 32;
 /// A lazily encoded value, with the number of its bytes that are left to encode.
 #[derive(Clone, Debug)]
 enum Lazy {
-    Data { data: Arc<[u8]>, length: usize, left: usize },
+    Data { data: SharedData, left: usize },
+    Path { path: Arc<str>, length: usize, left: usize },
     Names { names: Box<NameList>, left: usize },
 }
 
 impl Lazy {
     const fn left(&self) -> usize {
         match self {
-            Self::Data { left, .. } | Self::Names { left, .. } => *left,
+            Self::Data { left, .. } | Self::Path { left, .. } | Self::Names { left, .. } => *left,
         }
     }
 
     /// Encodes the next chunk, until `out` holds about `length` bytes.
     fn encode_chunk(&mut self, length: usize, out: &mut BytesMut) {
-        match self {
-            Self::Data { data, length: total, left } => {
-                let start = *total - *left;
-                let end = (*total).min(start + length.saturating_sub(out.len()));
-                out.extend_from_slice(&data[start..end]);
-                *left = *total - end;
-            }
+        let (bytes, left) = match self {
+            Self::Data { data, left } => (&**data, left),
+            Self::Path { path, length, left } => (&path.as_bytes()[..*length], left),
             Self::Names { names, left } => {
                 let before = out.len();
                 names.next_chunk(length, out);
                 *left -= out.len() - before;
+                return;
             }
-        }
+        };
+        let count = length.saturating_sub(out.len()).min(*left);
+        out.extend_from_slice(&bytes[bytes.len() - *left..][..count]);
+        *left -= count;
     }
 }
 
@@ -144,13 +145,13 @@ impl Body<'_> {
 
     #[inline(always)]
     fn data_with_threshold(&mut self, lazy_bytes_min: usize, node: Znode<'_>) {
-        match node.shared_data() {
-            Some(data) if data.len() >= lazy_bytes_min => {
+        let data = node.data();
+        match data.filter(|it| it.len() >= lazy_bytes_min).and_then(|_| node.shared_data()) {
+            Some(data) => {
                 encode_length(data.len(), self.out);
-                let lazy = Lazy::Data { data: data.clone(), length: data.len(), left: data.len() };
-                self.lazy_values.push((self.out.len(), lazy));
+                self.lazy_values.push((self.out.len(), Lazy::Data { left: data.len(), data }));
             }
-            _ => node.data().encode(self.out),
+            None => data.encode(self.out),
         }
     }
 
@@ -161,7 +162,7 @@ impl Body<'_> {
         if length < LAZY_BYTES_MIN_IN_BULK {
             return self.out.extend_from_slice(&path.as_bytes()[..length]);
         }
-        let lazy = Lazy::Data { data: path.clone().into(), length, left: length };
+        let lazy = Lazy::Path { path: path.clone(), length, left: length };
         self.lazy_values.push((self.out.len(), lazy));
     }
 
@@ -234,8 +235,9 @@ impl OutputBuffer {
         let retained = parts.rev().map(|part| match part {
             Part::Bytes(bytes) => bytes.capacity(),
             Part::Gap => 0,
-            Part::Lazy(Lazy::Data { data, .. }) => {
-                (data.len() / Arc::strong_count(data)).max(LAZY_BYTES_MIN_IN_BULK)
+            Part::Lazy(Lazy::Data { data, .. }) => tree.share_of(data).max(LAZY_BYTES_MIN_IN_BULK),
+            Part::Lazy(Lazy::Path { path, .. }) => {
+                (path.len() / Arc::strong_count(path)).max(LAZY_BYTES_MIN_IN_BULK)
             }
             Part::Lazy(Lazy::Names { names, .. }) => {
                 let parent = names.parent();

@@ -34,6 +34,7 @@ mod passwords;
 mod reconfig;
 
 mod local_sessions;
+mod old_versions;
 mod prefetch;
 
 mod chunks;
@@ -113,6 +114,9 @@ pub struct Counters {
     pub ttl_znodes_reaped: u64,
     /// The number of writes refused as leader because of `tree_bytes_max`.
     pub writes_refused_for_memory: u64,
+    /// The number of times that writes began to wait for frozen trees, because of
+    /// `tree_memory_max`.
+    pub waits_for_memory: u64,
     /// The number of transactions after which the tree's digest differed from the leader's.
     pub digest_mismatches: u64,
 }
@@ -158,6 +162,10 @@ pub struct Replica {
     unapplied_bytes: usize,
     /// The shards that reported being behind with watch delivery.
     shards_behind: BTreeSet<ShardId>,
+    /// When the current frozen trees first retained more than their limit.
+    short_of_memory_since: Option<zab::Millis>,
+    /// The time of the next check, while transactions wait for frozen trees to release memory.
+    memory_check_at: Option<zab::Millis>,
     /// The durable appends that have not been reported to Zab yet, each with the time at which it
     /// became durable.
     withheld_durable: VecDeque<(zab::AppendId, zab::Millis)>,
@@ -229,6 +237,8 @@ impl Replica {
             unapplied: VecDeque::new(),
             unapplied_bytes: 0,
             shards_behind: BTreeSet::new(),
+            short_of_memory_since: None,
+            memory_check_at: None,
             withheld_durable: VecDeque::new(),
             deferred_refusals: BTreeSet::new(),
             read_only: ReadOnly::Off,
@@ -347,7 +357,7 @@ impl Replica {
     /// [`QuorumPeer::can_receive_from_leader`].
     #[must_use]
     pub fn can_receive_from_leader(&self) -> bool {
-        self.zab.can_receive_from_leader()
+        self.zab.can_receive_from_leader() && self.has_memory_for_packets()
     }
 
     /// Returns the current and the proposed configuration.

@@ -4,7 +4,6 @@
 #![allow(clippy::unwrap_used)]
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use jute::data::Acl;
@@ -326,11 +325,10 @@ fn child_list_retained_by_a_reader_is_dropped_by_the_caller() {
 #[test]
 fn frozen_tree_of_a_large_read_is_dropped_by_the_caller() {
     let mut fixture = Fixture::new();
-    let value = Arc::downgrade(fixture.tree.get("/").unwrap().shared_data().unwrap());
     fixture.read_root(1, 1000);
     fixture.set_root(&[2]);
     fixture.finish();
-    assert!(value.strong_count() > 0);
+    assert_eq!(fixture.tree.frozen_count(), 1);
     drop(fixture.shard.take_deferred_drop());
-    assert_eq!(value.strong_count(), 0);
+    assert_eq!(fixture.tree.frozen_count(), 0);
 }

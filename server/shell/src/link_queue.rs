@@ -11,7 +11,7 @@ use jute::Encode;
 use replica::PeerMessage;
 use store::EnsembleId;
 use tree::FrozenTree;
-use tree::snapshot::{Progress, TreeWriter};
+use tree::snapshot::TreeWriter;
 use zab::{Message, Zxid};
 
 use crate::wire::{self, RemoteRole, SNAPSHOT_END};
@@ -77,8 +77,8 @@ enum Item {
 pub enum Outgoing {
     /// Encoded packets. Call [`LinkQueue::mark_sent`] as they are written.
     Packets(BytesMut),
-    /// A chunk of a snapshot.
-    Tree(BytesMut),
+    /// A snapshot, which the caller encodes as it sends it.
+    Tree(Box<TreeWriter>),
     /// Everything before this point has been sent. Report `Input::Flushed` to the core.
     Flushed,
 }
@@ -171,22 +171,16 @@ impl LinkQueue {
         self.items.push_back(Item::Flush);
     }
 
-    /// Removes and returns the next item. A snapshot is returned in chunks of about `tree_bytes`.
-    /// The caller must send the whole item before it calls this again.
-    pub fn take_next(&mut self, tree_bytes: usize) -> Option<Outgoing> {
+    /// Removes and returns the next item. The caller must send all of it before it calls this
+    /// again.
+    pub fn take_next(&mut self) -> Option<Outgoing> {
         Some(match self.items.pop_front()? {
             Item::Packets(packets, count) => {
                 self.packets_taken += count;
                 Outgoing::Packets(packets)
             }
             Item::Flush => Outgoing::Flushed,
-            Item::Tree(mut tree) => {
-                let mut chunk = std::mem::take(&mut self.spare);
-                if tree.next_chunk(tree_bytes, &mut chunk) == Progress::More {
-                    self.items.push_front(Item::Tree(tree));
-                }
-                Outgoing::Tree(chunk)
-            }
+            Item::Tree(tree) => Outgoing::Tree(tree),
         })
     }
 
@@ -233,7 +227,7 @@ mod tests {
             let mut queue = LinkQueue::new(RemoteRole::Learner, 1170);
             messages.into_iter().for_each(|it| queue.push_message(&PeerMessage::Zab(it), None));
             let counts = (queue.packets(), queue.bytes(), queue.has_overflowed());
-            (counts, format!("{:?}", queue.take_next(1)))
+            (counts, format!("{:?}", queue.take_next()))
         };
         let single = queue(run.clone().into_packets().collect());
         assert_eq!(single.0, (60, 1200, true));
@@ -248,7 +242,7 @@ mod tests {
             queue.push_message(&PeerMessage::Zab(Message::Propose { zxid, payload }), None);
         }
         assert_eq!((queue.packets(), queue.packets_taken()), (6, 0));
-        assert_eq!(std::iter::from_fn(|| queue.take_next(1)).count(), 3);
+        assert_eq!(std::iter::from_fn(|| queue.take_next()).count(), 3);
         assert_eq!((queue.packets(), queue.packets_taken()), (0, 6));
     }
 

@@ -9,6 +9,7 @@ use bytes::{Bytes, BytesMut};
 use replica::Input;
 use shell::wire::RemoteRole;
 use shell::{ElectionQueue, LinkDecodeError, LinkQueue, LinkReader, Outgoing};
+use tree::snapshot::{Progress, TreeWriter};
 use zab::LinkId;
 
 use crate::history::NodeId;
@@ -63,6 +64,8 @@ pub(crate) struct Channel {
     pub(crate) sender: LinkId,
     /// The bytes in the sender's socket buffer, and whether they belong to a snapshot.
     socket: (BytesMut, bool),
+    /// The rest of the snapshot that is being sent.
+    tree: Option<Box<TreeWriter>>,
     /// Whether the sender closes the link after its queued data.
     is_ending: bool,
     /// Whether the sender is gone.
@@ -138,6 +141,7 @@ impl Channel {
             queue: LinkQueue::new(to, queue_bytes_max),
             sender: links[1 - side],
             socket: (BytesMut::new(), false),
+            tree: None,
             is_ending: false,
             is_abandoned: false,
             is_broken: false,
@@ -170,7 +174,7 @@ impl Channel {
 
     /// Whether no more data can arrive.
     pub(crate) fn is_empty(&self) -> bool {
-        let is_drained = self.queue.is_empty() && self.socket.0.is_empty();
+        let is_drained = self.queue.is_empty() && self.tree.is_none() && self.socket.0.is_empty();
         (is_drained || self.is_abandoned) && self.in_flight.is_empty()
     }
 
@@ -182,11 +186,15 @@ impl Channel {
         while self.socket.0.is_empty() || self.is_abandoned {
             let next = match self.is_abandoned {
                 true => None,
-                false => self.queue.take_next(SNAPSHOT_CHUNK_BYTES),
+                false => self.tree.take().map(Outgoing::Tree).or_else(|| self.queue.take_next()),
             };
             match next {
                 Some(Outgoing::Packets(bytes)) => self.socket = (bytes, false),
-                Some(Outgoing::Tree(bytes)) => self.socket = (bytes, true),
+                Some(Outgoing::Tree(mut tree)) => {
+                    self.socket.1 = true;
+                    let progress = tree.next_chunk(SNAPSHOT_CHUNK_BYTES, &mut self.socket.0);
+                    self.tree = (progress == Progress::More).then_some(tree);
+                }
                 Some(Outgoing::Flushed) => return Some(Transmission::Flushed),
                 None if std::mem::take(&mut self.is_ending) => {
                     return Some(Transmission::Segment {

@@ -13,10 +13,11 @@ use zab::Zxid;
 use super::history::History;
 use super::response::{Headers, Refusal, Response};
 use crate::clients::socket::Socket;
+use crate::spool::Spool;
 use crate::thread_priority::lower_priority;
 
-/// Leaves the thread about a tenth of a contended CPU. With less, it would keep the old versions
-/// of changed znodes in memory for long.
+/// Leaves the thread and its spool about a tenth of a contended CPU. With less, they would keep the
+/// old versions of changed znodes in memory for long.
 const NICENESS: i32 = 10;
 
 /// The bytes of a znode in a snapshot, without its path and data.
@@ -68,10 +69,9 @@ impl Snapshot {
         let logged = LogFollower::fingerprint(&self.files, zxid).ok().flatten();
         let fingerprint = logged.unwrap_or(Fingerprint::of_tree(self.tree.digest()));
         response.begin(self.headers.with(header::FINGERPRINT, fingerprint)).await?;
-        for chunk in SnapshotChunks::new(self.tree, zxid) {
+        let mut spool = Spool::start(SnapshotChunks::new(self.tree, zxid), self.files)?;
+        while let Some(chunk) = spool.next().await? {
             response.send(&chunk).await?;
-            // A thread that serves clients would otherwise wait for the end of this time slice.
-            std::thread::yield_now();
         }
         // A client that has seen the end of this snapshot must be admitted for its next one.
         drop(permit);

@@ -53,6 +53,14 @@ impl MemoryBudgets {
         })
     }
 
+    /// Returns the memory for the tree and the old values that snapshots keep. A low
+    /// `zab.treeBytes` leaves more for the old values.
+    #[must_use]
+    pub fn tree_memory_bytes(&self) -> usize {
+        let memory = self.limit.bytes;
+        self.tree_bytes.max(default_tree_bytes(memory)).saturating_add(memory / 16)
+    }
+
     /// Returns the sizes of the queues for one of `members` servers.
     pub(super) fn queues(&self, settings: &Settings, members: usize) -> Result<Queues, Error> {
         let given = |key: &Key| Ok::<_, Error>(settings.number_given(key)?.map(|it| it as usize));

@@ -12,18 +12,19 @@ use jute::quorum;
 use replica::{Input, PeerMessage};
 use shell::wire::{self, Received, RemoteRole};
 use shell::{LinkQueue, LinkReader, Outgoing};
-use store::EnsembleId;
+use store::{EnsembleId, Maintenance};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
-use tree::FrozenTree;
+use tree::{FrozenTree, TreeWriter};
 use zab::{LinkId, Membership, Message, ServerId, Zxid};
 
 use crate::peers::sasl_exchange;
 use crate::peers::security::{Channel, Proof, explain_read_error};
 use crate::peers::stream::PeerStream;
+use crate::spool::Spool;
 use crate::status;
 
 /// The size of a read buffer. It holds many small packets, or a snapshot chunk that decodes in well
@@ -38,9 +39,6 @@ const HANDSHAKE_LEN_MAX: usize = 256;
 
 /// The minimum free space in the read buffer. Below this, a new buffer is allocated.
 const READ_LEN_MIN: usize = 8 * 1024;
-
-/// The number of snapshot bytes encoded at a time.
-const TREE_CHUNK_LEN: usize = 128 * 1024;
 
 /// How often the progress of a snapshot or a large packet is reported to the core. It is shorter
 /// than the default heartbeat interval.
@@ -227,7 +225,7 @@ impl Link {
             let now = Instant::now();
             self.queue_stats.borrow_mut().record(now, queue.packets(), now - sampled_at);
         }
-        queue.take_next(TREE_CHUNK_LEN)
+        queue.take_next()
     }
 
     pub(super) fn push_snapshot(&self, to: Zxid, tree: FrozenTree) {
@@ -310,19 +308,20 @@ pub(super) async fn serve(
     link: &Link,
     channel: Channel,
     limits: &LinkLimits,
+    files: &Maintenance,
     deliver: &Deliver,
 ) -> io::Error {
     match channel.stream {
         PeerStream::Plain(mut socket) => {
             let (reader, half) = socket.split();
             let writer = Writer { half, write_len_max: usize::MAX };
-            serve_halves(link, reader, writer, channel.read, limits, deliver).await
+            serve_halves(link, reader, writer, channel.read, limits, files, deliver).await
         }
         PeerStream::Tls(stream) => {
             let (reader, half) = tokio::io::split(stream);
             // One write to TLS encrypts for as long as the socket takes data.
             let writer = Writer { half, write_len_max: LARGE_WRITE_BYTES };
-            serve_halves(link, reader, writer, channel.read, limits, deliver).await
+            serve_halves(link, reader, writer, channel.read, limits, files, deliver).await
         }
     }
 }
@@ -341,10 +340,11 @@ async fn serve_halves(
     writer: Writer<impl AsyncWrite + Unpin>,
     read: BytesMut,
     limits: &LinkLimits,
+    files: &Maintenance,
     deliver: &Deliver,
 ) -> io::Error {
     tokio::select! {
-        end = send(link, writer, limits.stall_timeout, deliver) => end,
+        end = send(link, writer, limits.stall_timeout, files, deliver) => end,
         end = receive(link, reader, read, limits, deliver) => end,
         end = link.dropped() => end,
     }
@@ -356,20 +356,19 @@ async fn send(
     link: &Link,
     mut writer: Writer<impl AsyncWrite + Unpin>,
     stall_timeout: Duration,
+    files: &Maintenance,
     deliver: &Deliver,
 ) -> io::Error {
     loop {
         let outcome = match link.take_next() {
-            Some(Outgoing::Packets(packets)) => {
+            Some(Outgoing::Packets(mut packets)) => {
                 let on_sent = |bytes| link.queue.borrow_mut().mark_sent(bytes);
-                write_all(link, &mut writer, packets, stall_timeout, on_sent).await
+                let outcome = write_all(&mut writer, &mut packets, stall_timeout, on_sent).await;
+                outcome.map(|()| link.queue.borrow_mut().recycle(packets))
             }
-            Some(Outgoing::Tree(chunk)) => {
+            Some(Outgoing::Tree(tree)) => {
                 let on_sent = |_| link.report_progress(deliver);
-                let outcome = write_all(link, &mut writer, chunk, stall_timeout, on_sent).await;
-                // Let other tasks run between two chunks.
-                yield_now().await;
-                outcome
+                write_tree(&mut writer, tree, files, stall_timeout, on_sent).await
             }
             Some(Outgoing::Flushed) => {
                 if !link.is_closed() {
@@ -395,16 +394,31 @@ async fn send(
     }
 }
 
+async fn write_tree(
+    writer: &mut Writer<impl AsyncWrite + Unpin>,
+    tree: Box<TreeWriter>,
+    files: &Maintenance,
+    stall_timeout: Duration,
+    on_sent: impl Fn(usize),
+) -> io::Result<()> {
+    let mut spool = Spool::start(Some(tree), files.clone())?;
+    while let Some(mut chunk) = spool.next().await? {
+        write_all(writer, &mut chunk, stall_timeout, &on_sent).await?;
+        // Let other tasks run between two chunks.
+        yield_now().await;
+    }
+    Ok(())
+}
+
 /// Writes all of `bytes`, and calls `on_sent` with the size of each write.
 async fn write_all(
-    link: &Link,
     writer: &mut Writer<impl AsyncWrite + Unpin>,
-    mut bytes: BytesMut,
+    bytes: &mut impl Buf,
     stall_timeout: Duration,
     on_sent: impl Fn(usize),
 ) -> io::Result<()> {
     while bytes.has_remaining() {
-        let part = &bytes[..bytes.len().min(writer.write_len_max)];
+        let part = &bytes.chunk()[..bytes.chunk().len().min(writer.write_len_max)];
         let written = unless_stalled(stall_timeout, writer.half.write(part)).await?;
         if written == 0 {
             return Err(io::ErrorKind::WriteZero.into());
@@ -416,7 +430,6 @@ async fn write_all(
             tokio::task::yield_now().await;
         }
     }
-    link.queue.borrow_mut().recycle(bytes);
     // TLS keeps the records that the socket did not take.
     unless_stalled(stall_timeout, writer.half.flush()).await
 }

@@ -71,6 +71,8 @@ pub struct QuorumSettings {
     pub security: PeerSecurity,
     /// The limits that apply to every link.
     pub limits: LinkLimits,
+    /// The data directory, to which a slow learner's snapshot moves when memory is short.
+    pub files: store::Maintenance,
 }
 
 /// All quorum links of this server. Cheap to clone.
@@ -416,7 +418,8 @@ async fn run(shared: Rc<Shared>, link: Rc<Link>, channel: Channel, mut first_inp
         Ok(()) => {
             link.connected(socket);
             (shared.deliver)(&mut first_inputs);
-            serve(&link, channel, &shared.settings.limits, &shared.deliver).await
+            let QuorumSettings { limits, files, .. } = &shared.settings;
+            serve(&link, channel, limits, files, &shared.deliver).await
         }
         Err(error) => error,
     };

@@ -10,7 +10,7 @@ use tree::DataTree;
 use zab::{Epoch, Membership, Message};
 
 use super::*;
-use crate::peers::testing::{RecordingSink, commit, member, run};
+use crate::peers::testing::{RecordingSink, commit, files, member, run};
 
 const LEADER: ServerId = ServerId(2);
 const LEARNER: ServerId = ServerId(1);
@@ -56,6 +56,7 @@ fn start_with_joiners(
         identity,
         security: PeerSecurity::default(),
         limits,
+        files: files(),
     };
     (QuorumLinks::start(settings, listener.into(), sink.clone()), sink)
 }

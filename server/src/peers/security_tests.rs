@@ -23,7 +23,7 @@ use zab::{Epoch, Membership, Message};
 use super::*;
 use crate::authentication::Authentication;
 use crate::peers::stream::{PeerStream, send_now};
-use crate::peers::testing::{RecordingSink, commit, notification, run};
+use crate::peers::testing::{RecordingSink, commit, files, notification, run};
 
 const TLS: &str = "sslQuorum=true\n";
 const SASL_OPTIONAL: &str = "quorum.auth.enableSasl=true\n";
@@ -98,7 +98,8 @@ impl Server {
         let known = StartupMembers { id, own: parsed.servers()[&id].clone(), configurations };
         let identity = EnsembleIdentity::default();
         identity.adopt_from_leader(ENSEMBLE);
-        let peers = Peers::start(&config, &known, identity, security, sink.clone()).await.unwrap();
+        let peers = Peers::start(&config, &known, identity, security, files(), sink.clone());
+        let peers = peers.await.unwrap();
         Self { peers, sink, authority, members, ports, leader_port, _home: home }
     }
 

@@ -17,6 +17,13 @@ use crate::core_sink::CoreSink;
 /// The timeout for a whole test, far above its normal duration.
 const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Returns the files of an empty store in memory.
+pub(super) fn files() -> store::Maintenance {
+    let disk = std::sync::Arc::new(testkit::CrashDisk::default());
+    let options = store::Options { segment_bytes: 4096, ..store::Options::default() };
+    store::Store::open(disk, options).unwrap().0.maintenance()
+}
+
 /// A [`CoreSink`] that records its inputs.
 #[derive(Clone, Default)]
 pub(super) struct RecordingSink {

@@ -111,6 +111,7 @@ mod maintenance;
 
 mod fingerprint;
 mod log_follower;
+mod spool_file;
 
 mod store;
 
@@ -132,5 +133,6 @@ pub use quarantine::quarantine_history;
 pub use recovery::{LoadTimes, Report, TornTail};
 pub use retention::SNAPSHOTS_MIN;
 pub use snapshot_export::{check_snapshot, newest_snapshot};
+pub use spool_file::SpoolFile;
 pub use standby_file::StandbyState;
 pub use store::{EmptyDir, Options, Recovered, Store};

@@ -51,7 +51,9 @@ pub struct SnapshotWriter {
     pub(crate) files: Files,
     pub(crate) history_generation: HistoryGeneration,
     pub(crate) generation: u64,
-    pub(crate) tree: FrozenTree,
+    pub(crate) zxid: Zxid,
+    /// The tree, until `writing` takes it. A second reference would retain what is written.
+    pub(crate) tree: Option<FrozenTree>,
     pub(crate) compression: Compression,
     /// The rest of the log file that was closed for this snapshot. The first step releases it.
     pub(crate) unused_log_space: Option<UnusedSpace>,
@@ -77,7 +79,7 @@ impl SnapshotWriter {
     /// Returns the zxid of the last transaction in the snapshot.
     #[must_use]
     pub fn zxid(&self) -> Zxid {
-        Zxid(self.tree.last_zxid())
+        self.zxid
     }
 
     /// Returns the path that the snapshot has once it is published.
@@ -128,7 +130,7 @@ impl SnapshotWriter {
                 let guard = self.history_generation.lock();
                 purge_if_low_on_space(&self.files)?;
                 drop(guard);
-                let tree = self.tree.clone();
+                let tree = self.tree.take().expect("no step follows a failed one");
                 let writing =
                     PendingSnapshot::begin(&self.files, Source::Own, zxid, tree, self.compression)?;
                 self.writing.insert(Box::new(writing))
@@ -244,7 +246,7 @@ fn may_log_double(files: &Files) -> Result<bool> {
 }
 
 /// The space to keep free for the log, in addition to the space for the next snapshot.
-const LOG_HEADROOM_BYTES: u64 = 16 * 1024 * 1024;
+pub(crate) const LOG_HEADROOM_BYTES: u64 = 16 * 1024 * 1024;
 
 /// Purges all but the newest complete snapshot and its log if the next snapshot may not fit. A
 /// volume of three times the data size is then sufficient. Must not run while a snapshot is being

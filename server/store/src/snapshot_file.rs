@@ -160,7 +160,7 @@ pub(crate) fn write_temporary(
 pub(crate) struct PendingSnapshot {
     pub(crate) name: String,
     zxid: Zxid,
-    tree: FrozenTree,
+    digest: i64,
     writer: TreeWriter,
     buffer: BytesMut,
     sink: ChecksumWriter,
@@ -179,14 +179,14 @@ impl PendingSnapshot {
         let file = files.create(Dir::Data, &name)?;
         let mut buffer = BytesMut::with_capacity(CHUNK_BYTES + 4096);
         buffer.extend_from_slice(&header());
-        let writer = TreeWriter::new(tree.clone());
+        let (digest, writer) = (tree.digest(), TreeWriter::new(tree));
         let sink = ChecksumWriter {
             file: PacedFile::new(file),
             encoder: Encoder::new(compression),
             encoded: Vec::new(),
             adler: Adler32::new(),
         };
-        Ok(Self { name, zxid, tree, writer, buffer, sink, is_written: false })
+        Ok(Self { name, zxid, digest, writer, buffer, sink, is_written: false })
     }
 
     /// Returns the number of bytes written so far.
@@ -214,7 +214,7 @@ impl PendingSnapshot {
     fn finish(&mut self) -> Result<()> {
         let sink = &mut self.sink;
         // The last seal is a piece of its own, so that Snappy stores it unchanged.
-        for piece in pieces_after_tree(sink.adler.finish(), self.zxid, self.tree.digest()) {
+        for piece in pieces_after_tree(sink.adler.finish(), self.zxid, self.digest) {
             sink.put(&piece)?;
         }
         sink.file.append(&sink.encoder.finish())?;
@@ -236,7 +236,7 @@ pub(crate) fn publish(files: &Files, temporary: &str, name: &str) -> Result<()> 
 
 /// A file that is written from start to end, and synced every `SYNC_BYTES`.
 pub(crate) struct PacedFile {
-    file: OpenFile,
+    pub(crate) file: OpenFile,
     offset: u64,
     unsynced: usize,
 }

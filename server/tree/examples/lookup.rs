@@ -146,11 +146,11 @@ fn main() {
     bench.write("first setData after the freeze", OpCode::SetData, all.iter().take(1).map(set));
     bench.write("setData while frozen", OpCode::SetData, all.iter().take(200_000).map(set));
     println!("copied while frozen: {} MiB", resident_bytes().saturating_sub(before) >> 20);
-    snapshot(TreeWriter::new(frozen));
+    snapshot(frozen.node_count(), TreeWriter::new(frozen));
 }
 
 /// Writes a snapshot, and loads it into another tree.
-fn snapshot(mut writer: TreeWriter) {
+fn snapshot(node_count: usize, mut writer: TreeWriter) {
     let (mut out, mut reader) = (BytesMut::new(), TreeReader::new(1));
     let (mut bytes, mut write_ns, mut load_ns, before) = (0, 0, 0, resident_bytes());
     let mut progress = Progress::More;
@@ -165,7 +165,7 @@ fn snapshot(mut writer: TreeWriter) {
         out.clear();
     }
     let (write_ms, load_ms) = (write_ns / 1_000_000, load_ns / 1_000_000);
-    let used = (resident_bytes() - before) / writer.tree().node_count();
+    let used = (resident_bytes() - before) / node_count;
     println!("snapshot: {bytes} bytes, written in {write_ms} ms, loaded in {load_ms} ms");
     println!("loaded: {used} resident bytes per znode");
 }

@@ -32,6 +32,8 @@ pub mod users;
 
 mod table;
 
+mod buffers;
+
 mod name_block;
 mod name_set;
 mod pages;
@@ -46,6 +48,7 @@ mod node_store;
 mod change;
 
 mod budget;
+mod pressure;
 
 mod tree;
 
@@ -69,8 +72,9 @@ pub use budget::Budget;
 pub use change::{Change, ChangeKind};
 pub use digest::VERSION as DIGEST_VERSION;
 pub use incremental_apply::IncrementalApply;
-pub use node::{ChildNames, NameList, Owner, Znode};
+pub use node::{ChildNames, NameList, Owner, SharedData, Znode};
 pub use prep::{ExceededQuota, Prep, PrepOptions, PrepRequest, RefusedWrites};
+pub use pressure::MemoryPressure;
 pub use quota::{Allowance, Quota, QuotaTotals};
 pub use read::EphemeralList;
 pub use snapshot::{TreeReader, TreeWriter};

@@ -12,8 +12,11 @@ pub(crate) const NAME_ENTRY_BYTES: u64 = 5;
 /// The directory and the descendant counter of a znode that has children, without its path.
 const PARENT_BYTES: u64 = 160;
 
-/// An entry in the table of long names and large data.
-const VALUE_ENTRY_BYTES: u64 = 20;
+/// An entry in the table of long names.
+const LONG_NAME_ENTRY_BYTES: u64 = 20;
+
+/// The entries of large data in its table and its pool.
+const VALUE_ENTRY_BYTES: u64 = 32;
 
 /// An entry in a session's set of ephemeral znodes, or in the set of containers and TTL znodes.
 const SET_ENTRY_BYTES: u64 = 40;
@@ -38,6 +41,11 @@ pub(crate) const fn capacity_of(block_bytes: u64) -> usize {
     block_bytes as usize - COUNTS_BYTES - ALIGNMENT_BYTES
 }
 
+/// Returns the size of the smallest block with a [capacity](capacity_of) of at least `bytes`.
+pub(crate) const fn block_for(bytes: usize) -> u64 {
+    allocated(bytes + COUNTS_BYTES + ALIGNMENT_BYTES)
+}
+
 /// Returns the size of the block that holds `bytes`. The allocator has four block sizes per power
 /// of two, and none between two multiples of 16.
 pub(crate) const fn allocated(bytes: usize) -> u64 {
@@ -50,9 +58,14 @@ pub(crate) const fn shared(bytes: usize) -> u64 {
     allocated(COUNTS_BYTES + bytes)
 }
 
-/// Returns the memory of a name or of data that is stored outside its record.
+/// Returns the memory of a name that is stored outside its record.
+pub(crate) const fn of_long_name(bytes: usize) -> u64 {
+    LONG_NAME_ENTRY_BYTES + shared(bytes)
+}
+
+/// Returns the memory of data that is stored outside its record.
 pub(crate) const fn of_value(bytes: usize) -> u64 {
-    VALUE_ENTRY_BYTES + shared(bytes)
+    VALUE_ENTRY_BYTES + block_for(bytes)
 }
 
 /// Returns the memory of a directory without its names.

@@ -1,12 +1,14 @@
 //! A view of a znode, with its data, Stat and children.
 
 use std::fmt;
+use std::ops::Deref;
 use std::sync::Arc;
 
 use bytes::BytesMut;
 use jute::Encode;
 use jute::data::{Stat, StatPersisted};
 
+use crate::buffers::Buffer;
 use crate::name_set::{NameCursor, NameSet};
 use crate::node_map::{Directory, NodeMap};
 use crate::pages::Location;
@@ -89,14 +91,14 @@ impl<'a> Znode<'a> {
     /// Builds the full path, which is `/` for the root.
     #[must_use]
     pub fn path(self) -> String {
-        [self.map.prefix_of(self.record), text(self.map.bytes(self.record.name()))].concat()
+        [self.map.prefix_of(self.record), text(self.map.name(self.record))].concat()
     }
 
     /// Returns the data. Null data is `None`, which differs from empty data.
     #[inline]
     #[must_use]
     pub fn data(self) -> Option<&'a [u8]> {
-        self.record.data().map(|data| self.map.bytes(data))
+        self.map.data(self.record)
     }
 
     /// Returns the size of the data in bytes.
@@ -157,12 +159,11 @@ impl<'a> Znode<'a> {
         self.directory().map(|directory| directory.names.clone()).unwrap_or_default()
     }
 
-    /// Returns the shared buffer of data that is larger than 512 bytes. A clone of it is unaffected
-    /// by later writes.
-    #[inline]
+    /// Returns an immutable view of data that is larger than 512 bytes, without copying it.
     #[must_use]
-    pub fn shared_data(self) -> Option<&'a Arc<[u8]>> {
-        self.record.data()?.number().map(|number| self.map.values.get(number))
+    pub fn shared_data(self) -> Option<SharedData> {
+        let number = self.record.data()?.number()?;
+        Some(SharedData { buffer: self.map.values.get(number).clone(), number })
     }
 
     /// Returns an immutable view of the children's names.
@@ -257,6 +258,21 @@ impl fmt::Debug for Znode<'_> {
             .field("acl", &self.record.acl())
             .field("stat", &self.persisted())
             .finish_non_exhaustive()
+    }
+}
+
+/// An immutable view of a znode's large data.
+#[derive(Clone, Debug)]
+pub struct SharedData {
+    pub(crate) buffer: Buffer,
+    pub(crate) number: u32,
+}
+
+impl Deref for SharedData {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.buffer.bytes[..self.buffer.len]
     }
 }
 

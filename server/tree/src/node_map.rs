@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use foldhash::quality::FixedState;
 
+use crate::buffers::{Buffer, Buffers};
 use crate::descendants::Slot;
 use crate::memory;
 use crate::name_set::NameSet;
@@ -50,8 +51,10 @@ impl Directory {
 pub(crate) struct NodeMap {
     pub(crate) index: PathIndex,
     pub(crate) pages: Pages,
-    /// The long names and the large data, which records refer to by number.
-    pub(crate) values: Table<Arc<[u8]>>,
+    /// The long names, which records refer to by number.
+    pub(crate) long_names: Table<Arc<[u8]>>,
+    /// The large data, which records refer to by number.
+    pub(crate) values: Buffers,
     pub(crate) directories: Table<Arc<Directory>>,
     hasher: FixedState,
 }
@@ -61,7 +64,8 @@ impl NodeMap {
         Self {
             index: PathIndex::new(),
             pages: Pages::new(),
-            values: Table::new(),
+            long_names: Table::new(),
+            values: Buffers::new(),
             directories: Table::new(),
             hasher: FixedState::with_seed(seed),
         }
@@ -121,7 +125,7 @@ impl NodeMap {
 
     #[inline]
     fn is_at(&self, record: Record<'_>, path: &[u8]) -> bool {
-        path.strip_suffix(self.bytes(record.name())) == Some(self.prefix_of(record).as_bytes())
+        path.strip_suffix(self.name(record)) == Some(self.prefix_of(record).as_bytes())
     }
 
     /// Returns the part of a znode's path that precedes its name. The root's name is empty.
@@ -141,10 +145,21 @@ impl NodeMap {
     }
 
     #[inline]
-    pub(crate) fn bytes<'a>(&'a self, value: Value<'a>) -> &'a [u8] {
-        match value {
+    pub(crate) fn name<'a>(&'a self, record: Record<'a>) -> &'a [u8] {
+        match record.name() {
             Value::Inline(bytes) => bytes,
-            Value::Shared(number) => self.values.get(number),
+            Value::Shared(number) => self.long_names.get(number),
         }
+    }
+
+    #[inline]
+    pub(crate) fn data<'a>(&'a self, record: Record<'a>) -> Option<&'a [u8]> {
+        record.data().map(|data| match data {
+            Value::Inline(bytes) => bytes,
+            Value::Shared(number) => {
+                let Buffer { bytes, len } = self.values.get(number);
+                &bytes[..*len]
+            }
+        })
     }
 }

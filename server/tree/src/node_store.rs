@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use jute::data::StatPersisted;
 
+use crate::buffers::BufferPool;
 use crate::descendants::{Descendants, Slot};
 use crate::digest;
 use crate::memory;
@@ -22,6 +23,13 @@ use crate::table::Numbers;
 /// The most holes that one call to [`NodeStore::compact`] fills. One change leaves at most two, so
 /// the holes from the time of a freeze disappear too.
 const COMPACTION_STEPS: usize = 4;
+
+/// The most released buffers that one call to [`NodeStore::compact`] examines, and the bytes after
+/// which it copies no more. One change releases one buffer.
+const BUFFER_STEPS: (usize, usize) = (2, 64 << 10);
+
+/// The same limits for [`NodeStore::reclaim`]. Either takes about a millisecond.
+const RECLAIM_STEPS: (usize, usize) = (2048, 4 << 20);
 
 /// The memory of the branches that one change copies while a clone shares a set of names.
 const COPIED_BRANCH_BYTES: u64 = 1024;
@@ -42,12 +50,13 @@ pub(crate) struct NewNode<'a> {
 pub(crate) struct NodeStore {
     map: NodeMap,
     allocator: PageAllocator,
-    value_numbers: Numbers,
+    value_pool: BufferPool,
+    long_name_numbers: Numbers,
     pub(crate) descendants: Descendants,
     digest: u64,
     /// The total size of all paths and data.
     data_size: u64,
-    /// The memory of the shared values and the directories.
+    /// The memory of the long names, the large data and the directories.
     heap_bytes: u64,
     /// The record that is being written.
     scratch: Vec<u8>,
@@ -66,7 +75,8 @@ impl NodeStore {
         Self {
             map: NodeMap::new(hash_seed),
             allocator: PageAllocator::default(),
-            value_numbers: Numbers::default(),
+            value_pool: BufferPool::default(),
+            long_name_numbers: Numbers::default(),
             descendants: Descendants::default(),
             digest: 0,
             data_size: 0,
@@ -91,6 +101,11 @@ impl NodeStore {
     pub(crate) const fn memory_bytes(&self) -> u64 {
         let index_bytes = self.map.len() as u64 * memory::INDEX_ENTRY_BYTES;
         self.allocator.record_bytes() + index_bytes + self.heap_bytes
+    }
+
+    /// Returns the memory of removed and replaced znodes that is not freed yet.
+    pub(crate) const fn retained_bytes(&self) -> u64 {
+        self.allocator.retained_bytes() + self.value_pool.released_bytes()
     }
 
     /// Returns the directory of the znode `path`, which is at `at`. It is created if it is missing,
@@ -134,8 +149,8 @@ impl NodeStore {
     pub(crate) fn insert_unlisted<'a>(&mut self, new: &NewNode<'a>) -> (Location, Name<'a>) {
         let NewNode { path, hash, parent, data, acl, stat } = *new;
         let offset = parent.map_or(path.len(), |parent| self.directory(parent).prefix.len());
-        let name = self.store(&path.as_bytes()[offset..], NAME_BYTES_MAX);
-        let stored = data.map(|data| self.store(data, INLINE_DATA_BYTES_MAX));
+        let name = self.store_name(&path.as_bytes()[offset..]);
+        let stored = data.map(|data| self.store_data(data));
         let (hash, content_crc) = (hash as u32, digest::content_crc(path, data));
         let term = digest::term(path, content_crc, &stat);
         let metadata = Metadata { hash, parent, directory: None, content_crc, term, acl, stat };
@@ -150,7 +165,7 @@ impl NodeStore {
         }
         match name {
             Value::Inline(name) => (at, Name::Short(name)),
-            Value::Shared(number) => (at, Name::Long(self.values.get(number).clone())),
+            Value::Shared(number) => (at, Name::Long(self.long_names.get(number).clone())),
         }
     }
 
@@ -164,8 +179,11 @@ impl NodeStore {
     pub(crate) fn remove(&mut self, at: Location, path: &str) -> Metadata {
         let (metadata, data_bytes) = (self.record(at).metadata(), self.node(at).data_bytes());
         let parent = metadata.parent.expect("the root is never removed");
-        self.release_value(self.record(at).name().number());
-        self.release_value(self.record(at).data().and_then(Value::number));
+        if let Some(number) = self.record(at).name().number() {
+            self.heap_bytes -= memory::of_long_name(self.map.long_names.take(number).len());
+            self.long_name_numbers.release(number);
+        }
+        self.release_data(self.record(at).data().and_then(Value::number));
         self.allocator.release(&self.map.pages, at);
         self.map.index.remove(metadata.hash, at);
         self.digest = digest::exchange(self.digest, metadata.term, 0);
@@ -211,22 +229,34 @@ impl NodeStore {
         let old = self.node(at);
         let mut metadata = Metadata { content_crc, ..old.record.metadata() };
         let added_bytes = node::data_bytes(data) - old.data_bytes();
-        self.release_value(old.record.data().and_then(Value::number));
+        self.release_data(old.record.data().and_then(Value::number));
         change(&mut metadata.stat);
         self.update_term(path, &mut metadata);
         self.data_size = self.data_size.wrapping_add_signed(added_bytes);
         if let Some(parent) = metadata.parent.filter(|_| added_bytes != 0) {
             self.descendants.child_resized(parent, added_bytes);
         }
-        let data = data.map(|data| self.store(data, INLINE_DATA_BYTES_MAX));
+        let data = data.map(|data| self.store_data(data));
         record::encode(&metadata, self.map.record(at).name(), data, &mut self.scratch);
         (self.write_scratch(at, metadata.hash), added_bytes)
     }
 
-    /// Fills some of the holes that changes have left in the pages. This moves other records.
+    /// Frees some of the memory that changes have released. This moves other records.
     #[inline]
     pub(crate) fn compact(&mut self) {
-        for _ in 0..COMPACTION_STEPS {
+        self.compact_up_to(COMPACTION_STEPS, BUFFER_STEPS);
+    }
+
+    /// Like [`compact`](Self::compact), for the memory that a frozen tree has retained.
+    pub(crate) fn reclaim(&mut self) {
+        self.compact_up_to(RECLAIM_STEPS.0, RECLAIM_STEPS);
+    }
+
+    #[inline]
+    fn compact_up_to(&mut self, holes: usize, (buffers, bytes_max): (usize, usize)) {
+        self.value_pool.compact(&mut self.map.values, buffers, bytes_max);
+        self.allocator.free_pages(&mut self.map.pages, buffers, bytes_max);
+        for _ in 0..holes {
             match self.allocator.compact(&mut self.map.pages, &mut self.scratch) {
                 Compacted::Nothing => return,
                 Compacted::Trimmed => {}
@@ -264,21 +294,30 @@ impl NodeStore {
     }
 
     #[inline]
-    fn store<'a>(&mut self, bytes: &'a [u8], inline_bytes_max: usize) -> Value<'a> {
-        if bytes.len() <= inline_bytes_max {
-            return Value::Inline(bytes);
+    fn store_name<'a>(&mut self, name: &'a [u8]) -> Value<'a> {
+        if name.len() <= NAME_BYTES_MAX {
+            return Value::Inline(name);
         }
-        let number = self.value_numbers.allocate();
-        self.map.values.set(number, bytes.into());
-        self.heap_bytes += memory::of_value(bytes.len());
+        let number = self.long_name_numbers.allocate();
+        self.map.long_names.set(number, name.into());
+        self.heap_bytes += memory::of_long_name(name.len());
         Value::Shared(number)
     }
 
     #[inline]
-    fn release_value(&mut self, number: Option<u32>) {
+    fn store_data<'a>(&mut self, data: &'a [u8]) -> Value<'a> {
+        if data.len() <= INLINE_DATA_BYTES_MAX {
+            return Value::Inline(data);
+        }
+        self.heap_bytes += memory::of_value(data.len());
+        Value::Shared(self.value_pool.add(&mut self.map.values, data.len(), data, data.len()))
+    }
+
+    #[inline]
+    fn release_data(&mut self, number: Option<u32>) {
         if let Some(number) = number {
-            self.heap_bytes -= memory::of_value(self.map.values.take(number).len());
-            self.value_numbers.release(number);
+            let data_bytes = self.value_pool.remove(&mut self.map.values, number);
+            self.heap_bytes -= memory::of_value(data_bytes);
         }
     }
 }
@@ -287,12 +326,14 @@ impl NodeStore {
 /// its parent has other children.
 pub(crate) fn new_znode_bytes(path: &str, data: Option<&[u8]>) -> u64 {
     let name_bytes = path.len() - path::parent(path).map_or(0, path::name_offset);
-    let sizes = |bytes, inline_bytes_max| match bytes <= inline_bytes_max {
-        true => (bytes, 0),
-        false => (size_of::<u32>(), memory::of_value(bytes)),
-    };
-    let (name, shared_name) = sizes(name_bytes, NAME_BYTES_MAX);
-    let (data, shared_data) = sizes(data.unwrap_or_default().len(), INLINE_DATA_BYTES_MAX);
+    let sizes =
+        |bytes, inline_bytes_max, memory_of: fn(usize) -> u64| match bytes <= inline_bytes_max {
+            true => (bytes, 0),
+            false => (size_of::<u32>(), memory_of(bytes)),
+        };
+    let (name, shared_name) = sizes(name_bytes, NAME_BYTES_MAX, memory::of_long_name);
+    let data_bytes = data.unwrap_or_default().len();
+    let (data, shared_data) = sizes(data_bytes, INLINE_DATA_BYTES_MAX, memory::of_value);
     let slot_bytes = pages::slot_bytes(record::new_record_bytes(name + data)) as u64;
     slot_bytes + shared_name + shared_data + memory::INDEX_ENTRY_BYTES + memory::NAME_ENTRY_BYTES
 }

@@ -11,8 +11,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::buffers::{Buffer, BufferPool, Buffers};
 use crate::memory;
-use crate::table::{Numbers, Table};
 
 /// A page fills one of the allocator's blocks.
 const PAGE_BYTES: usize = memory::capacity_of(16 * 1024);
@@ -51,26 +51,20 @@ impl Location {
     }
 }
 
-#[derive(Clone)]
-struct Page {
-    bytes: Arc<[u8; PAGE_BYTES]>,
-    slot_bytes: usize,
-}
-
 /// The pages of all records. `clone` freezes them.
 #[derive(Clone)]
-pub(crate) struct Pages(Table<Page>);
+pub(crate) struct Pages(Buffers);
 
 impl Pages {
     pub(crate) const fn new() -> Self {
-        Self(Table::new())
+        Self(Buffers::new())
     }
 
     /// Returns a record, followed by the padding of its slot.
     #[inline]
     pub(crate) fn get(&self, at: Location) -> &[u8] {
-        let page = self.0.get(at.page());
-        &page.bytes[at.slot() * page.slot_bytes..][..page.slot_bytes]
+        let Buffer { bytes, len: slot_bytes } = self.0.get(at.page());
+        &bytes[at.slot() * slot_bytes..][..*slot_bytes]
     }
 
     /// Replaces a record in place. Returns false if its page is shared or has another slot size.
@@ -83,15 +77,15 @@ impl Pages {
 
     #[inline]
     fn unshared_slot(&mut self, at: Location) -> Option<&mut [u8]> {
-        let Page { bytes, slot_bytes } = self.0.get_unshared(at.page())?;
+        let Buffer { bytes, len: slot_bytes } = self.0.get_unshared(at.page())?;
         Some(&mut Arc::get_mut(bytes)?[at.slot() * *slot_bytes..][..*slot_bytes])
     }
 
     /// Writes a record. Its page is copied first if it is shared.
     #[inline]
-    fn write(&mut self, at: Location, record: &[u8]) {
-        let Page { bytes, slot_bytes } = self.0.get_mut(at.page());
-        Arc::make_mut(bytes)[at.slot() * *slot_bytes..][..record.len()].copy_from_slice(record);
+    fn write(&mut self, pool: &mut BufferPool, at: Location, record: &[u8]) {
+        let page = pool.make_mut(&mut self.0, at.page());
+        page[at.slot() * slot_bytes(record.len())..][..record.len()].copy_from_slice(record);
     }
 }
 
@@ -130,7 +124,7 @@ pub(crate) enum Compacted {
 pub(crate) struct PageAllocator {
     /// The classes, indexed by their slot size in steps.
     classes: Vec<SizeClass>,
-    numbers: Numbers,
+    pool: BufferPool,
     holes: BTreeSet<Location>,
     hole_bytes: u64,
     record_bytes: u64,
@@ -142,6 +136,17 @@ impl PageAllocator {
         self.record_bytes
     }
 
+    /// Returns the memory of the holes, and of the pages that are released but not freed.
+    pub(crate) const fn retained_bytes(&self) -> u64 {
+        self.hole_bytes + self.pool.released_bytes()
+    }
+
+    /// Frees released pages, as [`BufferPool::compact`] does. No location changes.
+    #[inline]
+    pub(crate) fn free_pages(&mut self, pages: &mut Pages, steps: usize, bytes_max: usize) {
+        self.pool.compact(&mut pages.0, steps, bytes_max);
+    }
+
     /// Stores a record of at least 32 bytes.
     #[inline]
     pub(crate) fn append(&mut self, pages: &mut Pages, record: &[u8]) -> Location {
@@ -151,14 +156,12 @@ impl PageAllocator {
         }
         let class = &mut self.classes[size / SLOT_STEP_BYTES];
         if class.pages.is_empty() || (class.slots_in_last as usize + 1) * size > PAGE_BYTES {
-            let number = self.numbers.allocate();
-            pages.0.set(number, empty_page(size));
-            class.pages.push(number);
+            class.pages.push(self.pool.add(&mut pages.0, PAGE_BYTES, &[], size));
             class.slots_in_last = 0;
         }
         class.slots_in_last += 1;
         self.record_bytes += size as u64;
-        pages.write(class.last(), record);
+        pages.write(&mut self.pool, class.last(), record);
         class.last()
     }
 
@@ -185,7 +188,7 @@ impl PageAllocator {
         } else {
             scratch.clear();
             scratch.extend_from_slice(pages.get(last));
-            pages.write(hole, scratch);
+            pages.write(&mut self.pool, hole, scratch);
             self.holes.pop_first();
             Compacted::Moved { from: last, to: hole }
         };
@@ -199,17 +202,10 @@ impl PageAllocator {
         class.slots_in_last -= 1;
         if class.slots_in_last == 0 {
             let number = class.pages.pop().expect("the class had a slot");
-            pages.0.take(number);
-            self.numbers.release(number);
+            self.pool.remove(&mut pages.0, number);
             class.slots_in_last = (PAGE_BYTES / size) as u32;
         }
     }
-}
-
-/// Not inlined, so that its callers do not reserve stack space for a page.
-#[inline(never)]
-fn empty_page(slot_bytes: usize) -> Page {
-    Page { bytes: Arc::new([0; PAGE_BYTES]), slot_bytes }
 }
 
 #[cfg(test)]

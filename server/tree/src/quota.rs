@@ -64,6 +64,16 @@ pub struct QuotaTotals {
     pub bytes_used: i64,
 }
 
+impl QuotaTotals {
+    /// Adds the sums of `other`.
+    pub const fn merge(&mut self, other: &Self) {
+        self.count_limit = self.count_limit.saturating_add(other.count_limit);
+        self.bytes_limit = self.bytes_limit.saturating_add(other.bytes_limit);
+        self.count_used = self.count_used.saturating_add(other.count_used);
+        self.bytes_used = self.bytes_used.saturating_add(other.bytes_used);
+    }
+}
+
 impl DataTree {
     /// Iterates over all quotas, ordered by path.
     pub fn quotas(&self) -> impl Iterator<Item = Quota> + '_ {
@@ -75,11 +85,12 @@ impl DataTree {
     pub fn quota_totals(&self) -> BTreeMap<String, QuotaTotals> {
         let mut all = BTreeMap::<String, QuotaTotals>::new();
         for Quota { path, count, bytes } in self.quotas() {
-            let sum = all.entry(path::namespace(&path).to_owned()).or_default();
-            sum.count_limit = sum.count_limit.saturating_add(count.limit);
-            sum.bytes_limit = sum.bytes_limit.saturating_add(bytes.limit);
-            sum.count_used = sum.count_used.saturating_add(count.used.unwrap_or(0));
-            sum.bytes_used = sum.bytes_used.saturating_add(bytes.used.unwrap_or(0));
+            all.entry(path::namespace(&path).to_owned()).or_default().merge(&QuotaTotals {
+                count_limit: count.limit,
+                bytes_limit: bytes.limit,
+                count_used: count.used.unwrap_or(0),
+                bytes_used: bytes.used.unwrap_or(0),
+            });
         }
         all
     }

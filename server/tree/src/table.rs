@@ -15,6 +15,12 @@ pub(crate) struct Table<T> {
     chunks: Vec<Arc<[Option<T>; CHUNK]>>,
 }
 
+impl<T: Clone> Default for Table<T> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl<T: Clone> Table<T> {
     pub(crate) const fn new() -> Self {
         Self { chunks: Vec::new() }
@@ -24,6 +30,12 @@ impl<T: Clone> Table<T> {
     pub(crate) fn get(&self, number: u32) -> &T {
         let (chunk, at) = split(number);
         self.chunks[chunk][at].as_ref().expect("the number is in use")
+    }
+
+    /// Returns an item, or `None` if the number is not in use.
+    pub(crate) fn find(&self, number: u32) -> Option<&T> {
+        let (chunk, at) = split(number);
+        self.chunks.get(chunk)?[at].as_ref()
     }
 
     /// Returns an item for mutation. Its chunk is copied first if a clone shares it.

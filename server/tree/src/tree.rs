@@ -11,12 +11,13 @@ use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use crate::acl::AclList;
 use crate::acl_table::{self, AclTable, FrozenAcls};
 use crate::memory;
-use crate::node::{Owner, Znode};
+use crate::node::{Owner, SharedData, Znode};
 use crate::node_map::NodeMap;
 use crate::node_store::{NewNode, NodeStore};
 use crate::pages::Location;
 use crate::path;
 use crate::path_set::PathSet;
+use crate::pressure::{MemoryPressure, PressureReceiver, PressureSender};
 use crate::record;
 
 /// The replicated state: the znodes, the sessions, and the zxid of the last applied transaction.
@@ -41,6 +42,7 @@ pub struct DataTree {
     path_set_bytes: u64,
     generation: u64,
     pub(crate) is_consistent: bool,
+    pressure: PressureSender,
 }
 
 /// The distance between the zxids whose digests are kept, and the number of digests. Both match
@@ -84,6 +86,7 @@ impl DataTree {
             last_zxid: 0,
             generation: 0,
             is_consistent: true,
+            pressure: PressureSender::default(),
         }
     }
 
@@ -196,8 +199,8 @@ impl DataTree {
         self.last_zxid = self.last_zxid.max(zxid);
     }
 
-    /// Returns an estimate of the memory that the znodes, ACLs and sessions take. It excludes the
-    /// old versions that a [`FrozenTree`] retains.
+    /// Returns an estimate of the memory that the znodes, ACLs and sessions take. It depends only on
+    /// them, and excludes the [`retained_bytes`](Self::retained_bytes).
     #[must_use]
     pub fn memory_bytes(&self) -> u64 {
         self.nodes.memory_bytes()
@@ -205,6 +208,47 @@ impl DataTree {
             + self.acls.memory_bytes
             + self.ephemerals.len() as u64 * memory::OWNER_BYTES
             + self.sessions.len() as u64 * memory::SESSION_BYTES
+    }
+
+    /// Returns the memory of old versions of znodes. It grows while a [`FrozenTree`] shares them,
+    /// and shrinks afterwards with each write and each call to [`reclaim`](Self::reclaim).
+    #[must_use]
+    pub const fn retained_bytes(&self) -> u64 {
+        self.nodes.retained_bytes()
+    }
+
+    /// Frees old versions that nothing shares anymore, for about a millisecond.
+    pub fn reclaim(&mut self) {
+        self.nodes.reclaim();
+    }
+
+    /// Returns the number of frozen trees that exist.
+    #[must_use]
+    pub fn frozen_count(&self) -> usize {
+        self.pressure.receiver_count()
+    }
+
+    /// Returns the memory that the frozen trees' indexes take once writes have copied all of them.
+    /// It is not part of the [`retained_bytes`](Self::retained_bytes).
+    #[must_use]
+    pub fn frozen_index_bytes_max(&self) -> u64 {
+        let entry_bytes = memory::INDEX_ENTRY_BYTES + memory::NAME_ENTRY_BYTES;
+        (self.frozen_count() * self.node_count()) as u64 * entry_bytes
+    }
+
+    /// Sets [`FrozenTree::memory_pressure`] for all frozen trees.
+    pub fn set_memory_pressure(&self, pressure: MemoryPressure) {
+        self.pressure.set(pressure);
+    }
+
+    /// Returns the share of its memory that one view of data accounts for. The tree has a share
+    /// while a znode still has the data.
+    #[must_use]
+    pub fn share_of(&self, data: &SharedData) -> usize {
+        let bytes = &data.buffer.bytes;
+        let current = self.nodes.values.find(data.number);
+        let is_current = current.is_some_and(|current| Arc::ptr_eq(&current.bytes, bytes));
+        data.len() / (Arc::strong_count(bytes) - usize::from(!is_current)).max(1)
     }
 
     /// Iterates in order over the paths of the containers and TTL znodes after `after`, or over all
@@ -285,6 +329,7 @@ impl DataTree {
             sessions: self.sessions.clone(),
             digest: self.digest(),
             last_zxid: self.last_zxid,
+            pressure: self.pressure.subscribe(),
         }
     }
 
@@ -398,8 +443,7 @@ impl fmt::Debug for DataTree {
 
 /// An immutable view of a [`DataTree`] at one zxid. Cloning it is as cheap as freezing.
 ///
-/// Dropping the last clone frees all znodes that were replaced since the freeze. Do that outside
-/// the threads that serve requests.
+/// It retains the old version of every znode that changes. Keep it no longer than necessary.
 #[derive(Clone)]
 pub struct FrozenTree {
     pub(crate) nodes: NodeMap,
@@ -407,9 +451,16 @@ pub struct FrozenTree {
     pub(crate) sessions: OrdMap<i64, i32>,
     digest: i64,
     last_zxid: i64,
+    pressure: PressureReceiver,
 }
 
 impl FrozenTree {
+    /// Returns how much the memory that the view retains is needed.
+    #[must_use]
+    pub fn memory_pressure(&self) -> MemoryPressure {
+        self.pressure.get()
+    }
+
     /// Returns the zxid of the last transaction in the view.
     #[must_use]
     pub const fn last_zxid(&self) -> i64 {

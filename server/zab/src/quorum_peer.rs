@@ -186,6 +186,12 @@ impl QuorumPeer {
         !matches!(self.role, Role::Following(_)) || !self.server.is_disk_behind()
     }
 
+    /// Returns the size of the appended transactions that are not reported as durable yet.
+    #[must_use]
+    pub fn unwritten_bytes(&self) -> u64 {
+        self.server.log.unwritten_bytes()
+    }
+
     /// Asks whether the caller may empty the state machine, to make room for the snapshot that is
     /// arriving on `link`. If so, `Output::InstallSnapshot` or `Output::Truncate` will restore it.
     pub fn unload_state_machine(&mut self, link: LinkId) -> bool {

@@ -26,10 +26,11 @@ const UNAPPLIED_WINDOWS_MAX: usize = 4;
 
 impl Replica {
     /// Whether work may be waiting for [`Input::Resume`](crate::Input::Resume). Returns false while
-    /// a shard is behind with watch delivery, which applies backpressure to writes.
+    /// a shard is behind with watch delivery or memory is short, which applies backpressure to
+    /// writes.
     #[must_use]
     pub fn wants_to_resume(&self) -> bool {
-        self.budget.is_spent() && self.shards_behind.is_empty()
+        self.budget.is_spent() && self.shards_behind.is_empty() && self.memory_check_at.is_none()
     }
 
     /// Records whether a shard is behind with watch delivery. If it is, the current chunk ends.
@@ -56,6 +57,10 @@ impl Replica {
 
     /// Renews the budgets and works on the backlog for one chunk.
     pub(super) fn resume(&mut self, now: Now, outputs: &mut Vec<Output>) {
+        self.check_old_versions(now, outputs);
+        if self.memory_check_at.is_some() {
+            return;
+        }
         (self.budget, self.preparing_budget) = (self.chunk_budget(), self.chunk_budget());
         self.prefetch_unapplied();
         while !self.budget.is_spent() && self.apply_next(now, outputs) {}

@@ -35,7 +35,8 @@ impl Replica {
         let next_check = self.last_tick.plus(self.config.zab.tick_ms.div_ceil(2));
         let sessions = global.into_iter().chain(self.local_sessions.wake_at()).min();
         let sessions = sessions.map(|at| at.max(self.last_tick.plus(1)).min(next_check));
-        [self.zab.wake_at(), sessions, reaper, self.read_only_deadline(), self.passwords.wake_at()]
+        let (read_only, passwords) = (self.read_only_deadline(), self.passwords.wake_at());
+        [self.zab.wake_at(), sessions, reaper, read_only, passwords, self.memory_check_at]
             .into_iter()
             .flatten()
             .min()
@@ -64,6 +65,8 @@ impl Replica {
             }
         }
         self.reap(now, outputs);
+        self.free_old_versions();
+        self.check_old_versions(now, outputs);
         self.admit_delayed_learners(now, outputs);
         if !self.withheld_durable.is_empty() {
             // The apply backlog is the cause, and another leader would have the same work.

@@ -63,6 +63,7 @@ pub(crate) fn report_text(report: Report) -> String {
         }
         Report::QuotaExceeded(text) => format!("warns: {text}"),
         Report::TreeFull { .. } => "warns: the tree is full".to_owned(),
+        Report::WritesWaitForMemory { .. } => "warns: writes wait for memory".to_owned(),
         Report::DigestMismatch { zxid } => format!("differs from the leader at {zxid}"),
         Report::Audit(event) => format!("audits {}", event.line("server").replace('\t', " | ")),
         Report::SessionPasswords { mode, .. } => {

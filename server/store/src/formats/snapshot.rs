@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use bytes::{Bytes, BytesMut};
 use simd_adler32::Adler32;
 use tree::snapshot::{FeedStatus, Progress, SnapshotError, TreeReader, TreeWriter};
-use tree::{DataTree, FrozenTree};
+use tree::{DataTree, FrozenTree, MemoryPressure};
 use zab::Zxid;
 
 use crate::snapshot_file;
@@ -19,6 +19,7 @@ pub struct SnapshotChunks {
     /// `None` after the last chunk.
     writer: Option<TreeWriter>,
     zxid: Zxid,
+    digest: i64,
     buffer: BytesMut,
     adler: Adler32,
 }
@@ -28,7 +29,14 @@ impl SnapshotChunks {
     #[must_use]
     pub fn new(tree: FrozenTree, zxid: Zxid) -> Self {
         let buffer = BytesMut::from(&snapshot_file::header()[..]);
-        Self { writer: Some(TreeWriter::new(tree)), zxid, buffer, adler: Adler32::new() }
+        let digest = tree.digest();
+        Self { writer: Some(TreeWriter::new(tree)), zxid, digest, buffer, adler: Adler32::new() }
+    }
+
+    /// Returns [`FrozenTree::memory_pressure`] of the tree, or `Low` after the last chunk.
+    #[must_use]
+    pub fn memory_pressure(&self) -> MemoryPressure {
+        self.writer.as_ref().map_or(MemoryPressure::Low, TreeWriter::memory_pressure)
     }
 }
 
@@ -41,8 +49,8 @@ impl Iterator for SnapshotChunks {
         let progress = writer.next_chunk(CHUNK_BYTES, &mut self.buffer);
         self.adler.write(&self.buffer);
         if progress == Progress::Done {
-            let (checksum, digest) = (self.adler.finish(), writer.tree().digest());
-            let pieces = snapshot_file::pieces_after_tree(checksum, self.zxid, digest);
+            let checksum = self.adler.finish();
+            let pieces = snapshot_file::pieces_after_tree(checksum, self.zxid, self.digest);
             self.buffer.extend_from_slice(&pieces.concat());
             self.writer = None;
         }

@@ -9,6 +9,8 @@ use crate::name_set::NameCursor;
 use crate::node::Znode;
 use crate::node_map::{NodeMap, PREFETCH_PATHS_MAX};
 use crate::path;
+use crate::pressure::MemoryPressure;
+use crate::record::Value;
 use crate::tree::FrozenTree;
 
 /// The result of [`TreeWriter::next_chunk`].
@@ -20,7 +22,7 @@ pub enum Progress {
     Done,
 }
 
-/// Serializes a [`FrozenTree`] in chunks.
+/// Serializes a [`FrozenTree`] in chunks. It releases large data as soon as that is written.
 #[derive(Debug)]
 pub struct TreeWriter {
     tree: FrozenTree,
@@ -78,10 +80,10 @@ impl TreeWriter {
         Self { tree, at: Position::Start, stack: Vec::new(), path: Vec::new() }
     }
 
-    /// Returns the tree that is being written.
+    /// Returns [`FrozenTree::memory_pressure`] of the tree that is being written.
     #[must_use]
-    pub const fn tree(&self) -> &FrozenTree {
-        &self.tree
+    pub fn memory_pressure(&self) -> MemoryPressure {
+        self.tree.memory_pressure()
     }
 
     /// Appends the next chunk to `out`. Stops when the stream is complete or `out` holds at least
@@ -140,6 +142,9 @@ impl TreeWriter {
                     }
                     let node = self.tree.nodes.get(&self.path).expect("every child is in the map");
                     put_node(node, &mut self.path, &mut self.stack, out);
+                    if let Some(Value::Shared(number)) = node.record.data() {
+                        self.tree.nodes.values.take(number);
+                    }
                     return Some(Position::Node);
                 }
                 path::ROOT.encode(out);

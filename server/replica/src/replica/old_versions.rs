@@ -1,0 +1,82 @@
+//! Bounds the memory of the old versions of znodes that frozen trees retain.
+//!
+//! At half of the limit, the frozen trees are asked to stop waiting for slow readers. They then
+//! depend only on the local disk. At the limit, the next chunk of writes waits for them, which has
+//! the effects of a slow disk.
+
+use tree::MemoryPressure;
+
+use super::{Replica, Role};
+use crate::io::{Now, Output, Report};
+
+/// The old versions may take this fraction of the memory even beside a tree that fills it.
+const OLD_VERSIONS_SHARE_MIN: u64 = 16;
+
+/// While writes wait, the limit grows by the whole memory in this time. Sessions and locks then
+/// keep working during a long snapshot, and a hung disk does not stop the ensemble permanently.
+const GROWTH_MS: u64 = 1_000_000;
+
+/// How often waiting writes check the memory.
+const CHECK_INTERVAL_MS: u64 = 5;
+
+/// The proposal windows that a learner still receives while its writes wait. One that the quorum
+/// needs is at most one window behind, so it keeps receiving the leader's heartbeats.
+const RECEIVED_WINDOWS_MAX: u64 = 2;
+
+impl Replica {
+    /// Frees some of the old versions that earlier frozen trees have left, without any write.
+    pub(super) fn free_old_versions(&mut self) {
+        let tree = self.tree.read();
+        if tree.retained_bytes() > 0 && tree.frozen_count() == 0 && tree.is_consistent() {
+            drop(tree);
+            self.tree.write().reclaim();
+        }
+    }
+
+    /// Sets the memory pressure of the frozen trees, and decides whether writes wait for them.
+    pub(super) fn check_old_versions(&mut self, now: Now, outputs: &mut Vec<Output>) {
+        self.memory_check_at = None;
+        // Reads wait for a transaction that is partly applied, so it must finish.
+        let memory = self.config.features.tree_memory_max.filter(|_| self.applying.is_none());
+        let Some(memory) = memory.map(|bytes| bytes as u64) else { return };
+        let tree = self.tree.read();
+        let free = memory.saturating_sub(tree.memory_bytes() + tree.frozen_index_bytes_max());
+        let bytes_max = free.max(memory / OLD_VERSIONS_SHARE_MIN);
+        let (mut bytes, is_frozen) = (tree.retained_bytes(), tree.frozen_count() > 0);
+        drop(tree);
+        if bytes > bytes_max / 2 {
+            let mut tree = self.tree.write();
+            tree.reclaim();
+            bytes = tree.retained_bytes();
+        }
+        let pressure = match is_frozen {
+            true if bytes > bytes_max => MemoryPressure::WritesWait,
+            true if bytes > bytes_max / 2 => MemoryPressure::High,
+            _ => MemoryPressure::Low,
+        };
+        self.tree.read().set_memory_pressure(pressure);
+        match pressure {
+            MemoryPressure::Low => self.short_of_memory_since = None,
+            MemoryPressure::High => {}
+            MemoryPressure::WritesWait => {
+                let since = *self.short_of_memory_since.get_or_insert_with(|| {
+                    self.counters.waits_for_memory += 1;
+                    outputs.push(Output::Report(Report::WritesWaitForMemory { bytes }));
+                    now.monotonic
+                });
+                if bytes > bytes_max + memory.saturating_mul(now.monotonic.since(since)) / GROWTH_MS
+                {
+                    self.memory_check_at = Some(now.monotonic.plus(CHECK_INTERVAL_MS));
+                }
+            }
+        }
+    }
+
+    /// Whether more packets from the leader fit in memory. A server that is still synchronizing
+    /// applies each one at once.
+    pub(super) fn has_memory_for_packets(&self) -> bool {
+        let received_max = RECEIVED_WINDOWS_MAX * self.config.proposed_bytes_max as u64;
+        self.memory_check_at.is_none()
+            || !matches!(self.role, Role::Looking) && self.zab.unwritten_bytes() <= received_max
+    }
+}
