@@ -19,9 +19,10 @@ use zab::{Epochs, FailoverCounts, MemberStatus, Phase, ServerId, Zxid};
 use self::recovery_progress::RecoveryProgress;
 use crate::certificates::Certificates;
 use crate::clients::accept_counters;
+use crate::clients::ports::ClientAddresses;
 use crate::clients::shard_loop::ShardStats;
-use crate::config::Config;
 use crate::config::identity::HoldReason;
+use crate::config::{Config, ProcessConfig};
 use crate::core_loop::CoreHandle;
 use crate::disk_space::DiskMeter;
 use crate::housekeeping::Housekeeping;
@@ -180,14 +181,27 @@ impl Monitor {
             let replication = self.core.replication();
             self.core.inspect(|replica| self.running_status(replica, components, replication))
         });
-        let status = status.unwrap_or_else(|| match self.hold.get() {
+        let mut status = status.unwrap_or_else(|| match self.hold.get() {
             Some(hold) => self.held_status(hold),
             None => self.recovering_status(),
         });
+        // The status is served without authentication.
+        if self.requires_authentication() && !self.config.process.auth.shows_namespaces {
+            status.merge_namespaces();
+        }
         match self.standby.borrow().clone() {
             Some(standby) => self.as_standby(status, standby),
             None => status,
         }
+    }
+
+    /// Whether a client needs a login or a certificate on every client port.
+    fn requires_authentication(&self) -> bool {
+        let ProcessConfig { auth, client, tls, .. } = &self.config.process;
+        let is_tls_only = ClientAddresses::new(client, tls.secure_client.as_ref()).plain.is_none();
+        let needs_certificate = |it: &tls::Settings| it.client_auth == tls::ClientAuth::Need;
+        !auth.enforced_schemes.is_empty()
+            || is_tls_only && tls.client.as_ref().is_some_and(needs_certificate)
     }
 
     /// Adds the state of a standby to `status`. The ensemble id moves there, because it is the
@@ -381,6 +395,8 @@ impl Monitor {
             ],
             writes_refused: replica.refused_writes().by_memory,
             connections_closed: shards.closed_for_memory,
+            old_versions: replica.tree().read().retained_bytes(),
+            write_delays: replica.counters().waits_for_memory,
             ..self.budgets(members)
         }
     }

@@ -102,7 +102,22 @@ pub struct ServerStatus {
     pub session_passwords: PasswordMode,
 }
 
+/// Replaces the entries of all namespaces with one that has their sum.
+fn merge_all<T: Default>(by_namespace: &mut BTreeMap<String, T>, add: impl Fn(&mut T, &T)) {
+    for value in std::mem::take(by_namespace).values() {
+        add(by_namespace.entry("all".to_owned()).or_default(), value);
+    }
+}
+
 impl ServerStatus {
+    /// Removes the names of the top-level znodes, and keeps the totals of their statistics.
+    pub fn merge_namespaces(&mut self) {
+        merge_all(&mut self.traffic.activity.reads.0, Summary::merge);
+        merge_all(&mut self.replication.writes.0, Summary::merge);
+        merge_all(&mut self.tree.quotas, QuotaTotals::merge);
+        merge_all(&mut self.transactions.refused_by_quota, |sum, count| *sum += count);
+    }
+
     /// Returns the voters of the current configuration in order of id. A standalone server has
     /// none.
     pub fn voters(&self) -> impl Iterator<Item = ServerId> + '_ {
@@ -333,6 +348,10 @@ pub struct MemoryStatus {
     pub writes_refused: u64,
     /// The number of client connections closed because a budget was exhausted.
     pub connections_closed: u64,
+    /// The memory of the old versions of znodes, in bytes.
+    pub old_versions: u64,
+    /// The number of times that writes began to wait for a snapshot to release memory.
+    pub write_delays: u64,
 }
 
 /// The statistics of admin commands since startup.

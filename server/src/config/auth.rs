@@ -45,6 +45,8 @@ pub struct AuthConfig {
     /// `enforce.auth.schemes`: a client needs an identity of one of these schemes. The list is
     /// empty if authentication is not enforced.
     pub enforced_schemes: Vec<String>,
+    /// `zab.metricsShowNamespaces`: whether the metrics always name top-level znodes.
+    pub shows_namespaces: bool,
     /// Whether an `authProvider.` key names the SASL provider.
     pub has_sasl_provider: bool,
     /// Whether an `authProvider.` key names the x509 provider, or TLS for clients implies it.
@@ -96,6 +98,7 @@ impl AuthConfig {
             x509_superuser: value(&keys::X509_SUPERUSER).map(str::to_owned),
             allow_failed_sasl: settings.flag(&keys::ALLOW_FAILED_SASL)?,
             enforced_schemes: enforced_schemes(settings, warnings)?,
+            shows_namespaces: settings.flag(&keys::SHOW_NAMESPACES)?,
             has_sasl_provider: providers.contains(&SASL_PROVIDER),
             has_x509_provider: has_client_tls || providers.contains(&X509_PROVIDER),
             jvm_properties: BTreeMap::new(),

@@ -191,6 +191,8 @@ keys! {
         "Whether a client must authenticate with one of `enforce.auth.schemes` before it sends \
          other requests.")
         .property("zookeeper.enforce.auth.enabled");
+    SHOW_NAMESPACES = Key::new("zab.metricsShowNamespaces", FLAG, Default::Flag(false),
+        "Whether the metrics name top-level znodes even if clients must authenticate.");
     ENFORCED_SCHEMES = Key::new("enforce.auth.schemes",
         ValueType::Text("a comma-separated list of digest, ip, sasl, user and x509"),
         Default::Unset,

@@ -315,6 +315,18 @@ pub(super) const LIMITS: &[Series] = &[
         |it, _| one(it.memory.connections_closed),
     ),
     Series::new(
+        "zab_memory_old_values_bytes",
+        Gauge,
+        "Memory of replaced and deleted values that a snapshot keeps or that is not freed yet.",
+        |it, _| one(it.memory.old_versions),
+    ),
+    Series::new(
+        "zab_memory_write_delays_total",
+        Counter,
+        "Times that writes were delayed because old values had used up the free memory.",
+        |it, _| one(it.memory.write_delays),
+    ),
+    Series::new(
         "zab_outstanding_bytes",
         Gauge,
         "Bytes of client requests that are waiting for a commit or are queued behind such a \

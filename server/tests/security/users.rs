@@ -12,6 +12,37 @@ use crate::session::{Session, all_for};
 const AUTH_REQUIRED: ErrorCode = ErrorCode::SessionClosedRequireSaslAuth;
 
 #[test]
+fn open_routes_name_no_znode_if_authentication_is_required() {
+    let required = "enforce.auth.enabled=true\nenforce.auth.schemes=user\n";
+    let shown = &format!("{required}zab.metricsShowNamespaces=true\n");
+    for (lines, key) in [("", "orders"), (required, "all"), (shown, "orders")] {
+        let server =
+            Server::start(&format!("{lines}enforceQuota=true\n4lw.commands.whitelist=mntr,stat"));
+        let mut superuser = Session::superuser(&server);
+        let limits = "/zookeeper/quota/orders/zookeeper_limits";
+        let stats = "/zookeeper/quota/orders/zookeeper_stats";
+        for path in ["/orders", "/zookeeper/quota/orders", limits, stats] {
+            superuser.create(path, &[Acl::OPEN]).unwrap();
+        }
+        superuser.set_data(limits, "count=-1,bytes=-1=;byteHardLimit=-1;countHardLimit=1").unwrap();
+        assert_eq!(superuser.create("/orders/a", &[Acl::OPEN]), Err(ErrorCode::QuotaExceeded));
+        superuser.get_data("/orders").unwrap();
+
+        let get = |path: &str| server.http(&format!("GET {path}"), &[]).1;
+        let metrics = get("/metrics");
+        for name in ["quota_exceeded_error_per_namespace", "quota_count_limit_per_namespace"] {
+            assert!(metrics.contains(&format!("\n{name}{{key=\"{key}\"}} 1\n")), "{metrics}");
+        }
+        assert!(metrics.contains(&format!("\nwrite_per_namespace_count{{key=\"{key}\"}} ")));
+        let links = get("/commands");
+        let commands = links.split('"').filter(|part| part.starts_with("/commands/"));
+        let responses = commands.chain(["/metrics", "/status", "/"]).map(get);
+        let all: String = responses.chain(["mntr", "stat"].map(|it| server.word(it))).collect();
+        assert_eq!(all.contains("orders"), key == "orders", "{all}");
+    }
+}
+
+#[test]
 fn stored_user_keeps_its_chroot_private_until_it_is_deleted() {
     let mut server = Server::start("enforce.auth.enabled=true\nenforce.auth.schemes=user");
     let mut superuser = Session::superuser(&server);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use client::{Acl, CreateMode, Error, ErrorCode, Id, Options, Tls, Watch, permission};
 use testkit::pki::Authority;
 
-use crate::harness::{WAIT_TIMEOUT, block_on, enter_network_namespace, exchange};
+use crate::harness::{WAIT_TIMEOUT, block_on, enter_network_namespace, exchange, http_get};
 use crate::tls_fixture::{
     BOTH_PORTS, Fixture, PLAIN, SECURE, assert_refused, connect, connect_tls, identities,
 };
@@ -37,6 +37,22 @@ fn secure_port_needs_a_valid_client_certificate_by_default() {
     });
     for reason in ["Other CA", "expired"] {
         server.wait_for_line(&["the TLS handshake failed", reason]);
+    }
+}
+
+#[test]
+fn metrics_name_no_znode_if_every_client_needs_a_certificate() {
+    if !enter_network_namespace("") {
+        return;
+    }
+    for (ports, is_named) in [("secureClientPort=2281\n", false), (BOTH_PORTS, true)] {
+        let fixture = Fixture::new();
+        let _server = fixture.serve(&format!("{ports}metricsProvider.httpPort=7000\n"));
+        block_on(async {
+            let client = connect_tls(SECURE, fixture.certified("CN=app")).await;
+            client.create("/orders", b"", &[Acl::OPEN], CreateMode::Persistent).await.unwrap();
+        });
+        assert_eq!(http_get("127.0.0.1:7000", "/metrics").unwrap().contains("orders"), is_named);
     }
 }
 
