@@ -1,5 +1,6 @@
 //! Servers and ensembles as processes on loopback, with any mix of zab-server and Apache ZooKeeper.
 
+pub mod cgroup;
 pub mod clients;
 pub mod java;
 pub mod keytool;

@@ -34,6 +34,8 @@ pub enum Link {
     Refusing,
     /// Data from the source is withheld without an error, whichever member opened the connection.
     Silent,
+    /// Data from the source is forwarded at about 1 MB per second.
+    Slow,
 }
 
 /// The destination port of a relay.
@@ -248,6 +250,9 @@ async fn copy(
         }
         wait_while_silent(&mut link).await?;
         to.write_all(&buffer[..length]).await?;
+        if *link.borrow() == Link::Slow {
+            tokio::time::sleep(Duration::from_micros(length as u64)).await;
+        }
     }
 }
 

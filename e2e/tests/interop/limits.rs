@@ -4,4 +4,5 @@
 mod connection;
 
 mod full_tree;
+mod memory;
 mod workloads;
