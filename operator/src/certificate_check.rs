@@ -4,12 +4,14 @@
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use planner::certificates::{Authority, CertificateSecret, Leaf, Validity};
+use planner::crd::spec::KeyType;
 use planner::names::{
     CA_KEY, CA_PRIVATE_KEY, CERTIFICATE_KEY, CLIENT_CA_KEY, KEY_STORE_KEY, PRIVATE_KEY,
 };
 use secrecy::{ExposeSecret as _, SecretSlice};
 use serde_json::json;
 use tls::{Certificate, Context, Settings};
+use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::authority;
 
@@ -29,6 +31,7 @@ pub fn inspect(secret: &Secret, required_names: &[String]) -> CertificateSecret 
     annotations.retain(|name, _| name.starts_with(planner::names::DOMAIN));
     CertificateSecret {
         object: json!({ "metadata": metadata }),
+        key_type: own.as_ref().and_then(key_type),
         leaf: own.map(|own| leaf(&own, &chain, &trusted)),
         problem,
         authorities: trusted.iter().map(public).collect(),
@@ -82,19 +85,39 @@ fn certificates(text: Option<&[u8]>) -> Vec<Certificate> {
     text.and_then(|text| Certificate::all_from_pem(text).ok()).unwrap_or_default()
 }
 
+fn parse(certificate: &Certificate) -> Option<X509Certificate<'_>> {
+    Some(X509Certificate::from_der(certificate.der()).ok()?.1)
+}
+
+fn key_type(certificate: &Certificate) -> Option<KeyType> {
+    KeyType::of_size(parse(certificate)?.public_key().parsed().ok()?.key_size().try_into().ok()?)
+}
+
+fn is_signed_by(certificate: &Certificate, issuer: &Certificate) -> bool {
+    let parsed = parse(certificate).zip(parse(issuer));
+    parsed.is_some_and(|(own, issuer)| own.verify_signature(Some(issuer.public_key())).is_ok())
+}
+
 fn leaf(own: &Certificate, chain: &[Certificate], trusted: &[Certificate]) -> Leaf {
+    let now = Timestamp::now();
     let mut issuers: Vec<&Certificate> = Vec::new();
-    let mut name = own.issuer();
-    // A bundle can have several versions of one CA, of which the newest is the one that counts.
-    while let Some(issuer) = (trusted.iter().chain(chain))
-        .filter(|it| it.subject() == name && issuers.iter().all(|seen| seen.subject() != name))
-        .max_by_key(|it| (validity(it).not_before <= Timestamp::now(), it.not_after()))
-    {
+    loop {
+        let last = issuers.last().copied().unwrap_or(own);
+        // OpenSSL follows a chain beyond a trusted CA to its root, so that root's expiry counts
+        // too. Servers do not, so a root that has already expired must not make them unusable.
+        let is_anchored = issuers.iter().any(|it| trusted.contains(it));
+        let candidates = trusted.iter().chain(chain).filter(|it| {
+            let Validity { not_before, not_after } = validity(it);
+            it.subject() == last.issuer()
+                && issuers.iter().all(|seen| seen.subject() != it.subject())
+                && (!is_anchored || (not_before..not_after).contains(&now))
+        });
+        // A bundle can have several CAs of one name. The newest with the right key counts.
+        let rank = |it: &&Certificate| {
+            (is_signed_by(last, it), validity(it).not_before <= now, it.not_after())
+        };
+        let Some(issuer) = candidates.max_by_key(rank) else { break };
         issuers.push(issuer);
-        if trusted.contains(issuer) {
-            break;
-        }
-        name = issuer.issuer();
     }
     Leaf {
         sha256: own.sha256(),

@@ -8,8 +8,11 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use planner::certificates::{CertificateSecret, bundle};
+use planner::crd::spec::KeyType;
 use planner::plan::step::Issue;
-use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+};
 use serde_json::{Value, json};
 use testkit::pki::{Authority, Identity};
 use tls::{Context, Settings};
@@ -51,6 +54,7 @@ fn issued_certificates_pass_the_check_and_keep_their_ca() {
     for secret in [&first, &second] {
         let leaf = secret.usable_leaf(now).unwrap();
         assert!(secret.can_issue);
+        assert_eq!(secret.key_type, Some(KeyType::Ecdsa256));
         assert_eq!(leaf.names, hosts());
         assert_eq!(leaf.issuer, Some(secret.authorities[0].validity));
         let after = |days: i64| now + SignedDuration::from_hours(24 * days);
@@ -79,6 +83,39 @@ fn certificate_from_an_intermediate_ca_is_accepted() {
     assert!(inspected(&data(&identity, &root)).problem.is_some());
     identity.certificate_pem += &intermediate.pem();
     assert_eq!(inspected(&data(&identity, &root)).problem, None);
+}
+
+/// Returns a self-signed CA with the key `key` that is valid until the start of `year`.
+fn root(key: &KeyPair, year: i32) -> (CertificateParams, String) {
+    let mut parameters = CertificateParams::default();
+    parameters.distinguished_name.push(DnType::CommonName, "Root");
+    parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    parameters.not_after = rcgen::date_time_ymd(year, 1, 1);
+    let pem = parameters.self_signed(key).unwrap().pem();
+    (parameters, pem)
+}
+
+#[test]
+fn certificate_ends_with_the_first_ca_of_its_own_chain() {
+    let [root_key, other_key, ca_key, key] = [(); 4].map(|()| KeyPair::generate().unwrap());
+    let (mut ca, first) = root(&root_key, 3000);
+    let issuer = Issuer::new(ca.clone(), &root_key);
+    ca.distinguished_name.push(DnType::CommonName, "Intermediate");
+    ca.not_after = rcgen::date_time_ymd(3500, 1, 1);
+    let intermediate = ca.signed_by(&ca_key, &issuer).unwrap().pem();
+    let own = CertificateParams::new(NAMES.map(str::to_owned)).unwrap();
+    let chain = own.signed_by(&key, &Issuer::new(ca, &ca_key)).unwrap().pem() + &intermediate;
+    for (trusted, year) in [
+        (first.clone(), "3000"),
+        (first.clone() + &root(&other_key, 3100).1, "3000"),
+        (first.clone() + &root(&root_key, 3100).1, "3100"),
+        (intermediate.clone() + &first, "3000"),
+        (intermediate + &root(&root_key, 2000).1, "3500"),
+    ] {
+        let data = json!({ "tls.crt": chain, "tls.key": key.serialize_pem(), "ca.crt": trusted });
+        let end = inspected(&data).usable_leaf(Timestamp::now()).unwrap().end();
+        assert_eq!(end.to_string(), format!("{year}-01-01T00:00:00Z"));
+    }
 }
 
 /// Returns the data of a Secret whose certificate is for servers only.

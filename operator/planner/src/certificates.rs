@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use crate::crd::spec::Tls;
+use crate::crd::spec::{KeyType, Tls};
 use crate::desired::Desired;
 use crate::names;
 
@@ -33,6 +33,8 @@ pub struct CertificateSecret {
     pub object: Value,
     /// The servers' certificate, if it can be parsed.
     pub leaf: Option<Leaf>,
+    /// The type of the certificate's key, if cert-manager can be asked for it.
+    pub key_type: Option<KeyType>,
     /// Why the servers could not use the key, the certificate and the CAs together.
     pub problem: Option<String>,
     /// The CAs in the key `ca.crt`.

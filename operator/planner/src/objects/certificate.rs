@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::Object;
 use crate::certificates::{Authority, bundle};
-use crate::crd::spec::{IssuerRef, Tls};
+use crate::crd::spec::{IssuerRef, KeyType, Tls};
 use crate::desired::Desired;
 use crate::inventory::Kind;
 use crate::names::{self, CA_KEY, CLIENT_CA_KEY};
@@ -55,10 +55,12 @@ pub fn authority(desired: &Desired, tls: &Tls) -> Object {
 pub fn request(
     desired: &Desired,
     issuer: &IssuerRef,
+    key_type: KeyType,
     lifetime_days: i64,
     hosts: &BTreeSet<String>,
 ) -> Object {
     let name = names::issued_certificate(&desired.name);
+    let (algorithm, size) = key_type.parts();
     let (addresses, dns_names): (Vec<&String>, Vec<&String>) =
         hosts.iter().partition(|host| host.parse::<core::net::IpAddr>().is_ok());
     let mut request = json!({
@@ -74,8 +76,8 @@ pub fn request(
             "duration": format!("{}h0m0s", lifetime_days.saturating_mul(24)),
             "usages": ["digital signature", "server auth", "client auth"],
             "privateKey": {
-                "algorithm": "ECDSA",
-                "size": 256,
+                "algorithm": algorithm,
+                "size": size,
                 "encoding": "PKCS8",
                 "rotationPolicy": "Always",
             },

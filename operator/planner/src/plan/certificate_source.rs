@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::step::{CertificateWrite, Issue, Keys, Step, Wait};
 use crate::certificates::{CertificateSecret, Certificates, Source, requested_names};
-use crate::crd::spec::Tls;
+use crate::crd::spec::{KeyType, Tls};
 use crate::desired::Desired;
 use crate::inventory::{Inventory, Kind, ObjectKey};
 use crate::names;
@@ -100,8 +100,10 @@ fn request(
     else {
         return Ok(None);
     };
-    let object =
-        certificate::request(desired, &settings.issuer_ref, *certificate_lifetime_days, hosts);
+    // RSA is the default of cert-manager, and the only type that a default role of Vault signs.
+    let key_type = settings.key_type.or_else(|| issued_key_type(certificates));
+    let (key_type, days) = (key_type.unwrap_or(KeyType::Rsa2048), *certificate_lifetime_days);
+    let object = certificate::request(desired, &settings.issuer_ref, key_type, days, hosts);
     let Some(live) = &certificates.request else {
         return Ok(Some(Step::Apply(object.if_absent())));
     };
@@ -111,11 +113,22 @@ fn request(
     Ok(is_outdated.then(|| Step::Apply(object.updating(live))))
 }
 
+/// Returns the type of key that the issuer has already signed. Another type would make cert-manager
+/// issue the certificate again, and the issuer may refuse it.
+fn issued_key_type(certificates: &Certificates) -> Option<KeyType> {
+    let Some(live) = &certificates.request else { return certificates.source.as_ref()?.key_type };
+    let is_issued = certificates.source.is_some() || !live["status"]["revision"].is_null();
+    KeyType::of_size(live["spec"]["privateKey"]["size"].as_u64()?).filter(|_| is_issued)
+}
+
 /// Returns the wait for cert-manager, with the reason that cert-manager reports.
 fn not_issued(name: &str, certificates: &Certificates) -> Wait {
     let conditions = certificates.request.iter().map(|live| &live["status"]["conditions"]);
-    let mut conditions = conditions.filter_map(Value::as_array).flatten();
-    let detail = conditions.find(|it| it["type"] == "Ready").and_then(|it| it["message"].as_str());
+    let conditions = conditions.filter_map(Value::as_array).flatten();
+    let find = |type_: &str| conditions.clone().find(|it| it["type"] == type_);
+    // Only the condition `Issuing` has the issuer's error.
+    let failure = find("Issuing").filter(|it| it["status"] == "False");
+    let detail = failure.or_else(|| find("Ready")).and_then(|it| it["message"].as_str());
     let detail = detail.unwrap_or("it has reported nothing yet").trim_end_matches('.');
     let message = format!("Waiting for cert-manager to issue Certificate {name}: {detail}.");
     Wait::new(Reason::CertificatePending, message)

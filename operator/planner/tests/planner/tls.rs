@@ -1,11 +1,16 @@
-//! Property tests of TLS. After every simulated second, the model checks that all servers can talk
+//! Tests of TLS. After every simulated second, the model checks that all servers can talk
 //! to each other and trust each other.
 
-use planner::crd::spec::{ClientTlsMode, QuorumTlsMode, Tls};
+use std::sync::Arc;
+
+use planner::crd::spec::{ClientTlsMode, KeyType, QuorumTlsMode, Tls};
+use planner::inventory::Kind;
 use proptest::prelude::*;
+use serde_json::json;
 
 use crate::actions::{Action, any_action};
 use crate::properties::{Scenario, assert_converged, voters};
+use crate::world::key;
 
 /// An action that concerns TLS, or any other action.
 #[derive(Clone, Debug)]
@@ -62,6 +67,34 @@ fn apply(scenario: &mut Scenario, action: &TlsAction) {
         TlsAction::UseOperatorCa => tls.secret_name = None,
     }
     world.edit(|spec| spec.tls = Some(tls));
+}
+
+#[test]
+fn certificate_request_asks_for_rsa_unless_another_key_was_issued_or_chosen() {
+    let (mut scenario, request) = (Scenario::new(3), key(Kind::Certificate, "x-issued"));
+    let algorithm = |scenario: &mut Scenario, key_type: Option<&str>| {
+        let tls = json!({ "certManager": { "issuerRef": { "name": "a" }, "keyType": key_type } });
+        scenario.world.edit(|spec| spec.tls = serde_json::from_value(tls).unwrap());
+        scenario.run_for(10);
+        scenario.world.objects[&request]["spec"]["privateKey"]["algorithm"].clone()
+    };
+    // Earlier releases wrote this request.
+    assert_eq!(algorithm(&mut scenario, Some("ECDSA-256")), "ECDSA");
+    let earlier = scenario.world.objects[&request].clone();
+    let failure = json!({ "type": "Issuing", "status": "False", "message": "needs rsa" });
+    Arc::make_mut(scenario.world.objects.get_mut(&request).unwrap())["status"] =
+        json!({ "conditions": [{ "type": "Ready", "message": "no Secret" }, failure] });
+    scenario.run_for(10);
+    assert!(scenario.world.condition("CertificatesValid").unwrap().message.contains("needs rsa"));
+    assert_eq!(algorithm(&mut scenario, None), "RSA");
+
+    scenario.world.objects.insert(request.clone(), earlier.clone());
+    scenario.world.put_certificate("x-issued", "managed", 90);
+    algorithm(&mut scenario, None);
+    assert_eq!(scenario.world.objects[&request], earlier);
+    scenario.world.objects.remove(&request);
+    scenario.world.pki.secrets.get_mut("x-issued").unwrap().key_type = Some(KeyType::Ecdsa256);
+    assert_eq!(algorithm(&mut scenario, None), "ECDSA");
 }
 
 proptest! {

@@ -158,6 +158,51 @@ pub struct QuorumTls {
 pub struct CertManager {
     /// The issuer. It must put its CA into the key `ca.crt` of the Secret.
     pub issuer_ref: IssuerRef,
+    /// Type of the private key. If unset, a new certificate has `RSA-2048`, and an issued one keeps
+    /// its type. Changing it renews the certificate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_type: Option<KeyType>,
+}
+
+/// Algorithm and size of a private key.
+#[derive(JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KeyType {
+    /// RSA with 2048 bits.
+    #[serde(rename = "RSA-2048")]
+    Rsa2048,
+    /// RSA with 3072 bits.
+    #[serde(rename = "RSA-3072")]
+    Rsa3072,
+    /// RSA with 4096 bits.
+    #[serde(rename = "RSA-4096")]
+    Rsa4096,
+    /// ECDSA on the curve P-256.
+    #[serde(rename = "ECDSA-256")]
+    Ecdsa256,
+    /// ECDSA on the curve P-384.
+    #[serde(rename = "ECDSA-384")]
+    Ecdsa384,
+}
+
+impl KeyType {
+    const ALL: [Self; 5] =
+        [Self::Rsa2048, Self::Rsa3072, Self::Rsa4096, Self::Ecdsa256, Self::Ecdsa384];
+
+    /// Returns the algorithm as cert-manager names it, and the size in bits.
+    pub fn parts(self) -> (&'static str, u64) {
+        match self {
+            Self::Rsa2048 => ("RSA", 2048),
+            Self::Rsa3072 => ("RSA", 3072),
+            Self::Rsa4096 => ("RSA", 4096),
+            Self::Ecdsa256 => ("ECDSA", 256),
+            Self::Ecdsa384 => ("ECDSA", 384),
+        }
+    }
+
+    /// Returns the type with this size in bits. No two types have the same size.
+    pub fn of_size(bits: u64) -> Option<Self> {
+        Self::ALL.into_iter().find(|it| it.parts().1 == bits)
+    }
 }
 
 /// A reference to a cert-manager issuer.

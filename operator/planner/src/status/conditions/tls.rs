@@ -1,7 +1,9 @@
 //! The `Encrypted` and `CertificatesValid` conditions.
 
 use super::finding::{Finding, unknown_finding};
+use crate::certificates::Source;
 use crate::crd::ZabClusterStatus;
+use crate::desired::Desired;
 use crate::inventory::Inventory;
 use crate::plan::Report;
 use crate::plan::certificates::CertificatePlan;
@@ -46,16 +48,39 @@ pub(super) fn certificates_valid(
     let Some(plan) = &report.tls.certificates else {
         return unknown_finding(type_, report).filter(|_| inventory.certificates.is_some());
     };
-    let end = status.tls.as_ref().and_then(|tls| tls.certificate_not_after.as_ref());
-    let valid = end.map(|end| format!("The servers' certificate is valid until {}.", end.0));
-    let (status, reason, message) = verdict(plan, report.formed, valid.unwrap_or_default());
+    let own_end = status.tls.as_ref().and_then(|tls| tls.certificate_not_after.as_ref());
+    let ca_end = status.tls.as_ref().and_then(|tls| tls.ca_not_after.as_ref());
+    let ca_end = ca_end.filter(|ca_end| Some(*ca_end) < own_end);
+    let cause = if ca_end.is_some() { ", when its CA expires" } else { "" };
+    let valid = (ca_end.or(own_end))
+        .map(|end| format!("The servers' certificate is valid until {}{cause}.", end.0));
+    let advice = renewal_advice(&report.desired, ca_end.is_some());
+    let (status, reason, message) =
+        verdict(plan, report.formed, valid.unwrap_or_default(), &advice);
     Some(Finding::new(type_, status, reason, message))
+}
+
+/// Returns what to do about a certificate that expires soon.
+fn renewal_advice(desired: &Desired, is_ca_first: bool) -> String {
+    match (Source::of(desired), is_ca_first) {
+        ((Source::CertManager, name), true) => format!(
+            "cert-manager does not renew a certificate because of its CA. Renew the CA, then run \
+             `cmctl renew {name} -n {}`.",
+            desired.namespace
+        ),
+        ((Source::CertManager, name), false) => {
+            format!("cert-manager has not renewed it. Check the conditions of Certificate {name}.")
+        }
+        ((_, name), true) => format!("Put a new CA and certificate into Secret {name}."),
+        ((_, name), false) => format!("Put a new certificate into Secret {name}."),
+    }
 }
 
 fn verdict(
     plan: &CertificatePlan,
     formed: bool,
     valid: String,
+    advice: &str,
 ) -> (ConditionStatus, Reason, String) {
     use ConditionStatus::{False, True, Unknown};
     let is_writing = !plan.writes.is_empty();
@@ -79,10 +104,7 @@ fn verdict(
         }
         (.., Some(wait)) => (True, wait.reason, format!("{valid} {}", wait.message)),
         _ if is_writing => (True, Reason::CertificatesUpdating, format!("{valid} Updating it.")),
-        _ if plan.is_expiring => {
-            let message = format!("{valid} It or its CA expires soon. Renew it in its Secret.");
-            (True, Reason::CertificateExpiring, message)
-        }
+        _ if plan.is_expiring => (True, Reason::CertificateExpiring, format!("{valid} {advice}")),
         _ => (True, Reason::Valid, valid),
     }
 }
