@@ -10,15 +10,20 @@ use planner::connection::{self, Endpoint, Entries, SECRET_TYPE, SecretOwner, sec
 use planner::crd::status::Binding;
 use planner::crd::{ZabCluster, ZabClusterStatus};
 use planner::events::EventType;
-use planner::names::FIELD_MANAGER;
+use planner::names::{CA_KEY, FIELD_MANAGER};
 use planner::users::reasons::AccessEvent;
 use planner::users::status::event;
 use secrecy::{ExposeSecret as _, SecretString};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::api_server::with_timeout;
+use crate::certificate_check::value;
 use crate::events::{EventRecorder, EventTarget};
+use crate::trust_store;
 use crate::write_window::WriteWindow;
+
+/// The key of the PKCS12 trust store.
+const TRUST_STORE_KEY: &str = "truststore.p12";
 
 /// What a connection Secret should contain. Other keys, labels and annotations are left alone.
 pub(crate) struct Wanted {
@@ -43,10 +48,20 @@ impl Wanted {
         self.metadata.name.as_deref().unwrap_or_default()
     }
 
-    fn data(&self) -> impl Iterator<Item = (&'static str, Option<ByteString>)> {
+    fn data(&self, live: Option<&Secret>) -> BTreeMap<&'static str, Option<ByteString>> {
         let public = self.entries.iter().map(|(key, value)| (*key, value.as_deref()));
         let private = self.credentials.iter().map(|(key, it)| (*key, Some(it.expose_secret())));
-        public.chain(private).map(|(key, value)| (key, value.map(|it| ByteString(it.into()))))
+        let current = live.and_then(|live| value(live, TRUST_STORE_KEY));
+        // A binary entry keeps a container with `envFrom` from starting. A Secret that 0.2.0
+        // wrote for TLS therefore gets the store only after a user has added the key.
+        let has = |key| live.and_then(|it| it.data.as_ref()).is_some_and(|it| it.contains_key(key));
+        let bundle = self.entries.get(CA_KEY).and_then(Option::as_deref);
+        let bundle = bundle.filter(|_| has(TRUST_STORE_KEY) || !has(CA_KEY));
+        let store = bundle.and_then(|bundle| trust_store::encode(bundle, current));
+        let password = ("truststore.password", store.as_ref().map(|_| trust_store::PASSWORD));
+        let texts = public.chain(private).chain([password]);
+        let texts = texts.map(|(key, value)| (key, value.map(|it| ByteString(it.into()))));
+        texts.chain([(TRUST_STORE_KEY, store.map(ByteString))]).collect()
     }
 
     fn is_controller_of(&self, live: &Secret) -> bool {
@@ -63,16 +78,17 @@ impl Wanted {
         self.is_controller_of(live)
             && covers(live.labels(), &self.metadata.labels)
             && covers(live.annotations(), &self.metadata.annotations)
-            && self
-                .data()
+            && connection::removed_keys(&self.metadata, &live.metadata).is_empty()
+            && (self.data(Some(live)).into_iter())
                 .all(|(key, it)| live.data.iter().find_map(|it| it.get(key)) == it.as_ref())
     }
 
     /// Creates the Secret, or updates it if it still has the version of `live`.
     pub(crate) async fn write(&self, api: &Api<Secret>, live: Option<&Secret>) -> kube::Result<()> {
         let field_manager = Some(FIELD_MANAGER.to_owned());
+        let data = self.data(live);
         let Some(live) = live else {
-            let data = self.data().filter_map(|(key, value)| Some((key.to_owned(), value?)));
+            let data = data.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)));
             let secret = Secret {
                 metadata: self.metadata.clone(),
                 type_: Some(SECRET_TYPE.to_owned()),
@@ -91,7 +107,10 @@ impl Wanted {
             owner_references: (!self.is_controller_of(live)).then(|| owners.collect()),
             ..self.metadata.clone()
         };
-        let patch = json!({ "metadata": metadata, "data": BTreeMap::from_iter(self.data()) });
+        let mut patch = json!({ "metadata": metadata, "data": data });
+        for (map, key) in connection::removed_keys(&self.metadata, &live.metadata) {
+            patch["metadata"][map][key] = Value::Null;
+        }
         let params = PatchParams { field_manager, ..PatchParams::default() };
         api.patch(self.name(), &params, &Patch::Merge(patch)).await.map(drop)
     }

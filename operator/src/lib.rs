@@ -21,6 +21,7 @@ pub mod inventory_cache;
 pub mod metrics;
 pub mod password;
 pub mod reconcile_limiter;
+pub mod trust_store;
 
 pub mod certificate_check;
 pub mod error;

@@ -15,6 +15,9 @@ use crate::names::{self, ENSEMBLE_LABEL, ports};
 pub const SECRET_TYPE: &str = "servicebinding.io/zookeeper";
 /// The label with the name of the `ZabUser`, on its connection Secret.
 pub const USER_LABEL: &str = "zab.dev/user";
+/// The annotation that lists the keys from `spec.secretTemplate`, which tells them from those of
+/// other tools. Its value has the form `labels/KEY,annotations/KEY`.
+const TEMPLATE_ANNOTATION: &str = "zab.dev/template";
 
 /// The entries of a Secret. An entry without a value must not exist.
 pub type Entries = BTreeMap<&'static str, Option<String>>;
@@ -75,7 +78,35 @@ pub fn cluster_secret(cluster: &ZabCluster) -> ObjectMeta {
 pub fn user_secret(user: &ZabUser) -> ObjectMeta {
     let mut labels = names::labels(&user.spec.cluster);
     labels.insert(USER_LABEL.to_owned(), user.name_any());
-    metadata(user, format!("{}-credentials", user.name_any()), labels)
+    let mut template = user.spec.secret_template.clone().unwrap_or_default();
+    template.labels.retain(|key, _| !key.starts_with(names::DOMAIN) && !labels.contains_key(key));
+    template.annotations.retain(|key, _| !key.starts_with(names::DOMAIN));
+    let keys = template.labels.keys().map(|key| format!("labels/{key}"));
+    let keys = keys.chain(template.annotations.keys().map(|key| format!("annotations/{key}")));
+    let keys = Vec::from_iter(keys).join(",");
+    if !keys.is_empty() {
+        template.annotations.insert(TEMPLATE_ANNOTATION.to_owned(), keys);
+    }
+    labels.append(&mut template.labels);
+    let name = format!("{}-credentials", user.name_any());
+    ObjectMeta { annotations: Some(template.annotations), ..metadata(user, name, labels) }
+}
+
+/// Returns the keys that `live` got from an earlier `spec.secretTemplate` and that `wanted` lacks,
+/// each after the name of its map in the metadata.
+pub fn removed_keys<'a>(wanted: &ObjectMeta, live: &'a ObjectMeta) -> Vec<(&'a str, &'a str)> {
+    let listed = live.annotations.as_ref().and_then(|it| it.get(TEMPLATE_ANNOTATION));
+    let Some(listed) = listed else { return Vec::new() };
+    let keys = listed.split(',').filter_map(|entry| entry.split_once('/'));
+    let is_removed = |(map, key): &(&str, &str)| {
+        let wanted = match *map {
+            "labels" => &wanted.labels,
+            "annotations" => &wanted.annotations,
+            _ => return false,
+        };
+        wanted.as_ref().is_none_or(|it| !it.contains_key(*key))
+    };
+    keys.chain([("annotations", TEMPLATE_ANNOTATION)]).filter(is_removed).collect()
 }
 
 fn metadata(

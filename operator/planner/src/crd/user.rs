@@ -2,6 +2,8 @@
 
 #![expect(unreachable_pub, reason = "the derive copies each struct into a function")]
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube_derive::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
@@ -122,6 +124,23 @@ pub struct ZabUserSpec {
     /// When the password changes, and how long the previous one stays valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rotation: Option<Rotation>,
+
+    /// Additional metadata of the connection Secret, for example for a tool that copies the Secret
+    /// to other namespaces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret_template: Option<SecretTemplate>,
+}
+
+/// Additional metadata of a Secret. The operator's own labels take precedence, and keys that start
+/// with `zab.dev/` are ignored.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecretTemplate {
+    /// Labels of the Secret.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
+    /// Annotations of the Secret.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub annotations: BTreeMap<String, String>,
 }
 
 /// A key of a Secret in the same namespace.
