@@ -13,6 +13,8 @@ mod znodes;
 
 mod observe;
 
+mod kept;
+
 mod credentials;
 
 pub mod reconcile;

@@ -6,7 +6,9 @@ use kube_core::cel::Validator;
 use planner::crd::{ZabUser, user_definition};
 use planner::users::account::{Account, admit};
 use planner::users::acl::{self, Entry};
-use planner::users::password::{ACCEPTED_MAX, PasswordId, Source, accepted, choose};
+use planner::users::password::{
+    ACCEPTED_MAX, PasswordId, Source, accepted, choose, has_property_reference,
+};
 use planner::users::reasons::{AccessEvent, UserReason};
 use planner::users::status::events;
 use planner::users::tree::{Step, Tree, Znode, next_step, refusal};
@@ -80,6 +82,16 @@ fn rotation_is_reported_in_the_second_of_the_previous_change() {
     assert!(events(&after, &after).is_empty());
 }
 
+#[test]
+fn only_closed_property_references_are_expanded_by_java() {
+    for password in ["${e}", "a${}", "${/}", "$${a}b", "${{a}}${b}", "${a${{b}}"] {
+        assert!(has_property_reference(password), "{password}");
+    }
+    for password in ["$e", "{$}", "}${e", "${{e}}", "${{${e}}x", "${{e}${f}"] {
+        assert!(!has_property_reference(password), "{password}");
+    }
+}
+
 proptest! {
     /// In each round the nonce may change, time passes, and the operator may crash before it writes
     /// the Secret.
@@ -113,7 +125,8 @@ fn open() -> Vec<Entry> {
 
 fn add(tree: &mut Tree, path: &str, acl: Vec<Entry>) {
     let czxid = tree.znodes.values().map(|it| it.czxid + 1).max().unwrap_or(0);
-    tree.znodes.insert(path.to_owned(), Znode { acl, acl_version: 0, czxid, is_ephemeral: false });
+    let znode = Znode { acl, acl_version: 0, czxid, is_ephemeral: false, is_empty: false };
+    tree.znodes.insert(path.to_owned(), znode);
 }
 
 fn new_tree() -> Tree {
@@ -185,7 +198,7 @@ fn chroot_is_refused_if_others_created_it_or_could_replace_it() {
 
     converge(&mut tree, &[&Account { adopts: true, ..account.clone() }], false);
     assert_eq!(refusal(&account, &tree), None);
-    // A later znode is not the chroot, even with the same ACL.
+    // Any client can create a znode with the same ACL here, and keep its access to the children.
     add(&mut tree, "/apps/a", acl::private("a"));
     assert_eq!(refusal(&account, &tree).unwrap().reason, UserReason::ChrootTaken);
 

@@ -8,7 +8,9 @@ use planner::users::account::Account;
 use planner::users::password::{self, CHANGE_ANNOTATION, Change, Published, Source};
 use planner::users::reasons::{Problem, UserReason};
 use planner::users::status::Credentials;
+use secrecy::ExposeSecret as _;
 
+use super::kept::KeptPassword;
 use super::observe::{User, usable_password, value};
 use super::passwords::Passwords;
 use super::servers::Servers;
@@ -42,7 +44,7 @@ pub(super) struct UserPasswords<'a> {
     account: &'a Account,
     secret: Option<&'a Secret>,
     passwords: Passwords,
-    /// The password that the connection Secret has.
+    /// The password that the connection Secret has, or that the user's predecessor had.
     pub current: Option<Published>,
     /// The password that the connection Secret should have.
     pub chosen: Option<Published>,
@@ -50,7 +52,11 @@ pub(super) struct UserPasswords<'a> {
 
 impl<'a> UserPasswords<'a> {
     /// Reads the current password of `user`, and chooses the next one.
-    pub(super) fn choose(user: &'a User, now_s: i64) -> Result<Self, Interruption> {
+    pub(super) fn choose(
+        user: &'a User,
+        predecessor: Option<&KeptPassword>,
+        now_s: i64,
+    ) -> Result<Self, Interruption> {
         let account = user.account.as_ref().map_err(Clone::clone)?;
         let secret = user.secret.as_ref().map_err(|it| Interruption::Blocked(it.clone()))?.as_ref();
         if let Some(secret) = secret {
@@ -58,11 +64,20 @@ impl<'a> UserPasswords<'a> {
         }
         let mut passwords = Passwords::new(&account.username);
         let current = secret.and_then(|secret| {
-            let password = passwords.add(usable_password(value(secret, PASSWORD_KEY)?).ok()?);
+            let password = usable_password(value(secret, PASSWORD_KEY)?).ok()?;
+            // A password that Java cannot use is replaced, unless `spec.passwordSecret` decides.
+            if user.given.is_none() && password::has_property_reference(password.expose_secret()) {
+                return None;
+            }
+            let password = passwords.add(password);
             let change = secret.annotations().get(CHANGE_ANNOTATION);
             let change = change.and_then(|text| serde_json::from_str(text).ok());
             let unknown = || Change { nonce: account.nonce.clone(), time_s: now_s };
             Some(Published { password, change: change.unwrap_or_else(unknown) })
+        });
+        let current = current.or_else(|| {
+            let KeptPassword { password, change, .. } = predecessor?.clone();
+            Some(Published { password: passwords.add(password), change })
         });
         let source = match &user.given {
             Some(Ok(given)) => Source::Given(passwords.add(given.clone())),
@@ -85,12 +100,14 @@ impl<'a> UserPasswords<'a> {
         now_s: i64,
     ) -> Result<Credentials, Interruption> {
         let Account { username, uid, .. } = self.account;
-        let stored = znodes.users.get(username).filter(|it| it.owner.as_ref() == Some(uid));
+        // A stored user that was not revoked belongs to this resource or to its predecessor.
+        let stored = znodes.users.get(username);
+        let is_own = stored.is_some_and(|it| it.owner.as_ref() == Some(uid));
         let stored = stored.iter().flat_map(|stored| &stored.verifiers);
         let stored: Vec<_> = stored.map(|it| self.passwords.add_verifier(it)).collect();
         let current = self.current.as_ref();
         let accepted = password::accepted(self.account, &stored, current, chosen, now_s);
-        if accepted != stored {
+        if accepted != stored || !is_own {
             if !window.is_open() {
                 return Err(Interruption::Retry);
             }
@@ -98,13 +115,30 @@ impl<'a> UserPasswords<'a> {
             let written = znodes.store_user(username, &data).await;
             written.map_err(|error| failed("store the password", &describe(error)))?;
         }
-        if current != Some(chosen) {
+        if current != Some(chosen) || self.secret.is_none() {
             let applied = servers.wait_until_applied(znodes.last_zxid()).await;
             applied.map_err(|detail| failed("publish the new password", &detail))?;
         }
         let previous_expiry_time_s =
             (accepted.len() > 1).then(|| chosen.overlap_end_s(self.account));
         Ok(Credentials { change_time_s: chosen.change.time_s, previous_expiry_time_s })
+    }
+
+    /// Returns the copy of `published` to keep for the `ZabCluster` with the UID `cluster`.
+    pub(super) fn copy(&self, cluster: String, published: Published) -> KeptPassword {
+        let password = self.passwords.password(published.password);
+        KeptPassword { cluster, user: self.account.uid.clone(), password, change: published.change }
+    }
+
+    /// Updates everything but the password in the connection Secret, if that exists.
+    pub(super) async fn refresh(
+        &self,
+        window: WriteWindow<'_>,
+        api: &Api<Secret>,
+        endpoint: &Endpoint,
+    ) -> Result<(), Interruption> {
+        let Some(current) = self.secret.and(self.current.as_ref()) else { return Ok(()) };
+        self.publish(window, api, endpoint, current).await
     }
 
     /// Writes the connection Secret with the password `published`, unless it is up to date.
@@ -118,7 +152,7 @@ impl<'a> UserPasswords<'a> {
         let mut metadata = connection::user_secret(&self.user.resource);
         let name = metadata.name.clone().unwrap_or_default();
         let change = serde_json::to_string(&published.change).expect("a change serializes to JSON");
-        metadata.annotations = Some([(CHANGE_ANNOTATION.to_owned(), change)].into());
+        metadata.annotations.get_or_insert_default().insert(CHANGE_ANNOTATION.to_owned(), change);
         let wanted = Wanted {
             metadata,
             entries: endpoint.entries(Some(&self.account.chroot)),
@@ -129,7 +163,7 @@ impl<'a> UserPasswords<'a> {
         }
         match window.write(wanted.write(api, self.secret)).await {
             Some(Ok(())) => Ok(()),
-            Some(Err(error)) if error.status().is_some_and(|it| it.code == 403) => {
+            Some(Err(error)) if error.status().is_some_and(|it| matches!(it.code, 403 | 422)) => {
                 let message = format!("Failed to write Secret {name}: {}.", error.message());
                 Err(Interruption::Blocked(Problem::new(UserReason::StepFailed, message)))
             }

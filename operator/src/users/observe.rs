@@ -91,7 +91,7 @@ async fn read_user(
 }
 
 /// Reads a Secret. The inner error is a refusal by RBAC, and the outer error is temporary.
-async fn get(
+pub(super) async fn get(
     api: &Api<Secret>,
     name: &str,
 ) -> Result<Result<Option<Secret>, Problem>, RequestError> {
@@ -116,6 +116,12 @@ fn given_password(name: &str, key: &str, secret: Option<&Secret>) -> Result<Secr
         return Err(invalid("belongs to the operator; use a Secret of your own"));
     }
     let bytes = value(secret, key).ok_or_else(|| invalid(&format!("has no key {key:?}")))?;
+    if password::has_property_reference(&String::from_utf8_lossy(bytes)) {
+        return Err(invalid(
+            "has a password with ${...}, which Java would replace with a system property when it \
+             reads jaas.conf; choose another password",
+        ));
+    }
     usable_password(bytes).map_err(|detail| invalid(&format!("has a password that {detail}")))
 }
 

@@ -67,9 +67,14 @@ impl Passwords {
         format!("{OWNER_PREFIX}{owner}\n{}", lines.collect::<String>()).into()
     }
 
+    /// Returns the password that `id` stands for.
+    pub(super) fn password(&self, id: PasswordId) -> SecretString {
+        self.known[id.0].1.clone().expect("the planner chooses a known password")
+    }
+
     /// Returns the entries of a connection Secret with this password.
     pub(super) fn secret_entries(&self, id: PasswordId) -> Vec<(&'static str, SecretString)> {
-        let password = self.known[id.0].1.clone().expect("the planner chooses a known password");
+        let password = self.password(id);
         let quoted = password.expose_secret().replace('\\', "\\\\").replace('"', "\\\"");
         let jaas = format!(
             "Client {{\n  org.apache.zookeeper.server.auth.DigestLoginModule required\n  \

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client, Resource, ResourceExt};
 use planner::connection::Endpoint;
-use planner::crd::spec::Auth;
+use planner::crd::spec::{Auth, ClientTlsMode};
 use planner::crd::{ZabCluster, ZabUser};
 use planner::events::EventType;
 use planner::names::{self, FIELD_MANAGER};
@@ -22,6 +22,7 @@ use serde_json::json;
 use tracing::{info, warn};
 
 use super::credentials::{Interruption, UserPasswords};
+use super::kept::{Failure, KeptPasswords};
 use super::observe::{self, User};
 use super::servers::{self, Servers};
 use super::znodes::{Znodes, describe};
@@ -54,8 +55,6 @@ pub struct Context {
 struct Memory {
     /// The number of changes to users that the watch has reported.
     changes: u64,
-    /// Whether a reconcile has seen a user or `spec.auth`, whose removal leaves work to do.
-    was_used: bool,
     /// The inputs of the last reconcile that left nothing to do.
     settled: Option<Settled>,
     /// The number of consecutive reconciles that did not finish.
@@ -153,15 +152,19 @@ async fn reconcile_key(
     let is_current = |settled: &Settled| {
         settled.inputs == inputs && settled.until_s.is_none_or(|it| now.as_second() < it)
     };
-    let is_used = memory.changes > 0 || !users.is_empty() || cluster.spec.auth.is_some();
-    context.update(key, |memory| memory.was_used |= is_used);
     let settled = match memory.settled.clone().filter(is_current) {
         Some(settled) => settled,
-        // Without TLS, a session sends the superuser's password in clear text.
-        None if !is_used && !memory.was_used => Settled { inputs, until_s: None },
         None => {
-            let (is_finished, until_s) = (true, None);
-            let mut pass = Pass { context, window, cluster: &cluster, now, is_finished, until_s };
+            let mut pass = Pass {
+                context,
+                window,
+                cluster: &cluster,
+                kept: KeptPasswords::read(client, &cluster).await?,
+                is_used: !users.is_empty() || cluster.spec.auth.is_some(),
+                now,
+                is_finished: true,
+                until_s: None,
+            };
             pass.run(&users, may_revoke).await;
             if !pass.is_finished {
                 let delay_max = if users.is_empty() { RETRY_WITHOUT_USERS_MAX } else { POLL };
@@ -196,6 +199,10 @@ struct Pass<'a> {
     context: &'a Context,
     window: WriteWindow<'a>,
     cluster: &'a ZabCluster,
+    kept: KeptPasswords<'a>,
+    /// Whether the ensemble has a `ZabUser` or `spec.auth`. Otherwise the reconcile only undoes
+    /// what an operator did earlier, which the tree alone remembers.
+    is_used: bool,
     now: Timestamp,
     /// Whether nothing is left to do until an input changes or `until_s` is reached.
     is_finished: bool,
@@ -212,9 +219,12 @@ struct Ensemble<'a> {
 
 impl Pass<'_> {
     async fn run(&mut self, users: &[User], may_revoke: bool) {
-        let connected = servers::connect(self.context.client(), self.cluster).await;
+        let connected = servers::connect(self.context.client(), self.cluster, self.is_used).await;
         let ensemble = match &connected {
-            Ok((session, servers)) => self.update_tree(session, servers, users, may_revoke).await,
+            Ok(Some((session, servers))) => {
+                self.update_tree(session, servers, users, may_revoke).await
+            }
+            Ok(None) => return,
             Err(problem) => Err(problem.clone()),
         };
         if let Err(problem) = &ensemble {
@@ -251,9 +261,25 @@ impl Pass<'_> {
                 report(self.context, self.window, &user.resource, credentials, problem.as_ref())
                     .await;
         }
-        if let Ok((session, _)) = &connected {
+        if may_revoke && !self.cluster.spec.maintenance.paused {
+            self.keep_passwords(users).await;
+        }
+        if let Ok(Some((session, _))) = &connected {
             // The session expires if this fails.
             let _ = session::with_timeout(session.close()).await;
+        }
+    }
+
+    async fn keep_passwords(&mut self, users: &[User]) {
+        match self.kept.write(self.window, users).await {
+            Ok(()) => {}
+            Err(Failure::Temporary) => self.is_finished = false,
+            Err(Failure::Refused(message)) => {
+                let note = format!(
+                    "{message} The users get new passwords if they are deleted with the ZabCluster."
+                );
+                self.record(EventType::Warning, AccessEvent::PasswordsNotKept, note).await;
+            }
         }
     }
 
@@ -301,9 +327,11 @@ impl Pass<'_> {
 
     async fn revoke(&self, znodes: &mut Znodes<'_>, accounts: &[&Account]) -> Result<(), String> {
         let unexplained = znodes.users.iter().filter(|(name, stored)| {
-            !accounts
-                .iter()
-                .any(|it| it.username == **name && stored.owner.as_ref() == Some(&it.uid))
+            let Some(owner) = &stored.owner else { return self.is_used };
+            let is_owner = |it: &Account| {
+                it.uid == *owner || self.kept.predecessor(it).is_some_and(|it| it.user == *owner)
+            };
+            !accounts.iter().any(|it| it.username == **name && is_owner(it))
         });
         for name in Vec::from_iter(unexplained.map(|(name, _)| name.clone())) {
             self.check_window()?;
@@ -362,7 +390,7 @@ impl Pass<'_> {
         ensemble: Result<&Ensemble<'_>, &Problem>,
     ) -> Result<Option<Credentials>, Interruption> {
         let (account, now_s) = (user.account.as_ref().map_err(Clone::clone)?, self.now.as_second());
-        let mut passwords = UserPasswords::choose(user, now_s)?;
+        let mut passwords = UserPasswords::choose(user, self.kept.predecessor(account), now_s)?;
         let Some(chosen) = passwords.chosen.clone() else { return Ok(None) };
         let namespace = self.cluster.namespace().unwrap_or_default();
         let api = Api::namespaced(self.context.client().clone(), &namespace);
@@ -375,17 +403,20 @@ impl Pass<'_> {
             Ok(ensemble) => ensemble,
             Err(problem) => {
                 // Applications need a new CA even while the ensemble is unreachable.
-                let current = passwords.current.as_ref();
-                if let Some(current) = current.filter(|_| problem.reason != UserReason::Paused) {
-                    passwords.publish(self.window, &api, &endpoint, current).await?;
+                // The status of a recreated `ZabCluster` has none yet, and must not turn TLS off.
+                let is_known = endpoint.ca_bundle.is_some()
+                    || self.cluster.spec.client_tls() == ClientTlsMode::Disabled;
+                if is_known && problem.reason != UserReason::Paused {
+                    passwords.refresh(self.window, &api, &endpoint).await?;
                 }
                 let stays_ready = problem.reason != UserReason::ServerTooOld
-                    && current == Some(&chosen)
+                    && passwords.current.as_ref() == Some(&chosen)
                     && status::is_up_to_date(&user.resource, self.now);
                 return if stays_ready { Ok(None) } else { Err(problem.clone().into()) };
             }
         };
         if let Some(problem) = tree::refusal(account, &ensemble.znodes.tree) {
+            passwords.refresh(self.window, &api, &endpoint).await?;
             return Err(Interruption::Blocked(problem));
         }
         if let Some(message) = ensemble.failures.get(&account.uid) {
@@ -395,6 +426,8 @@ impl Pass<'_> {
         let servers = (&ensemble.znodes, ensemble.servers);
         let credentials = passwords.store(self.window, servers, &chosen, now_s).await?;
         passwords.publish(self.window, &api, &endpoint, &chosen).await?;
+        let copy = passwords.copy(self.cluster.uid().unwrap_or_default(), chosen);
+        self.kept.copies.insert(account.username.clone(), copy);
         self.until_s = credentials.previous_expiry_time_s.into_iter().chain(self.until_s).min();
         Ok(Some(credentials))
     }

@@ -3,13 +3,16 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
+use client::{Config, Watch};
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use planner::crd::ZabCluster;
+use planner::crd::spec::ClientTlsMode;
 use planner::inventory::parse;
 use planner::names::{ENSEMBLE_LABEL, ports};
+use planner::users::acl::{SYSTEM, USERS};
 use planner::users::reasons::{Problem, UserReason};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
@@ -34,10 +37,12 @@ pub(super) fn unavailable(cluster: &ZabCluster, detail: &str) -> Problem {
 }
 
 /// Opens a superuser session with the leader of `cluster`, if all servers support stored users.
+/// Returns `None` if the ensemble is not `is_used` for users, and its tree shows that it never was.
 pub(super) async fn connect(
     client: &kube::Client,
     cluster: &ZabCluster,
-) -> Result<(client::Client, Servers), Problem> {
+    is_used: bool,
+) -> Result<Option<(client::Client, Servers)>, Problem> {
     let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
     if cluster.spec.maintenance.paused {
         let message = format!("ZabCluster {name} has spec.maintenance.paused set to true.");
@@ -75,8 +80,25 @@ pub(super) async fn connect(
         .ok_or_else(|| unavailable(cluster, "its leader does not respond"))?;
     let pod = pods.into_iter().find(|pod| pod.name_any() == *leader).unwrap_or_default();
     let (mode, address) = (parse::pod(pod).1.tls_stage().client, address(*ip, ports::CLIENT));
+    let failed = |(detail, _): session::LeaderError| unavailable(cluster, &detail);
+    // Without TLS, a superuser session sends the password in clear text.
+    let is_plaintext = mode == ClientTlsMode::Disabled;
+    if !is_used && is_plaintext && !may_have_users(address).await.map_err(failed)? {
+        return Ok(None);
+    }
     let session = session::superuser(client, &namespace, &name, mode, address).await;
-    Ok((session.map_err(|(detail, _)| unavailable(cluster, &detail))?, Servers(servers)))
+    Ok(Some((session.map_err(failed)?, Servers(servers))))
+}
+
+/// Returns false if an anonymous client sees that `/zookeeper/users` does not exist.
+async fn may_have_users(address: SocketAddr) -> Result<bool, session::LeaderError> {
+    let connecting = client::Client::connect(Config::new(&address.to_string()));
+    let (anonymous, _events) =
+        session::with_timeout(connecting).await?.map_err(session::classify)?;
+    let names = session::with_timeout(anonymous.get_children(SYSTEM, Watch::No)).await?;
+    // The session expires if this fails.
+    let _ = session::with_timeout(anonymous.close()).await;
+    Ok(names.map_or(true, |names| names.iter().any(|name| format!("{SYSTEM}/{name}") == USERS)))
 }
 
 impl Servers {

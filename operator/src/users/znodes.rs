@@ -58,6 +58,16 @@ impl<'a> Znodes<'a> {
         for paths in paths.chunks(BATCH) {
             znodes.read_znodes(paths).await.map_err(describe)?;
         }
+        for (path, username) in znodes.tree.unproven_chroots() {
+            let username = &username;
+            let is_private = |path: String| async move {
+                let read = if_exists(session.get_acl(&path).await)?;
+                Ok(read.is_none_or(|(acl, _)| acl::is_private_to(&planner_acl(acl), username)))
+            };
+            if znodes.all_in_subtree(&path, is_private).await.map_err(describe)? {
+                znodes.tree.private_subtrees.insert(path);
+            }
+        }
         if accounts.iter().any(|it| znodes.tree.needs_top_level(it)) {
             let names = session.get_children(acl::ROOT, Watch::No).await.map_err(describe)?;
             znodes.tree.top_level = names.iter().map(|name| format!("/{name}")).collect();
@@ -82,13 +92,12 @@ impl<'a> Znodes<'a> {
         for (path, read) in paths.iter().zip(try_join_all(reads).await?) {
             self.tree.znodes.remove(path);
             let Some((acl, stat)) = read else { continue };
-            let acl = acl.into_iter();
-            let acl = acl.map(|it| Entry { scheme: it.scheme, id: it.id, permissions: it.perms });
             let znode = Znode {
-                acl: acl.collect(),
+                acl: planner_acl(acl),
                 acl_version: stat.aversion,
                 czxid: stat.czxid,
                 is_ephemeral: stat.ephemeral_owner != 0,
+                is_empty: stat.data_length == 0 && stat.num_children == 0,
             };
             self.tree.znodes.insert(path.clone(), znode);
         }
@@ -141,22 +150,35 @@ impl<'a> Znodes<'a> {
         Ok(())
     }
 
-    /// Lists the children of a znode only after its ACL is replaced, so that other clients cannot
-    /// add one that is missed.
     async fn set_acl_of_subtree(&self, top: &str, acl: &[Entry]) -> Result<(), Error> {
-        let acl = wire_acl(acl);
+        let acl = &wire_acl(acl);
+        let set_acl = |path: String| async move {
+            if_exists(self.session.set_acl(&path, acl, ANY_VERSION).await).map(|_| true)
+        };
+        self.all_in_subtree(top, set_acl).await.map(drop)
+    }
+
+    /// Returns whether `visit` is true for every znode at and below `top`. The children of a znode
+    /// are listed after its visit, so that other clients cannot add one behind a replaced ACL.
+    async fn all_in_subtree<F: Future<Output = Result<bool, Error>>>(
+        &self,
+        top: &str,
+        visit: impl Fn(String) -> F,
+    ) -> Result<bool, Error> {
         let mut pending = vec![top.to_owned()];
         while !pending.is_empty() {
             let batch = pending.split_off(pending.len().saturating_sub(BATCH));
-            let visits = batch.iter().map(|path| async {
-                if_exists(self.session.set_acl(path, &acl, ANY_VERSION).await)?;
-                if_exists(self.session.get_children(path, Watch::No).await)
-            });
-            for (path, children) in batch.iter().zip(try_join_all(visits).await?) {
+            if try_join_all(batch.iter().cloned().map(&visit)).await?.contains(&false) {
+                return Ok(false);
+            }
+            let lists = batch
+                .iter()
+                .map(|path| async { if_exists(self.session.get_children(path, Watch::No).await) });
+            for (path, children) in batch.iter().zip(try_join_all(lists).await?) {
                 pending.extend(children.iter().flatten().map(|child| format!("{path}/{child}")));
             }
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Creates or replaces a stored user. `/zookeeper/users` exists, because the user's chroot is
@@ -209,6 +231,12 @@ fn if_exists<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
         Err(Error::Zookeeper(ErrorCode::NoNode)) => Ok(None),
         result => result.map(Some),
     }
+}
+
+fn planner_acl(acl: Vec<client::OwnedAcl>) -> Vec<Entry> {
+    acl.into_iter()
+        .map(|it| Entry { scheme: it.scheme, id: it.id, permissions: it.perms })
+        .collect()
 }
 
 fn wire_acl(acl: &[Entry]) -> Vec<client::Acl<'_>> {

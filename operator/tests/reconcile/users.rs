@@ -3,11 +3,15 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-use client::{Acl, Client, CreateMode, Error, ErrorCode, Options, Watch};
-use serde_json::json;
+use client::{Acl, Client, CreateMode, Error, ErrorCode, Id, Options, Watch};
+use sasl::Verifier;
+use serde_json::{Value, json};
+use testkit::pki::Authority;
 use zab_operator::users::reconcile::{Context, reconcile};
 
 use crate::users_fixture::{CLUSTER, Fixture, POD, SECRETS, USERS};
+
+const KEPT: &str = "/api/v1/namespaces/ns/secrets/x-user-passwords";
 
 async fn create(client: &Client, path: &str) -> client::Result<String> {
     client.create(path, b"data", &[Acl::OPEN], CreateMode::Persistent).await
@@ -144,7 +148,9 @@ async fn own_password_is_used_and_foreign_secrets_are_left_alone() {
     assert!(!fixture.accepts("b", "foreign").await);
 
     secret("broken", "line\n");
-    for name in ["missing", "broken", "x-super"] {
+    secret("expanded", "a${e}");
+    secret("latin", "pässwörd");
+    for name in ["missing", "broken", "expanded", "latin", "x-super"] {
         fixture.apply_user("a", json!({ "passwordSecret": { "name": name } })).await;
         assert_eq!(fixture.reason("a"), "PasswordSecretInvalid", "{name}");
         assert_eq!(fixture.entry("a-credentials", "password"), None);
@@ -156,6 +162,16 @@ async fn own_password_is_used_and_foreign_secrets_are_left_alone() {
         assert!(fixture.accepts("a", password).await && fixture.accepts("a", "first").await);
     }
     assert!(fixture.entry("a-credentials", "jaas.conf").unwrap().contains(r#""a\"b\\c:d";"#));
+
+    // An earlier release has accepted this password, and clients other than Java can use it.
+    fixture.edit(&format!("{SECRETS}/a-credentials"), |secret| {
+        secret["stringData"] = json!({ "password": "a${e}" });
+    });
+    let spec =
+        json!({ "passwordSecret": { "name": "expanded" }, "rotation": { "overlapSeconds": 0 } });
+    fixture.apply_user("a", spec).await;
+    assert_eq!(fixture.reason("a"), "PasswordSecretInvalid");
+    assert!(fixture.accepts("a", "a${e}").await);
 }
 
 #[tokio::test]
@@ -214,17 +230,183 @@ async fn opens_session(fixture: &Fixture, operator: &Context) -> bool {
 }
 
 #[tokio::test]
-async fn ensemble_gets_no_session_until_the_operator_has_seen_a_user() {
+async fn last_user_that_is_deleted_while_no_operator_runs_is_revoked() {
     let fixture = Fixture::start(json!({})).await;
-    assert!(!opens_session(&fixture, &fixture.operator()).await);
+    fixture.reconcile().await;
+    let requests = fixture.api_server.requests();
+    assert!(!requests.iter().any(|it| it.ends_with("/x-super")), "the superuser has logged in");
 
     fixture.apply_user("a", json!({})).await;
-    let (operator, password) = (fixture.operator(), fixture.password("a"));
-    assert!(opens_session(&fixture, &operator).await);
+    let (superuser, password) = (fixture.superuser().await, fixture.password("a"));
+    let (path, verifier) = ("/zookeeper/users/manual", Verifier::new("manual", "own").to_line());
+    superuser
+        .create(path, verifier.as_bytes(), &[Acl::OPEN], CreateMode::Persistent)
+        .await
+        .unwrap();
     fixture.delete_user("a").await;
-    operator.note_change(&("ns".to_owned(), "x".to_owned()));
-    reconcile(&operator, &fixture.cluster()).await;
+    // As after a restore, no Kubernetes object remembers the user.
+    fixture.api_server.create(KEPT, json!({}));
+    fixture.recreate_cluster().await;
+    fixture.reconcile().await;
     assert!(!fixture.accepts("a", &password).await);
+    assert!(fixture.accepts("manual", "own").await);
+}
+
+#[tokio::test]
+async fn users_that_are_deleted_with_their_cluster_get_their_passwords_back() {
+    let fixture = Fixture::start(json!({})).await;
+    let claim = json!({ "metadata": { "labels": { "zab.dev/ensemble": "x" } } });
+    fixture.api_server.create("/api/v1/namespaces/ns/persistentvolumeclaims/data-x-0", claim);
+    let mut first = Vec::new();
+    for name in ["a", "late", "leaked"] {
+        fixture.apply_user(name, json!({})).await;
+        first.push(fixture.password(name));
+    }
+    assert_eq!(fixture.api_server.get(KEPT)["metadata"]["ownerReferences"][1]["name"], "data-x-0");
+    let rotated = json!({ "rotation": { "nonce": "1" } });
+    fixture.delete_user("leaked").await;
+    fixture.apply_user("a", rotated.clone()).await;
+    let second = fixture.password("a");
+    create(&fixture.login("a").await, "/apps/a/kept").await.unwrap();
+
+    fixture.delete_user("a").await;
+    fixture.delete_user("late").await;
+    fixture.recreate_cluster().await;
+    fixture.apply_user("a", rotated.clone()).await;
+    assert_eq!(fixture.password("a"), second);
+    assert!(fixture.accepts("a", &first[0]).await, "the overlap has ended early");
+    fixture.login("a").await.get_data("/apps/a/kept", Watch::No).await.unwrap();
+    assert!(!fixture.accepts("late", &first[1]).await, "a login works without its ZabUser");
+    for name in ["late", "leaked"] {
+        fixture.apply_user(name, json!({})).await;
+    }
+    assert!(fixture.accepts("late", &first[1]).await);
+    assert!(!fixture.accepts("leaked", &first[2]).await);
+
+    fixture.delete_user("a").await;
+    fixture.apply_user("a", rotated).await;
+    assert!(!fixture.accepts("a", &second).await);
+}
+
+#[tokio::test]
+async fn user_is_provisioned_although_its_password_cannot_be_kept() {
+    let fixture = Fixture::start(json!({})).await;
+    fixture.api_server.create(KEPT, json!({ "stringData": { "a": "foreign" } }));
+    for forbidden in [None, Some(format!("GET {KEPT}"))] {
+        fixture.api_server.forbid(forbidden);
+        fixture.apply_user("a", json!({})).await;
+        assert_eq!(fixture.reason("a"), "Provisioned");
+        assert_eq!(fixture.entry("x-user-passwords", "a").unwrap(), "foreign");
+    }
+    assert!(fixture.api_server.event_reasons().contains(&"PasswordsNotKept".to_owned()));
+}
+
+#[tokio::test]
+async fn recreated_chroot_is_recognized_unless_it_may_hold_the_data_of_others() {
+    let fixture = Fixture::start(json!({})).await;
+    let superuser = fixture.superuser().await;
+    let entry = |scheme, id: &'static str, perms| Acl { perms, id: Id { scheme, id: id.into() } };
+    let private = |name| vec![entry("user", name, 31), entry("inherit", "", 0)];
+    let shared = |name| vec![entry("user", name, 31), entry("world", "anyone", 1)];
+    let open = || vec![Acl::OPEN];
+    for (name, chroot, acls, reason) in [
+        ("a", "/apps/a", vec![private("a"), private("a")], "Provisioned"),
+        ("b", "/apps/b", vec![shared("b"), open()], "Provisioned"),
+        ("c", "/apps/c", vec![open()], "Provisioned"),
+        ("d", "/apps/d", vec![open(), open()], "ChrootTaken"),
+        ("e", "/apps/e", vec![private("other")], "ChrootTaken"),
+        // Any client can create these chroots.
+        ("f", "/f", vec![private("f"), private("f"), private("f")], "Provisioned"),
+        ("g", "/g", vec![private("g"), private("g"), open()], "ChrootTaken"),
+    ] {
+        fixture.apply_user(name, json!({ "chroot": chroot })).await;
+        let (old, mut path) = (fixture.password(name), chroot.to_owned());
+        superuser.delete(chroot, -1).await.unwrap();
+        for acl in &acls {
+            superuser.create(&path, b"", acl, CreateMode::Persistent).await.unwrap();
+            // A create applies the inherited entries.
+            superuser.set_acl(&path, acl, -1).await.unwrap();
+            path += "/child";
+        }
+        let before = superuser.get_acl(chroot).await.unwrap();
+        fixture.apply_user(name, json!({ "chroot": chroot, "rotation": { "nonce": "1" } })).await;
+        assert_eq!(fixture.reason(name), reason, "{name}");
+        assert_eq!(fixture.password(name) != old, reason == "Provisioned", "{name}");
+        assert_eq!(superuser.get_acl(chroot).await.unwrap() == before, name != "c", "{name}");
+    }
+    superuser.set_acl("/apps/d", &private("d"), -1).await.unwrap();
+    fixture.reconcile().await;
+    assert_eq!(fixture.reason("d"), "Provisioned");
+}
+
+#[tokio::test]
+async fn secret_follows_its_template_and_keeps_the_metadata_of_others() {
+    let fixture = Fixture::start(json!({})).await;
+    let path = format!("{SECRETS}/a-credentials");
+    let metadata = || fixture.api_server.get(&path)["metadata"].take();
+    fixture.apply_user("a", json!({})).await;
+    fixture.edit(&path, |secret| {
+        for map in ["labels", "annotations"] {
+            secret["metadata"][map]["other.test/tool"] = json!("kept");
+        }
+    });
+    let before = metadata();
+    let wanted = json!({ "copy.test/to": "team", "tier": "1" });
+    for added in [wanted, json!({ "copy.test/to": "" }), json!({})] {
+        let mut template = json!({ "labels": added, "annotations": added });
+        template["labels"]["app.kubernetes.io/managed-by"] = json!("other");
+        template["labels"]["zab.dev/user"] = json!("b");
+        template["annotations"]["zab.dev/rotation"] = json!("");
+        fixture.apply_user("a", json!({ "secretTemplate": template })).await;
+        for map in ["labels", "annotations"] {
+            let entries = |map: &Value| map.as_object().unwrap().clone();
+            let (mut expected, mut actual) = (entries(&before[map]), entries(&metadata()[map]));
+            expected.extend(entries(&added));
+            actual.remove("zab.dev/template");
+            assert_eq!(actual, expected);
+        }
+    }
+    assert_eq!(metadata()["annotations"], before["annotations"]);
+}
+
+#[tokio::test]
+async fn trust_store_follows_the_cas_and_survives_a_cluster_without_status() {
+    let fixture = Fixture::start(json!({})).await;
+    let path = format!("{SECRETS}/a-credentials");
+    let store = || fixture.api_server.get(&path)["data"]["truststore.p12"].take();
+    let set_tls = async |tls: Value| {
+        fixture.edit(CLUSTER, |cluster| cluster["status"]["tls"] = tls);
+        fixture.reconcile().await;
+    };
+    let status = |bundle| json!({ "client": "Required", "quorum": "Required", "caBundle": bundle });
+    fixture.apply_user("a", json!({})).await;
+    let (old, new) = (Authority::new("Same").pem(), Authority::new("Same").pem());
+    set_tls(status(old.clone())).await;
+    let first = store();
+    set_tls(status(old + &new)).await;
+    let secret = fixture.api_server.get(&path);
+    assert!(first.is_string() && store().is_string() && store() != first);
+    fixture.reconcile().await;
+    assert_eq!(fixture.api_server.get(&path), secret);
+
+    // A Secret of 0.2.0 has no store, and gets one only on request.
+    fixture.edit(&path, |it| drop(it["data"].as_object_mut().unwrap().remove("truststore.p12")));
+    fixture.reconcile().await;
+    assert!(store().is_null());
+    fixture.edit(&path, |secret| secret["data"]["truststore.p12"] = json!(""));
+    fixture.reconcile().await;
+    assert!(store().as_str().is_some_and(|store| !store.is_empty()));
+    let secret = fixture.api_server.get(&path);
+
+    fixture.edit(CLUSTER, |cluster| {
+        cluster["spec"]["tls"] = json!({});
+        cluster["status"] = json!({ "operator": "ns/lease" });
+    });
+    fixture.reconcile().await;
+    assert_eq!(fixture.api_server.get(&path), secret);
+    fixture.edit(CLUSTER, |cluster| cluster["spec"] = json!({}));
+    set_tls(Value::Null).await;
+    assert!(store().is_null());
 }
 
 #[tokio::test]

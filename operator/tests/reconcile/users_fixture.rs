@@ -148,6 +148,14 @@ impl Fixture {
         secrets.delete(&name, &DeleteParams::default()).await.unwrap();
     }
 
+    /// Replaces the `ZabCluster` by one with another UID, and keeps the server's data.
+    pub(crate) async fn recreate_cluster(&self) {
+        let cluster = self.api_server.get(CLUSTER);
+        let clusters: Api<ZabCluster> = Api::namespaced(self.client.clone(), NAMESPACE);
+        clusters.delete("x", &DeleteParams::default()).await.unwrap();
+        self.api_server.create(CLUSTER, cluster);
+    }
+
     /// Returns the reason of a user's Ready condition.
     pub(crate) fn reason(&self, name: &str) -> Value {
         self.api_server.get(&format!("{USERS}/{name}"))["status"]["conditions"][0]["reason"].clone()

@@ -68,6 +68,30 @@ pub fn allows_deletion(acl: &[Entry]) -> bool {
     acl.iter().any(|it| it.scheme != INHERIT && it.permissions & (DELETE | ADMIN) != 0)
 }
 
+/// Whether `acl` lets a client create a child, at once or after changing the ACL.
+pub fn allows_creation(acl: &[Entry]) -> bool {
+    acl.iter().any(|it| it.scheme != INHERIT && it.permissions & (CREATE | ADMIN) != 0)
+}
+
+/// Whether `acl` is the one that tools give a znode by default.
+pub fn is_open(acl: &[Entry]) -> bool {
+    acl == [entry("world", "anyone", ALL)]
+}
+
+/// Whether `acl` names the user as one who may change it.
+pub fn is_administered_by(acl: &[Entry], username: &str) -> bool {
+    acl.iter().any(|it| names_user(it, username) && it.permissions & ADMIN != 0)
+}
+
+/// Whether `acl` grants nothing to other clients than the user.
+pub fn is_private_to(acl: &[Entry], username: &str) -> bool {
+    acl.iter().all(|it| it.scheme == INHERIT || names_user(it, username))
+}
+
+fn names_user(entry: &Entry, username: &str) -> bool {
+    entry.scheme == "user" && entry.id == username
+}
+
 /// Why the operator restricts the ACL of a znode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Restriction {

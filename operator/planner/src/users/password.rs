@@ -126,3 +126,15 @@ pub fn validate(password: &[u8]) -> Result<(), &'static str> {
         _ => Err("has characters other than printable ASCII"),
     }
 }
+
+/// Whether Java would replace a part of `password` in a JAAS file with a system property. The
+/// syntax has no escape for that. Java leaves `${{...}}` and an unclosed `${` as they are.
+pub fn has_property_reference(mut password: &str) -> bool {
+    while let Some((_, rest)) = password.split_once("${") {
+        if !rest.starts_with('{') {
+            return rest.contains('}');
+        }
+        password = rest.split_once("}}").map_or("", |(_, after)| after);
+    }
+    false
+}

@@ -46,6 +46,8 @@ string_enum! {
         ConnectionSecretFailed,
         /// The connection Secret has a new password.
         PasswordRotated,
+        /// The Secret with the copies of the users' passwords could not be written.
+        PasswordsNotKept,
         /// The previous password no longer works.
         PreviousPasswordExpired,
         /// A stored user was removed because no `ZabUser` has its name.

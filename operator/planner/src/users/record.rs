@@ -13,8 +13,8 @@ use super::acl::Acl;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Record {
-    /// The owner of each chroot, including those of deleted users. An ACL cannot prove ownership,
-    /// because any client can create a znode with any ACL.
+    /// The owner of each chroot, including those of deleted users. An ACL alone cannot prove
+    /// ownership, because any client can create a znode with any ACL.
     #[serde(rename = "chroots")]
     pub chroots: BTreeMap<String, Owner>,
     /// The ACL that each restricted znode gets back when the restriction ends.

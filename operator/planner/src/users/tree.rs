@@ -22,6 +22,8 @@ pub struct Znode {
     pub czxid: i64,
     /// Whether a session owns the znode.
     pub is_ephemeral: bool,
+    /// Whether the znode has neither data nor children.
+    pub is_empty: bool,
 }
 
 /// The observed part of the tree.
@@ -33,6 +35,8 @@ pub struct Tree {
     pub znodes: BTreeMap<String, Znode>,
     /// The paths directly below the root, if [`Tree::needs_top_level`] is true for an account.
     pub top_level: BTreeSet<String>,
+    /// Those of [`Tree::unproven_chroots`] in which no znode grants anything to another client.
+    pub private_subtrees: BTreeSet<String>,
 }
 
 /// One change to the tree.
@@ -101,7 +105,10 @@ pub fn refusal(account: &Account, tree: &Tree) -> Option<Problem> {
     if let Some((path, owner)) = path.find_map(|it| Some((it, tree.owner(it)?))) {
         return taken(format!("{path} holds the data of the user {owner}. {adopt}."));
     }
-    if tree.znodes.contains_key(chroot) {
+    // A chroot that an administrator has recreated without an ACL holds no data to take over.
+    let was_own = tree.record.chroots.get(chroot).is_some_and(|it| it.username == account.username);
+    let is_unused = |znode: &Znode| was_own && znode.is_empty && acl::is_open(&znode.acl);
+    if tree.znodes.get(chroot).is_some_and(|it| !is_unused(it)) {
         return taken(format!("{chroot} exists, and was not created for this user. {adopt}."));
     }
     let parent = parent(chroot);
@@ -137,19 +144,46 @@ impl Tree {
     }
 
     /// Returns the user that the znode at `path` was created for or given to.
+    ///
+    /// A later znode at the same path counts as the restored chroot if its ACL names the user, and
+    /// if no other client can have prepared it: either only the superuser may create it, or its
+    /// whole subtree is private. Recognizing it changes no ACL, so the user gains no access.
     pub fn owner(&self, path: &str) -> Option<&String> {
         let (owner, znode) = (self.record.chroots.get(path)?, self.znodes.get(path)?);
-        owner.czxid.is_none_or(|czxid| czxid == znode.czxid).then_some(&owner.username)
+        let is_closed = |parent: &Znode| !acl::allows_creation(&parent.acl);
+        let is_restored = || {
+            may_be_restored(znode, owner)
+                && (self.znodes.get(parent(path)).is_some_and(is_closed)
+                    || self.private_subtrees.contains(path))
+        };
+        let is_original = owner.czxid.is_none_or(|czxid| czxid == znode.czxid);
+        (is_original || is_restored()).then_some(&owner.username)
+    }
+
+    /// Returns the path and the username of each chroot whose [owner](Self::owner) depends on the
+    /// ACLs of its whole subtree.
+    pub fn unproven_chroots(&self) -> Vec<(String, String)> {
+        let unproven = self.record.chroots.iter().filter(|(path, owner)| {
+            self.owner(path).is_none()
+                && self.znodes.get(*path).is_some_and(|it| may_be_restored(it, owner))
+        });
+        unproven.map(|(path, owner)| (path.clone(), owner.username.clone())).collect()
     }
 }
 
-/// Forgets the chroots that were deleted or replaced, and completes the entries of new ones.
+fn may_be_restored(znode: &Znode, owner: &Owner) -> bool {
+    !znode.is_ephemeral && acl::is_administered_by(&znode.acl, &owner.username)
+}
+
+/// Forgets the chroots that were deleted, and completes the entries of new and restored ones. The
+/// entry of a replaced chroot stays, because an administrator may still correct its ACL.
 fn correct_owners(tree: &Tree) -> Option<Step> {
-    let current = |path: &String| {
-        let czxid = Some(tree.znodes.get(path)?.czxid);
-        Some((path.clone(), Owner { username: tree.owner(path)?.clone(), czxid }))
+    let current = |(path, recorded): (&String, &Owner)| {
+        let czxid = tree.znodes.get(path)?.czxid;
+        let czxid = tree.owner(path).map_or(recorded.czxid, |_| Some(czxid));
+        Some((path.clone(), Owner { czxid, ..recorded.clone() }))
     };
-    let chroots = tree.record.chroots.keys().filter_map(current).collect();
+    let chroots = tree.record.chroots.iter().filter_map(current).collect();
     (chroots != tree.record.chroots)
         .then(|| Step::Record(Record { chroots, ..tree.record.clone() }))
 }
@@ -157,7 +191,8 @@ fn correct_owners(tree: &Tree) -> Option<Step> {
 /// Restricts the ACLs that need it, and restores those that no longer do. The chroot of a deleted
 /// user stays protected.
 fn restrict(accounts: &[&Account], is_auth_required: bool, tree: &Tree) -> Option<Step> {
-    let chroots = accounts.iter().map(|it| &it.chroot).chain(tree.record.chroots.keys());
+    let owned = tree.record.chroots.keys().filter(|path| tree.owner(path).is_some());
+    let chroots = accounts.iter().map(|it| &it.chroot).chain(owned);
     let parents: BTreeSet<&str> = chroots.map(|chroot| parent(chroot)).collect();
     let restricted = tree.record.original_acls.keys().map(String::as_str);
     let mut paths = [ROOT, SYSTEM, QUOTAS].into_iter().chain(parents.clone()).chain(restricted);
