@@ -157,6 +157,14 @@ fn edit(world: &mut World, key: &str, value: &str) -> Result<(), Box<dyn Error>>
                 zone.topology_value = Some(topology);
             });
         }
+        _ => edit_settings(world, key, value)?,
+    }
+    Ok(())
+}
+
+fn edit_settings(world: &mut World, key: &str, value: &str) -> Result<(), Box<dyn Error>> {
+    let text = value.to_owned();
+    match key {
         "template" => {
             let template = serde_json::from_str(value)?;
             world.edit(|spec| spec.pods.template = Some(template));
