@@ -101,6 +101,30 @@ spec:
                           type: string
                         description: Additional pod annotations.
                         type: object
+                      env:
+                        description: |-
+                          Additional environment variables, for example for a proxy. The operator's own take
+                          precedence.
+                        items:
+                          description: An environment variable of a pod that uses a store.
+                          properties:
+                            name:
+                              description: Name of the variable.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                            value:
+                              description: Value of the variable, as in a container spec.
+                              type: string
+                            valueFrom:
+                              description: Source of the value, as in a container spec.
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
+                          required:
+                          - name
+                          type: object
+                        maxItems: 64
+                        type: array
                       labels:
                         additionalProperties:
                           type: string
@@ -363,6 +387,30 @@ spec:
                         maxLength: 32
                         pattern: ^[0-9a-f]{32}$
                         type: string
+                      env:
+                        description: >-
+                          Additional environment variables of the restore's pod. Defaults to
+                          `spec.backup.pods.env`.
+                        items:
+                          description: An environment variable of a pod that uses a store.
+                          properties:
+                            name:
+                              description: Name of the variable.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                            value:
+                              description: Value of the variable, as in a container spec.
+                              type: string
+                            valueFrom:
+                              description: Source of the value, as in a container spec.
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
+                          required:
+                          - name
+                          type: object
+                        maxItems: 64
+                        type: array
                       store:
                         description: The store that has the archive. The restore only reads it.
                         properties:
@@ -1148,8 +1196,9 @@ spec:
                     type: object
                   securityContext:
                     description: |-
-                      Pod security context, as in a pod spec. It replaces the default, which runs as user and
-                      group 10001. Set `{}` to let the cluster assign the ids, as OpenShift requires.
+                      Pod security context, as in a pod spec. Its fields are merged over the defaults, which run
+                      as user and group 10001. Without `runAsUser`, a new ensemble gets no default ids. `{}`
+                      removes all defaults, so that the cluster assigns the ids, as OpenShift requires.
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   serviceAccountName:
@@ -1506,6 +1555,15 @@ spec:
                         required:
                         - name
                         type: object
+                      keyType:
+                        description: Algorithm and size of a private key.
+                        enum:
+                        - RSA-2048
+                        - RSA-3072
+                        - RSA-4096
+                        - ECDSA-256
+                        - ECDSA-384
+                        type: string
                     required:
                     - issuerRef
                     type: object

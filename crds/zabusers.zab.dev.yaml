@@ -121,6 +121,22 @@ spec:
                     minimum: 0.0
                     type: integer
                 type: object
+              secretTemplate:
+                description: |-
+                  Additional metadata of the connection Secret, for example for a tool that copies the Secret
+                  to other namespaces.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations of the Secret.
+                    type: object
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Labels of the Secret.
+                    type: object
+                type: object
               username:
                 description: |-
                   Name that the application authenticates with. ACLs refer to it as `user:<username>`.

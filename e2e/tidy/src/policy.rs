@@ -153,6 +153,7 @@ const PURE: &[Pure] = &[
             "serde_json",
             "serde_saphyr",
             "sha1",
+            "strsim",
             "thiserror",
         ],
     },

@@ -194,7 +194,8 @@ impl Desired {
             disruption: spec.disruption.clone(),
             rollout: spec.rollout.clone(),
             recovery: spec.recovery.clone(),
-            from_backup: spec.bootstrap.as_ref().and_then(|it| it.from_backup.clone()),
+            from_backup: (spec.bootstrap.as_ref())
+                .and_then(|it| Some(it.from_backup.as_ref()?.with_defaults(spec.backup.as_ref()))),
             standby: standby.unwrap_or_default(),
             mode: spec.maintenance.mode(),
             fenced: Some(spec.maintenance.fenced.clone()).filter(|pod| !pod.is_empty()),

@@ -314,9 +314,9 @@ fn server_problem(server: &Server, source: Source) -> Option<String> {
 
 fn needs_attention(condition: &Condition) -> bool {
     use ConditionType::{Degraded, Progressing, RecoveryRequired, Stalled, UpdateAvailable};
-    let ignored = ConditionType::BootstrapIgnored;
+    let (ignored, warning) = (ConditionType::BootstrapIgnored, ConditionType::SpecWarning);
     let normally_false =
-        [Degraded, Progressing, RecoveryRequired, Stalled, UpdateAvailable, ignored];
+        [Degraded, Progressing, RecoveryRequired, Stalled, UpdateAvailable, ignored, warning];
     let is_normally_false = normally_false.iter().any(|type_| type_.as_str() == condition.type_);
     condition.status != if is_normally_false { "False" } else { "True" }
 }

@@ -3,10 +3,8 @@
 #![expect(unreachable_pub, reason = "the derive copies each struct into a function")]
 
 mod auth;
-mod backup_store;
 mod config;
 mod disruption;
-mod from_backup;
 mod image;
 mod leader_transfer;
 mod maintenance;
@@ -19,9 +17,13 @@ mod storage;
 mod tls;
 mod zones;
 
-mod bootstrap;
+mod backup_store;
 
 mod backup;
+
+mod from_backup;
+
+mod bootstrap;
 
 use std::collections::BTreeMap;
 
@@ -35,7 +37,9 @@ use tls::TLS_CONFIG_RULE;
 pub use super::tls_mode::{ClientTlsMode, QuorumTlsMode};
 pub use auth::Auth;
 pub use backup::{Backup, BackupPods, Retention};
-pub use backup_store::{AzureStore, BackupStore, GcsStore, S3Store, VolumeStore, WorkloadIdentity};
+pub use backup_store::{
+    AzureStore, BackupStore, GcsStore, S3Store, Variable, VolumeStore, WorkloadIdentity,
+};
 pub use bootstrap::{
     Bootstrap, FromZooKeeper, SourceSasl, SourceServer, SourceStatefulSet, SourceTls,
 };
@@ -51,7 +55,9 @@ pub use recovery::Recovery;
 pub use rollout::Rollout;
 pub use services::{ClientService, ExternalTrafficPolicy, ServiceType, Services};
 pub use storage::{Claim, DataVolume, Storage, WhenScaled};
-pub use tls::{CertManager, ClientAuth, ClientTls, IssuerRef, QuorumTls, TLS_CONFIG_KEYS, Tls};
+pub use tls::{
+    CertManager, ClientAuth, ClientTls, IssuerRef, KeyType, QuorumTls, TLS_CONFIG_KEYS, Tls,
+};
 pub use zones::{Zone, ZoneFailurePolicy, ZoneState};
 
 /// The desired state of an ensemble of ZooKeeper-compatible servers.
