@@ -38,6 +38,7 @@ missing_for() { # STAGE: prints what the stage needs and does not have
     kazoo) needs=(python3 g++ krb5kdc kadmin.local kinit krb5-config) ;;
     interop | interop_long)
       needs=(javac mvn python3 promtool curl ss faketime g++ krb5kdc kadmin.local kinit krb5-config chromium)
+      [[ $1 = interop ]] || needs+=(root seaweedfs)
       ;;
   esac
   for need in "${needs[@]}"; do
@@ -186,7 +187,9 @@ stage_backup() { # restore a deleted subtree from S3, and move in from Apache Zo
   test_backups_in_lab --test-threads=2
 }
 stage_backup_long() { # schedules, a deleted namespace, faults during backups, and a standby of another ensemble
-  test_backups_in_lab --ignored --test-threads=2
+  test_backups_in_lab --ignored --test-threads=2 --skip backup::zone_loss
+  # This test powers off a zone, so it runs alone.
+  test_in_lab operator backup::zone_loss --ignored --nocapture
 }
 stage_cluster() { # rolling restart, zone loss, a bad image and a DNS outage, with the operator installed by Helm
   test_in_lab cluster --test-threads=1 --nocapture
