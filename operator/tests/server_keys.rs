@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use planner::crd::spec::OWNED_CONFIG_KEYS;
 use planner::server_keys::{Complaint, complaint};
 use zab_server::config::{Config, key_table};
 
@@ -86,7 +87,8 @@ fn planner_has_the_keys_of_the_server() {
 fn planner_objects_only_to_settings_that_the_server_objects_to() {
     let values =
         ["", "x", "-1", "0", "1", "+7", "010", "0x400", "4M", "99999999999", "TRUE", "yes", "no"];
-    for key in table().keys() {
+    let mut differences = Vec::new();
+    for key in table().keys().filter(|key| !OWNED_CONFIG_KEYS.contains(&key.as_str())) {
         let key = &if key.ends_with('.') { format!("{key}other") } else { key.clone() };
         for value in values {
             let warnings = warnings(key, value);
@@ -96,7 +98,8 @@ fn planner_objects_only_to_settings_that_the_server_objects_to() {
                 Some(Complaint::Misspelled(_) | Complaint::Unknown(_)) => false,
                 None => !warnings.as_ref().is_some_and(|it| it.contains("unknown key")),
             };
-            assert!(agrees, "{key}={value}: {:?}, but {warnings:?}", complaint(key, value));
+            differences.extend((!agrees).then(|| (format!("{key}={value}"), warnings)));
         }
     }
+    assert_eq!(differences, []);
 }
