@@ -89,6 +89,12 @@ impl Spool {
 fn encode(mut encoder: impl Encoder, files: &Maintenance, sender: &Sender<Next>) -> io::Result<()> {
     let mut file: Option<SpoolFile> = None;
     loop {
+        if file.as_ref().map_or(Ok(false), SpoolFile::must_be_freed).map_err(io::Error::other)? {
+            return Err(io::Error::other(
+                "the snapshot is read too slowly, and the log needs its space on the data volume; \
+                 enlarge the volume",
+            ));
+        }
         let pressure = encoder.memory_pressure();
         match sender.try_reserve() {
             Ok(permit) => {
@@ -192,6 +198,17 @@ mod tests {
         wait_until_released(&tree).await;
         assert_eq!(disk.list(Dir::Data).unwrap(), names);
         assert!(read(spool).await.unwrap() == whole);
+    }
+
+    #[tokio::test]
+    async fn file_is_freed_when_the_log_needs_its_space() {
+        let disk = CrashDisk::default();
+        let (tree, _, spool) = start(&disk);
+        tree.set_memory_pressure(MemoryPressure::High);
+        wait_until_released(&tree).await;
+        disk.set_free_bytes(Some(1 << 20));
+        let error = read(spool).await.unwrap_err().to_string();
+        assert!(error.contains("the log needs its space"), "{error}");
     }
 
     #[tokio::test]

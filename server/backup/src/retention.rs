@@ -154,7 +154,10 @@ fn newest_backups<'a>(
             || !newest_first().any(|it| it.position == backup.position && it.time_ms <= future_ms)
     };
     let mut kept = Vec::from_iter(newest_first().take(count));
-    kept.extend(newest_first().filter(counts).take(count));
+    // A backup of a discarded history must not take the place of one that the ensemble continued.
+    let order = catalog.order();
+    let is_live = |backup: &&Backup| !order.is_discarded(&backup.timeline);
+    kept.extend(newest_first().filter(counts).filter(is_live).take(count));
     kept.extend(ranges.last().and_then(|range| range.backups.last()));
     for range in catalog.maybe_newer(ranges) {
         kept.extend(newest_first().filter(|it| it.timeline == range.timeline).take(count.max(1)));

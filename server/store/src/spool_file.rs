@@ -19,6 +19,7 @@ pub struct SpoolFile {
     file: PacedFile,
     /// The space that must stay free, because the server stops if its log cannot grow.
     reserved_bytes: u64,
+    is_empty: bool,
     read_bytes: u64,
 }
 
@@ -38,7 +39,7 @@ impl SpoolFile {
         let name = Source::Own.temporary_name(unused);
         let file = PacedFile::new(files.create(Dir::Data, &name)?);
         files.remove(Dir::Data, &name)?;
-        Ok(Self { files, file, reserved_bytes, read_bytes: 0 })
+        Ok(Self { files, file, reserved_bytes, is_empty: true, read_bytes: 0 })
     }
 
     /// Whether the volume has more free space than the log and the next snapshot need.
@@ -49,11 +50,21 @@ impl SpoolFile {
         Ok(self.files.free_bytes(Dir::Data)?.is_none_or(|free| free > self.reserved_bytes))
     }
 
+    /// Whether the file holds space that the log needs soon, because half of the reserve is used.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn must_be_freed(&self) -> Result<bool> {
+        let is_short = |free| free < self.reserved_bytes / 2;
+        Ok(!self.is_empty && self.files.free_bytes(Dir::Data)?.is_some_and(is_short))
+    }
+
     /// Appends `bytes`.
     ///
     /// # Errors
     /// If the disk fails. The contents of the file are then unknown.
     pub fn append(&mut self, bytes: &[u8]) -> Result<()> {
+        self.is_empty = false;
         self.file.append(bytes)
     }
 

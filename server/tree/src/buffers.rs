@@ -2,7 +2,7 @@
 //! memory.
 //!
 //! The allocator keeps blocks of one size together, and cannot use their memory for another size
-//! while one of them is in use. Freeing nine values of ten at random would therefore return nothing.
+//! while one of them is in use. Freeing nine values of ten at random would then return nothing.
 //! Buffers of one size are instead freed in the reverse order of their allocation: the contents of
 //! the newest one move into a released one, and the newest one is freed.
 //!

@@ -199,8 +199,8 @@ impl DataTree {
         self.last_zxid = self.last_zxid.max(zxid);
     }
 
-    /// Returns an estimate of the memory that the znodes, ACLs and sessions take. It depends only on
-    /// them, and excludes the [`retained_bytes`](Self::retained_bytes).
+    /// Returns an estimate of the memory that the znodes, ACLs and sessions take. It depends only
+    /// on them, and excludes the [`retained_bytes`](Self::retained_bytes).
     #[must_use]
     pub fn memory_bytes(&self) -> u64 {
         self.nodes.memory_bytes()

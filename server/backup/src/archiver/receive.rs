@@ -79,9 +79,10 @@ async fn open(session: &Session<'_>) -> Result<Option<Transactions>> {
 async fn follow(session: &Session<'_>, is_last: bool, backoff: &mut Backoff) -> Result<Next> {
     let Some(mut stream) = open(session).await? else { return Ok(Next::End) };
     let (connected, mut has_caught_up) = (Instant::now(), false);
+    let mut patience = PATIENCE;
     loop {
         let replacement = async {
-            tokio::time::sleep(PATIENCE).await;
+            tokio::time::sleep(patience).await;
             open(session).await
         };
         let event = tokio::select! {
@@ -92,7 +93,8 @@ async fn follow(session: &Session<'_>, is_last: bool, backoff: &mut Backoff) -> 
                 let Some(replacement) = replacement? else { return Ok(Next::End) };
                 let (silent, next) = (&stream.server.address, &replacement.server.address);
                 tracing::warn!(silent, next, "replacing the stream of a silent server");
-                (stream, has_caught_up) = (replacement, false);
+                // A large transaction on a slow link looks like silence too.
+                (stream, has_caught_up, patience) = (replacement, false, patience * 2);
                 continue;
             }
         };
@@ -124,6 +126,6 @@ async fn follow(session: &Session<'_>, is_last: bool, backoff: &mut Backoff) -> 
             }
         }
         session.context.monitor.succeeded(Operation::Source);
-        *backoff = Backoff::REQUEST;
+        (*backoff, patience) = (Backoff::REQUEST, PATIENCE);
     }
 }

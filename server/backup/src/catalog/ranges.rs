@@ -109,8 +109,8 @@ impl Catalog {
             let logged_ms = segments.first().map_or(i64::MAX, |it| it.complete_until_ms);
             let from = Point { zxid: first.position.zxid, time_ms: first.time_ms.min(logged_ms) };
             let at_end = backups.iter().filter(|backup| backup.position.zxid == end);
-            let times = at_end.map(|backup| backup.time_ms).chain(archived_ms);
-            let to = Point { zxid: end, time_ms: times.fold(from.time_ms, i64::max) };
+            let to_ms = archived_ms.or(at_end.map(|backup| backup.time_ms).max());
+            let to = Point { zxid: end, time_ms: to_ms.unwrap_or(i64::MIN).max(from.time_ms) };
             let is_continuous = archived_ms.is_some();
             ranges.push(Range { timeline, from, to, backups, segments, is_continuous });
         }

@@ -81,6 +81,8 @@ impl Source {
             let mut limit = ROLE_WAIT;
             loop {
                 match self.round(target, limit).await {
+                    // A server that was too slow for this round may still have the log.
+                    Err(Error::Purged(_)) => sleep(ROUND_PAUSE).await,
                     Err(error) if !is_answer(&error) => sleep(ROUND_PAUSE).await,
                     result => return result,
                 }

@@ -87,6 +87,13 @@ fn backup_that_is_ahead_of_a_running_archiver_leaves_no_gap() {
 }
 
 #[test]
+fn backup_from_the_future_does_not_extend_the_log() {
+    let mut catalog = timeline(&[10, 20], &[10, 20]);
+    change(&mut catalog, 20, |backup| backup.time_ms = minutes(2000));
+    assert_eq!(catalog.ranges()[0].to.time_ms, minutes(20));
+}
+
+#[test]
 fn idle_marker_extends_the_range_in_time() {
     let mut catalog = timeline(&[10], &[10, 20]);
     assert!(refusal(&catalog, Target::Time(minutes(21))).contains("no range contains"));

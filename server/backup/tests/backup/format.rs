@@ -1,7 +1,7 @@
 //! Archives of format 1, which every release must read. Never change their files.
 //!
-//! `zab backup run` and `zab backup create` wrote each while a client created `/before` ahead of the
-//! first backup, `/between` ahead of the second, and `/after` after it.
+//! `zab backup run` and `zab backup create` wrote each while a client created `/before` ahead of
+//! the first backup, `/between` ahead of the second, and `/after` after it.
 
 use std::path::Path;
 

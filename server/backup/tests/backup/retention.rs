@@ -179,3 +179,13 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn backups_of_a_discarded_history_do_not_count_as_the_newest() {
+    let catalog = with_timeline(timeline(&[80, 90], &[]), &[10, 20], &[]);
+    let mut catalog = with_timeline(catalog, &[30], &[]);
+    let discarded = [(crate::model::id(80), Zxid(90))];
+    change(&mut catalog, 30, |backup| backup.follows = Some(discarded.into()));
+    let (kept, _) = contents(&pruned(&catalog, policy(None, Some(3)), minutes(100)));
+    assert!([10, 20, 30].iter().all(|zxid| kept.contains(zxid)), "{kept:?}");
+}
