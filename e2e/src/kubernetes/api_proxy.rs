@@ -327,10 +327,11 @@ pub async fn send(
     Ok(sender.send_request(request).await?)
 }
 
-/// Whether the request is a GET that is neither a watch nor a read of the Lease.
+/// Whether the request is a GET that is neither a watch nor a poll of the Lease or a Secret.
 fn is_counted_read(head: &Parts) -> bool {
     let watches = head.uri.query().is_some_and(|query| query.contains("watch="));
-    head.method == Method::GET && !watches && !head.uri.path().contains("/leases")
+    let polls = ["/leases", "/secrets/"].iter().any(|kind| head.uri.path().contains(kind));
+    head.method == Method::GET && !watches && !polls
 }
 
 /// Returns the method and resource of a request, such as `PATCH statefulsets` or `POST

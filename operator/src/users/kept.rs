@@ -3,10 +3,12 @@
 //! A connection Secret is deleted with its `ZabUser`, also when the CRDs or all manifests are
 //! deleted by mistake. Each copy names the `ZabCluster` that it was written for. A copy is dropped
 //! when its `ZabUser` is deleted while that `ZabCluster` exists, because that revokes the password.
-//! A copy from an earlier `ZabCluster` goes to the next `ZabUser` with the same username.
+//! A copy from an earlier `ZabCluster` goes to the next `ZabUser` with the same username, if that
+//! is created within a week of the new `ZabCluster`.
 
 use std::collections::BTreeMap;
 
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use kube::api::{ListParams, ObjectMeta, Patch, PatchParams, PostParams};
@@ -21,6 +23,10 @@ use serde_json::{Value, json};
 use super::observe::{self, User, value};
 use crate::api_server::{RequestError, with_timeout};
 use crate::write_window::WriteWindow;
+
+/// How long a recreated `ZabCluster` waits for its users. A user that is still missing was retired,
+/// and a later user with its name must not get its password.
+const CLAIM_PERIOD: SignedDuration = SignedDuration::from_hours(7 * 24);
 
 /// The copy of one password. It is stored as JSON, with the username as its key.
 #[derive(Clone)]
@@ -87,6 +93,9 @@ impl<'a> KeptPasswords<'a> {
         let entries = secret.iter().flatten().flat_map(|it| it.data.iter().flatten());
         let copies =
             entries.filter_map(|(key, it)| Some((key.clone(), KeptPassword::parse(&it.0)?)));
+        let created = cluster.creation_timestamp();
+        let is_new = created.is_none_or(|it| Timestamp::now().duration_since(it.0) < CLAIM_PERIOD);
+        let copies = copies.filter(|(_, it)| is_new || cluster.uid().as_ref() == Some(&it.cluster));
         Ok(Self { client, cluster, copies: copies.collect(), secret })
     }
 

@@ -101,6 +101,13 @@ impl FakeApiServer {
         requests.into_iter().filter(|request| !request.contains("/leases")).collect()
     }
 
+    /// As [`Self::requests`], without the reads of Secrets, which the operator has to poll.
+    pub(crate) fn requests_except_polls(&self) -> Vec<String> {
+        let is_poll =
+            |request: &String| request.starts_with("GET ") && request.contains("/secrets/");
+        self.requests().into_iter().filter(|request| !is_poll(request)).collect()
+    }
+
     /// Subscribes to future writes.
     pub(crate) fn writes(&self) -> watch::Receiver<usize> {
         self.writes.subscribe()
@@ -170,7 +177,7 @@ impl Store {
     }
 
     /// Handles one request, and returns the status code and body.
-    fn respond(&mut self, method: &str, uri: &Uri, kind: &str, body: Value) -> (u16, Value) {
+    fn respond(&mut self, method: &str, uri: &Uri, kind: &str, mut body: Value) -> (u16, Value) {
         let (path, query) = (uri.path(), uri.query().unwrap_or_default());
         if self.forbidden == Some(format!("{method} {path}")) {
             return (403, Value::Null);
@@ -213,6 +220,9 @@ impl Store {
             }
             ("PATCH", _, live) => {
                 let mut object = live.unwrap_or_else(|| json!({ "metadata": {} }));
+                if kind != "application/merge-patch+json" {
+                    keep_other_owners(&object, &mut body);
+                }
                 merge(&mut object, body);
                 (200, self.put(&object_path, object))
             }
@@ -257,6 +267,16 @@ fn apply_status(live: &mut Value, body: &Value, is_backup_part: bool) {
         merge(&mut live["status"], json!({ "backup": backup }));
     }
     live["status"]["conditions"] = json!(all);
+}
+
+/// Adds the owners of `live` that `patch` lacks, as a strategic merge and an apply keep them.
+fn keep_other_owners(live: &Value, patch: &mut Value) {
+    let Some(Value::Array(owners)) = patch.pointer_mut("/metadata/ownerReferences") else { return };
+    for owner in live["metadata"]["ownerReferences"].as_array().into_iter().flatten() {
+        if owners.iter().all(|it| it["uid"] != owner["uid"]) {
+            owners.push(owner.clone());
+        }
+    }
 }
 
 /// Applies a JSON merge patch: lists are replaced, and null removes a field.

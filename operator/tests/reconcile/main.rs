@@ -40,7 +40,7 @@ async fn steady_state_makes_no_api_requests() {
     let mut requests = api_server.requests();
     for _ in 0..RECONCILES_MAX {
         reconcile_once(&mut operator, &api_server).await;
-        requests = api_server.requests();
+        requests = api_server.requests_except_polls();
         if requests.is_empty() {
             break;
         }
@@ -51,7 +51,7 @@ async fn steady_state_makes_no_api_requests() {
     for _ in 0..20 {
         reconcile_once(&mut operator, &api_server).await;
     }
-    assert_eq!(api_server.requests(), Vec::<String>::new());
+    assert_eq!(api_server.requests_except_polls(), Vec::<String>::new());
     // After a watch reports a change, the operator reads again but writes nothing.
     operator.cache.invalidate(&(NAMESPACE.to_owned(), "x".to_owned()));
     reconcile_once(&mut operator, &api_server).await;
@@ -74,13 +74,13 @@ async fn password_change_in_steady_state_updates_the_digest_without_a_watch() {
     secret["stringData"] = json!({ "password": "changed" });
     api_server.create(SECRET, secret);
     let stored = || password::digests(&api_server.get(SECRET)).stored;
-    reconcile_once(&mut operator, &api_server).await;
+    let watched: ZabCluster = serde_json::from_value(api_server.get(RESOURCE)).unwrap();
+    reconcile(&operator, &watched).await.unwrap();
     assert_ne!(
         stored(),
         Some(password::digest("changed")),
         "the Secret was read before its check was due"
     );
-    operator.start -= Duration::from_secs(300);
     reconcile_once(&mut operator, &api_server).await;
     assert_eq!(stored(), Some(password::digest("changed")));
 }
@@ -226,7 +226,7 @@ async fn unreadable_connection_secret_is_reported_and_keeps_the_steady_state() {
     let mut operator = operator(&client, &guard);
     for _ in 0..RECONCILES_MAX {
         reconcile_once(&mut operator, &api_server).await;
-        if api_server.requests().is_empty() {
+        if api_server.requests_except_polls().is_empty() {
             assert!(api_server.event_reasons().contains(&"ConnectionSecretFailed".to_owned()));
             return;
         }

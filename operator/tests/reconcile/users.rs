@@ -289,6 +289,18 @@ async fn users_that_are_deleted_with_their_cluster_get_their_passwords_back() {
 }
 
 #[tokio::test]
+async fn password_of_a_user_that_was_not_recreated_within_a_week_is_dropped() {
+    let fixture = Fixture::start(json!({})).await;
+    fixture.apply_user("a", json!({})).await;
+    let first = fixture.password("a");
+    fixture.delete_user("a").await;
+    fixture.recreate_cluster().await;
+    fixture.edit(CLUSTER, |it| it["metadata"]["creationTimestamp"] = json!("2020-01-01T00:00:00Z"));
+    fixture.apply_user("a", json!({})).await;
+    assert!(!fixture.accepts("a", &first).await);
+}
+
+#[tokio::test]
 async fn user_is_provisioned_although_its_password_cannot_be_kept() {
     let fixture = Fixture::start(json!({})).await;
     fixture.api_server.create(KEPT, json!({ "stringData": { "a": "foreign" } }));

@@ -21,6 +21,7 @@ fn objects_restored_with_kubectl_create_are_adopted_and_scaled() {
         write_marker(kubectl)?;
         let mut backup = objects()?;
         fixture.delete(NAME)?;
+        kubectl.run(&["delete", "secret", &format!("{NAME}-super")])?;
 
         for object in backup["items"].as_array_mut().context("no list of objects")? {
             let metadata = object["metadata"].as_object_mut().context("no metadata")?;
@@ -38,8 +39,9 @@ fn objects_restored_with_kubectl_create_are_adopted_and_scaled() {
         ensure!(zab["status"]["replicas"] == 3, "{zab}");
         ensure!(has_marker(kubectl)?, "the marker znode was lost");
         for object in objects()?["items"].as_array().context("no list of objects")? {
-            let owner: &Value = &object["metadata"]["ownerReferences"][0]["uid"];
-            ensure!(*owner == zab["metadata"]["uid"], "{} is not adopted", object["metadata"]);
+            let mut owners = object["metadata"]["ownerReferences"].as_array().into_iter().flatten();
+            let is_cluster = |owner: &Value| owner["uid"] == zab["metadata"]["uid"];
+            ensure!(owners.any(is_cluster), "{} is not adopted", object["metadata"]);
         }
         Ok(())
     });
