@@ -98,12 +98,9 @@ pub fn uninstall_operator() -> anyhow::Result<()> {
     let kinds = "validatingadmissionpolicies,validatingadmissionpolicybindings";
     let policies = kubectl.run(&["get", kinds, "--output=name"])?;
     for policy in policies.lines().filter(|name| name.ends_with(".zab.dev")) {
-        kubectl.run(&[
-            "patch",
-            policy,
-            "--type=merge",
-            r#"-p={"metadata":{"finalizers":null}}"#,
-        ])?;
+        // Another test may have removed the policy. After any other failure, `delete` times out.
+        let patch = r#"--patch={"metadata":{"finalizers":null}}"#;
+        drop(kubectl.run(&["patch", policy, "--type=merge", patch]));
         kubectl.run(&["delete", policy, "--ignore-not-found"])?;
     }
     Ok(())
