@@ -39,8 +39,8 @@ pub fn job(
     let template = revision.pod_template(&desired.name, &member.zone);
     let (pod, server) = (&template["spec"], &template["spec"]["containers"][0]);
     let volume = |claim: Value| {
-        let template = json!({ "spec": claim["spec"] });
-        json!({ "name": claim["metadata"]["name"], "ephemeral": { "volumeClaimTemplate": template } })
+        let ephemeral = json!({ "volumeClaimTemplate": { "spec": claim["spec"] } });
+        json!({ "name": claim["metadata"]["name"], "ephemeral": ephemeral })
     };
     let claims = stateful_set::claims(&Default::default(), storage);
     let volumes: Vec<Value> = claims.iter().map(|claim| volume(json!(claim))).collect();
