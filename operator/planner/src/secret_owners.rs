@@ -36,7 +36,8 @@ fn add_volumes(secret: &Value, inventory: &Inventory) -> Option<Step> {
     let missing: Vec<Value> = volumes
         .filter(|(_, it)| !it.terminating && owners.iter().all(|owner| owner["uid"] != it.uid))
         .map(|(name, it)| {
-            json!({ "apiVersion": "v1", "kind": "PersistentVolumeClaim", "name": name, "uid": it.uid })
+            let kind = "PersistentVolumeClaim";
+            json!({ "apiVersion": "v1", "kind": kind, "name": name, "uid": it.uid })
         })
         .collect();
     let key = ObjectKey { kind: Kind::Secret, name: metadata["name"].as_str()?.to_owned() };

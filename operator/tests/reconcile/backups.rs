@@ -64,7 +64,12 @@ impl Fixture {
     }
 
     fn add_pod(&self, workload: &str, status: Value) {
-        let mut pod = self.api_server.get(workload)["spec"]["template"].take();
+        let mut workload = self.api_server.get(workload);
+        let mut pod = workload["spec"]["template"].take();
+        pod["metadata"]["ownerReferences"] = json!([{
+            "apiVersion": "batch/v1", "kind": "Job", "name": "backup",
+            "uid": workload["metadata"]["uid"],
+        }]);
         pod["status"] = status;
         self.api_server.create(&format!("{CORE}/pods/backup"), pod);
     }

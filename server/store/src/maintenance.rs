@@ -53,7 +53,7 @@ pub struct SnapshotWriter {
     pub(crate) generation: u64,
     pub(crate) zxid: Zxid,
     /// The tree, until `writing` takes it. A second reference would retain what is written.
-    pub(crate) tree: Option<FrozenTree>,
+    pub(crate) tree: Option<Box<FrozenTree>>,
     pub(crate) compression: Compression,
     /// The rest of the log file that was closed for this snapshot. The first step releases it.
     pub(crate) unused_log_space: Option<UnusedSpace>,
@@ -130,7 +130,7 @@ impl SnapshotWriter {
                 let guard = self.history_generation.lock();
                 purge_if_low_on_space(&self.files)?;
                 drop(guard);
-                let tree = self.tree.take().expect("no step follows a failed one");
+                let tree = *self.tree.take().expect("no step follows a failed one");
                 let writing =
                     PendingSnapshot::begin(&self.files, Source::Own, zxid, tree, self.compression)?;
                 self.writing.insert(Box::new(writing))

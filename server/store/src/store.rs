@@ -437,7 +437,7 @@ impl Store {
                 history_generation: store.history_generation.clone(),
                 generation,
                 zxid: Zxid(tree.last_zxid()),
-                tree: Some(tree),
+                tree: Some(Box::new(tree)),
                 compression: store.compression,
                 unused_log_space,
                 writing: None,

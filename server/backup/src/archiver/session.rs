@@ -111,18 +111,16 @@ impl<'a> Session<'a> {
         self.catalog.borrow().ensemble.clone()
     }
 
-    /// Records that all transactions up to a server's time are received. A time in the future is
-    /// cut, or the archive would claim to be complete until then.
+    /// Records that all transactions up to a server's time are received.
     pub(super) fn received_until(&self, time_ms: i64, now_ms: i64) {
-        let limit_ms = now_ms + CLOCK_SKEW_MS;
-        if time_ms > limit_ms && !self.has_seen_future.replace(true) {
+        if time_ms > now_ms + CLOCK_SKEW_MS && !self.has_seen_future.replace(true) {
             let time = time::format(time_ms);
             tracing::warn!(
                 time,
                 "a server's clock is ahead of this host's; synchronize the clocks"
             );
         }
-        self.received_until_ms.update(|it| it.max(time_ms).min(limit_ms));
+        self.received_until_ms.update(|before_ms| advance(before_ms, time_ms, now_ms));
     }
 
     pub(super) fn is_buffer_full(&self) -> bool {
@@ -138,5 +136,24 @@ impl<'a> Session<'a> {
     pub(super) fn publish_buffer(&self) {
         let bytes = self.buffer.borrow().payload_bytes() + self.uploading_bytes.get();
         self.context.monitor.update(|status| status.buffered_bytes = bytes);
+    }
+}
+
+/// Returns the time until which the archive is complete. This host's time replaces a server's time
+/// in the future, or the archive would claim writes that have not happened yet.
+fn advance(before_ms: i64, time_ms: i64, now_ms: i64) -> i64 {
+    let limit_ms = now_ms + CLOCK_SKEW_MS;
+    before_ms.max(if time_ms > limit_ms { now_ms } else { time_ms }).min(limit_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_in_the_future_completes_the_archive_only_until_now() {
+        assert_eq!(advance(1000, 2000 + time::HOUR_MS, 2000), 2000);
+        assert_eq!(advance(1000, 1500, 2000), 1500);
+        assert_eq!(advance(1000, 500, 2000), 1000);
     }
 }
