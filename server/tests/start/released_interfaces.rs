@@ -215,6 +215,8 @@ fn observe(role: &str, id: u64) -> BTreeSet<String> {
         // Indented lines list clients.
         let keys = response.lines().filter(|line| !line.starts_with(' '));
         let keys = keys.filter_map(|line| line.split_once(['\t', '=', ':']));
+        // The headings of `dump` have counts and times.
+        let keys = keys.filter(|(key, _)| word != "dump" || !key.contains(char::is_numeric));
         lines.extend(keys.map(|(key, _)| format!("word {word} {key}")));
     }
     lines.into_iter().map(|line| format!("{role} {line}")).collect()

@@ -11,7 +11,11 @@ use serde_json::{Value, json};
 use crate::fixture::{Fixture, RELEASES};
 
 fn healthy_fixtures() -> impl Iterator<Item = Fixture> {
-    RELEASES.into_iter().flat_map(|it| ["zoned", "single"].map(|name| Fixture::load(it, name)))
+    healthy_fixtures_of(&RELEASES)
+}
+
+fn healthy_fixtures_of(releases: &[&str]) -> impl Iterator<Item = Fixture> {
+    releases.iter().flat_map(|it| ["zoned", "single"].map(|name| Fixture::load(it, name)))
 }
 
 fn running_revision(fixture: &Fixture) -> String {
@@ -159,8 +163,10 @@ fn pod_defaults_never_reach_an_ensemble_of_a_release() {
 
 #[test]
 fn requests_that_a_release_ignored_delete_and_restart_nothing() {
+    // Release 0.2.0 follows these requests.
+    let fixtures = healthy_fixtures_of(&["eb5989e", "5455eba"]);
     // Until an ensemble has bootstrapped, a class edit restarts the bootstrap in every release.
-    for mut fixture in healthy_fixtures().filter(|fixture| fixture.status().bootstrapped) {
+    for mut fixture in fixtures.filter(|fixture| fixture.status().bootstrapped) {
         fixture.cluster.spec.storage.data.claim.storage_class_name = Some("other".to_owned());
         for set in fixture.objects.iter_mut().filter(|it| it["kind"] == "StatefulSet") {
             let annotations = &mut set["spec"]["template"]["metadata"]["annotations"];
@@ -215,6 +221,8 @@ fn stored_members_and_revisions_are_written_back_byte_for_byte() {
 #[test]
 fn secrets_of_every_release_get_the_volumes_as_owners_once() {
     for mut fixture in healthy_fixtures() {
+        // The operator's inventory does not have the connection Secret.
+        fixture.objects.retain(|it| it["type"] != planner::connection::SECRET_TYPE);
         fixture.settle();
         let plan =
             |fixture: &Fixture| secret_owners::plan(&fixture.desired(), &fixture.inventory());
