@@ -38,7 +38,7 @@ const CONCURRENT_CREATES: usize = 32;
 fn one_operator_manages_many_ensembles() {
     let scratch = Scratch::new("fleet").unwrap();
     let background = Background::new().unwrap();
-    pods::serve_recorded_endpoints(&background).unwrap();
+    let _servers = pods::serve_recorded_endpoints(&background).unwrap();
     let api = ApiServer::start(scratch.path()).unwrap();
     let mut operator = start_operator(&api, scratch.path()).unwrap();
     println!(

@@ -12,6 +12,7 @@ use e2e::kubernetes::fixture::TIMEOUT;
 use e2e::local::ensemble::Ensemble;
 use e2e::local::server::Kind;
 use serde_json::{Value, json};
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::api_server::ApiServer;
 
@@ -23,8 +24,8 @@ fn address(id: u8) -> Ipv4Addr {
 }
 
 /// Records `/metrics` and `/status` from a real ensemble of three, and serves the recordings on the
-/// pod IPs.
-pub(crate) fn serve_recorded_endpoints(background: &Background) -> Result<()> {
+/// pod IPs. Their client ports lead to that ensemble, in which the operator looks for stored users.
+pub(crate) fn serve_recorded_endpoints(background: &Background) -> Result<Ensemble> {
     let mut ensemble = Ensemble::new("fleet-servers", &[Kind::Zab; 3])?;
     SERVERS.into_iter().try_for_each(|id| ensemble.start(id))?;
     ensemble.wait_until_healthy(&SERVERS, TIMEOUT)?;
@@ -33,11 +34,19 @@ pub(crate) fn serve_recorded_endpoints(background: &Background) -> Result<()> {
         for path in ["/metrics", "/status"] {
             router = router.route(path, get(ensemble.running(id)?.http_get(path)?.1));
         }
-        let listener = tokio::net::TcpListener::bind((address(id), 7000));
-        let listener = background.runtime().block_on(listener)?;
-        background.runtime().spawn(axum::serve(listener, router).into_future());
+        let bind = |port| background.runtime().block_on(TcpListener::bind((address(id), port)));
+        background.runtime().spawn(axum::serve(bind(7000)?, router).into_future());
+        background.runtime().spawn(forward(bind(2181)?, ensemble.address(id)));
     }
-    Ok(())
+    Ok(ensemble)
+}
+
+async fn forward(listener: TcpListener, server: String) -> Result<()> {
+    loop {
+        let (mut client, _) = listener.accept().await?;
+        let mut server = TcpStream::connect(&server).await?;
+        tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
+    }
 }
 
 /// Creates a `ZabCluster` with three voters, and then does the work of the StatefulSet controller
