@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube_core::cel::Validator;
+use kube_cel::Validator;
 use planner::crd::spec::OWNED_CONFIG_KEYS;
 use planner::crd::{
     ZabCluster, ZabObserverPool, chart_template, definition, definitions, missing_fields,

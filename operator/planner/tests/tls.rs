@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 
-use kube_core::cel::Validator;
+use kube_cel::Validator;
 use planner::crd::spec::{ClientAuth, TLS_CONFIG_KEYS};
 use planner::crd::{ZabCluster, definition};
 use planner::desired::{Desired, Settings};

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 
-use kube_core::cel::Validator;
+use kube_cel::Validator;
 use planner::crd::{ZabUser, user_definition};
 use planner::users::account::{Account, admit};
 use planner::users::acl::{self, Entry};
