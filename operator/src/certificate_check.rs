@@ -3,11 +3,11 @@
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
-use planner::certificates::{Authority, CertificateSecret, Leaf, Validity};
 use planner::crd::spec::KeyType;
 use planner::names::{
     CA_KEY, CA_PRIVATE_KEY, CERTIFICATE_KEY, CLIENT_CA_KEY, KEY_STORE_KEY, PRIVATE_KEY,
 };
+use planner::observed::certificates::{Authority, CertificateSecret, Leaf, Validity};
 use secrecy::{ExposeSecret as _, SecretSlice};
 use serde_json::json;
 use tls::{Certificate, Context, Settings};

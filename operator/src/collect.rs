@@ -17,18 +17,18 @@ use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, Client, Resource, ResourceExt};
 use planner::crd::status::StorageStatus;
 use planner::crd::{ZabClusterStatus, ZabObserverPool};
-use planner::desired::Desired;
-use planner::ensemble::Observer;
-use planner::inventory::{
+use planner::model::desired::Desired;
+use planner::model::ensemble::Observer;
+use planner::model::pool::DesiredPool;
+use planner::names;
+use planner::objects;
+use planner::observed::inventory::{
     Inventory, Kind, ObjectKey, Observed, ObservedServers, Pod, Pools, ReadError, StoredBootstrap,
     StoredMemberTable, StoredRevision, Volume, ensemble, former, parse,
 };
-use planner::names;
-use planner::objects;
-use planner::plan::from_backup::needs_job;
-use planner::plan::tls_stages::needs_certificates;
-use planner::pool::DesiredPool;
-use planner::server_report::ServerReport;
+use planner::observed::server_report::ServerReport;
+use planner::plan::bootstrap::from_backup::needs_job;
+use planner::plan::tls::tls_stages::needs_certificates;
 use serde_json::Value;
 
 use crate::api_server::with_timeout;

@@ -20,7 +20,7 @@ use kube::runtime::reflector::ObjectRef;
 use kube::runtime::{Controller, WatchStreamExt, watcher};
 use kube::{Api, Client, Resource, ResourceExt};
 use planner::crd::{ZabCluster, ZabObserverPool};
-use planner::desired::{Desired, Settings};
+use planner::model::desired::{Desired, Settings};
 use planner::names;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{Instrument, error, info, info_span, warn};

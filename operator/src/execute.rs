@@ -10,9 +10,9 @@ use kube::api::{
     DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions, PropagationPolicy,
 };
 use kube::{Api, Client};
-use planner::inventory::Kind;
 use planner::names::FIELD_MANAGER;
 use planner::objects::Object;
+use planner::observed::inventory::Kind;
 use planner::outcome::{Failure, FailureKind, Outcome};
 use planner::plan::step::{Leader, Restart, Step};
 use serde_json::{Value, json};

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use planner::inventory::Inventory;
+use planner::observed::inventory::Inventory;
 
 /// The namespace and name of a resource.
 pub type Key = (String, String);

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use anyhow::Context as _;
 use clap::{Parser, Subcommand, ValueEnum};
 use planner::crd;
-use planner::desired::Settings;
+use planner::model::desired::Settings;
 use tracing::warn;
 use tracing_subscriber::EnvFilter;
 use zab_operator::controller::{self, Options};

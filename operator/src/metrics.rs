@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use planner::crd::ZabClusterStatus;
 use planner::crd::status::{RolloutPhase, RolloutStatus, TlsStatus};
-use planner::reasons::ConditionType;
+use planner::model::reasons::ConditionType;
 use prometheus::{
     Gauge, GaugeVec, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
     Opts, Registry, TextEncoder,

@@ -11,12 +11,12 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::api::{DeleteParams, PostParams, Preconditions};
 use kube::runtime::{WatchStreamExt as _, watcher};
 use kube::{Api, ResourceExt as _};
-use planner::backup_pods;
 use planner::crd::ZabCluster;
-use planner::desired::Desired;
 use planner::events::{Event, EventType};
-use planner::network_policy::{self, Change};
-use planner::reasons::EventReason;
+use planner::model::desired::Desired;
+use planner::model::reasons::EventReason;
+use planner::objects::backup_pods;
+use planner::objects::network_policy::{self, Change};
 use tracing::{info, warn};
 
 use crate::api_server::{WRITE_TIMEOUT, within};

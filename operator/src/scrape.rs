@@ -7,7 +7,7 @@ use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::Bytes;
 use hyper_util::rt::TokioIo;
 use planner::names::ports;
-use planner::server_report::ServerReport;
+use planner::observed::server_report::ServerReport;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
-use planner::certificates::{CertificateSecret, bundle};
 use planner::crd::spec::KeyType;
+use planner::observed::certificates::{CertificateSecret, bundle};
 use planner::plan::step::Issue;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,

@@ -15,10 +15,10 @@ use axum::response::Response;
 use k8s_openapi::api::policy::v1::Eviction;
 use k8s_openapi::apimachinery::pkg::version::Info;
 use kube::{Client, Config};
-use planner::inventory::{Kind, ObjectKey};
+use planner::model::quorum::ServerId;
+use planner::observed::inventory::{Kind, ObjectKey};
 use planner::outcome::{FailureKind, Outcome};
 use planner::plan::step::{Restart, Step};
-use planner::quorum::ServerId;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use zab_operator::api_server;
@@ -259,11 +259,11 @@ async fn unanswered_read_does_not_affect_other_observations() {
         "metadata": { "name": "x", "namespace": "ns", "uid": "u", "generation": 1 },
     }))
     .unwrap();
-    let settings = planner::desired::Settings {
+    let settings = planner::model::desired::Settings {
         server_image_repository: "r".to_owned(),
         server_version: "1".to_owned(),
     };
-    let desired = planner::desired::Desired::read(&cluster, &settings);
+    let desired = planner::model::desired::Desired::read(&cluster, &settings);
     let inventory = collect(&client, &desired, Default::default()).await;
     assert!(inventory.voters.volumes.unwrap_err().contains("did not respond"));
     assert_eq!(inventory.bootstrap, Ok(None));

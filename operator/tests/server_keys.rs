@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 
 use planner::crd::spec::OWNED_CONFIG_KEYS;
-use planner::server_keys::{Complaint, complaint};
+use planner::model::server_keys::{Complaint, complaint};
 use zab_server::config::{Config, key_table};
 
-const TABLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/planner/src/server_keys.txt");
+const TABLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/planner/src/model/server_keys.txt");
 
 /// The server has no function that lists the keys of Apache ZooKeeper that it does not support.
 const UNSUPPORTED: &str = include_str!("../../server/src/config/unsupported_keys.rs");

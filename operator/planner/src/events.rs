@@ -9,10 +9,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use crate::crd::ZabClusterStatus;
 use crate::crd::status::{HaltCause, MemberStatus, RolloutPhase};
+use crate::model::reasons::{ConditionStatus, ConditionType, EventReason, Reason};
 use crate::outcome::{Failure, Outcome};
 use crate::plan::recovery::SURVIVOR_RESTART_REASON;
 use crate::plan::step::{LeaderTransfer, RESTORE_REPLICAS, Step};
-use crate::reasons::{ConditionStatus, ConditionType, EventReason, Reason};
 pub use event::{Event, EventType};
 use event::{normal, warning};
 

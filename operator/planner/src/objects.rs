@@ -1,30 +1,34 @@
 //! Builds Kubernetes objects from the desired state, with one file per kind.
 
+pub mod certificate;
 pub mod security_context;
 mod standby;
 
-pub mod certificate;
 pub mod config_map;
 pub mod disruption_budget;
 mod pod_defaults;
+
 pub mod pods;
 pub mod secret;
 pub mod service;
 pub mod stateful_set;
 
+pub mod backup_pods;
 pub mod volume_probe;
+
+pub mod network_policy;
 
 use std::collections::BTreeSet;
 
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::desired::Desired;
-use crate::drift;
-use crate::ensemble::{Ensemble, Member, Observer, ZoneName, pod_slots};
-use crate::inventory::{Kind, ObjectKey, ObjectVersion};
+use crate::model::desired::Desired;
+use crate::model::drift;
+use crate::model::ensemble::{Ensemble, Member, Observer, ZoneName, pod_slots};
+use crate::model::pool::DesiredPool;
 use crate::names;
-use crate::pool::DesiredPool;
+use crate::observed::inventory::{Kind, ObjectKey, ObjectVersion};
 
 /// An object to create or update, with every field that the operator wants to own.
 #[derive(Clone, Debug, PartialEq)]

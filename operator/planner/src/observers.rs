@@ -26,16 +26,16 @@ use std::collections::BTreeSet;
 use crate::crd::ZabObserverPool;
 use crate::crd::pool::PoolZone;
 use crate::crd::spec::Mode;
-use crate::desired::Desired;
-use crate::inventory::{Inventory, Kind, ObjectKey};
+use crate::model::desired::Desired;
+use crate::model::pool::DesiredPool;
+use crate::model::reasons::Reason;
+use crate::model::revision::{Revision, template_content, template_revision};
+use crate::model::standby_json::Directive;
 use crate::objects;
+use crate::observed::inventory::{Inventory, Kind, ObjectKey};
+use crate::observed::server::Server;
 use crate::plan::Report;
 use crate::plan::step::{PlanBuilder, Step, Wait};
-use crate::pool::DesiredPool;
-use crate::reasons::Reason;
-use crate::revision::{Revision, template_content, template_revision};
-use crate::server::Server;
-use crate::standby_json::Directive;
 use pool_state::PoolState;
 
 /// The plan for all observer pools of an ensemble.

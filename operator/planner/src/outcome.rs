@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use crate::inventory::Kind;
-use crate::memory::{LeaderRefusal, Memory};
+use crate::observed::inventory::Kind;
+use crate::observed::memory::{LeaderRefusal, Memory};
 use crate::plan::step::{RECORD_PROMOTION, Step};
 
 /// The results of executing a plan's steps.
@@ -113,8 +113,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::inventory::{Kind, ObjectKey, ObjectVersion};
     use crate::objects::Object;
+    use crate::observed::inventory::{Kind, ObjectKey, ObjectVersion};
 
     fn apply(kind: Kind) -> Step {
         let key = ObjectKey { kind, name: "x".to_owned() };

@@ -10,65 +10,29 @@ pub mod step;
 
 pub mod claim_annotations;
 pub mod membership;
+
 pub mod revisions;
-
-pub mod existing_volumes;
-mod from_backup_objects;
-pub mod rebuild_members;
-mod spec_check;
-pub mod standby_record;
-
-pub mod from_backup;
+pub mod secret_owners;
 
 pub mod bootstrap;
-
-pub mod certificate_rotation;
-pub mod certificate_source;
-pub mod tls_stages;
-
-pub mod certificates;
-
 pub mod tls;
 
 pub mod context;
 
 pub mod timing;
 
-pub mod halting;
-pub mod stalled;
-
-pub mod phase;
-
-pub mod restart_order;
 pub mod templates;
 
 pub mod recovery;
 
-pub mod promotion;
-pub mod restore;
-
 pub mod rollout;
 
-pub mod gates;
-pub mod volume_probe;
+pub mod storage;
 
-pub mod password;
-pub mod restart_requests;
-pub mod storage_class;
+pub mod members;
 
-pub mod volume_replacement;
-pub mod volumes;
-
-pub mod scaling;
-
-pub mod standby;
-
-pub mod directives;
-pub mod persisted_state;
 pub mod provision;
-pub mod restarting;
 
-pub mod leader_placement;
 pub mod maintenance;
 
 use std::collections::BTreeMap;
@@ -77,23 +41,27 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::crd::spec::Mode;
-use crate::desired::{Desired, SpecError};
-use crate::ensemble::Ensemble;
-use crate::inventory::Inventory;
-use crate::memory::{Age, LeaderRefusal, Memory};
+use crate::model::desired::{Desired, SpecError};
+use crate::model::ensemble::Ensemble;
+use crate::model::quorum::ServerId;
+use crate::model::reasons::Reason;
+use crate::model::standby_json::{Directive, Standby};
 use crate::objects::pods;
-use crate::quorum::ServerId;
-use crate::quorum_view::{self, LeaderView, QuorumView};
-use crate::reasons::Reason;
-use crate::server::Server;
-use crate::standby_json::{Directive, Standby};
+use crate::observed::inventory::Inventory;
+use crate::observed::memory::{Age, LeaderRefusal, Memory};
+use crate::observed::quorum_view::{self, LeaderView, QuorumView};
+use crate::observed::server::Server;
+use bootstrap::{existing_volumes, standby_record};
 use context::PlanContext;
+use members::{directives, leader_placement, persisted_state, promotion, scaling, standby};
 use membership::Membership;
 use provision::Provisioned;
-use revisions::LastGood;
-use rollout::RolloutState;
+use recovery::restore;
+use revisions::{LastGood, spec_check};
+use rollout::{RolloutState, password, phase, restart_requests, restarting, stalled};
 use step::{PlanBuilder, Step, Wait};
-use tls::TlsState;
+use storage::{volume_replacement, volumes};
+use tls::{TlsState, tls_stages};
 
 /// The requeue delay while a change is in progress or the ensemble is unhealthy.
 const REQUEUE_ACTIVE: Duration = Duration::from_secs(5);

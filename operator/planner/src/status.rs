@@ -1,6 +1,9 @@
 //! Builds the status of a `ZabCluster` from a plan and its outcome.
 
+pub mod stalls;
+
 mod conditions;
+
 mod from_backup;
 mod rollout;
 mod standby;
@@ -11,14 +14,16 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 use crate::crd::ZabClusterStatus;
 use crate::crd::status::{LeaderStatus, MemberStatus, Role, StorageStatus};
-use crate::inventory::Inventory;
-use crate::members_json::Fence;
+use crate::model::reasons::{ConditionType, Reason};
 use crate::names;
+use crate::observed::inventory::Inventory;
+use crate::observed::server::Server;
+use crate::observed::server_report::HoldReason;
 use crate::outcome::{Failure, Outcome};
-use crate::plan::{Plan, Report, rebuild_members, volume_replacement};
-use crate::reasons::{ConditionType, Reason};
-use crate::server::Server;
-use crate::server_report::HoldReason;
+use crate::plan::bootstrap::rebuild_members;
+use crate::plan::storage::volume_replacement;
+use crate::plan::{Plan, Report};
+use crate::stored::members_json::Fence;
 pub(crate) use conditions::finding::Finding;
 
 /// The maximum number of lines in `status.plan`.

@@ -10,9 +10,9 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use serde_json::{Value, json};
 
-use crate::deadlines::{self, CHECK_API_SERVER, RETRIES};
 use crate::events::{Event, EventType};
-use crate::reasons::{ConditionStatus, ConditionType, EventReason, Reason};
+use crate::model::deadlines::{self, CHECK_API_SERVER, RETRIES};
+use crate::model::reasons::{ConditionStatus, ConditionType, EventReason, Reason};
 
 /// Returns the event and the merge patch that report a resource as unparsable. The patch changes
 /// only `Ready` and `Stalled`. Returns `None` if the status already reports this, or if an operator

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use planner::reasons::{ConditionType, EventReason, Reason};
+use planner::model::reasons::{ConditionType, EventReason, Reason};
 
 /// Returns the names in backticks in the first column of the table under `heading`, on the
 /// reference page for conditions and events.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use planner::crd::ZabClusterStatus;
-use planner::inventory::{Inventory, Kind, ObjectKey, ObservedServers, Pools, parse};
+use planner::observed::inventory::{Inventory, Kind, ObjectKey, ObservedServers, Pools, parse};
 use serde_json::{Value, json};
 
 /// A restored claim may have no labels, and changes to it must still be detected.

@@ -4,8 +4,8 @@
 
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use planner::crd::{ZabCluster, ZabClusterStatus};
-use planner::desired::{Desired, Settings};
-use planner::network_policy::{Change, plan, plan_archiver};
+use planner::model::desired::{Desired, Settings};
+use planner::objects::network_policy::{Change, plan, plan_archiver};
 use serde_json::{Value, json};
 
 fn change(spec: Value, policies: &[&NetworkPolicy]) -> Option<Change> {

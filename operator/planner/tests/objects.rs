@@ -5,13 +5,13 @@
 use std::collections::BTreeMap;
 
 use planner::crd::{ZabCluster, ZabObserverPool};
-use planner::desired::{Desired, Settings};
-use planner::ensemble::Ensemble;
-use planner::inventory::BootstrapPermission;
-use planner::members_json::MemberTable;
+use planner::model::desired::{Desired, Settings};
+use planner::model::ensemble::Ensemble;
+use planner::model::pool::DesiredPool;
+use planner::model::revision::Revision;
 use planner::objects::{config_map, disruption_budget, pods, service, stateful_set};
-use planner::pool::DesiredPool;
-use planner::revision::Revision;
+use planner::observed::inventory::BootstrapPermission;
+use planner::stored::members_json::MemberTable;
 use serde_json::{Value, json};
 
 fn desired(spec: Value) -> Desired {

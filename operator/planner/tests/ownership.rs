@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use planner::ownership::{
+use planner::model::ownership::{
     CHALLENGE_INTERVAL, CHALLENGE_TIMEOUT, Contention, INITIAL_DELAY, Ownership, decide_ownership,
 };
 

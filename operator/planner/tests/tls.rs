@@ -5,10 +5,10 @@
 use kube_cel::Validator;
 use planner::crd::spec::{ClientAuth, TLS_CONFIG_KEYS};
 use planner::crd::{ZabCluster, definition};
-use planner::desired::{Desired, Settings};
+use planner::model::desired::{Desired, Settings};
+use planner::model::revision::Revision;
+use planner::model::tls::{CLIENT_ORDER, QuorumStage, Stage, is_reserved_key};
 use planner::objects::pods;
-use planner::revision::Revision;
-use planner::tls::{CLIENT_ORDER, QuorumStage, Stage, is_reserved_key};
 use serde_json::{Value, json};
 
 fn cluster(spec: Value) -> ZabCluster {

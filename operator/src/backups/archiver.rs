@@ -6,7 +6,6 @@ use std::time::Duration;
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::ResourceExt;
-use planner::backup_pods::archiver_name;
 use planner::backups::archive_status::BackupPart;
 use planner::backups::archiver::{self, Plan, Write};
 use planner::backups::reasons::{BackupReason, Finding};
@@ -14,6 +13,7 @@ use planner::backups::report::ArchiverReport;
 use planner::backups::source::Source;
 use planner::crd::ZabCluster;
 use planner::names::ports;
+use planner::objects::backup_pods::archiver_name;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 

@@ -15,8 +15,8 @@ use kube::runtime::controller::{self, Action, Config};
 use kube::runtime::reflector::ObjectRef;
 use kube::runtime::{Controller, watcher};
 use kube::{Api, ResourceExt};
-use planner::backup_pods::BACKUP_LABEL;
 use planner::crd::{ZabBackup, ZabBackupSchedule, ZabCluster};
+use planner::objects::backup_pods::BACKUP_LABEL;
 use tracing::{Instrument, info_span, warn};
 
 use super::reconcile::{Context, reconcile, reconcile_key};

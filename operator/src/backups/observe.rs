@@ -6,10 +6,10 @@ use k8s_openapi::api::core::v1::{ConfigMap, Event, Secret};
 use k8s_openapi::serde::de::DeserializeOwned;
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, Client, Resource, ResourceExt};
-use planner::backup_pods::BACKUP_LABEL;
 use planner::backups::source::{Observed, Superuser, proven_revision};
 use planner::crd::ZabCluster;
 use planner::names::{self, REVISION_KEY, USERNAME_KEY};
+use planner::objects::backup_pods::BACKUP_LABEL;
 use serde_json::{Value, json};
 
 use crate::api_server::{RequestError, with_timeout};

@@ -5,11 +5,11 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
-use planner::backup_pods::{BACKUP_LABEL, CONTAINER, archiver_on_claim};
-use planner::desired::Desired;
-use planner::inventory::from_backup::{Attempt, RestoreJob, RestorePod};
-use planner::inventory::{Observed, parse};
+use planner::model::desired::Desired;
 use planner::names;
+use planner::objects::backup_pods::{BACKUP_LABEL, CONTAINER, archiver_on_claim};
+use planner::observed::inventory::from_backup::{Attempt, RestoreJob, RestorePod};
+use planner::observed::inventory::{Observed, parse};
 use serde_json::json;
 
 use crate::api_server::{RequestError, with_timeout};

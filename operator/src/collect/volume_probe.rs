@@ -7,8 +7,8 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
-use planner::inventory::Observed;
-use planner::inventory::volume_probe::VolumeProbe;
+use planner::observed::inventory::Observed;
+use planner::observed::inventory::volume_probe::VolumeProbe;
 use serde_json::json;
 
 use crate::api_server::{RequestError, with_timeout};

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt};
-use planner::connection::{self, Endpoint, SecretOwner};
+use planner::model::connection::{self, Endpoint, SecretOwner};
 use planner::names::PASSWORD_KEY;
 use planner::users::account::Account;
 use planner::users::password::{self, CHANGE_ANNOTATION, Change, Published, Source};

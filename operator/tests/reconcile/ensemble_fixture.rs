@@ -8,7 +8,7 @@ use futures::future::LocalBoxFuture;
 use kube::Client;
 use kube::runtime::controller::Action;
 use planner::crd::ZabCluster;
-use planner::desired::Settings;
+use planner::model::desired::Settings;
 use serde_json::{Value, json};
 use zab_operator::error::Error;
 use zab_operator::events::EventRecorder;

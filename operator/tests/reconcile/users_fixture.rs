@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::api::DeleteParams;
 use kube::{Api, ResourceExt};
 use planner::crd::{ZabCluster, ZabUser};
-use planner::desired::{Desired, Settings};
+use planner::model::desired::{Desired, Settings};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::sync::oneshot;

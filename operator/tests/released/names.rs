@@ -8,7 +8,7 @@ use std::time::Duration;
 use planner::backups::reasons::BackupReason;
 use planner::crd::ZabClusterStatus;
 use planner::crd::status::RolloutStatus;
-use planner::reasons::{ConditionType, EventReason, Reason};
+use planner::model::reasons::{ConditionType, EventReason, Reason};
 use planner::users::reasons::UserReason;
 use serde_json::json;
 use zab_operator::metrics::Metrics;

@@ -6,8 +6,8 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Status;
 use kube::ResourceExt;
 use kube::api::AttachParams;
-use planner::backup_pods::{COMMAND, CONTAINER, archiver_selector};
 use planner::names;
+use planner::objects::backup_pods::{COMMAND, CONTAINER, archiver_selector};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 

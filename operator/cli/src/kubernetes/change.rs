@@ -6,7 +6,7 @@
 use anyhow::Result;
 use planner::crd::standby::StandbyPhase;
 use planner::crd::status::{MemberStatus, Role, RolloutPhase};
-use planner::reasons::{ConditionType, Reason};
+use planner::model::reasons::{ConditionType, Reason};
 use serde_json::{Value, json};
 
 use super::ensemble::Ensemble;
@@ -159,7 +159,7 @@ pub(super) fn fence(ensemble: &Ensemble, pod: &str) -> Result<Change> {
     let voters = usize::try_from(ensemble.status.replicas).unwrap_or_default();
     let others = ensemble.status.members.iter().filter(|member| member.pod != pod);
     let left = others.filter(|it| it.synced && it.role != Role::Observer).count();
-    let needed = planner::quorum::majority(voters);
+    let needed = planner::model::quorum::majority(voters);
     let effect = match left.checked_sub(needed) {
         Some(0) => "The ensemble then tolerates no further failure.",
         Some(_) => "The ensemble then tolerates one failure less.",

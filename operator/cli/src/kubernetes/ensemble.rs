@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use planner::crd::spec::ZabClusterSpec;
 use planner::crd::status::MemberStatus;
 use planner::crd::{ZabCluster, ZabClusterStatus};
-use planner::reasons::{ConditionType, Reason};
+use planner::model::reasons::{ConditionType, Reason};
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -3,7 +3,7 @@
 
 use anyhow::Result;
 use planner::crd::status::Position;
-use planner::reasons::ConditionType;
+use planner::model::reasons::ConditionType;
 use serde::Serialize;
 use serde_json::json;
 

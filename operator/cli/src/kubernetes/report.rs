@@ -18,9 +18,9 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::LogParams;
 use kube::{Resource, ResourceExt};
-use planner::backup_pods;
 use planner::crd::{ZabBackup, ZabBackupSchedule, ZabObserverPool, ZabUser};
 use planner::names::{CONTAINER, ENSEMBLE_LABEL, RESTORE_LABEL};
+use planner::objects::backup_pods;
 use serde_json::{Value, json};
 
 use super::api_server::ApiServer;

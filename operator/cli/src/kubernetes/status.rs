@@ -9,7 +9,7 @@ use planner::crd::backup_status::ArchiveStatus;
 use planner::crd::from_backup::RestoreStatus;
 use planner::crd::standby::StandbyStatus;
 use planner::crd::status::{Role, RolloutPhase};
-use planner::reasons::ConditionType;
+use planner::model::reasons::ConditionType;
 use serde::Serialize;
 
 use super::archive_text;

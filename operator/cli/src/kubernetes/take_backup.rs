@@ -7,7 +7,7 @@ use kube::ResourceExt;
 use kube::api::PostParams;
 use planner::crd::ZabBackup;
 use planner::crd::backup::{BackupPhase, ZabBackupSpec};
-use planner::reasons::ConditionType;
+use planner::model::reasons::ConditionType;
 use serde_json::json;
 use tokio::time::sleep;
 

@@ -13,7 +13,9 @@ use super::report::ArchiverReport;
 use super::source::Source;
 use super::workloads::{self, LOCATION_ANNOTATION};
 use crate::crd::ZabCluster;
-use crate::{backup_pods, drift, names, objects};
+use crate::model::drift;
+use crate::objects::backup_pods;
+use crate::{names, objects};
 
 /// How long a new pod may take to respond before that counts as a problem.
 const START_TIME_MAX: SignedDuration = SignedDuration::from_mins(2);

@@ -4,8 +4,8 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use super::reasons::{BackupReason, Finding};
-use crate::backup_pods::{COMMAND, CONTAINER};
-use crate::inventory::from_backup::STOP_DELAY_MAX;
+use crate::objects::backup_pods::{COMMAND, CONTAINER};
+use crate::observed::inventory::from_backup::STOP_DELAY_MAX;
 
 /// The reasons for which a healthy container waits.
 const STARTING_REASONS: [&str; 2] = ["ContainerCreating", "PodInitializing"];

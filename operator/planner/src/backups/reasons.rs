@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 use crate::events::{Event, EventType};
-use crate::reasons::string_enum;
+use crate::model::reasons::string_enum;
 
 /// The condition of a `ZabCluster` that has `spec.backup`.
 pub const BACKUP_READY: &str = "BackupReady";

@@ -3,12 +3,12 @@
 use kube_core::ResourceExt;
 
 use super::reasons::{BackupReason, Finding};
-use crate::connection::Endpoint;
 use crate::crd::ZabCluster;
 use crate::crd::spec::{Backup, ClientAuth};
+use crate::model::connection::Endpoint;
+use crate::model::reasons::{ConditionType, Reason};
+use crate::model::revision::Revision;
 use crate::names;
-use crate::reasons::{ConditionType, Reason};
-use crate::revision::Revision;
 
 /// What the operator has read about an ensemble with `spec.backup`.
 #[derive(Clone, Debug, Default)]

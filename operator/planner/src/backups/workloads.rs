@@ -4,10 +4,10 @@ use kube_core::{Resource, ResourceExt};
 use serde_json::{Value, json};
 
 use super::source::{Source, Transport};
-use crate::backup_pods::{self, Access, push, secret_keys, variable};
 use crate::crd::ZabBackup;
+use crate::model::tls::MOUNT_PATH;
 use crate::names::{self, CA_KEY, KEY_STORE_KEY, PASSWORD_KEY, USERNAME_KEY, ports};
-use crate::tls::MOUNT_PATH;
+use crate::objects::backup_pods::{self, Access, push, secret_keys, variable};
 
 /// The label with the UID of the `ZabBackup`, on its Job and the Job's pods.
 pub(super) const BACKUP_UID_LABEL: &str = "zab.dev/backup-uid";

@@ -1,6 +1,6 @@
 //! A Kubernetes event, as plain data.
 
-use crate::reasons::EventReason;
+use crate::model::reasons::EventReason;
 
 /// A Kubernetes event to record.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use super::event::{Event, normal, warning};
 use crate::crd::ZabClusterStatus;
 use crate::crd::from_backup::RestorePhase;
-use crate::reasons::EventReason;
+use crate::model::reasons::EventReason;
 
 /// Returns an event if the restore has entered another phase.
 pub(super) fn event(before: &ZabClusterStatus, after: &ZabClusterStatus) -> Option<Event> {

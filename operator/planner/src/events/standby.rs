@@ -3,7 +3,7 @@
 use super::event::{Event, normal, warning};
 use crate::crd::ZabClusterStatus;
 use crate::crd::standby::{StandbyPhase, StandbyStatus};
-use crate::reasons::{EventReason, Reason};
+use crate::model::reasons::{EventReason, Reason};
 
 /// Returns the events for one reconcile, in the order in which things happened.
 pub(super) fn events(before: &ZabClusterStatus, after: &ZabClusterStatus) -> Vec<Event> {

@@ -7,11 +7,11 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use super::Object;
-use crate::certificates::{Authority, bundle};
 use crate::crd::spec::{IssuerRef, KeyType, Tls};
-use crate::desired::Desired;
-use crate::inventory::Kind;
+use crate::model::desired::Desired;
 use crate::names::{self, CA_KEY, CLIENT_CA_KEY};
+use crate::observed::certificates::{Authority, bundle};
+use crate::observed::inventory::Kind;
 
 /// Builds the Secret that the servers mount. `new_ca_since` is set while a CA in `authorities` may
 /// be unknown to a server or an application.

@@ -8,16 +8,16 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::{Object, standby};
 use crate::crd::spec::Storage;
-use crate::desired::Desired;
-use crate::ensemble::{Ensemble, Member};
-use crate::inventory::{BootstrapPermission, Kind};
-use crate::members_json::{MemberTable, Restored};
+use crate::model::desired::Desired;
+use crate::model::ensemble::{Ensemble, Member};
+use crate::model::revision::Revision;
+use crate::model::standby_json::Source;
 use crate::names::{
     self, DYNAMIC_CFG_KEY, ENSEMBLE_KEY, INITIALIZE_KEY, MEMBERS_KEY, REVISION_KEY, STORAGE_KEY,
     ZOO_CFG_KEY, ports,
 };
-use crate::revision::Revision;
-use crate::standby_json::Source;
+use crate::observed::inventory::{BootstrapPermission, Kind};
+use crate::stored::members_json::{MemberTable, Restored};
 
 /// Builds the bootstrap ConfigMap. Closing the permission also makes the ConfigMap immutable, so
 /// that even an operator with stale observations cannot reopen it.

@@ -9,10 +9,10 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::Object;
 use crate::crd::spec::{Budget, UnhealthyPodEvictionPolicy};
-use crate::desired::Desired;
-use crate::inventory::Kind;
+use crate::model::desired::Desired;
+use crate::model::pool::DesiredPool;
 use crate::names;
-use crate::pool::DesiredPool;
+use crate::observed::inventory::Kind;
 
 /// Builds the budget for this number of voters. Returns `None` if the spec disables budgets, or for
 /// a single voter, which could never be evicted.

@@ -5,8 +5,8 @@
 
 use serde_json::{Value, json};
 
-use crate::drift::quantity;
-use crate::revision::Rendered;
+use crate::model::drift::quantity;
+use crate::model::revision::Rendered;
 
 /// The default requests. They cover a lightly used server, and keep the pod out of the BestEffort
 /// class, which is evicted first. There is no default limit, because the server sizes its tree by

@@ -18,11 +18,11 @@ use serde_json::{Value, json};
 
 use super::{pod_defaults, security_context, standby};
 use crate::crd::spec::PullPolicy;
-use crate::desired::{Desired, SpecError};
+use crate::model::desired::{Desired, SpecError};
+use crate::model::pool::DesiredPool;
+use crate::model::revision::{Rendered, Revision, ServerSettings};
+use crate::model::tls::Stage;
 use crate::names::{self, DIGEST_KEY, DYNAMIC_CFG_KEY, INITIALIZE_KEY, ZOO_CFG_KEY, ports};
-use crate::pool::DesiredPool;
-use crate::revision::{Rendered, Revision, ServerSettings};
-use crate::tls::Stage;
 
 /// The mount path of the separate log volume.
 const LOG_PATH: &str = "/log";

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::Object;
-use crate::desired::Desired;
-use crate::inventory::Kind;
+use crate::model::desired::Desired;
 use crate::names;
+use crate::observed::inventory::Kind;
 
 /// Builds the Secret without its data. Plans never contain the password; the executor generates it.
 pub fn password(desired: &Desired) -> Object {

@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use crate::desired::Desired;
+use crate::model::desired::Desired;
 use crate::names;
 
 /// An arbitrary non-root user id. The image has no user database.

@@ -9,10 +9,10 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::Object;
 use crate::crd::spec::{ClientService, ExternalTrafficPolicy, ServiceType};
-use crate::desired::Desired;
-use crate::inventory::Kind;
+use crate::model::desired::Desired;
+use crate::model::pool::DesiredPool;
 use crate::names::{self, ports};
-use crate::pool::DesiredPool;
+use crate::observed::inventory::Kind;
 
 /// Builds the headless peer Service. It publishes unready pods, because servers must reach each
 /// other before they can become ready.

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use serde_json::{Value, json};
 
-use crate::standby_json::{Directive, SourceSecrets, SourceVoter, Standby};
+use crate::model::standby_json::{Directive, SourceSecrets, SourceVoter, Standby};
 
 const TLS_PATH: &str = "/zab-source/tls";
 const SASL_PATH: &str = "/zab-source/sasl";

@@ -15,12 +15,12 @@ use serde_json::{Value, json};
 
 use super::Object;
 use crate::crd::spec::{Claim, Mode, Storage, WhenScaled};
-use crate::desired::Desired;
-use crate::ensemble::{ZoneName, ZoneVoters};
-use crate::inventory::Kind;
+use crate::model::desired::Desired;
+use crate::model::ensemble::{ZoneName, ZoneVoters};
+use crate::model::pool::DesiredPool;
+use crate::model::revision::Revision;
 use crate::names;
-use crate::pool::DesiredPool;
-use crate::revision::Revision;
+use crate::observed::inventory::Kind;
 
 /// Who restarts the pods of a StatefulSet after its template has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 
 use super::{Object, stateful_set};
 use crate::crd::spec::Storage;
-use crate::desired::Desired;
-use crate::ensemble::Member;
-use crate::inventory::Kind;
+use crate::model::desired::Desired;
+use crate::model::ensemble::Member;
+use crate::model::revision::Revision;
 use crate::names;
-use crate::revision::Revision;
+use crate::observed::inventory::Kind;
 
 /// The fields of a server's pod that let another pod pull its image, pass admission and reach the
 /// same nodes.

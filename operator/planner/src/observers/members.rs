@@ -4,18 +4,19 @@
 use std::collections::BTreeSet;
 
 use crate::crd::status::Role;
-use crate::ensemble::{Member, Observer, PodSlot};
-use crate::ids::IdAllocator;
-use crate::inventory::Inventory;
-use crate::members_json::MemberTable;
+use crate::model::ensemble::{Member, Observer, PodSlot};
+use crate::model::quorum::ServerId;
+use crate::model::reasons::Reason;
 use crate::objects::config_map;
+use crate::observed::ids::IdAllocator;
+use crate::observed::inventory::Inventory;
+use crate::observed::quorum_view::{LeaderView, QuorumView};
+use crate::observed::server::Server;
+use crate::plan::Report;
 use crate::plan::format::counted;
+use crate::plan::members::persisted_state;
 use crate::plan::step::{Leader, ObserverChange, PlanBuilder, Step};
-use crate::plan::{Report, persisted_state};
-use crate::quorum::ServerId;
-use crate::quorum_view::{LeaderView, QuorumView};
-use crate::reasons::Reason;
-use crate::server::Server;
+use crate::stored::members_json::MemberTable;
 
 use super::pool_state::PoolState;
 

@@ -1,10 +1,10 @@
 //! The desired and observed state of one observer pool.
 
 use crate::crd::ZabObserverPoolStatus;
+use crate::model::pool::DesiredPool;
+use crate::model::reasons::Reason;
+use crate::observed::server::Server;
 use crate::plan::step::{Step, Wait};
-use crate::pool::DesiredPool;
-use crate::reasons::Reason;
-use crate::server::Server;
 
 /// The desired and observed state of a pool, and the part of the plan that concerns it.
 #[derive(Clone, Debug, PartialEq)]

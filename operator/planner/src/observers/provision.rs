@@ -1,19 +1,20 @@
 //! Plans the Kubernetes objects of an observer pool and the PVCs of its observers.
 
-use crate::desired::Desired;
-use crate::drift;
-use crate::ensemble::{Ensemble, ZoneName};
-use crate::inventory::{Inventory, Kind, ObjectKey};
+use crate::model::desired::Desired;
+use crate::model::drift;
+use crate::model::ensemble::{Ensemble, ZoneName};
+use crate::model::reasons::Reason;
+use crate::model::revision::{Revision, template_content};
 use crate::names;
 use crate::objects::stateful_set::Updates;
 use crate::objects::{self, Object, config_map, disruption_budget, pods, service, stateful_set};
+use crate::observed::inventory::{Inventory, Kind, ObjectKey};
+use crate::observed::server::{Server, not_up_message};
 use crate::plan::format::counted;
 use crate::plan::provision::correct_drift;
 use crate::plan::step::{PlanBuilder, Step};
-use crate::plan::{Report, claim_annotations, timing, volumes};
-use crate::reasons::Reason;
-use crate::revision::{Revision, template_content};
-use crate::server::{Server, not_up_message};
+use crate::plan::storage::volumes;
+use crate::plan::{Report, claim_annotations, timing};
 
 use super::pool_state::PoolState;
 use super::{restarts, spec_check, volume_replacement};

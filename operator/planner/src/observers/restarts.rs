@@ -7,14 +7,14 @@
 use serde_json::Value;
 
 use super::pool_state::PoolState;
-use crate::ensemble::ZoneName;
-use crate::inventory::Inventory;
+use crate::model::ensemble::ZoneName;
+use crate::model::revision::Revision;
 use crate::objects::{self, stateful_set::Updates};
+use crate::observed::inventory::Inventory;
+use crate::observed::quorum_view::QuorumView;
+use crate::observed::server::Server;
 use crate::plan::Report;
 use crate::plan::timing;
-use crate::quorum_view::QuorumView;
-use crate::revision::Revision;
-use crate::server::Server;
 
 /// Returns the strategy for the StatefulSet of `zone`, whose template gets `revision`.
 pub(super) fn updates(

@@ -3,12 +3,12 @@
 use serde_json::json;
 
 use super::pool_state::PoolState;
-use crate::desired::SpecError;
-use crate::inventory::Inventory;
-use crate::mistakes::{self, Mistake};
+use crate::model::desired::SpecError;
+use crate::model::mistakes::{self, Mistake};
+use crate::model::reasons::Reason;
+use crate::model::revision::{Revision, template_content};
 use crate::objects;
-use crate::reasons::Reason;
-use crate::revision::{Revision, template_content};
+use crate::observed::inventory::Inventory;
 
 /// Reports the mistakes of the pool, and returns whether its spec may be applied.
 pub(super) fn check(observed: &Inventory, state: &mut PoolState) -> bool {

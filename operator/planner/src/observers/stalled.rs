@@ -7,10 +7,10 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::pool_state::PoolState;
-use crate::deadlines::{self, Rule};
+use crate::model::deadlines::{self, Rule};
+use crate::model::reasons::{ConditionStatus, ConditionType, Reason};
 use crate::outcome::Failure;
 use crate::plan::step::Wait;
-use crate::reasons::{ConditionStatus, ConditionType, Reason};
 use crate::status::Finding;
 
 /// Returns what the pool waits for, unless the spec requests the wait. A failed step counts from

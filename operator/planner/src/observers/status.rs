@@ -6,10 +6,10 @@ use kube_core::ResourceExt;
 
 use crate::crd::{ZabObserverPool, ZabObserverPoolStatus};
 use crate::events::{Event, EventType, for_server_step};
+use crate::model::reasons::{ConditionStatus, ConditionType, EventReason, Reason};
 use crate::names;
 use crate::outcome::{Failure, Outcome};
 use crate::plan::step::Step;
-use crate::reasons::{ConditionStatus, ConditionType, EventReason, Reason};
 use crate::status::{Finding, PLAN_LINES_MAX, merge};
 
 use super::pool_state::PoolState;

@@ -5,19 +5,19 @@
 
 use super::pool_state::PoolState;
 use super::restarts;
-use crate::inventory::Inventory;
+use crate::model::reasons::Reason;
+use crate::model::revision::Revision;
 use crate::names;
 use crate::objects::volume_probe;
+use crate::observed::inventory::Inventory;
+use crate::observed::quorum_view::QuorumView;
+use crate::observed::server::Server;
 use crate::plan::Report;
-use crate::plan::gates::Blocker;
+use crate::plan::rollout::gates::Blocker;
 use crate::plan::step::PlanBuilder;
-use crate::plan::storage_class::{ClassChange, Next};
+use crate::plan::storage::storage_class::{ClassChange, Next};
+use crate::plan::storage::volume_probe::{Probe, UNCHECKED};
 use crate::plan::timing;
-use crate::plan::volume_probe::{Probe, UNCHECKED};
-use crate::quorum_view::QuorumView;
-use crate::reasons::Reason;
-use crate::revision::Revision;
-use crate::server::Server;
 
 /// Returns the change of the pool's storage classes, if one is requested.
 pub(super) fn change<'a>(observed: &'a Inventory, state: &'a PoolState) -> Option<ClassChange<'a>> {

@@ -22,6 +22,14 @@
 //! annotation shows that the ensemble has formed. The same applies when a ZabCluster is recreated
 //! over the PVCs of an earlier one.
 
+pub mod existing_volumes;
+mod from_backup_objects;
+
+pub mod rebuild_members;
+
+pub mod from_backup;
+pub mod standby_record;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
@@ -30,25 +38,25 @@ use serde_json::json;
 use super::claim_annotations::{EnsembleAnnotations, annotate};
 use super::format::counted;
 use super::membership::{self, Membership};
+use super::revisions;
 use super::revisions::LastGood;
 use super::step::{PlanBuilder, Step};
-use super::{existing_volumes, from_backup, rebuild_members, revisions, standby_record};
-use crate::desired::Desired;
-use crate::ensemble::{Configuration, Ensemble, pod_slots};
-use crate::inventory::parse::REBUILD_HINT;
-use crate::inventory::{
+use crate::model::desired::Desired;
+use crate::model::ensemble::{Configuration, Ensemble, pod_slots};
+use crate::model::quorum::{ServerId, majority};
+use crate::model::reasons::Reason;
+use crate::model::standby_json::{Directive, Source, Standby};
+use crate::names;
+use crate::objects::{self, config_map};
+use crate::observed::inventory::parse::REBUILD_HINT;
+use crate::observed::inventory::{
     BootstrapPermission, ContainerState, Inventory, Kind, ObjectKey, Pod, ReadError, Readiness,
     StoredBootstrap, StoredMemberTable, Volume,
 };
-use crate::members_json::{MemberTable, Recovered};
-use crate::names;
-use crate::objects::{self, config_map};
-use crate::quorum::{ServerId, majority};
-use crate::quorum_view::{self, LeaderView};
-use crate::reasons::Reason;
-use crate::server::Server;
-use crate::server_report::ServerReport;
-use crate::standby_json::{Directive, Source, Standby};
+use crate::observed::quorum_view::{self, LeaderView};
+use crate::observed::server::Server;
+use crate::observed::server_report::ServerReport;
+use crate::stored::members_json::{MemberTable, Recovered};
 
 /// The ensemble that the bootstrap ConfigMap records, or is about to record.
 #[derive(Clone, Debug, PartialEq)]

@@ -4,10 +4,10 @@ use serde_json::{Value, json};
 
 use super::step::Step;
 use crate::crd::spec::Claim;
-use crate::desired::Desired;
-use crate::ensemble::{Configuration, Ensemble, Member};
-use crate::inventory::{Inventory, Kind, ObjectKey, Volume};
-use crate::standby_json::Source;
+use crate::model::desired::Desired;
+use crate::model::ensemble::{Configuration, Ensemble, Member};
+use crate::model::standby_json::Source;
+use crate::observed::inventory::{Inventory, Kind, ObjectKey, Volume};
 use crate::{names, objects};
 
 /// Returns what the spec requests for the PVC `name`, or `None` if no server would use such a PVC.

@@ -10,16 +10,16 @@ use super::revisions::LastGood;
 use super::step::Leader;
 use super::tls::TlsState;
 use crate::crd::status::{Position, RolloutStatus};
-use crate::desired::Desired;
-use crate::ensemble::Ensemble;
-use crate::inventory::Inventory;
-use crate::members_json::StartupDirectives;
-use crate::memory::{Age, LeaderRefusal};
-use crate::quorum::ServerId;
-use crate::quorum_view::{LeaderView, QuorumView};
-use crate::revision::Revision;
-use crate::server::Server;
-use crate::standby_json::Standby;
+use crate::model::desired::Desired;
+use crate::model::ensemble::Ensemble;
+use crate::model::quorum::ServerId;
+use crate::model::revision::Revision;
+use crate::model::standby_json::Standby;
+use crate::observed::inventory::Inventory;
+use crate::observed::memory::{Age, LeaderRefusal};
+use crate::observed::quorum_view::{LeaderView, QuorumView};
+use crate::observed::server::Server;
+use crate::stored::members_json::StartupDirectives;
 
 /// The desired state, the observed state and the time of one reconcile.
 #[derive(Clone, Copy)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::quorum::ServerId;
+use crate::model::quorum::ServerId;
 
 /// Formats a count with its noun, such as `1 server` or `3 servers`.
 pub fn counted(number: usize, noun: &str) -> String {

@@ -5,25 +5,25 @@
 //! and the bootstrap and members ConfigMaps are kept up to date.
 
 use super::context::PlanContext;
-use super::directives;
 use super::format::counted;
-use super::persisted_state::{self, StateUpdates};
+use super::members::directives;
+use super::members::persisted_state::{self, StateUpdates};
 use super::provision;
 use super::recovery;
-use super::restart_requests;
-use super::restarting;
 use super::rollout::RolloutState;
+use super::rollout::restart_requests;
+use super::rollout::restarting;
 use super::step::{PlanBuilder, Step, Wait};
+use super::storage::volume_replacement;
 use super::templates;
 use super::timing;
-use super::volume_replacement;
-use crate::drift;
-use crate::ensemble::ZoneVoters;
-use crate::inventory::{Kind, ObservedServers};
-use crate::members_json::StartupDirectives;
+use crate::model::drift;
+use crate::model::ensemble::ZoneVoters;
+use crate::model::reasons::Reason;
 use crate::objects::{self, stateful_set};
-use crate::quorum_view::QuorumView;
-use crate::reasons::Reason;
+use crate::observed::inventory::{Kind, ObservedServers};
+use crate::observed::quorum_view::QuorumView;
+use crate::stored::members_json::StartupDirectives;
 
 /// Discards all planned steps and adds the `Paused` wait.
 pub fn discard_steps(builder: &mut PlanBuilder) {

@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 
 use super::format::{counted, list_servers};
-use crate::desired::Desired;
-use crate::ensemble::{Ensemble, PodSlot, ZoneName, pod_slots};
+use crate::model::desired::Desired;
+use crate::model::ensemble::{Ensemble, PodSlot, ZoneName, pod_slots};
+use crate::model::quorum::ServerId;
+use crate::model::reasons::Reason;
 use crate::names;
-use crate::quorum::ServerId;
-use crate::reasons::Reason;
 
 /// How the members compare with the spec.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,24 +8,24 @@ use serde_json::{Value, json};
 
 use super::claim_annotations;
 use super::context::PlanContext;
-use super::password;
-use super::promotion;
-use super::restart_requests;
+use super::members::promotion;
 use super::rollout::RolloutState;
+use super::rollout::password;
+use super::rollout::restart_requests;
 use super::step::{PlanBuilder, RESTORE_REPLICAS, Step};
+use super::storage::volume_replacement;
 use super::timing::{self, STUCK_SECONDS};
-use super::volume_replacement;
 use crate::crd::spec::Mode;
-use crate::desired::Desired;
-use crate::drift;
-use crate::ensemble::{ZoneName, ZoneVoters};
-use crate::inventory::{Inventory, Kind, ObjectKey, Pod};
+use crate::model::desired::Desired;
+use crate::model::drift;
+use crate::model::ensemble::{ZoneName, ZoneVoters};
+use crate::model::reasons::Reason;
+use crate::model::revision::{Revision, template_revision};
 use crate::names;
 use crate::objects::{self, Object, config_map, disruption_budget, secret, service, stateful_set};
-use crate::quorum_view::LeaderView;
-use crate::reasons::Reason;
-use crate::revision::{Revision, template_revision};
-use crate::server::Server;
+use crate::observed::inventory::{Inventory, Kind, ObjectKey, Pod};
+use crate::observed::quorum_view::LeaderView;
+use crate::observed::server::Server;
 
 /// Whether all objects that pods depend on are known to be up to date.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

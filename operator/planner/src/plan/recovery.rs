@@ -8,6 +8,8 @@
 //! 3. The other servers receive the configuration from the survivor. They are no longer voters, so
 //!    they rejoin like new members.
 
+pub mod restore;
+
 use std::collections::BTreeSet;
 
 use super::claim_annotations::{EnsembleAnnotations, annotate};
@@ -17,15 +19,15 @@ use super::step::{PlanBuilder, Step};
 use super::templates::{self, Templates};
 use super::timing;
 use crate::crd::status::Position;
-use crate::ensemble::Configuration;
-use crate::inventory::Pod;
-use crate::members_json::{MemberTable, Recovered};
+use crate::model::ensemble::Configuration;
+use crate::model::quorum::{ServerId, majority};
+use crate::model::reasons::Reason;
 use crate::names;
-use crate::quorum::{ServerId, majority};
-use crate::quorum_view::QuorumView;
-use crate::reasons::Reason;
-use crate::server::Server;
-use crate::server_report::ServerReport;
+use crate::observed::inventory::Pod;
+use crate::observed::quorum_view::QuorumView;
+use crate::observed::server::Server;
+use crate::observed::server_report::ServerReport;
+use crate::stored::members_json::{MemberTable, Recovered};
 
 /// The time after which an empty server is assumed to stay empty.
 const EMPTY_SECONDS: i64 = 60;

@@ -1,17 +1,19 @@
 //! Determines the target revision and the last good revision.
 
+pub(crate) mod spec_check;
+
 use std::borrow::Cow;
 
 use super::claim_annotations;
-use crate::desired::Desired;
-use crate::ensemble::{Ensemble, Placement, ZoneName};
-use crate::inventory::Inventory;
+use crate::model::desired::Desired;
+use crate::model::ensemble::{Ensemble, Placement, ZoneName};
+use crate::model::revision::{Revision, template_revision};
+use crate::model::tls::Stage;
 use crate::names;
 use crate::objects::security_context::USER_ID;
 use crate::objects::{self, pods};
-use crate::revision::{Revision, template_revision};
-use crate::server::Server;
-use crate::tls::Stage;
+use crate::observed::inventory::Inventory;
+use crate::observed::server::Server;
 
 /// The last revision on which all servers were healthy, as known at the start of a reconcile.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -3,19 +3,30 @@
 //! Recorded state is used only to be more cautious. It supplies the last good revision, on which
 //! lost pods are recreated, and the reason why the rollout was halted.
 
+pub mod halting;
+pub mod stalled;
+
+pub mod phase;
+
+pub mod gates;
+pub mod restart_order;
+
+pub mod password;
+pub mod restart_requests;
+pub mod restarting;
+
 use std::collections::BTreeSet;
 
 use super::context::PlanContext;
-use super::halting::halt;
-use super::phase::{Pause, Phase};
 use super::recovery;
-use super::restart_order;
 use super::templates::{self, Templates};
 use crate::crd::spec::Mode;
 use crate::crd::status::{HaltCause, RolloutStatus};
-use crate::quorum::ServerId;
-use crate::quorum_view::QuorumView;
-use crate::server::Server;
+use crate::model::quorum::ServerId;
+use crate::observed::quorum_view::QuorumView;
+use crate::observed::server::Server;
+use halting::halt;
+use phase::{Pause, Phase};
 
 /// The state of a rollout.
 #[derive(Clone, Debug, PartialEq)]

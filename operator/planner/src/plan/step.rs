@@ -7,14 +7,14 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::crd::spec::ClientTlsMode;
-use crate::ensemble::Member;
-use crate::inventory::{Kind, ObjectKey, ObjectVersion, Pod, Readiness, Volume};
+use crate::model::ensemble::Member;
+use crate::model::quorum::ServerId;
+use crate::model::reasons::Reason;
 use crate::names;
 use crate::objects::{self, Object};
-use crate::quorum::ServerId;
-use crate::quorum_view::LeaderView;
-use crate::reasons::Reason;
-use crate::server::Server;
+use crate::observed::inventory::{Kind, ObjectKey, ObjectVersion, Pod, Readiness, Volume};
+use crate::observed::quorum_view::LeaderView;
+use crate::observed::server::Server;
 
 /// The purpose of the patch that undoes `kubectl scale` on a StatefulSet.
 pub const RESTORE_REPLICAS: &str = "restore the replicas of";

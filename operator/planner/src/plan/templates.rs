@@ -13,13 +13,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::context::PlanContext;
 use super::timing;
 use crate::crd::spec::Mode;
-use crate::drift;
-use crate::ensemble::{ZoneName, ZoneVoters};
+use crate::model::drift;
+use crate::model::ensemble::{ZoneName, ZoneVoters};
+use crate::model::quorum::{ServerId, majority};
+use crate::model::revision::{Revision, template_revision};
 use crate::objects;
-use crate::quorum::{ServerId, majority};
-use crate::quorum_view::QuorumView;
-use crate::revision::{Revision, template_revision};
-use crate::server::Server;
+use crate::observed::quorum_view::QuorumView;
+use crate::observed::server::Server;
 
 /// The revision of each StatefulSet's template, by zone name. The template of a zone without an
 /// entry is left unchanged.

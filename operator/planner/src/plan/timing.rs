@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::context::PlanContext;
-use crate::desired::Desired;
-use crate::inventory::Readiness;
-use crate::memory::Age;
-use crate::quorum::ServerId;
-use crate::server::{Server, ServerState};
+use crate::model::desired::Desired;
+use crate::model::quorum::ServerId;
+use crate::observed::inventory::Readiness;
+use crate::observed::memory::Age;
+use crate::observed::server::{Server, ServerState};
 
 /// The number of crashes per pod that are tolerated. After more, a brief period of readiness does
 /// not count as healthy.

@@ -1,19 +1,25 @@
 //! Combines the TLS stage and the certificates into the TLS part of a plan.
 
+pub mod certificate_rotation;
+pub mod certificate_source;
+pub mod tls_stages;
+
+pub mod certificates;
+
 use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::certificates::{self, CertificatePlan};
 use super::revisions::LastGood;
 use super::step::PlanBuilder;
-use super::tls_stages::StagesInUse;
 use crate::crd::spec::{ClientTlsMode, Mode};
-use crate::desired::Desired;
-use crate::inventory::Inventory;
-use crate::reasons::Reason;
-use crate::server::Server;
-use crate::tls::{QuorumStage, Stage};
+use crate::model::desired::Desired;
+use crate::model::reasons::Reason;
+use crate::model::tls::{QuorumStage, Stage};
+use crate::observed::inventory::Inventory;
+use crate::observed::server::Server;
+use certificates::CertificatePlan;
+use tls_stages::StagesInUse;
 
 /// The number of pods and StatefulSets that a message names.
 const NAMES_MAX: usize = 3;

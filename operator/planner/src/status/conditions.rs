@@ -12,11 +12,11 @@ mod tls;
 mod zones;
 
 use crate::crd::ZabClusterStatus;
-use crate::inventory::Inventory;
+use crate::model::reasons::{ConditionStatus, ConditionType, Reason};
+use crate::observed::inventory::Inventory;
 use crate::outcome::Outcome;
-use crate::plan::phase::Phase;
+use crate::plan::rollout::phase::Phase;
 use crate::plan::{Plan, Report};
-use crate::reasons::{ConditionStatus, ConditionType, Reason};
 use finding::{Finding, all_servers_are};
 
 /// Returns all conditions. Most are present from the first reconcile on.

@@ -1,11 +1,12 @@
 //! `status.restore`, and the conditions while a restore runs.
 
 use super::conditions::finding::Finding;
-use crate::backup_pods::location;
 use crate::crd::from_backup::{RestorePhase, RestoreStatus};
-use crate::inventory::Inventory;
-use crate::plan::{Report, from_backup};
-use crate::reasons::{ConditionStatus, ConditionType, Reason};
+use crate::model::reasons::{ConditionStatus, ConditionType, Reason};
+use crate::objects::backup_pods::location;
+use crate::observed::inventory::Inventory;
+use crate::plan::Report;
+use crate::plan::bootstrap::from_backup;
 
 /// Returns `status.restore`. A success stays in the status when the restored volume is replaced.
 pub(super) fn status(report: &Report, inventory: &Inventory) -> Option<RestoreStatus> {

@@ -4,14 +4,14 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::crd::status::{Restarting, RolloutPhase, RolloutStatus};
-use crate::inventory::Inventory;
+use crate::observed::inventory::Inventory;
+use crate::observed::quorum_view::committed;
+use crate::observed::server::Server;
 use crate::outcome::Outcome;
 use crate::plan::Report;
-use crate::plan::halting::{STORM_ELECTIONS, is_in_stage};
-use crate::plan::phase::Phase;
+use crate::plan::rollout::halting::{STORM_ELECTIONS, is_in_stage};
+use crate::plan::rollout::phase::Phase;
 use crate::plan::step::Step;
-use crate::quorum_view::committed;
-use crate::server::Server;
 
 /// Returns the current or most recent rollout. There is none until the ensemble has been healthy
 /// once.

@@ -1,11 +1,11 @@
 //! Builds `status.standby`.
 
 use crate::crd::standby::{StandbyMember, StandbyPhase, StandbyState, StandbyStatus};
-use crate::inventory::Inventory;
+use crate::model::standby_json::Directive;
+use crate::observed::inventory::Inventory;
+use crate::observed::server::Server;
+use crate::observed::source_view::SourceView;
 use crate::plan::Report;
-use crate::server::Server;
-use crate::source_view::SourceView;
-use crate::standby_json::Directive;
 
 /// Returns the state of an ensemble that started as a standby.
 pub(super) fn status(report: &Report, inventory: &Inventory) -> Option<StandbyStatus> {

@@ -2,11 +2,11 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use crate::certificates::bundle;
 use crate::crd::spec::QuorumTlsMode;
 use crate::crd::status::TlsStatus;
-use crate::inventory::Inventory;
 use crate::objects;
+use crate::observed::certificates::bundle;
+use crate::observed::inventory::Inventory;
 use crate::plan::Report;
 
 /// Returns TLS as it is in effect. Applications are configured from it, so it keeps its recorded

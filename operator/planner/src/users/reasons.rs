@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use crate::reasons::string_enum;
+use crate::model::reasons::string_enum;
 
 string_enum! {
     /// The reason of a user's Ready condition. A change records an event with the same reason.

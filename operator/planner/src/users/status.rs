@@ -5,10 +5,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 use super::account::Account;
 use super::reasons::{AccessEvent, Problem, UserReason};
-use crate::connection;
 use crate::crd::status::Binding;
 use crate::crd::{ZabUser, ZabUserStatus};
 use crate::events::{Event, EventType};
+use crate::model::connection;
 
 /// The only condition type of a user.
 const READY: &str = "Ready";

@@ -5,7 +5,7 @@ use planner::backups::reasons::Finding;
 use planner::backups::source::{Observed, Source, Superuser};
 use planner::backups::workloads;
 use planner::crd::{ZabBackup, ZabCluster};
-use planner::desired::{Desired, Settings};
+use planner::model::desired::{Desired, Settings};
 use planner::objects::pods::revision;
 use serde_json::{Value, json};
 

@@ -2,10 +2,10 @@
 
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::batch::v1::Job;
-use planner::backup_pods::{archiver_on_claim, location};
 use planner::backups::workloads::job_name;
-use planner::desired::{Desired, Settings};
-use planner::drift::covers;
+use planner::model::desired::{Desired, Settings};
+use planner::model::drift::covers;
+use planner::objects::backup_pods::{archiver_on_claim, location};
 use planner::objects::pods::revision;
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! Checks what a recovery may discard after an ensemble has lost more than it can tolerate.
 
-use planner::memory::Memory;
+use planner::observed::memory::Memory;
 use proptest::prelude::*;
 use serde_json::json;
 

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use planner::crd::standby::StandbyState;
 use planner::crd::status::{Position, Role};
-use planner::quorum::{ServerId, majority};
-use planner::server_report::{HoldReason, ServerReport};
+use planner::model::quorum::{ServerId, majority};
+use planner::observed::server_report::{HoldReason, ServerReport};
 
 use crate::source::{SOURCE_EPOCH, Source};
 

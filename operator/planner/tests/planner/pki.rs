@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use planner::certificates::{Authority, CertificateSecret};
+use planner::observed::certificates::{Authority, CertificateSecret};
 
 /// The certificates of the modelled cluster.
 #[derive(Clone, Debug, Default)]

@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use planner::crd::spec::{Claim, ConfigValue, Maintenance, Mode};
-use planner::inventory::{Inventory, Kind, ObjectKey};
-use planner::memory::Memory;
+use planner::model::quorum::majority;
+use planner::model::reasons::Reason;
+use planner::model::revision::template_revision;
 use planner::names;
 use planner::objects::stateful_set;
+use planner::observed::inventory::{Inventory, Kind, ObjectKey};
+use planner::observed::memory::Memory;
+use planner::observed::server::Server;
 use planner::plan::{Plan, plan};
-use planner::quorum::majority;
-use planner::reasons::Reason;
-use planner::revision::template_revision;
-use planner::server::Server;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 

@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use goldenscript::{ArgumentConsumer, Command, Context, Runner};
 use planner::crd::spec::{Claim, ConfigValue, ZoneState};
-use planner::inventory::{ContainerState, Kind};
-use planner::memory::Memory;
+use planner::model::quorum::ServerId;
 use planner::names;
-use planner::quorum::ServerId;
-use planner::server_report::TreeMemory;
+use planner::observed::inventory::{ContainerState, Kind};
+use planner::observed::memory::Memory;
+use planner::observed::server_report::TreeMemory;
 use serde_json::json;
 
 use crate::ensemble::is_observer;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use planner::crd::standby::StandbyState;
-use planner::quorum::{ServerId, majority};
-use planner::standby_report::{History, Response, StandbyReport};
+use planner::model::quorum::{ServerId, majority};
+use planner::observed::standby_report::{History, Response, StandbyReport};
 
 /// The epoch of the source's leader.
 pub(crate) const SOURCE_EPOCH: i64 = 7;

@@ -2,8 +2,8 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use planner::crd::spec::Mode;
-use planner::deadlines::Rule;
-use planner::reasons::Reason;
+use planner::model::deadlines::Rule;
+use planner::model::reasons::Reason;
 use proptest::prelude::*;
 
 use crate::actions::{Action, any_action};

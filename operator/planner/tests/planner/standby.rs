@@ -5,10 +5,10 @@ use std::fmt::Write as _;
 
 use goldenscript::ArgumentConsumer;
 use planner::crd::standby::StandbyPhase;
-use planner::inventory::Kind;
-use planner::memory::Memory;
 use planner::names::DYNAMIC_CFG_KEY;
-use planner::standby_report::Response;
+use planner::observed::inventory::Kind;
+use planner::observed::memory::Memory;
+use planner::observed::standby_report::Response;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use planner::crd::spec::{ClientTlsMode, KeyType, QuorumTlsMode, Tls};
-use planner::inventory::Kind;
+use planner::observed::inventory::Kind;
 use proptest::prelude::*;
 use serde_json::json;
 

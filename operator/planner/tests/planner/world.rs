@@ -23,22 +23,22 @@ use std::time::Duration;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use planner::crd::{ZabCluster, ZabClusterStatus, ZabObserverPool};
-use planner::desired::{Desired, Settings};
 use planner::events::{EventType, events_for};
-use planner::inventory::{
+use planner::model::desired::{Desired, Settings};
+use planner::model::revision::Revision;
+use planner::names;
+use planner::objects::{config_map, stateful_set};
+use planner::observed::inventory::{
     Inventory, Kind, ObjectKey, ReadError, StoredBootstrap, StoredMemberTable, StoredRevision,
     Volume,
 };
-use planner::memory::Memory;
-use planner::names;
-use planner::objects::{config_map, stateful_set};
+use planner::observed::memory::Memory;
+use planner::observed::server_report::TreeMemory;
 use planner::observers;
 use planner::outcome::Outcome;
 use planner::plan::step::Step;
 use planner::plan::{Clock, Plan, plan};
-use planner::revision::Revision;
-use planner::server_report::TreeMemory;
-use planner::stalls::memory_after;
+use planner::status::stalls::memory_after;
 use planner::status::status;
 use serde_json::{Value, json};
 

@@ -1,11 +1,11 @@
 //! Tests that a new operator adopts a running ensemble without disrupting it.
 
 use planner::crd::status::{HaltCause, ImageDefaults, RolloutPhase};
-use planner::drift;
-use planner::inventory::Kind;
+use planner::model::drift;
 use planner::names;
+use planner::observed::inventory::Kind;
+use planner::plan::secret_owners;
 use planner::plan::step::Step;
-use planner::secret_owners;
 use serde_json::{Value, json};
 
 use crate::fixture::{Fixture, RELEASES};
@@ -222,7 +222,7 @@ fn stored_members_and_revisions_are_written_back_byte_for_byte() {
 fn secrets_of_every_release_get_the_volumes_as_owners_once() {
     for mut fixture in healthy_fixtures() {
         // The operator's inventory does not have the connection Secret.
-        fixture.objects.retain(|it| it["type"] != planner::connection::SECRET_TYPE);
+        fixture.objects.retain(|it| it["type"] != planner::model::connection::SECRET_TYPE);
         fixture.settle();
         let plan =
             |fixture: &Fixture| secret_owners::plan(&fixture.desired(), &fixture.inventory());

@@ -6,15 +6,17 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use planner::crd::{ZabCluster, ZabClusterStatus};
-use planner::desired::{Desired, Settings};
-use planner::inventory::{Inventory, Kind, ObjectKey, ObservedServers, Pools, ensemble, parse};
-use planner::memory::Memory;
+use planner::model::desired::{Desired, Settings};
 use planner::names;
 use planner::objects::secret::Digests;
+use planner::observed::inventory::{
+    Inventory, Kind, ObjectKey, ObservedServers, Pools, ensemble, parse,
+};
+use planner::observed::memory::Memory;
+use planner::observed::server_report::ServerReport;
 use planner::outcome::Outcome;
 use planner::plan::step::Step;
 use planner::plan::{Clock, Plan, plan};
-use planner::server_report::ServerReport;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -119,7 +121,7 @@ impl Fixture {
             let outcome = Outcome { done: plan.steps.clone(), ..Outcome::default() };
             let status = planner::status::status(&inventory, &plan, &outcome, clock.now);
             self.cluster.status = Some(status);
-            memory = planner::stalls::memory_after(&plan, &outcome, &inventory.recorded);
+            memory = planner::status::stalls::memory_after(&plan, &outcome, &inventory.recorded);
             plan
         });
         passes.reduce(|_, later| later).unwrap()

@@ -1,8 +1,8 @@
 //! Volumes that were restored into another namespace get a new ensemble id.
 
-use planner::inventory::Kind;
+use planner::model::reasons::Reason;
 use planner::names;
-use planner::reasons::Reason;
+use planner::observed::inventory::Kind;
 
 use crate::fixture::Fixture;
 

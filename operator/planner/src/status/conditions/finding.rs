@@ -1,9 +1,9 @@
 //! [`Finding`], and message fragments that several conditions share.
 
+use crate::model::reasons::{ConditionStatus, ConditionType, Reason};
+use crate::observed::server::ServerState;
 use crate::plan::Report;
 use crate::plan::step::Wait;
-use crate::reasons::{ConditionStatus, ConditionType, Reason};
-use crate::server::ServerState;
 
 /// An evaluated condition, without its timestamp and generation.
 #[derive(Clone, Debug, PartialEq, Eq)]

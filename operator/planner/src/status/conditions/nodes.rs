@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use super::finding::{Finding, unknown_finding};
+use crate::model::quorum::majority;
+use crate::model::reasons::{ConditionStatus, ConditionType, Reason};
 use crate::plan::Report;
-use crate::quorum::majority;
-use crate::reasons::{ConditionStatus, ConditionType, Reason};
 
 const TYPE: ConditionType = ConditionType::VotersOnSeparateNodes;
 

@@ -3,16 +3,16 @@
 use super::finding::{Finding, all_servers_are, unknown_finding};
 use super::standby;
 use crate::crd::ZabClusterStatus;
+use crate::model::reasons::{ConditionStatus, ConditionType, Reason};
+use crate::observed::server::{Server, not_up_message};
 use crate::outcome::Outcome;
 use crate::plan::format::counted;
 use crate::plan::membership::Membership;
-use crate::plan::phase::Phase;
+use crate::plan::rollout::phase::Phase;
 use crate::plan::step::Step;
 use crate::plan::timing::{LOST_SECONDS, STUCK_SECONDS};
 use crate::plan::{Plan, Report};
-use crate::reasons::{ConditionStatus, ConditionType, Reason};
-use crate::server::{Server, not_up_message};
-use crate::stalls;
+use crate::status::stalls;
 
 /// The waits of changes that continue although all servers run the target revision.
 const GRADUAL_CHANGES: [Reason; 4] = [

@@ -1,11 +1,11 @@
 //! The `QuorumHealthy`, `Available` and `RecoveryRequired` conditions.
 
 use super::finding::{Finding, unknown_finding};
+use crate::model::quorum::majority;
+use crate::model::reasons::{ConditionStatus, ConditionType, Reason};
+use crate::observed::quorum_view::QuorumView;
 use crate::plan::format::counted;
 use crate::plan::{Report, recovery};
-use crate::quorum::majority;
-use crate::quorum_view::QuorumView;
-use crate::reasons::{ConditionStatus, ConditionType, Reason};
 
 pub(super) fn healthy(report: &Report) -> Finding {
     let finding = |status, reason, message| {

@@ -3,14 +3,14 @@
 
 use super::finding::{Finding, unknown_finding};
 use super::standby;
-use crate::desired::Desired;
-use crate::inventory::Inventory;
+use crate::model::desired::Desired;
+use crate::model::reasons::{ConditionStatus, ConditionType, Reason};
+use crate::observed::inventory::Inventory;
 use crate::outcome::Outcome;
 use crate::plan::Report;
 use crate::plan::format::counted;
 use crate::plan::membership::Membership;
-use crate::plan::volumes::Resize;
-use crate::reasons::{ConditionStatus, ConditionType, Reason};
+use crate::plan::storage::volumes::Resize;
 
 pub(super) fn membership(report: &Report) -> Finding {
     let finding = |status, reason, message| {

@@ -2,12 +2,12 @@
 //! quorum, and the `BootstrapIgnored` condition.
 
 use super::finding::{Finding, all_servers_are};
+use crate::model::reasons::{ConditionStatus, ConditionType, Reason};
+use crate::model::standby_json::{Directive, Standby};
+use crate::observed::source_view::SourceView;
 use crate::plan::Report;
 use crate::plan::format::counted;
 use crate::plan::step::Wait;
-use crate::reasons::{ConditionStatus, ConditionType, Reason};
-use crate::source_view::SourceView;
-use crate::standby_json::{Directive, Standby};
 
 /// The waits that say why no server follows the source, with the most specific first.
 const WITHOUT_LEADER: [Reason; 4] =

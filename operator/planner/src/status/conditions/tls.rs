@@ -1,14 +1,14 @@
 //! The `Encrypted` and `CertificatesValid` conditions.
 
 use super::finding::{Finding, unknown_finding};
-use crate::certificates::Source;
 use crate::crd::ZabClusterStatus;
-use crate::desired::Desired;
-use crate::inventory::Inventory;
+use crate::model::desired::Desired;
+use crate::model::reasons::{ConditionStatus, ConditionType, Reason};
+use crate::model::tls::is_reserved_key;
+use crate::observed::certificates::Source;
+use crate::observed::inventory::Inventory;
 use crate::plan::Report;
-use crate::plan::certificates::CertificatePlan;
-use crate::reasons::{ConditionStatus, ConditionType, Reason};
-use crate::tls::is_reserved_key;
+use crate::plan::tls::certificates::CertificatePlan;
 
 /// What is never encrypted, because kubelets and the operator probe it.
 const HTTP: &str = "metrics and probes on port 7000";

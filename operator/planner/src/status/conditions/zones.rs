@@ -1,11 +1,11 @@
 //! The `ZoneFailureTolerant` condition.
 
 use super::finding::Finding;
-use crate::ensemble::{ZoneVoters, zones};
+use crate::model::ensemble::{ZoneVoters, zones};
+use crate::model::quorum::majority;
+use crate::model::reasons::{ConditionStatus, ConditionType, Reason};
 use crate::plan::Report;
-use crate::plan::phase::Phase;
-use crate::quorum::majority;
-use crate::reasons::{ConditionStatus, ConditionType, Reason};
+use crate::plan::rollout::phase::Phase;
 
 /// Evaluates whether a majority of in-sync voters would remain after the loss of any one zone.
 pub(super) fn tolerant(report: &Report) -> Finding {

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use planner::inventory::parse::RESIZE_PENDING;
-use planner::inventory::{Kind, ObjectKey, ObjectVersion};
-use planner::members_json::MemberTable;
+use planner::model::quorum::{ServerId, majority};
 use planner::names;
 use planner::objects::{Object, controller, is_owned_by_cluster};
+use planner::observed::inventory::parse::RESIZE_PENDING;
+use planner::observed::inventory::{Kind, ObjectKey, ObjectVersion};
 use planner::outcome::{Failure, FailureKind, Outcome};
 use planner::plan::step::{Leader, Reconfiguration, Restart, Step};
-use planner::quorum::{ServerId, majority};
+use planner::stored::members_json::MemberTable;
 use serde_json::{Value, json};
 
 use super::password::REJECTED;

@@ -1,10 +1,10 @@
 //! Safety checks that run at the moment each step is executed.
 
 use planner::crd::spec::{Mode, ZoneFailurePolicy};
-use planner::inventory::{Kind, ObjectKey};
+use planner::model::quorum::majority;
 use planner::objects::{controller, is_owned_by_cluster};
+use planner::observed::inventory::{Kind, ObjectKey};
 use planner::plan::step::{Restart, Step};
-use planner::quorum::majority;
 use serde_json::{Value, json};
 
 use super::{World, is_bad, key};

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use planner::inventory::{BootstrapPermission, Kind, Volume};
+use planner::model::quorum::ServerId;
 use planner::names::{self, DYNAMIC_CFG_KEY};
-use planner::quorum::ServerId;
-use planner::server_report::HoldReason;
+use planner::observed::inventory::{BootstrapPermission, Kind, Volume};
+use planner::observed::server_report::HoldReason;
 use serde_json::{Value, json};
 
 use super::{World, WorldPod, can_be_pulled, key, never_syncs, restarted_at};

@@ -1,11 +1,11 @@
 //! A model of the restore Job, of its pod, and of `zab restore`.
 
-use planner::from_backup_json::RestoreResult;
-use planner::inventory::from_backup::{Attempt, RestoreJob, RestorePod};
-use planner::inventory::{Inventory, Kind, ObjectKey, Volume};
 use planner::names;
 use planner::objects::Object;
-use planner::plan::from_backup::needs_job;
+use planner::observed::inventory::from_backup::{Attempt, RestoreJob, RestorePod};
+use planner::observed::inventory::{Inventory, Kind, ObjectKey, Volume};
+use planner::plan::bootstrap::from_backup::needs_job;
+use planner::stored::from_backup_json::RestoreResult;
 use serde_json::{Value, json};
 
 use super::restores::JobPod;

@@ -4,13 +4,13 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::ConfigMap;
-use planner::inventory::{
+use planner::names;
+use planner::objects;
+use planner::observed::inventory::{
     ContainerState, Inventory, Kind, ObservedServers, Pod, Pools, ReadError, Readiness,
     StoredBootstrap, ensemble, former, parse,
 };
-use planner::names;
-use planner::objects;
-use planner::server_report::ServerReport;
+use planner::observed::server_report::ServerReport;
 use serde_json::Value;
 
 use super::{ApiRead, World, WorldPod, key};

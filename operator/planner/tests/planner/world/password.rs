@@ -1,9 +1,9 @@
 //! A model of the Secret with the password of `super`. Like an inventory, it holds only digests.
 
-use planner::inventory::{Kind, ObjectKey};
 use planner::names::DIGEST_KEY;
 use planner::objects::Object;
 use planner::objects::secret::{Digests, PasswordChange};
+use planner::observed::inventory::{Kind, ObjectKey};
 use planner::plan::step::Leader;
 use serde_json::Value;
 

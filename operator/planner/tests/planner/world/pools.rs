@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use planner::crd::ZabObserverPool;
-use planner::inventory::{Inventory, ObjectKey, ObservedServers, Pools, parse};
+use planner::model::pool::DesiredPool;
 use planner::names;
 use planner::objects;
+use planner::observed::inventory::{Inventory, ObjectKey, ObservedServers, Pools, parse};
 use planner::observers;
 use planner::observers::status::{events, recorded_status, status};
 use planner::plan::Report;
 use planner::plan::step::Step;
-use planner::pool::DesiredPool;
 use serde_json::{Value, json};
 
 use super::World;

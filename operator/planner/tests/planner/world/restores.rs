@@ -1,6 +1,6 @@
 //! The state of the modelled store and restore Jobs.
 
-use planner::inventory::from_backup::RestorePod;
+use planner::observed::inventory::from_backup::RestorePod;
 
 /// The store, and the pods of restore Jobs.
 #[derive(Clone, Debug, Default)]

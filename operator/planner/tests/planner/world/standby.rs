@@ -1,9 +1,9 @@
 //! Starts the servers of a standby, gives them their directives, and checks each promotion.
 
 use planner::crd::spec::{Bootstrap, FromZooKeeper};
-use planner::inventory::Kind;
+use planner::model::quorum::ServerId;
 use planner::names::DYNAMIC_CFG_KEY;
-use planner::quorum::ServerId;
+use planner::observed::inventory::Kind;
 
 use super::{World, key, never_syncs};
 use crate::ensemble::Voting;

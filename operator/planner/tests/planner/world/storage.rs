@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use planner::crd::spec::WhenScaled;
 use planner::crd::status::StorageStatus;
-use planner::inventory::volume_probe::{ProbeState, VolumeProbe};
-use planner::inventory::{Kind, ObjectKey, ObjectVersion, Observed};
+use planner::model::quorum::majority;
 use planner::names;
-use planner::quorum::majority;
+use planner::observed::inventory::volume_probe::{ProbeState, VolumeProbe};
+use planner::observed::inventory::{Kind, ObjectKey, ObjectVersion, Observed};
 use serde_json::Value;
 
 use super::{ApiRead, World, key};

@@ -4,16 +4,16 @@
 use std::collections::BTreeSet;
 
 use jiff::{SignedDuration, Timestamp};
-use planner::certificates::{
+use planner::model::drift;
+use planner::model::revision::template_content;
+use planner::names::{self, CA_KEY, CLIENT_CA_KEY};
+use planner::observed::certificates::{
     Authority, CertificateSecret, Certificates, Leaf, Source, Validity, digests, required_names,
 };
-use planner::drift;
-use planner::inventory::{Inventory, Kind};
-use planner::names::{self, CA_KEY, CLIENT_CA_KEY};
+use planner::observed::inventory::{Inventory, Kind};
+use planner::observed::server_report::{LoadedCertificates, ServerReport};
 use planner::plan::step::{CertificateWrite, Keys};
-use planner::plan::tls_stages::needs_certificates;
-use planner::revision::template_content;
-use planner::server_report::{LoadedCertificates, ServerReport};
+use planner::plan::tls::tls_stages::needs_certificates;
 use serde_json::{Value, json};
 
 use super::{World, key};
@@ -239,7 +239,7 @@ impl World {
         let conditions = conditions
             .map(|it| format!("{}={} {}: {}", it.type_, it.status, it.reason, it.message));
         let pods = self.pods.iter().map(|(name, pod)| {
-            let stage = planner::tls::Stage::of_revision(&pod.content);
+            let stage = planner::model::tls::Stage::of_revision(&pod.content);
             let files = pod.tls.volume.as_ref().map(|volume| {
                 let certificate = &volume.leaf.as_ref().unwrap().sha256;
                 format!(" {certificate} {:?}", digests(&volume.client_authorities))

@@ -1,0 +1,22 @@
+//! The desired state of an ensemble, and the terms in which plans and statuses describe it.
+
+pub mod drift;
+pub mod ownership;
+pub mod quorum;
+pub mod reasons;
+pub mod server_keys;
+
+pub mod deadlines;
+pub mod ensemble;
+pub mod standby_json;
+pub mod timers;
+pub mod tls;
+
+pub mod revision;
+pub mod standby_request;
+
+pub mod connection;
+pub mod desired;
+pub mod mistakes;
+
+pub mod pool;

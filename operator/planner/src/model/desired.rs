@@ -1,0 +1,328 @@
+//! [`Desired`]: a `ZabCluster` combined with the operator's settings, validated and with all
+//! defaults applied. The rest of the operator reads this instead of the resource.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use kube_core::ResourceExt;
+use thiserror::Error;
+
+use crate::crd::ZabCluster;
+use crate::crd::spec::{
+    Auth, DataVolume, Disruption, FromBackup, Image, LeaderTransferRequest, Mode, Recovery,
+    Rollout, Services, Storage, Tls, ZabClusterSpec, Zone, ZoneFailurePolicy, ZoneState,
+};
+use crate::crd::status::{ImageDefaults, StorageStatus};
+use crate::model::ensemble::{Ensemble, Placement, ZoneVoters};
+use crate::model::quorum::{spread, zone_max};
+use crate::model::revision::ServerSettings;
+use crate::model::standby_json::SourceSecrets;
+use crate::model::standby_request::StandbyRequest;
+use crate::model::tls::Stage;
+use crate::names;
+
+/// The minimum time for which quorum samples must agree.
+const AGREEMENT_MIN: Duration = Duration::from_secs(5);
+/// The `tickTime` that the operator writes to `zoo.cfg` unless `spec.config` sets one.
+const TICK_DEFAULT_MS: u64 = 2000;
+
+/// Operator-wide settings.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// The image repository for new ensembles whose spec does not set one.
+    pub server_image_repository: String,
+    /// The server version for new ensembles whose spec does not set one.
+    pub server_version: String,
+}
+
+/// Why a spec is invalid.
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+pub enum SpecError {
+    /// The number of voters is not allowed.
+    #[error("spec.replicas is {0}, but must be 1, 3, 5, 7, 9 or 11")]
+    Voters(i32),
+    /// The zone layout does not fit the number of voters.
+    #[error("spec.zones: {0}")]
+    Zones(String),
+    /// The pod template is malformed or overrides something that the server needs.
+    #[error("spec.pods.template: {0}")]
+    Template(String),
+    /// `spec.tls` cannot be applied to the running servers.
+    #[error("spec.tls: {0}")]
+    Tls(String),
+    /// The source of a standby is invalid.
+    #[error("spec.bootstrap.fromZooKeeper: {0}")]
+    Source(String),
+    /// A setting would stop the servers, or restart them without effect.
+    #[error("{0}")]
+    Mistake(String),
+    /// A `spec.config` value is invalid.
+    #[error("spec.config.{key}: {problem}")]
+    Config {
+        /// The key of the setting.
+        key: String,
+        /// What is wrong with the value.
+        problem: String,
+    },
+}
+
+impl SpecError {
+    /// Returns the condition message for this error.
+    pub fn message(&self) -> String {
+        format!("The spec is invalid and is not applied: {self}.")
+    }
+}
+
+/// The desired state of an ensemble.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Desired {
+    /// The name of the resource.
+    pub name: String,
+    /// The namespace of the resource.
+    pub namespace: String,
+    /// The UID of the resource, which owns all objects of the ensemble.
+    pub uid: String,
+    /// The generation of the resource.
+    pub generation: i64,
+    /// The desired number of voters in each zone. [`Ensemble::zones`] has the actual numbers.
+    pub counts: Vec<ZoneVoters>,
+    /// The names of the preferred leader zones.
+    pub leader_zones: BTreeSet<String>,
+    /// The request for a one-time transfer of leadership.
+    pub leader_transfer: Option<LeaderTransferRequest>,
+    /// The settings that determine the server pods.
+    pub servers: ServerSettings,
+    /// `spec.image`, before defaults are applied.
+    image: Image,
+    /// `spec.version`, before defaults are applied.
+    version: Option<String>,
+    /// The defaults for the image fields that the spec leaves unset.
+    pub image_defaults: ImageDefaults,
+    /// The image that this operator's own defaults would select, if it differs from the one in use.
+    pub newer_image: Option<String>,
+    /// Whether pods get default resource requests, as those of a new ensemble do.
+    pub has_pod_defaults: bool,
+    /// Whether the servers already run as the default user, who therefore owns their files.
+    pub has_default_user: bool,
+    /// The validation error, if the spec is invalid. An invalid spec changes nothing.
+    pub problem: Option<SpecError>,
+    /// The likely mistakes that do not keep the spec from being applied, as clauses.
+    pub warnings: Vec<String>,
+    /// The settings that the user has exempted from checks.
+    pub unchecked: BTreeSet<String>,
+    /// `spec.storage`, without labels and annotations that are reserved for the operator.
+    pub storage: Storage,
+    /// The storage classes in the spec, even if `storage` keeps those of the existing volumes.
+    pub classes: StorageStatus,
+    /// `spec.tls`. [`ServerSettings::tls`] has the part that determines the pods.
+    pub tls: Option<Tls>,
+    /// The Service settings.
+    pub services: Services,
+    /// The disruption budget settings.
+    pub disruption: Disruption,
+    /// The rolling restart settings.
+    pub rollout: Rollout,
+    /// The disaster recovery request.
+    pub recovery: Recovery,
+    /// `spec.bootstrap.fromBackup`.
+    pub from_backup: Option<FromBackup>,
+    /// `spec.bootstrap.fromZooKeeper`, if it is set and valid.
+    pub standby: Option<StandbyRequest>,
+    /// Whether the ensemble is running, paused or stopped.
+    pub mode: Mode,
+    /// The pod name of the server to fence.
+    pub fenced: Option<String>,
+}
+
+impl Desired {
+    /// Builds the desired state from a resource. The CRD's validation rules are checked again,
+    /// because the resource may predate them.
+    pub fn read(cluster: &ZabCluster, settings: &Settings) -> Self {
+        let spec = &cluster.spec;
+        let counts = counts(spec);
+        let standby = standby_request(cluster);
+        let mut config: BTreeMap<String, String> =
+            spec.config.iter().map(|(key, value)| (key.clone(), value.0.clone())).collect();
+        Auth::configure(spec.auth.as_ref(), &mut config);
+        let image_defaults = ImageDefaults {
+            repository: settings.server_image_repository.clone(),
+            version: settings.server_version.clone(),
+        };
+        Self {
+            // The API server always sets these fields.
+            name: cluster.name_any(),
+            namespace: cluster.namespace().unwrap_or_default(),
+            uid: cluster.uid().unwrap_or_default(),
+            generation: cluster.metadata.generation.unwrap_or_default(),
+            problem: counts
+                .as_ref()
+                .err()
+                .cloned()
+                .or_else(|| tick_ms(&config).err())
+                .or_else(|| multiline_value(&config))
+                .or_else(|| standby.clone().err()),
+            warnings: Vec::new(),
+            unchecked: names::unchecked(cluster.annotations()),
+            counts: counts.unwrap_or_default(),
+            leader_zones: spec.preferred_leader_zones.iter().cloned().collect(),
+            leader_transfer: spec.leader_transfer.clone(),
+            servers: ServerSettings {
+                image: image(&spec.image, spec.version.as_deref(), &image_defaults),
+                pull_policy: spec.image.pull_policy,
+                pull_secrets: spec.image.pull_secrets.clone(),
+                config,
+                placement: placement(spec),
+                has_log_volume: spec.storage.log.is_some(),
+                pods: spec.pods.clone(),
+                restart_nonce: spec.rollout.restart_nonce.clone(),
+                source_secrets: SourceSecrets::default(),
+                tls: Stage::requested(spec.tls.as_ref()),
+            },
+            image: spec.image.clone(),
+            version: spec.version.clone(),
+            image_defaults,
+            newer_image: None,
+            has_pod_defaults: true,
+            has_default_user: false,
+            classes: spec.storage.classes(),
+            storage: Storage {
+                data: without_reserved_keys(spec.storage.data.clone()),
+                log: spec.storage.log.clone(),
+            },
+            tls: spec.tls.clone(),
+            services: spec.services.clone(),
+            disruption: spec.disruption.clone(),
+            rollout: spec.rollout.clone(),
+            recovery: spec.recovery.clone(),
+            from_backup: (spec.bootstrap.as_ref())
+                .and_then(|it| Some(it.from_backup.as_ref()?.with_defaults(spec.backup.as_ref()))),
+            standby: standby.unwrap_or_default(),
+            mode: spec.maintenance.mode(),
+            fenced: Some(spec.maintenance.fenced.clone()).filter(|pod| !pod.is_empty()),
+        }
+    }
+
+    /// Returns the desired state for an existing `ensemble`. If the spec is invalid, the current
+    /// voter counts are kept.
+    pub fn applied_to(&self, ensemble: &Ensemble) -> Self {
+        let counts = if self.problem.is_some() { ensemble.zones() } else { self.counts.clone() };
+        Self { counts, ..self.clone() }
+    }
+
+    /// Returns a copy with different storage settings.
+    pub fn with_storage(&self, storage: &Storage, classes: &StorageStatus) -> Self {
+        Self { storage: storage.clone(), classes: classes.clone(), ..self.clone() }
+    }
+
+    /// Returns a copy whose image is resolved with `defaults`.
+    pub fn with_image_defaults(&self, defaults: &ImageDefaults) -> Self {
+        let image = image(&self.image, self.version.as_deref(), defaults);
+        let newer_image = (image != self.servers.image).then(|| self.servers.image.clone());
+        let servers = ServerSettings { image, ..self.servers.clone() };
+        Self { servers, newer_image, image_defaults: defaults.clone(), ..self.clone() }
+    }
+
+    /// Returns how long quorum samples must agree before the operator acts on them: two ticks, and
+    /// at least `AGREEMENT_MIN`.
+    pub fn agreement(&self) -> Duration {
+        let tick = tick_ms(&self.servers.config).unwrap_or(TICK_DEFAULT_MS);
+        AGREEMENT_MIN.max(Duration::from_millis(tick.saturating_mul(2)))
+    }
+}
+
+fn placement(spec: &ZabClusterSpec) -> Placement {
+    let value = |zone: &Zone| zone.topology_value.as_ref().unwrap_or(&zone.name).clone();
+    Placement {
+        topology_key: spec.topology_key.clone(),
+        values: spec.zones.iter().map(|zone| (zone.name.clone(), value(zone))).collect(),
+    }
+}
+
+fn standby_request(cluster: &ZabCluster) -> Result<Option<StandbyRequest>, SpecError> {
+    let spec = cluster.spec.bootstrap.as_ref().and_then(|it| it.from_zoo_keeper.as_ref());
+    let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
+    let request = spec.map(|spec| StandbyRequest::read(spec, &name, &namespace));
+    request.transpose().map_err(SpecError::Source)
+}
+
+fn counts(spec: &ZabClusterSpec) -> Result<Vec<ZoneVoters>, SpecError> {
+    let voters = usize::try_from(spec.replicas).unwrap_or(0);
+    if voters.is_multiple_of(2) || voters > 11 {
+        return Err(SpecError::Voters(spec.replicas));
+    }
+    if spec.zones.is_empty() {
+        return Ok(vec![ZoneVoters { name: None, voters }]);
+    }
+    let zones: Vec<&Zone> =
+        spec.zones.iter().filter(|zone| zone.state == ZoneState::Active).collect();
+    if zones.is_empty() {
+        return Err(SpecError::Zones(
+            "all zones are draining; set the state of at least one zone to Active".to_owned(),
+        ));
+    }
+    if zones.len() > voters {
+        return Err(SpecError::Zones("there are more zones than voters".to_owned()));
+    }
+    let given: Vec<usize> = zones
+        .iter()
+        .filter_map(|zone| zone.voters.and_then(|voters| usize::try_from(voters).ok()))
+        .collect();
+    let counts = if given.is_empty() { spread(voters, zones.len()) } else { given };
+    if counts.len() != zones.len() || counts.iter().sum::<usize>() != voters {
+        return Err(SpecError::Zones(
+            "voters must be set for all Active zones or for none, and must add up to replicas"
+                .to_owned(),
+        ));
+    }
+    let most = counts.iter().copied().max().unwrap_or(0);
+    if spec.zone_failure_policy == ZoneFailurePolicy::Required && most > zone_max(voters) {
+        return Err(SpecError::Zones(format!(
+            "a zone would have {most} of {voters} voters, but the quorum tolerates the loss of at \
+             most {}",
+            zone_max(voters)
+        )));
+    }
+    Ok(zones
+        .iter()
+        .zip(counts)
+        .map(|(zone, voters)| ZoneVoters { name: Some(zone.name.clone()), voters })
+        .collect())
+}
+
+fn image(image: &Image, version: Option<&str>, defaults: &ImageDefaults) -> String {
+    let repository = image.repository.as_ref().unwrap_or(&defaults.repository);
+    if let Some(digest) = &image.digest {
+        return format!("{repository}@{digest}");
+    }
+    let tag = image.tag.as_deref().or(version).unwrap_or(&defaults.version);
+    format!("{repository}:{tag}")
+}
+
+/// Drops user labels and annotations under `zab.dev/`, which are reserved for the operator.
+fn without_reserved_keys(mut volume: DataVolume) -> DataVolume {
+    let is_unreserved = |name: &String, _: &mut String| !name.starts_with(names::DOMAIN);
+    volume.labels.retain(is_unreserved);
+    volume.annotations.retain(is_unreserved);
+    volume
+}
+
+/// Returns an error for a value with a line break, which would inject lines into `zoo.cfg`.
+fn multiline_value(config: &BTreeMap<String, String>) -> Option<SpecError> {
+    let (key, _) = config.iter().find(|(_, value)| value.contains(['\n', '\r']))?;
+    Some(SpecError::Config {
+        key: key.clone(),
+        problem: "the value has more than one line".to_owned(),
+    })
+}
+
+fn tick_ms(config: &BTreeMap<String, String>) -> Result<u64, SpecError> {
+    let Some(tick) = config.get("tickTime") else {
+        return Ok(TICK_DEFAULT_MS);
+    };
+    tick.trim().parse().ok().filter(|tick| (1..=600_000).contains(tick)).ok_or_else(|| {
+        SpecError::Config {
+            key: "tickTime".to_owned(),
+            problem: format!("{tick:?} is not a number of milliseconds from 1 to 600000"),
+        }
+    })
+}

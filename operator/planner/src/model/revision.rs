@@ -1,0 +1,316 @@
+//! The inputs of the server pods: the settings in the spec, and the revision rendered from them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::crd::spec::{Pods, PullPolicy};
+use crate::crd::status::ImageDefaults;
+use crate::model::ensemble::{Placement, ZoneName};
+use crate::model::standby_json::SourceSecrets;
+use crate::model::tls::{self, Stage};
+use crate::names;
+
+/// The JSON pointer to the server image in a pod template.
+const IMAGE: &str = "/spec/containers/0/image";
+
+/// The parts of the spec that determine the server pods. Changing them triggers a rolling restart.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct ServerSettings {
+    /// The image, with its tag or digest.
+    #[serde(rename = "image")]
+    pub image: String,
+    /// The image pull policy.
+    #[serde(rename = "pullPolicy")]
+    pub pull_policy: PullPolicy,
+    /// The names of the image pull Secrets.
+    #[serde(rename = "pullSecrets", skip_serializing_if = "Vec::is_empty")]
+    pub pull_secrets: Vec<String>,
+    /// The user's part of `zoo.cfg`.
+    #[serde(rename = "config", skip_serializing_if = "BTreeMap::is_empty")]
+    pub config: BTreeMap<String, String>,
+    /// The mapping from zones to nodes.
+    #[serde(rename = "placement")]
+    pub placement: Placement,
+    /// Whether the transaction log has a separate volume.
+    #[serde(rename = "hasLogVolume", skip_serializing_if = "std::ops::Not::not")]
+    pub has_log_volume: bool,
+    /// `spec.pods`.
+    #[serde(rename = "pods")]
+    pub pods: Pods,
+    /// `spec.rollout.restartNonce`.
+    #[serde(rename = "restartNonce", skip_serializing_if = "String::is_empty")]
+    pub restart_nonce: String,
+    /// The credentials for the source of a standby. The planner sets them once it knows that the
+    /// ensemble is one.
+    #[serde(rename = "sourceSecrets", skip_serializing_if = "SourceSecrets::is_empty")]
+    pub source_secrets: SourceSecrets,
+    /// The TLS stage that the spec asks for. It is not hashed, because a revision with the same
+    /// other settings can be moved from one stage to another.
+    #[serde(skip)]
+    pub tls: Stage,
+}
+
+impl ServerSettings {
+    /// Returns a hash of the settings that apply to every server, excluding the zones' label
+    /// values. It must be stable across operator versions.
+    pub fn hash(&self) -> String {
+        let placement = Placement { values: BTreeMap::new(), ..self.placement.clone() };
+        names::hash8(&Self { placement, ..self.clone() })
+    }
+
+    /// Returns a hash of the settings and the TLS stage, followed by a hash of the placement.
+    /// Unlike a revision name, it changes only when the spec changes.
+    pub fn spec_hash(&self) -> String {
+        let servers = match self.tls.is_plaintext() {
+            true => self.hash(),
+            false => names::hash8(&(self.hash(), self.tls)),
+        };
+        format!("{servers}-{}", names::hash8(&self.placement))
+    }
+}
+
+/// An immutable, content-addressed rendering of the pod template and `zoo.cfg`.
+///
+/// It is stored verbatim in a ConfigMap and in an annotation of every pod that uses it. If another
+/// operator version renders the same spec differently, the result is a new revision that needs its
+/// own rollout.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Revision {
+    name: String,
+    text: Arc<str>,
+    rendered: Arc<Rendered>,
+    format: Format,
+}
+
+/// The storage format of a revision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Format {
+    /// The format of release `eb5989e`. Only the ConfigMap holds the content; pods carry just the
+    /// name.
+    One,
+    /// [`Rendered`], serialized as JSON.
+    Two,
+}
+
+/// The content of a revision.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rendered {
+    /// The hash of the settings that the revision was rendered from.
+    #[serde(rename = "settings")]
+    pub settings: String,
+    /// `spec.rollout.restartNonce`.
+    #[serde(rename = "restartNonce", default, skip_serializing_if = "String::is_empty")]
+    pub restart_nonce: String,
+    /// The defaults for the image fields that the spec leaves unset. They are stored so that an
+    /// operator upgrade restarts no server.
+    #[serde(rename = "imageDefaults")]
+    pub image_defaults: ImageDefaults,
+    /// The mapping from zones to nodes.
+    #[serde(rename = "placement")]
+    pub placement: Placement,
+    /// The content of `zoo.cfg`.
+    #[serde(rename = "zooCfg")]
+    pub zoo_cfg: String,
+    /// The pod template, without the parts that [`Revision::pod_template`] adds.
+    #[serde(rename = "pods")]
+    pub pods: Value,
+    /// The TLS stage, which `zoo_cfg` and `pods` implement.
+    #[serde(rename = "tls", default, skip_serializing_if = "Stage::is_plaintext")]
+    pub tls: Stage,
+    /// Whether the ensemble has default resource requests. Its later revisions inherit this.
+    #[serde(rename = "podDefaults", default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_pod_defaults: bool,
+}
+
+impl Revision {
+    /// Creates a revision from newly rendered content.
+    pub fn new(rendered: Rendered) -> Self {
+        let text = serde_json::to_string(&rendered).expect("a revision serializes to JSON");
+        let name = names::hash8(&text);
+        Self { name, text: text.into(), rendered: Arc::new(rendered), format: Format::Two }
+    }
+
+    /// Creates a revision of format 1, which keeps the name that its pods and its ConfigMap have.
+    pub fn from_format_1(name: &str, rendered: Rendered) -> Self {
+        Self { name: name.to_owned(), format: Format::One, ..Self::new(rendered) }
+    }
+
+    /// Whether the revision's `zoo.cfg` lists the members, so that its servers never read
+    /// `<name>-members`.
+    pub fn has_fixed_members(&self) -> bool {
+        !self.config().iter().any(|(key, _)| *key == "dynamicConfigFile")
+    }
+
+    /// Parses a stored revision.
+    ///
+    /// # Errors
+    /// Fails if `text` is not a revision of format 2.
+    pub fn read(text: &str) -> Result<Self, serde_json::Error> {
+        let rendered = Arc::new(serde_json::from_str(text)?);
+        Ok(Self { name: names::hash8(&text), text: text.into(), rendered, format: Format::Two })
+    }
+
+    /// Returns the name, which is a hash of the content.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns the content as it is stored.
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// Returns the same revision with a different placement.
+    pub fn with_placement(&self, placement: Placement) -> Self {
+        match placement == self.placement {
+            true => self.clone(),
+            false => Self::new(Rendered { placement, ..(*self.rendered).clone() }),
+        }
+    }
+
+    /// Returns the same revision in a different TLS stage.
+    pub fn with_tls(&self, stage: Stage) -> Self {
+        if stage == self.tls {
+            return self.clone();
+        }
+        let mut rendered = Rendered { tls: stage, ..(*self.rendered).clone() };
+        rendered.zoo_cfg = tls::change_config(&self.zoo_cfg, self.tls, stage);
+        tls::change_pods(&mut rendered.pods, stage);
+        Self::new(rendered)
+    }
+
+    /// Whether `other` produces the same pods in `zone`, regardless of the placement of other
+    /// zones.
+    pub fn is_same_in(&self, zone: &ZoneName, other: &Self) -> bool {
+        let location = |it: &Self| {
+            let value = zone.as_ref().and_then(|zone| it.placement.values.get(zone));
+            value.map(|value| (it.placement.topology_key.clone(), value.clone()))
+        };
+        self.name == other.name
+            || location(self) == location(other) && {
+                self.settings == other.settings && self.renders_same_pods(other)
+            }
+    }
+
+    /// Whether `other` produces the same pods, ignoring placement. The settings hashes may differ,
+    /// for example if the spec now spells out a default.
+    pub fn renders_same_pods(&self, other: &Self) -> bool {
+        let Rendered { restart_nonce, image_defaults, zoo_cfg, pods, .. } = &**self;
+        *restart_nonce == other.restart_nonce
+            && *image_defaults == other.image_defaults
+            && *zoo_cfg == other.zoo_cfg
+            && *pods == other.pods
+    }
+
+    /// Returns the pod template for `zone`, pinned to that zone and annotated with this revision.
+    /// The output must be identical in every operator version.
+    pub fn pod_template(&self, cluster: &str, zone: &ZoneName) -> Value {
+        let mut template = self.pods.clone();
+        let metadata = &mut template["metadata"];
+        metadata["labels"][names::ZONE_LABEL] = json!(zone.as_deref().unwrap_or_default());
+        metadata["annotations"][names::REVISION_ANNOTATION] = json!(self.name);
+        if self.format == Format::Two {
+            metadata["annotations"][names::REVISION_CONTENT_ANNOTATION] = json!(self.text());
+        }
+        let spec = &mut template["spec"];
+        // The first source of the first volume provides `zoo.cfg`.
+        let source = &mut spec["volumes"][0]["projected"]["sources"][0]["configMap"];
+        source["name"] = json!(names::revision_config_map(cluster, &self.name));
+        if self.format == Format::One {
+            spec["volumes"][0] = json!({ "name": "config", "configMap": source.take() });
+        }
+        let key = &self.placement.topology_key;
+        match (zone.as_ref().and_then(|zone| self.placement.values.get(zone)), self.format) {
+            (None, _) => {}
+            (Some(value), Format::Two) => spec["nodeSelector"][key] = json!(value),
+            (Some(value), Format::One) => {
+                let in_zone = json!({ "key": key, "operator": "In", "values": [value] });
+                spec["affinity"]["nodeAffinity"] = json!({
+                    "requiredDuringSchedulingIgnoredDuringExecution": {
+                        "nodeSelectorTerms": [{ "matchExpressions": [in_zone] }],
+                    },
+                });
+            }
+        }
+        template
+    }
+
+    /// Returns the server image.
+    pub fn image(&self) -> &str {
+        self.pods.pointer(IMAGE).and_then(Value::as_str).unwrap_or_default()
+    }
+
+    /// Describes how this revision differs from `old`, for the reason of a restart.
+    pub fn difference(&self, old: &Self) -> String {
+        let mut changes = Vec::new();
+        if old.tls != self.tls {
+            changes.push(self.tls.difference(old.tls));
+        }
+        let old = &old.with_tls(self.tls);
+        if old.image() != self.image() {
+            changes.push(format!("image {} → {}", old.image(), self.image()));
+        }
+        let (before, after) = (old.config(), self.config());
+        let changed = before.symmetric_difference(&after).map(|(key, _)| *key);
+        let changed: Vec<&str> = changed.collect::<BTreeSet<_>>().into_iter().collect();
+        if !changed.is_empty() {
+            changes.push(format!("config {}", changed.join(", ")));
+        }
+        if old.placement != self.placement {
+            changes.push("zone placement".to_owned());
+        }
+        if old.restart_nonce != self.restart_nonce {
+            changes
+                .push(format!("restartNonce {:?} → {:?}", old.restart_nonce, self.restart_nonce));
+        }
+        let mut pods = old.pods.clone();
+        if let Some(image) = pods.pointer_mut(IMAGE) {
+            *image = json!(self.image());
+        }
+        if pods != self.pods {
+            let same = old.settings == self.settings;
+            changes.push(
+                if same { "pod template of this operator version" } else { "pod settings" }
+                    .to_owned(),
+            );
+        }
+        changes.join(", ")
+    }
+
+    /// Returns a key of `zoo.cfg` that configures TLS although `spec.tls` did not render it.
+    pub fn manual_tls_key(&self) -> Option<&str> {
+        let mut keys = self.config().into_iter().map(|(key, _)| key);
+        keys.find(|key| self.tls.is_plaintext() && tls::is_reserved_key(key))
+    }
+
+    /// Returns the lines of `zoo.cfg` as key-value pairs.
+    pub fn config(&self) -> BTreeSet<(&str, &str)> {
+        self.zoo_cfg.lines().filter_map(|line| line.split_once('=')).collect()
+    }
+}
+
+impl Deref for Revision {
+    type Target = Rendered;
+
+    fn deref(&self) -> &Rendered {
+        &self.rendered
+    }
+}
+
+/// Returns the name of the revision in the pod template of the StatefulSet `live`.
+pub fn template_revision(live: &Value) -> Option<&str> {
+    template_annotations(live)[names::REVISION_ANNOTATION].as_str()
+}
+
+/// Returns the content, as JSON, of the revision in the pod template of the StatefulSet `live`.
+pub fn template_content(live: &Value) -> Option<&str> {
+    template_annotations(live)[names::REVISION_CONTENT_ANNOTATION].as_str()
+}
+
+fn template_annotations(live: &Value) -> &Value {
+    &live["spec"]["template"]["metadata"]["annotations"]
+}

@@ -1,0 +1,19 @@
+//! The observed state of an ensemble: its Kubernetes objects, the reports of its servers, and what
+//! follows from both.
+
+pub mod standby_report;
+
+pub mod certificates;
+pub mod server_report;
+
+pub mod inventory;
+
+pub mod full_tree;
+pub mod ids;
+pub mod pod_problems;
+pub mod server;
+
+pub mod quorum_view;
+pub mod source_view;
+
+pub mod memory;

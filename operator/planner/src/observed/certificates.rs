@@ -1,0 +1,201 @@
+//! [`Certificates`]: the observed Secrets with certificates, as digests and dates. Private keys
+//! never reach the planner.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+use serde_json::Value;
+
+use crate::crd::spec::{KeyType, Tls};
+use crate::model::desired::Desired;
+use crate::names;
+
+/// The DNS suffix of most clusters. Others add their names to `spec.tls.additionalNames`.
+const CLUSTER_DOMAIN: &str = "cluster.local";
+
+/// The observed certificates of an ensemble.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Certificates {
+    /// The Secret that the servers mount, if it exists.
+    pub mounted: Option<CertificateSecret>,
+    /// The Secret of the [`Source`], if it exists.
+    pub source: Option<CertificateSecret>,
+    /// The Secret that `spec.tls.client.caSecretName` names, if it exists.
+    pub client_ca: Option<CertificateSecret>,
+    /// The cert-manager Certificate, if it exists.
+    pub request: Option<Value>,
+}
+
+/// The public content of a Secret with certificates.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct CertificateSecret {
+    /// The Secret without its data.
+    pub object: Value,
+    /// The servers' certificate, if it can be parsed.
+    pub leaf: Option<Leaf>,
+    /// The type of the certificate's key, if cert-manager can be asked for it.
+    pub key_type: Option<KeyType>,
+    /// Why the servers could not use the key, the certificate and the CAs together.
+    pub problem: Option<String>,
+    /// The CAs in the key `ca.crt`.
+    pub authorities: Vec<Authority>,
+    /// The CAs in the key `client-ca.crt`.
+    pub client_authorities: Vec<Authority>,
+    /// Whether the key `ca.key` has the private key of the first CA.
+    pub can_issue: bool,
+}
+
+impl CertificateSecret {
+    /// Returns the value of an annotation, or an empty string.
+    pub fn annotation(&self, name: &str) -> &str {
+        self.object["metadata"]["annotations"][name].as_str().unwrap_or_default()
+    }
+
+    /// Returns the certificate if servers can use it at `now`.
+    ///
+    /// # Errors
+    /// Returns a clause that says why they cannot.
+    pub fn usable_leaf(&self, now: Timestamp) -> Result<&Leaf, String> {
+        // The Secret may have been read a while ago, so the dates are checked again.
+        for (what, validity) in self.leaf.iter().flat_map(Leaf::validities) {
+            if now > validity.not_after {
+                return Err(format!("{what} expired at {}", validity.not_after));
+            }
+            if now < validity.not_before {
+                return Err(format!("{what} is not valid before {}", validity.not_before));
+            }
+        }
+        match (&self.problem, &self.leaf) {
+            (None, Some(leaf)) => Ok(leaf),
+            (Some(problem), _) => Err(problem.clone()),
+            (None, None) => Err("it has no certificate".to_owned()),
+        }
+    }
+}
+
+/// The servers' certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Leaf {
+    /// The SHA-256 digest, in hexadecimal.
+    pub sha256: String,
+    /// The validity of the certificate.
+    pub validity: Validity,
+    /// The validity of the CA in its chain that expires first, if its issuer is known.
+    pub issuer: Option<Validity>,
+    /// The DNS names and IP addresses.
+    pub names: BTreeSet<String>,
+}
+
+impl Leaf {
+    fn validities(&self) -> impl Iterator<Item = (&'static str, Validity)> {
+        let issuer = self.issuer.map(|issuer| ("the certificate's CA", issuer));
+        [("the certificate", self.validity)].into_iter().chain(issuer)
+    }
+
+    /// Returns the time at which the certificate or its CA expires.
+    pub fn end(&self) -> Timestamp {
+        self.issuer.map_or(self.validity.not_after, |it| it.not_after.min(self.validity.not_after))
+    }
+
+    /// Returns the Unix time at which a tenth of the certificate's lifetime is left.
+    pub fn expiring_from(&self) -> i64 {
+        self.end().as_second() - self.validity.seconds() / 10
+    }
+
+    /// Whether less than a tenth of the certificate's lifetime is left.
+    pub fn is_expiring(&self, now: Timestamp) -> bool {
+        now.as_second() > self.expiring_from()
+    }
+}
+
+/// The period in which a certificate is valid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Validity {
+    /// The start of the period.
+    pub not_before: Timestamp,
+    /// The end of the period.
+    pub not_after: Timestamp,
+}
+
+impl Validity {
+    fn seconds(self) -> i64 {
+        self.not_after.as_second() - self.not_before.as_second()
+    }
+
+    /// Whether two thirds of the period have passed, or two thirds of `days` if that is shorter.
+    pub fn needs_renewal(self, days: i64, now: Timestamp) -> bool {
+        let lifetime = self.seconds().min(days.saturating_mul(86_400));
+        (now.as_second() - self.not_before.as_second()) * 3 >= lifetime * 2
+    }
+}
+
+/// A CA certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Authority {
+    /// The SHA-256 digest, in hexadecimal.
+    pub sha256: String,
+    /// The certificate, as PEM.
+    pub pem: String,
+    /// The validity of the certificate.
+    pub validity: Validity,
+}
+
+/// Returns the digests of `authorities`.
+pub fn digests(authorities: &[Authority]) -> BTreeSet<String> {
+    authorities.iter().map(|authority| authority.sha256.clone()).collect()
+}
+
+/// Returns `authorities` as one PEM text.
+pub fn bundle(authorities: &[Authority]) -> String {
+    authorities.iter().map(|authority| authority.pem.as_str()).collect()
+}
+
+/// Where the servers' certificate comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// The operator's own CA. It also serves servers that still use TLS after `spec.tls` is gone.
+    Operator,
+    /// The Secret that `spec.tls.secretName` names.
+    Secret,
+    /// A cert-manager Certificate that the operator creates.
+    CertManager,
+}
+
+impl Source {
+    /// Returns the source that the spec asks for, and the name of its Secret.
+    pub fn of(desired: &Desired) -> (Self, String) {
+        match &desired.tls {
+            Some(Tls { secret_name: Some(name), .. }) => (Self::Secret, name.clone()),
+            Some(Tls { cert_manager: Some(_), .. }) => {
+                (Self::CertManager, names::issued_certificate(&desired.name))
+            }
+            Some(_) | None => (Self::Operator, names::ca_secret(&desired.name)),
+        }
+    }
+}
+
+/// Returns the names that every certificate must have: a wildcard for the pods, and the client
+/// Service. The operator verifies the second one.
+pub fn required_names(desired: &Desired) -> [String; 2] {
+    let (name, namespace) = (&desired.name, &desired.namespace);
+    [names::peer_host("*", name, namespace), names::client_host(name, namespace)]
+}
+
+/// Returns the names that the operator requests for a certificate. `pools` are the names of the
+/// observer pools, which are also the names of their Services.
+pub fn requested_names(desired: &Desired, pools: &[String]) -> BTreeSet<String> {
+    let namespace = &desired.namespace;
+    let [pods, _] = required_names(desired);
+    let mut all = BTreeSet::from([format!("{pods}.{CLUSTER_DOMAIN}"), pods]);
+    for service in pools.iter().chain([&names::client_service(&desired.name)]) {
+        let host = format!("{service}.{namespace}.svc");
+        all.extend([service.clone(), format!("{service}.{namespace}")]);
+        all.extend([format!("{host}.{CLUSTER_DOMAIN}"), host]);
+    }
+    // A certificate reports an IP address in its canonical form.
+    let canonical = |name: &String| {
+        name.parse::<core::net::IpAddr>().map_or_else(|_| name.clone(), |ip| ip.to_string())
+    };
+    all.extend(desired.tls.iter().flat_map(|tls| &tls.additional_names).map(canonical));
+    all
+}

@@ -1,0 +1,424 @@
+//! [`Inventory`]: the observed state of an ensemble at one moment, as plain data.
+//!
+//! A failed read is stored as a value instead of aborting the reconcile, so that the planner can
+//! work with the rest. The persisted formats are defined in [`crate::stored::members_json`] and
+//! [`crate::model::ensemble`].
+
+mod stored;
+
+pub mod from_backup;
+pub mod parse;
+pub mod volume_probe;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use serde_json::Value;
+
+use crate::crd::spec::WhenScaled;
+use crate::crd::{ZabClusterStatus, ZabObserverPool};
+use crate::model::drift;
+use crate::model::ensemble::{Configuration, Ensemble, Member};
+use crate::model::quorum::ServerId;
+use crate::model::reasons::Reason;
+use crate::model::revision::{Revision, template_content};
+use crate::model::tls::Stage;
+use crate::names;
+use crate::observed::certificates::Certificates;
+use crate::observed::server_report::ServerReport;
+
+pub use stored::{
+    BootstrapPermission, ObjectVersion, StoredBootstrap, StoredMemberTable, StoredRevision,
+};
+
+/// A value read from the API server, or the error message of the failed read.
+pub type Observed<T> = Result<T, String>;
+
+/// Why the bootstrap ConfigMap or the members ConfigMap could not be used. Each variant holds a
+/// message for the user.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReadError {
+    /// The request failed, or the content could not be parsed.
+    Unknown(String),
+    /// An object with that name exists but does not belong to this resource.
+    Foreign(String),
+    /// The content could not be parsed. The operator rebuilds the ConfigMap if it is deleted.
+    Damaged(String),
+}
+
+impl From<String> for ReadError {
+    fn from(message: String) -> Self {
+        Self::Unknown(message)
+    }
+}
+
+/// The observed state of one ensemble.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Inventory {
+    /// The status of the resource, as the operator last wrote it.
+    pub recorded: ZabClusterStatus,
+    /// The bootstrap ConfigMap, if it exists.
+    pub bootstrap: Result<Option<StoredBootstrap>, ReadError>,
+    /// The members ConfigMap, if it exists.
+    pub table: Result<Option<StoredMemberTable>, ReadError>,
+    /// The voters and their objects.
+    pub voters: ObservedServers,
+    /// The observer pools.
+    pub pools: Pools,
+    /// The certificates, or `None` if the ensemble has no use for any.
+    pub certificates: Option<Observed<Certificates>>,
+    /// The restore Job, or `None` if no restore can be in progress.
+    pub restore: Option<Observed<from_backup::RestoreJob>>,
+}
+
+/// The observed state of an ensemble's observer pools. It is kept separate so that it cannot
+/// influence decisions about voters.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Pools {
+    /// The `ZabObserverPool` resources.
+    pub resources: Observed<Vec<ZabObserverPool>>,
+    /// The observers and their objects.
+    pub observers: ObservedServers,
+}
+
+/// The observed state of a group of servers and their Kubernetes objects.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ObservedServers {
+    /// The existing objects whose names the operator needs, by kind and name. They are large, so
+    /// they are shared with the inventory cache.
+    pub objects: Observed<BTreeMap<ObjectKey, Arc<Value>>>,
+    /// The stored revisions, by hash.
+    pub revisions: Observed<BTreeMap<String, StoredRevision>>,
+    /// The pods, by name.
+    pub pods: Observed<BTreeMap<String, Pod>>,
+    /// The errors that keep StatefulSets from creating missing pods, by StatefulSet name.
+    pub create_errors: BTreeMap<String, String>,
+    /// The PVCs, by name.
+    pub volumes: Observed<BTreeMap<String, Volume>>,
+    /// The Jobs that test a storage class, by name. They are read only while a class may be
+    /// changing.
+    pub probes: BTreeMap<String, Observed<Option<volume_probe::VolumeProbe>>>,
+    /// The report of each server, or the error of the failed scrape, by pod name.
+    pub reports: BTreeMap<String, Result<ServerReport, String>>,
+}
+
+impl Default for Pools {
+    /// Returns the state of an ensemble without pools.
+    fn default() -> Self {
+        Self { resources: Ok(Vec::new()), observers: ObservedServers::default() }
+    }
+}
+
+impl ObservedServers {
+    /// Returns the previous ids of `pod`: first from its claim annotation, then from its server's
+    /// report.
+    pub fn ids_of(&self, pod: &str) -> impl Iterator<Item = ServerId> {
+        let marked = self.volume_of(pod).and_then(|volume| volume.member_id).map(ServerId);
+        marked
+            .into_iter()
+            .chain(self.reports.get(pod).into_iter().flatten().map(|report| report.id))
+    }
+
+    /// Returns the size of the largest tree that a server reports, or 0.
+    pub fn tree_bytes(&self) -> i64 {
+        let trees = self.reports.values().flatten().filter_map(|report| report.tree);
+        trees.map(|tree| tree.used_bytes).max().unwrap_or(0)
+    }
+
+    /// Returns the data PVC of `pod`, if it was observed.
+    pub fn volume_of(&self, pod: &str) -> Option<&Volume> {
+        self.volumes.as_ref().ok()?.get(&names::volume_claim(pod))
+    }
+}
+
+impl Default for ObservedServers {
+    /// Returns the state in which all reads succeeded and found nothing.
+    fn default() -> Self {
+        Self {
+            objects: Ok(BTreeMap::new()),
+            revisions: Ok(BTreeMap::new()),
+            pods: Ok(BTreeMap::new()),
+            create_errors: BTreeMap::new(),
+            volumes: Ok(BTreeMap::new()),
+            probes: BTreeMap::new(),
+            reports: BTreeMap::new(),
+        }
+    }
+}
+
+impl Inventory {
+    /// Whether the status or the bootstrap ConfigMap records that the ensemble has bootstrapped.
+    pub fn has_formed(&self) -> bool {
+        let mut records = self.bootstrap.iter().flatten();
+        self.recorded.bootstrapped || records.any(|it| it.permission == BootstrapPermission::Closed)
+    }
+
+    /// Whether any condition in the recorded status has this reason.
+    pub fn has_condition_reason(&self, reason: Reason) -> bool {
+        self.recorded.conditions.iter().any(|condition| condition.reason == reason.as_str())
+    }
+
+    /// Returns the member table, if it exists and could be read.
+    pub fn members(&self) -> Option<&StoredMemberTable> {
+        self.table.as_ref().ok()?.as_ref()
+    }
+
+    /// Returns a copy with the observers in place of the voters, so that code written for voters
+    /// can evaluate observers.
+    pub fn for_observers(&self) -> Self {
+        Self {
+            recorded: ZabClusterStatus::default(),
+            bootstrap: self.bootstrap.clone(),
+            table: self.table.clone(),
+            voters: self.pools.observers.clone(),
+            pools: Pools::default(),
+            certificates: None,
+            restore: None,
+        }
+    }
+
+    /// Returns the server ids in the claim annotations of voters and observers.
+    pub fn annotated_ids(&self) -> impl Iterator<Item = ServerId> {
+        let volumes = self
+            .voters
+            .volumes
+            .iter()
+            .flatten()
+            .chain(self.pools.observers.volumes.iter().flatten());
+        volumes.filter_map(|(_, volume)| volume.member_id.map(ServerId))
+    }
+
+    /// Whether watches report every change to this inventory of the ensemble `name`, which makes it
+    /// safe to cache. Watches do not cover failed reads, objects without the ensemble label,
+    /// Jobs, or the reason why a pod is missing.
+    pub fn is_watched(&self, name: &str) -> bool {
+        let has_observers = self.pools != Pools::default();
+        self.is_all_watched(name)
+            && self.restore.is_none()
+            && !matches!(self.certificates, Some(Err(_)))
+            && (!has_observers
+                || self.pools.resources.is_ok() && self.for_observers().is_all_watched(name))
+    }
+
+    fn is_all_watched(&self, name: &str) -> bool {
+        let labelled = |volume: &Volume| {
+            volume.labels.get(names::ENSEMBLE_LABEL).is_some_and(|label| label == name)
+        };
+        let pods = self.voters.pods.as_ref().map_or(0, BTreeMap::len);
+        self.bootstrap.is_ok()
+            && self.table.is_ok()
+            && self.voters.revisions.is_ok()
+            && self.voters.probes.values().all(|probe| *probe == Ok(None))
+            && self.voters.volumes.as_ref().is_ok_and(|it| it.values().all(labelled))
+            && self.voters.objects.as_ref().is_ok_and(|it| {
+                it.values().all(|live| live["metadata"]["labels"][names::ENSEMBLE_LABEL] == name)
+                    && it.values().map(|set| drift::replicas(set)).sum::<usize>() <= pods
+            })
+    }
+
+    /// Returns the revision with this name, from its ConfigMap or from the annotation of a
+    /// StatefulSet or pod that uses it.
+    pub fn revision(&self, name: &str) -> Option<Revision> {
+        if let Some(stored) = self.voters.revisions.iter().find_map(|stored| stored.get(name)) {
+            return Some(stored.revision.clone());
+        }
+        let sets = self.voters.objects.iter().flatten().map(|(_, live)| template_content(live));
+        let pods = self.voters.pods.iter().flatten().map(|(_, pod)| pod.content.as_deref());
+        let contents = sets.chain(pods).flatten();
+        let mut revisions = contents.filter_map(|text| Revision::read(text).ok());
+        revisions.find(|revision| revision.name() == name)
+    }
+}
+
+/// Returns the ensemble with the members from the member table. Falls back to the initial members
+/// if there is no table for this ensemble.
+pub fn ensemble(
+    bootstrap: &Result<Option<StoredBootstrap>, ReadError>,
+    table: &Result<Option<StoredMemberTable>, ReadError>,
+) -> Option<Ensemble> {
+    let mut ensemble = bootstrap.as_ref().ok()?.as_ref()?.ensemble.clone();
+    if let Ok(Some(StoredMemberTable { table, .. })) = table
+        && table.ensemble_id == ensemble.id
+    {
+        ensemble.members.clone_from(&table.members);
+    }
+    Some(ensemble)
+}
+
+/// Returns the former members in the member table.
+pub fn former(table: &Result<Option<StoredMemberTable>, ReadError>) -> &[Member] {
+    table.iter().flatten().next().map_or(&[], |stored| stored.table.former.as_slice())
+}
+
+/// The kinds of objects that the operator manages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Kind {
+    /// A Service.
+    Service,
+    /// A ConfigMap.
+    ConfigMap,
+    /// A PodDisruptionBudget.
+    PodDisruptionBudget,
+    /// A StatefulSet.
+    StatefulSet,
+    /// A PersistentVolumeClaim.
+    PersistentVolumeClaim,
+    /// A Secret.
+    Secret,
+    /// A Certificate of cert-manager.
+    Certificate,
+    /// A Job.
+    Job,
+    /// A Pod. The operator never creates pods, but it may annotate and delete them.
+    Pod,
+}
+
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Service => "Service",
+            Self::ConfigMap => "ConfigMap",
+            Self::PodDisruptionBudget => "PodDisruptionBudget",
+            Self::StatefulSet => "StatefulSet",
+            Self::PersistentVolumeClaim => "PersistentVolumeClaim",
+            Self::Secret => "Secret",
+            Self::Certificate => "Certificate",
+            Self::Job => "Job",
+            Self::Pod => "Pod",
+        })
+    }
+}
+
+/// The kind and name of an object in the resource's namespace.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ObjectKey {
+    /// The kind of the object.
+    pub kind: Kind,
+    /// The name of the object.
+    pub name: String,
+}
+
+impl fmt::Display for ObjectKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.kind, self.name)
+    }
+}
+
+/// The pod of a server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pod {
+    /// The UID, which distinguishes the pod from its replacements with the same name.
+    pub uid: String,
+    /// The `resourceVersion` that was read.
+    pub resource_version: String,
+    /// The name of the pod's revision.
+    pub revision: Option<String>,
+    /// The content of the pod's revision, as JSON.
+    pub content: Option<String>,
+    /// The version of the mounted Secret that the kubelet was last told to fetch.
+    pub certificates: Option<String>,
+    /// The time of the latest `kubectl rollout restart` before the pod was created.
+    pub restarted_at: Option<String>,
+    /// The name that the StatefulSet controller gave to the template of the pod.
+    pub controller_revision: Option<String>,
+    /// The creation time.
+    pub created: Option<Timestamp>,
+    /// Whether the pod is being deleted.
+    pub terminating: bool,
+    /// Whether the pod has no owner, because its StatefulSet was deleted without cascading.
+    pub is_orphan: bool,
+    /// The name of the pool, if the pod belongs to an observer.
+    pub pool: Option<String>,
+    /// The node that the pod is scheduled on.
+    pub node: Option<String>,
+    /// The pod IP.
+    pub ip: Option<String>,
+    /// The `Ready` condition and the time of its last transition.
+    pub ready: Readiness,
+    /// Whether the kubelet reports that the server container fails its readiness probe. Unlike
+    /// `ready`, this is not changed by the control plane when a node is partitioned and its pods
+    /// may still be serving.
+    pub fails_probe: bool,
+    /// The state of the server container.
+    pub process: ContainerState,
+    /// The name and state of the first sidecar container that is not ready, if any.
+    pub unready: Option<(String, ContainerState)>,
+    /// The restart count of the server container.
+    pub crashes: i32,
+}
+
+impl Pod {
+    /// Returns the TLS stage of the pod's revision.
+    pub fn tls_stage(&self) -> Stage {
+        self.content.as_deref().map_or(Stage::PLAINTEXT, Stage::of_revision)
+    }
+}
+
+/// The readiness of a pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Readiness {
+    /// The pod has been ready since this time.
+    Since(Timestamp),
+    /// The pod has been unready since this time.
+    NotSince(Timestamp),
+}
+
+/// The state of a container, as the kubelet reports it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ContainerState {
+    /// The container is running.
+    Running,
+    /// The container is not running.
+    Stopped {
+        /// The machine-readable reason, such as `ImagePullBackOff`, `CrashLoopBackOff` or
+        /// `Unschedulable`.
+        reason: String,
+        /// The human-readable message, which may be empty.
+        message: String,
+    },
+}
+
+/// A PersistentVolumeClaim of a server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Volume {
+    /// The UID of the claim.
+    pub uid: String,
+    /// The `resourceVersion` that was read.
+    pub resource_version: String,
+    /// The ensemble id from the `zab.dev/ensemble-id` annotation.
+    pub ensemble_id: Option<String>,
+    /// The server id from the `zab.dev/member-id` annotation.
+    pub member_id: Option<u8>,
+    /// The retention policy from the `zab.dev/left` annotation, which is set after the server has
+    /// left.
+    pub left: Option<WhenScaled>,
+    /// The voting configuration from the `zab.dev/voters` annotation.
+    pub voters: Option<Configuration>,
+    /// All labels of the claim.
+    pub labels: BTreeMap<String, String>,
+    /// All annotations of the claim.
+    pub annotations: BTreeMap<String, String>,
+    /// Whether the claim is being deleted.
+    pub terminating: bool,
+    /// Whether the claim may hold data: it names a volume, or is cloned from a volume or a
+    /// snapshot.
+    pub may_hold_data: bool,
+    /// The storage class.
+    pub storage_class: Option<String>,
+    /// The requested size.
+    pub requested: String,
+    /// The actual size.
+    pub capacity: Option<String>,
+    /// Why the expansion of the volume is stuck, if it is.
+    pub resize_problem: Option<String>,
+}
+
+impl Volume {
+    /// Whether the claim is annotated as belonging to a current member. Claims of former members
+    /// are excluded because they may be left over from an earlier ensemble.
+    pub fn belongs_to_member(&self) -> bool {
+        self.ensemble_id.is_some() && self.left.is_none()
+    }
+}

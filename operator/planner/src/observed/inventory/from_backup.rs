@@ -1,0 +1,202 @@
+//! The observed state of the Job that restores a backup, and of its pods.
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube_core::ResourceExt;
+use serde_json::Value;
+
+use crate::names;
+use crate::stored::from_backup_json::RestoreResult;
+
+/// The kubelet's reasons for a container that is about to start. Every other reason is an error.
+const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
+
+/// How long a deleted pod may outlast its grace period before its node counts as lost.
+pub(crate) const STOP_DELAY_MAX: SignedDuration = SignedDuration::from_secs(5);
+/// The age at which a pod should have a node and its volumes.
+const PLACEMENT_TIME_MAX: SignedDuration = SignedDuration::from_secs(20);
+
+/// The restore Job and its pods.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RestoreJob {
+    /// The Job, if it exists.
+    pub job: Option<Value>,
+    /// The pods of that Job and of earlier restore Jobs, oldest first.
+    pub pods: Vec<RestorePod>,
+    /// The error that keeps the Job from creating a pod, or its pod from mounting a volume.
+    pub start_error: Option<String>,
+    /// The ensemble whose archiver has the store's volume, if no other node can attach that volume.
+    pub archiver: Option<String>,
+}
+
+/// A pod of a restore Job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RestorePod {
+    /// The UID of the pod's Job.
+    pub job_uid: Option<String>,
+    /// The pod name of the voter whose PVCs the pod writes.
+    pub voter: String,
+    /// Whether the pod's containers have ended permanently.
+    pub has_ended: bool,
+    /// Whether the pod is old enough to have a node and its volumes.
+    pub is_due: bool,
+    /// The pod's node, if the pod is being deleted and that node has not stopped it in time.
+    pub lost_node: Option<String>,
+    /// The state of `zab restore`.
+    pub attempt: Attempt,
+}
+
+/// The state of `zab restore` in one pod.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Attempt {
+    /// The command has not started. Holds the scheduler's explanation, if there is one.
+    Pending(Option<String>),
+    /// The command runs for the first time.
+    Running,
+    /// The command failed or cannot start. This lasts while the kubelet tries again.
+    Failed(String),
+    /// The command has restored the data.
+    Succeeded(RestoreResult),
+}
+
+impl RestorePod {
+    /// Converts a pod whose `container` runs `zab restore`.
+    pub fn new(pod: &Pod, container: &str, now: Timestamp) -> Self {
+        let status = pod.status.clone().unwrap_or_default();
+        let mut containers = status.container_statuses.iter().flatten();
+        let mut conditions = status.conditions.iter().flatten();
+        let unscheduled = conditions.find(|it| it.type_ == "PodScheduled" && it.status == "False");
+        let attempt = match containers.find(|it| it.name == container) {
+            Some(container) => attempt(container),
+            None => Attempt::Pending(unscheduled.and_then(|it| it.message.clone())),
+        };
+        let spec = pod.spec.clone().unwrap_or_default();
+        let data = spec.volumes.into_iter().flatten().find(|it| it.name == names::DATA_VOLUME);
+        let claim = data.and_then(|it| it.persistent_volume_claim).unwrap_or_default().claim_name;
+        let has_ended = matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"));
+        let age = |time: &Option<Time>| time.as_ref().map(|time| now.duration_since(time.0));
+        let is_lost = !has_ended && age(&pod.metadata.deletion_timestamp) > Some(STOP_DELAY_MAX);
+        Self {
+            job_uid: pod.owner_references().first().map(|owner| owner.uid.clone()),
+            voter: names::pod(&claim).unwrap_or_default().to_owned(),
+            has_ended,
+            is_due: age(&pod.metadata.creation_timestamp) > Some(PLACEMENT_TIME_MAX),
+            lost_node: spec.node_name.filter(|_| is_lost),
+            attempt,
+        }
+    }
+}
+
+/// The container decides, because an injected sidecar can keep the pod from ever completing.
+fn attempt(container: &ContainerStatus) -> Attempt {
+    let state = container.state.clone().unwrap_or_default();
+    let previous = container.last_state.as_ref().and_then(|last| last.terminated.as_ref());
+    if let Some(ended) = &state.terminated {
+        let result = || serde_json::from_str(ended.message.as_deref()?).ok();
+        return match ended.exit_code {
+            0 => Attempt::Succeeded(result().unwrap_or_default()),
+            _ => Attempt::Failed(error(ended)),
+        };
+    }
+    let waiting = state.waiting.and_then(|it| Some((it.reason?, it.message.unwrap_or_default())));
+    // The cause of the last failure is more useful than the kubelet's back-off message.
+    let blocked = waiting
+        .filter(|(reason, _)| reason != "CrashLoopBackOff" && !STARTING.contains(&reason.as_str()));
+    match (blocked, previous) {
+        (Some((reason, message)), _) => Attempt::Failed(format!("{reason}: {message}")),
+        (None, Some(ended)) => Attempt::Failed(error(ended)),
+        (None, None) if state.running.is_some() => Attempt::Running,
+        (None, None) => Attempt::Pending(None),
+    }
+}
+
+/// Returns the command's own error. If the command wrote none, the kubelet supplies the end of its
+/// log.
+fn error(ended: &ContainerStateTerminated) -> String {
+    let message = ended.message.as_deref().unwrap_or_default().trim();
+    let reported = serde_json::from_str::<Value>(message).ok();
+    if let Some(error) = reported.as_ref().and_then(|it| it["error"].as_str()) {
+        return error.to_owned();
+    }
+    let ending = match ended.reason.as_deref() {
+        Some("OOMKilled") => {
+            return "the command ran out of memory. Raise the limit in spec.pods.resources".into();
+        }
+        Some("Error") | None => format!("exit code {}", ended.exit_code),
+        Some(reason) => reason.to_owned(),
+    };
+    let mut lines = message.lines().rev();
+    let line = lines.clone().find_map(|line| line.strip_prefix("error: ")).or(lines.next());
+    line.map_or_else(|| ending.clone(), |line| format!("{ending}: {line}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn read(state: Value, last: Value) -> Attempt {
+        let container = json!({
+            "name": "backup", "image": "", "imageID": "", "ready": false, "restartCount": 0,
+            "state": state, "lastState": last,
+        });
+        let pod = json!({ "metadata": {}, "status": { "containerStatuses": [container] } });
+        let pod = serde_json::from_value(pod).expect("a pod");
+        RestorePod::new(&pod, "backup", Timestamp::UNIX_EPOCH).attempt
+    }
+
+    #[test]
+    fn pod_is_lost_when_it_outlasts_its_grace_period() {
+        let volume =
+            json!({ "name": "data", "persistentVolumeClaim": { "claimName": "data-x-0" } });
+        let pod = serde_json::from_value(json!({
+            "metadata": { "deletionTimestamp": "1970-01-01T00:00:30Z" },
+            "spec": { "containers": [], "nodeName": "n", "volumes": [volume] },
+        }));
+        let pod: Pod = pod.expect("a pod");
+        let at = |second| RestorePod::new(&pod, "backup", Timestamp::constant(second, 0));
+        assert_eq!((at(30).lost_node, at(30).voter), (None, "x-0".to_owned()));
+        assert_eq!(at(40).lost_node.as_deref(), Some("n"));
+    }
+
+    fn ended(code: i32, reason: &str, message: &str) -> Value {
+        json!({ "terminated": { "exitCode": code, "reason": reason, "message": message } })
+    }
+
+    #[test]
+    fn error_of_the_command_lasts_while_the_kubelet_retries() {
+        let failure = ended(5, "Error", r#"{"error":"access denied","exitCode":5}"#);
+        let expected = Attempt::Failed("access denied".to_owned());
+        assert_eq!(read(failure.clone(), json!({})), expected);
+        let back_off = json!({ "waiting": { "reason": "CrashLoopBackOff", "message": "5m" } });
+        assert_eq!(read(back_off, failure.clone()), expected);
+        assert_eq!(read(json!({ "running": {} }), failure.clone()), expected);
+        let result = RestoreResult { znodes: Some(3), ..RestoreResult::default() };
+        let success = ended(0, "Completed", r#"{"znodes":3,"epoch":10001}"#);
+        assert_eq!(read(success, failure), Attempt::Succeeded(result));
+    }
+
+    #[test]
+    fn failure_without_a_result_is_explained_by_the_log_or_the_kubelet() {
+        let usage = "error: unrecognized subcommand 'restore'\n\nUsage: zab <COMMAND>\n";
+        let secret = json!({ "waiting": {
+            "reason": "CreateContainerConfigError", "message": "secret \"s\" not found",
+        }});
+        for (state, expected) in [
+            (ended(2, "Error", usage), "exit code 2: unrecognized subcommand 'restore'"),
+            (ended(128, "StartError", "no such file"), "StartError: no such file"),
+            (ended(137, "OOMKilled", ""), "the command ran out of memory"),
+            (secret, "CreateContainerConfigError: secret \"s\" not found"),
+        ] {
+            let attempt = read(state, json!({}));
+            assert!(
+                matches!(&attempt, Attempt::Failed(it) if it.starts_with(expected)),
+                "{attempt:?}"
+            );
+        }
+        let creating = json!({ "waiting": { "reason": "ContainerCreating" } });
+        assert_eq!(read(creating, json!({})), Attempt::Pending(None));
+    }
+}

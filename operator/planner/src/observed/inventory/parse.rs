@@ -1,0 +1,482 @@
+//! Parses Kubernetes objects into the plain data of the inventory.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{self as core, ConfigMap, PersistentVolumeClaim};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use kube_core::ResourceExt;
+use serde::de::DeserializeOwned;
+
+use super::{
+    BootstrapPermission, ContainerState, ObjectVersion, Pod, ReadError, Readiness, StoredBootstrap,
+    StoredMemberTable, StoredRevision, Volume,
+};
+use crate::crd::ZabClusterStatus;
+use crate::crd::spec::WhenScaled;
+use crate::model::desired::Desired;
+use crate::model::ensemble::Ensemble;
+use crate::model::revision::Revision;
+use crate::names::{self, ENSEMBLE_KEY, INITIALIZE_KEY, MEMBERS_KEY, REVISION_KEY, STORAGE_KEY};
+use crate::stored::format1;
+
+/// The kubelet's reason for a container that the kernel killed for lack of memory.
+pub const OUT_OF_MEMORY: &str = "OOMKilled";
+
+/// The condition of a PVC whose volume has grown, but whose file system has not.
+pub const RESIZE_PENDING: &str = "FileSystemResizePending";
+
+/// Parses the bootstrap ConfigMap of the `ZabCluster` with this `name` and `uid`.
+///
+/// # Errors
+/// Fails if the ConfigMap belongs to another owner or cannot be parsed.
+pub fn bootstrap(map: ConfigMap, name: &str, uid: &str) -> Result<StoredBootstrap, ReadError> {
+    let text = map.data.as_ref().and_then(|data| data.get(ENSEMBLE_KEY));
+    let ensemble = parsed(&map, ENSEMBLE_KEY, name, uid).or_else(|error| match error {
+        ReadError::Unknown(_) => text.and_then(|text| format1::ensemble(text)).ok_or(error),
+        ReadError::Foreign(_) | ReadError::Damaged(_) => Err(error),
+    })?;
+    let storage = map.data.as_ref().and_then(|data| data.get(STORAGE_KEY));
+    let open = map.data.as_ref().is_some_and(|data| data.contains_key(INITIALIZE_KEY));
+    let is_standby = map.data.as_ref().is_some_and(|data| data.contains_key(names::SOURCE_KEY));
+    Ok(StoredBootstrap {
+        source: is_standby.then(|| parsed(&map, names::SOURCE_KEY, name, uid)).transpose()?,
+        ensemble,
+        storage: storage.and_then(|text| serde_json::from_str(text).ok()),
+        permission: if open { BootstrapPermission::Open } else { BootstrapPermission::Closed },
+        version: version(map),
+    })
+}
+
+/// Parses the members ConfigMap of the `ZabCluster` with this `name` and `uid`.
+///
+/// # Errors
+/// Fails if the ConfigMap belongs to another owner or cannot be parsed.
+pub fn member_table(map: ConfigMap, name: &str, uid: &str) -> Result<StoredMemberTable, ReadError> {
+    let table = parsed(&map, MEMBERS_KEY, name, uid).map_err(|error| match error {
+        ReadError::Unknown(detail) => ReadError::Damaged(format!("{detail}. {REBUILD_HINT}")),
+        other => other,
+    })?;
+    Ok(StoredMemberTable { table, version: version(map) })
+}
+
+/// The advice for a damaged members ConfigMap.
+pub const REBUILD_HINT: &str = "Correct the ConfigMap, or delete it so that the operator \
+    rebuilds it from the bootstrap ConfigMap and the PVCs";
+
+fn version(map: ConfigMap) -> ObjectVersion {
+    ObjectVersion {
+        is_orphan: owner(&map).is_none(),
+        uid: map.metadata.uid.unwrap_or_default(),
+        resource_version: map.metadata.resource_version.unwrap_or_default(),
+    }
+}
+
+/// Returns the controller that owns `map`.
+fn owner(map: &ConfigMap) -> Option<&OwnerReference> {
+    map.owner_references().iter().find(|owner| owner.controller == Some(true))
+}
+
+/// Whether `map` belongs to the `ZabCluster` with this `name` and `uid`. An orphaned ConfigMap is
+/// matched by its label.
+fn is_owned(map: &ConfigMap, name: &str, uid: &str) -> bool {
+    let label = map.labels().get(names::ENSEMBLE_LABEL);
+    owner(map).map_or(label.is_some_and(|label| label == name), |owner| owner.uid == uid)
+}
+
+/// Describes the owner of a ConfigMap that does not belong to the `ZabCluster` `name`, and how to
+/// resolve the conflict.
+fn foreign_owner_message(map: &ConfigMap, name: &str) -> String {
+    let (map_name, label) = (map.name_any(), names::ENSEMBLE_LABEL);
+    match owner(map) {
+        Some(owner) => format!(
+            "ConfigMap {map_name} is owned by {} {} (UID {}). Use another name for this ZabCluster",
+            owner.kind, owner.name, owner.uid
+        ),
+        None => format!(
+            "ConfigMap {map_name} has no owner. If it belongs to this ensemble, add the label \
+             {label}={name}; otherwise delete it"
+        ),
+    }
+}
+
+/// Checks that `map` belongs to the `ZabCluster` with this `name` and `uid`, and parses the JSON
+/// under `key`.
+fn parsed<T: DeserializeOwned>(
+    map: &ConfigMap,
+    key: &str,
+    name: &str,
+    uid: &str,
+) -> Result<T, ReadError> {
+    let map_name = map.name_any();
+    if !is_owned(map, name, uid) {
+        return Err(ReadError::Foreign(foreign_owner_message(map, name)));
+    }
+    let text = map.data.as_ref().and_then(|data| data.get(key));
+    let text = text.ok_or_else(|| format!("ConfigMap {map_name} has no key {key}"))?;
+    let parsed = serde_json::from_str(text);
+    parsed.map_err(|error| format!("failed to parse {key} in ConfigMap {map_name}: {error}").into())
+}
+
+/// Returns the voters' revisions among `maps`, in any format, by name.
+pub fn revisions(
+    maps: &[ConfigMap],
+    desired: &Desired,
+    ensemble: Option<&Ensemble>,
+    recorded: &ZabClusterStatus,
+) -> BTreeMap<String, StoredRevision> {
+    let context = format1::Context {
+        desired,
+        placement: ensemble.map_or(&desired.servers.placement, |it| &it.placement),
+        image_defaults: recorded.image_defaults.as_ref(),
+    };
+    let read = |map: &ConfigMap| {
+        stored_revision(map.clone(), &desired.name, &desired.uid, |hash, text| {
+            let zoo_cfg = map.data.as_ref()?.get(names::ZOO_CFG_KEY);
+            Revision::read(text).ok().or_else(|| format1::revision(hash, text, zoo_cfg?, context))
+        })
+    };
+    maps.iter().filter_map(read).collect()
+}
+
+/// Parses a revision of format 2 and returns it with its hash. Returns `None` unless `map` is a
+/// revision of the ensemble `name` and is owned by `uid`.
+pub fn revision(map: ConfigMap, name: &str, uid: &str) -> Option<(String, StoredRevision)> {
+    stored_revision(map, name, uid, |_, text| Revision::read(text).ok())
+}
+
+fn stored_revision(
+    map: ConfigMap,
+    name: &str,
+    uid: &str,
+    parse: impl FnOnce(&str, &str) -> Option<Revision>,
+) -> Option<(String, StoredRevision)> {
+    let map_name = map.name_any();
+    let hash = map_name.strip_prefix(&names::revision_config_map(name, ""))?.to_owned();
+    let text = map.data.as_ref()?.get(REVISION_KEY)?;
+    let revision = parse(&hash, text).filter(|_| owner(&map).is_some_and(|it| it.uid == uid))?;
+    let stored = StoredRevision { revision, name: map_name, version: version(map) };
+    Some((hash, stored))
+}
+
+/// Converts a PVC, and returns it with its name.
+pub fn volume(claim: PersistentVolumeClaim) -> (String, Volume) {
+    let annotation = |name: &str| claim.annotations().get(name).cloned();
+    let storage = |map: Option<&BTreeMap<_, _>>| -> Option<String> {
+        map?.get("storage").map(|Quantity(q)| q.clone())
+    };
+    let requests = claim.spec.as_ref().and_then(|spec| spec.resources.as_ref()?.requests.as_ref());
+    let status = claim.status.as_ref();
+    let problem = status.and_then(|status| status.conditions.as_ref()).and_then(|conditions| {
+        let resizing = ["ControllerResizeError", "NodeResizeError"];
+        let error = conditions.iter().find(|c| resizing.contains(&c.type_.as_str()));
+        let pending = conditions.iter().find(|c| c.type_ == RESIZE_PENDING);
+        error.and_then(|error| error.message.clone()).or_else(|| Some(pending?.type_.clone()))
+    });
+    let may_hold_data = claim.spec.as_ref().is_some_and(|spec| {
+        spec.volume_name.is_some() || spec.data_source.is_some() || spec.data_source_ref.is_some()
+    });
+    let volume = Volume {
+        labels: claim.labels().clone(),
+        annotations: claim.annotations().clone(),
+        terminating: claim.metadata.deletion_timestamp.is_some(),
+        may_hold_data,
+        storage_class: claim.spec.as_ref().and_then(|spec| spec.storage_class_name.clone()),
+        uid: claim.uid().unwrap_or_default(),
+        resource_version: claim.resource_version().unwrap_or_default(),
+        ensemble_id: annotation(names::ENSEMBLE_ID_ANNOTATION),
+        member_id: annotation(names::MEMBER_ID_ANNOTATION).and_then(|id| id.parse().ok()),
+        left: annotation(names::LEFT_ANNOTATION).map(|policy| match policy.as_str() {
+            "Delete" => WhenScaled::Delete,
+            _ => WhenScaled::Retain,
+        }),
+        voters: annotation(names::VOTERS_ANNOTATION)
+            .and_then(|text| serde_json::from_str(&text).ok()),
+        requested: storage(requests).unwrap_or_default(),
+        capacity: storage(status.and_then(|status| status.capacity.as_ref())),
+        resize_problem: problem,
+    };
+    (claim.name_any(), volume)
+}
+
+/// Converts a pod, and returns it with its name.
+pub fn pod(pod: core::Pod) -> (String, Pod) {
+    let status = pod.status.clone().unwrap_or_default();
+    let condition =
+        |type_: &str| status.conditions.iter().flatten().find(|condition| condition.type_ == type_);
+    let created = pod.creation_timestamp().map(|time| time.0);
+    let ready = match condition("Ready") {
+        Some(ready) => {
+            let since = ready.last_transition_time.as_ref().map(|time| time.0).or(created);
+            let since = since.unwrap_or(Timestamp::UNIX_EPOCH);
+            if ready.status == "True" {
+                Readiness::Since(since)
+            } else {
+                Readiness::NotSince(since)
+            }
+        }
+        None => Readiness::NotSince(created.unwrap_or(Timestamp::UNIX_EPOCH)),
+    };
+    let unscheduled = condition("PodScheduled").filter(|condition| condition.status == "False");
+    let mut others = status.container_statuses.iter().flatten();
+    let unready = others.find(|it| it.name != names::CONTAINER && !it.ready);
+    let parsed = Pod {
+        uid: pod.uid().unwrap_or_default(),
+        resource_version: pod.resource_version().unwrap_or_default(),
+        revision: pod.annotations().get(names::REVISION_ANNOTATION).cloned(),
+        content: pod.annotations().get(names::REVISION_CONTENT_ANNOTATION).cloned(),
+        certificates: pod.annotations().get(names::CERTIFICATES_ANNOTATION).cloned(),
+        restarted_at: pod.annotations().get(names::RESTARTED_AT_ANNOTATION).cloned(),
+        controller_revision: pod.labels().get("controller-revision-hash").cloned(),
+        created,
+        terminating: pod.metadata.deletion_timestamp.is_some(),
+        is_orphan: pod.metadata.owner_references.iter().flatten().next().is_none(),
+        pool: pod.labels().get(names::POOL_LABEL).cloned(),
+        node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
+        ip: status.pod_ip.clone().filter(|ip| !ip.is_empty()),
+        ready,
+        fails_probe: container(&status).is_some_and(|container| !container.ready),
+        process: with_memory_limit(process(&status, unscheduled), &pod),
+        unready: unready.map(|it| (it.name.clone(), process_of(it))),
+        crashes: container(&status).map_or(0, |container| container.restart_count),
+    };
+    (pod.name_any(), parsed)
+}
+
+/// Returns the state of the server container. Before the container exists, the reason comes from
+/// the scheduler or the pod status.
+fn process(status: &core::PodStatus, unscheduled: Option<&core::PodCondition>) -> ContainerState {
+    match (container(status), unscheduled) {
+        (Some(container), _) => process_of(container),
+        (None, Some(condition)) => {
+            stopped(condition.reason.as_ref(), condition.message.as_ref(), "Unschedulable")
+        }
+        (None, None) => stopped(status.reason.as_ref(), status.message.as_ref(), "Pending"),
+    }
+}
+
+/// Keeps `OOMKilled` in the message while the kubelet backs off, and adds the memory limit.
+fn with_memory_limit(process: ContainerState, pod: &core::Pod) -> ContainerState {
+    let ContainerState::Stopped { reason, message } = process else { return process };
+    let status = pod.status.as_ref().and_then(container);
+    let states = status.into_iter().flat_map(|it| [&it.state, &it.last_state]).flatten();
+    let ended = states.filter_map(|state| state.terminated.as_ref()).next();
+    if ended.is_none_or(|ended| ended.reason.as_deref() != Some(OUT_OF_MEMORY)) {
+        return ContainerState::Stopped { reason, message };
+    }
+    let mut containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    let server = containers.find(|it| it.name == names::CONTAINER);
+    let limit = server.and_then(|it| it.resources.as_ref()?.limits.as_ref()?.get("memory"));
+    let limit = limit.map_or("no memory limit".to_owned(), |it| format!("memory limit {}", it.0));
+    let killed = if reason == OUT_OF_MEMORY { String::new() } else { format!("{OUT_OF_MEMORY}, ") };
+    ContainerState::Stopped { reason, message: format!("{killed}{limit}, {message}") }
+}
+
+fn stopped(reason: Option<&String>, message: Option<&String>, or: &str) -> ContainerState {
+    ContainerState::Stopped {
+        reason: reason.map_or(or, String::as_str).to_owned(),
+        message: message.cloned().unwrap_or_default(),
+    }
+}
+
+/// Returns the state of `container`.
+fn process_of(container: &core::ContainerStatus) -> ContainerState {
+    let state = container.state.clone().unwrap_or_default();
+    if state.running.is_some() {
+        return ContainerState::Running;
+    }
+    // The cause of the last crash is more useful than the kubelet's back-off message.
+    let last = container.last_state.as_ref().and_then(|last| last.terminated.as_ref());
+    match (state.waiting, state.terminated, last) {
+        (_, Some(ended), _) => ended_process(&ended, None),
+        (Some(waiting), None, Some(ended)) => ended_process(ended, waiting.reason.as_deref()),
+        (Some(waiting), None, None) => {
+            stopped(waiting.reason.as_ref(), waiting.message.as_ref(), "Waiting")
+        }
+        (None, None, _) => stopped(None, None, "Waiting"),
+    }
+}
+
+fn container(status: &core::PodStatus) -> Option<&core::ContainerStatus> {
+    let mut containers = status.container_statuses.iter().flatten();
+    containers.find(|status| status.name == names::CONTAINER)
+}
+
+fn ended_process(ended: &core::ContainerStateTerminated, waiting: Option<&str>) -> ContainerState {
+    let reason = waiting.or(ended.reason.as_deref()).unwrap_or("Terminated").to_owned();
+    let detail = last_log_message(ended.message.as_deref().unwrap_or_default());
+    let colon = if detail.is_empty() { "" } else { ": " };
+    ContainerState::Stopped {
+        reason,
+        message: format!("exit code {}{colon}{detail}", ended.exit_code),
+    }
+}
+
+/// Returns the last line of a server log. An error line is stripped of its timestamp and module.
+fn last_log_message(log: &str) -> &str {
+    let line = log.trim_end().lines().last().unwrap_or_default();
+    let message = line.split_once(" ERROR ").and_then(|(_, message)| message.split_once(": "));
+    message.map_or(line, |(_, message)| message)
+}
+
+/// Returns the error in the newest of a StatefulSet's `FailedCreate` events.
+pub fn create_error(events: &[core::Event]) -> Option<String> {
+    let last = events.iter().max_by_key(|event| {
+        event.last_timestamp.as_ref().map(|at| at.0).or(event.event_time.as_ref().map(|at| at.0))
+    })?;
+    let message = last.message.as_deref()?;
+    Some(message.split_once(" failed error: ").map_or(message, |(_, detail)| detail).to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn read(status: Value) -> Pod {
+        let value = json!({
+            "metadata": {
+                "name": "x-a-0",
+                "uid": "u",
+                "resourceVersion": "7",
+                "creationTimestamp": "2026-01-01T00:00:00Z",
+                "annotations": { "zab.dev/revision": "abc" },
+            },
+            "status": status,
+        });
+        pod(serde_json::from_value(value).unwrap()).1
+    }
+
+    fn server(state: Value, last: Value) -> ContainerState {
+        let container = json!({
+            "name": "server", "image": "", "imageID": "", "ready": false, "restartCount": 0,
+            "state": state, "lastState": last,
+        });
+        read(json!({ "containerStatuses": [container] })).process
+    }
+
+    fn stopped(reason: &str, message: &str) -> ContainerState {
+        ContainerState::Stopped { reason: reason.to_owned(), message: message.to_owned() }
+    }
+
+    #[test]
+    fn unready_sidecar_is_named() {
+        let container = |name: &str, ready: bool, state: Value| {
+            json!({
+                "name": name, "image": "", "imageID": "", "ready": ready, "restartCount": 0,
+                "state": state,
+            })
+        };
+        let pull =
+            json!({ "waiting": { "reason": "ImagePullBackOff", "message": "no such image" }});
+        let running = json!({ "running": {} });
+        let pod = read(json!({ "containerStatuses": [
+            container("proxy", false, pull), container("server", true, running.clone()),
+        ]}));
+        let process = stopped("ImagePullBackOff", "no such image");
+        assert_eq!(pod.unready, Some(("proxy".to_owned(), process)));
+        let pod = read(json!({ "containerStatuses": [container("server", false, running)] }));
+        assert_eq!(pod.unready, None);
+    }
+
+    #[test]
+    fn stopped_container_has_the_reason_from_the_kubelet_or_scheduler() {
+        let nothing = json!({});
+        let running = json!({ "running": { "startedAt": "2026-01-01T00:00:01Z" } });
+        assert_eq!(server(running, nothing.clone()), ContainerState::Running);
+        let pull =
+            json!({ "waiting": { "reason": "ImagePullBackOff", "message": "no such image" }});
+        assert_eq!(server(pull, nothing.clone()), stopped("ImagePullBackOff", "no such image"));
+        let back_off =
+            json!({ "waiting": { "reason": "CrashLoopBackOff", "message": "back-off 5m" }});
+        let crash = json!({ "terminated": {
+            "exitCode": 2, "reason": "Error",
+            "message": "starting\n2026-01-01T00:00:00Z ERROR zab_server: zoo.cfg:3: tickTime: …\n",
+        }});
+        let message = "exit code 2: zoo.cfg:3: tickTime: …";
+        assert_eq!(server(back_off, crash.clone()), stopped("CrashLoopBackOff", message));
+        assert_eq!(server(crash, nothing), stopped("Error", message));
+        let unscheduled = read(json!({ "conditions": [
+            { "type": "PodScheduled", "status": "False", "reason": "Unschedulable",
+              "message": "0/3 nodes are available" },
+        ]}));
+        assert_eq!(unscheduled.process, stopped("Unschedulable", "0/3 nodes are available"));
+        assert_eq!(read(json!({})).process, stopped("Pending", ""));
+    }
+
+    #[test]
+    fn back_off_after_oom_kill_names_the_kill_and_the_memory_limit() {
+        let value = json!({
+            "metadata": { "name": "x-0" },
+            "spec": { "containers": [
+                { "name": "server", "resources": { "limits": { "memory": "64Mi" } } },
+            ]},
+            "status": { "containerStatuses": [{
+                "name": "server", "image": "", "imageID": "", "ready": false, "restartCount": 3,
+                "state": { "waiting": { "reason": "CrashLoopBackOff" } },
+                "lastState": { "terminated": { "exitCode": 137, "reason": "OOMKilled" } },
+            }]},
+        });
+        assert_eq!(
+            pod(serde_json::from_value(value).unwrap()).1.process,
+            stopped("CrashLoopBackOff", "OOMKilled, memory limit 64Mi, exit code 137")
+        );
+    }
+
+    #[test]
+    fn claim_reports_a_pending_file_system_resize() {
+        let condition = json!({ "type": "FileSystemResizePending", "status": "True" });
+        let claim = json!({ "metadata": {}, "status": { "conditions": [condition] } });
+        let (_, parsed) = volume(serde_json::from_value(claim).unwrap());
+        assert_eq!(parsed.resize_problem.as_deref(), Some("FileSystemResizePending"));
+    }
+
+    #[test]
+    fn readiness_counts_from_its_last_change_and_from_creation_before_the_first() {
+        let at = |text: &str| text.parse::<Timestamp>().unwrap();
+        let ready = |status: &str| {
+            let condition = json!({
+                "type": "Ready", "status": status, "lastTransitionTime": "2026-01-01T00:01:00Z",
+            });
+            read(json!({ "conditions": [condition] })).ready
+        };
+        assert_eq!(ready("True"), Readiness::Since(at("2026-01-01T00:01:00Z")));
+        assert_eq!(ready("False"), Readiness::NotSince(at("2026-01-01T00:01:00Z")));
+        assert_eq!(read(json!({})).ready, Readiness::NotSince(at("2026-01-01T00:00:00Z")));
+    }
+
+    #[test]
+    fn bootstrap_config_map_is_rejected_when_foreign_or_incomplete() {
+        let map = |owner: &str, data: Value| -> ConfigMap {
+            serde_json::from_value(json!({
+                "metadata": { "name": "x-bootstrap", "ownerReferences": [
+                    { "apiVersion": "zab.dev/v1", "kind": "ZabCluster", "name": "x", "uid": owner,
+                      "controller": true },
+                ]},
+                "data": data,
+            }))
+            .unwrap()
+        };
+        let ensemble = json!({
+            "id": "e", "placement": { "topologyKey": "k" }, "members": [],
+        });
+        let data = json!({ "ensemble.json": ensemble.to_string(), "initialize": "true" });
+        assert_eq!(
+            bootstrap(map("me", data.clone()), "x", "me").unwrap().permission,
+            BootstrapPermission::Open
+        );
+        let error = bootstrap(map("other", data), "x", "me");
+        assert!(matches!(error, Err(ReadError::Foreign(detail)) if detail.contains("is owned by")));
+        let error = bootstrap(map("me", json!({})), "x", "me");
+        assert!(
+            matches!(error, Err(ReadError::Unknown(detail)) if detail.contains("ensemble.json"))
+        );
+        let broken = json!({ "ensemble.json": "{}" });
+        let error = bootstrap(map("me", broken), "x", "me");
+        assert!(
+            matches!(error, Err(ReadError::Unknown(detail)) if detail.contains("missing field"))
+        );
+    }
+}

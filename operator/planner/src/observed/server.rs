@@ -1,0 +1,450 @@
+//! [`Server`]: a member joined with its pod and its report, and the state derived from them. It is
+//! built once per reconcile and used by all other planning code.
+
+use crate::crd::standby::StandbyState;
+use crate::crd::status::{Position, Role};
+use crate::model::drift;
+use crate::model::ensemble::{Member, ZoneName};
+use crate::model::quorum::{ServerId, majority};
+use crate::model::revision::template_revision;
+use crate::names;
+use crate::observed::inventory::parse::OUT_OF_MEMORY;
+use crate::observed::inventory::{
+    self, ContainerState, Inventory, Kind, ObjectKey, Pod, Readiness, Volume,
+};
+use crate::observed::server_report::{HoldReason, ServerReport};
+use crate::observed::standby_report::StandbyReport;
+
+/// The length at which kubelet messages are truncated. They can be long, and the cause comes first.
+const DETAIL_CHARS_MAX: usize = 160;
+
+/// The kubelet and scheduler reasons for containers that will not start without intervention.
+const STUCK: [&str; 8] = [
+    "ImagePullBackOff",
+    "ErrImagePull",
+    "ErrImageNeverPull",
+    "InvalidImageName",
+    "CrashLoopBackOff",
+    "CreateContainerConfigError",
+    "CreateContainerError",
+    UNSCHEDULABLE,
+];
+
+/// The scheduler's reason for a pod that fits no node.
+const UNSCHEDULABLE: &str = "Unschedulable";
+
+/// The error strings for `ENOSPC` and `EDQUOT` in glibc and musl.
+const VOLUME_FULL: [&str; 3] = ["No space left on device", "Disk quota exceeded", "Quota exceeded"];
+
+/// A member with its observed state.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Server {
+    /// The id, pod name and zone.
+    pub member: Member,
+    /// Whether the server is a voter in the last known committed configuration.
+    pub has_vote: bool,
+    /// The server's pod, if one was observed.
+    pub pod: Option<Pod>,
+    /// The error that keeps the StatefulSet from creating the pod, if any.
+    pub create_error: Option<String>,
+    /// The revision of the pod that will be created, while the server has none.
+    pub pending_revision: Option<String>,
+    /// The server's report, if it has this member's id and the pod was observed.
+    pub report: Option<ServerReport>,
+    /// The id of another ensemble, if the server's data belongs to one. The server then does not
+    /// participate in this ensemble.
+    pub other_ensemble: Option<String>,
+    /// Why the server is running without opening its data, if it is. `report` is then `None`.
+    pub hold: Option<HoldReason>,
+    /// The state derived from the other fields.
+    pub state: ServerState,
+}
+
+/// The state of a server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ServerState {
+    /// The server serves clients and is in sync with the leader.
+    Up,
+    /// The server has no pod.
+    Missing,
+    /// The server's pod is being deleted.
+    Terminating,
+    /// The server has a pod but is not up, for this reason.
+    Down(String),
+    /// The pods could not be listed.
+    Unknown,
+}
+
+impl Server {
+    /// Collects the observations for `member`. The caller sets `state` with
+    /// [`Self::evaluate_state`] once the leader is known.
+    pub(crate) fn join(member: &Member, inventory: &Inventory) -> Self {
+        let pod =
+            inventory.voters.pods.as_ref().ok().and_then(|pods| pods.get(&member.pod)).cloned();
+        let report =
+            inventory.voters.reports.get(&member.pod).and_then(|report| report.as_ref().ok());
+        let is_member = |it: &&ServerReport| it.id == member.id || is_only_voter(it, inventory);
+        let report = report.filter(is_member).filter(|_| pod.is_some());
+        let own = inventory.members().and_then(|it| it.table.server_ensemble_id.as_ref());
+        let other_ensemble = report
+            .filter(|it| it.hold != Some(HoldReason::Restored))
+            .and_then(|it| it.ensemble_id.clone())
+            .filter(|id| own.is_some_and(|own| own != id));
+        let hold = report.and_then(|report| report.hold);
+        let report = report.filter(|_| other_ensemble.is_none() && hold.is_none()).cloned();
+        let (set, ordinal) = member.pod.rsplit_once('-').unwrap_or_default();
+        let create_error =
+            inventory.voters.create_errors.get(set).filter(|_| pod.is_none()).cloned();
+        let key = ObjectKey { kind: Kind::StatefulSet, name: set.to_owned() };
+        let live = inventory.voters.objects.iter().find_map(|objects| objects.get(&key));
+        // A StatefulSet that is scaled below this ordinal, such as a stopped one, will not create
+        // the pod.
+        let live =
+            live.filter(|set| ordinal.parse().is_ok_and(|it: usize| it < drift::replicas(set)));
+        let pending_revision =
+            live.and_then(|live| template_revision(live)).filter(|_| pod.is_none());
+        let pending_revision = pending_revision.map(str::to_owned);
+        let member = member.clone();
+        let state = ServerState::Unknown;
+        Self {
+            member,
+            has_vote: true,
+            pod,
+            create_error,
+            pending_revision,
+            report,
+            other_ensemble,
+            hold,
+            state,
+        }
+    }
+
+    /// Replaces the server's revision names with their canonical equivalents, which `equal` looks
+    /// up by zone and name.
+    pub(crate) fn normalize_revision(&mut self, equal: impl Fn(&ZoneName, &str) -> String) {
+        let has = self.pod.as_mut().and_then(|pod| pod.revision.as_mut());
+        for name in has.into_iter().chain(&mut self.pending_revision) {
+            *name = equal(&self.member.zone, name);
+        }
+    }
+
+    /// Derives the server's state. `in_sync` is `None` if there is no leader with a quorum.
+    pub(crate) fn evaluate_state(
+        &self,
+        in_sync: Option<bool>,
+        inventory: &Inventory,
+    ) -> ServerState {
+        if inventory.voters.pods.is_err() {
+            return ServerState::Unknown;
+        }
+        let Some(pod) = &self.pod else {
+            return ServerState::Missing;
+        };
+        if pod.terminating {
+            return ServerState::Terminating;
+        }
+        let detail = match (&pod.process, &self.report, in_sync) {
+            (ContainerState::Stopped { reason, message }, _, _) => {
+                let claim = self.waiting_claim(inventory).filter(|_| reason == UNSCHEDULABLE);
+                format!(
+                    "{}{}",
+                    not_running("the server container", reason, message),
+                    claim.unwrap_or_default()
+                )
+            }
+            (_, None, _) => self.missing_report_reason(inventory),
+            (_, Some(report), Some(false)) => {
+                report.loading().unwrap_or_else(|| "not in sync with the leader".to_owned())
+            }
+            (_, Some(report), _) if !report.serving => {
+                report.loading().unwrap_or_else(|| "not serving clients yet".to_owned())
+            }
+            _ if matches!(pod.ready, Readiness::NotSince(_)) => match &pod.unready {
+                Some((name, ContainerState::Stopped { reason, message })) => {
+                    not_running(&format!("container {name}"), reason, message)
+                }
+                Some((name, ContainerState::Running)) => format!("container {name} is not ready"),
+                None => "the pod is not ready".to_owned(),
+            },
+            _ => return ServerState::Up,
+        };
+        ServerState::Down(detail)
+    }
+
+    /// Returns a message suffix about an unbound PVC of this server, if it has one. The
+    /// scheduler's own message does not mention the storage class or its absence.
+    fn waiting_claim(&self, inventory: &Inventory) -> Option<String> {
+        let mut claims = self.claims(inventory);
+        let waits = |claim: &Volume| !claim.may_hold_data && claim.capacity.is_none();
+        let (name, claim) = claims.find(|(_, claim)| waits(claim))?;
+        Some(match &claim.storage_class {
+            Some(class) if inventory.recorded.storage.iter().any(|it| it.changing) => format!(
+                "; PVC {name} is waiting for a volume of storage class {class}: if there is \
+                 none of that name, create it or revert storageClassName"
+            ),
+            Some(class) if inventory.recorded.bootstrapped => format!(
+                "; PVC {name} is waiting for a volume of storage class {class}: if there is \
+                 none of that name, create it"
+            ),
+            Some(class) => {
+                format!("; PVC {name} is waiting for a volume of storage class {class}")
+            }
+            None if inventory.recorded.bootstrapped => {
+                format!("; PVC {name} has no storage class: mark a StorageClass as the default")
+            }
+            None => format!(
+                "; PVC {name} has no storage class: set storageClassName in spec.storage, or \
+                 mark a StorageClass as the default"
+            ),
+        })
+    }
+
+    fn claims<'a>(&self, inventory: &'a Inventory) -> impl Iterator<Item = (&'a str, &'a Volume)> {
+        let all = inventory.voters.volumes.iter().flatten();
+        all.filter(|(name, _)| names::pod(name) == Some(&self.member.pod))
+            .map(|(name, volume)| (name.as_str(), volume))
+    }
+
+    /// Explains why there is no usable report from the server.
+    fn missing_report_reason(&self, inventory: &Inventory) -> String {
+        if let Some(other) = &self.other_ensemble {
+            let mut claims: Vec<String> =
+                self.claims(inventory).map(|(name, _)| name.to_owned()).collect();
+            if claims.is_empty() {
+                claims.push(names::volume_claim(&self.member.pod));
+            }
+            let reports = inventory.voters.reports.values().flatten();
+            let same = reports.filter(|report| report.ensemble_id.as_ref() == Some(other)).count();
+            let all = inventory.members().map_or(0, |it| it.table.members.len());
+            if same >= majority(all) {
+                return format!(
+                    "its volume holds the data of another ensemble ({other}), as most volumes do. \
+                     To use that data, delete the ConfigMap whose name ends with -members; the \
+                     operator rebuilds it. Otherwise restore the servers' original volumes"
+                );
+            }
+            return format!(
+                "its volume holds the data of another ensemble ({other}), so it cannot join this \
+                 one. Restore its original volume, or delete PVC {} and then the pod, so that \
+                 it resyncs from the leader",
+                claims.join(" and ")
+            );
+        }
+        match (self.hold, inventory.voters.reports.get(&self.member.pod)) {
+            (Some(HoldReason::Fenced), _) => "fenced by spec.maintenance.fenced".to_owned(),
+            (Some(HoldReason::Misplaced(owner)), _) => {
+                format!("its volume belongs to server {owner}")
+            }
+            (Some(HoldReason::Restored), _) => {
+                "its data was restored from another ZabCluster and has no new ensemble id yet"
+                    .to_owned()
+            }
+            (Some(HoldReason::Standby), _) => {
+                "its data does not fit this standby, and its log says why".to_owned()
+            }
+            (None, Some(Err(detail))) => format!("not responding: {detail}"),
+            (None, Some(Ok(report))) => format!("it reports the wrong server id, {}", report.id),
+            (None, None) => "not responding".to_owned(),
+        }
+    }
+
+    /// Whether the server is running with an empty database. It cannot serve on any revision until
+    /// it has synced from a leader.
+    pub fn is_empty(&self) -> bool {
+        let report = self.report.as_ref().filter(|report| report.loading().is_none());
+        report.is_some_and(|report| report.epoch == 0 && report.committed == Position::default())
+    }
+
+    /// Returns the report of a server that belongs to a standby.
+    pub fn standby(&self) -> Option<&StandbyReport> {
+        self.report.as_ref()?.standby.as_ref()
+    }
+
+    /// Whether the server belongs to a standby and reports this state.
+    pub fn is_standby_in(&self, state: StandbyState) -> bool {
+        self.standby().is_some_and(|report| report.state == state)
+    }
+
+    /// Whether the server reports that it is fenced.
+    pub fn is_fenced(&self) -> bool {
+        self.hold == Some(HoldReason::Fenced)
+    }
+
+    /// Whether the server reports that its volume belongs to another server of this ensemble.
+    pub fn is_misplaced(&self) -> bool {
+        matches!(self.hold, Some(HoldReason::Misplaced(_))) && self.other_ensemble.is_none()
+    }
+
+    /// Whether the server reports that it serves clients, regardless of its pod's status.
+    pub fn serves(&self) -> bool {
+        self.report.as_ref().is_some_and(|report| report.serving)
+    }
+
+    /// Whether the observed pod is the one that is serving. The pod observation may be older than
+    /// the report, and a replacement pod may have taken over the IP in between.
+    pub fn serves_in_known_pod(&self) -> bool {
+        let may_serve = |pod: &Pod| match pod.ready {
+            Readiness::Since(_) => true,
+            Readiness::NotSince(_) => pod.process == ContainerState::Running && !pod.terminating,
+        };
+        self.serves() && self.pod.as_ref().is_some_and(may_serve)
+    }
+
+    /// Whether the server serves clients and is in sync.
+    pub fn is_up(&self) -> bool {
+        self.state == ServerState::Up
+    }
+
+    /// Describes why the server is not up, for use in a list. Returns `None` if it is up or its
+    /// state is unknown.
+    pub fn problem(&self) -> Option<String> {
+        let named = format!("{} ({})", self.member.id, self.member.pod);
+        match &self.state {
+            ServerState::Up | ServerState::Unknown => None,
+            ServerState::Missing => Some(match &self.create_error {
+                Some(detail) => format!("{named} has no pod: {}", detail.trim_end_matches('.')),
+                None => format!("{named} has no pod"),
+            }),
+            ServerState::Terminating => Some(format!("{named} is shutting down")),
+            ServerState::Down(detail) => Some(format!("{named}: {detail}")),
+        }
+    }
+
+    /// Whether the server will not start without intervention, because its pod is failing or cannot
+    /// be created.
+    pub fn is_stuck(&self) -> bool {
+        let stuck = |pod: &Pod| match &pod.process {
+            ContainerState::Stopped { reason, .. } => STUCK.contains(&reason.as_str()),
+            ContainerState::Running => false,
+        };
+        self.live_pod().map_or(self.create_error.is_some(), stuck)
+    }
+
+    /// Returns the revision annotation of the server's pod. Returns `None` if there is no pod or it
+    /// is being deleted.
+    pub fn revision(&self) -> Option<Option<&str>> {
+        self.live_pod().map(|pod| pod.revision.as_deref())
+    }
+
+    /// Whether the server's pod has the revision `hash`.
+    pub fn runs(&self, hash: &str) -> bool {
+        self.revision() == Some(Some(hash))
+    }
+
+    /// Whether the server has a pod with a revision other than `hash`.
+    pub fn runs_other_than(&self, hash: &str) -> bool {
+        self.revision().is_some_and(|revision| revision != Some(hash))
+    }
+
+    /// Whether the server's pod is unschedulable, which is rarely the revision's fault.
+    pub fn has_no_node(&self) -> bool {
+        let stopped = self.live_pod().map(|pod| &pod.process);
+        matches!(stopped, Some(ContainerState::Stopped { reason, .. }) if reason == UNSCHEDULABLE)
+    }
+
+    /// Whether the server's pod is waiting for a node that an autoscaler could add. A new node does
+    /// not help a pod whose PVC is unbound or missing.
+    pub fn may_get_a_new_node(&self) -> bool {
+        let is_about_claim = |message: &str| message.to_lowercase().contains("volumeclaim");
+        self.has_no_node() && !self.stop_message().is_some_and(is_about_claim)
+    }
+
+    /// Returns the next action for an administrator, if the state of the pod shows the cause.
+    pub fn remedy(&self) -> Option<&'static str> {
+        if self.state == ServerState::Missing {
+            return Some("check the events of the StatefulSet, quotas and admission policies");
+        }
+        let ContainerState::Stopped { reason, message } = &self.live_pod()?.process else {
+            return None;
+        };
+        if reason == OUT_OF_MEMORY || message.contains(OUT_OF_MEMORY) {
+            return Some("raise spec.pods.resources.limits.memory");
+        }
+        if STUCK.contains(&reason.as_str()) && reason.contains("Image") {
+            return Some("check that the image exists and that the node may pull it");
+        }
+        if VOLUME_FULL.iter().any(|error| message.contains(error)) {
+            return Some("a volume is full, so raise its size in spec.storage");
+        }
+        self.may_get_a_new_node().then_some("add a node that fits the pod, or change spec.pods")
+    }
+
+    fn stop_message(&self) -> Option<&str> {
+        match &self.live_pod()?.process {
+            ContainerState::Stopped { message, .. } => Some(message),
+            ContainerState::Running => None,
+        }
+    }
+
+    /// Whether the server has no pod and will get one with the revision `hash`.
+    pub fn awaits_revision(&self, hash: &str) -> bool {
+        self.pending_revision.as_deref() == Some(hash)
+    }
+
+    /// Whether the server's pod is missing or terminating, or the pods could not be listed.
+    pub fn is_between_pods(&self) -> bool {
+        match self.state {
+            ServerState::Missing | ServerState::Terminating | ServerState::Unknown => true,
+            ServerState::Up | ServerState::Down(_) => false,
+        }
+    }
+
+    /// Whether the kubelet reports that the server container is not running.
+    pub fn is_stopped(&self) -> bool {
+        self.live_pod().is_some_and(|pod| pod.process != ContainerState::Running)
+    }
+
+    /// Whether the server is known not to participate: it has no pod, its container is stopped, or
+    /// it reports a hold.
+    pub fn is_inactive(&self) -> bool {
+        match (&self.state, &self.pod) {
+            (ServerState::Unknown, _) => false,
+            (_, None) => true,
+            (_, Some(pod)) => pod.process != ContainerState::Running || self.hold.is_some(),
+        }
+    }
+
+    /// Whether the server reports that its ensemble has bootstrapped, or may be running without a
+    /// report.
+    pub fn may_have_formed(&self) -> bool {
+        match &self.report {
+            Some(report) => report.has_formed(),
+            None => !self.is_inactive(),
+        }
+    }
+
+    /// Whether the server responded or is known not to serve. A server that also fails the
+    /// kubelet's probe counts as known: it is broken, not merely partitioned from the operator.
+    pub fn is_observable(&self) -> bool {
+        let is_silent = self.live_pod().is_some_and(|pod| pod.fails_probe);
+        self.report.is_some() || self.is_inactive() || is_silent
+    }
+
+    /// Returns the server's pod, unless it is being deleted.
+    pub fn live_pod(&self) -> Option<&Pod> {
+        self.pod.as_ref().filter(|pod| !pod.terminating)
+    }
+}
+
+/// Whether the report comes from the single voter of release `eb5989e`, which ran as a standalone
+/// server and so reports id 0.
+fn is_only_voter(report: &ServerReport, inventory: &Inventory) -> bool {
+    let ensemble = || inventory::ensemble(&inventory.bootstrap, &inventory.table);
+    report.role == Role::Standalone
+        && report.id == ServerId(0)
+        && ensemble().is_some_and(|ensemble| ensemble.members.len() == 1)
+}
+
+/// Joins results of [`Server::problem`] into one sentence.
+pub fn not_up_message(problems: &[String]) -> String {
+    format!("Not up: server {}.", problems.join("; server "))
+}
+
+fn not_running(container: &str, reason: &str, message: &str) -> String {
+    let mut message = message.trim().trim_end_matches('.').to_owned();
+    if let Some((end, _)) = message.char_indices().nth(DETAIL_CHARS_MAX) {
+        message.replace_range(end.., "…");
+    }
+    let colon = if message.is_empty() { "" } else { ": " };
+    format!("{container} is not running: {reason}{colon}{message}")
+}

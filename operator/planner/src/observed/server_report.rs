@@ -1,0 +1,370 @@
+//! Parses a server's `/metrics` and `/status` responses into a [`ServerReport`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::crd::status::{Position, Role};
+use crate::model::quorum::ServerId;
+use crate::observed::standby_report::StandbyReport;
+
+/// The state that a server reports about itself.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ServerReport {
+    /// The server id.
+    pub id: ServerId,
+    /// The server's current role.
+    pub role: Role,
+    /// The leader that the server knows of.
+    pub leader: Option<ServerId>,
+    /// The server's current epoch.
+    pub epoch: i64,
+    /// The last applied transaction. On a serving leader, it is committed.
+    pub committed: Position,
+    /// The last transaction in the log, which may be uncommitted.
+    pub logged: Position,
+    /// Whether the server serves clients.
+    pub serving: bool,
+    /// The version of the server's current configuration, or 0 if the configuration comes only from
+    /// files.
+    pub configuration: i64,
+    /// The voters of the current configuration. Only the leader reports them.
+    pub voters: BTreeSet<ServerId>,
+    /// The voters that are in sync, including the leader. Only the leader reports them.
+    pub synced: BTreeSet<ServerId>,
+    /// The fraction of its data that the server has loaded, from 0 to 1.
+    pub recovery_progress: f64,
+    /// The version of the server binary.
+    pub version: Option<String>,
+    /// The ensemble id that the servers use among themselves, once this server knows it.
+    pub ensemble_id: Option<String>,
+    /// The id of the data directory. It changes whenever the server starts empty.
+    pub incarnation: Option<String>,
+    /// Why the server has not opened its data, if it has not. The report then does not describe
+    /// that data.
+    pub hold: Option<HoldReason>,
+    /// The certificates of the client port, if it serves TLS.
+    pub client_tls: Option<LoadedCertificates>,
+    /// The certificates of the quorum and election ports, if they serve TLS.
+    pub quorum_tls: Option<LoadedCertificates>,
+    /// The state of a server that belongs to a standby.
+    pub standby: Option<StandbyReport>,
+    /// The memory of the data tree, if the server reports it.
+    pub tree: Option<TreeMemory>,
+}
+
+/// The memory of a server's data tree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TreeMemory {
+    /// The size of the tree.
+    pub used_bytes: i64,
+    /// The size at which the server refuses writes that enlarge the tree, while it is the leader.
+    pub budget_bytes: i64,
+    /// The number of writes that the server has refused for that reason.
+    pub refused_writes: i64,
+}
+
+impl TreeMemory {
+    fn read(samples: &[Sample<'_>]) -> Option<Self> {
+        let value = |name: &str| {
+            let mut named = samples.iter().filter(|sample| sample.name == name);
+            let sample = named.find(|it| it.label("budget").is_none_or(|name| name == "tree"))?;
+            integer(name, sample.value).ok()
+        };
+        Some(Self {
+            used_bytes: value("zab_memory_used_bytes")?,
+            budget_bytes: value("zab_memory_budget_bytes")?,
+            refused_writes: value("zab_memory_writes_refused_total")?,
+        })
+    }
+}
+
+/// The certificates that a server uses now.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub struct LoadedCertificates {
+    /// The digest of the server's certificate.
+    #[serde(rename = "certificate_sha256")]
+    pub certificate_sha256: String,
+    /// The digests of the trusted CAs.
+    #[serde(rename = "trusted_sha256")]
+    pub trusted_sha256: BTreeSet<String>,
+    /// Why the server refused newer files, if it did.
+    #[serde(rename = "error")]
+    pub error: Option<String>,
+}
+
+/// Why a running server does not participate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HoldReason {
+    /// A startup directive fenced the server.
+    Fenced,
+    /// The server's volume belongs to the server with this id.
+    Misplaced(ServerId),
+    /// The server's volume or member list was restored from another `ZabCluster`.
+    Restored,
+    /// The directive of a standby does not fit the server's data.
+    Standby,
+}
+
+impl HoldReason {
+    fn read(sample: &Sample<'_>) -> Result<Self, String> {
+        let owner = sample.label("owner").and_then(server_id);
+        match (sample.label("reason").as_deref(), owner) {
+            (Some("fenced"), _) => Ok(Self::Fenced),
+            (Some("restored"), _) => Ok(Self::Restored),
+            (Some("standby"), _) => Ok(Self::Standby),
+            (Some("misplaced"), Some(owner)) => Ok(Self::Misplaced(owner)),
+            _ => Err(format!("zab_hold_info has unknown labels: {}", sample.labels)),
+        }
+    }
+}
+
+impl ServerReport {
+    /// Whether the server belongs to an ensemble that has bootstrapped. A standalone server may
+    /// have transactions but no epoch.
+    pub fn has_formed(&self) -> bool {
+        self.epoch > 0 || self.committed.counter > 0
+    }
+
+    /// Adds the ensemble id, incarnation, certificates, standby state and last zxid from `/status`.
+    pub fn with_status(mut self, body: &str) -> Self {
+        let status: Value = serde_json::from_str(body).unwrap_or_default();
+        self.ensemble_id = status["ensemble_id"].as_str().map(str::to_owned).or(self.ensemble_id);
+        self.incarnation = status["incarnation"].as_str().map(str::to_owned);
+        self.client_tls = LoadedCertificates::deserialize(&status["tls"]["client"]).ok();
+        self.quorum_tls = LoadedCertificates::deserialize(&status["tls"]["quorum"]).ok();
+        self.standby = StandbyReport::read(&status["standby"]);
+        let zxid = status["last_logged"].as_str().and_then(|zxid| zxid.strip_prefix("0x"));
+        if let Some(zxid) = zxid.and_then(|zxid| i64::from_str_radix(zxid, 16).ok()) {
+            self.logged = Position { epoch: zxid >> 32, counter: zxid & 0xffff_ffff };
+        }
+        self
+    }
+
+    /// Parses a `/metrics` response.
+    ///
+    /// # Errors
+    /// Returns a message that names the missing or invalid metric. Such a server counts as not
+    /// responding, and so is not part of any quorum.
+    pub fn parse(body: &str) -> Result<Self, String> {
+        let samples: Vec<Sample<'_>> = body.lines().filter_map(Sample::parse).collect();
+        let series = |name: &str| samples.iter().find(|sample| sample.name == name);
+        let number = |name: &str| {
+            series(name)
+                .map(|sample| sample.value)
+                .ok_or_else(|| format!("metric {name} is missing"))
+        };
+        let integer_series = |name: &str| number(name).and_then(|value| integer(name, value));
+        let synced: BTreeMap<ServerId, f64> = samples
+            .iter()
+            .filter(|sample| sample.name == "zab_voter_synced")
+            .filter_map(|sample| Some((server_id(sample.label("id")?)?, sample.value)))
+            .collect();
+        let id = integer_series("zab_server_id")?;
+        let leader = integer_series("zab_leader_id")?;
+        let role = samples
+            .iter()
+            .find(|sample| sample.name == "zab_role" && sample.value == 1.0)
+            .and_then(|sample| sample.label("role"))
+            .ok_or("metric zab_role is missing")?;
+        let committed = Position {
+            epoch: integer_series("zab_committed_epoch")?,
+            counter: integer_series("zab_committed_index")?,
+        };
+        Ok(Self {
+            id: u8::try_from(id)
+                .map(ServerId)
+                .map_err(|_| format!("zab_server_id is {id}, which is not a valid server id"))?,
+            role: match role.as_str() {
+                "leader" => Role::Leader,
+                "follower" => Role::Follower,
+                "observer" => Role::Observer,
+                "looking" => Role::Looking,
+                "standalone" => Role::Standalone,
+                other => return Err(format!("zab_role has the unknown role {other:?}")),
+            },
+            leader: u8::try_from(leader).ok().filter(|leader| *leader != 0).map(ServerId),
+            epoch: integer_series("zab_epoch")?,
+            committed,
+            logged: committed,
+            serving: number("zab_serving")? == 1.0,
+            configuration: integer_series("zab_config_version").unwrap_or(0),
+            voters: synced.keys().copied().collect(),
+            synced: synced
+                .into_iter()
+                .filter(|(_, value)| *value == 1.0)
+                .map(|(id, _)| id)
+                .collect(),
+            recovery_progress: number("zab_recovery_progress_ratio").unwrap_or(1.0),
+            version: series("zab_build_info").and_then(|sample| sample.label("version")),
+            ensemble_id: series("zab_ensemble_info").and_then(|sample| sample.label("id")),
+            incarnation: None,
+            hold: series("zab_hold_info").map(HoldReason::read).transpose()?,
+            client_tls: None,
+            quorum_tls: None,
+            standby: None,
+            tree: TreeMemory::read(&samples),
+        })
+    }
+
+    /// Describes the progress of a server that is still loading its data. Returns `None` once it
+    /// has finished.
+    pub fn loading(&self) -> Option<String> {
+        // Rounded to 10 %, because every change of this text causes a status write.
+        let percent = (self.recovery_progress * 10.0).round().min(9.0) * 10.0;
+        (self.recovery_progress < 1.0).then(|| format!("loading its data, {percent}% done"))
+    }
+}
+
+/// One sample of the Prometheus text format.
+struct Sample<'a> {
+    name: &'a str,
+    labels: &'a str,
+    value: f64,
+}
+
+impl<'a> Sample<'a> {
+    fn parse(line: &'a str) -> Option<Self> {
+        let line = line.trim();
+        if line.is_empty() || line.starts_with('#') {
+            return None;
+        }
+        let (name, labels, rest) = match line.split_once('{') {
+            Some((name, rest)) => {
+                let end = closing_brace(rest)?;
+                (name, rest.get(..end)?, rest.get(end + 1..)?)
+            }
+            None => {
+                let (name, rest) = line.split_once(char::is_whitespace)?;
+                (name, "", rest)
+            }
+        };
+        let value = rest.split_whitespace().next()?.parse().ok()?;
+        Some(Self { name: name.trim(), labels, value })
+    }
+
+    /// Returns the unescaped value of a label.
+    fn label(&self, wanted: &str) -> Option<String> {
+        let mut rest = self.labels;
+        loop {
+            let (name, after) = rest.split_once("=\"")?;
+            let mut value = String::new();
+            let mut chars = after.char_indices();
+            let end = loop {
+                match chars.next()? {
+                    (at, '"') => break at,
+                    (_, '\\') => match chars.next()?.1 {
+                        'n' => value.push('\n'),
+                        other => value.push(other),
+                    },
+                    (_, other) => value.push(other),
+                }
+            };
+            if name.trim_matches([',', ' ']) == wanted {
+                return Some(value);
+            }
+            rest = after.get(end + 1..)?;
+        }
+    }
+}
+
+/// Returns the position of the brace that closes a label set: the first one outside quotes.
+fn closing_brace(text: &str) -> Option<usize> {
+    let (mut quoted, mut escaped) = (false, false);
+    for (at, char) in text.char_indices() {
+        match char {
+            _ if escaped => escaped = false,
+            '\\' if quoted => escaped = true,
+            '"' => quoted = !quoted,
+            '}' if !quoted => return Some(at),
+            _ => {}
+        }
+    }
+    None
+}
+
+fn server_id(text: String) -> Option<ServerId> {
+    text.parse().ok().filter(|id| *id != 0).map(ServerId)
+}
+
+/// Converts a gauge value to an integer. This is exact, because a double represents all integers up
+/// to 2^53.
+fn integer(name: &str, value: f64) -> Result<i64, String> {
+    if value.fract() == 0.0 && value.abs() < 9_007_199_254_740_992.0 {
+        #[expect(clippy::cast_possible_truncation, reason = "the range is checked above")]
+        return Ok(value as i64);
+    }
+    Err(format!("{name} is {value}, which is not an integer"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEADER: &str = r#"# HELP zab_role Current role.
+# TYPE zab_role gauge
+zab_role{role="leader"} 1
+zab_server_id 2
+zab_leader_id 2
+zab_epoch 5
+zab_committed_epoch 5
+zab_committed_index 12
+zab_config_version 12884901888
+zab_voter_synced{id="1"} 1
+zab_voter_synced{id="2"} 1
+zab_voter_synced{id="3"} 0
+zab_voter_lag_transactions{id="1"} 0
+zab_voter_lag_transactions{id="3"} 1400
+zab_serving 1
+zab_recovery_progress_ratio 1
+zab_build_info{version="0.1.0 \"}\" x",revision="abc"} 1
+zab_memory_budget_bytes{budget="connections"} 5
+zab_memory_budget_bytes{budget="tree"} 900
+zab_memory_used_bytes{budget="tree"} 800
+zab_memory_writes_refused_total 7
+avg_latency 0.5 1700000000000
+"#;
+
+    #[test]
+    fn leader_reports_its_synced_voters() {
+        let report = ServerReport::parse(LEADER).unwrap();
+        assert_eq!(report.role, Role::Leader);
+        assert_eq!(report.leader, Some(ServerId(2)));
+        assert_eq!(report.committed, Position { epoch: 5, counter: 12 });
+        assert_eq!(report.configuration, 3 << 32);
+        assert_eq!(report.voters, [ServerId(1), ServerId(2), ServerId(3)].into());
+        assert_eq!(report.synced, [ServerId(1), ServerId(2)].into());
+        assert_eq!(report.version.as_deref(), Some("0.1.0 \"}\" x"));
+        let tree = TreeMemory { used_bytes: 800, budget_bytes: 900, refused_writes: 7 };
+        assert_eq!(report.tree, Some(tree));
+    }
+
+    #[test]
+    fn metrics_without_a_required_series_are_rejected() {
+        let needed = [
+            "zab_role",
+            "zab_epoch",
+            "zab_leader_id",
+            "zab_committed_epoch",
+            "zab_committed_index",
+            "zab_serving",
+        ];
+        for name in needed {
+            let body: String = LEADER
+                .lines()
+                .filter(|line| !line.starts_with(name))
+                .map(|l| format!("{l}\n"))
+                .collect();
+            let error = ServerReport::parse(&body).unwrap_err();
+            assert!(error.contains(name), "{error}");
+        }
+    }
+
+    #[test]
+    fn truncated_or_foreign_metrics_are_rejected() {
+        for body in ["", "zab_role{role=\"leader", "<html>", "zab_role{role=\"king\"} 1"] {
+            assert!(ServerReport::parse(body).is_err(), "{body}");
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! Plans the startup directives: fencing a server on request, and resyncing a server that started
+//! on another member's volume.
+//!
+//! Both take two steps. First the operator writes a directive for one server to the members
+//! ConfigMap. Then it recreates the pod, because a server reads directives only at startup.
+//!
+//! A directive is issued only while a majority is in sync without that server. It is withdrawn if
+//! that majority is lost before the directive takes effect.
+
+use crate::crd::spec::Mode;
+use crate::model::quorum::{ServerId, majority};
+use crate::model::reasons::Reason;
+use crate::observed::inventory::Readiness;
+use crate::observed::quorum_view::QuorumView;
+use crate::observed::server::Server;
+use crate::plan::context::PlanContext;
+use crate::plan::membership::Membership;
+use crate::plan::rollout::RolloutState;
+use crate::plan::step::{PlanBuilder, Step};
+use crate::plan::templates;
+use crate::plan::timing::{self, START_SECONDS_MAX, STUCK_SECONDS, display_name};
+use crate::stored::members_json::{Fence, StartupDirectives};
+
+/// Returns the directives that the members ConfigMap should contain.
+pub fn plan(
+    context: &PlanContext<'_>,
+    rollout: &RolloutState,
+    builder: &mut PlanBuilder,
+) -> StartupDirectives {
+    if context.inventory.voters.pods.is_err() {
+        return context.directives();
+    }
+    StartupDirectives {
+        fence: fence(context, builder),
+        resync: resync_target(context, rollout, builder),
+    }
+}
+
+/// Returns the directives that are safe to keep without supervision: only a fence that is already
+/// in effect.
+pub fn already_in_effect(context: &PlanContext<'_>) -> StartupDirectives {
+    let is_in_effect = |fence: &Fence| {
+        let is_applied =
+            |it: &Server| it.is_fenced() || (fence.stale_pod_uid.is_none() && !participates(it));
+        context.server(fence.server).is_some_and(is_applied)
+    };
+    let fence = context.directives().fence.filter(is_in_effect);
+    StartupDirectives { fence: fence.map(|fence| Fence::confirmed(fence.server)), resync: None }
+}
+
+/// Returns the restart of a server that started with outdated directives, if one is due.
+pub fn restart(context: &PlanContext<'_>, rollout: &RolloutState) -> Option<Step> {
+    let directives = context.directives();
+    let is_healthy = matches!(context.view, QuorumView::Healthy(_));
+    context.servers.iter().find_map(|server| {
+        let (id, pod) = (Some(server.member.id), server.live_pod()?);
+        let predates_fence =
+            directives.fence.iter().any(|it| it.stale_pod_uid.as_ref() == Some(&pod.uid));
+        let detail = if server.is_fenced() && directives.fenced() != id {
+            "its fence was lifted"
+        } else if is_healthy && predates_fence && responds(server) {
+            "it must start fenced (spec.maintenance.fenced)"
+        } else if is_healthy && directives.resync == id && server.is_misplaced() {
+            "it must quarantine another server's data on its volume and resync"
+        } else {
+            return None;
+        };
+        let is_due = templates::is_applied(context, &rollout.templates, &server.member.zone);
+        is_due.then(|| Step::restart_pod(&server.member, pod, detail))
+    })
+}
+
+/// Whether the server responds to the operator. A server that does not respond reads the directives
+/// when its kubelet restarts it.
+fn responds(server: &Server) -> bool {
+    server.report.is_some() || server.hold.is_some() || server.other_ensemble.is_some()
+}
+
+fn participates(server: &Server) -> bool {
+    server.report.is_some() && server.live_pod().is_some()
+}
+
+/// Returns the fence directive, if any, and reports the state of fencing.
+fn fence(context: &PlanContext<'_>, builder: &mut PlanBuilder) -> Option<Fence> {
+    let pod = context.desired.fenced.as_ref();
+    for unfenced in
+        context.servers.iter().filter(|it| it.is_fenced() && Some(&it.member.pod) != pod)
+    {
+        let (reason, what) =
+            match context.desired.mode == Mode::Paused && fence_blocks_quorum(context) {
+                true => (
+                    Reason::FenceInTheWay,
+                    "is still fenced, and the other voters have no quorum without it. Unset \
+                     spec.maintenance.paused so that the operator can lift the fence",
+                ),
+                false => (Reason::MemberDown, "is being unfenced"),
+            };
+        builder.wait(reason, format!("{} {what}.", display_name(unfenced)));
+    }
+    let pod = pod?;
+    let Some(server) = context.servers.iter().find(|server| server.member.pod == *pod) else {
+        let pods: Vec<&str> = context.servers.iter().map(|it| it.member.pod.as_str()).collect();
+        let pods = pods.join(", ");
+        let message = format!(
+            "No server is fenced: spec.maintenance.fenced is {pod}, but must be one of {pods}."
+        );
+        builder.wait(Reason::InvalidSpec, message);
+        return None;
+    };
+    let (fence, reason, what) = fence_for(context, server);
+    builder.wait(reason, format!("{} {what}.", display_name(server)));
+    fence
+}
+
+/// Returns the directive for the server in `spec.maintenance.fenced`, with the reason and the
+/// predicate of the message to report.
+fn fence_for(context: &PlanContext<'_>, server: &Server) -> (Option<Fence>, Reason, String) {
+    let id = server.member.id;
+    let is_in_effect = already_in_effect(context).fenced() == Some(id);
+    if let Some(detail) = fence_blocker(context, server).filter(|_| !is_in_effect) {
+        return (None, Reason::Fencing, format!("is not fenced yet: {detail}"));
+    }
+    if is_in_effect || server.is_fenced() {
+        let (reason, what) = match fence_blocks_quorum(context) {
+            true => (
+                Reason::FenceInTheWay,
+                "is fenced, and the other voters have no quorum without it. Unset \
+                 spec.maintenance.fenced, unless they are about to recover",
+            ),
+            false => (
+                Reason::Fenced,
+                "is fenced. It does not participate or touch its volume until \
+                 spec.maintenance.fenced is unset",
+            ),
+        };
+        return (Some(Fence::confirmed(id)), reason, what.to_owned());
+    }
+    let pod = server.pod.as_ref().map(|pod| pod.uid.clone()).unwrap_or_default();
+    let persisted =
+        context.directives().fence.filter(|it| it.server == id).and_then(|it| it.stale_pod_uid);
+    let (reason, what) = match &persisted {
+        Some(stale_uid) if *stale_uid != pod && participates(server) => (
+            Reason::FenceInTheWay,
+            "still participates after a restart that should have fenced it. Its image may not \
+             support fencing. Unset spec.maintenance.fenced, then set it again to retry",
+        ),
+        Some(_) | None => (Reason::Fencing, "is being fenced"),
+    };
+    (Some(Fence { server: id, stale_pod_uid: persisted.or(Some(pod)) }), reason, what.to_owned())
+}
+
+/// Whether the unfenced voters have had no quorum for longer than an election or a start takes.
+fn fence_blocks_quorum(context: &PlanContext<'_>) -> bool {
+    let was_reported = context.inventory.has_condition_reason(Reason::FenceInTheWay);
+    let has_lasted = |it: &Server| {
+        let is_ready = it.live_pod().is_some_and(|pod| matches!(pod.ready, Readiness::Since(_)));
+        !is_ready && timing::seconds_in_state(context, it) >= STUCK_SECONDS
+    };
+    let mut others = context.servers.iter().filter(|it| it.has_vote && !it.is_fenced());
+    matches!(context.view, QuorumView::NoQuorum { .. }) && (was_reported || others.any(has_lasted))
+}
+
+/// Returns why `server` cannot be fenced safely now.
+fn fence_blocker(context: &PlanContext<'_>, server: &Server) -> Option<String> {
+    let id = server.member.id;
+    let Some(leader_view) = context.view.leader_view().filter(|_| context.formed) else {
+        return Some("no quorum is observed, and this server may be needed to form one".to_owned());
+    };
+    if matches!(context.membership, Membership::Foreign(_)) {
+        return Some("the configuration has voters that the operator does not know".to_owned());
+    }
+    let (left, needed) = (
+        leader_view.synced.iter().filter(|it| **it != id).count(),
+        majority(leader_view.voters.len()),
+    );
+    if left < needed {
+        return Some(format!(
+            "only {left} of the {needed} voters needed for a majority would be in sync without it"
+        ));
+    }
+    let mut others = context.servers.iter().filter(|it| it.has_vote && it.member.id != id);
+    let down = others.find(|other| !other.is_up()).filter(|_| leader_view.synced.contains(&id))?;
+    Some(format!("server {} is not up, and only one voter may be down at a time", down.member.id))
+}
+
+/// Returns the server that should resync now. The next one starts when the previous one is in sync.
+fn resync_target(
+    context: &PlanContext<'_>,
+    rollout: &RolloutState,
+    builder: &mut PlanBuilder,
+) -> Option<ServerId> {
+    let misplaced = || context.servers.iter().filter(|server| server.is_misplaced());
+    let (reason, what) = match context.view.leader_view() {
+        None => (
+            Reason::MisplacedVolume,
+            "There is no quorum to resync from, so the volume is left untouched. Reattach each \
+             server's own volume.",
+        ),
+        Some(_) if rollout.suspects_write_loss() => (
+            Reason::MisplacedVolume,
+            "The volume is left untouched: acknowledged writes may have been lost, and it may \
+             hold them.",
+        ),
+        Some(_) => (
+            Reason::MemberDown,
+            "The operator resyncs such servers from the leader, one at a time.",
+        ),
+    };
+    for problem in misplaced().filter_map(Server::problem) {
+        builder.wait(reason, format!("Server {problem}. {what}"));
+    }
+    if reason.needs_administrator() || !context.formed {
+        return None;
+    }
+    let current = context.directives().resync.and_then(|id| context.server(id));
+    let resyncing = current.filter(|server| may_be_resyncing(context, server));
+    if let Some(server) = resyncing.filter(|server| !server.is_misplaced()) {
+        let name = display_name(server);
+        builder
+            .wait(reason, format!("{name} is resyncing. No new revision is tried until it is up."));
+    }
+    resyncing.or_else(|| misplaced().next()).map(|server| server.member.id)
+}
+
+/// Whether the server may still be resyncing. A server that needs an administrator does not block
+/// the next resync.
+fn may_be_resyncing(context: &PlanContext<'_>, server: &Server) -> bool {
+    let is_blocked = server.is_fenced()
+        || server.other_ensemble.is_some()
+        || server.is_stuck()
+        || timing::is_stuck_terminating(context, server);
+    !server.is_up() && !is_blocked && timing::seconds_in_state(context, server) < START_SECONDS_MAX
+}

@@ -1,0 +1,327 @@
+//! Changes the membership to match the spec, without interrupting clients or restarting servers.
+//!
+//! Every change has the same steps. Each reconcile derives the current step from what the servers
+//! and Kubernetes report:
+//!
+//! 1. New servers are added to the members ConfigMap. Each gets a pod, but no vote.
+//! 2. When all of them are in sync with the leader, *one* reconfiguration promotes them and demotes
+//!    the leaving voters. It is conditional on the observed configuration version.
+//! 3. An ordinary write proves that the new majority can commit. Only then are the leaving servers
+//!    removed from the members ConfigMap and their pods deleted.
+//!
+//! If the spec is edited in the meantime, the same steps lead to the new target.
+
+use std::collections::BTreeSet;
+
+use crate::crd::status::Role;
+use crate::model::ensemble::{Member, PodSlot};
+use crate::model::quorum::{ServerId, majority};
+use crate::model::reasons::Reason;
+use crate::objects::config_map;
+use crate::observed::ids::IdAllocator;
+use crate::observed::inventory::Inventory;
+use crate::observed::quorum_view::{LeaderView, QuorumView};
+use crate::observed::server::{Server, ServerState};
+use crate::plan::context::PlanContext;
+use crate::plan::format::{counted, list_servers};
+use crate::plan::membership::{Change, Membership};
+use crate::plan::rollout::RolloutState;
+use crate::plan::rollout::password;
+use crate::plan::rollout::phase::Phase;
+use crate::plan::step::{PlanBuilder, Reconfiguration, Step};
+use crate::plan::storage::volumes;
+use crate::plan::timing::{self, LOST_SECONDS};
+use crate::stored::members_json::MemberTable;
+
+/// Why no member is added or removed while acknowledged writes may have been lost.
+const WRITE_LOSS_MESSAGE: &str = "The change is blocked: acknowledged writes may have been lost, \
+    and a server being removed may hold the last copy. To proceed, change \
+    spec.rollout.restartNonce.";
+
+/// The membership updates for the members ConfigMap.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct MemberUpdates {
+    /// The members to add.
+    pub added: Vec<Member>,
+    /// The members to remove.
+    pub removed: BTreeSet<ServerId>,
+}
+
+impl MemberUpdates {
+    /// Whether there is nothing to add or remove.
+    pub fn is_empty(&self) -> bool {
+        self.added.is_empty() && self.removed.is_empty()
+    }
+}
+
+/// Plans the next step of a membership change, or adds a wait that explains the delay.
+pub fn plan(
+    context: &PlanContext<'_>,
+    rollout: &RolloutState,
+    builder: &mut PlanBuilder,
+) -> MemberUpdates {
+    let none = MemberUpdates::default();
+    let (Membership::Changing(change), Some(stored)) =
+        (context.membership, context.inventory.members())
+    else {
+        return none;
+    };
+    let joining = change.joining.iter().filter_map(|id| context.server(*id));
+    for server in joining.filter(|server| timing::is_stuck_terminating(context, server)) {
+        builder.wait(Reason::CannotStart, timing::terminating_message(context, server));
+    }
+    let mut wait = |message: String| {
+        builder.wait(Reason::MembersChange, format!("{} {message}", change.message()));
+    };
+    if rollout.suspects_write_loss() {
+        wait(WRITE_LOSS_MESSAGE.to_owned());
+        return none;
+    }
+    if let Some(server) = context.fenced() {
+        wait(format!("The change is blocked while server {} is fenced.", server.member.id));
+        return none;
+    }
+    let QuorumView::Healthy(leader_view) = context.view else {
+        wait("Waiting for the quorum to be confirmed.".to_owned());
+        return none;
+    };
+    if leader_view.version == 0 || context.has_fixed_members() {
+        wait(
+            "Servers of the first release do not support membership changes. Upgrade them first: \
+             set spec.version or spec.image to 0.2.0 or later."
+                .to_owned(),
+        );
+        return none;
+    }
+    // After a recovery there may be a single voter. Until others vote, a removable server may hold
+    // the only other copy of the data.
+    let has_one_copy = leader_view.synced.len() == 1 && change.adds_voters();
+    if !change.removable.is_empty() && !has_one_copy {
+        if let Some(server) =
+            change.removable.iter().find_map(|id| on_old_configuration(context, leader_view, *id))
+        {
+            wait(format!(
+                "Waiting for server {server} to receive the configuration that removes it."
+            ));
+            return none;
+        }
+        if let Some(leader) = context.leader(leader_view) {
+            builder.step(Step::QuorumWrite(leader));
+        }
+        return MemberUpdates { removed: change.removable.clone(), ..none };
+    }
+    if !change.vacant.is_empty() {
+        match add_members(context, rollout, leader_view, &stored.table, change) {
+            Ok(added) => return MemberUpdates { added, ..none },
+            Err(message) => wait(message),
+        }
+        return none;
+    }
+    if password::leader_restart_pending(context) {
+        wait("Waiting for the leader to restart with the changed password.".to_owned());
+        return none;
+    }
+    if let Some(reconfiguration) = remove_observer_entries(context, leader_view, change) {
+        builder.step(Step::Reconfigure(reconfiguration));
+        return none;
+    }
+    match reconfiguration(context, leader_view, change) {
+        Ok(reconfiguration) => builder.step(Step::Reconfigure(reconfiguration)),
+        Err(message) => wait(message),
+    }
+    none
+}
+
+/// Whether an observer, or a PVC that it left behind, uses the pod name that a voter needs. A zone
+/// named `observer` has the same pod names as a pool that is named like the ensemble.
+fn is_of_pool(context: &PlanContext<'_>, table: &MemberTable, pod: &str) -> bool {
+    table.observers.iter().any(|observer| observer.member.pod == pod)
+        || context.inventory.pools.observers.volume_of(pod).is_some()
+}
+
+/// Returns new members for the vacant slots, or a message that explains why none can be added yet.
+fn add_members(
+    context: &PlanContext<'_>,
+    rollout: &RolloutState,
+    leader_view: &LeaderView,
+    table: &MemberTable,
+    change: &Change,
+) -> Result<Vec<Member>, String> {
+    if let Err(detail) = &context.inventory.voters.volumes {
+        // The PVCs show which ids are taken, and which volumes must be deleted first.
+        return Err(format!("No server can be added: failed to list the PVCs: {detail}."));
+    }
+    if let Some(pod) =
+        change.vacant.iter().map(|it| &it.pod).find(|it| is_of_pool(context, table, it))
+    {
+        return Err(format!(
+            "The pod name {pod} is in use by an observer pool. Rename the zone, or delete the \
+             pool and its PVCs."
+        ));
+    }
+    let mut vacant = change.vacant.clone();
+    // Creating a second copy of the data takes priority over restarts.
+    let is_urgent = leader_view.synced.len() == 1 || is_any_lost(context, rollout, change);
+    if rollout.phase == Phase::Rolling && !is_urgent {
+        // Existing pods are added anyway. A pod that is not in the members ConfigMap cannot start
+        // and counts against the PodDisruptionBudget, so it would deadlock with the restarts.
+        let pods = context.inventory.voters.pods.as_ref().ok();
+        vacant.retain(|slot| pods.is_some_and(|pods| pods.contains_key(&slot.pod)));
+        if vacant.is_empty() {
+            return Err("Waiting for the rollout to finish.".to_owned());
+        }
+    }
+    if let Some(slot) =
+        vacant.iter().find(|it| volumes::is_pending_deletion(&it.pod, context.inventory))
+    {
+        return Err(format!(
+            "Waiting for the previous PVCs of {pod} to be deleted, which requires its old pod to \
+             terminate. If the node of that pod is permanently gone, force-delete the pod.",
+            pod = slot.pod
+        ));
+    }
+    let added = new_members(table, context.inventory, &vacant);
+    if added.is_empty() {
+        let message = "No server id is available: the PVCs of removed servers hold all of them. \
+             Delete the PVCs whose data is no longer needed.";
+        return Err(message.to_owned());
+    }
+    Ok(added)
+}
+
+/// Whether a leaving server is lost, perhaps with its zone. Restarts wait for every server that is
+/// down, so its replacement must be added first.
+///
+/// A restarted server does not count: it may only be slow, or it shows that the new revision is
+/// bad.
+fn is_any_lost(context: &PlanContext<'_>, rollout: &RolloutState, change: &Change) -> bool {
+    let is_restarted = |server: &Server| {
+        let id = server.member.id;
+        let restarting = timing::restarting(context).is_some_and(|it| it.member.id == id);
+        restarting || rollout.updated.contains(&id)
+    };
+    let leaving = change.leaving.union(&change.removable).filter_map(|id| context.server(*id));
+    let down = leaving.filter(|it| !it.is_up());
+    let mut lost = down.filter(|server| !is_restarted(server));
+    lost.any(|server| timing::seconds_in_state(context, server) > LOST_SECONDS)
+}
+
+/// Returns a new member for each vacant slot, as long as ids are available.
+fn new_members(table: &MemberTable, inventory: &Inventory, vacant: &[PodSlot]) -> Vec<Member> {
+    let mut ids = IdAllocator::new(table, inventory);
+    let new_member = |PodSlot { pod, zone }: &PodSlot| {
+        let former = table.former.iter().find(|member| member.pod == *pod).map(|it| it.id);
+        let id = ids.for_voter(pod, inventory.voters.ids_of(pod).chain(former))?;
+        Some(Member { id, pod: pod.clone(), zone: zone.clone(), volume_uid: None })
+    };
+    vacant.iter().filter_map(new_member).collect()
+}
+
+/// Returns `id` if that server follows the leader but does not have the current configuration yet.
+/// If it were stopped now, its volume would keep an older configuration in which it may still be a
+/// voter.
+fn on_old_configuration(
+    context: &PlanContext<'_>,
+    leader_view: &LeaderView,
+    id: ServerId,
+) -> Option<ServerId> {
+    let server = context.server(id)?;
+    let report =
+        server.report.as_ref().filter(|report| report.leader == Some(leader_view.leader))?;
+    (report.configuration < leader_view.version).then_some(id)
+}
+
+/// Returns a reconfiguration that removes the observer entries of joining servers. After a
+/// recovery, the configuration lists every server but the survivor as an observer.
+///
+/// The leader does not count an observer as in sync. A server that is not in the configuration at
+/// all syncs like a voter, and is counted.
+fn remove_observer_entries(
+    context: &PlanContext<'_>,
+    leader_view: &LeaderView,
+    change: &Change,
+) -> Option<Reconfiguration> {
+    let observes = |id: &&ServerId| {
+        let report = context.server(**id).and_then(|server| server.report.as_ref());
+        report.is_some_and(|report| {
+            report.role == Role::Observer && report.leader == Some(leader_view.leader)
+        })
+    };
+    let observing: BTreeSet<ServerId> = change.joining.iter().filter(observes).copied().collect();
+    let voters = context.servers.iter().filter(|server| server.has_vote);
+    let voters = voters.map(|server| config_map::voter(context.desired, &server.member));
+    (!observing.is_empty()).then_some(Reconfiguration {
+        leader: context.leader(leader_view)?,
+        version: leader_view.version,
+        summary: format!(
+            "{}, with {} no longer observing and about to join as voters",
+            counted(leader_view.voters.len(), "voter"),
+            list_servers(&observing)
+        ),
+        members: voters.chain(observer_lines(context)).collect(),
+    })
+}
+
+/// Returns the configuration lines of the observers, which a change of the voters preserves.
+fn observer_lines(context: &PlanContext<'_>) -> impl Iterator<Item = String> {
+    let table = context.inventory.members().map(|stored| &stored.table);
+    let observers = table.into_iter().flat_map(|table| &table.observers);
+    observers.map(|it| config_map::observer(context.desired, &it.member))
+}
+
+/// Returns the reconfiguration of the voters, or a message that explains why it must wait.
+fn reconfiguration(
+    context: &PlanContext<'_>,
+    leader_view: &LeaderView,
+    change: &Change,
+) -> Result<Reconfiguration, String> {
+    let is_leaving = |id: &ServerId| change.leaving.contains(id) || change.removable.contains(id);
+    let next: Vec<&Server> =
+        context.servers.iter().filter(|server| !is_leaving(&server.member.id)).collect();
+    let mut joining = next.iter().filter(|server| change.joining.contains(&server.member.id));
+    // With only one voter in sync, do not wait forever for every joining server.
+    let is_waited_for = |server: &&&Server| {
+        !server.is_up()
+            && (leader_view.synced.len() > 1
+                || timing::seconds_in_state(context, server) <= LOST_SECONDS)
+    };
+    if let Some(server) = joining.find(is_waited_for) {
+        let (id, pod) = (server.member.id, &server.member.pod);
+        let detail = match &server.state {
+            ServerState::Down(detail) => detail.clone(),
+            ServerState::Missing => "it has no pod".to_owned(),
+            ServerState::Terminating => return Err(timing::terminating_message(context, server)),
+            ServerState::Up | ServerState::Unknown => "its state is unknown".to_owned(),
+        };
+        return Err(format!("Server {id} ({pod}) is not in sync yet: {detail}."));
+    }
+    let in_sync = |server: &&&Server| match server.has_vote {
+        true => leader_view.synced.contains(&server.member.id),
+        false => server.is_up(),
+    };
+    let (in_sync, voters) = (next.iter().filter(in_sync).count(), next.len());
+    // If the ensemble can tolerate a failure now, it must still tolerate one afterwards, unless the
+    // new size rules that out.
+    let spare = leader_view.synced.len() - majority(leader_view.voters.len());
+    if in_sync < majority(voters) + spare.min(1).min(voters / 2) {
+        return Err(format!(
+            "Only {in_sync} of the {voters} future voters are in sync, too few to tolerate \
+             another failure."
+        ));
+    }
+    let leader = context.leader(leader_view).ok_or("The leader's pod has no IP address.")?;
+    let line = |server: &&Server| config_map::voter(context.desired, &server.member);
+    let mut what = Vec::new();
+    for (servers, verb) in [(&change.joining, "joins"), (&change.leaving, "leaves")] {
+        if !servers.is_empty() {
+            let verb = if servers.len() > 1 { verb.trim_end_matches('s') } else { verb };
+            what.push(format!("{} {verb}", list_servers(servers)));
+        }
+    }
+    Ok(Reconfiguration {
+        leader,
+        version: leader_view.version,
+        members: next.iter().map(line).chain(observer_lines(context)).collect(),
+        summary: format!("{}: {}", counted(voters, "voter"), what.join("; ")),
+    })
+}

@@ -1,0 +1,47 @@
+//! Checks the spec for mistakes, and compares them with those that the servers already run with.
+
+use std::collections::BTreeSet;
+
+use super::recorded_last_good;
+use crate::model::desired::{Desired, SpecError};
+use crate::model::mistakes;
+use crate::model::revision::Revision;
+use crate::objects::pods;
+use crate::observed::inventory::{Inventory, Readiness};
+
+/// Returns `desired` with its mistakes, as its problem or as warnings.
+pub(crate) fn checked(mut desired: Desired, inventory: &Inventory) -> Desired {
+    if desired.problem.is_some() {
+        return desired;
+    }
+    let tree_bytes = inventory.voters.tree_bytes();
+    let config = desired.servers.config.iter().map(|(key, value)| (&**key, &**value)).collect();
+    let in_pods = mistakes::in_pods(&pods::containers(&desired), tree_bytes);
+    // Most specs have no mistake, and need no revision parsed.
+    if !in_pods.is_empty() || !mistakes::in_config(&config, false).is_empty() {
+        let in_use = revisions_in_use(&desired, inventory);
+        let is_other = |it: &Revision| {
+            desired.with_image_defaults(&it.image_defaults).servers.image != it.image()
+        };
+        let found = [in_pods, mistakes::in_config(&config, in_use.iter().any(is_other))].concat();
+        let known = in_use.iter().flat_map(|it| mistakes::in_revision(it, tree_bytes));
+        let known = (!in_use.is_empty()).then(|| known.collect());
+        let verdict = mistakes::judge(found, known, &desired.unchecked);
+        desired.problem = verdict.problem.map(SpecError::Mistake);
+        desired.warnings = verdict.warnings;
+    }
+    let storage = &desired.storage;
+    let data = mistakes::in_size("spec.storage.data.size", &storage.data.claim, 0);
+    let log = storage.log.as_ref().and_then(|it| mistakes::in_size("spec.storage.log.size", it, 0));
+    desired.warnings.extend(data.into_iter().chain(log));
+    desired
+}
+
+/// Returns the last good revision, and the revisions of the ready pods.
+fn revisions_in_use(desired: &Desired, inventory: &Inventory) -> Vec<Revision> {
+    let pods = inventory.voters.pods.iter().flatten().map(|(_, pod)| pod);
+    let ready = pods.filter(|pod| matches!(pod.ready, Readiness::Since(_)));
+    let names = ready.filter_map(|pod| pod.revision.clone());
+    let names: BTreeSet<String> = names.chain(recorded_last_good(desired, inventory)).collect();
+    names.iter().filter_map(|name| inventory.revision(name)).collect()
+}

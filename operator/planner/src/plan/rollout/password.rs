@@ -1,0 +1,140 @@
+//! Keeps the servers and the Secret consistent about the password of `super`.
+//!
+//! A server reads the password's digest at startup. So when the Secret is deleted or its password
+//! changes, the operator repairs the Secret and records the running pods in the same write. It then
+//! restarts those pods one at a time, the leader last.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use super::RolloutState;
+use super::gates::{self, Blocker};
+use super::phase::Phase;
+use crate::model::desired::Desired;
+use crate::model::reasons::Reason;
+use crate::names::{self, DIGEST_KEY};
+use crate::objects::secret::{self, Digests, PasswordChange};
+use crate::objects::{self, Object};
+use crate::observed::inventory::{ContainerState, Kind, ObjectKey, Pod};
+use crate::observed::memory::LeaderRefusal;
+use crate::observed::server::Server;
+use crate::plan::context::PlanContext;
+use crate::plan::membership::Membership;
+use crate::plan::step::{PlanBuilder, Step};
+use crate::plan::timing::{self, LOST_SECONDS};
+
+/// Returns the step that generates a new password. `live` is the Secret, if it exists.
+pub fn generate(context: &PlanContext<'_>, live: Option<&Value>) -> Option<Step> {
+    let mut secret: Object = secret::password(context.desired);
+    let change = PasswordChange { stale_pods: running_pods(context)?, ..PasswordChange::default() };
+    change.write(&mut secret.value);
+    Some(Step::GeneratePassword(match live {
+        Some(live) => secret.updating(live),
+        None => secret,
+    }))
+}
+
+/// Returns the step that repairs an existing Secret, if it needs repair.
+pub fn repair(context: &PlanContext<'_>) -> Option<Step> {
+    let live = live(context)?;
+    let Digests { expected, stored } = Digests::read(live);
+    let Some(expected) = expected else { return generate(context, Some(live)) };
+    let (before, fingerprint) = (PasswordChange::read(live), names::hash8(&expected));
+    let is_known = before.fingerprint == fingerprint;
+    let is_digest_wrong = stored.as_ref() != Some(&expected);
+    // Each password causes at most two rounds of restarts, even if the servers never accept it.
+    let was_rejected = context.leader_refusal == LeaderRefusal::Password
+        && !(is_known && before.was_rejected)
+        && stale(context).next().is_none();
+    if !is_digest_wrong && !was_rejected {
+        return None;
+    }
+    let metadata = objects::version(live).metadata();
+    let mut patch = json!({ "metadata": metadata, "stringData": { DIGEST_KEY: expected } });
+    if was_rejected || !is_known {
+        let stale_pods = running_pods(context)?;
+        PasswordChange { fingerprint, stale_pods, was_rejected }.write(&mut patch);
+    }
+    Some(Step::Patch { key: key(context), patch, purpose: "record the changed password in" })
+}
+
+/// Whether requests as `super` should wait, because the leader is about to be restarted with the
+/// new password. While a lost voter blocks those restarts, requests are sent anyway: the leader's
+/// container may have restarted in the meantime.
+pub fn leader_restart_pending(context: &PlanContext<'_>) -> bool {
+    let leader = context.view.leader_view().map(|leader_view| leader_view.leader);
+    let is_lost = |server: &Server| {
+        server.has_vote
+            && !server.is_up()
+            && timing::seconds_in_state(context, server) > LOST_SECONDS
+    };
+    stale(context).any(|server| Some(server.member.id) == leader)
+        && !context.servers.iter().any(is_lost)
+}
+
+/// Plans the restart of one server that has the old password, or adds a wait that explains the
+/// delay.
+pub fn restart(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut PlanBuilder) {
+    let leader = context.view.leader_view().map(|leader_view| leader_view.leader);
+    let up = stale(context).filter(|server| server.is_up());
+    let Some(next) = up.min_by_key(|server| Some(server.member.id) == leader) else { return };
+    // A rollout restarts the servers anyway, and the other cases are reported elsewhere.
+    if rollout.phase != Phase::Complete
+        || context.desired.problem.is_some()
+        || context.fenced().is_some()
+        || matches!(context.membership, Membership::Foreign(_))
+    {
+        return;
+    }
+    let secret = key(context);
+    let due =
+        format!("{} needs a restart to load the changed {secret}", timing::display_name(next));
+    if context.desired.rollout.paused {
+        return builder
+            .wait(Reason::RolloutPaused, format!("{due}, but spec.rollout.paused is true."));
+    }
+    match gates::check_restart(context, rollout, next) {
+        Err(Blocker { left, detail }) => {
+            builder.wait_until(left, Reason::RollingRestart, format!("{due}; {detail}."))
+        }
+        Ok(()) => builder.steps.extend(next.pod.as_ref().map(|pod| {
+            Step::restart_pod(&next.member, pod, &format!("the password in {secret} has changed"))
+        })),
+    }
+}
+
+/// Returns the servers whose pods were running when the password changed.
+fn stale<'a>(context: &PlanContext<'a>) -> impl Iterator<Item = &'a Server> + use<'a> {
+    let pods = live(context).map(PasswordChange::read).unwrap_or_default().stale_pods;
+    let is_stale = move |it: &&Server| it.live_pod().is_some_and(|pod| pods.contains(&pod.uid));
+    context.servers.iter().filter(is_stale)
+}
+
+/// Whether `pod` reads its digest from the Secret. Pods with a superuser from `spec.config` do not,
+/// and neither do pods of the first release, so restarting them would change nothing.
+pub fn refers_to_secret(desired: &Desired, pod: &Pod) -> bool {
+    let name = format!("\"{}\"", names::super_secret(&desired.name));
+    pod.content.as_ref().is_some_and(|revision| revision.contains(&name))
+}
+
+/// Returns the UIDs of the pods that have read the Secret, or `None` if the pods are unknown.
+fn running_pods(context: &PlanContext<'_>) -> Option<BTreeSet<String>> {
+    let has_read = |pod: &&Pod| {
+        refers_to_secret(context.desired, pod)
+            && pod.process == ContainerState::Running
+            && !pod.terminating
+    };
+    let pods = context.inventory.voters.pods.as_ref().ok()?;
+    Some(pods.values().filter(has_read).map(|pod| pod.uid.clone()).collect())
+}
+
+fn key(context: &PlanContext<'_>) -> ObjectKey {
+    ObjectKey { kind: Kind::Secret, name: names::super_secret(&context.desired.name) }
+}
+
+/// Returns the Secret if it exists and belongs to this ensemble.
+fn live<'a>(context: &PlanContext<'a>) -> Option<&'a Value> {
+    let live = context.inventory.voters.objects.as_ref().ok()?.get(&key(context))?;
+    objects::is_owned_by_cluster(live, context.desired).then_some(live)
+}

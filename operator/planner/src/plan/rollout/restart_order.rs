@@ -1,0 +1,168 @@
+//! Chooses which servers a rollout restarts next.
+
+use std::collections::BTreeSet;
+
+use super::halting::Halt;
+use super::phase::Phase;
+use crate::crd::status::HaltCause;
+use crate::model::quorum::{ServerId, majority};
+use crate::observed::quorum_view::{LeaderView, QuorumView};
+use crate::observed::server::Server;
+use crate::observed::server_report::ServerReport;
+use crate::plan::context::PlanContext;
+use crate::plan::membership::Membership;
+use crate::plan::timing;
+
+/// How long a stopped server is left alone when there is no quorum. It may come back unchanged and
+/// restore the quorum.
+const QUORUM_LOSS_GRACE_SECONDS: i64 = 60;
+
+/// Returns the servers to restart next.
+pub fn next(
+    context: &PlanContext<'_>,
+    phase: &Phase,
+    target: &str,
+    last_good: Option<&str>,
+) -> BTreeSet<ServerId> {
+    if matches!(context.membership, Membership::Foreign(_)) {
+        return BTreeSet::new();
+    }
+    match (phase, context.view) {
+        (
+            Phase::Rolling,
+            QuorumView::Healthy(leader_view) | QuorumView::Unsettled { leader_view, .. },
+        ) => next_with_quorum(context, leader_view, target, last_good).into_iter().collect(),
+        (Phase::Rolling, QuorumView::NoQuorum { .. }) => {
+            let stuck = stuck(context, target, last_good);
+            // An ensemble that has formed had a working revision, even if the operator never
+            // observed which one.
+            if last_good.map_or(!has_formed(context), |good| good == target) {
+                return stuck;
+            }
+            next_to_try(context, target, last_good, &stuck).into_iter().collect()
+        }
+        // Touch nothing that may be needed to find the lost writes.
+        (Phase::Halted(Halt { cause: HaltCause::CommittedWentBack, .. }), _) => BTreeSet::new(),
+        (Phase::Halted(_), QuorumView::NoQuorum { .. }) => {
+            last_good.map(|good| stuck(context, good, last_good)).unwrap_or_default()
+        }
+        _ => BTreeSet::new(),
+    }
+}
+
+/// Returns the server that tries an unproven revision while there is no quorum.
+///
+/// One server tries it first. No further server follows if that one does not run either, or if the
+/// running servers are a majority, since the revision may then be what prevents a quorum. Only
+/// servers that cannot recover on their own follow.
+fn next_to_try(
+    context: &PlanContext<'_>,
+    target: &str,
+    last_good: Option<&str>,
+    stuck: &BTreeSet<ServerId>,
+) -> Option<ServerId> {
+    if timing::restarting(context).is_some()
+        || context.servers_on(target).any(Server::is_stopped)
+        || context.servers.iter().any(|server| server.awaits_revision(target))
+    {
+        return None;
+    }
+    let is_stuck = |server: &&Server| stuck.contains(&server.member.id);
+    // Prefer a server that is already on an unproven revision, so that their number does not grow.
+    let mut tried =
+        context.servers.iter().filter(|server| is_unproven(server, last_good)).peekable();
+    if tried.peek().is_none() {
+        let stuck = context.servers.iter().filter(is_stuck);
+        let first = stuck.min_by_key(|server| (server.has_no_node(), !server.is_stopped()));
+        return first.map(|server| server.member.id);
+    }
+    if let Some(server) = tried.find(is_stuck) {
+        return Some(server.member.id);
+    }
+    // The servers of a standby do not need each other, so one that is up proves the revision.
+    if context.unpromoted().is_some() && context.servers_on(target).any(Server::is_up) {
+        return stuck.first().copied();
+    }
+    let voters = || context.servers.iter().filter(|server| server.has_vote);
+    // An empty server cannot vote until it has synced from a leader.
+    let running = voters().filter(|server| server.report.is_some() && !server.is_empty()).count();
+    let mut others = context.servers.iter().filter(is_stuck).filter(|server| server.is_stuck());
+    others.next().filter(|_| running < majority(voters().count())).map(|it| it.member.id)
+}
+
+/// Whether the ensemble has formed. Also checks the servers' reports, because the bootstrap
+/// ConfigMap is closed only after the operator has observed them.
+fn has_formed(context: &PlanContext<'_>) -> bool {
+    let mut reports = context.servers.iter().filter_map(|server| server.report.as_ref());
+    context.formed || reports.any(ServerReport::has_formed)
+}
+
+/// Whether a last good revision exists and the server runs a different one.
+fn is_unproven(server: &Server, last_good: Option<&str>) -> bool {
+    last_good.is_some_and(|good| server.runs_other_than(good))
+}
+
+/// Returns the next server to restart. Servers that are down come first, including those whose pod
+/// is rejected on the old revision. Crash-looping servers follow, then the rest zone by zone, with
+/// the leader last.
+fn next_with_quorum(
+    context: &PlanContext<'_>,
+    leader_view: &LeaderView,
+    target: &str,
+    last_good: Option<&str>,
+) -> Option<ServerId> {
+    let zones = context.ensemble.zones();
+    // A new revision does not help a server that has the wrong volume or is on hold.
+    let stale = context.servers.iter().filter(|server| {
+        let is_stale = server.runs_other_than(target);
+        is_stale && server.other_ensemble.is_none() && server.hold.is_none()
+            || timing::is_pod_overdue_on_other_revision(context, server, target)
+    });
+    let is_any_down = context.servers.iter().any(|server| server.has_vote && !server.is_up());
+    let no_voter_may_restart = is_any_down || leader_view.voters.len() == 1;
+    let next = stale.min_by_key(|server| {
+        let Server { member, .. } = server;
+        let zone = zones.iter().position(|zone| zone.name == member.zone);
+        let is_proven = !is_unproven(server, last_good);
+        let is_steady = !timing::is_flapping(server);
+        // A joining server that is down serves no clients and proves nothing, so it comes last. The
+        // exception is when no voter may restart, because one is down or there is only one. The
+        // joining server may then be the replacement that is needed.
+        let is_needed = no_voter_may_restart && server.is_stuck();
+        let is_later = !server.has_vote && !server.is_up() && !is_needed;
+        let health = (server.is_up(), is_proven, server.has_no_node(), is_steady);
+        (is_later, health, member.id == leader_view.leader, zone, member.id)
+    });
+    // No serving server is restarted while a voter is down. In the meantime, lost pods are
+    // recreated on the last good revision.
+    next.filter(|server| !server.is_up() || !is_any_down).map(|server| server.member.id)
+}
+
+/// Returns the servers that have not served for a while and are on a revision other than `wanted`.
+///
+/// Running servers are left alone, unless their revision is unproven and so may be the cause.
+/// Before the ensemble has formed there is no quorum that could return, so neither the grace period
+/// nor this exception applies.
+fn stuck(context: &PlanContext<'_>, wanted: &str, last_good: Option<&str>) -> BTreeSet<ServerId> {
+    let grace = if has_formed(context) { QUORUM_LOSS_GRACE_SECONDS } else { 0 };
+    let is_suspect = |server: &Server| {
+        let is_loading = server.report.as_ref().is_some_and(|report| report.loading().is_some());
+        // A single voter cannot be waiting for its peers.
+        let is_alone = context.servers.iter().all(|it| it.has_vote == (it.member == server.member));
+        // Neither can a server of a standby, and it may lack the credentials for its source.
+        let is_alone = is_alone || context.unpromoted().is_some();
+        !is_loading && (is_unproven(server, last_good) || last_good.is_none() || is_alone)
+    };
+    context
+        .servers
+        .iter()
+        .filter(|server| {
+            let may_restart = server.is_stopped() || !has_formed(context) || is_suspect(server);
+            let down = || timing::not_ready_seconds(context, server);
+            let is_stale = may_restart && server.runs_other_than(wanted);
+            is_stale && down().is_some_and(|down| down >= grace)
+                || timing::is_pod_overdue_on_other_revision(context, server, wanted)
+        })
+        .map(|server| server.member.id)
+        .collect()
+}

@@ -1,0 +1,311 @@
+//! Restarts servers on a new revision, one at a time and only while the quorum allows it.
+
+use std::time::Duration;
+
+use super::RolloutState;
+use super::phase::Phase;
+use crate::model::deadlines::NEW_NODE;
+use crate::model::drift;
+use crate::model::quorum::{ServerId, majority};
+use crate::model::reasons::Reason;
+use crate::model::revision::template_revision;
+use crate::objects;
+use crate::observed::inventory::Kind;
+use crate::observed::quorum_view::{LeaderView, QuorumView};
+use crate::observed::server::{Server, ServerState};
+use crate::plan::context::PlanContext;
+use crate::plan::format::{counted, list_servers};
+use crate::plan::step::{PlanBuilder, Step};
+use crate::plan::templates;
+use crate::plan::timing::{self, START_SECONDS_MAX, STUCK_SECONDS};
+
+/// Plans at most one restart of a server that may be serving, or adds a wait that explains why not.
+pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut PlanBuilder) {
+    if let Err(detail) = &context.inventory.voters.pods {
+        return builder.wait(
+            Reason::PodsUnknown,
+            format!("Restarts are blocked: failed to list the pods: {detail}."),
+        );
+    }
+    for server in context.servers.iter().filter(|server| server.other_ensemble.is_some()) {
+        builder.wait_if_some(Reason::OtherEnsembleVolumes, down_message(context, server));
+    }
+    if let Phase::Halted(halt) = &rollout.phase {
+        builder.wait(halt.reason(), halt.message());
+        if rollout.next.is_empty() {
+            return report_down_servers(context, builder);
+        }
+    } else if rollout.stale.is_empty() && rollout.phase != Phase::Rolling {
+        report_down_servers(context, builder);
+        // In steady state there is nothing to do, so an unconfirmed quorum is not worth a wait.
+        if rollout.phase != Phase::Complete || context.view.leader_view().is_none() {
+            quorum_wait(context, builder);
+        }
+        return;
+    }
+    if let Phase::Paused(pause) = rollout.phase {
+        report_down_servers(context, builder);
+        return builder.wait(
+            Reason::RolloutPaused,
+            format!(
+                "The rollout is paused by {}. Still to restart: {}.",
+                pause.field(),
+                list_servers(&rollout.stale)
+            ),
+        );
+    }
+    if context.desired.problem.is_some() && context.view.leader_view().is_some() {
+        // Restarts wait until the spec is valid.
+        return;
+    }
+    if let Some(set) = unobserved_set(context) {
+        return builder.wait(
+            Reason::TemplatePending,
+            format!("Waiting for Kubernetes to observe the new template of StatefulSet {set}."),
+        );
+    }
+    match context.view {
+        QuorumView::Healthy(leader_view) => restart_next(context, rollout, leader_view, builder),
+        QuorumView::NoQuorum { .. } => restart_stuck(context, rollout, builder),
+        QuorumView::Unknown { .. } | QuorumView::Unsettled { .. } => quorum_wait(context, builder),
+    }
+}
+
+fn quorum_wait(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
+    let voters = context.servers.iter().filter(|server| server.has_vote).count();
+    match context.view {
+        QuorumView::Healthy(_) => {}
+        QuorumView::Unknown { seen } => builder.wait(
+            Reason::QuorumUnknown,
+            format!(
+                "The operator can observe only {seen} of {}, fewer than a majority. It takes no \
+                 action, because it may itself be partitioned from the servers.",
+                counted(voters, "server")
+            ),
+        ),
+        QuorumView::NoQuorum { answered } => builder.wait(
+            Reason::NoQuorum,
+            format!(
+                "The ensemble has no quorum: no majority follows a leader ({answered} of {} \
+                 responding).",
+                counted(voters, "server")
+            ),
+        ),
+        QuorumView::Unsettled { agreed_for, needed, .. } => builder.wait_until(
+            needed.saturating_sub(*agreed_for),
+            Reason::Confirming,
+            format!("A quorum is serving. Waiting for it to be stable for {} s.", needed.as_secs()),
+        ),
+    }
+}
+
+/// Without a quorum, replaces only servers that are stuck on an outdated revision. They cannot form
+/// a quorum as they are, and no serving server is touched.
+fn restart_stuck(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut PlanBuilder) {
+    for server in context.servers.iter().filter(|s| rollout.next.contains(&s.member.id)) {
+        builder.steps.extend(restart(context, rollout, server, ""));
+    }
+    report_down_servers(context, builder);
+    quorum_wait(context, builder);
+}
+
+fn restart_next(
+    context: &PlanContext<'_>,
+    rollout: &RolloutState,
+    leader_view: &LeaderView,
+    builder: &mut PlanBuilder,
+) {
+    let next = context.servers.iter().find(|server| rollout.next.contains(&server.member.id));
+    // No serving server may be restarted while a voter is missing, or is down on the new revision.
+    let mut is_any_down = false;
+    for server in context.servers {
+        let stale = rollout.stale.contains(&server.member.id) && server.other_ensemble.is_none();
+        if stale && matches!(server.state, ServerState::Down(_)) {
+            continue;
+        }
+        is_any_down |= report_if_down(context, server, builder) && server.has_vote;
+    }
+    if is_any_down
+        && (templates::is_target_pod_pending(context)
+            || !next.is_some_and(|next| is_idle(context, next)))
+    {
+        return;
+    }
+    let mut tried =
+        context.servers_on(&rollout.target).filter(|server| server.has_vote || server.is_up());
+    let unsettled = tried.find(|server| !timing::is_settled(context, server));
+    if let Some(unsettled) = unsettled {
+        if !unsettled.is_up() {
+            // Already reported above.
+            return;
+        }
+        let left = timing::seconds_to_settle(context, unsettled).unsigned_abs();
+        return builder.wait_until(
+            Duration::from_secs(left),
+            Reason::Settling,
+            settling_message(context, unsettled),
+        );
+    }
+    // A server without a pod gets the new revision from its StatefulSet's template.
+    let Some(server) = next.filter(|server| server.pod.is_some()) else { return };
+    let voters = leader_view.voters.len();
+    let id = server.member.id;
+    if let Some((left, message)) = recently_started(context, id) {
+        return builder.wait_until(left, Reason::Settling, message);
+    }
+    let remaining = leader_view.synced.iter().filter(|synced| **synced != id).count();
+    if remaining < majority(voters) && voters > 1 {
+        return builder.wait(
+            Reason::MajorityAtRisk,
+            format!(
+                "Cannot restart server {id}: only {remaining} of {voters} voters would be in \
+                 sync, but a majority is {}.",
+                majority(voters)
+            ),
+        );
+    }
+    let note = match (id == leader_view.leader, voters) {
+        (true, 1) => " (it is the only voter, so clients wait until it is back)",
+        (true, _) => " (the leader restarts last and transfers leadership before it exits)",
+        (false, _) => "",
+    };
+    builder.steps.extend(restart(context, rollout, server, note));
+}
+
+/// Returns the remaining delay and a message if a voter other than `next` has only just come up, on
+/// any revision. It may fail again while `next` is down.
+fn recently_started(context: &PlanContext<'_>, next: ServerId) -> Option<(Duration, String)> {
+    let seconds = context.desired.rollout.min_ready_seconds;
+    let left = |server: &Server| seconds - timing::seconds_in_state(context, server);
+    let voters = context.servers.iter().filter(|it| it.has_vote && it.member.id != next);
+    let server = voters.filter(|it| it.is_up()).max_by_key(|it| left(it))?;
+    let (id, left) = (server.member.id, left(server));
+    let message = format!(
+        "Server {id} has just come up. The next restart follows once it has been healthy for \
+         {seconds} s."
+    );
+    (left > 0).then(|| (Duration::from_secs(left.unsigned_abs()), message))
+}
+
+fn settling_message(context: &PlanContext<'_>, server: &Server) -> String {
+    let seconds = timing::settling_seconds(context.desired, server);
+    let id = server.member.id;
+    match timing::crashes(server) {
+        crashes if timing::is_flapping(server) => format!(
+            "Server {id} crashed {crashes} times on the new revision. The next restart follows \
+             after {seconds} s without a crash."
+        ),
+        _ => format!(
+            "Server {id} is back up. The next restart follows once it has been healthy for \
+             {seconds} s."
+        ),
+    }
+}
+
+fn restart(
+    context: &PlanContext<'_>,
+    rollout: &RolloutState,
+    server: &Server,
+    note: &str,
+) -> Option<Step> {
+    let pod = server.pod.as_ref()?;
+    let new = rollout.templates.get(&server.member.zone)?;
+    if server.runs(new.name()) {
+        return None;
+    }
+    let old = pod.revision.as_ref().and_then(|name| context.revision(name));
+    let what = old.map_or_else(|| "its revision is unknown".to_owned(), |old| new.difference(&old));
+    Some(Step::restart_pod(&server.member, pod, &format!("{what}{note}")))
+}
+
+/// Whether the server neither serves clients nor counts towards the quorum.
+fn is_idle(context: &PlanContext<'_>, server: &Server) -> bool {
+    let is_synced = context
+        .view
+        .leader_view()
+        .is_some_and(|leader_view| leader_view.synced.contains(&server.member.id));
+    server.is_stopped() || (matches!(server.state, ServerState::Down(_)) && !is_synced)
+}
+
+/// Returns a StatefulSet whose controller has not observed its latest template. A pod deleted now
+/// could be recreated from the old template.
+fn unobserved_set(context: &PlanContext<'_>) -> Option<String> {
+    let objects = context.inventory.voters.objects.as_ref().ok()?;
+    let sets = objects.iter().filter(|(key, _)| key.kind == Kind::StatefulSet);
+    let mut owned = sets.filter(|(_, live)| objects::is_owned_by_cluster(live, context.desired));
+    owned.find_map(|(key, live)| {
+        let is_known = drift::is_observed(live) && template_revision(live).is_some();
+        (!is_known).then(|| key.name.clone())
+    })
+}
+
+/// Returns `CannotStart` if the server has been down so long that it needs an administrator, and
+/// `MemberDown` otherwise.
+fn down_reason(context: &PlanContext<'_>, server: &Server) -> Reason {
+    // A restarted operator does not know how long the server was down, but the status may already
+    // report it.
+    let was_reported = context.inventory.recorded.conditions.iter().any(|condition| {
+        condition.reason == Reason::CannotStart.as_str()
+            && condition.message.starts_with(&timing::display_name(server))
+    });
+    let allowed_seconds = match server.may_get_a_new_node() {
+        true => NEW_NODE.as_secs(),
+        false => STUCK_SECONDS.unsigned_abs(),
+    };
+    let has_lasted =
+        was_reported || timing::seconds_in_state(context, server).unsigned_abs() >= allowed_seconds;
+    // A server that is loading its data has the deadline of `MemberDown`, which progress extends.
+    let is_loading = server.report.as_ref().is_some_and(|report| report.loading().is_some());
+    // Without a leader no server can serve, so blame the missing servers rather than the running
+    // ones.
+    let has_others = || {
+        context.view.leader_view().is_some() || context.servers.iter().all(|it| it.report.is_some())
+    };
+    let is_down = matches!(server.state, ServerState::Down(_))
+        && !is_loading
+        && (server.is_stopped() || has_others());
+    let has_been_down_for_long =
+        || is_down && timing::not_ready_seconds(context, server) >= Some(START_SECONDS_MAX);
+    // A crash-looping server runs between two backoffs, but is still stuck.
+    let is_stuck =
+        (server.is_stuck() && has_lasted) || (was_reported && timing::is_flapping(server));
+    match is_stuck || has_been_down_for_long() || timing::is_stuck_terminating(context, server) {
+        true => Reason::CannotStart,
+        false => Reason::MemberDown,
+    }
+}
+
+/// Reports all voters that are not up, and all stuck servers. Other joining servers are reported
+/// with the membership change.
+pub fn report_down_servers(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
+    for server in context.servers.iter().filter(|it| it.has_vote || it.is_stuck()) {
+        report_if_down(context, server, builder);
+    }
+}
+
+/// Reports the server if it is not up, and returns whether that is the case.
+fn report_if_down(context: &PlanContext<'_>, server: &Server, builder: &mut PlanBuilder) -> bool {
+    // These cases are reported elsewhere in more detail.
+    let is_reported = server.other_ensemble.is_some() || server.hold.is_some();
+    if let Some(message) = down_message(context, server).filter(|_| !is_reported) {
+        builder.wait_for_server(server, down_reason(context, server), message);
+    }
+    !server.is_up()
+}
+
+/// Returns the message for a server that is not up.
+fn down_message(context: &PlanContext<'_>, server: &Server) -> Option<String> {
+    let name = timing::display_name(server);
+    match &server.state {
+        ServerState::Up => None,
+        ServerState::Missing => Some(match &server.create_error {
+            Some(detail) => format!("{name} has no pod: {}.", detail.trim_end_matches('.')),
+            None => format!("{name} has no pod yet."),
+        }),
+        ServerState::Terminating => Some(timing::terminating_message(context, server)),
+        ServerState::Down(detail) => Some(format!("{name} is not up: {detail}.")),
+        ServerState::Unknown => {
+            Some(format!("{name} is in an unknown state: failed to list the pods."))
+        }
+    }
+}

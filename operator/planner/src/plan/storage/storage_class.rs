@@ -1,0 +1,275 @@
+//! The steps that move a group of servers, the voters or one pool, to other storage classes.
+//!
+//! A server moves in three steps, once a probe has proven the class. Each step follows from the
+//! objects, so the operator can crash and the spec can change between any two.
+//!
+//! 1. Its StatefulSet is deleted without its pods, because claim templates are immutable. It is
+//!    then created again like any missing object.
+//! 2. Its PVCs are deleted. Kubernetes keeps them for as long as the pod exists.
+//! 3. Its pod is restarted. The new pod gets empty volumes, and the server resyncs from the leader.
+//!
+//! The callers decide when a server may move.
+
+use serde_json::{Value, json};
+
+use super::volume_probe::{self, Probe};
+use crate::crd::spec::{Claim, Storage};
+use crate::model::drift;
+use crate::model::quorum::ServerId;
+use crate::model::reasons::Reason;
+use crate::names::OTHER_CLAIM_ANNOTATION;
+use crate::objects::{self, Object, stateful_set};
+use crate::observed::inventory::{Kind, ObjectKey, ObservedServers, Volume};
+use crate::observed::server::Server;
+use crate::plan::format::counted;
+use crate::plan::rollout::gates::Blocker;
+use crate::plan::step::Step;
+
+/// Servers whose storage classes are changing.
+pub struct ClassChange<'a> {
+    /// The UID of the resource that owns the StatefulSets.
+    pub owner: &'a str,
+    /// The volumes that the servers should have.
+    pub storage: &'a Storage,
+    /// The objects of the servers.
+    pub observed: &'a ObservedServers,
+    /// The servers.
+    pub servers: &'a [Server],
+}
+
+/// What a change does next.
+pub struct Next {
+    /// The steps, if any are due.
+    pub steps: Vec<Step>,
+    /// The reason of the wait.
+    pub reason: Reason,
+    /// What happens, as a clause for [`ClassChange::message`].
+    pub detail: String,
+}
+
+impl Next {
+    /// Returns steps of the change itself, or a wait for it.
+    pub fn changing(steps: Vec<Step>, detail: impl Into<String>) -> Self {
+        Self { steps, reason: Reason::StorageClassChanging, detail: detail.into() }
+    }
+}
+
+impl<'a> ClassChange<'a> {
+    /// Whether all servers are up on their new volumes, and all StatefulSets are recreated.
+    pub fn is_complete(&self) -> bool {
+        let is_done = |it: &Server| it.is_up() && self.set_of(it).is_some() && !self.must_move(it);
+        self.observed.volumes.is_ok()
+            && self.observed.objects.is_ok()
+            && self.servers.iter().all(is_done)
+            && self.empty_sets().next().is_none()
+            && !volume_probe::may_exist(self.observed, self.owner)
+    }
+
+    /// Returns the message of the wait, which ends with the clause `detail`.
+    pub fn message(&self, detail: &str) -> String {
+        let moved = self.servers.iter().filter(|it| it.is_up() && !self.must_move(it)).count();
+        let all = counted(self.servers.len(), "server");
+        format!("Changing the storage class: {moved} of {all} done; {detail}.")
+    }
+
+    /// Returns the server to move next: one that has begun, then one that is down, and the `leader`
+    /// last.
+    pub fn next(&self, leader: Option<ServerId>) -> Option<&'a Server> {
+        let left = self.servers.iter().filter(|server| self.must_move(server));
+        left.min_by_key(|it| (!self.has_begun(it), it.is_up(), Some(it.member.id) == leader))
+    }
+
+    /// Whether a PVC of the server has another class, or the server has begun to move.
+    pub fn needs_new_volumes(&self, server: &Server) -> bool {
+        self.has_begun(server)
+            || self.claims(server).any(|(_, claim, it)| has_other_class(it, claim))
+    }
+
+    /// Whether the server has volumes to lose to the next steps. Those of a deleted pod are lost
+    /// already.
+    pub fn needs_probe(&self, server: &Server) -> bool {
+        let keeps_one = self.claims(server).any(|(_, _, volume)| !volume.terminating);
+        self.needs_new_volumes(server) && (keeps_one || server.live_pod().is_some())
+    }
+
+    /// Whether a PVC of the server was deleted, and the server does not have only new ones yet.
+    pub fn has_begun(&self, server: &Server) -> bool {
+        self.is_losing_volumes(server)
+            || self.claims(server).any(|(_, _, volume)| self.is_left_alone(server, volume))
+    }
+
+    /// Whether `volume` has outlived the other volume of its server, which cannot start like that.
+    fn is_left_alone(&self, server: &Server, volume: &Volume) -> bool {
+        let other = volume.annotations.get(OTHER_CLAIM_ANNOTATION);
+        other.is_some_and(|uid| self.claims(server).all(|(_, _, it)| it.uid != *uid))
+    }
+
+    /// Returns the next steps for `next`. The caller has checked that the other servers are up.
+    ///
+    /// # Errors
+    /// Fails if the server must wait for Kubernetes, or its volumes must be kept.
+    pub fn advance(&self, next: &Server, probe: &Probe<'_>) -> Result<Next, Blocker> {
+        let (id, pod) = (next.member.id, &next.member.pod);
+        if let Err(error) = &self.observed.volumes {
+            return Err(Blocker::new(format!("failed to list the PVCs: {error}")));
+        }
+        if let Some((step, detail)) = probe.pending(pod, self.storage) {
+            let reason = Reason::StorageClassUnproven;
+            return Ok(Next { steps: Vec::from_iter(step), reason, detail });
+        }
+        Ok(Next::changing(self.steps(next)?, format!("moving server {id} ({pod})")))
+    }
+
+    fn steps(&self, next: &Server) -> Result<Vec<Step>, Blocker> {
+        let (id, pod) = (next.member.id, &next.member.pod);
+        let is_other = |it: &&Server| it.member != next.member;
+        if let Some(other) =
+            self.servers.iter().filter(is_other).find(|it| self.is_losing_volumes(it))
+        {
+            return Err(Blocker::new(format!(
+                "waiting because the PVCs of both {pod} and {} are being deleted",
+                other.member.pod
+            )));
+        }
+        let Some((key, set)) = self.set_of(next).filter(|(_, set)| drift::is_observed(set)) else {
+            return Err(Blocker::new(format!("waiting for the StatefulSet of server {id}")));
+        };
+        if self.is_outdated(set) {
+            return Ok(vec![Step::orphan(key, set)]);
+        }
+        if next.other_ensemble.is_some() || next.hold.is_some() {
+            return Err(Blocker::new(format!(
+                "waiting for server {id} to come up, because its volume may hold other data"
+            )));
+        }
+        let Some(live) = next.live_pod() else {
+            return Err(Blocker::new(format!("waiting for the new pod of server {id}")));
+        };
+        // A server cannot start with only one of its volumes. The one that is deleted last names
+        // the other, so that a crash in between leaves a reason to continue even after a revert.
+        let mut kept: Vec<_> = self.claims(next).filter(|(_, _, it)| !it.terminating).collect();
+        kept.sort_by_key(|(_, claim, it)| {
+            (self.is_left_alone(next, it), has_other_class(it, claim))
+        });
+        if let [(_, _, first), (name, _, last)] = &kept[..]
+            && !last.annotations.contains_key(OTHER_CLAIM_ANNOTATION)
+        {
+            return Ok(vec![name_other_claim(name, last, first)]);
+        }
+        if kept.is_empty() {
+            let cause = "it gets empty volumes of the new storage class, and resyncs";
+            return Ok(vec![Step::restart_pod(&next.member, live, cause)]);
+        }
+        Ok(kept.iter().map(|(name, _, volume)| Step::delete_claim(name, volume)).collect())
+    }
+
+    /// Returns the steps that need no gate, because they affect no data and no running server. They
+    /// replace PVCs that were never bound, so that a wrong class can be corrected in any state.
+    ///
+    /// Deleting the pending pod makes Kubernetes create the PVC at once. `may_restart` allows that.
+    pub fn repair(&self, may_restart: bool) -> Vec<Step> {
+        let mut steps: Vec<Step> = self.empty_sets().collect();
+        for server in self.servers {
+            let unbound = || self.claims(server).filter(|(_, _, volume)| was_never_bound(volume));
+            let set = self.set_of(server).filter(|_| unbound().next().is_some());
+            let Some((key, set)) = set else { continue };
+            if self.is_outdated(set) {
+                let step = Step::orphan(key, set);
+                steps.extend((!steps.contains(&step)).then_some(step));
+                continue;
+            }
+            let before = steps.len();
+            let wrong = unbound().filter(|(_, claim, volume)| has_other_class(volume, claim));
+            steps.extend(wrong.map(|(name, _, volume)| Step::delete_claim(&name, volume)));
+            if let Some(pod) = server.live_pod().filter(|_| may_restart && steps.len() > before) {
+                let cause = "its PVC was never bound, and has another storage class";
+                steps.push(Step::replace_idle(&server.member, pod, cause));
+            }
+        }
+        steps
+    }
+
+    /// Returns the steps that create the missing `object`. The unbound PVCs of a StatefulSet are
+    /// deleted first. If the spec names no class, only this moment shows that they are outdated.
+    pub fn create(&self, object: Object) -> Vec<Step> {
+        let servers = self.servers.iter().filter(|server| set_key(server) == object.key);
+        let unusable = servers.flat_map(|server| self.claims(server)).filter(|(_, claim, it)| {
+            was_never_bound(it)
+                && (claim.storage_class_name.is_none() || has_other_class(it, claim))
+        });
+        let steps: Vec<Step> =
+            unusable.map(|(name, _, it)| Step::delete_claim(&name, it)).collect();
+        if steps.is_empty() { vec![Step::Apply(object.if_absent())] } else { steps }
+    }
+
+    fn must_move(&self, server: &Server) -> bool {
+        self.needs_new_volumes(server)
+            || self.set_of(server).is_some_and(|(_, set)| self.is_outdated(set))
+    }
+
+    fn is_losing_volumes(&self, server: &Server) -> bool {
+        self.claims(server).any(|(_, _, volume)| volume.terminating)
+    }
+
+    /// Returns the existing PVCs of the server, each with its name and what the spec requests.
+    fn claims(&self, server: &Server) -> impl Iterator<Item = (String, &'a Claim, &'a Volume)> {
+        let volumes = self.observed.volumes.as_ref().ok();
+        self.storage.claims(&server.member.pod).filter_map(move |(name, claim)| {
+            let volume = volumes?.get(&name)?;
+            Some((name, claim, volume))
+        })
+    }
+
+    /// Returns the group's StatefulSets, without those that are being deleted.
+    fn sets(&self) -> impl Iterator<Item = (&'a ObjectKey, &'a Value)> {
+        let all = self.observed.objects.iter().flatten().map(|(key, live)| (key, live.as_ref()));
+        all.filter(|(key, live)| {
+            key.kind == Kind::StatefulSet
+                && objects::controller(live).is_some_and(|owner| owner["uid"] == self.owner)
+                && live["metadata"]["deletionTimestamp"].is_null()
+        })
+    }
+
+    fn set_of(&self, server: &Server) -> Option<(&'a ObjectKey, &'a Value)> {
+        let wanted = set_key(server);
+        self.sets().find(|(key, _)| **key == wanted)
+    }
+
+    /// Returns the deletions of outdated StatefulSets that have no servers.
+    fn empty_sets(&self) -> impl Iterator<Item = Step> {
+        let empty = self.sets().filter(|(key, set)| {
+            drift::replicas(set) == 0 && self.servers.iter().all(|it| set_key(it) != **key)
+        });
+        empty.filter(|(_, set)| self.is_outdated(set)).map(|(key, set)| Step::orphan(key, set))
+    }
+
+    fn is_outdated(&self, set: &Value) -> bool {
+        !stateful_set::claimed(self.storage, Some(set)).has_same_classes(self.storage)
+    }
+}
+
+/// Whether `claim` names a class that the volume does not have. Without a name any class will do,
+/// because the operator cannot know the default class.
+pub fn has_other_class(volume: &Volume, claim: &Claim) -> bool {
+    claim.storage_class_name.is_some() && volume.storage_class != claim.storage_class_name
+}
+
+/// Returns the step that annotates the PVC `name` with the UID of `other`.
+fn name_other_claim(name: &str, volume: &Volume, other: &Volume) -> Step {
+    let patch = json!({ "metadata": {
+        "uid": volume.uid,
+        "resourceVersion": volume.resource_version,
+        "annotations": { OTHER_CLAIM_ANNOTATION: other.uid },
+    }});
+    let key = ObjectKey { kind: Kind::PersistentVolumeClaim, name: name.to_owned() };
+    Step::Patch { key, patch, purpose: "record the server's other PVC on" }
+}
+
+fn was_never_bound(volume: &Volume) -> bool {
+    !volume.may_hold_data && volume.capacity.is_none() && !volume.terminating
+}
+
+fn set_key(server: &Server) -> ObjectKey {
+    let (set, _) = server.member.pod.rsplit_once('-').unwrap_or_default();
+    ObjectKey { kind: Kind::StatefulSet, name: set.to_owned() }
+}

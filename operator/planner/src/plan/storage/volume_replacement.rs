@@ -1,0 +1,164 @@
+//! Decides when a voter may give up its volumes for those of another storage class.
+//!
+//! Volumes are deleted only while all other voters are in sync and are a majority. Each of them
+//! then has every acknowledged write. A server that does not come back therefore blocks all others.
+
+use std::time::Duration;
+
+use super::storage_class::{ClassChange, Next};
+use super::volume_probe::{Probe, UNCHECKED};
+use crate::model::desired::Desired;
+use crate::model::quorum::ServerId;
+use crate::model::reasons::Reason;
+use crate::names;
+use crate::objects::volume_probe;
+use crate::observed::inventory::Inventory;
+use crate::observed::quorum_view::QuorumView;
+use crate::observed::server::Server;
+use crate::plan::context::PlanContext;
+use crate::plan::membership::Membership;
+use crate::plan::rollout::RolloutState;
+use crate::plan::rollout::gates::{self, Blocker};
+use crate::plan::rollout::phase::Phase;
+use crate::plan::rollout::restart_requests;
+use crate::plan::step::{PlanBuilder, Step};
+use crate::plan::timing;
+
+/// Returns the change of the voters' storage classes, if one is requested and not complete.
+pub fn change<'a>(
+    desired: &'a Desired,
+    inventory: &'a Inventory,
+    servers: &'a [Server],
+) -> Option<ClassChange<'a>> {
+    let (owner, storage) = (&desired.uid, &desired.storage);
+    let change = ClassChange { owner, storage, observed: &inventory.voters, servers };
+    (desired.classes.changing && (servers.is_empty() || !change.is_complete())).then_some(change)
+}
+
+/// Plans the next step of the change, and reports its progress. `is_idle` says that the objects
+/// are up to date, and that this reconcile changes no other server.
+pub fn plan(
+    context: &PlanContext<'_>,
+    rollout: &RolloutState,
+    is_idle: bool,
+    builder: &mut PlanBuilder,
+) {
+    let change = change(context.desired, context.inventory, context.servers);
+    let probe = probe(context, change.as_ref());
+    builder.steps.extend(probe.clean_up());
+    let Some(change) = change else { return };
+    let may_act = may_act(context, rollout);
+    let repairs = change.repair(rollout.phase == Phase::Complete);
+    if may_act && !repairs.is_empty() {
+        builder.steps.extend(repairs);
+        let message = change.message("replacing the PVCs that were never bound");
+        return builder.wait(Reason::StorageClassChanging, message);
+    }
+    if let [only] = context.servers
+        && *context.membership == Membership::InSync
+        && change.needs_new_volumes(only)
+    {
+        let message = "The storage class cannot change: the only voter has the only copy of the \
+             data. Set spec.replicas to 3 until the change is complete, or revert the change.";
+        return builder.wait(Reason::StorageElsewhere, message);
+    }
+    if let Some(pause) = gates::pause(context) {
+        return builder.wait(Reason::RolloutPaused, change.message(pause));
+    }
+    let server = movable_server(context, rollout, &change, may_act && is_idle);
+    let (left, next) = match server.and_then(|server| change.advance(server, &probe)) {
+        Ok(next) => (Duration::MAX, next),
+        Err(Blocker { left, detail }) => (left, Next::changing(Vec::new(), detail)),
+    };
+    builder.steps.extend(next.steps);
+    builder.wait_until(left, next.reason, change.message(&next.detail));
+}
+
+fn probe<'a>(context: &PlanContext<'a>, change: Option<&ClassChange<'_>>) -> Probe<'a> {
+    let (desired, name) = (context.desired, names::volume_probe(&context.desired.name));
+    let next = change.and_then(|it| it.next(leader(context)).filter(|next| it.needs_probe(next)));
+    let revision = context.last_good.revision.as_ref().unwrap_or(context.target);
+    let wanted = next
+        .filter(|_| !desired.unchecked.contains(UNCHECKED))
+        .map(|it| volume_probe::job(desired, &name, &it.member, revision, &desired.storage));
+    Probe { name, owner: &desired.uid, observed: &context.inventory.voters, wanted }
+}
+
+fn leader(context: &PlanContext<'_>) -> Option<ServerId> {
+    context.view.leader_view().map(|leader_view| leader_view.leader)
+}
+
+/// Returns a server whose deleted PVCs may have the last copy of the data, with a warning. The
+/// other voters can fail between the deletion of a server's PVCs and its restart.
+pub fn last_copy<'a>(context: &PlanContext<'a>) -> Option<(&'a Server, String)> {
+    let has_quorum = matches!(context.view, QuorumView::Healthy(_) | QuorumView::Unsettled { .. });
+    on_deleted_volume(context).filter(|(server, _)| !has_quorum && server.may_have_formed())
+}
+
+fn on_deleted_volume<'a>(context: &PlanContext<'a>) -> Option<(&'a Server, String)> {
+    let mut servers = context.servers.iter().filter(|_| context.desired.classes.changing);
+    servers.find_map(|server| Some((server, context.deleted_volume_warning(server)?)))
+}
+
+/// Removes every restart that would delete the last copy of the data, and warns about a server
+/// that keeps running on deleted PVCs.
+pub fn protect_deleted_volumes(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
+    let restarts =
+        |step: &Step, server: &Server| step.restart().is_some_and(|it| it.pod == server.member.pod);
+    if let Some((server, _)) = last_copy(context) {
+        builder.steps.retain(|step| !restarts(step, server));
+    }
+    if let Some((server, warning)) = on_deleted_volume(context)
+        && !builder.steps.iter().any(|step| restarts(step, server))
+    {
+        builder.wait(Reason::StorageClassChanging, format!("{warning}."));
+    }
+}
+
+/// Whether the operator may delete anything for the change.
+fn may_act(context: &PlanContext<'_>, rollout: &RolloutState) -> bool {
+    let PlanContext { desired, inventory, last_good, .. } = *context;
+    // The status must have the change first. A revert would otherwise not look like an edit.
+    inventory.recorded.storage.as_ref() == Some(&desired.classes)
+        && context.formed
+        && desired.problem.is_none()
+        && !rollout.suspects_write_loss()
+        // A StatefulSet may be the last copy of the revision that it must be recreated with.
+        && last_good.stored_name.as_ref().is_none_or(|name| {
+            inventory.voters.revisions.as_ref().is_ok_and(|stored| stored.contains_key(name))
+        })
+}
+
+/// Returns the server that moves next, if it may move now.
+fn movable_server<'a>(
+    context: &PlanContext<'_>,
+    rollout: &RolloutState,
+    change: &ClassChange<'a>,
+    is_idle: bool,
+) -> Result<&'a Server, Blocker> {
+    let Some(next) = change.next(leader(context)) else {
+        return Err(Blocker::new("waiting for all servers to come up"));
+    };
+    // A server that has restarted with one of its two volumes cannot start on any revision, and
+    // all other restarts wait for it.
+    let is_urgent = change.has_begun(next) && next.is_stopped();
+    if rollout.phase != Phase::Complete && !is_urgent {
+        return Err(Blocker::new("waiting for the rollout"));
+    }
+    // In sync, the voters are one or at least three, so the majority below is one of other voters.
+    if *context.membership != Membership::InSync {
+        return Err(Blocker::new("waiting for the membership change"));
+    }
+    gates::check_restart(context, rollout, next)?;
+    let mut others = context.servers.iter().filter(|server| server.member != next.member);
+    if let Some(other) = others.find(|server| !timing::is_settled(context, server)) {
+        let (id, seconds) = (other.member.id, timing::settling_seconds(context.desired, other));
+        return Err(Blocker::new(format!("waiting until server {id} has been up for {seconds} s")));
+    }
+    // Recreating a StatefulSet would drop its request for a restart.
+    let is_requested = context.servers.iter().any(|it| restart_requests::is_pending(context, it));
+    if !is_idle || (is_requested && !is_urgent) {
+        return Err(Blocker::new("waiting for other changes"));
+    }
+    Ok(next)
+}

@@ -1,0 +1,207 @@
+//! Keeps the source of the servers' certificate up to date: issues from the operator's CA, or
+//! requests from cert-manager. Servers never read a source directly.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+use kube_core::ResourceExt;
+use serde_json::Value;
+
+use crate::crd::spec::{KeyType, Tls};
+use crate::model::desired::Desired;
+use crate::model::reasons::Reason;
+use crate::names;
+use crate::objects::{self, certificate};
+use crate::observed::certificates::{CertificateSecret, Certificates, Source, requested_names};
+use crate::observed::inventory::{Inventory, Kind, ObjectKey};
+use crate::plan::step::{CertificateWrite, Issue, Keys, Step, Wait};
+
+/// The state of the source.
+pub struct SourcePlan<'a> {
+    /// The step that updates the source, if it needs one.
+    pub step: Option<Step>,
+    /// The source's Secret if servers can use it, and otherwise why they cannot.
+    pub target: Result<&'a CertificateSecret, Wait>,
+}
+
+/// Plans the source that the spec asks for.
+pub fn plan<'a>(
+    desired: &Desired,
+    inventory: &Inventory,
+    certificates: &'a Certificates,
+    now: Timestamp,
+) -> SourcePlan<'a> {
+    let (source, name) = Source::of(desired);
+    let pools = inventory.pools.resources.iter().flatten().map(ResourceExt::name_any);
+    let hosts = requested_names(desired, &pools.collect::<Vec<_>>());
+    let secret = certificates.source.as_ref();
+    let invalid = |message: String| Wait::new(Reason::CertificateInvalid, message);
+    let checked = secret.map(|secret| match secret.usable_leaf(now) {
+        Ok(_) => Ok(secret),
+        Err(problem) => Err(invalid(format!(
+            "Secret {name} is not given to the servers: {problem}. Correct its certificate."
+        ))),
+    });
+    let (step, target) = match source {
+        Source::Secret => {
+            let missing = format!("Secret {name} from spec.tls.secretName does not exist.");
+            (None, checked.unwrap_or_else(|| Err(Wait::new(Reason::CertificatePending, missing))))
+        }
+        Source::CertManager => match request(desired, inventory, certificates, &hosts) {
+            Ok(step) => (step, checked.unwrap_or_else(|| Err(not_issued(&name, certificates)))),
+            Err(taken) => (None, Err(taken)),
+        },
+        Source::Operator => {
+            let issuing = Wait::new(Reason::CertificatePending, "Issuing a certificate.");
+            match issue(desired, secret, hosts, now) {
+                Ok(None) => (None, checked.unwrap_or(Err(issuing))),
+                Ok(step) => (step, Err(issuing)),
+                Err(taken) => (None, Err(taken)),
+            }
+        }
+    };
+    SourcePlan { step, target }
+}
+
+/// Returns the step that deletes the cert-manager Certificate, if the spec no longer asks for it.
+pub fn delete_request(desired: &Desired, certificates: &Certificates) -> Option<Step> {
+    let live = certificates.request.as_ref()?;
+    let is_unwanted =
+        Source::of(desired).0 != Source::CertManager && objects::is_owned_by_cluster(live, desired);
+    let key = ObjectKey { kind: Kind::Certificate, name: names::issued_certificate(&desired.name) };
+    is_unwanted.then(|| Step::delete(key, &objects::version(live)))
+}
+
+/// Checks that the operator may write `live`, an object of the kind `kind`.
+///
+/// # Errors
+/// Returns a wait if the object has another owner.
+pub fn check_owner(desired: &Desired, kind: Kind, live: &Value) -> Result<(), Wait> {
+    if objects::is_owned_by_cluster(live, desired) {
+        return Ok(());
+    }
+    let name = live["metadata"]["name"].as_str().unwrap_or_default();
+    let message = format!(
+        "{kind} {name} ({}) already exists, and the operator needs its name for TLS. Delete it, or \
+         use a different name for the ZabCluster.",
+        objects::describe_owner(live)
+    );
+    Err(Wait::new(Reason::NameTaken, message))
+}
+
+/// Returns the step that creates or corrects the cert-manager Certificate, if it needs one.
+fn request(
+    desired: &Desired,
+    inventory: &Inventory,
+    certificates: &Certificates,
+    hosts: &BTreeSet<String>,
+) -> Result<Option<Step>, Wait> {
+    let Some(Tls { cert_manager: Some(settings), certificate_lifetime_days, .. }) = &desired.tls
+    else {
+        return Ok(None);
+    };
+    // RSA is the default of cert-manager, and the only type that a default role of Vault signs.
+    let key_type = settings.key_type.or_else(|| issued_key_type(certificates));
+    let (key_type, days) = (key_type.unwrap_or(KeyType::Rsa2048), *certificate_lifetime_days);
+    let object = certificate::request(desired, &settings.issuer_ref, key_type, days, hosts);
+    let Some(live) = &certificates.request else {
+        return Ok(Some(Step::Apply(object.if_absent())));
+    };
+    check_owner(desired, Kind::Certificate, live)?;
+    // Without the list of pools, their names would be dropped from the certificate.
+    let is_outdated = inventory.pools.resources.is_ok() && !object.is_covered_by(live);
+    Ok(is_outdated.then(|| Step::Apply(object.updating(live))))
+}
+
+/// Returns the type of key that the issuer has already signed. Another type would make cert-manager
+/// issue the certificate again, and the issuer may refuse it.
+fn issued_key_type(certificates: &Certificates) -> Option<KeyType> {
+    let Some(live) = &certificates.request else { return certificates.source.as_ref()?.key_type };
+    let is_issued = certificates.source.is_some() || !live["status"]["revision"].is_null();
+    KeyType::of_size(live["spec"]["privateKey"]["size"].as_u64()?).filter(|_| is_issued)
+}
+
+/// Returns the wait for cert-manager, with the reason that cert-manager reports.
+fn not_issued(name: &str, certificates: &Certificates) -> Wait {
+    let conditions = certificates.request.iter().map(|live| &live["status"]["conditions"]);
+    let conditions = conditions.filter_map(Value::as_array).flatten();
+    let find = |type_: &str| conditions.clone().find(|it| it["type"] == type_);
+    // Only the condition `Issuing` has the issuer's error.
+    let failure = find("Issuing").filter(|it| it["status"] == "False");
+    let detail = failure.or_else(|| find("Ready")).and_then(|it| it["message"].as_str());
+    let detail = detail.unwrap_or("it has reported nothing yet").trim_end_matches('.');
+    let message = format!("Waiting for cert-manager to issue Certificate {name}: {detail}.");
+    Wait::new(Reason::CertificatePending, message)
+}
+
+/// Returns the step that issues a certificate from the operator's CA, if one is due. It also
+/// replaces the CA if that is due.
+fn issue(
+    desired: &Desired,
+    secret: Option<&CertificateSecret>,
+    hosts: BTreeSet<String>,
+    now: Timestamp,
+) -> Result<Option<Step>, Wait> {
+    let tls = desired.tls.clone().unwrap_or_default();
+    let object = certificate::authority(desired, &tls);
+    let (object, new_ca, renewal) = match secret {
+        Some(secret) => {
+            check_owner(desired, Kind::Secret, &secret.object)?;
+            let renewal = renewal_cause(&tls, secret, &hosts, now);
+            (object.updating(&secret.object), rotation_cause(&tls, secret, now), renewal)
+        }
+        None => (object, Some("there is none"), None),
+    };
+    let purpose = match (new_ca, renewal) {
+        (Some(cause), _) => format!("create a CA and a certificate, because {cause}"),
+        (None, Some(cause)) => format!("issue a certificate, because {cause}"),
+        (None, None) => {
+            let is_orphan = secret.is_some_and(|it| objects::version(&it.object).is_orphan);
+            let (keys, purpose) = (Keys::Keep, "adopt it".to_owned());
+            let adopt = Step::WriteCertificates(CertificateWrite { object, keys, purpose });
+            return Ok(is_orphan.then_some(adopt));
+        }
+    };
+    let keys = Keys::Issue(Issue {
+        new_ca_days: new_ca.map(|_| tls.ca_lifetime_days),
+        days: tls.certificate_lifetime_days,
+        hosts,
+    });
+    Ok(Some(Step::WriteCertificates(CertificateWrite { object, keys, purpose })))
+}
+
+/// Returns why the operator's CA must be replaced, if it must.
+fn rotation_cause(tls: &Tls, secret: &CertificateSecret, now: Timestamp) -> Option<&'static str> {
+    let authority = secret.authorities.first().filter(|_| secret.can_issue);
+    let Some(authority) = authority.filter(|it| it.validity.not_before <= now) else {
+        return Some("the CA is unusable");
+    };
+    if is_new(&tls.ca_rotation_nonce, secret.annotation(names::CA_ROTATION_ANNOTATION)) {
+        return Some("spec.tls.caRotationNonce has changed");
+    }
+    let is_old = authority.validity.needs_renewal(tls.ca_lifetime_days, now);
+    is_old.then_some("two thirds of the CA's lifetime have passed")
+}
+
+/// Returns why the certificate from the operator's CA must be replaced, if it must.
+fn renewal_cause(
+    tls: &Tls,
+    secret: &CertificateSecret,
+    hosts: &BTreeSet<String>,
+    now: Timestamp,
+) -> Option<&'static str> {
+    let Ok(leaf) = secret.usable_leaf(now) else { return Some("the last one is unusable") };
+    if is_new(&tls.renewal_nonce, secret.annotation(names::RENEWAL_ANNOTATION)) {
+        return Some("spec.tls.renewalNonce has changed");
+    }
+    if !hosts.is_subset(&leaf.names) {
+        return Some("the last one lacks a name");
+    }
+    let is_old = leaf.validity.needs_renewal(tls.certificate_lifetime_days, now);
+    is_old.then_some("two thirds of the last one's lifetime have passed")
+}
+
+/// Whether `nonce` is a new request. Removing a nonce requests nothing.
+fn is_new(nonce: &str, answered: &str) -> bool {
+    !nonce.is_empty() && nonce != answered
+}

@@ -1,0 +1,148 @@
+//! Plans an ensemble's certificates: updates the source, and moves the mounted Secret towards it.
+
+use jiff::Timestamp;
+
+use super::certificate_rotation::{Rotation, reload_error, waiting_for};
+use super::certificate_source::{self, SourcePlan, check_owner};
+use super::tls_stages::StagesInUse;
+use crate::crd::spec::ClientTlsMode;
+use crate::model::desired::Desired;
+use crate::model::reasons::Reason;
+use crate::model::tls::Stage;
+use crate::names::{self, CA_KEY};
+use crate::observed::certificates::{Authority, Certificates, digests};
+use crate::observed::inventory::{Inventory, Kind};
+use crate::observed::server::Server;
+use crate::plan::step::{Step, Wait};
+
+/// The state of the certificates, and the steps that they need.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct CertificatePlan {
+    /// The writes of Secrets and of the request to cert-manager.
+    pub writes: Vec<Step>,
+    /// The steps that make kubelets refresh the mounted Secret.
+    pub refreshes: Vec<Step>,
+    /// Why the certificates that the spec asks for cannot be given to the servers.
+    pub problem: Option<Wait>,
+    /// Why a server that starts now would get no usable certificate.
+    pub unusable: Option<String>,
+    /// What the next write waits for, or which servers have not loaded the last one.
+    pub progress: Option<Wait>,
+    /// Which server refused the mounted Secret, and why.
+    pub refusal: Option<String>,
+    /// Whether the mounted certificate is about to expire.
+    pub is_expiring: bool,
+}
+
+/// Plans the certificates. `members` are the voters and observers, and `good` is the stage of the
+/// last good revision. Returns `None` if the ensemble has no use for certificates.
+pub fn plan(
+    desired: &Desired,
+    inventory: &Inventory,
+    members: &[Server],
+    (in_use, good): (&StagesInUse, Option<Stage>),
+    now: Timestamp,
+) -> Option<CertificatePlan> {
+    let mut stages = in_use.stages().chain(good);
+    let is_in_use = !in_use.is_complete || stages.clone().any(|stage| !stage.is_plaintext());
+    let certificates = match inventory.certificates.as_ref()? {
+        _ if desired.tls.is_none() && !is_in_use => return None,
+        Ok(certificates) => certificates,
+        Err(error) => {
+            let message = format!("Failed to read the certificates: {error}.");
+            return Some(blocked(Wait::new(Reason::ObjectsUnknown, message)));
+        }
+    };
+    let mounted = certificates.mounted.as_ref();
+    if let Some(Err(taken)) = mounted.map(|it| check_owner(desired, Kind::Secret, &it.object)) {
+        return Some(blocked(taken));
+    }
+    let members: Vec<&Server> = members.iter().filter(|it| mounts_certificates(it)).collect();
+    let (client_authorities, client_problem) = client_authorities(desired, certificates);
+    let rotation = Rotation {
+        desired,
+        mounted,
+        client_authorities: &client_authorities,
+        members: in_use.is_complete.then_some(&members),
+        is_in_use,
+        has_tls_clients: stages.any(|stage| stage.client != ClientTlsMode::Disabled),
+        now,
+    };
+    let mut plan = assess(&rotation);
+    // Without `spec.tls`, the servers keep their certificate for as long as it works.
+    if desired.tls.is_some() || plan.unusable.is_some() {
+        let source = certificate_source::plan(desired, inventory, certificates, now);
+        follow_source(&rotation, source, &mut plan);
+    }
+    if plan.writes.is_empty() {
+        plan.writes.extend(rotation.correct());
+        plan.writes.extend(certificate_source::delete_request(desired, certificates));
+    }
+    plan.problem = plan.problem.or(client_problem);
+    Some(plan)
+}
+
+fn blocked(problem: Wait) -> CertificatePlan {
+    let unusable = Some(problem.message.clone());
+    CertificatePlan { problem: Some(problem), unusable, ..CertificatePlan::default() }
+}
+
+/// Whether the server must follow a rotation. A server on hold loads the files when it starts.
+fn mounts_certificates(server: &Server) -> bool {
+    server.hold.is_none()
+        && server.other_ensemble.is_none()
+        && server.pod.as_ref().is_some_and(|pod| !pod.tls_stage().is_plaintext())
+}
+
+/// Returns the state of the mounted Secret, and of the servers that use it.
+fn assess(rotation: &Rotation<'_>) -> CertificatePlan {
+    let name = names::tls_secret(&rotation.desired.name);
+    let leaf = rotation.mounted.ok_or_else(|| "it does not exist".to_owned());
+    let leaf = leaf.and_then(|mounted| mounted.usable_leaf(rotation.now));
+    let refusal = rotation.outdated().find_map(|server| {
+        Some(format!("{} refuses Secret {name}: {}.", server.member.pod, reload_error(server)?))
+    });
+    CertificatePlan {
+        refreshes: rotation.refresh_volumes(),
+        is_expiring: leaf.as_ref().is_ok_and(|leaf| leaf.is_expiring(rotation.now)),
+        unusable: leaf.err().map(|problem| format!("Servers cannot use Secret {name}: {problem}.")),
+        progress: waiting_for(rotation.outdated(), &format!("load Secret {name}")),
+        refusal,
+        ..CertificatePlan::default()
+    }
+}
+
+fn follow_source(rotation: &Rotation<'_>, source: SourcePlan<'_>, plan: &mut CertificatePlan) {
+    let is_issuing = matches!(source.step, Some(Step::WriteCertificates(_)));
+    plan.writes.extend(source.step);
+    match source.target.map(|target| rotation.advance(target)) {
+        Ok(Ok(step)) => plan.writes.extend(step),
+        Ok(Err(wait)) => plan.progress = Some(wait),
+        // A renewal is no problem while the mounted certificate works.
+        Err(_) if is_issuing && plan.unusable.is_none() => {}
+        Err(problem) => plan.problem = Some(problem),
+    }
+}
+
+/// Returns the further CAs for client certificates. If their Secret is unusable, the result has the
+/// CAs that the servers have now, and the problem.
+fn client_authorities(
+    desired: &Desired,
+    certificates: &Certificates,
+) -> (Vec<Authority>, Option<Wait>) {
+    let mounted = certificates.mounted.iter().flat_map(|mounted| {
+        let own = digests(&mounted.authorities);
+        mounted.client_authorities.iter().filter(move |it| !own.contains(&it.sha256))
+    });
+    let Some(tls) = &desired.tls else { return (mounted.cloned().collect(), None) };
+    let Some(name) = &tls.client.ca_secret_name else { return (Vec::new(), None) };
+    let (reason, problem) = match &certificates.client_ca {
+        Some(secret) if !secret.authorities.is_empty() => {
+            return (secret.authorities.clone(), None);
+        }
+        Some(_) => (Reason::CertificateInvalid, format!("has no PEM certificate in {CA_KEY}")),
+        None => (Reason::CertificatePending, "does not exist".to_owned()),
+    };
+    let message = format!("Secret {name} from spec.tls.client.caSecretName {problem}.");
+    (mounted.cloned().collect(), Some(Wait::new(reason, message)))
+}
