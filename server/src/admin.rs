@@ -1,8 +1,10 @@
-//! The AdminServer, and the data that its commands share with the four-letter words.
+//! What administrators and their tools ask a server: the AdminServer, the four-letter words, the
+//! status behind the HTTP endpoints, and backups.
 //!
 //! All commands run as tasks on the core thread. They read files on other threads, and produce long
 //! responses in chunks, so that the core keeps answering its peers.
 
+pub mod monitor;
 pub(crate) mod output;
 
 mod json;
@@ -28,3 +30,8 @@ mod restore;
 mod snapshot;
 
 pub(crate) mod server;
+
+mod backup_source;
+mod four_letter;
+
+pub(crate) mod endpoints;

@@ -2,6 +2,7 @@
 
 pub mod accept_counters;
 pub mod connection_slots;
+mod cost;
 pub mod inspector;
 pub mod tls_records;
 

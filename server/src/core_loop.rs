@@ -40,11 +40,11 @@ use zab::{Configurations, Millis};
 
 use self::meter::Meter;
 use crate::clients::shard_loop::{ShardLoop, ShardStats, TIME_SLICE};
-use crate::core_sink::CoreSink;
-use crate::log_thread::LogThread;
+use crate::logging::report_log::log_report;
+use crate::monitoring::status::{Replication, Role};
 use crate::peers::Peers;
-use crate::report_log::log_report;
-use crate::status::{Replication, Role};
+use crate::runtime::core_sink::CoreSink;
+use crate::storage::log_thread::LogThread;
 
 /// The core's connection to one shard.
 pub enum ShardPort {

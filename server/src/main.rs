@@ -10,8 +10,10 @@ use std::sync::LazyLock;
 use anyhow::Context as _;
 use clap::Parser;
 use zab_server::config::{self, Config};
-use zab_server::status::build;
-use zab_server::{event_loop, reclaimer, server, telemetry};
+use zab_server::logging::telemetry;
+use zab_server::monitoring::status::build;
+use zab_server::runtime::{event_loop, reclaimer};
+use zab_server::server;
 
 #[global_allocator]
 static ALLOCATOR: allocator::Allocator = allocator::Allocator;
@@ -62,7 +64,7 @@ fn main() -> ExitCode {
             if error.is::<config::Error>() {
                 ExitCode::from(config::Error::EXIT_CODE)
             } else if error.is::<store::Error>() {
-                ExitCode::from(zab_server::log_thread::EXIT_STORAGE)
+                ExitCode::from(zab_server::storage::log_thread::EXIT_STORAGE)
             } else {
                 ExitCode::FAILURE
             }

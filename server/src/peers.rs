@@ -36,15 +36,16 @@ use tokio::time::{Instant, sleep};
 use zab::{Configurations, LinkId, MemberStatus, Phase, ServerId, Status};
 
 use crate::config::{Config, ProcessConfig, QuorumListen, StartupMembers};
-use crate::core_sink::CoreSink;
-use crate::listening::Listener;
-use crate::peers::election_links::ElectionLinks;
-use crate::peers::identity::EnsembleIdentity;
-use crate::peers::net::Backoff;
+use crate::monitoring::status;
+use crate::network::listening::Listener;
+use crate::network::resolver;
 pub use crate::peers::quorum_links::LearnerLink;
-use crate::peers::quorum_links::{LinkLimits, QuorumLinks};
-use crate::peers::security::PeerSecurity;
-use crate::{resolver, status};
+use crate::runtime::core_sink::CoreSink;
+use election_links::ElectionLinks;
+use identity::EnsembleIdentity;
+use net::Backoff;
+use quorum_links::{LinkLimits, QuorumLinks};
+use security::PeerSecurity;
 
 /// The size limit for a packet field, unless transactions need more. A PING lists each active
 /// session in 12 bytes, so this fits five million sessions.

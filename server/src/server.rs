@@ -4,6 +4,12 @@
 //! The channels between threads are bounded by what their senders may have in flight. For clients
 //! that is [`replica::shard::Limits`], and learners apply the same limits to their own clients.
 
+pub mod reconfigured;
+pub(crate) mod recovery;
+pub(crate) mod replica_setup;
+pub(crate) mod shards;
+pub(crate) mod standby;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -19,11 +25,10 @@ use tokio::task::LocalSet;
 use tree::SharedTree;
 use zab::{MemberStatus, ServerId};
 
+use crate::admin::endpoints::{Commands, serve_held_http};
+use crate::admin::monitor::Monitor;
 use crate::admin::sources::Components;
 use crate::admin::staged_restore;
-use crate::audit_log::{ServerEvent, log_server_event};
-use crate::authentication::Authentication;
-use crate::certificates::Certificates;
 use crate::clients::listener::{
     AcceptGate, Acceptor, ConnectionSlots, FourLetterHandler, ShardInbox,
 };
@@ -31,23 +36,23 @@ use crate::clients::ports::BoundPorts;
 use crate::config::identity::{self, HoldReason};
 use crate::config::{Config, HostPort, SourceSecurity, StartupMembers};
 use crate::core_loop::{CoreHandle, OutputSinks};
-use crate::descriptors;
-use crate::endpoints::{Commands, serve_held_http};
-use crate::housekeeping::Housekeeping;
-use crate::limits::MemoryBudget;
-use crate::liveness::Heartbeat;
-use crate::log_thread::LogThread;
-use crate::monitor::Monitor;
+use crate::logging::audit_log::{ServerEvent, log_server_event};
 use crate::peers::Peers;
 use crate::peers::identity::EnsembleIdentity;
 use crate::peers::security::PeerSecurity;
-use crate::process_stats::ProcessStats;
-use crate::reconfigured;
-use crate::recovery::{incarnation, recover, startup};
-use crate::replica_setup::replica_config;
-use crate::shards::start_shards;
-use crate::shutdown::Shutdown;
-use crate::{stall_meter, standby};
+use crate::runtime::descriptors;
+use crate::runtime::limits::MemoryBudget;
+use crate::runtime::liveness::Heartbeat;
+use crate::runtime::process_stats::ProcessStats;
+use crate::runtime::shutdown::Shutdown;
+use crate::runtime::stall_meter;
+use crate::security::authentication::Authentication;
+use crate::security::certificates::Certificates;
+use crate::storage::housekeeping::Housekeeping;
+use crate::storage::log_thread::LogThread;
+use recovery::{incarnation, recover, startup};
+use replica_setup::replica_config;
+use shards::start_shards;
 
 /// The time that clients have to get their last responses during shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);

@@ -11,8 +11,8 @@ use zab::{Membership, ServerId};
 use super::connections::java_address;
 use super::json::JsonWriter;
 use super::sources::Sources;
+use crate::monitoring::status::{Role, ServerStatus, Serving};
 use crate::peers::{LearnerLink, Peers};
-use crate::status::{Role, ServerStatus, Serving};
 
 /// Returns the configuration if the server is a working member of an ensemble.
 fn members(status: &ServerStatus) -> Option<&Members> {

@@ -1,6 +1,6 @@
 //! Describes the host and the settings of the process, without secrets.
 
-use crate::status::build;
+use crate::monitoring::status::build;
 
 /// What is shown in place of a secret.
 const HIDDEN: &str = "<hidden>";

@@ -13,9 +13,9 @@ use super::sessions::{self, Expiries};
 use super::sources::{List, Sources, blocking, is_read_only, last_min_max};
 use super::watches::{self, ByPath, BySession};
 use crate::clients::inspector::ConnectionDetails;
-use crate::metrics;
-use crate::process_stats::ProcessStats;
-use crate::status::{Role, ServerStatus, build};
+use crate::monitoring::metrics;
+use crate::monitoring::status::{Role, ServerStatus, build};
+use crate::runtime::process_stats::ProcessStats;
 
 pub(super) async fn configuration(sources: &Sources, status: &ServerStatus, json: &mut JsonWriter) {
     let (process, ensemble) = (&sources.config.process, &sources.config.ensemble);

@@ -21,7 +21,7 @@ use super::reply::{self, Failure};
 use super::sources::blocking;
 use super::staged_restore;
 use crate::config::Config;
-use crate::http::Peer;
+use crate::monitoring::http::Peer;
 
 /// The response of a member of an ensemble.
 pub(super) const ONLY_STANDALONE: &str = "restore is refused on a member of an ensemble, because its \

@@ -22,11 +22,11 @@ use super::restore::{self, Restore};
 use super::snapshot::{self, Content};
 use super::sources::{NOT_SERVING, Sources, is_read_only, is_running};
 use super::{reports, staged_restore};
-use crate::certificates::Certificates;
 use crate::config::{self, TlsMode, keys};
 use crate::core_loop::wall_ms;
-use crate::http::Peer;
-use crate::status::{Role, ServerStatus};
+use crate::monitoring::http::Peer;
+use crate::monitoring::status::{Role, ServerStatus};
+use crate::security::certificates::Certificates;
 
 /// Apache ZooKeeper's value of `Strict-Transport-Security`: one day.
 const ONLY_HTTPS: HeaderValue = HeaderValue::from_static("max-age=86400; includeSubDomains");

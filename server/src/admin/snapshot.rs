@@ -12,9 +12,9 @@ use zab::Zxid;
 
 use super::reply::{self, Failure};
 use super::sources::{NOT_SERVING, Sources, blocking};
-use crate::core_sink::CoreSink as _;
-use crate::housekeeping::WrittenSnapshot;
-use crate::status::Serving;
+use crate::monitoring::status::Serving;
+use crate::runtime::core_sink::CoreSink as _;
+use crate::storage::housekeeping::WrittenSnapshot;
 
 /// How often the command checks that the server still serves. A server that has lost its leader
 /// drops the request.

@@ -11,13 +11,13 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tree::DataTree;
 
 use super::output::Disconnected;
+use crate::admin::monitor::Monitor;
 use crate::clients::inspector::ShardInspector;
 use crate::config::Config;
 use crate::core_loop::CoreHandle;
-use crate::housekeeping::Housekeeping;
-use crate::monitor::Monitor;
+use crate::monitoring::status::{ServerStatus, Serving};
 use crate::peers::Peers;
-use crate::status::{ServerStatus, Serving};
+use crate::storage::housekeeping::Housekeeping;
 
 /// The response of most commands while the server is not serving clients.
 pub(crate) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::handshake_slots::HandshakeSlots;
+use crate::network::handshake_slots::HandshakeSlots;
 
 /// The most connections that may be waiting to send their handshake. Real clients send it
 /// immediately, so few are in this state. The cap keeps idle connections from using up all

@@ -19,9 +19,9 @@ use super::socket::Socket;
 use super::socket_loop::{Handover, SocketLoop};
 use super::stream::NewConnection;
 use super::transport::{Transport, WORD_BYTES};
-use crate::core_sink::CoreSink;
-use crate::handshake_slots::HandshakeSlot;
-use crate::listening::Listener;
+use crate::network::handshake_slots::HandshakeSlot;
+use crate::network::listening::Listener;
+use crate::runtime::core_sink::CoreSink;
 
 /// The connections that a TLS port accepts before it waits for the handshake thread. The rest of a
 /// burst waits in the listen backlog. It would otherwise evict handshakes that have not started.

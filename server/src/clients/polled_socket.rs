@@ -14,8 +14,8 @@ use mio::{Interest, Registry, Token};
 
 use super::socket::Socket;
 use super::tls_records::{Decrypted, TlsRecords};
-use crate::cost::{BYTE_NS, READ_NS, RECORD_NS};
-use crate::tcp_timeout;
+use crate::clients::cost::{BYTE_NS, READ_NS, RECORD_NS};
+use crate::network::tcp_timeout;
 
 /// A non-blocking socket and its readiness. It has no buffer of its own.
 #[derive(Debug)]

@@ -10,8 +10,8 @@ use super::listener::Acceptor;
 use super::tls_handshakes::TlsHandshakes;
 use super::transport::Transport;
 use crate::config::ProcessConfig;
-use crate::core_sink::CoreSink;
-use crate::listening::Listener;
+use crate::network::listening::Listener;
+use crate::runtime::core_sink::CoreSink;
 
 /// The addresses on which a server listens for clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -192,7 +192,7 @@ mod tests {
 
     use super::*;
     use crate::clients::listener::{AcceptGate, ConnectionSlots, ShardInbox};
-    use crate::core_sink::CoreQueue;
+    use crate::runtime::core_sink::CoreQueue;
 
     fn address(listener: &TcpListener) -> HostPort {
         HostPort { host: "127.0.0.1".to_owned(), port: listener.local_addr().unwrap().port() }

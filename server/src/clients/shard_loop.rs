@@ -21,14 +21,14 @@ use tokio::sync::Notify;
 use tokio::time::MissedTickBehavior;
 
 use super::inspector::{ConnectionDetails, Query, SocketDetails};
-use crate::client_scheduler::Cost;
-use crate::client_share;
-use crate::core_sink::CoreSink;
-use crate::liveness::TaskTimer;
-use crate::reclaimer;
-use crate::stall_meter;
-use crate::status::ClientActivity;
-use crate::timing::{RequestLatency, Timing, whole_micros};
+use crate::monitoring::status::ClientActivity;
+use crate::runtime::client_scheduler::Cost;
+use crate::runtime::client_share;
+use crate::runtime::core_sink::CoreSink;
+use crate::runtime::liveness::TaskTimer;
+use crate::runtime::reclaimer;
+use crate::runtime::stall_meter;
+use crate::runtime::timing::{RequestLatency, Timing, whole_micros};
 
 /// The statistics of one shard, readable from other threads.
 #[derive(Debug, Default)]

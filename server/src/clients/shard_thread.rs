@@ -10,8 +10,8 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use super::inspector::ShardInspector;
 use super::shard_loop::{ShardLoop, ShardStats};
 use super::socket_loop::{Handover, SocketLoop};
-use crate::core_sink::{CoreQueue, CoreSink};
-use crate::event_loop;
+use crate::runtime::core_sink::{CoreQueue, CoreSink};
+use crate::runtime::event_loop;
 
 /// The handles through which the core's thread uses a shard thread.
 pub struct ShardThread {

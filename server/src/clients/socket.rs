@@ -12,8 +12,8 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, ReadBuf};
 use tokio::net::TcpStream;
 
 use super::tls_records::{Decrypted, TlsRecords};
-use crate::client_share;
-use crate::cost::{BYTE_NS, RECORD_NS};
+use crate::clients::cost::{BYTE_NS, RECORD_NS};
+use crate::runtime::client_share;
 
 /// The capacity reserved for one read, which fits a few hundred pipelined small requests.
 const READ_BYTES: usize = 16 * 1024;

@@ -36,9 +36,9 @@ use super::socket::READ_BYTES_MAX;
 use super::stream::{ClientStream, End, NewConnection, Next};
 use super::teardown;
 use super::tls_records::TlsRecords;
-use crate::client_scheduler::{Cost, FairQueue};
-use crate::client_share;
-use crate::core_sink::CoreSink;
+use crate::runtime::client_scheduler::{Cost, FairQueue};
+use crate::runtime::client_share;
+use crate::runtime::core_sink::CoreSink;
 
 /// The most socket events that one round takes. Each costs a few lookups.
 const EVENTS_MAX: usize = 1024;

@@ -21,10 +21,10 @@ use zab::Millis;
 
 use super::polled_socket::PolledSocket;
 use super::shard_loop::{ShardLoop, TIME_SLICE};
-use crate::client_scheduler::Cost;
-use crate::core_sink::CoreSink;
-use crate::cost::{BYTE_NS, WRITE_NS};
-use crate::handshake_slots::HandshakeSlot;
+use crate::clients::cost::{BYTE_NS, WRITE_NS};
+use crate::network::handshake_slots::HandshakeSlot;
+use crate::runtime::client_scheduler::Cost;
+use crate::runtime::core_sink::CoreSink;
 
 /// The time within which a connection must establish a session, as in Apache ZooKeeper.
 pub(super) const HANDSHAKE_TIMEOUT_MS: u64 = 10_000;

@@ -13,7 +13,7 @@ use super::shard_loop::ShardLoop;
 use super::socket;
 use super::stream::{CLOSE_TIMEOUT_MS, End};
 use super::tls_handshakes;
-use crate::core_sink::CoreSink;
+use crate::runtime::core_sink::CoreSink;
 
 /// Ends a connection whose socket is deregistered. It holds `slot` until the socket is closed.
 pub(super) async fn close(

@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 
 use super::socket::{self, Socket};
 use super::tls_records::TlsRecords;
-use crate::handshake_thread::HandshakeThread;
+use crate::network::handshake_thread::HandshakeThread;
 
 /// The time that a refused client has to read the alert with the reason.
 const ALERT_TIMEOUT: Duration = Duration::from_secs(1);

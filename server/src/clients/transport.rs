@@ -12,7 +12,7 @@ use super::accept_counters;
 use super::socket::Socket;
 use super::stream::NewConnection;
 use super::tls_handshakes::{self, Secured, TlsHandshakes};
-use crate::handshake_slots::HandshakeSlot;
+use crate::network::handshake_slots::HandshakeSlot;
 
 /// The time within which a new connection must complete TLS and send its first four bytes.
 const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(10);

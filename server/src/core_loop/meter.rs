@@ -13,8 +13,8 @@ use zab::{AppendId, LinkId, Message, Phase, RunKind, ServerId, Zxid};
 
 use super::proposals::{Proposals, Times};
 use super::write_sizes;
-use crate::status::{LinkQueue, Replication, Role};
-use crate::timing::{Summary, Timing};
+use crate::monitoring::status::{LinkQueue, Replication, Role};
+use crate::runtime::timing::{Summary, Timing};
 
 /// The latency of an ack is measured if its zxid is a multiple of this, as in Apache ZooKeeper.
 const ACK_SAMPLE_EVERY: i64 = 1000;

@@ -31,9 +31,9 @@ use tokio::time::sleep;
 use zab::{Joiners, Notification, ServerId};
 
 use crate::config::{HostPort, Member};
-use crate::core_sink::CoreSink;
-use crate::handshake_slots::HandshakeSlots;
-use crate::listening::Listener;
+use crate::network::handshake_slots::HandshakeSlots;
+use crate::network::listening::Listener;
+use crate::network::resolver;
 use crate::peers::election_peer::{
     Connection, FIRST_VERIFY_TIMEOUT, Origin, Peer, connect, invalid,
 };
@@ -41,7 +41,7 @@ use crate::peers::identity::EnsembleIdentity;
 use crate::peers::net::{self, Backoff};
 use crate::peers::security::{Channel, PeerSecurity, explain_read_error, is_refusal};
 use crate::peers::stream::{PeerStream, send_now};
-use crate::resolver;
+use crate::runtime::core_sink::CoreSink;
 
 /// The maximum number of connections in the handshake, per IP address and in total. Both exceed the
 /// number of members that could start at once, but cannot exhaust the file descriptors.

@@ -16,12 +16,12 @@ use tokio::time::sleep;
 use zab::{Affiliation, Joiners, ServerId};
 
 use crate::config::HostPort;
-use crate::core_sink::CoreSink;
 use crate::peers::allowed_hosts::Trust;
 use crate::peers::identity::EnsembleIdentity;
 use crate::peers::net;
 use crate::peers::security::{Channel, PeerSecurity, Proof, explain_read_error, is_refusal};
 use crate::peers::stream::{PeerStream, send_now};
+use crate::runtime::core_sink::CoreSink;
 
 /// The election connection to one other server, and its state.
 pub(super) struct Peer {

@@ -7,7 +7,7 @@ use std::{fs, io};
 use sasl::{Login, Passwords};
 use secrecy::zeroize::Zeroizing;
 
-use crate::authentication::Authentication;
+use crate::security::authentication::Authentication;
 
 /// Where the user names and passwords come from.
 #[derive(Debug)]

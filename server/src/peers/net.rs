@@ -11,9 +11,9 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::config::{HostPort, QuorumListen};
-use crate::listening::Listener;
-use crate::resolver;
-use crate::tcp_timeout;
+use crate::network::listening::Listener;
+use crate::network::resolver;
+use crate::network::tcp_timeout;
 
 /// The listen backlog of the peer ports, which exceeds the size of any ensemble.
 const BACKLOG: u32 = 1024;

@@ -21,11 +21,11 @@ use tokio::time::{sleep, timeout};
 use tree::{FrozenTree, TreeWriter};
 use zab::{LinkId, Membership, Message, ServerId, Zxid};
 
+use crate::monitoring::status;
 use crate::peers::sasl_exchange;
 use crate::peers::security::{Channel, Proof, explain_read_error};
 use crate::peers::stream::PeerStream;
-use crate::spool::Spool;
-use crate::status;
+use crate::storage::spool::Spool;
 
 /// The size of a read buffer. It holds many small packets, or a snapshot chunk that decodes in well
 /// under a millisecond.
@@ -54,7 +54,7 @@ const DISK_PAUSE: Duration = Duration::from_millis(5);
 const BATCHES_PER_SAMPLE: u64 = 16;
 
 /// Passes inputs to the core, and returns whether more may be read from the leader. See
-/// [`CoreSink`](crate::core_sink::CoreSink).
+/// [`CoreSink`](crate::runtime::core_sink::CoreSink).
 pub type Deliver = Box<dyn Fn(&mut Vec<Input>) -> bool>;
 
 /// The limits that apply to every quorum link.

@@ -23,15 +23,15 @@ use tree::FrozenTree;
 use zab::{Joiners, LinkId, Membership, ServerId, Zxid};
 
 use crate::config::Member;
-use crate::core_sink::CoreSink;
-use crate::handshake_slots::{HandshakeSlot, HandshakeSlots};
-use crate::listening::Listener;
+use crate::monitoring::status;
+use crate::network::handshake_slots::{HandshakeSlot, HandshakeSlots};
+use crate::network::listening::Listener;
 use crate::peers::identity::EnsembleIdentity;
 use crate::peers::net::{self, Backoff};
 pub use crate::peers::quorum_link::{Deliver, LearnerLink, LinkLimits};
 use crate::peers::quorum_link::{LearnerHandshake, Link, read_handshake, serve};
 use crate::peers::security::{Channel, PeerSecurity, is_refusal};
-use crate::status;
+use crate::runtime::core_sink::CoreSink;
 
 /// The number of attempts to connect to a leader, as in Apache ZooKeeper.
 const DIAL_TRIES: u32 = 5;

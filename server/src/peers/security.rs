@@ -18,13 +18,13 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use zab::ServerId;
 
-use crate::authentication::Authentication;
 use crate::config::{Member, ProcessConfig, SourceCredentials, SourceSecurity};
-use crate::handshake_thread::HandshakeThread;
+use crate::network::handshake_thread::HandshakeThread;
 use crate::peers::allowed_hosts::{AllowedHosts, Trust};
 use crate::peers::logins::Logins;
 use crate::peers::sasl_exchange::{self, MAGIC};
 use crate::peers::stream::PeerStream;
+use crate::security::authentication::Authentication;
 
 /// The first byte of a TLS connection. No plaintext message of either port starts with it.
 const TLS_HANDSHAKE: u8 = 0x16;

@@ -21,9 +21,9 @@ use tokio::net::{TcpListener, TcpStream};
 use zab::{Epoch, Membership, Message};
 
 use super::*;
-use crate::authentication::Authentication;
 use crate::peers::stream::{PeerStream, send_now};
 use crate::peers::testing::{RecordingSink, commit, files, notification, run};
+use crate::security::authentication::Authentication;
 
 const TLS: &str = "sslQuorum=true\n";
 const SASL_OPTIONAL: &str = "quorum.auth.enableSasl=true\n";

@@ -12,7 +12,7 @@ use tokio::task::LocalSet;
 use zab::{Epoch, LinkId, Membership, Message, Notification, ServerId, ServerState, Vote, Zxid};
 
 use crate::config::{Address, Member};
-use crate::core_sink::CoreSink;
+use crate::runtime::core_sink::CoreSink;
 
 /// The timeout for a whole test, far above its normal duration.
 const TEST_TIMEOUT: Duration = Duration::from_secs(20);

@@ -20,7 +20,7 @@ use zab::Zxid;
 use super::*;
 use crate::clients::connection_slots::ConnectionSlots;
 use crate::clients::stream::HANDSHAKE_TIMEOUT_MS;
-use crate::handshake_slots::HandshakeSlots;
+use crate::network::handshake_slots::HandshakeSlots;
 
 /// A core that only records its inputs.
 #[derive(Clone, Default)]

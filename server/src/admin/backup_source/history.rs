@@ -1,0 +1,92 @@
+//! Access to the committed history while the server stays with one leader.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use store::formats::stream::header;
+use store::{EnsembleId, Maintenance};
+use tree::DataTree;
+
+use super::response::{Headers, Refusal};
+use crate::admin::sources::Sources;
+use crate::core_loop::wall_ms;
+use crate::monitoring::status::Serving;
+
+/// The longest wait for the leader's confirmation, and for a large transaction to be applied.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// How often a waiting request checks that the server still has its leader.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The history of a server that leads or follows. Its tree then has only committed transactions,
+/// and all of them are in its files. The log is truncated or replaced only after a role change.
+pub(super) struct History {
+    sources: Rc<Sources>,
+    pub(super) files: Maintenance,
+    /// The headers that describe the server.
+    pub(super) headers: Headers,
+    ensemble: Option<EnsembleId>,
+    /// The generation of the tree, which increases with each role change.
+    generation: u64,
+}
+
+impl History {
+    pub(super) fn new(sources: &Rc<Sources>) -> Result<Self, Refusal> {
+        let status = sources.monitor.status();
+        let (Serving::Yes, Some(components)) = (&status.serving, sources.components()) else {
+            return Err(Refusal::unavailable("the server has no leader"));
+        };
+        let mut headers = Headers::default()
+            .with(header::ROLE, status.role.name())
+            .with(header::EPOCH, status.epochs.current);
+        if let Some(id) = status.ensemble {
+            headers = headers.with(header::ENSEMBLE, id);
+        }
+        Ok(Self {
+            sources: sources.clone(),
+            files: components.housekeeping.files().clone(),
+            headers,
+            ensemble: status.ensemble,
+            generation: sources.read_tree(DataTree::generation),
+        })
+    }
+
+    /// Fails if the files may have changed since the request began.
+    pub(super) fn check(&self) -> Result<(), Refusal> {
+        if self.sources.read_tree(DataTree::generation) != self.generation {
+            return Err(Refusal::unavailable("the server's role or leader has changed"));
+        }
+        if self.sources.monitor.ensemble_id() != self.ensemble {
+            return Err(Refusal::unavailable("the ensemble has just been given its id"));
+        }
+        Ok(())
+    }
+
+    /// Calls `read` with a tree that has all transactions that the ensemble committed before the
+    /// returned time. A server that is cut off from the majority cannot know that, and fails.
+    pub(super) async fn read_current<T>(
+        &self,
+        read: impl Fn(&DataTree) -> T,
+    ) -> Result<(T, i64), Refusal> {
+        let time_ms = wall_ms();
+        let current = async {
+            let mut synced = std::pin::pin!(self.sources.core.sync());
+            while tokio::time::timeout(CHECK_INTERVAL, &mut synced).await.is_err() {
+                self.check()?;
+            }
+            loop {
+                self.check()?;
+                match self.sources.read_tree(|tree| tree.is_consistent().then(|| read(tree))) {
+                    Some(value) => return Ok((value, time_ms)),
+                    None => tokio::task::yield_now().await,
+                }
+            }
+        };
+        tokio::time::timeout(WAIT_MAX, current).await.unwrap_or_else(|_| {
+            Err(Refusal::unavailable(format!(
+                "the server could not confirm within {} s that it has all committed transactions",
+                WAIT_MAX.as_secs()
+            )))
+        })
+    }
+}

@@ -1,0 +1,80 @@
+//! Sends a frozen tree from a thread of its own, so that clients do not wait for it.
+
+use std::io;
+
+use store::formats::SnapshotChunks;
+use store::formats::stream::header;
+use store::{Fingerprint, LogFollower, Maintenance};
+use tokio::net::TcpStream;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tree::FrozenTree;
+use zab::Zxid;
+
+use super::history::History;
+use super::response::{Headers, Refusal, Response};
+use crate::clients::socket::Socket;
+use crate::runtime::thread_priority::lower_priority;
+use crate::storage::spool::Spool;
+
+/// Leaves the thread and its spool about a tenth of a contended CPU. With less, they would keep the
+/// old versions of changed znodes in memory for long.
+const NICENESS: i32 = 10;
+
+/// The bytes of a znode in a snapshot, without its path and data.
+const ZNODE_BYTES: u64 = 76;
+
+/// A snapshot that is ready to be sent. It stays valid if the server loses its leader.
+pub(super) struct Snapshot {
+    tree: FrozenTree,
+    headers: Headers,
+    files: Maintenance,
+}
+
+impl Snapshot {
+    pub(super) async fn take(history: History) -> Result<Self, Refusal> {
+        let frozen = history.read_current(|tree| (tree.freeze(), tree.data_size())).await?;
+        let ((tree, data_bytes), time_ms) = frozen;
+        let headers = history
+            .headers
+            .with(header::ZXID, format_args!("{:#x}", tree.last_zxid()))
+            .with(header::TIME, time_ms)
+            .with(header::ZNODES, tree.node_count())
+            .with(header::ESTIMATED_BYTES, data_bytes + tree.node_count() as u64 * ZNODE_BYTES);
+        Ok(Self { tree, headers, files: history.files })
+    }
+
+    /// Sends the response. Dropping the future closes the connection.
+    pub(super) async fn send(self, socket: Socket, permit: OwnedSemaphorePermit) -> io::Result<()> {
+        let (tcp, tls) = (socket.tcp.into_std()?, socket.tls);
+        let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let (mut done, result) = oneshot::channel();
+        std::thread::Builder::new().name("backup".to_owned()).spawn(move || {
+            lower_priority(NICENESS);
+            let send = async {
+                let response = Response::new(Socket { tcp: TcpStream::from_std(tcp)?, tls });
+                tokio::select! {
+                    sent = self.respond(response, permit) => sent,
+                    () = done.closed() => Ok(()),
+                }
+            };
+            let sent = runtime().and_then(|runtime| runtime.block_on(send));
+            drop(done.send(sent));
+        })?;
+        result.await.map_err(io::Error::other)?
+    }
+
+    async fn respond(self, mut response: Response, permit: OwnedSemaphorePermit) -> io::Result<()> {
+        let zxid = Zxid(self.tree.last_zxid());
+        // The digest also identifies the history, so an unreadable log does not prevent a backup.
+        let logged = LogFollower::fingerprint(&self.files, zxid).ok().flatten();
+        let fingerprint = logged.unwrap_or(Fingerprint::of_tree(self.tree.digest()));
+        response.begin(self.headers.with(header::FINGERPRINT, fingerprint)).await?;
+        let mut spool = Spool::start(SnapshotChunks::new(self.tree, zxid), self.files)?;
+        while let Some(chunk) = spool.next().await? {
+            response.send(&chunk).await?;
+        }
+        // A client that has seen the end of this snapshot must be admitted for its next one.
+        drop(permit);
+        response.finish().await
+    }
+}

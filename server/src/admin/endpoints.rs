@@ -1,0 +1,244 @@
+//! Connects the HTTP endpoints, the AdminServer and the four-letter words to the running server.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
+use std::slice;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use axum::Router;
+use tls::ClientAuth;
+use zab::ServerId;
+
+use crate::admin::backup_source::{BackupSource, REQUEST_START};
+use crate::admin::four_letter;
+use crate::admin::monitor::Monitor;
+use crate::admin::server::AdminServer;
+use crate::admin::sources::{Components, Sources};
+use crate::clients::listener::FourLetterHandler;
+use crate::config::identity::HoldReason;
+use crate::config::{Config, HttpPort, PortSource, TlsMode};
+use crate::core_loop::CoreHandle;
+use crate::monitoring::http::{Https, Statistics};
+use crate::monitoring::status::ServerStatus;
+use crate::monitoring::{http, status_page};
+use crate::network::listening::Listener;
+use crate::network::resolver;
+use crate::security::certificates::Certificates;
+
+/// The listen backlog of an HTTP port. It has few clients.
+const HTTP_BACKLOG: u32 = 128;
+
+/// The time that `/metrics` and `/status` wait for the statistics of the shards. It is short,
+/// because the operator must also see a server with a stalled shard.
+const SHARD_WAIT: Duration = Duration::from_millis(200);
+
+/// The four-letter words and the AdminServer of a server that is not held.
+pub(crate) struct Commands {
+    sources: Rc<Sources>,
+    admin: Option<Rc<AdminServer>>,
+}
+
+impl Commands {
+    pub(crate) fn new(config: &Rc<Config>, monitor: &Rc<Monitor>, core: &CoreHandle) -> Self {
+        let sources = Sources::new(config.clone(), monitor.clone(), core.clone());
+        Self { admin: AdminServer::new(sources.clone()), sources }
+    }
+
+    /// Serves the HTTP endpoints, and the AdminServer if it shares their port.
+    pub(crate) async fn serve_http(&self) -> anyhow::Result<()> {
+        let sources = self.sources.clone();
+        let status = async move |statistics| {
+            if statistics == Statistics::Current {
+                sources.publish_shard_stats(SHARD_WAIT).await;
+            }
+            sources.monitor.status()
+        };
+        let certificates = self.sources.monitor.certificates();
+        serve_endpoints(&self.sources.config, &certificates, status, self.admin.as_ref()).await
+    }
+
+    /// Starts the AdminServer, and returns the handler of the four-letter words. Call it after the
+    /// other ports are bound, because one of them may be 8080.
+    pub(crate) fn start(&self, components: Components) -> FourLetterHandler {
+        self.sources.started(components);
+        if let Some(admin) = self.admin.clone() {
+            tokio::task::spawn_local(serve_admin(self.sources.clone(), admin));
+        }
+        four_letter_handler(self.sources.clone())
+    }
+
+    /// Waits until `restore` has staged a snapshot. The caller must then close the client
+    /// connections, call [`AdminServer::respond_to_restore`], and restart the process.
+    pub(crate) async fn restore_staged(&self) -> &AdminServer {
+        let Some(admin) = &self.admin else { return std::future::pending().await };
+        admin.restore_staged().await;
+        admin
+    }
+}
+
+/// Serves the HTTP endpoints of a held server. It loads its stores only if this port needs them.
+pub(crate) async fn serve_held_http(
+    config: &Config,
+    id: ServerId,
+    monitor: Rc<Monitor>,
+    hold: HoldReason,
+) -> anyhow::Result<()> {
+    if config.process.tls.http != TlsMode::Off {
+        monitor.watch_certificates(Certificates::start(config, id)?);
+    }
+    let certificates = monitor.certificates();
+    serve_endpoints(config, &certificates, async move |_| monitor.held_status(hold), None).await
+}
+
+async fn serve_endpoints(
+    config: &Config,
+    certificates: &Certificates,
+    status: impl AsyncFn(Statistics) -> ServerStatus + 'static,
+    admin: Option<&Rc<AdminServer>>,
+) -> anyhow::Result<()> {
+    let Some(port) = &config.process.http else { return Ok(()) };
+    let admin = admin.filter(|admin| shares_port(config, admin));
+    let https = endpoints_https(config, certificates, admin)?;
+    let admin = admin.filter(|admin| https.is_some() || !admin.settings.need_client_auth);
+    let listener = match Listener::bind(slice::from_ref(&port.address), HTTP_BACKLOG).await {
+        Ok(listener) => listener,
+        // Several servers on one host share the default port.
+        Err(error) if port.source == PortSource::Default => {
+            tracing::warn!(
+                %error,
+                "failed to bind the default metricsProvider.httpPort, so /metrics and the other \
+                 HTTP endpoints are disabled; set it to a free port, or to 0 to disable them"
+            );
+            return Ok(());
+        }
+        Err(error) => return Err(error).context("metricsProvider.httpPort"),
+    };
+    let timeout = Duration::from_millis(config.process.liveness_timeout_ms);
+    let mut other_paths = shared_routes(admin).await;
+    // With `admin.commandURL=/`, the AdminServer lists its commands at `/`.
+    if !admin.is_some_and(|admin| admin.settings.command_url.is_empty()) {
+        other_paths = other_paths.merge(status_page::at_root());
+    }
+    tokio::task::spawn_local(async move {
+        if let Err(error) = http::serve(listener, https, timeout, status, other_paths).await {
+            tracing::error!(
+                %error,
+                "the HTTP server failed, so /metrics and the other endpoints are unavailable"
+            );
+        }
+    });
+    Ok(())
+}
+
+/// Returns how the port of the HTTP endpoints uses TLS. `admin` is the AdminServer if it shares the
+/// port. It checks each request against its own rules, so a certificate is optional here.
+fn endpoints_https(
+    config: &Config,
+    certificates: &Certificates,
+    admin: Option<&Rc<AdminServer>>,
+) -> anyhow::Result<Option<Https>> {
+    let mode = config.process.tls.http;
+    if mode == TlsMode::Off {
+        if admin.is_some_and(|admin| admin.settings.tls != TlsMode::Off) {
+            tracing::warn!(
+                "the AdminServer has no HTTPS, because it shares metricsProvider.httpPort; set \
+                 zab.httpTls=optional, or give admin.serverPort a port of its own"
+            );
+        }
+        return Ok(None);
+    }
+    let context = certificates.quorum.as_ref().or(certificates.client.as_ref());
+    let asks = admin.is_some_and(|admin| admin.settings.need_client_auth);
+    Ok(Some(Https {
+        context: context.context("zab.httpTls requires a key store")?.clone(),
+        client_auth: if asks { ClientAuth::Want } else { ClientAuth::None },
+        allows_plain: mode == TlsMode::Optional,
+    }))
+}
+
+/// Returns the routes of an AdminServer that shares the port of the HTTP endpoints.
+async fn shared_routes(admin: Option<&Rc<AdminServer>>) -> Router {
+    let Some(admin) = admin else { return Router::new() };
+    let address = &admin.settings.address;
+    if address.is_wildcard() {
+        return routes(admin, None);
+    }
+    match resolver::system().resolve(address).await {
+        Ok(resolved) => routes(admin, Some(resolved.iter().map(SocketAddr::ip).collect())),
+        Err(error) => {
+            warn_of_disabled_admin_server(&error);
+            Router::new()
+        }
+    }
+}
+
+/// Whether the socket of the HTTP endpoints would keep the AdminServer from binding its own.
+fn shares_port(config: &Config, admin: &AdminServer) -> bool {
+    let admin = &admin.settings.address;
+    config.process.http.as_ref().is_some_and(|HttpPort { address, .. }| {
+        let overlaps = address.host == admin.host || address.is_wildcard() || admin.is_wildcard();
+        address.port == admin.port && overlaps
+    })
+}
+
+fn routes(admin: &Rc<AdminServer>, only_on: Option<Vec<IpAddr>>) -> Router {
+    let admin = admin.clone();
+    http::local_router(only_on, move |peer, request| admin.clone().handle(peer, request))
+}
+
+/// Serves the AdminServer on a port of its own, unless it shares one. A failure is never fatal,
+/// because earlier releases ignored the `admin.*` keys.
+async fn serve_admin(sources: Rc<Sources>, admin: Rc<AdminServer>) {
+    if shares_port(&sources.config, &admin) {
+        return tracing::info!("the AdminServer shares the port of the HTTP endpoints");
+    }
+    let (mode, needs_certificate) = (admin.settings.tls, admin.settings.need_client_auth);
+    let context = sources.monitor.certificates().quorum.filter(|_| mode != TlsMode::Off);
+    if context.is_none() && (mode == TlsMode::Required || needs_certificate) {
+        return tracing::warn!(
+            "the AdminServer is disabled, because it requires HTTPS and its stores are unusable"
+        );
+    }
+    let https = context.map(|context| Https {
+        context,
+        client_auth: if needs_certificate { ClientAuth::Need } else { ClientAuth::None },
+        allows_plain: mode == TlsMode::Optional,
+    });
+    let serve = async {
+        let listener =
+            Listener::bind(slice::from_ref(&admin.settings.address), HTTP_BACKLOG).await?;
+        let address = axum::serve::Listener::local_addr(&listener)?;
+        tracing::info!(%address, "the AdminServer is listening");
+        http::serve_router(listener, https, admin.idle_timeout(), routes(&admin, None)).await
+    };
+    if let Err(error) = serve.await {
+        warn_of_disabled_admin_server(&error);
+    }
+}
+
+fn warn_of_disabled_admin_server(error: &io::Error) {
+    tracing::warn!(
+        %error,
+        "failed to listen on admin.serverPort, so the AdminServer is disabled; set it to a free \
+         port, or set admin.enableServer=false"
+    );
+}
+
+fn four_letter_handler(sources: Rc<Sources>) -> FourLetterHandler {
+    let backups = Rc::new(BackupSource::new(sources.clone()));
+    FourLetterHandler {
+        recognises: |first| first == REQUEST_START || four_letter::recognise(first).is_some(),
+        serve: Rc::new(move |stream, start| {
+            let (sources, backups) = (sources.clone(), backups.clone());
+            Box::pin(async move {
+                if start.received.starts_with(&REQUEST_START) {
+                    backups.serve(stream, start).await;
+                } else if let Err(error) = four_letter::serve(&sources, stream, start).await {
+                    tracing::debug!(%error, "failed to answer a four-letter word");
+                }
+            })
+        }),
+    }
+}

@@ -1,0 +1,8 @@
+//! The log on standard error, and the audit log.
+
+pub mod log_limit;
+
+pub(crate) mod audit_log;
+pub mod telemetry;
+
+pub(crate) mod report_log;

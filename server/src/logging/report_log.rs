@@ -1,0 +1,131 @@
+//! Writes the replica's reports to the log.
+
+use replica::{PasswordMode, Report};
+use zab::{FailoverEvent, MemberStatus};
+
+use crate::logging::audit_log;
+
+pub(crate) fn log_report(report: Report) {
+    match report {
+        Report::StatusChanged(member_status) => log_role(member_status),
+        Report::SessionExpired { session } => tracing::info!(%session, "session expired"),
+        Report::ElectionBackoffStarted { for_ms } => tracing::warn!(
+            for_ms,
+            "failed to establish leadership within initLimit after being elected; staying \
+             out of elections so that another server can lead"
+        ),
+        Report::Failover(event) => log_failover(event),
+        Report::DiscardsCommitted { after, committed } => tracing::warn!(
+            "the ensemble was recovered from a server with older data: discarding the \
+             committed transactions after {after} up to {committed}, and loading the \
+             leader's snapshot"
+        ),
+        Report::ReconfigRefused { session, reason } => {
+            let reason = truncate_for_log(&reason);
+            tracing::warn!(%session, why = reason, "refused a reconfig request");
+        }
+        Report::CannotFollowChange { version } => tracing::error!(
+            "the ensemble was reconfigured (version {:x}), but reconfiguration is \
+             disabled on this server, so it does not serve clients; set \
+             reconfigEnabled=true and restart it",
+            version.0
+        ),
+        Report::ReadOnlyStarted => tracing::warn!(
+            "no leader was found; serving possibly stale reads to clients that allow read-only mode"
+        ),
+        Report::ReadOnlyEnded => tracing::info!("left read-only mode"),
+        Report::LocalSessionExpired { session } => {
+            tracing::info!(%session, "local session expired");
+        }
+        Report::QuotaExceeded(text) => tracing::warn!("{}", truncate_for_log(&text)),
+        Report::TreeFull { bytes, bytes_max } => tracing::error!(
+            bytes,
+            bytes_max,
+            "refused a write with QuotaExceeded because the data tree has used up its memory \
+             budget; delete znodes, give the servers more memory, or raise zab.treeBytes"
+        ),
+        Report::WritesWaitForMemory { bytes } => tracing::warn!(
+            bytes,
+            "writes are delayed until a snapshot is on the disk, because the old values that it \
+             keeps have used up the free memory; give the server more memory or a faster disk"
+        ),
+        Report::DigestMismatch { zxid } => tracing::error!(
+            %zxid,
+            "the data tree of this server differs from the leader's; compare the digests of all \
+             servers, and resync the one that differs"
+        ),
+        Report::SessionPasswords { mode, derived_sessions } => {
+            log_password_mode(&mode, derived_sessions)
+        }
+        Report::Audit(event) => audit_log::log_event(&event),
+        Report::ConfigurationsChanged { .. } | Report::HandedOff | Report::Synced { .. } => {}
+    }
+}
+
+fn log_failover(event: FailoverEvent) {
+    match event {
+        FailoverEvent::LeaderSuspected { leader, silent_ms } => tracing::warn!(
+            %leader,
+            silent_ms,
+            "the leader is silent; asking the voters whether they still hear it"
+        ),
+        FailoverEvent::LeaderRecovered { leader } => {
+            tracing::info!(%leader, "the leader responds again");
+        }
+        FailoverEvent::LeaderAbandoned { leader, silent_ms } => tracing::warn!(
+            %leader,
+            silent_ms,
+            "left the leader, because a quorum does not hear it; check its host and network, and \
+             raise zab.failureTimeoutMs if it was only paused"
+        ),
+        FailoverEvent::FollowerSuspected { follower, silent_ms } => tracing::warn!(
+            server = %follower,
+            silent_ms,
+            "a voter is silent, and is disconnected after syncLimit; check its host and network"
+        ),
+        FailoverEvent::DiskStalled { for_ms } => tracing::warn!(
+            for_ms,
+            "the disk has stalled while a quorum keeps up; transferring leadership. Check the \
+             volume of the transaction log"
+        ),
+        FailoverEvent::Superseded { by } => tracing::warn!(
+            leader = %by,
+            "another server leads, because a quorum did not hear this one; stepping down"
+        ),
+    }
+}
+
+fn log_password_mode(mode: &PasswordMode, derived_sessions: usize) {
+    if mode.is_secret() {
+        tracing::info!(
+            derived_sessions,
+            "new sessions get secret passwords; a session with a derived password keeps it"
+        );
+    } else {
+        let servers: Vec<_> = mode.needed_by().iter().map(ToString::to_string).collect();
+        tracing::warn!(
+            needed_by = %servers.join(","),
+            "session passwords are derived from the session id, so any client can take over a \
+             session; the listed servers run Apache ZooKeeper or an earlier release, or have \
+             zab.sessionPasswords=derived"
+        );
+    }
+}
+
+fn log_role(member_status: MemberStatus) {
+    match member_status {
+        MemberStatus::Looking => tracing::info!("looking for a leader"),
+        MemberStatus::Leading { epoch } => tracing::info!(%epoch, "leading"),
+        MemberStatus::Following { leader, epoch, membership } => {
+            tracing::info!(%leader, %epoch, ?membership, "following");
+        }
+    }
+}
+
+/// Truncates text that may quote client input to a length suitable for the log.
+fn truncate_for_log(text: &str) -> &str {
+    let end = text.char_indices().nth(LOGGED_CHARACTERS_MAX).map_or(text.len(), |(at, _)| at);
+    &text[..end]
+}
+
+const LOGGED_CHARACTERS_MAX: usize = 300;

@@ -1,0 +1,9 @@
+//! The state of the server as monitoring sees it: metrics, probes and the status page.
+
+pub mod status;
+
+pub mod metrics;
+
+pub(crate) mod status_page;
+
+pub mod http;

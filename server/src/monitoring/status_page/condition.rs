@@ -1,0 +1,142 @@
+//! The headline of the page: whether this server works, and why not.
+
+use std::time::Duration;
+
+use serde::Serialize;
+use zab::{Phase, ServerId};
+
+use super::members::{Level, unconnected_voters};
+use crate::monitoring::metrics::voter_is_synced;
+use crate::monitoring::status::{Role, ServerStatus, Serving, StandbyPhase};
+
+/// The shortest stall that is shown. A busy disk causes shorter ones.
+const STALL_MIN: Duration = Duration::from_secs(3);
+
+/// The most important fact about the server.
+#[derive(Debug, Serialize)]
+pub(super) struct Condition {
+    level: Level,
+    title: &'static str,
+    detail: String,
+}
+
+impl Condition {
+    pub(super) fn of(status: &ServerStatus) -> Self {
+        let (level, title, detail) = match &status.serving {
+            Serving::Yes => serving(status),
+            Serving::ReadOnly => {
+                let effect = "This server has no leader and serves only reads, which may be stale.";
+                (Level::Bad, "No quorum", format!("{effect}{}", missing_connections(status)))
+            }
+            Serving::No(reason) => not_serving(status, reason),
+        };
+        Self { level, title, detail }
+    }
+}
+
+fn serving(status: &ServerStatus) -> (Level, &'static str, String) {
+    let stall = &status.longest_stall;
+    if stall.duration >= STALL_MIN {
+        let (what, seconds) = (&stall.what, stall.duration.as_secs());
+        return (Level::Warning, "Stalled", format!("Requests may wait: {what} for {seconds} s."));
+    }
+    let (is_complete, detail) = match (status.role, status.leader) {
+        (Role::Leader, _) => {
+            let voters = status.voters().count();
+            let synced = status.voters().filter(|id| voter_is_synced(status, *id)).count();
+            (synced == voters, format!("This server leads. Voters in sync: {synced} of {voters}."))
+        }
+        (_, Some(leader)) if status.standby.is_some() => return following_source(status, leader),
+        (role, Some(leader)) => {
+            let verb = if role == Role::Observer { "observes" } else { "follows" };
+            let missing = missing_connections(status);
+            (missing.is_empty(), format!("This server {verb} server {leader}.{missing}"))
+        }
+        (_, None) => (true, "This server is standalone, so its data has no replica.".to_owned()),
+    };
+    if is_complete {
+        (Level::Good, "Serving", detail)
+    } else {
+        (Level::Warning, "Degraded", detail)
+    }
+}
+
+fn following_source(status: &ServerStatus, leader: ServerId) -> (Level, &'static str, String) {
+    let lag_ms = status.standby.as_ref().and_then(|it| it.lag_ms).unwrap_or_default();
+    let missing = missing_connections(status);
+    let level = if missing.is_empty() { Level::Good } else { Level::Warning };
+    let state = format!("This server follows server {leader} of its source, {lag_ms} ms behind.");
+    (level, "Standby", state + &missing)
+}
+
+fn not_serving(status: &ServerStatus, reason: &str) -> (Level, &'static str, String) {
+    let detail = format!("Clients cannot connect: {reason}.");
+    if status.hold.is_some() {
+        (Level::Warning, "Held", detail)
+    } else if status.standby.as_ref().is_some_and(|it| it.phase == StandbyPhase::Detached) {
+        (Level::Warning, "Detached", detail)
+    } else if status.recovery_progress < 1.0 {
+        let percent = status.recovery_progress * 100.0;
+        (Level::Warning, "Starting", format!("{detail} About {percent:.0} % is loaded."))
+    } else if status.role == Role::Standalone {
+        (Level::Warning, "Starting", "Clients cannot connect yet.".to_owned())
+    } else if matches!(status.phase, Phase::Election | Phase::Discovery) {
+        (Level::Bad, "No quorum", detail + &missing_connections(status))
+    } else {
+        (Level::Warning, "Synchronizing", detail)
+    }
+}
+
+/// Returns a sentence with a leading space, or nothing if all voters are connected.
+fn missing_connections(status: &ServerStatus) -> String {
+    let mut missing = unconnected_voters(status);
+    missing.retain(|id| status.leader != Some(*id));
+    let ids = missing.iter().map(ServerId::to_string).collect::<Vec<_>>().join(", ");
+    match missing.len() {
+        0 => String::new(),
+        1 => format!(" There is no connection to server {ids}."),
+        _ => format!(" There is no connection to servers {ids}."),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::identity::HoldReason;
+    use crate::monitoring::status::StandbyStatus;
+    use crate::monitoring::status::tests::{leader, looking};
+
+    #[test]
+    fn headline_names_the_most_important_fact() {
+        let mut alone = looking();
+        alone.replication.unconnected = Some(vec![ServerId(1), ServerId(2)]);
+        let mut stalled = leader();
+        stalled.longest_stall.duration = Duration::from_secs(4);
+        let read_only = ServerStatus { serving: Serving::ReadOnly, ..looking() };
+        let held = ServerStatus { hold: Some(HoldReason::Fenced), ..looking() };
+        let standby = |phase, status| {
+            let standby = StandbyStatus { phase, lag_ms: Some(7), ..StandbyStatus::default() };
+            ServerStatus { standby: Some(standby), ..status }
+        };
+        let observer = ServerStatus { role: Role::Observer, ..leader() };
+        for (status, title, words) in [
+            (standby(StandbyPhase::Following, observer), "Standby", "its source, 7 ms behind"),
+            (standby(StandbyPhase::Detached, looking()), "Detached", "cannot connect"),
+            (leader(), "Degraded", "in sync: 2 of 4"),
+            (stalled, "Stalled", "event loop has been stalled for 4 s"),
+            (alone, "No quorum", "in progress. There is no connection to servers 1, 2."),
+            (read_only, "No quorum", "only reads"),
+            (held, "Held", "cannot connect"),
+            (ServerStatus { recovery_progress: 0.4, ..looking() }, "Starting", "40 %"),
+            (
+                ServerStatus { phase: Phase::Synchronization, ..looking() },
+                "Synchronizing",
+                "cannot",
+            ),
+            (ServerStatus { role: Role::Standalone, leader: None, ..leader() }, "Serving", "alone"),
+        ] {
+            let found = Condition::of(&status);
+            assert!(found.title == title && found.detail.contains(words), "{title}: {found:?}");
+        }
+    }
+}

@@ -1,0 +1,8 @@
+//! What all ports share: name resolution, listening, and the limits on handshakes.
+
+pub mod handshake_slots;
+pub mod handshake_thread;
+pub mod resolver;
+pub(crate) mod tcp_timeout;
+
+pub mod listening;

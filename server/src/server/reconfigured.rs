@@ -1,0 +1,51 @@
+//! Reacts to membership changes outside the protocol: moves the client port and rewrites the
+//! configuration files.
+
+use std::path::PathBuf;
+
+use membership::Members;
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use zab::{Configurations, ServerId};
+
+use crate::clients::listener::Acceptor;
+use crate::clients::ports::ClientPorts;
+use crate::config::dynamic_file;
+use crate::runtime::core_sink::CoreSink;
+
+/// Applies each membership change to the client port and the configuration files, until the server
+/// stops. `file` is `zoo.cfg`, or `None` if the server must leave the files alone.
+pub async fn watch_configurations<C: CoreSink>(
+    mut configured: watch::Receiver<Option<Configurations>>,
+    id: ServerId,
+    file: Option<PathBuf>,
+    acceptor: Acceptor<C>,
+    mut ports: ClientPorts,
+) {
+    while configured.changed().await.is_ok() {
+        let Some(configurations) = configured.borrow_and_update().clone() else { continue };
+        let read = |text: &[u8]| Members::read(text).ok();
+        let Some(current) = read(&configurations.current.text) else { continue };
+        let next = configurations.next.and_then(|next| read(&next.text));
+        tracing::info!(
+            version = %current.version(),
+            next = next.as_ref().map(|next| tracing::field::display(next.version())),
+            "the ensemble membership changed"
+        );
+        if let Some(client) = current.servers().get(&id).and_then(|own| own.client.as_ref()) {
+            ports.rebind(&acceptor, client).await;
+        }
+        let Some(file) = &file else { continue };
+        let path = file.clone();
+        let written =
+            spawn_blocking(move || dynamic_file::write(&path, id, &current, next.as_ref())).await;
+        if let Ok(Err(error)) = written {
+            let file = file.display();
+            tracing::warn!(
+                %error,
+                "failed to write the new membership to {file}; zab-server restarts with the \
+                 membership in its data directory, but Apache ZooKeeper would use the outdated file"
+            );
+        }
+    }
+}
