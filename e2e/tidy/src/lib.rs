@@ -1,6 +1,6 @@
 //! A linter for the repository rules that ARCHITECTURE.md and CONTRIBUTING.md state.
 //!
-//! `tests/repository.rs` runs every rule over the repository. `tests/broken_rules.rs` violates each
+//! The test `repository` runs every rule over the repository. `broken_rules` violates each
 //! rule on purpose and checks the message.
 //!
 //! The rules work on tokens and compile nothing. That is enough to see which module or standard

@@ -1,5 +1,5 @@
 //! Configurations of the first release: their values, and which reading existing data selects.
-//! `tests/start/legacy_config.rs` has the cases that also run against that release's binary.
+//! `tests/server/start/legacy_config.rs` has the cases that also run against that release's binary.
 
 use std::collections::BTreeMap;
 use std::fs;

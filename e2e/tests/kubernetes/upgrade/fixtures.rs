@@ -1,4 +1,4 @@
-//! Records the Kubernetes objects that a release writes, for `operator/planner/tests/releases.rs`.
+//! Records the Kubernetes objects that a release writes, for `operator/planner/tests/planner/releases.rs`.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -24,3 +24,14 @@ mod scripts;
 mod regressions;
 mod stalls;
 mod tls;
+
+mod backups;
+mod crd;
+mod docs;
+mod inventory;
+mod network_policy;
+mod objects;
+mod ownership;
+mod releases;
+mod tls_spec;
+mod users;

@@ -1,0 +1,9 @@
+//! Tests the decisions about archivers, `ZabBackup` and `ZabBackupSchedule`.
+
+mod fixture;
+
+mod archiver;
+mod backup;
+mod pods;
+mod rules;
+mod schedule;

@@ -1,0 +1,73 @@
+//! Checks that the documentation matches the code.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use planner::model::reasons::{ConditionType, EventReason, Reason};
+
+/// Returns the names in backticks in the first column of the table under `heading`, on the
+/// reference page for conditions and events.
+fn documented_names(heading: &str) -> BTreeSet<String> {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/conditions-events.md");
+    let text = std::fs::read_to_string(path).unwrap();
+    let section = text.split(&format!("\n{heading}\n")).nth(1).expect(heading);
+    let section = section.split("\n#").next().unwrap();
+    let rows = section.lines().filter_map(|line| line.strip_prefix("| `"));
+    rows.flat_map(|row| row.split('|').next().unwrap().split('`').step_by(2).map(str::to_owned))
+        .filter(|name| !name.trim().is_empty())
+        .collect()
+}
+
+fn names<T: ToString>(values: impl IntoIterator<Item = T>) -> BTreeSet<String> {
+    values.into_iter().map(|value| value.to_string()).collect()
+}
+
+#[test]
+fn documented_conditions_match_the_code() {
+    assert_eq!(documented_names("## Conditions"), names(ConditionType::ALL));
+}
+
+#[test]
+fn documented_reasons_match_the_code() {
+    assert_eq!(documented_names("## Reasons"), names(Reason::ALL));
+}
+
+#[test]
+fn documented_events_match_the_code() {
+    assert_eq!(documented_names("## Events"), names(EventReason::all()));
+}
+
+/// Adds the name of every function in the Rust files under `directory` to `functions`.
+fn collect_functions(directory: &Path, functions: &mut BTreeSet<String>) {
+    for entry in std::fs::read_dir(directory).unwrap().map(Result::unwrap) {
+        let path = entry.path();
+        if path.is_dir() {
+            collect_functions(&path, functions);
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let text = std::fs::read_to_string(&path).unwrap();
+            let found = text.split("fn ").skip(1).filter_map(|rest| rest.split('(').next());
+            functions.extend(found.map(str::to_owned));
+        }
+    }
+}
+
+/// `testdata/README.md` maps failures that other projects reported to the tests that cover them.
+#[test]
+fn tests_cited_for_reported_failures_exist() {
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut functions = BTreeSet::new();
+    for directory in ["tests", "../tests", "../../e2e/tests"] {
+        collect_functions(&package.join(directory), &mut functions);
+    }
+    let readme = std::fs::read_to_string(package.join("testdata/README.md")).unwrap();
+    let heading = "\n## Failures reported in other projects\n";
+    let (_, tables) = readme.split_once(heading).expect(heading);
+    let rows = tables.lines().filter(|line| line.starts_with("| "));
+    let last_cells = rows.map(|row| row.trim_end_matches(" |").rsplit(" | ").next().unwrap());
+    let cited: Vec<&str> = last_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
+    let is_script = |name: &str| package.join("testdata/plan").join(name).exists();
+    let missing: Vec<_> =
+        cited.iter().filter(|name| !is_script(name) && !functions.contains(**name)).collect();
+    assert!(missing.is_empty(), "testdata/README.md cites tests that do not exist: {missing:?}");
+    assert!(cited.len() > 40, "testdata/README.md cites only {} tests", cited.len());
+}

@@ -1,0 +1,40 @@
+//! Tests when an inventory may be cached.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use planner::crd::ZabClusterStatus;
+use planner::observed::inventory::{Inventory, Kind, ObjectKey, ObservedServers, Pools, parse};
+use serde_json::{Value, json};
+
+/// A restored claim may have no labels, and changes to it must still be detected.
+#[test]
+fn objects_without_the_ensemble_label_are_not_watched() {
+    let claim = |labels: Value| {
+        let metadata = json!({ "name": "data-x-0", "labels": labels });
+        let claim = serde_json::from_value(json!({ "metadata": metadata })).unwrap();
+        BTreeMap::from([parse::volume(claim)])
+    };
+    let service = |labels: Value| {
+        let key = ObjectKey { kind: Kind::Service, name: "x-client".to_owned() };
+        BTreeMap::from([(key, Arc::new(json!({ "metadata": { "labels": labels } })))])
+    };
+    let (labelled, unlabelled) = (json!({ "zab.dev/ensemble": "x" }), json!({ "app": "x" }));
+    let inventory = |claim_labels: &Value, service_labels: &Value| Inventory {
+        recorded: ZabClusterStatus::default(),
+        bootstrap: Ok(None),
+        table: Ok(None),
+        voters: ObservedServers {
+            objects: Ok(service(service_labels.clone())),
+            volumes: Ok(claim(claim_labels.clone())),
+            ..ObservedServers::default()
+        },
+        pools: Pools::default(),
+        certificates: None,
+        restore: None,
+    };
+    assert!(inventory(&labelled, &labelled).is_watched("x"));
+    assert!(!inventory(&unlabelled, &labelled).is_watched("x"));
+    assert!(!inventory(&labelled, &unlabelled).is_watched("x"));
+    assert!(!inventory(&labelled, &labelled).is_watched("y"));
+}

@@ -1,0 +1,594 @@
+//! Tests the contract between the operator and the servers, without Kubernetes. Real servers start
+//! from the files that the operator renders, and the operator's own code scrapes and reconfigures
+//! them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use planner::crd::ZabCluster;
+use planner::crd::spec::ClientTlsMode;
+use planner::crd::status::Role;
+use planner::model::desired::{Desired, Settings};
+use planner::model::ensemble::{Configuration, Ensemble, Observer};
+use planner::model::quorum::ServerId;
+use planner::names::{DYNAMIC_CFG_KEY, ZOO_CFG_KEY};
+use planner::objects::{config_map, pods};
+use planner::observed::server_report::{HoldReason, ServerReport};
+use planner::plan::step::{Leader, LeaderTransfer, ObserverChange, Reconfiguration};
+use planner::stored::members_json::{Fence, MemberTable, StartupDirectives};
+use serde_json::json;
+use tempfile::TempDir;
+use tokio::sync::oneshot;
+use zab_operator::session::Credentials;
+use zab_operator::{members, password, scrape};
+use zab_server::config::{Config, identity};
+
+/// How long to wait for an expected state.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The password of `super`.
+const PASSWORD: &str = "secret";
+const LOGIN: &str = "super:secret";
+
+/// An ensemble and the configuration files that the operator renders for it.
+struct Rendered {
+    desired: Desired,
+    ensemble: Ensemble,
+    zoo_cfg: String,
+    dynamic: String,
+}
+
+fn rendered(voters: usize) -> Rendered {
+    let cluster: ZabCluster = serde_json::from_value(json!({
+        "apiVersion": "zab.dev/v1",
+        "kind": "ZabCluster",
+        "metadata": { "name": "x", "namespace": "ns", "uid": "u", "generation": 1 },
+        "spec": { "replicas": voters, "config": { "tickTime": "200" } },
+    }))
+    .unwrap();
+    let settings = Settings {
+        server_image_repository: "zab-server".to_owned(),
+        server_version: "1.0".to_owned(),
+    };
+    let desired = Desired::read(&cluster, &settings);
+    let placement = &desired.servers.placement;
+    let ensemble = Ensemble::bootstrap("e", "x", &desired.counts, placement, &BTreeMap::new());
+    let text = |object: planner::objects::Object, key: &str| {
+        object.value["data"][key].as_str().unwrap().to_owned()
+    };
+    Rendered {
+        zoo_cfg: text(config_map::revision(&desired, &pods::revision(&desired)), ZOO_CFG_KEY),
+        dynamic: text(config_map::members(&desired, &MemberTable::new(&ensemble)), DYNAMIC_CFG_KEY),
+        ensemble,
+        desired,
+    }
+}
+
+/// The directory and ports of one server on this machine.
+struct LocalServer {
+    id: ServerId,
+    pod: String,
+    directory: PathBuf,
+    quorum: u16,
+    election: u16,
+    client: u16,
+    metrics: u16,
+}
+
+/// Servers on the loopback interface, each with its own directory.
+struct Servers {
+    /// The IP address that all servers share.
+    host: IpAddr,
+    locals: Vec<LocalServer>,
+    /// Whether newly started servers may start with an empty database.
+    is_bootstrapping: bool,
+    running: BTreeMap<ServerId, Running>,
+    _scratch: TempDir,
+}
+
+struct Running {
+    stop: oneshot::Sender<()>,
+    thread: JoinHandle<()>,
+}
+
+impl Servers {
+    fn new(rendered: &Rendered, replacements: &[(&str, &str)]) -> Self {
+        Self::at(Ipv4Addr::LOCALHOST.into(), rendered, replacements)
+    }
+
+    /// Writes the rendered files to each server's directory, with local addresses in place of the
+    /// pod addresses. `replacements` are applied to the member list first.
+    fn at(host: IpAddr, rendered: &Rendered, replacements: &[(&str, &str)]) -> Self {
+        let scratch = tempfile::tempdir().unwrap();
+        let locals = rendered.ensemble.members.iter().map(|member| {
+            let [quorum, election, client, metrics] = [(); 4].map(|()| testkit::free_port(host));
+            let directory = scratch.path().join(member.id.to_string());
+            let (id, pod) = (member.id, member.pod.clone());
+            LocalServer { id, pod, directory, quorum, election, client, metrics }
+        });
+        let locals: Vec<LocalServer> = locals.collect();
+        for local in &locals {
+            std::fs::create_dir_all(local.directory.join("data")).unwrap();
+            let file = local.directory.join(DYNAMIC_CFG_KEY);
+            let zoo_cfg = rendered
+                .zoo_cfg
+                .replace("/conf/zoo.cfg.dynamic", file.to_str().unwrap())
+                .replace("dataDir=/data", &format!("dataDir={}/data", local.directory.display()));
+            std::fs::write(local.directory.join(ZOO_CFG_KEY), zoo_cfg).unwrap();
+        }
+        let running = BTreeMap::new();
+        let servers = Self { host, locals, is_bootstrapping: true, running, _scratch: scratch };
+        let mut dynamic = rendered.dynamic.clone();
+        for (from, to) in replacements {
+            dynamic = dynamic.replace(from, to);
+        }
+        servers.write_dynamic_config(&dynamic);
+        servers
+    }
+
+    /// Replaces the pod addresses in member lines with local addresses.
+    fn localized(&self, lines: &str) -> String {
+        let line = |line: &str| {
+            let matches_line =
+                |local: &&LocalServer| line.starts_with(&format!("server.{}=", local.id));
+            let Some(local) = self.locals.iter().find(matches_line) else {
+                return format!("{line}\n");
+            };
+            let pod = format!("{}.x-peers.ns.svc:2888:3888", local.pod);
+            assert!(line.contains(&pod), "{line}");
+            let peer_ports =
+                format!("{}:{}", SocketAddr::new(self.host, local.quorum), local.election);
+            let client = format!(";{}", SocketAddr::new(self.host, local.client));
+            format!("{}\n", line.replace(&pod, &peer_ports).replace(";2181", &client))
+        };
+        lines.lines().map(line).collect()
+    }
+
+    /// Writes the dynamic configuration file that servers read at startup.
+    fn write_dynamic_config(&self, dynamic: &str) {
+        let dynamic = self.localized(dynamic);
+        for local in &self.locals {
+            std::fs::write(local.directory.join(DYNAMIC_CFG_KEY), &dynamic).unwrap();
+        }
+    }
+
+    fn local(&self, id: u8) -> &LocalServer {
+        self.locals.iter().find(|local| local.id == ServerId(id)).unwrap()
+    }
+
+    /// Starts a server in a thread of this process, with the environment of its container.
+    fn start(&mut self, id: u8) {
+        let local = self.local(id);
+        let environment: BTreeMap<String, String> = [
+            ("ZAB_MYID", local.id.to_string()),
+            ("ZAB_DB_AUTOCREATE", self.is_bootstrapping.to_string()),
+            ("ZAB_DIGEST_AUTHENTICATION_PROVIDER_SUPER_DIGEST", password::digest(PASSWORD)),
+            ("ZAB_CLIENT_PORT", local.client.to_string()),
+            ("ZAB_CLIENT_PORT_ADDRESS", self.host.to_string()),
+            ("ZAB_METRICS_PROVIDER_HTTP_HOST", self.host.to_string()),
+            ("ZAB_METRICS_PROVIDER_HTTP_PORT", local.metrics.to_string()),
+            ("ZAB_QUORUM_LISTEN_ON_ALL_IPS", "false".to_owned()),
+        ]
+        .map(|(name, value)| (name.to_owned(), value))
+        .into();
+        let config = Config::load(&local.directory.join(ZOO_CFG_KEY), &environment).unwrap();
+        let (stop, stopped) = oneshot::channel();
+        let thread = std::thread::spawn(move || {
+            let runtime =
+                tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+            let local = tokio::task::LocalSet::new();
+            local.block_on(&runtime, async {
+                tokio::select! {
+                    ended = zab_server::server::run(config, environment) => ended.unwrap(),
+                    _ = stopped => {}
+                }
+            });
+        });
+        self.running.insert(ServerId(id), Running { stop, thread });
+    }
+
+    /// Stops a server without a graceful shutdown, as a node failure does.
+    fn kill(&mut self, id: u8) {
+        let running = self.running.remove(&ServerId(id)).unwrap();
+        running.stop.send(()).unwrap();
+        running.thread.join().unwrap();
+    }
+
+    /// Scrapes a server as the operator does.
+    fn report(&self, id: u8) -> Result<ServerReport, String> {
+        let address = SocketAddr::new(self.host, self.local(id).metrics);
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let metrics = runtime.block_on(scrape::get(address, "/metrics"))?;
+        let status = runtime.block_on(scrape::get(address, "/status"))?;
+        // The operator must be able to parse the metrics of a real server in any state.
+        let report =
+            ServerReport::parse(&metrics).unwrap_or_else(|error| panic!("{error}:\n{metrics}"));
+        Ok(report.with_status(&status))
+    }
+
+    /// Waits until the reports of the servers `ids` satisfy `awaited`, and returns them.
+    fn reports(&self, ids: &[u8], awaited: impl Fn(&[ServerReport]) -> bool) -> Vec<ServerReport> {
+        let start = Instant::now();
+        loop {
+            let reports: Result<Vec<_>, _> = ids.iter().map(|id| self.report(*id)).collect();
+            if let Ok(reports) = &reports
+                && awaited(reports)
+            {
+                return reports.clone();
+            }
+            assert!(start.elapsed() < TIMEOUT, "timed out; last reports: {reports:#?}");
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+}
+
+impl Drop for Servers {
+    fn drop(&mut self) {
+        for (_, running) in std::mem::take(&mut self.running) {
+            // A thread that panicked has already printed its message.
+            let _ = running.stop.send(());
+            let _ = running.thread.join();
+        }
+    }
+}
+
+fn block_on<T>(future: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)
+}
+
+fn ids(ids: &[u8]) -> BTreeSet<ServerId> {
+    ids.iter().copied().map(ServerId).collect()
+}
+
+#[test]
+fn each_pod_finds_itself_in_the_files_that_the_operator_renders() {
+    for voters in [1, 3] {
+        let rendered = rendered(voters);
+        let scratch = tempfile::tempdir().unwrap();
+        let file = scratch.path().join(ZOO_CFG_KEY);
+        let dynamic = scratch.path().join(DYNAMIC_CFG_KEY);
+        std::fs::write(&dynamic, &rendered.dynamic).unwrap();
+        let text = rendered.zoo_cfg.replace("/conf/zoo.cfg.dynamic", dynamic.to_str().unwrap());
+        std::fs::write(&file, text).unwrap();
+        for member in &rendered.ensemble.members {
+            let data = scratch.path().join(&member.pod);
+            std::fs::create_dir(&data).unwrap();
+            let environment: BTreeMap<String, String> = [
+                ("ZAB_SERVER_NAME", member.pod.as_str()),
+                ("ZAB_DATA_DIR", data.to_str().unwrap()),
+            ]
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into();
+            let config = Config::load(&file, &environment).unwrap();
+            assert!(!config.ensemble.is_standalone());
+            assert_eq!(config.ensemble.members.as_ref().unwrap().voters().count(), voters);
+            let id = identity::server_id(&config, &environment).unwrap();
+            assert_eq!(id.0, u64::from(member.id.0));
+        }
+    }
+}
+
+#[test]
+fn single_voter_leads_its_ensemble() {
+    let mut servers = Servers::new(&rendered(1), &[]);
+    servers.start(1);
+    let reports = servers.reports(&[1], |reports| reports[0].serving);
+    assert_eq!(reports[0].id, ServerId(1));
+    assert_eq!(reports[0].role, Role::Leader);
+    assert_eq!(reports[0].leader, Some(ServerId(1)));
+    assert_eq!((&reports[0].voters, &reports[0].synced), (&ids(&[1]), &ids(&[1])));
+}
+
+#[test]
+fn reports_show_each_role_and_state() {
+    let mut servers = Servers::new(&rendered(3), &[]);
+    servers.start(1);
+    let alone = servers.reports(&[1], |reports| reports[0].role == Role::Looking);
+    assert!(!alone[0].serving && alone[0].leader.is_none() && alone[0].voters.is_empty());
+
+    servers.start(2);
+    let two = servers.reports(&[1, 2], |reports| reports.iter().all(|it| it.serving));
+    let roles: BTreeSet<String> = two.iter().map(|it| format!("{:?}", it.role)).collect();
+    assert_eq!(roles, ["Follower", "Leader"].map(str::to_owned).into());
+    let leader = two.iter().find(|it| it.role == Role::Leader).unwrap();
+    assert_eq!((&leader.voters, &leader.synced), (&ids(&[1, 2, 3]), &ids(&[1, 2])));
+    for report in &two {
+        assert_eq!((report.leader, report.epoch), (Some(leader.id), leader.epoch));
+    }
+
+    servers.start(3);
+    let in_sync = |reports: &[ServerReport]| {
+        reports.iter().any(|it| it.role == Role::Leader && it.synced == ids(&[1, 2, 3]))
+    };
+    servers.reports(&[1, 2, 3], in_sync);
+
+    servers.kill(leader.id.0);
+    let others: Vec<u8> = [1, 2, 3].into_iter().filter(|id| *id != leader.id.0).collect();
+    let after = servers.reports(&others, |reports| {
+        reports
+            .iter()
+            .all(|it| it.serving && it.leader.is_some_and(|successor| successor != leader.id))
+    });
+    let successor = after.iter().find(|it| it.role == Role::Leader).unwrap();
+    assert!(successor.epoch > leader.epoch);
+    assert!(successor.committed >= leader.committed);
+    assert_eq!(successor.synced, others.iter().copied().map(ServerId).collect());
+}
+
+/// In an IPv6-only cluster, pods have no IPv4 address.
+#[test]
+fn ipv6_servers_form_an_ensemble_and_can_be_scraped() {
+    let mut servers = Servers::at(Ipv6Addr::LOCALHOST.into(), &rendered(3), &[]);
+    for id in [1, 2, 3] {
+        servers.start(id);
+    }
+    let in_sync = |reports: &[ServerReport]| {
+        reports.iter().any(|it| it.role == Role::Leader && it.synced == ids(&[1, 2, 3]))
+    };
+    servers.reports(&[1, 2, 3], in_sync);
+}
+
+#[test]
+fn observer_is_not_reported_as_a_voter() {
+    let observer =
+        [("x-2.x-peers.ns.svc:2888:3888:participant", "x-2.x-peers.ns.svc:2888:3888:observer")];
+    let mut servers = Servers::new(&rendered(3), &observer);
+    for id in [1, 2, 3] {
+        servers.start(id);
+    }
+    let all = servers.reports(&[1, 2, 3], |reports| reports.iter().all(|it| it.serving));
+    assert_eq!(all[2].role, Role::Observer);
+    let leader = all.iter().find(|it| it.role == Role::Leader).unwrap();
+    assert_eq!((&leader.voters, &leader.synced), (&ids(&[1, 2]), &ids(&[1, 2])));
+}
+
+/// Bootstraps an ensemble of three servers, and returns its ensemble id.
+fn formed(servers: &mut Servers) -> String {
+    for id in [1, 2, 3] {
+        servers.start(id);
+    }
+    let named = |reports: &[ServerReport]| reports.iter().all(|it| it.ensemble_id.is_some());
+    let reports = servers.reports(&[1, 2, 3], named);
+    let id = reports[0].ensemble_id.clone().unwrap();
+    assert!(reports.iter().all(|it| it.ensemble_id.as_ref() == Some(&id)), "{reports:?}");
+    id
+}
+
+/// Copies a directory. A moved directory would still be in use, because threads of a killed server
+/// keep running in this process.
+fn copy_all(from: &Path, to: &Path) {
+    std::fs::create_dir_all(to).unwrap();
+    for entry in std::fs::read_dir(from).unwrap() {
+        let path = entry.unwrap().path();
+        let target = to.join(path.file_name().unwrap());
+        match path.is_dir() {
+            true => copy_all(&path, &target),
+            false => drop(std::fs::copy(&path, &target).unwrap()),
+        }
+    }
+}
+
+#[test]
+fn server_on_a_foreign_volume_reports_it_and_does_not_join() {
+    let (mut first, mut second) =
+        (Servers::new(&rendered(3), &[]), Servers::new(&rendered(3), &[]));
+    let (own, other) = (formed(&mut first), formed(&mut second));
+    assert_ne!(own, other);
+
+    first.kill(3);
+    second.kill(3);
+    let (volume, foreign_volume) =
+        (first.local(3).directory.join("data"), second.local(3).directory.join("data"));
+    std::fs::remove_dir_all(&volume).unwrap();
+    copy_all(&foreign_volume, &volume);
+    // Otherwise the server would connect to its own ensemble and never contact the first one.
+    std::fs::remove_file(volume.join("version-2/zab-members")).unwrap();
+    first.start(3);
+
+    let all_serve = |reports: &[ServerReport]| reports.iter().all(|it| it.serving);
+    first.reports(&[1, 2], all_serve);
+    // This is long enough for the server to join, if the leader allowed it.
+    std::thread::sleep(Duration::from_secs(2));
+    let reports = first.reports(&[1, 2, 3], |reports| {
+        reports[2].ensemble_id.is_some() && reports[..2].iter().all(|it| it.serving)
+    });
+    assert_eq!(reports[2].ensemble_id, Some(other));
+    assert!(!reports[2].serving, "{reports:?}");
+    let leader = reports.iter().find(|it| it.role == Role::Leader).unwrap();
+    assert_eq!((&leader.synced, leader.ensemble_id.as_ref()), (&ids(&[1, 2]), Some(&own)));
+}
+
+/// Runs the operator's steps for a change of `spec.replicas` against real servers.
+#[test]
+fn ensemble_scales_from_one_voter_to_three_and_back() {
+    let rendered = rendered(3);
+    let mut servers = Servers::new(&rendered, &[]);
+    let dynamic_config = |members: usize, configuration| {
+        let mut table = MemberTable { configuration, ..MemberTable::new(&rendered.ensemble) };
+        table.members.truncate(members);
+        let map = config_map::members(&rendered.desired, &table).value;
+        map["data"][DYNAMIC_CFG_KEY].as_str().unwrap().to_owned()
+    };
+    let reconfigure = |servers: &Servers, from: i64, voters: usize| {
+        let voters = rendered.ensemble.members.iter().take(voters);
+        let lines = voters.map(|it| config_map::voter(&rendered.desired, it));
+        let change = Reconfiguration {
+            leader: any_leader(),
+            version: from,
+            members: lines.map(|it| servers.localized(&it).trim().to_owned()).collect(),
+            summary: String::new(),
+        };
+        let leader = SocketAddr::new(servers.host, servers.local(1).client);
+        block_on(async {
+            members::reconfigure(leader, &credentials(), &change).await?;
+            members::write(leader, &credentials()).await
+        })
+    };
+    servers.write_dynamic_config(&dynamic_config(1, None));
+    servers.start(1);
+    let alone = servers.reports(&[1], |all| all[0].serving);
+    let version = alone[0].configuration;
+    assert!(version > 0, "{alone:?}");
+
+    servers.is_bootstrapping = false;
+    servers.write_dynamic_config(&dynamic_config(
+        3,
+        Some(Configuration { version, voters: ids(&[1]) }),
+    ));
+    servers.start(2);
+    servers.start(3);
+    let joined = servers.reports(&[1, 2, 3], |all| all.iter().all(|it| it.serving));
+    assert_eq!(joined[0].voters, ids(&[1]), "joining servers must not vote");
+    assert!(joined.iter().all(|it| it.leader == Some(ServerId(1))), "{joined:?}");
+
+    reconfigure(&servers, version, 3).unwrap();
+    assert!(
+        reconfigure(&servers, version, 1).is_err(),
+        "a change of an outdated configuration must fail"
+    );
+    let three = servers.reports(&[1], |all| all[0].synced == ids(&[1, 2, 3]));
+    assert!(three[0].configuration > version);
+
+    reconfigure(&servers, three[0].configuration, 1).unwrap();
+    let is_known = |all: &[ServerReport]| {
+        all.iter().all(|it| it.configuration > three[0].configuration && it.serving)
+    };
+    let one = servers.reports(&[1, 2, 3], is_known);
+    assert_eq!(one[0].voters, ids(&[1]));
+    assert_eq!(one[0].epoch, alone[0].epoch, "scaling must cause no election");
+    servers.kill(2);
+    servers.kill(3);
+    let leader = SocketAddr::new(servers.host, servers.local(1).client);
+    block_on(members::write(leader, &credentials())).unwrap();
+}
+
+/// Runs the operator's step for a leader outside the preferred zones.
+#[test]
+fn leadership_transfers_to_the_named_voter() {
+    let mut servers = Servers::new(&rendered(3), &[]);
+    for id in [1, 2, 3] {
+        servers.start(id);
+    }
+    let is_in_sync = |report: &ServerReport| report.synced == ids(&[1, 2, 3]);
+    let reports = servers.reports(&[1, 2, 3], |all| all.iter().any(is_in_sync));
+    let leader = reports.into_iter().find(is_in_sync).unwrap();
+    let next = ServerId(if leader.id == ServerId(1) { 2 } else { 1 });
+    let transfer = LeaderTransfer {
+        cause: "as the test requests",
+        leader: any_leader(),
+        version: leader.configuration,
+        next,
+        pod: String::new(),
+    };
+    let address = SocketAddr::new(servers.host, servers.local(leader.id.0).client);
+    block_on(members::transfer_leadership(address, &credentials(), &transfer)).unwrap();
+    let reports = servers.reports(&[1, 2, 3], |all| {
+        all.iter().all(|it| it.serving && it.leader == Some(next) && it.epoch > leader.epoch)
+    });
+    assert!(reports.iter().all(|it| it.configuration > leader.configuration), "{reports:?}");
+}
+
+/// Runs the operator's steps for a pool: an observer is added to the configuration before it
+/// starts, and removed after it has stopped.
+#[test]
+fn observer_joins_and_leaves_a_single_voter_ensemble() {
+    let rendered = rendered(3);
+    let mut servers = Servers::new(&rendered, &[]);
+    let mut table = MemberTable::new(&rendered.ensemble);
+    let member = table.members.pop().unwrap();
+    table.members.truncate(1);
+    let dynamic_config = |table: &MemberTable| {
+        let map = config_map::members(&rendered.desired, table).value;
+        map["data"][DYNAMIC_CFG_KEY].as_str().unwrap().to_owned()
+    };
+    servers.write_dynamic_config(&dynamic_config(&table));
+    servers.start(1);
+    let version = servers.reports(&[1], |all| all[0].serving)[0].configuration;
+    let leader = SocketAddr::new(servers.host, servers.local(1).client);
+    let change = |version, joining: Vec<String>, leaving| ObserverChange {
+        leader: any_leader(),
+        version,
+        joining,
+        leaving,
+        summary: String::new(),
+    };
+    let line = servers.localized(&config_map::observer(&rendered.desired, &member));
+    let joins = change(version, vec![line.trim().to_owned()], ids(&[]));
+    block_on(members::change_observers(leader, &credentials(), &joins)).unwrap();
+
+    table.configuration = Some(Configuration { version, voters: ids(&[1]) });
+    table.observers = vec![Observer { member, pool: "reads".to_owned() }];
+    servers.is_bootstrapping = false;
+    servers.write_dynamic_config(&dynamic_config(&table));
+    servers.start(3);
+    let both = servers.reports(&[1, 3], |all| all.iter().all(|it| it.serving));
+    assert_eq!((both[1].role, &both[0].voters), (Role::Observer, &ids(&[1])));
+    assert!(both[1].configuration > version, "{both:?}");
+    // Writes work through the observer too: opening a session is a transaction.
+    block_on(members::write(
+        SocketAddr::new(servers.host, servers.local(3).client),
+        &credentials(),
+    ))
+    .unwrap();
+
+    servers.kill(3);
+    let leaves = change(both[0].configuration, Vec::new(), ids(&[3]));
+    block_on(members::change_observers(leader, &credentials(), &leaves)).unwrap();
+    let one = servers.reports(&[1], |all| all[0].configuration > both[0].configuration);
+    assert_eq!((&one[0].voters, one[0].epoch), (&ids(&[1]), both[0].epoch));
+}
+
+#[test]
+fn server_holds_when_misplaced_or_fenced_and_resyncs_on_directive() {
+    let rendered = rendered(3);
+    let mut servers = Servers::new(&rendered, &[]);
+    [1, 2].into_iter().for_each(|id| servers.start(id));
+    let first = servers.reports(&[1, 2], |reports| reports.iter().all(|it| it.serving)).remove(0);
+    let volume = servers.local(3).directory.join("data");
+    std::fs::create_dir(volume.join("version-2")).unwrap();
+    for file in ["myid", "version-2/zab-incarnation", "version-2/currentEpoch"] {
+        std::fs::copy(servers.local(1).directory.join("data").join(file), volume.join(file))
+            .unwrap();
+    }
+    let start = |servers: &mut Servers, fenced: Option<u8>, resync: Option<u8>| {
+        let directives = StartupDirectives {
+            fence: fenced.map(ServerId).map(Fence::confirmed),
+            resync: resync.map(ServerId),
+        };
+        let table = MemberTable { directives, ..MemberTable::new(&rendered.ensemble) };
+        let map = config_map::members(&rendered.desired, &table);
+        servers.write_dynamic_config(map.value["data"][DYNAMIC_CFG_KEY].as_str().unwrap());
+        servers.start(3);
+        servers.reports(&[3], |reports| reports[0].serving || reports[0].hold.is_some()).remove(0)
+    };
+    let misplaced = HoldReason::Misplaced(ServerId(1));
+    for (is_bootstrapping, fenced, resync, hold) in [
+        (true, None, Some(3), misplaced),
+        (false, None, None, misplaced),
+        (false, Some(2), Some(2), misplaced),
+        (false, Some(3), Some(3), HoldReason::Fenced),
+    ] {
+        servers.is_bootstrapping = is_bootstrapping;
+        assert_eq!(start(&mut servers, fenced, resync).hold, Some(hold));
+        servers.kill(3);
+        assert_eq!(std::fs::read_dir(volume.join("version-2")).unwrap().count(), 2);
+    }
+    let resync = start(&mut servers, None, Some(3));
+    assert!(
+        resync.serving && resync.incarnation.is_some() && resync.incarnation != first.incarnation
+    );
+    assert!(volume.join("version-2.of-server-1.1/currentEpoch").exists());
+    assert_eq!(std::fs::read_to_string(volume.join("myid")).unwrap(), "3");
+}
+
+fn credentials() -> Credentials {
+    Credentials::new(LOGIN)
+}
+
+/// Returns a leader for a step whose address the test supplies.
+fn any_leader() -> Leader {
+    Leader { pod: String::new(), ip: String::new(), client_tls: ClientTlsMode::Disabled }
+}

@@ -1,0 +1,233 @@
+//! Runs complete reconciles, from the first read to the last write, against a minimal in-memory API
+//! server.
+
+mod fake_api_server;
+
+mod ensemble_fixture;
+mod users_fixture;
+
+mod backups;
+mod users;
+
+use std::time::Duration;
+
+use kube::Client;
+use planner::crd::ZabCluster;
+use serde_json::{Value, json};
+use zab_operator::lease::Guard;
+use zab_operator::password;
+use zab_operator::reconcile::{note_result, report_unreadable};
+
+use ensemble_fixture::{RESOURCE, condition, operator, reconcile, reconcile_once, setup};
+use fake_api_server::{FakeApiServer, NAMESPACE};
+
+/// The number of reconciles within which the operator must reach steady state.
+const RECONCILES_MAX: usize = 200;
+
+/// A condition that another controller added must not count as a change either.
+#[tokio::test]
+async fn steady_state_makes_no_api_requests() {
+    let (api_server, client, guard) = setup(json!({ "replicas": 3 })).await;
+    let mut resource = api_server.get(RESOURCE);
+    resource["status"] = json!({ "readyReplicas": 0, "bootstrapped": false, "conditions": [{
+        "type": "Mine", "status": "True", "reason": "Because", "message": "",
+        "lastTransitionTime": "2026-01-01T00:00:00Z",
+    }]});
+    api_server.create(RESOURCE, resource);
+    let mut operator = operator(&client, &guard);
+    let mut requests = api_server.requests();
+    for _ in 0..RECONCILES_MAX {
+        reconcile_once(&mut operator, &api_server).await;
+        requests = api_server.requests_except_polls();
+        if requests.is_empty() {
+            break;
+        }
+    }
+    assert_eq!(requests, Vec::<String>::new(), "the last reconcile still made requests");
+    assert_eq!(condition(&api_server, "Ready")["status"], "True", "{}", api_server.get(RESOURCE));
+    assert_eq!(condition(&api_server, "Mine")["status"], "True");
+    for _ in 0..20 {
+        reconcile_once(&mut operator, &api_server).await;
+    }
+    assert_eq!(api_server.requests_except_polls(), Vec::<String>::new());
+    // After a watch reports a change, the operator reads again but writes nothing.
+    operator.cache.invalidate(&(NAMESPACE.to_owned(), "x".to_owned()));
+    reconcile_once(&mut operator, &api_server).await;
+    let requests = api_server.requests();
+    assert!(
+        !requests.is_empty() && requests.iter().all(|it| it.starts_with("GET ")),
+        "{requests:?}"
+    );
+}
+
+#[tokio::test]
+async fn password_change_in_steady_state_updates_the_digest_without_a_watch() {
+    const SECRET: &str = "/api/v1/namespaces/ns/secrets/x-super";
+    let (api_server, client, guard) = setup(json!({ "replicas": 3 })).await;
+    let mut operator = operator(&client, &guard);
+    for _ in 0..10 {
+        reconcile_once(&mut operator, &api_server).await;
+    }
+    let mut secret = api_server.get(SECRET);
+    secret["stringData"] = json!({ "password": "changed" });
+    api_server.create(SECRET, secret);
+    let stored = || password::digests(&api_server.get(SECRET)).stored;
+    let watched: ZabCluster = serde_json::from_value(api_server.get(RESOURCE)).unwrap();
+    reconcile(&operator, &watched).await.unwrap();
+    assert_ne!(
+        stored(),
+        Some(password::digest("changed")),
+        "the Secret was read before its check was due"
+    );
+    reconcile_once(&mut operator, &api_server).await;
+    assert_eq!(stored(), Some(password::digest("changed")));
+}
+
+/// Runs a new operator until its first write, or for five reconciles if it writes nothing.
+async fn run_until_first_write(client: &Client, guard: &Guard, api_server: &FakeApiServer) {
+    let mut operator = operator(client, guard);
+    let mut writes = api_server.writes();
+    for _ in 0..5 {
+        tokio::select! {
+            biased;
+            _ = writes.changed() => return,
+            () = reconcile_once(&mut operator, api_server) => {}
+        }
+    }
+}
+
+/// The operator crashes after every write, including event writes, and loses its memory. The
+/// ensemble must still bootstrap, and every status change must have its event.
+#[tokio::test]
+async fn operator_that_crashes_after_every_write_converges_and_records_all_events() {
+    let (api_server, client, guard) = setup(json!({ "replicas": 3 })).await;
+    let mut restarts = 0;
+    while condition(&api_server, "Ready")["status"] != "True" {
+        run_until_first_write(&client, &guard, &api_server).await;
+        restarts += 1;
+        assert!(restarts < RECONCILES_MAX, "{}", api_server.get(RESOURCE));
+    }
+    let reasons = api_server.event_reasons();
+    for reason in ["EnsembleFounding", "EnsembleFormed", "LeaderElected", "ReadyTrue"] {
+        assert!(reasons.iter().any(|it| it == reason), "{reason} is missing: {reasons:?}");
+    }
+}
+
+#[tokio::test]
+async fn repeated_transition_gets_an_event_each_time() {
+    let (api_server, client, guard) = setup(json!({ "replicas": 3 })).await;
+    let mut operator = operator(&client, &guard);
+    for (paused, ready) in [(false, "True"), (true, "False")].repeat(2) {
+        let mut resource = api_server.get(RESOURCE);
+        resource["spec"]["maintenance"] = json!({ "paused": paused });
+        api_server.create(RESOURCE, resource);
+        for _ in 0..20 {
+            reconcile_once(&mut operator, &api_server).await;
+        }
+        assert_eq!(condition(&api_server, "Ready")["status"], ready);
+    }
+    let reasons = api_server.event_reasons();
+    assert_eq!(reasons.iter().filter(|it| *it == "ReadyTrue").count(), 2, "{reasons:?}");
+}
+
+#[tokio::test]
+async fn unreadable_resource_gets_a_condition_and_an_event() {
+    let (api_server, client, guard) = setup(json!({ "replicas": "three" })).await;
+    let operator = operator(&client, &guard);
+    let key = (NAMESPACE.to_owned(), "x".to_owned());
+    let error = serde_json::from_value::<ZabCluster>(api_server.get(RESOURCE)).unwrap_err();
+    for _ in 0..2 {
+        report_unreadable(&operator, &key, &error.to_string()).await.unwrap();
+    }
+    let (ready, stalled) = (condition(&api_server, "Ready"), condition(&api_server, "Stalled"));
+    assert_eq!((&ready["status"], &stalled["status"]), (&json!("False"), &json!("True")));
+    assert_eq!(ready["reason"], "Unreadable");
+    let message = ready["message"].as_str().unwrap();
+    assert!(message.contains("three"), "{message}");
+    assert_eq!(api_server.event_reasons(), ["Unreadable"]);
+    let writes = api_server.requests().into_iter().filter(|it| !it.starts_with("GET "));
+    assert_eq!(writes.count(), 2, "the event and the status must be written only once");
+}
+
+#[tokio::test]
+async fn reconciles_that_fail_before_planning_set_stalled_until_one_succeeds() {
+    let (api_server, client, guard) = setup(json!({ "replicas": 3 })).await;
+    let mut operator = operator(&client, &guard);
+    let mut stalled = Vec::new();
+    api_server.forbid(Some(format!("GET {RESOURCE}")));
+    for _ in 0..3 {
+        operator.start -= Duration::from_secs(40);
+        let watched: ZabCluster = serde_json::from_value(api_server.get(RESOURCE)).unwrap();
+        let result = reconcile(&operator, &watched).await;
+        note_result(&operator, &watched, &result).await;
+        stalled.push(condition(&api_server, "Stalled")["reason"].clone());
+    }
+    assert_eq!(stalled, [Value::Null, Value::Null, json!("ReconcileFailed")]);
+    assert_eq!(api_server.event_reasons(), ["ReconcileFailed"]);
+    let series = "zab_operator_cluster_stalled{name=\"x\",namespace=\"ns\"}";
+    assert!(operator.metrics.render().unwrap().contains(&format!("{series} 1")));
+    api_server.forbid(None);
+    reconcile_once(&mut operator, &api_server).await;
+    assert_eq!(condition(&api_server, "Stalled")["status"], "False");
+    assert!(operator.metrics.render().unwrap().contains(&format!("{series} 0")));
+}
+
+#[tokio::test]
+async fn hung_ensemble_does_not_delay_another() {
+    const HANGING: &str = "/apis/zab.dev/v1/namespaces/ns/zabclusters/y";
+    let (api_server, client, guard) = setup(json!({ "replicas": 3 })).await;
+    api_server.create(HANGING, api_server.get(RESOURCE));
+    api_server.hang("/y");
+    let hanging: ZabCluster = serde_json::from_value(api_server.get(HANGING)).unwrap();
+    let mut operator = operator(&client, &guard);
+    for _ in 0..RECONCILES_MAX {
+        operator.start -= Duration::from_secs(10);
+        let watched: ZabCluster = serde_json::from_value(api_server.get(RESOURCE)).unwrap();
+        tokio::select! {
+            biased;
+            _ = reconcile(&operator, &hanging) => panic!("the reconcile of the hung ensemble finished"),
+            _ = reconcile(&operator, &watched) => {}
+        }
+        if condition(&api_server, "Ready")["status"] == "True" {
+            return;
+        }
+    }
+    panic!("the healthy ensemble did not become ready: {}", api_server.get(RESOURCE));
+}
+
+#[tokio::test]
+async fn connection_secret_is_written_unless_its_name_is_taken() {
+    const SECRET: &str = "/api/v1/namespaces/ns/secrets/x-connection";
+    for is_taken in [false, true] {
+        let (api_server, client, guard) = setup(json!({ "replicas": 3 })).await;
+        if is_taken {
+            api_server.create(SECRET, json!({ "stringData": { "mine": "1" } }));
+        }
+        let mut operator = operator(&client, &guard);
+        for _ in 0..20 {
+            reconcile_once(&mut operator, &api_server).await;
+        }
+        assert_eq!(condition(&api_server, "Ready")["status"], "True");
+        let binding = api_server.get(RESOURCE)["status"]["binding"]["name"].clone();
+        assert_eq!(binding.as_str(), (!is_taken).then_some("x-connection"));
+        let data = api_server.get(SECRET)["data"].clone();
+        assert_eq!((data["host"].is_null(), data["password"].is_null()), (is_taken, true));
+        let is_reported = api_server.event_reasons().contains(&"ConnectionSecretFailed".to_owned());
+        assert_eq!(is_reported, is_taken);
+    }
+}
+
+#[tokio::test]
+async fn unreadable_connection_secret_is_reported_and_keeps_the_steady_state() {
+    let (api_server, client, guard) = setup(json!({ "replicas": 3 })).await;
+    api_server.forbid(Some("GET /api/v1/namespaces/ns/secrets/x-connection".to_owned()));
+    let mut operator = operator(&client, &guard);
+    for _ in 0..RECONCILES_MAX {
+        reconcile_once(&mut operator, &api_server).await;
+        if api_server.requests_except_polls().is_empty() {
+            assert!(api_server.event_reasons().contains(&"ConnectionSecretFailed".to_owned()));
+            return;
+        }
+    }
+    panic!("every reconcile made requests");
+}

@@ -1,0 +1,209 @@
+//! A real server with a `ZabCluster` that describes it, for the tests of users.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use client::{Client, Config, Options};
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::DeleteParams;
+use kube::{Api, ResourceExt};
+use planner::crd::{ZabCluster, ZabUser};
+use planner::model::desired::{Desired, Settings};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::sync::oneshot;
+use zab_operator::events::EventRecorder;
+use zab_operator::lease::{Election, Guard};
+use zab_operator::users::reconcile::{Context, reconcile};
+use zab_operator::{password, scrape};
+
+use super::fake_api_server::{FakeApiServer, NAMESPACE};
+
+pub(crate) const CLUSTER: &str = "/apis/zab.dev/v1/namespaces/ns/zabclusters/x";
+pub(crate) const USERS: &str = "/apis/zab.dev/v1/namespaces/ns/zabusers";
+pub(crate) const SECRETS: &str = "/api/v1/namespaces/ns/secrets";
+pub(crate) const POD: &str = "/api/v1/namespaces/ns/pods/x-0";
+
+/// The last byte of the next server's address. The fake API servers use lower ones.
+static NEXT_HOST: AtomicU8 = AtomicU8::new(230);
+
+/// A running server, and an API server with its objects.
+pub(crate) struct Fixture {
+    pub api_server: FakeApiServer,
+    pub client: kube::Client,
+    guard: Guard,
+    ip: Ipv4Addr,
+    running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+    directory: TempDir,
+}
+
+impl Fixture {
+    /// Starts a server with the settings that the operator derives from `spec`.
+    pub(crate) async fn start(spec: Value) -> Self {
+        let (api_server, client) = FakeApiServer::start().await;
+        let election = Election::new(client.clone(), NAMESPACE, "lease", "me".to_owned());
+        let (guard, lease) = election.acquire().await;
+        let renewed = guard.clone();
+        tokio::spawn(async move { election.keep_renewing(&renewed, lease).await });
+        let [.., high, low] = std::process::id().to_be_bytes();
+        let ip = Ipv4Addr::new(127, high.max(1), low, NEXT_HOST.fetch_add(1, Ordering::Relaxed));
+        let leader = json!({ "leader": "x-0", "leaderId": 1, "epoch": 1 });
+        let status = json!({ "operator": "ns/lease", "bootstrapped": true, "membership": leader });
+        let cluster = json!({
+            "apiVersion": "zab.dev/v1", "kind": "ZabCluster", "spec": spec, "status": status,
+        });
+        api_server.create(CLUSTER, cluster);
+        let labels = json!({ "zab.dev/ensemble": "x" });
+        api_server
+            .create(POD, json!({ "metadata": { "labels": labels }, "status": { "podIP": ip } }));
+        let secret =
+            json!({ "metadata": { "labels": labels }, "stringData": { "password": "secret" } });
+        api_server.create(&format!("{SECRETS}/x-super"), secret);
+        let directory = tempfile::tempdir().unwrap();
+        let mut fixture = Self { api_server, client, guard, ip, running: None, directory };
+        fixture.start_server();
+        for _ in 0..1200 {
+            if scrape::get((ip, 7000).into(), "/readyz").await.is_ok() {
+                return fixture;
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        panic!("the server did not become ready");
+    }
+
+    fn start_server(&mut self) {
+        let settings =
+            Settings { server_image_repository: "zab".to_owned(), server_version: "1".to_owned() };
+        let derived = Desired::read(&self.cluster(), &settings).servers.config;
+        let mut lines = vec![format!(
+            "dataDir={}\nclientPort=2181\nclientPortAddress={ip}\nadmin.enableServer=false\n\
+             metricsProvider.httpHost={ip}\nmetricsProvider.httpPort=7000\n\
+             DigestAuthenticationProvider.superDigest={}",
+            self.directory.path().join("data").display(),
+            password::digest("secret"),
+            ip = self.ip,
+        )];
+        lines.extend(derived.iter().map(|(key, value)| format!("{key}={value}")));
+        let file = self.directory.path().join("zoo.cfg");
+        std::fs::write(&file, lines.join("\n")).unwrap();
+        let config = zab_server::config::Config::load(&file, &BTreeMap::new()).unwrap();
+        let (stop, stopped) = oneshot::channel();
+        let thread = std::thread::spawn(move || {
+            let runtime =
+                tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+            tokio::task::LocalSet::new().block_on(&runtime, async {
+                tokio::select! {
+                    ended = zab_server::server::run(config, BTreeMap::new()) => ended.unwrap(),
+                    _ = stopped => {}
+                }
+            });
+        });
+        self.running = Some((stop, thread));
+    }
+
+    pub(crate) fn cluster(&self) -> ZabCluster {
+        serde_json::from_value(self.api_server.get(CLUSTER)).unwrap()
+    }
+
+    /// Returns the context of a newly started operator.
+    pub(crate) fn operator(&self) -> Context {
+        let recorder = EventRecorder { client: self.client.clone(), identity: "me".to_owned() };
+        Context::new("ns/lease".to_owned(), self.guard.clone(), recorder)
+    }
+
+    /// Runs one reconcile of a newly started operator.
+    pub(crate) async fn reconcile(&self) {
+        reconcile(&self.operator(), &self.cluster()).await;
+    }
+
+    /// Changes a stored object.
+    pub(crate) fn edit(&self, path: &str, change: impl FnOnce(&mut Value)) {
+        let mut object = self.api_server.get(path);
+        change(&mut object);
+        self.api_server.create(path, object);
+    }
+
+    /// Creates or changes a `ZabUser`, and reconciles.
+    pub(crate) async fn apply_user(&self, name: &str, mut spec: Value) {
+        spec["cluster"] = json!("x");
+        self.edit(&format!("{USERS}/{name}"), |user| {
+            (user["apiVersion"], user["kind"]) = (json!("zab.dev/v1"), json!("ZabUser"));
+            user["spec"] = spec;
+        });
+        self.reconcile().await;
+    }
+
+    /// Deletes a `ZabUser` and, as the garbage collector does, its Secret.
+    pub(crate) async fn delete_user(&self, name: &str) {
+        let users: Api<ZabUser> = Api::namespaced(self.client.clone(), NAMESPACE);
+        let uid = users.get(name).await.unwrap().uid().unwrap();
+        users.delete(name, &DeleteParams::default()).await.unwrap();
+        let name = format!("{name}-credentials");
+        let secret = self.api_server.get(&format!("{SECRETS}/{name}"));
+        assert_eq!(secret["metadata"]["ownerReferences"][0]["uid"], uid);
+        let secrets: Api<Secret> = Api::namespaced(self.client.clone(), NAMESPACE);
+        secrets.delete(&name, &DeleteParams::default()).await.unwrap();
+    }
+
+    /// Replaces the `ZabCluster` by one with another UID, and keeps the server's data.
+    pub(crate) async fn recreate_cluster(&self) {
+        let cluster = self.api_server.get(CLUSTER);
+        let clusters: Api<ZabCluster> = Api::namespaced(self.client.clone(), NAMESPACE);
+        clusters.delete("x", &DeleteParams::default()).await.unwrap();
+        self.api_server.create(CLUSTER, cluster);
+    }
+
+    /// Returns the reason of a user's Ready condition.
+    pub(crate) fn reason(&self, name: &str) -> Value {
+        self.api_server.get(&format!("{USERS}/{name}"))["status"]["conditions"][0]["reason"].clone()
+    }
+
+    /// Returns the value of `key` in the Secret `name`, if both exist.
+    pub(crate) fn entry(&self, name: &str, key: &str) -> Option<String> {
+        let secret: Secret =
+            serde_json::from_value(self.api_server.get(&format!("{SECRETS}/{name}"))).ok()?;
+        Some(String::from_utf8(secret.data?.remove(key)?.0).unwrap())
+    }
+
+    pub(crate) fn password(&self, user: &str) -> String {
+        self.entry(&format!("{user}-credentials"), "password").unwrap()
+    }
+
+    pub(crate) async fn connect(&self, options: Options) -> client::Result<Client> {
+        let config = Config::new(&format!("{}:2181", self.ip));
+        Ok(Client::connect_with(config, options).await?.0)
+    }
+
+    /// Whether the server accepts this password by SASL.
+    pub(crate) async fn accepts(&self, user: &str, password: &str) -> bool {
+        match self.connect(Options::new().sasl_digest(user, password)).await {
+            Ok(_) => true,
+            Err(client::Error::Zookeeper(_)) => false,
+            Err(error) => panic!("{error}"),
+        }
+    }
+
+    /// Opens a session with the password in a user's Secret.
+    pub(crate) async fn login(&self, user: &str) -> Client {
+        self.connect(Options::new().sasl_digest(user, &self.password(user))).await.unwrap()
+    }
+
+    pub(crate) async fn superuser(&self) -> Client {
+        let client = self.connect(Options::new()).await.unwrap();
+        client.add_auth("digest", b"super:secret").await.unwrap();
+        client
+    }
+}
+
+impl Drop for Fixture {
+    fn drop(&mut self) {
+        if let Some((stop, thread)) = self.running.take() {
+            // Both fail only if the server has panicked, which has printed its reason.
+            let _ = stop.send(());
+            let _ = thread.join();
+        }
+    }
+}

@@ -1,0 +1,318 @@
+//! Tests the operator's requests against an API server that rejects them, hangs or responds late.
+
+use std::net::Ipv4Addr;
+use std::process::{Command, Stdio};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use k8s_openapi::api::policy::v1::Eviction;
+use k8s_openapi::apimachinery::pkg::version::Info;
+use kube::{Client, Config};
+use planner::model::quorum::ServerId;
+use planner::observed::inventory::{Kind, ObjectKey};
+use planner::outcome::{FailureKind, Outcome};
+use planner::plan::step::{Restart, Step};
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+use zab_operator::api_server;
+use zab_operator::collect::collect;
+use zab_operator::execute::{Writer, execute};
+use zab_operator::lease::{Election, Guard};
+use zab_operator::metrics::Metrics;
+
+/// A fake API server that logs all requests, and applies `behavior` to those whose path contains
+/// `pattern`. Its Lease can always be acquired.
+#[derive(Clone)]
+struct Fake {
+    pattern: &'static str,
+    behavior: Behavior,
+    url: String,
+    requests: Arc<Mutex<Vec<String>>>,
+    /// The bodies of the requests that [`Behavior::AcceptAfter`] accepts.
+    bodies: Arc<Mutex<Vec<Value>>>,
+}
+
+#[derive(Clone, Copy)]
+enum Behavior {
+    /// Reject with 429 and `Retry-After: 0`.
+    TooMany,
+    /// Never respond.
+    Hang,
+    /// Accept after this time.
+    AcceptAfter(Duration),
+}
+
+impl Fake {
+    async fn start(pattern: &'static str, behavior: Behavior) -> (Self, Client) {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let fake = Self {
+            pattern,
+            behavior,
+            url: url.clone(),
+            requests: Arc::default(),
+            bodies: Arc::default(),
+        };
+        let router = Router::new().fallback(respond).with_state(fake.clone());
+        tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
+        let client = api_server::client(Config::new(url.parse().unwrap())).unwrap();
+        (fake, client)
+    }
+
+    fn seen(&self, pattern: &str) -> usize {
+        self.requests.lock().unwrap().iter().filter(|path| path.contains(pattern)).count()
+    }
+}
+
+async fn respond(State(fake): State<Fake>, request: Request) -> Response {
+    let (path, method) = (request.uri().path().to_owned(), request.method().to_string());
+    fake.requests.lock().unwrap().push(format!("{method} {path}"));
+    if path.contains(fake.pattern) {
+        return match fake.behavior {
+            Behavior::TooMany => {
+                status(StatusCode::TOO_MANY_REQUESTS, "disruption budget exhausted")
+            }
+            Behavior::Hang => std::future::pending().await,
+            Behavior::AcceptAfter(delay) => {
+                let body = to_bytes(request.into_body(), 1 << 20).await.unwrap();
+                fake.bodies.lock().unwrap().push(serde_json::from_slice(&body).unwrap());
+                tokio::time::sleep(delay).await;
+                Response::new(Body::from(r#"{"kind": "Status", "status": "Success"}"#))
+            }
+        };
+    }
+    if path == "/version" {
+        let version = serde_json::to_string(&Info::default()).unwrap();
+        return Response::new(Body::from(version));
+    }
+    if method != "GET" && path.contains("leases") {
+        let body = to_bytes(request.into_body(), 1 << 20).await.unwrap();
+        let mut lease: Value = serde_json::from_slice(&body).unwrap();
+        lease["metadata"]["resourceVersion"] = json!("1");
+        return Response::new(Body::from(lease.to_string()));
+    }
+    status(StatusCode::NOT_FOUND, "not found")
+}
+
+fn status(code: StatusCode, message: &str) -> Response {
+    let reason = if code == StatusCode::NOT_FOUND { "NotFound" } else { "TooManyRequests" };
+    let body = json!({
+        "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
+        "code": code.as_u16(), "message": message, "reason": reason,
+    });
+    let mut response = Response::new(Body::from(body.to_string()));
+    *response.status_mut() = code;
+    response.headers_mut().insert("retry-after", "0".parse().unwrap());
+    response
+}
+
+/// Acquires the Lease and keeps renewing it.
+async fn guard(client: &Client) -> Guard {
+    let election = Election::new(client.clone(), "ns", "lease", "me".to_owned());
+    let (guard, lease) = election.acquire().await;
+    let renewed = guard.clone();
+    tokio::spawn(async move { election.keep_renewing(&renewed, lease).await });
+    guard
+}
+
+/// Executes steps that were planned from observations of this `age`.
+async fn execute_with_age(
+    client: &Client,
+    guard: &Guard,
+    age: Duration,
+    steps: Vec<Step>,
+) -> Outcome {
+    let observed_at = Instant::now().checked_sub(age).unwrap();
+    let metrics = Metrics::new();
+    execute(
+        &Writer { client, guard, metrics: &metrics, name: "x", namespace: "ns", observed_at },
+        steps,
+    )
+    .await
+}
+
+fn eviction() -> Step {
+    Step::Evict(Restart {
+        server: ServerId(1),
+        pod: "x-a-0".to_owned(),
+        uid: "u".to_owned(),
+        cause: "image 1 → 2".to_owned(),
+    })
+}
+
+#[tokio::test]
+async fn rejected_eviction_is_not_retried() {
+    let (fake, client) = Fake::start("/eviction", Behavior::TooMany).await;
+    let guard = guard(&client).await;
+    let metrics = Metrics::new();
+    let writer = Writer {
+        client: &client,
+        guard: &guard,
+        metrics: &metrics,
+        name: "x",
+        namespace: "ns",
+        observed_at: Instant::now(),
+    };
+    let outcome = execute(&writer, vec![eviction()]).await;
+    let failed = &outcome.failed[0];
+    assert_eq!(
+        (failed.kind, failed.message.as_str()),
+        (FailureKind::Transient, "disruption budget exhausted")
+    );
+    // This is longer than the library would wait before a retry.
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    assert_eq!(fake.seen("/eviction"), 1);
+}
+
+#[tokio::test]
+async fn unanswered_write_times_out_and_counts_as_failed() {
+    let (fake, client) = Fake::start("/eviction", Behavior::Hang).await;
+    let guard = guard(&client).await;
+    let metrics = Metrics::new();
+    let writer = Writer {
+        client: &client,
+        guard: &guard,
+        metrics: &metrics,
+        name: "x",
+        namespace: "ns",
+        observed_at: Instant::now(),
+    };
+    let outcome = execute(&writer, vec![eviction(), eviction()]).await;
+    assert_eq!(outcome.done, vec![]);
+    assert_eq!(outcome.failed[0].kind, FailureKind::Unavailable);
+    assert_eq!(fake.seen("/eviction"), 1);
+}
+
+#[tokio::test]
+async fn eviction_names_the_uid_of_the_pod() {
+    let (fake, client) = Fake::start("/eviction", Behavior::AcceptAfter(Duration::ZERO)).await;
+    let outcome =
+        execute_with_age(&client, &guard(&client).await, Duration::ZERO, vec![eviction()]).await;
+    assert_eq!(outcome.failed, vec![]);
+    assert_eq!(fake.seen("POST /api/v1/namespaces/ns/pods/x-a-0/eviction"), 1);
+    // Kubernetes' own type drops unknown keys, as the API server does.
+    let body: Eviction = serde_json::from_value(fake.bodies.lock().unwrap()[0].clone()).unwrap();
+    assert_eq!(body.metadata.name.as_deref(), Some("x-a-0"));
+    assert_eq!(body.delete_options.unwrap().preconditions.unwrap().uid.as_deref(), Some("u"));
+}
+
+#[tokio::test]
+async fn orphaning_keeps_the_pods_and_names_the_version_of_the_stateful_set() {
+    let (fake, client) = Fake::start("/statefulsets", Behavior::AcceptAfter(Duration::ZERO)).await;
+    let version = json!({ "uid": "u", "resourceVersion": "7" });
+    let key = ObjectKey { kind: Kind::StatefulSet, name: "x-a".to_owned() };
+    let steps = vec![Step::orphan(&key, &json!({ "metadata": version }))];
+    let outcome = execute_with_age(&client, &guard(&client).await, Duration::ZERO, steps).await;
+    assert_eq!(outcome.failed, vec![]);
+    assert_eq!(fake.seen("DELETE /apis/apps/v1/namespaces/ns/statefulsets/x-a"), 1);
+    let body = fake.bodies.lock().unwrap()[0].clone();
+    assert_eq!((&body["propagationPolicy"], &body["preconditions"]), (&json!("Orphan"), &version));
+}
+
+#[tokio::test]
+async fn write_outlasts_the_default_timeout_of_a_dead_webhook() {
+    let (_fake, client) =
+        Fake::start("/eviction", Behavior::AcceptAfter(Duration::from_secs(10))).await;
+    let outcome =
+        execute_with_age(&client, &guard(&client).await, Duration::ZERO, vec![eviction()]).await;
+    assert_eq!(outcome, Outcome { done: vec![eviction()], failed: vec![] });
+}
+
+#[tokio::test]
+async fn write_is_cancelled_when_its_observations_become_too_old() {
+    let (fake, client) =
+        Fake::start("/eviction", Behavior::AcceptAfter(Duration::from_secs(10))).await;
+    let (guard, age) = (guard(&client).await, Duration::from_secs(13));
+    let outcome = execute_with_age(&client, &guard, age, vec![eviction(), eviction()]).await;
+    assert_eq!(outcome.done, vec![]);
+    assert!(outcome.failed[0].message.contains("too old"), "{outcome:?}");
+    assert_eq!(fake.seen("/eviction"), 1);
+}
+
+#[tokio::test]
+async fn write_is_cancelled_when_the_lease_is_lost() {
+    let (fake, client) = Fake::start("/eviction", Behavior::Hang).await;
+    let guard = guard(&client).await;
+    let lose_lease = async {
+        while fake.seen("/eviction") == 0 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        guard.give_up();
+    };
+    let write = execute_with_age(&client, &guard, Duration::ZERO, vec![eviction()]);
+    let (outcome, ()) = tokio::join!(write, lose_lease);
+    assert_eq!(outcome.failed[0].message, "cancelled: the lease was lost");
+}
+
+#[tokio::test]
+async fn unanswered_read_does_not_affect_other_observations() {
+    let (_fake, client) = Fake::start("/persistentvolumeclaims", Behavior::Hang).await;
+    let cluster = serde_json::from_value(json!({
+        "apiVersion": "zab.dev/v1", "kind": "ZabCluster", "spec": {},
+        "metadata": { "name": "x", "namespace": "ns", "uid": "u", "generation": 1 },
+    }))
+    .unwrap();
+    let settings = planner::model::desired::Settings {
+        server_image_repository: "r".to_owned(),
+        server_version: "1".to_owned(),
+    };
+    let desired = planner::model::desired::Desired::read(&cluster, &settings);
+    let inventory = collect(&client, &desired, Default::default()).await;
+    assert!(inventory.voters.volumes.unwrap_err().contains("did not respond"));
+    assert_eq!(inventory.bootstrap, Ok(None));
+}
+
+/// Runs the operator's binary until it lists `ZabCluster`s. Returns that request and the log.
+async fn first_list(arguments: &[&str], variables: &[(&str, &str)]) -> (String, String) {
+    let (fake, _) = Fake::start("/zabclusters", Behavior::Hang).await;
+    let directory = tempfile::tempdir().unwrap();
+    let kubeconfig = directory.path().join("kubeconfig");
+    let config = json!({
+        "current-context": "fake",
+        "clusters": [{ "name": "fake", "cluster": { "server": fake.url } }],
+        "contexts": [{ "name": "fake", "context": { "cluster": "fake" } }],
+    });
+    std::fs::write(&kubeconfig, config.to_string()).unwrap();
+    let mut operator = Command::new(env!("CARGO_BIN_EXE_zab-operator"))
+        .args(["run", "--metrics-address=127.0.0.1:0"])
+        .args(arguments)
+        .env_clear()
+        .env("KUBECONFIG", &kubeconfig)
+        .envs(variables.iter().copied())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let deadline = Instant::now() + Duration::from_secs(60);
+    let mut is_starting = || operator.try_wait().unwrap().is_none() && Instant::now() < deadline;
+    while fake.seen("/zabclusters") == 0 && is_starting() {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    operator.kill().unwrap();
+    let log = String::from_utf8(operator.wait_with_output().unwrap().stderr).unwrap();
+    let requests = fake.requests.lock().unwrap();
+    let list = requests.iter().find(|request| request.contains("/zabclusters"));
+    (list.unwrap_or_else(|| panic!("the operator listed nothing: {log}")).clone(), log)
+}
+
+#[tokio::test]
+async fn watch_namespace_of_the_first_release_limits_what_is_watched() {
+    let team_a = "GET /apis/zab.dev/v1/namespaces/team-a/zabclusters";
+    let (list, log) = first_list(&["--watch-namespace=team-a"], &[]).await;
+    assert_eq!(list, team_a);
+    assert!(log.contains("deprecated"), "{log}");
+
+    let (list, log) = first_list(&[], &[("WATCH_NAMESPACE", "team-a"), ("RUST_LOG", "off")]).await;
+    assert_eq!((list.as_str(), log.as_str()), (team_a, ""));
+
+    let (list, _) = first_list(&[], &[("WATCH_NAMESPACE", "")]).await;
+    assert_eq!(list, "GET /apis/zab.dev/v1/zabclusters");
+
+    let (list, log) = first_list(&["--watch-namespaces=team-a"], &[("WATCH_NAMESPACE", "b")]).await;
+    assert_eq!(list, team_a);
+    assert!(log.contains("is ignored"), "{log}");
+}

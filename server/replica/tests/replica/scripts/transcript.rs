@@ -1,0 +1,89 @@
+//! Describes the roles and peer messages of servers for the transcript.
+
+use replica::{PeerMessage, Report};
+use zab::{Configuration, Configurations, MemberStatus, Membership};
+
+use super::wire;
+
+/// Describes the role of a server.
+pub(crate) fn status_text(status: MemberStatus) -> String {
+    match status {
+        MemberStatus::Looking => "LOOKING".to_owned(),
+        MemberStatus::Leading { epoch } => format!("LEADING epoch={epoch}"),
+        MemberStatus::Following { leader, epoch, membership: Membership::Voter } => {
+            format!("FOLLOWING s{leader} epoch={epoch}")
+        }
+        MemberStatus::Following { leader, epoch, membership: Membership::Observer } => {
+            format!("OBSERVING s{leader} epoch={epoch}")
+        }
+    }
+}
+
+/// Describes a peer message for the transcript. Zab packets and snapshots are omitted.
+pub(crate) fn message_text(message: &PeerMessage) -> Option<String> {
+    Some(match message {
+        PeerMessage::Zab(_)
+        | PeerMessage::Snapshot { .. }
+        | PeerMessage::AckEpoch { .. }
+        | PeerMessage::Passwords(_) => return None,
+        PeerMessage::Request(request, _) => {
+            let session = wire::session(request.session.0);
+            format!("REQUEST {:?} of session {session}", request.op)
+        }
+        PeerMessage::Revalidate { session, .. } => {
+            format!("REVALIDATE session {}", wire::session(session.0))
+        }
+        PeerMessage::Revalidated { session, valid } => {
+            let word = if *valid { "alive" } else { "gone" };
+            format!("REVALIDATE session {}: {word}", wire::session(session.0))
+        }
+        PeerMessage::Sync => "SYNC".to_owned(),
+    })
+}
+
+/// Describes a report of a server.
+pub(crate) fn report_text(report: Report) -> String {
+    match report {
+        Report::StatusChanged(status) => format!("⇨ {}", status_text(status)),
+        Report::SessionExpired { session } => {
+            format!("expires session {}", wire::session(session.0))
+        }
+        Report::ElectionBackoffStarted { for_ms } => format!("backs off for {for_ms} ms"),
+        Report::Failover(event) => format!("{event:?}"),
+        Report::CannotFollowChange { version } => {
+            format!("cannot follow configuration {version}")
+        }
+        Report::DiscardsCommitted { after, .. } => {
+            format!("discards committed transactions after {after}")
+        }
+        Report::ReadOnlyStarted => "⇨ read-only".to_owned(),
+        Report::ReadOnlyEnded => "leaves read-only mode".to_owned(),
+        Report::LocalSessionExpired { session } => {
+            format!("expires local session {}", wire::session(session.0))
+        }
+        Report::QuotaExceeded(text) => format!("warns: {text}"),
+        Report::TreeFull { .. } => "warns: the tree is full".to_owned(),
+        Report::WritesWaitForMemory { .. } => "warns: writes wait for memory".to_owned(),
+        Report::DigestMismatch { zxid } => format!("differs from the leader at {zxid}"),
+        Report::Audit(event) => format!("audits {}", event.line("server").replace('\t', " | ")),
+        Report::SessionPasswords { mode, .. } => {
+            let servers = mode.needed_by().iter().map(|id| format!(" for s{id}"));
+            format!("uses {} passwords{}", mode.name(), servers.collect::<String>())
+        }
+        Report::Synced { id } => format!("finished sync {id}"),
+        Report::HandedOff => "finished the leadership transfer".to_owned(),
+        Report::ConfigurationsChanged { configurations } => {
+            let Configurations { current, next } = &*configurations;
+            let members = |it: &Configuration| {
+                let ids = it.ensemble.members().map(|(id, _)| id.to_string());
+                format!("{} (version {})", ids.collect::<Vec<_>>().join(" "), it.version)
+            };
+            let next = next.as_ref().map(|it| format!("; next {}", members(it)));
+            let next = next.unwrap_or_default();
+            format!("has members {}{next}", members(current))
+        }
+        Report::ReconfigRefused { reason, .. } => {
+            format!("rejects reconfig: {reason}")
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! Tests that watches and events are never refused or lost, and that the shards close a connection
+//! only when they exceed their shared memory budget.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use bytes::BytesMut;
+use jute::request::{AddWatchRequest, ReadRequest, SetWatches, xid};
+use jute::{Encode, ErrorCode, OpCode};
+use replica::shard::{Limits, Micros, Received, SharedUsage};
+use replica::{Changes, Client, ConnectionId, SessionId, Shard, ShardId, ShardOutput};
+use testkit::frames;
+use tree::DataTree;
+use zab::Zxid;
+
+const NOW: Micros = Micros(0);
+
+/// The shards of one server. A client's number is also its connection id and session id.
+struct Fixture {
+    shards: Vec<Shard>,
+    tree: DataTree,
+}
+
+impl Fixture {
+    fn new(count: u16, limits: Limits) -> Self {
+        let (tree, usage) = (DataTree::new(0), SharedUsage::new(count.into()));
+        let start = |id| {
+            let mut shard = Shard::sharing(ShardId(id), limits, None, usage.clone());
+            shard.on_core(NOW, &tree, ShardOutput::Serving { generation: 0 });
+            shard
+        };
+        Self { shards: (0..count).map(start).collect(), tree }
+    }
+
+    fn with_budget(count: u16, connection_bytes: usize) -> Self {
+        Self::new(count, Limits { connection_bytes, ..Limits::default() })
+    }
+
+    fn connect(&mut self, shard: u16, number: u64) -> Client {
+        let client = Client { shard: ShardId(shard), connection: ConnectionId(number) };
+        let shard = &mut self.shards[usize::from(shard)];
+        shard.open(client.connection, IpAddr::V4(Ipv4Addr::LOCALHOST));
+        shard.receive(NOW, &self.tree, client.connection, &mut frames::connect()).unwrap();
+        let (session, password) = (SessionId(number.cast_signed()), [0; 16]);
+        let established = ShardOutput::Established { client, session, timeout_ms: 1000, password };
+        shard.on_core(NOW, &self.tree, established);
+        self.frames(client);
+        client
+    }
+
+    fn request(&mut self, client: Client, op: OpCode, body: &impl Encode) {
+        let (shard, mut bytes) = (&mut self.shards[usize::from(client.shard.0)], BytesMut::new());
+        frames::push_request(1, op, body, &mut bytes);
+        while shard.receive(NOW, &self.tree, client.connection, &mut bytes) == Ok(Received::Partial)
+            || shard.status(client.connection).has_runnable_reads
+        {}
+    }
+
+    /// Returns the xid and the error code of each frame since the last call.
+    fn frames(&mut self, client: Client) -> Vec<(i32, i32)> {
+        let (shard, mut all) = (&mut self.shards[usize::from(client.shard.0)], BytesMut::new());
+        shard.flush(client.connection, frames::socket(&mut all)).unwrap();
+        frames::decode_replies(all).iter().map(|(header, _)| (header.xid, header.err)).collect()
+    }
+
+    /// Sets `count` watches of about 10 kB each, on paths that no other client watches.
+    fn watch(&mut self, client: Client, count: usize) {
+        for number in 0..count {
+            let path = format!("/{}-{number:09800}", client.connection.0);
+            self.request(
+                client,
+                OpCode::Exists,
+                &ReadRequest { path: (&path).into(), watch: true },
+            );
+            let frames = self.frames(client);
+            assert!(frames.iter().all(|frame| *frame == (1, ErrorCode::NoNode.code())));
+        }
+    }
+
+    /// Applies one transaction that changes the root `count` times.
+    fn change_root(&mut self, count: usize) {
+        let zxid = self.tree.last_zxid() + 1;
+        let change = frames::change_root(&mut self.tree, zxid).remove(0);
+        for shard in &mut self.shards {
+            let changes = Changes::take(&mut vec![change.clone(); count]);
+            shard.begin_batch();
+            shard.on_core(NOW, &self.tree, ShardOutput::Applied { zxid: Zxid(zxid), changes });
+            while shard.wants_to_resume() {
+                shard.resume(NOW, &self.tree);
+            }
+        }
+    }
+
+    /// Runs each timer twice. Returns the sessions that were closed since the last call.
+    fn closed(&mut self) -> Vec<i64> {
+        for _ in 0..2 {
+            self.shards.iter_mut().for_each(|shard| shard.on_timer(&self.tree));
+        }
+        let closed = self.shards.iter_mut().flat_map(Shard::take_closed_for_memory);
+        closed.map(|it| it.session.0).collect()
+    }
+}
+
+#[test]
+fn one_connection_may_use_the_budget_of_all_shards() {
+    let mut fixture = Fixture::with_budget(31, 1_000_000);
+    let client = fixture.connect(7, 1);
+    fixture.watch(client, 95);
+    assert_eq!((fixture.closed(), fixture.shards[7].counters().watches), (vec![], 95));
+}
+
+#[test]
+fn connections_borrow_half_of_the_memory_that_the_tree_does_not_use() {
+    let limits = Limits { connection_bytes: 100_000, tree_bytes: 1_000_000, ..Limits::default() };
+    let mut fixture = Fixture::new(1, limits);
+    let client = fixture.connect(0, 1);
+    fixture.watch(client, 55);
+    assert_eq!(fixture.closed(), []);
+    fixture.watch(client, 62);
+    assert_eq!(fixture.closed(), [1]);
+}
+
+#[test]
+fn largest_holder_on_any_shard_is_the_only_one_closed() {
+    let mut fixture = Fixture::with_budget(3, 1_000_000);
+    let [largest, small, growing] =
+        [(2, 1), (0, 2), (1, 3)].map(|(at, id)| fixture.connect(at, id));
+    fixture.watch(largest, 60);
+    fixture.watch(small, 5);
+    assert_eq!(fixture.closed(), []);
+    fixture.watch(growing, 50);
+    assert_eq!(fixture.closed(), [1]);
+    // The watches of the closed connection are still in the table.
+    assert_eq!((fixture.closed(), fixture.shards[2].counters().watches), (vec![], 60));
+}
+
+#[test]
+fn watches_are_bounded_without_the_timer() {
+    let mut fixture = Fixture::with_budget(1, 1_000_000);
+    let client = fixture.connect(0, 1);
+    fixture.watch(client, 300);
+    let counters = fixture.shards[0].counters();
+    assert!((100..120).contains(&counters.watches), "{} watches", counters.watches);
+    assert_eq!(counters.closed_for_memory, 1);
+}
+
+#[test]
+fn partial_request_counts_as_held_memory() {
+    let mut fixture = Fixture::with_budget(1, 1_000_000);
+    let [watcher, uploader] = [1, 2].map(|number| fixture.connect(0, number));
+    fixture.watch(watcher, 40);
+    let mut input = BytesMut::from(&900_000_i32.to_be_bytes()[..]);
+    input.resize(700_000, 0);
+    fixture.shards[0].receive(NOW, &fixture.tree, uploader.connection, &mut input).unwrap();
+    assert_eq!(fixture.closed(), [2]);
+}
+
+#[test]
+fn watches_are_restored_without_events_when_the_budget_is_full() {
+    let mut fixture = Fixture::with_budget(1, 1_000_000);
+    let [largest, returning] = [1, 2].map(|number| fixture.connect(0, number));
+    fixture.watch(largest, 95);
+    let paths: Vec<_> = (0..2000).map(|number| format!("/missing-{number}")).collect();
+    let exist = Some(paths.iter().map(Into::into).collect());
+    let (data, child) = (Some(Vec::new()), Some(vec!["/".into()]));
+    fixture.request(
+        returning,
+        OpCode::SetWatches,
+        &SetWatches { relative_zxid: 0, data, exist, child },
+    );
+    assert_eq!((fixture.frames(returning), fixture.closed()), (vec![(1, 0)], vec![1]));
+    assert_eq!(fixture.shards[0].counters().watches, 95 + 2001);
+}
+
+#[test]
+fn recursive_watches_are_accepted_at_any_depth() {
+    let mut fixture = Fixture::new(1, Limits::default());
+    for number in 1..=12 {
+        let client = fixture.connect(0, number);
+        for path in (1..=600).map(|depth| "/a".repeat(depth)) {
+            fixture.request(
+                client,
+                OpCode::AddWatch,
+                &AddWatchRequest { path: (&path).into(), mode: 1 },
+            );
+        }
+        assert_eq!(fixture.frames(client), [(1, 0); 600]);
+    }
+}
+
+#[test]
+fn paused_watcher_gets_all_events_until_the_budget_is_exceeded() {
+    let mut fixture = Fixture::with_budget(1, 6 << 20);
+    let client = fixture.connect(0, 1);
+    fixture.request(client, OpCode::AddWatch, &AddWatchRequest { path: "/".into(), mode: 1 });
+    fixture.frames(client);
+    (0..150).for_each(|_| fixture.change_root(1000));
+    assert_eq!(fixture.closed(), []);
+    assert!(fixture.frames(client) == vec![(xid::NOTIFICATION, 0); 150_000]);
+    fixture.change_root(250_000);
+    assert_eq!((fixture.closed(), fixture.frames(client)), (vec![1], vec![]));
+}

@@ -1,0 +1,93 @@
+//! Tests that a learner frees a large tree while a snapshot arrives, and gets a tree back.
+
+use replica::{Input, LogTask, Mode, Now, Output, PeerMessage, Rebuild, Replica};
+use tree::{DataTree, SharedTree};
+use zab::{
+    Affiliation, Epoch, LinkId, Membership, Message, Millis, Notification, ServerId, ServerState,
+    Vote, Zxid,
+};
+
+const LEADER: ServerId = ServerId(2);
+const LINK: LinkId = LinkId::DIALED;
+
+struct Learner {
+    replica: Replica,
+    tree: SharedTree,
+}
+
+impl Learner {
+    /// Returns a learner that has received the first part of a snapshot. Its own tree had a
+    /// configuration, which a new tree lacks.
+    fn receiving(tree_bytes_max: usize) -> Self {
+        let members = [(ServerId(1), Membership::Observer), (LEADER, Membership::Voter)];
+        let mut config = crate::common::config(&members, Mode::Ensemble);
+        config.features.tree_bytes_max = Some(tree_bytes_max);
+        config.features.read_only_mode = true;
+        let (replica, tree, _) = crate::common::start(config, Now::default());
+        tree.write().set_config(b"own", 0, 0);
+        let mut learner = Self { replica, tree };
+        let notification = Notification {
+            state: ServerState::Leading,
+            vote: Vote { epoch: Epoch(1), zxid: Zxid::ZERO, leader: LEADER },
+            round: 1,
+            configuration: "".into(),
+            leader_address: None,
+            pre_vote: None,
+            affiliation: Affiliation::Unknown,
+        };
+        learner.handle(0, Input::Notification { from: LEADER, notification });
+        learner.handle(0, Input::LinkDialed { link: LINK });
+        let message = PeerMessage::Zab(Message::LeaderInfo {
+            epoch: Epoch(1),
+            capabilities: zab::Capabilities::NONE,
+        });
+        let tasks = learner.handle(0, Input::Message { link: LINK, message });
+        let [LogTask::SaveEpochs { epochs }] = tasks[..] else { panic!("{tasks:?}") };
+        learner.handle(0, Input::EpochsSaved { epochs });
+        learner.handle(0, Input::LinkProgress { link: LINK });
+        learner
+    }
+
+    /// Handles an input, and returns the storage tasks that it causes.
+    fn handle(&mut self, now_ms: u64, input: Input) -> Vec<LogTask> {
+        let mut outputs = Vec::new();
+        self.replica.handle(Now { monotonic: Millis(now_ms), wall_ms: 0 }, input, &mut outputs);
+        let task = |output| if let Output::Log(task) = output { Some(task) } else { None };
+        outputs.into_iter().filter_map(task).collect()
+    }
+
+    fn has_own_tree(&self) -> bool {
+        self.tree.read().config() == Some(b"own")
+    }
+}
+
+#[test]
+fn small_tree_is_kept_while_a_snapshot_arrives() {
+    let mut learner = Learner::receiving(1 << 30);
+    assert!(learner.handle(0, Input::LinkDown { link: LINK }).is_empty());
+    assert!(learner.has_own_tree());
+}
+
+#[test]
+fn large_tree_is_freed_and_not_reloaded_if_the_snapshot_completes() {
+    let mut learner = Learner::receiving(1);
+    assert!(!learner.has_own_tree());
+    let message = PeerMessage::Snapshot { to: Zxid::ZERO, tree: Box::new(DataTree::new(0)) };
+    let tasks = learner.handle(0, Input::Message { link: LINK, message });
+    assert!(matches!(tasks[..], [LogTask::InstallSnapshot { .. }]), "{tasks:?}");
+    assert!(learner.handle(0, Input::LinkDown { link: LINK }).is_empty());
+}
+
+#[test]
+fn large_tree_is_reloaded_before_read_only_mode_if_the_snapshot_fails() {
+    let mut learner = Learner::receiving(1);
+    let tasks = learner.handle(0, Input::LinkDown { link: LINK });
+    let [LogTask::Truncate { after, rebuild: Rebuild::FromDisk }] = tasks[..] else {
+        panic!("{tasks:?}")
+    };
+    learner.handle(60_000, Input::Tick);
+    assert!(!learner.replica.is_read_only());
+    learner.handle(60_000, Input::Truncated { after, tree: Some(Box::new(DataTree::new(0))) });
+    learner.handle(120_000, Input::Tick);
+    assert!(learner.replica.is_read_only());
+}

@@ -1,0 +1,179 @@
+//! Tests a shard that is behind the tree: which connections lag, and which resume when it catches
+//! up.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use bytes::BytesMut;
+use jute::OpCode;
+use jute::request::{DeleteRequest, ReadRequest, xid};
+use replica::shard::{Limits, Load, Micros, Received};
+use replica::{Changes, Client, ConnectionId, SessionId, ShardId, ShardOutput};
+use shell::ShardDriver;
+use testkit::frames;
+use tree::{DataTree, SharedTree};
+use zab::Zxid;
+
+const NOW: Micros = Micros(0);
+
+struct Fixture {
+    driver: ShardDriver,
+    tree: SharedTree,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        Self::with(Limits::default())
+    }
+
+    fn with(limits: Limits) -> Self {
+        let tree = SharedTree::new(DataTree::new(0));
+        let mut driver = ShardDriver::new(ShardId(0), limits, None, tree.clone());
+        driver.on_core(NOW, [ShardOutput::Serving { generation: 0 }]);
+        Self { driver, tree }
+    }
+
+    /// Connects a client and establishes its session.
+    fn client(&mut self) -> ConnectionId {
+        let connection = self.driver.open(IpAddr::V4(Ipv4Addr::LOCALHOST));
+        let mut frame = frames::connect();
+        assert_eq!(self.driver.receive(NOW, connection, &mut frame).unwrap(), Received::Blocked);
+        let client = Client { shard: ShardId(0), connection };
+        let session = SessionId(5 + connection.0.cast_signed());
+        let established =
+            ShardOutput::Established { client, session, timeout_ms: 1000, password: [0; 16] };
+        self.driver.on_core(NOW, [established]);
+        assert_eq!(self.sent_xids(connection), [0], "the handshake");
+        drop(self.driver.take_woken());
+        connection
+    }
+
+    /// Sends `exists` with a watch. Returns the result and the input that was not consumed.
+    fn exists(&mut self, connection: ConnectionId, xid: i32, path: &str) -> (Received, BytesMut) {
+        let mut bytes = BytesMut::new();
+        encode_exists(xid, path, &mut bytes);
+        (self.driver.receive(NOW, connection, &mut bytes).unwrap(), bytes)
+    }
+
+    /// Changes the root. Returns the core's output for that change.
+    fn change(&mut self, zxid: i64) -> ShardOutput {
+        let mut changes = frames::change_root(&mut self.tree.write(), zxid);
+        ShardOutput::Applied { zxid: Zxid(zxid), changes: Changes::take(&mut changes) }
+    }
+
+    /// Returns the xids of the frames sent to a connection.
+    fn sent_xids(&mut self, connection: ConnectionId) -> Vec<i32> {
+        let mut output = BytesMut::new();
+        assert!(!self.driver.flush(connection, frames::socket(&mut output)).unwrap().is_closing);
+        xids(output)
+    }
+}
+
+/// Appends an `exists` request that sets a watch.
+fn encode_exists(xid: i32, path: &str, out: &mut BytesMut) {
+    frames::push_request(xid, OpCode::Exists, &ReadRequest { path: path.into(), watch: true }, out);
+}
+
+fn xids(output: BytesMut) -> Vec<i32> {
+    frames::decode_replies(output).iter().map(|(header, _)| header.xid).collect()
+}
+
+#[test]
+fn connection_lags_until_the_shard_catches_up_with_the_tree() {
+    let mut fixture = Fixture::new();
+    let (watcher, reader) = (fixture.client(), fixture.client());
+    assert_eq!(fixture.exists(watcher, 1, "/").0, Received::All);
+    assert_eq!(fixture.exists(watcher, 2, "/other").0, Received::All);
+    let (first, second) = (fixture.change(6), fixture.change(7));
+    let (received, mut bytes) = fixture.exists(reader, 3, "/");
+    assert_eq!((received, fixture.sent_xids(reader)), (Received::Blocked, vec![]));
+    // Processing only the first change does not make the tree readable.
+    fixture.driver.on_core(NOW, [first]);
+    assert_eq!(fixture.driver.take_woken(), [watcher]);
+    fixture.driver.on_core(NOW, [second]);
+    assert_eq!(fixture.driver.take_woken(), [reader]);
+    assert_eq!(fixture.driver.receive(NOW, reader, &mut bytes).unwrap(), Received::All);
+    assert_eq!(fixture.sent_xids(reader), [3]);
+    assert_eq!(fixture.sent_xids(watcher), [1, 2, xid::NOTIFICATION]);
+}
+
+#[test]
+fn session_stays_alive_while_its_connection_lags() {
+    let mut fixture = Fixture::new();
+    let reader = fixture.client();
+    fixture.tree.write().set_generation(1);
+    fixture.driver.receive(NOW, reader, &mut BytesMut::zeroed(1)).unwrap();
+    assert!(
+        !fixture.driver.is_lagging(reader),
+        "an incomplete frame waits for the client, not for the tree"
+    );
+    assert_eq!(fixture.exists(reader, 1, "/").0, Received::Blocked);
+    for _ in 0..3 {
+        assert!(fixture.driver.on_timer().is_some());
+    }
+}
+
+#[test]
+fn lagging_connection_gets_a_heartbeat_every_sixth_of_its_timeout() {
+    let mut fixture = Fixture::with(Limits { tick_ms: 200, ..Limits::default() });
+    let (reader, idle) = (fixture.client(), fixture.client());
+    fixture.tree.write().set_generation(1);
+    assert_eq!(fixture.exists(reader, 1, "/").0, Received::Blocked);
+    let heartbeats = [(); 8].map(|()| {
+        drop(fixture.driver.on_timer());
+        fixture.sent_xids(reader) == [xid::PING]
+    });
+    assert_eq!(heartbeats, [false, false, false, true, false, false, false, true]);
+    assert_eq!(fixture.sent_xids(idle), []);
+}
+
+/// A client should leave a server whose disk is stuck, but not one that is only busy.
+#[test]
+fn delayed_write_gets_heartbeats_only_while_the_core_progresses() {
+    let mut fixture = Fixture::new();
+    let (writer, mut bytes) = (fixture.client(), BytesMut::new());
+    let delete = DeleteRequest { path: "/a".into(), version: -1 };
+    frames::push_request(1, OpCode::Delete, &delete, &mut bytes);
+    fixture.driver.receive(NOW, writer, &mut bytes).unwrap();
+    (0..10).for_each(|_| drop(fixture.driver.on_timer()));
+    assert_eq!(fixture.sent_xids(writer), []);
+    for zxid in 1..=2 {
+        let change = fixture.change(zxid);
+        fixture.driver.on_core(NOW, [change]);
+        drop(fixture.driver.on_timer());
+    }
+    assert_eq!(fixture.sent_xids(writer), [xid::PING]);
+}
+
+#[test]
+fn throttled_session_stays_alive_while_the_tree_is_unreadable() {
+    let pending_per_connection = Load { requests: 1, bytes: 1 };
+    let mut fixture = Fixture::with(Limits { pending_per_connection, ..Limits::default() });
+    let (writer, _silent) = (fixture.client(), fixture.client());
+    let mut bytes = BytesMut::new();
+    frames::push_request(
+        1,
+        OpCode::Delete,
+        &DeleteRequest { path: "/a".into(), version: -1 },
+        &mut bytes,
+    );
+    assert_eq!(fixture.driver.receive(NOW, writer, &mut bytes).unwrap(), Received::Blocked);
+    drop(fixture.driver.on_timer());
+    assert!(fixture.driver.on_timer().is_none(), "a stuck disk must not keep a session alive");
+    fixture.tree.write().set_generation(1);
+    for _ in 0..3 {
+        assert!(fixture.driver.on_timer().is_some());
+    }
+    assert_eq!(fixture.driver.take_woken(), [writer; 2], "for lagging, and for its heartbeat");
+}
+
+#[test]
+fn connection_closed_while_lagging_is_not_woken() {
+    let mut fixture = Fixture::new();
+    let (watcher, reader) = (fixture.client(), fixture.client());
+    assert_eq!(fixture.exists(watcher, 1, "/").0, Received::All);
+    let change = fixture.change(6);
+    assert_eq!(fixture.exists(reader, 3, "/").0, Received::Blocked);
+    fixture.driver.closed(reader);
+    fixture.driver.on_core(NOW, [change]);
+    assert_eq!(fixture.driver.take_woken(), [watcher]);
+}

@@ -1,0 +1,8 @@
+//! Tests that run the simulator.
+
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+mod failover;
+mod one_replica;
+mod planted;
+mod seeds;

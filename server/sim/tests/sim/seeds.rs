@@ -1,0 +1,119 @@
+//! Runs many seeds and checks that ensembles stay correct and recover under random faults.
+//!
+//! `SIM_SEEDS=n` sets the number of seeds, and `SIM_FROM=n` the first one.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
+
+use sim::{Feature, Options, Summary, Violation};
+
+/// The default number of seeds, which an unoptimized build runs in seconds.
+const SEEDS: u64 = 10;
+/// A run of this many seeds reaches every case that the coverage counts.
+const SEEDS_FOR_COVERAGE: u64 = 1000;
+
+fn number(name: &str, default: u64) -> u64 {
+    std::env::var(name).ok().map_or(default, |text| text.parse().unwrap())
+}
+
+fn explain(seed: u64, options: Options, violation: &Violation) -> String {
+    format!("seed {seed}: {violation}\n  replay: {}", options.replay(seed))
+}
+
+/// Runs seeds on two threads.
+fn run_all(from: u64, count: u64, options: Options) -> (Vec<String>, Summary) {
+    let next = AtomicU64::new(from);
+    let work = || {
+        let (mut failures, mut sum) = (Vec::new(), Summary::default());
+        loop {
+            let seed = next.fetch_add(1, Ordering::Relaxed);
+            if seed >= from + count {
+                return (failures, sum);
+            }
+            match sim::run(seed, options) {
+                Ok(summary) => {
+                    sum.steps += summary.steps;
+                    sum.virtual_us += summary.virtual_us;
+                    sum.committed += summary.committed;
+                    sum.faults += summary.faults;
+                    sum.responses += summary.responses;
+                    sum.coverage.add(&summary.coverage);
+                }
+                Err(violation) => failures.push(explain(seed, options, &violation)),
+            }
+        }
+    };
+    std::thread::scope(|scope| {
+        let other = scope.spawn(work);
+        let (mut failures, mut sum) = work();
+        let (more, others) = other.join().unwrap();
+        failures.extend(more);
+        sum.steps += others.steps;
+        sum.virtual_us += others.virtual_us;
+        sum.committed += others.committed;
+        sum.faults += others.faults;
+        sum.responses += others.responses;
+        sum.coverage.add(&others.coverage);
+        (failures, sum)
+    })
+}
+
+#[test]
+fn ensembles_stay_correct_and_recover_under_random_faults() {
+    let (from, count) = (number("SIM_FROM", 0), number("SIM_SEEDS", SEEDS));
+    let start = Instant::now();
+    let (failures, sum) = run_all(from, count, Options::default());
+    let (took, virtual_s) = (start.elapsed().as_secs_f64(), sum.virtual_us as f64 / 1e6);
+    println!(
+        "{count} seeds in {took:.1} s: {} steps ({:.0} per second), {} faults, {} transactions, \
+         {} responses, {virtual_s:.0} s of virtual time ({:.0} times real)",
+        sum.steps,
+        sum.steps as f64 / took,
+        sum.faults,
+        sum.committed,
+        sum.responses,
+        virtual_s / took,
+    );
+    assert!(failures.is_empty(), "{} of {count} failed:\n{}", failures.len(), failures.join("\n"));
+    assert!(
+        sum.faults > 0 && sum.committed > count,
+        "the seeds must inject faults and commit transactions"
+    );
+    // A smaller run may miss rare cases.
+    if count >= SEEDS_FOR_COVERAGE {
+        let missing = sum.coverage.missing();
+        assert!(missing.is_empty(), "never reached: {missing:?}\n{}", sum.coverage);
+    }
+}
+
+#[test]
+fn fixed_ensembles_stay_correct_and_recover_under_random_faults() {
+    let options = Options { without: Some(Feature::Reconfigure), ..Options::default() };
+    let (failures, _) = run_all(number("SIM_FROM", 0), number("SIM_SEEDS", SEEDS) / 5, options);
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn ensembles_stay_correct_while_some_servers_lack_reconfig_enabled() {
+    let options = Options { mixes_reconfig: true, ..Options::default() };
+    let (failures, _) = run_all(number("SIM_FROM", 0), number("SIM_SEEDS", SEEDS) / 10, options);
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    // Regression: a change that was saved but never logged later became current.
+    sim::run(279, options).unwrap();
+}
+
+#[test]
+fn promoted_standbys_keep_every_write_that_they_acknowledged() {
+    let options = Options { has_standby: true, ..Options::default() };
+    let (failures, sum) = run_all(number("SIM_FROM", 0), number("SIM_SEEDS", SEEDS) / 10, options);
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert!(sum.faults > 0 && sum.responses > 0, "the seeds must inject faults and serve clients");
+}
+
+#[test]
+fn seed_runs_are_deterministic() {
+    for seed in 0..10 {
+        let first = sim::run(seed, Options::default());
+        assert_eq!(first, sim::run(seed, Options::default()), "seed {seed}");
+    }
+}

@@ -1,0 +1,11 @@
+//! Tests of the log, the snapshots and the epoch files.
+
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+mod apache_zookeeper;
+mod crash;
+mod damage;
+mod log_cursors;
+mod os_disk;
+mod space;
+mod start_stamp;

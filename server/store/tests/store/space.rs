@@ -1,0 +1,295 @@
+//! Tests small and full volumes. Background work must not take the space that the log needs.
+
+use std::sync::Arc;
+
+use store::{Dir, Disk, Options, Recovered, SnapshotOutcome, Store};
+use testkit::disk::{AfterFailedSync, Corruption, DiskLocation, Unsynced};
+use testkit::{CrashDisk, txns};
+use tree::DataTree;
+use zab::{Epoch, Epochs, Zxid};
+
+fn open(disk: &CrashDisk) -> store::Result<(Store, Recovered)> {
+    let disk: Arc<dyn Disk> = Arc::new(disk.clone());
+    Store::open(disk, Options::default())
+}
+
+fn begin(disk: &CrashDisk) -> (Store, DataTree) {
+    let (mut store, found) = open(disk).unwrap();
+    store.save_epochs(Epochs { accepted: Epoch(1), current: Epoch(1) }).unwrap();
+    (store, found.tree)
+}
+
+fn append(store: &mut Store, tree: &mut DataTree, counter: u32) -> store::Result<Zxid> {
+    let zxid = Zxid::new(Epoch(1), counter);
+    store.append(zxid, &txns::create(tree, zxid, 3000)).unwrap();
+    store.sync()
+}
+
+fn snapshot(store: &mut Store, tree: &DataTree) {
+    store.begin_snapshot(tree.freeze()).unwrap().write(&mut |_| {}).unwrap();
+}
+
+/// Returns the size of each snapshot, in any order.
+fn snapshots(disk: &CrashDisk) -> Vec<u64> {
+    let names = disk.list(Dir::Data).unwrap();
+    let snapshots = names.iter().filter(|name| name.starts_with("snapshot."));
+    snapshots.map(|name| disk.get(Dir::Data, name).unwrap().len() as u64).collect()
+}
+
+fn names(disk: &CrashDisk) -> Vec<String> {
+    [disk.list(Dir::Log).unwrap(), disk.list(Dir::Data).unwrap()].concat()
+}
+
+fn ensure_no_leftovers(disk: &CrashDisk) {
+    assert!(names(disk).iter().all(|name| !name.ends_with(".tmp")), "{:?}", names(disk));
+}
+
+#[test]
+fn unreadable_snapshot_blocks_neither_purge_nor_install() {
+    let disk = CrashDisk::default();
+    let (mut store, mut tree) = begin(&disk);
+    append(&mut store, &mut tree, 1).unwrap();
+    snapshot(&mut store, &tree);
+    let location =
+        DiskLocation { dir: Dir::Data, name: "snapshot.100000001".to_owned(), offset: 0 };
+    disk.corrupt(Corruption::BadSector, &location, 0);
+    store.maintenance().remove_old(3, None).unwrap();
+    // A leader's snapshot replaces the unreadable one.
+    let zxid = Zxid::new(Epoch(1), 9);
+    store.install_snapshot(zxid, &tree.freeze()).unwrap();
+    drop(store);
+    assert_eq!(open(&disk.after_crash(Unsynced::Lost)).unwrap().1.last, zxid);
+}
+
+#[test]
+fn preallocation_does_not_fill_a_small_volume() {
+    let disk = CrashDisk::default();
+    disk.set_free_bytes(Some(40 << 20));
+    let (mut store, mut tree) = begin(&disk);
+    store.maintenance().prepare_segment().unwrap();
+    let free = disk.free_bytes(Dir::Log).unwrap().unwrap();
+    assert!(free >= 29 << 20, "{free} bytes are left");
+    assert!(names(&disk).contains(&"prepared-log".to_owned()), "preallocation may use a quarter");
+    for counter in 1..=20 {
+        append(&mut store, &mut tree, counter).unwrap();
+    }
+    drop(store);
+    assert_eq!(open(&disk.after_crash(Unsynced::Lost)).unwrap().1.last.counter(), 20);
+}
+
+#[test]
+fn log_works_without_preallocation_on_a_nearly_full_volume() {
+    let disk = CrashDisk::default();
+    let (mut store, mut tree) = begin(&disk);
+    disk.set_free_bytes(Some(200_000));
+    store.maintenance().prepare_segment().unwrap();
+    assert!(!names(&disk).contains(&"prepared-log".to_owned()));
+    let mut counter = 0;
+    // Append until the volume is full. Most of the space must go to transactions.
+    while append(&mut store, &mut tree, counter + 1).is_ok() {
+        counter += 1;
+    }
+    assert!(counter > 50, "only {counter} transactions of 3 kB fit in 200 kB");
+    assert!(disk.was_full());
+    drop(store);
+    // The store recovers on the full volume, and appends again once there is space.
+    let (mut store, found) = open(&disk).unwrap();
+    assert!(found.last.counter() >= counter);
+    let mut tree = found.tree;
+    disk.set_free_bytes(Some(1 << 20));
+    append(&mut store, &mut tree, found.last.counter() + 1).unwrap();
+}
+
+/// Returns a store whose log has a preallocated file with two transactions, and a second such file
+/// if `has_next_file` is set.
+fn begin_preallocated(disk: &CrashDisk, has_next_file: bool) -> (Store, DataTree) {
+    let options = Options { segment_bytes: PREALLOCATED_BYTES as u64, ..Options::default() };
+    let (mut store, Recovered { mut tree, .. }) =
+        Store::open(Arc::new(disk.clone()), options).unwrap();
+    store.save_epochs(Epochs { accepted: Epoch(1), current: Epoch(1) }).unwrap();
+    store.maintenance().prepare_segment().unwrap();
+    append(&mut store, &mut tree, 1).unwrap();
+    append(&mut store, &mut tree, 2).unwrap();
+    if has_next_file {
+        store.maintenance().prepare_segment().unwrap();
+    }
+    (store, tree)
+}
+
+const PREALLOCATED_BYTES: usize = 3 << 19;
+
+fn first_log_bytes(disk: &CrashDisk) -> usize {
+    disk.get(Dir::Log, "log.100000001").unwrap().len()
+}
+
+#[test]
+fn unused_log_space_is_released_by_the_snapshot_writer() {
+    let disk = CrashDisk::default();
+    let (mut store, mut tree) = begin_preallocated(&disk, true);
+    let writer = store.begin_snapshot(tree.freeze()).unwrap();
+    let last = append(&mut store, &mut tree, 3).unwrap();
+    assert_eq!(first_log_bytes(&disk), PREALLOCATED_BYTES);
+    assert_eq!(open(&disk.after_crash(Unsynced::Lost)).unwrap().1.last, last);
+    writer.write(&mut |_| {}).unwrap();
+    assert!(first_log_bytes(&disk) < 10_000);
+    assert_eq!(open(&disk.after_crash(Unsynced::Lost)).unwrap().1.last, last);
+}
+
+#[test]
+fn unused_log_space_is_released_at_once_if_the_next_file_needs_it() {
+    let disk = CrashDisk::default();
+    let (mut store, mut tree) = begin_preallocated(&disk, false);
+    disk.set_free_bytes(Some(0));
+    let _writer = store.begin_snapshot(tree.freeze()).unwrap();
+    append(&mut store, &mut tree, 3).unwrap();
+}
+
+#[test]
+fn unused_log_space_can_be_released_while_the_file_is_read() {
+    let disk = CrashDisk::default();
+    let (mut store, mut tree) = begin_preallocated(&disk, true);
+    let writer = store.begin_snapshot(tree.freeze()).unwrap();
+    let last = append(&mut store, &mut tree, 3).unwrap();
+    // The cursor of this read remembers the size of the file.
+    let second = store.read_after(Zxid::new(Epoch(1), 1), 1).unwrap()[0].0;
+    writer.write(&mut |_| {}).unwrap();
+    assert_eq!(store.read_after(second, 1).unwrap()[0].0, last);
+}
+
+#[test]
+fn unused_log_space_can_be_released_after_a_truncation() {
+    let disk = CrashDisk::default();
+    let (mut store, tree) = begin_preallocated(&disk, true);
+    let writer = store.begin_snapshot(tree.freeze()).unwrap();
+    let first = Zxid::new(Epoch(1), 1);
+    store.truncate(first).unwrap();
+    assert_eq!(writer.write(&mut |_| {}).unwrap(), SnapshotOutcome::Outdated);
+    assert_eq!(open(&disk.after_crash(Unsynced::Lost)).unwrap().1.last, first);
+}
+
+#[test]
+fn failed_preallocation_frees_its_space() {
+    let disk = CrashDisk::default();
+    let (store, _) = begin(&disk);
+    disk.set_free_bytes(Some(8 << 20));
+    disk.fail_next_sync(AfterFailedSync::Medium);
+    store.maintenance().prepare_segment().unwrap_err();
+    ensure_no_leftovers(&disk);
+    assert_eq!(disk.free_bytes(Dir::Log).unwrap(), Some(8 << 20));
+}
+
+#[test]
+fn failed_snapshot_frees_its_space() {
+    let disk = CrashDisk::default();
+    let (mut store, mut tree) = begin(&disk);
+    for counter in 1..=10 {
+        append(&mut store, &mut tree, counter).unwrap();
+    }
+    let writer = store.begin_snapshot(tree.freeze()).unwrap();
+    disk.set_free_bytes(Some(20_000));
+    writer.write(&mut |_| {}).unwrap_err();
+    ensure_no_leftovers(&disk);
+    // The log can use the freed space.
+    append(&mut store, &mut tree, 11).unwrap();
+    disk.set_free_bytes(None);
+    let writer = store.begin_snapshot(tree.freeze()).unwrap();
+    assert_eq!(writer.write(&mut |_| {}).unwrap(), SnapshotOutcome::Durable);
+}
+
+#[test]
+fn temporary_files_are_removed_before_startup_needs_their_space() {
+    let disk = CrashDisk::default();
+    let (mut store, mut tree) = begin(&disk);
+    append(&mut store, &mut tree, 1).unwrap();
+    drop(store);
+    for name in ["acceptedEpoch", "currentEpoch"] {
+        // Startup has to write the missing epoch files.
+        disk.remove(Dir::Data, name).unwrap();
+    }
+    disk.put(Dir::Data, "new-snapshot.5.tmp", &vec![1; 100_000]);
+    disk.set_free_bytes(Some(0));
+    let (_, found) = open(&disk).unwrap();
+    assert_eq!(found.last.counter(), 1);
+    ensure_no_leftovers(&disk);
+}
+
+/// A snapshot may turn out to be damaged, and a truncation may need an older one.
+#[test]
+fn purge_keeps_at_least_three_snapshots() {
+    let disk = CrashDisk::default();
+    let (mut store, mut tree) = begin(&disk);
+    for counter in 1..=4 {
+        append(&mut store, &mut tree, counter).unwrap();
+        snapshot(&mut store, &tree);
+    }
+    store.maintenance().remove_old(1, None).unwrap();
+    assert_eq!(snapshots(&disk).len(), 3);
+}
+
+#[test]
+fn old_snapshots_are_purged_when_the_next_would_not_fit() {
+    let disk = CrashDisk::default();
+    let (mut store, mut tree) = begin(&disk);
+    for counter in 1..=200 {
+        append(&mut store, &mut tree, counter).unwrap();
+    }
+    snapshot(&mut store, &tree);
+    disk.set_free_bytes(Some(snapshots(&disk).iter().max().unwrap() * 3 / 2));
+    for counter in 201..=210 {
+        append(&mut store, &mut tree, counter).unwrap();
+        snapshot(&mut store, &tree);
+        store.maintenance().remove_old(3, None).unwrap();
+    }
+    drop(store);
+    assert_eq!(open(&disk.after_crash(Unsynced::Lost)).unwrap().1.last.counter(), 210);
+}
+
+#[test]
+fn startup_on_a_full_volume_purges_old_snapshots() {
+    let disk = CrashDisk::default();
+    let (mut store, mut tree) = begin(&disk);
+    for counter in 1..=3 {
+        append(&mut store, &mut tree, counter).unwrap();
+        snapshot(&mut store, &tree);
+    }
+    drop(store);
+    disk.set_free_bytes(Some(0));
+    let (mut store, found) = open(&disk).unwrap();
+    let mut tree = found.tree;
+    append(&mut store, &mut tree, 4).unwrap();
+}
+
+#[test]
+fn received_snapshot_reuses_the_space_of_old_snapshots() {
+    let disk = CrashDisk::default();
+    let (mut store, mut tree) = begin(&disk);
+    for counter in 1..=200 {
+        append(&mut store, &mut tree, counter).unwrap();
+    }
+    for counter in 201..=203 {
+        append(&mut store, &mut tree, counter).unwrap();
+        snapshot(&mut store, &tree);
+    }
+    disk.set_free_bytes(Some(snapshots(&disk).iter().max().unwrap() / 10));
+    let zxid = Zxid::new(Epoch(1), 300);
+    store.install_snapshot(zxid, &tree.freeze()).unwrap();
+    drop(store);
+    assert_eq!(open(&disk.after_crash(Unsynced::Lost)).unwrap().1.last, zxid);
+}
+
+#[test]
+fn log_is_retained_for_a_learner_while_space_allows() {
+    let disk = CrashDisk::default();
+    let options = Options { segment_bytes: 4096, ..Options::default() };
+    let (mut store, found) = Store::open(Arc::new(disk.clone()), options).unwrap();
+    store.save_epochs(Epochs { accepted: Epoch(1), current: Epoch(1) }).unwrap();
+    let mut tree = found.tree;
+    for counter in 1..=12 {
+        append(&mut store, &mut tree, counter).unwrap();
+        snapshot(&mut store, &tree);
+    }
+    let remove = || store.maintenance().remove_old(3, Some(Zxid::ZERO)).unwrap().logs;
+    assert_eq!(remove(), 0);
+    disk.set_free_bytes(Some(4096));
+    assert!(remove() > 0);
+}

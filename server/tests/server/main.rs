@@ -1,0 +1,6 @@
+//! Tests that run zab-server as a process.
+
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+mod security;
+mod start;

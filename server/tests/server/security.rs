@@ -1,0 +1,15 @@
+//! Tests who gets in and what is revealed, against the `zab-server` binary.
+//!
+//! A test whose name ends in a CVE number covers the class of that Apache ZooKeeper vulnerability.
+
+mod server;
+
+mod session;
+
+mod acls;
+mod administration;
+mod backup_source;
+
+mod backup_access;
+mod secrets;
+mod users;

@@ -1,0 +1,163 @@
+//! Tests that no secret reaches the log or a report, wherever the secret is configured.
+
+use std::fs;
+use std::net::Ipv4Addr;
+
+use jute::ErrorCode;
+use tempfile::TempDir;
+use testkit::free_port;
+use testkit::pki::Authority;
+use tree::acl::digest_id;
+
+use super::server::{SUPERUSER, Server};
+use super::session::{Session, all_for};
+
+/// Every password in these tests contains this word.
+const MARK: &str = "kestrel";
+
+const JAAS: &str = r#"
+    Server {
+        org.apache.zookeeper.server.auth.DigestLoginModule required
+        user_bob="kestrel-jaas" user_carol="${carol.login}" user_super="kestrel-replaced";
+    };
+    QuorumServer {
+        org.apache.zookeeper.server.auth.DigestLoginModule required user_peer="kestrel-peer";
+    };
+    QuorumLearner {
+        org.apache.zookeeper.server.auth.DigestLoginModule required
+        username="peer" password="kestrel-peer";
+    };"#;
+
+const WORDS: &str = "conf cons dirs dump envi gtmk hash isro mntr ruok srvr stat wchc wchp wchs";
+
+/// Returns a directory with key stores and a JAAS file, and a line of the private key.
+fn directory_with(jaas: &str) -> (TempDir, String) {
+    let directory = tempfile::tempdir().unwrap();
+    let (path, authority) = (directory.path(), Authority::new("Test CA"));
+    let identity = authority.issue("CN=server", &["127.0.0.1"]);
+    identity.write_key_store(path.join("key.pem"));
+    authority.write_trust_store(path.join("trust.pem"));
+    fs::write(path.join("jaas.conf"), jaas).unwrap();
+    fs::write(path.join("password"), "kestrel-file").unwrap();
+    fs::create_dir(path.join("data")).unwrap();
+    fs::write(path.join("data/myid"), "1").unwrap();
+    (directory, identity.key_pem.lines().nth(2).unwrap().to_owned())
+}
+
+/// Starts an ensemble of one with secrets in `zoo.cfg`, in variables, in flags and in files.
+fn spawn(directory: TempDir, more_lines: &str) -> Server {
+    let [secure, quorum, election] = [(); 3].map(|()| free_port(Ipv4Addr::LOCALHOST));
+    let lines = format!(
+        "server.1=127.0.0.1:{quorum}:{election}\nstandaloneEnabled=false\ninitLimit=5\nsyncLimit=5\n\
+         4lw.commands.whitelist=*\naudit.enable=true\n\
+         secureClientPortAddress=127.0.0.1\nsecureClientPort={secure}\nsslQuorum=true\n\
+         ssl.keyStore.location=key.pem\nssl.trustStore.location=trust.pem\n\
+         ssl.quorum.keyStore.location=key.pem\nssl.quorum.trustStore.location=trust.pem\n\
+         ssl.keyStore.password=kestrel-cfg\nssl.quorum.trustStore.passwordPath=password\n\
+         authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n\
+         quorum.auth.enableSasl=true\nquorum.auth.learnerRequireSasl=true\n\
+         quorum.auth.serverRequireSasl=true\n\
+         ssl.keystore.password=kestrel-misspelled\nvendor.api.secret=kestrel-unknown\n{more_lines}"
+    );
+    let variables = [
+        ("ZAB_LOG", "trace"),
+        ("ZAB_SSL_TRUST_STORE_PASSWORD", "kestrel-variable"),
+        ("ZAB_SSL_KEY_STORE_PASSWORD", "kestrel-override"),
+        ("JVMFLAGS", "-Djava.security.auth.login.config=jaas.conf -Dcarol.login=kestrel-property"),
+        (
+            "SERVER_JVMFLAGS",
+            "-Dzookeeper.ssl.quorum.keyStore.password=kestrel-flag \
+             -Djavax.net.ssl.keyStorePassword=kestrel-java \
+             -Dzookeeper.SASLAuthenticationProvider.superPassword=kestrel-super",
+        ),
+    ];
+    Server::spawn(directory, &lines, &variables)
+}
+
+/// Authenticates in every way, rightly and wrongly. Returns the sessions that remain.
+fn authenticate(server: &Server) -> Vec<Session> {
+    let mut superuser = Session::superuser(server);
+    superuser.store_user("alice", "kestrel-stored");
+    let mut sessions = vec![superuser];
+    for credentials in ["alice:kestrel-stored", "alice:kestrel-wrong", "super:kestrel-wrong"] {
+        sessions.push(Session::with_digest(server, credentials));
+    }
+    for (name, password) in [
+        ("alice", "kestrel-stored"),
+        ("bob", "kestrel-jaas"),
+        ("carol", "kestrel-property"),
+        ("super", "kestrel-super"),
+    ] {
+        sessions.push(Session::with_sasl(server, name, password).unwrap());
+        let wrong = Session::with_sasl(server, name, "kestrel-wrong");
+        assert_eq!(wrong.err(), Some(ErrorCode::AuthFailed));
+    }
+    for (number, session) in sessions.iter_mut().enumerate() {
+        session.create(&format!("/{number}"), &[all_for("auth", "")]).unwrap();
+    }
+    let unknown = Session::anonymous(server).add_auth("basic", "alice:kestrel-stored");
+    assert_eq!(unknown, Err(ErrorCode::AuthFailed));
+    sessions
+}
+
+/// Returns the response to every word, HTTP route and AdminServer command.
+fn reports(server: &Server) -> Vec<String> {
+    let mut reports: Vec<_> = WORDS.split(' ').map(|word| server.word(word)).collect();
+    let index = server.http("GET /commands", &[]).1;
+    let links = index.split("href=\"").skip(1).filter_map(|rest| rest.split('"').next());
+    // A snapshot holds all data, including the verifiers, and only administrators get it.
+    let paths: Vec<_> =
+        links.map(|it| it.replace("/snapshot", "/snapshot?streaming=false")).collect();
+    assert!(paths.iter().any(|path| path == "/commands/system_properties"), "{index}");
+    let routes = ["/", "/commands", "/metrics", "/status", "/livez", "/readyz"];
+    for path in paths.iter().map(String::as_str).chain(routes) {
+        for credentials in [SUPERUSER, "super:kestrel-wrong", "kestrel-malformed a b"] {
+            let header = format!("Authorization: digest {credentials}");
+            reports.push(server.http(&format!("GET {path}"), &[&header]).1);
+        }
+    }
+    reports
+}
+
+#[track_caller]
+fn assert_absent(secrets: &[&str], text: &str) {
+    let line = text.lines().find(|line| secrets.iter().any(|secret| line.contains(secret)));
+    assert_eq!(line, None);
+}
+
+#[test]
+fn secrets_reach_no_log_or_report_cve_2026_24308() {
+    let (directory, key) = directory_with(JAAS);
+    // The malformed escape causes a warning about its line.
+    let mut server = spawn(directory, "ssl.quorum.keyStore.password=kestrel\\u12");
+    server.wait_until_serving();
+    let _sessions = authenticate(&server);
+    server.wait_for_log("the scheme \"basic\"");
+    let mut texts = reports(&server);
+    assert!(texts.iter().any(|text| text.contains("ssl.keyStore.password=<hidden>")));
+    texts.push(server.log());
+
+    let digests = [SUPERUSER, "alice:kestrel-stored"].map(digest_id);
+    let verifier = sasl::Verifier::new("alice", "kestrel-stored").to_line();
+    let hashes = digests.iter().chain([&verifier]).filter_map(|it| it.rsplit([':', ' ']).next());
+    let secrets: Vec<_> = hashes.chain([MARK, &key]).collect();
+    texts.iter().for_each(|text| assert_absent(&secrets, text));
+}
+
+#[test]
+fn secrets_reach_no_startup_error_cve_2026_24308() {
+    for (jaas, lines, subject) in [
+        (JAAS.replace("=\"kestrel-jaas\"", " \"kestrel-jaas\""), "", "jaas.conf"),
+        (JAAS.replace("\"kestrel-jaas\"", "\"x\"kestrel"), "", "jaas.conf"),
+        (JAAS.replace("\"kestrel-jaas\"", "\"kestrel-jaas"), "", "jaas.conf"),
+        (JAAS.to_owned(), "ssl.keyStore.location=password", "ssl.keyStore"),
+        (JAAS.to_owned(), "ssl.trustStore.location=jaas.conf", "ssl.trustStore"),
+    ] {
+        let (directory, key) = directory_with(&jaas);
+        let mut server = spawn(directory, lines);
+        server.wait_for_exit();
+        let log = server.log();
+        assert!(log.lines().any(|it| !it.contains("INFO") && it.contains(subject)), "{log}");
+        assert_absent(&[MARK, &key], &log);
+    }
+}

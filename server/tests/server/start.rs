@@ -1,0 +1,22 @@
+//! Tests that run the `zab-server` binary as a process.
+
+mod harness;
+
+mod releases;
+mod tls_fixture;
+
+mod admin_server;
+mod damage;
+mod dns;
+mod joining;
+mod legacy_config;
+mod limits;
+mod ports;
+mod regenerated_config;
+mod released_data;
+mod released_interfaces;
+mod restore;
+mod standby;
+mod tls_access;
+mod tls_ports;
+mod unwritable_config;

@@ -1,0 +1,64 @@
+//! Tests ensembles whose `zoo.cfg` is generated at every start, as container images do.
+
+use std::path::Path;
+
+use super::harness::{
+    Server, block_on, client_of, enter_network_namespace, start_three, three_members,
+    three_members_with_http, wait_for,
+};
+
+fn start_on(home: &Path, host: &str) -> Vec<Server> {
+    let members = three_members(host, "");
+    start_three(home, |id| {
+        format!("{members}reconfigEnabled=true\nmetricsProvider.httpPort={}\n", 7000 + id)
+    })
+}
+
+#[test]
+fn regenerated_addresses_apply_if_no_reconfiguration_was_committed() {
+    if !enter_network_namespace("") {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    for (round, host) in ["127.0.0.2", "127.0.0.3", "127.0.0.4"].into_iter().enumerate() {
+        let _servers = start_on(home.path(), host);
+        block_on(async {
+            for id in 1..=3 {
+                let client = client_of(id).await;
+                let members = client
+                    .get_data("/zookeeper/config", client::Watch::No)
+                    .await
+                    .unwrap()
+                    .0
+                    .unwrap();
+                let members = String::from_utf8_lossy(&members).into_owned();
+                assert_eq!(members.matches(host).count(), 3, "server {id}: {members}");
+                // The expected version shows that no earlier write was lost.
+                let version = i32::try_from(3 * round as u64 + id - 1).unwrap();
+                client.set_data("/", b"", version).await.unwrap();
+            }
+        });
+        let is_rewritten = |id| {
+            let file = std::fs::read_to_string(home.path().join(format!("{id}.cfg"))).unwrap();
+            file.contains("dynamicConfigFile")
+        };
+        wait_for("the rewritten files", || (1..=3).all(is_rewritten).then_some(()));
+    }
+}
+
+#[test]
+fn member_without_a_client_port_votes() {
+    if !enter_network_namespace("") {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let start = |id: u64| {
+        let lines = three_members_with_http(id).replace(";2182", "");
+        Server::start(home.path(), &id.to_string(), Some(id), &lines)
+    };
+    let (_first, second) = (start(1), start(2));
+    second.wait_for_line(&["WARN", "accepts no clients"]);
+    block_on(async {
+        assert_eq!(client_of(1).await.set_data("/", b"", 0).await.unwrap().version, 1)
+    });
+}

@@ -1,0 +1,253 @@
+//! Checks that the current server still has every interface that an earlier release recorded in its
+//! `interfaces.txt`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use super::harness::{
+    Server, WAIT_TIMEOUT, block_on, client_of, enter_network_namespace, exchange, http_get, status,
+    three_members_with_http, wait_for,
+};
+use super::releases::{current_binary, recorded, to_record, write};
+
+/// Values to try for a key. The first one that the release accepts is recorded.
+const VALUES: &[&str] = &[
+    "/proc/none",
+    "1",
+    "2048",
+    "60000",
+    "yes",
+    "true",
+    "no",
+    "observer",
+    "a:b",
+    "/dev/null",
+    "localhost:2888:3888",
+];
+
+/// The environment variables that do not correspond to a key.
+const OTHER_VARIABLES: &[&str] = &[
+    "ZAB_INITIALIZE_FILE=/dev/null",
+    "ZAB_LOG=debug",
+    "ZAB_LOG=info,zab_server",
+    "ZAB_LOG_FORMAT=json",
+    "ZAB_LOG_FORMAT=text",
+    "ZAB_MYID=1",
+    "ZAB_SERVER_NAME=localhost",
+];
+
+const ROUTES: &[&str] =
+    &["/livez", "/metrics", "/readyz", "/status", "/status-page", "/status-page.json"];
+
+/// All four-letter words of ZooKeeper 3.9.
+const WORDS: &str =
+    "conf cons crst dirs dump envi gtmk hash isro mntr ruok srst srvr stat stmk wchc wchp wchs";
+
+#[test]
+fn interfaces_of_every_release_are_still_there() {
+    if !enter_network_namespace("") {
+        return;
+    }
+    let mut missing = BTreeSet::new();
+    for release in recorded() {
+        let text = fs::read_to_string(release.join("interfaces.txt")).unwrap();
+        missing.extend(text.lines().map(str::to_owned));
+    }
+    let binary = current_binary();
+    missing = &missing - &flags(binary);
+    missing.retain(|line| match line.split_once(' ') {
+        Some((kind @ ("key" | "variable"), setting)) => !accepts(binary, kind, setting),
+        _ => true,
+    });
+    in_every_role(binary, |role, id| {
+        // Some series appear a moment after the election.
+        let start = Instant::now();
+        while missing.iter().any(|line| line.starts_with(role))
+            && start.elapsed() < WAIT_TIMEOUT / 4
+        {
+            missing = &missing - &observe(role, id);
+        }
+    });
+    assert!(missing.is_empty(), "released interfaces are missing: {missing:#?}");
+}
+
+#[test]
+#[ignore = "needs the binary of a release: testdata/releases/record runs it"]
+fn record_interfaces() {
+    if !enter_network_namespace("") {
+        return;
+    }
+    let (binary, release) = to_record();
+    let mut lines = flags(&binary);
+    let mut try_values = |kind: &str, name: &str| {
+        let mut settings = VALUES.iter().map(|value| format!("{name}={value}"));
+        let accepted = settings.find(|setting| accepts(&binary, kind, setting));
+        lines.extend(accepted.map(|setting| format!("{kind} {setting}")));
+    };
+    // The first release cannot list its keys, so the current ones are tried on it.
+    for row in output(current_binary(), "--keys").lines().skip(2) {
+        let cells = Vec::from_iter(row.split(" | ").map(|cell| cell.trim_matches(['|', ' ', '`'])));
+        let (key, variable) = (cells[0].replace(".N", ".1"), cells[4].to_owned());
+        let variable = variable.strip_suffix("_N").map_or(variable.clone(), |it| format!("{it}_1"));
+        try_values("key", &key);
+        try_values("key", &format!("zookeeper.{key}"));
+        try_values("variable", &variable);
+        try_values("variable", &variable.replacen("ZAB_", "ZAB_ZOOKEEPER_", 1));
+        if key.starts_with("zab.") {
+            try_values("variable", &format!("ZAB_{variable}"));
+            try_values("variable", &format!("ZAB_ZOOKEEPER_{variable}"));
+        }
+    }
+    let others = OTHER_VARIABLES.iter().filter(|setting| accepts(&binary, "variable", setting));
+    lines.extend(others.map(|setting| format!("variable {setting}")));
+    in_every_role(&binary, |role, id| {
+        // An ensemble generates its id a few seconds after the election.
+        std::thread::sleep(Duration::from_secs(3));
+        lines.append(&mut observe(role, id));
+    });
+    write(
+        &release.join("interfaces.txt"),
+        String::from_iter(lines.into_iter().map(|it| it + "\n")),
+    );
+}
+
+fn output(binary: &Path, flag: &str) -> String {
+    String::from_utf8(Command::new(binary).arg(flag).output().unwrap().stdout).unwrap()
+}
+
+fn flags(binary: &Path) -> BTreeSet<String> {
+    let help = output(binary, "--help");
+    let flags = help.split([' ', ',', '\n']).filter(|word| word.starts_with('-'));
+    flags.map(|flag| format!("flag {flag}")).collect()
+}
+
+/// Whether `binary` accepts `name=value` as a key or a variable, and does not ignore it.
+fn accepts(binary: &Path, kind: &str, setting: &str) -> bool {
+    let (name, value) = setting.split_once('=').unwrap();
+    // No server can create this dataDir, so it exits as soon as it has accepted its configuration.
+    let base = [
+        "dataDir=/proc/none",
+        "clientPort=2181",
+        "metricsProvider.httpPort=0",
+        "server.1=localhost:2888:3888",
+    ];
+    let own = format!("{}=", name.trim_start_matches("zookeeper."));
+    let mut lines = Vec::from_iter(base.into_iter().filter(|line| !line.starts_with(&own)));
+    if own == "weight.1=" {
+        lines.push("group.1=1");
+    }
+    let home = tempfile::tempdir().unwrap();
+    let mut command = Command::new(binary);
+    command.arg("zoo.cfg").current_dir(home.path()).env_clear();
+    match kind {
+        "key" => lines.push(setting),
+        _ => drop(command.env(name, value)),
+    }
+    write(&home.path().join("zoo.cfg"), lines.join("\n"));
+    let output = command.output().unwrap();
+    let log = String::from_utf8_lossy(&output.stderr);
+    // Earlier releases say "not known here" for an unknown key.
+    let ignored = [
+        "unknown key",
+        "not known here",
+        "has no effect",
+        "no such setting",
+        "the line is ignored",
+    ];
+    log.contains("/proc/none/version-2") && !ignored.iter().any(|words| log.contains(words))
+}
+
+/// Calls `visit` with each role and the id of a running server in that role.
+fn in_every_role(binary: &Path, mut visit: impl FnMut(&str, u64)) {
+    let home = tempfile::tempdir().unwrap();
+    let start = |id: u64, lines: &str| {
+        let directory = home.path().join(id.to_string());
+        let own = "dataDir=data\npreAllocSize=16\n4lw.commands.whitelist=*\n";
+        write(&directory.join("zoo.cfg"), format!("{own}{lines}"));
+        write(&directory.join("data/myid"), id.to_string());
+        Server::start_in(binary, &directory, &[])
+    };
+    let member = |id| {
+        start(id, &(three_members_with_http(id) + "server.4=127.0.0.1:2284:2384:observer;2184"))
+    };
+    let has_role = |id: u64, role: &str| status(id).is_some_and(|it| it["role"] == role);
+    let mut servers = vec![member(1), start(5, "clientPort=2185\nmetricsProvider.httpPort=7005")];
+    servers[0].wait_for_line(&["started"]);
+    visit("looking", 1);
+    servers.extend([2, 3, 4].map(member));
+    block_on(async {
+        for id in 1..=5 {
+            client_of(id).await.close().await.unwrap();
+        }
+    });
+    for role in ["leader", "follower", "observer", "standalone"] {
+        visit(role, wait_for(role, || (1..=5).find(|id| has_role(*id, role))));
+    }
+}
+
+/// Returns the routes, JSON fields, metrics and four-letter words of a running server.
+fn observe(role: &str, id: u64) -> BTreeSet<String> {
+    let mut lines = Vec::new();
+    for route in ROUTES {
+        let response = http_get(&format!("127.0.0.1:{}", 7000 + id), route).unwrap();
+        let (head, body) = response.split_once("\r\n\r\n").unwrap();
+        match head.split(' ').nth(1).unwrap() {
+            "404" => continue,
+            code => lines.push(format!("route {route} {code}")),
+        }
+        if *route == "/metrics" {
+            lines.extend(metrics(body));
+        } else if let Ok(json) = serde_json::from_str(body) {
+            fields(&format!("field {route} "), &json, &mut lines);
+        }
+    }
+    for word in WORDS.split(' ') {
+        let response = exchange(&format!("127.0.0.1:{}", 2180 + id), word).unwrap();
+        if response.contains("is not supported") {
+            continue;
+        }
+        lines.push(format!("word {word}"));
+        // Indented lines list clients.
+        let keys = response.lines().filter(|line| !line.starts_with(' '));
+        let keys = keys.filter_map(|line| line.split_once(['\t', '=', ':']));
+        // The headings of `dump` have counts and times.
+        let keys = keys.filter(|(key, _)| word != "dump" || !key.contains(char::is_numeric));
+        lines.extend(keys.map(|(key, _)| format!("word {word} {key}")));
+    }
+    lines.into_iter().map(|line| format!("{role} {line}")).collect()
+}
+
+fn fields(path: &str, value: &Value, lines: &mut Vec<String>) {
+    match value {
+        Value::Object(object) => {
+            object.iter().for_each(|(name, value)| fields(&format!("{path}.{name}"), value, lines));
+        }
+        Value::Array(items) => items.iter().for_each(|it| fields(&format!("{path}[]"), it, lines)),
+        Value::Null => lines.push(format!("{path} null")),
+        Value::Bool(_) => lines.push(format!("{path} boolean")),
+        Value::Number(_) => lines.push(format!("{path} number")),
+        Value::String(_) => lines.push(format!("{path} string")),
+    }
+}
+
+/// Returns a line for each series with the type of its family, and a line for each of its label
+/// names.
+fn metrics(body: &str) -> Vec<String> {
+    let types = body.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
+    let types = BTreeMap::from_iter(types);
+    let mut lines = Vec::new();
+    for sample in body.lines().filter(|line| !line.starts_with('#')) {
+        let Some((name, rest)) = sample.split_once(['{', ' ']) else { continue };
+        let family = name.rsplit_once('_').map_or(name, |(family, _)| family);
+        let kind = types.get(name).or(types.get(family)).unwrap_or(&"untyped");
+        lines.push(format!("metric {name} {kind}"));
+        let labels = rest.split('"').step_by(2).filter_map(|part| part.strip_suffix('='));
+        lines.extend(labels.map(|it| format!("metric {name} label {}", it.trim_matches(','))));
+    }
+    lines
+}

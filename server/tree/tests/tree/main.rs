@@ -1,0 +1,12 @@
+//! Tests of the data tree. The tests of its memory use need a process of their own.
+
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+mod support;
+
+mod cost;
+mod golden;
+mod model;
+mod scripts;
+mod size;
+mod snapshot;
