@@ -1,0 +1,25 @@
+# Chart values for production: a second operator pod, alerts and dashboards.
+# They need the Prometheus Operator and Grafana's dashboard sidecar, as in kube-prometheus-stack.
+# Set the labels that your Prometheus selects, and its namespace.
+#
+#   helm upgrade --install zab-operator dist/zab-operator-*.tgz --namespace zab-system \
+#     --create-namespace --reuse-values --values production-values.yaml --wait
+replicas: 2
+metrics:
+  podMonitor:
+    enabled: true
+    labels:
+      release: prometheus
+  prometheusRule:
+    enabled: true
+    labels:
+      release: prometheus
+  dashboards:
+    enabled: true
+# Only Prometheus may connect to the operator.
+networkPolicy:
+  enabled: true
+  from:
+    - namespaceSelector:
+        matchLabels:
+          kubernetes.io/metadata.name: monitoring
