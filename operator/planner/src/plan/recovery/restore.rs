@@ -5,7 +5,6 @@
 //! servers. The operator writes a new ensemble id and the new addresses to `<name>-members`. The
 //! waiting servers read them there, and elect a leader.
 
-use super;
 use crate::model::ensemble::Configuration;
 use crate::model::quorum::majority;
 use crate::model::reasons::Reason;
@@ -13,6 +12,7 @@ use crate::names;
 use crate::observed::server::Server;
 use crate::observed::server_report::{HoldReason, ServerReport};
 use crate::plan::context::PlanContext;
+use crate::plan::recovery;
 use crate::plan::step::PlanBuilder;
 use crate::stored::members_json::{MemberTable, Restored};
 

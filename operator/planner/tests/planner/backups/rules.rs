@@ -1,7 +1,7 @@
 //! Tests the validation rules of backups, and that the manual lists their reasons.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube_core::cel::Validator;
+use kube_cel::Validator;
 use planner::backups::reasons::{BackupEvent, BackupReason};
 use planner::crd::{definition, schedule_definition};
 use serde_json::{Value, json};
