@@ -13,18 +13,22 @@ help: ## show this list
 .PHONY: demo
 demo: ## start a local Kubernetes, install the operator, and restart three servers under load (root)
 	@$(lab) up --images
-	@$(lab) exec -- "$$($(lab) binaries 2> /dev/null)"/zab-demo
+	@$(lab) exec -- "$${CARGO_TARGET_DIR:-target}"/debug/zab-demo
 
 .PHONY: check
-check: ## run the format check, the linters and the unit tests
-	@e2e/check format scripts lints units
+check: ## run the format check, the linters and the unit tests that the changes since their last pass affect
+	@e2e/check --quick
 
 .PHONY: test
-test: ## run `make check` and the simulator, interoperability and Kubernetes tests; without root, skip what needs it
+test: ## run the linters, all unit tests, and short tests with Apache ZooKeeper and on Kubernetes (root for the last)
 	@e2e/check
 
+.PHONY: test-all
+test-all: ## run `make test` and the full simulator, interoperability and Kubernetes suites
+	@e2e/check --all
+
 .PHONY: test-long
-test-long: ## run the long tests that `make test` leaves out (root)
+test-long: ## run the tests that take hours, with new random seeds; SEED=n repeats a run (root)
 	@e2e/check --long
 
 .PHONY: docs
@@ -90,7 +94,7 @@ FROM ?= 0
 
 .PHONY: sim
 sim: ## simulate RUNS seeds starting at FROM; SEED=n replays one with its trace
-	@cargo run -q -p zab-sim -- $(if $(SEED),$(SEED),--runs $(RUNS) --from $(FROM) --keep-going)
+	@cargo run -q --profile optimized -p zab-sim -- $(if $(SEED),$(SEED),--runs $(RUNS) --from $(FROM) --keep-going)
 
 .PHONY: seeds
 seeds: ## simulate RUNS seeds with a fully optimized simulator
@@ -113,9 +117,9 @@ links: ## test mixed ensembles of zab-server and Apache ZooKeeper under every ne
 ACT ?=
 
 .PHONY: hostile
-hostile: ## run the abuse tests beside Apache ZooKeeper and write docs/abuse-tests.md; ACT=big-read runs one, SHARDS=4 sets the shards
+hostile: ## run the abuse tests against a release build; ACT=big-read runs one, SHARDS=4 sets the shards
 	cargo build --release -p zab-server -p zab-e2e --bin zab-server --bin zab-hostile
-	$(release)/zab-hostile $(if $(SHARDS),--shards $(SHARDS)) $(if $(ACT),$(ACT),--output docs/abuse-tests.md)
+	$(release)/zab-hostile $(if $(SHARDS),--shards $(SHARDS)) $(ACT)
 
 .PHONY: migration
 migration: ## migrate an Apache ZooKeeper ensemble to zab-server and back, under writing clients

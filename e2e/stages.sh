@@ -7,8 +7,10 @@ lab=e2e/lab/lab
 cache=${ZAB_LAB_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/zab-lab}
 target=${CARGO_TARGET_DIR:-$PWD/target}
 releases=(eb5989e 5455eba f96aa6b)
-# Property tests use the same cases in every run, so a failure points at the change. Set another seed for other cases.
+# Property tests use the same cases in every run, so a failure points at the change. The long stages draw new ones.
 export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED-1}
+# The directory of the server and the command that the tests start.
+binaries=$target/debug
 
 # Debian installs the Kerberos KDC outside the path of an ordinary user.
 PATH=$PATH:/usr/sbin
@@ -24,14 +26,16 @@ declare -A package_of=(
 missing_for() { # STAGE: prints what the stage needs and does not have
   local needs=() need missing=()
   case $1 in
-    tools | lab | operator | stories | fleet | faults | upgrade | fixtures) needs=(root) ;;
+    tools | lab | main_job | operator | stories | fleet | faults | upgrade | fixtures) needs=(root) ;;
     s3) needs=(curl seaweedfs) ;;
     backup | backup_long) needs=(root curl javac mvn seaweedfs) ;;
     cluster) needs=(root python3 promtool curl) ;;
     installation) needs=(root go make skopeo docker-registry) ;;
     release_images) needs=(root go make skopeo docker-registry podman) ;;
     oldest_kubernetes) needs=(root micromamba) ;;
+    components) needs=(go) ;;
     scripts) needs=(go python3) ;;
+    interop_short) needs=(javac mvn python3 g++ krb5-config) ;;
     chart) needs=(go jq python3 promtool lua5.1) ;;
     curator | recipes | differential) needs=(javac mvn) ;;
     fuzz) needs=(g++) ;;
@@ -52,34 +56,63 @@ missing_for() { # STAGE: prints what the stage needs and does not have
   echo "${missing[*]}"
 }
 
-# Points the tests at the static binaries of the lab's images, so that they are built only once.
-use_lab_binaries() {
-  local directory
-  directory=$("$lab" binaries)
-  export ZAB_SERVER=$directory/zab-server ZAB_CLI=$directory/zab ZAB_OPERATOR=${ZAB_OPERATOR:-$directory/zab-operator}
+# Points the tests that put load on a server at the optimized one.
+use_optimized_server() { binaries=$("$lab" binaries); }
+
+# Prints a new seed, or SEED, and says how to repeat the run.
+draw_seed() { # STAGE
+  local seed=${SEED:-$((SRANDOM % 1000000000))}
+  echo "seed $seed; to repeat this run: SEED=$seed e2e/check $1" >&2
+  echo "$seed"
 }
 
-# Runs a test binary in the lab's network. The build comes first, because that network has no route to a registry.
+# Runs a command, and fails unless it reports a passed test. A filter that selects nothing would otherwise pass.
+expect_tests() { # COMMAND...
+  "$@" | awk '{ print; fflush() } /^test result: ok. [1-9]/ { found = 1 } END { if (!found) print "no test passed"; exit !found }'
+}
+
+# Prints the path of a test binary. A plan has built it already, and calling cargo would wait for clippy.
+test_binary() { # TEST
+  [[ -n ${plan:-} ]] || compile_named_tests "$1" >&2
+  readlink --canonicalize-existing "$target/tests/$1"
+}
+
+compile_named_tests() { # TEST...
+  local log=$target/tests/build-$BASHPID.log binary name
+  mkdir -p "$target/tests"
+  cargo build --workspace --bins --test=cluster
+  cargo test --workspace --no-run --color=never "${@/#/--test=}" 2>&1 | tee "$log"
+  while read -r binary; do
+    name=${binary##*/}
+    ln -sfn "$(realpath "$binary")" "$target/tests/${name%-*}"
+  done < <(sed -n 's/^ *Executable .*(\(.*\))$/\1/p' "$log")
+  rm "$log"
+}
+
+with_binaries() { # COMMAND...
+  ZAB_SERVER=$binaries/zab-server ZAB_CLI=$binaries/zab ZAB_OPERATOR=${ZAB_OPERATOR:-$target/debug/zab-operator} "$@"
+}
+
+run_test() { # TEST ARGUMENT...
+  expect_tests with_binaries "$(test_binary "$1")" "${@:2}"
+}
+
 test_in_lab() { # TEST ARGUMENT...
-  cargo test --workspace --test "$1" --no-run
-  "$lab" exec -- cargo test --offline --workspace --test "$1" -- "${@:2}"
+  expect_tests with_binaries "$lab" exec -- "$(test_binary "$1")" "${@:2}"
 }
 
 # Runs the tests of backups and of moving in. They cannot download in the lab's network, so that is done first.
 test_backups_in_lab() { # ARGUMENT...
-  use_lab_binaries
   e2e/tool weed version
-  cargo test --workspace --test operator -- moving_in::zookeeper_jars_are_downloaded
+  run_test operator moving_in::zookeeper_jars_are_downloaded
   test_in_lab operator backup:: moving_in:: --nocapture "$@"
 }
 
-# Runs a cargo command for the test targets that have `test = false`. Cargo selects them only by name, and ignores the
-# names if --tests or --all-targets is given too.
-with_named_tests() { # SUBCOMMAND ARGUMENT...
-  local names
-  mapfile -t names < <(git grep -h -A2 '^\[\[test\]\]' -- '*Cargo.toml' | sed -n 's/^name = "\(.*\)"/--test=\1/p')
-  cargo "$1" --workspace "${names[@]}" "${@:2}"
-}
+nextest() { e2e/tool cargo-nextest nextest run --workspace "$@"; }
+
+# The test targets that have `test = false`. Cargo selects them only by name, and ignores the names if --tests or
+# --all-targets is given too.
+mapfile -t named_tests < <(grep -h -A2 '^\[\[test\]\]' e2e/Cargo.toml server/Cargo.toml | sed -n 's/^name = "\(.*\)"/\1/p')
 
 stage_tools() { # install the Debian packages that the tests need
   local missing=() name
@@ -87,7 +120,10 @@ stage_tools() { # install the Debian packages that the tests need
     command -v "$name" > /dev/null ||
       { echo "$name is missing: install Rust 1.95 or later with rustup, and Go 1.25 or later"; return 1; }
   done
-  for name in "${!package_of[@]}"; do
+  # `make test` needs only a few of the packages.
+  local programs=("${!package_of[@]}")
+  [[ ${plan:-} != plan_test ]] || programs=(javac mvn python3 g++ krb5-config shellcheck)
+  for name in "${programs[@]}"; do
     command -v "$name" > /dev/null || missing+=("${package_of[$name]}")
   done
   python3 -c 'import ensurepip, venv' 2> /dev/null || missing+=(python3-venv)
@@ -95,7 +131,7 @@ stage_tools() { # install the Debian packages that the tests need
   [[ -f $(python3 -c 'import sysconfig; print(sysconfig.get_path("include"))' 2> /dev/null)/Python.h ]] ||
     missing+=(python3-dev)
   # Chromium needs a font to draw the status page.
-  [[ -n $(find /usr/share/fonts -name 'DejaVuSans.ttf' 2> /dev/null) ]] || missing+=(fonts-dejavu-core)
+  [[ ${plan:-} = plan_test || -n $(find /usr/share/fonts -name 'DejaVuSans.ttf' 2> /dev/null) ]] || missing+=(fonts-dejavu-core)
   ((${#missing[@]} > 0)) || return 0
   command -v apt-get > /dev/null || { echo "install the equivalents of these Debian packages: ${missing[*]}"; return 1; }
   DEBIAN_FRONTEND=noninteractive apt-get update -qq
@@ -121,24 +157,44 @@ stage_scripts() { # lint the shell, Python and Go code and the GitHub workflow
   go -C e2e/lab/policies vet ./...
 }
 stage_lints() { # clippy, with warnings as errors
+  # With this variable, the build script of libFuzzer compiles no C++.
+  export CUSTOM_LIBFUZZER_PATH=$target/libfuzzer.a
+  [[ -e $CUSTOM_LIBFUZZER_PATH ]] || install -D /dev/null "$CUSTOM_LIBFUZZER_PATH"
   cargo clippy --workspace --all-targets --features zab-fuzz/libfuzzer -- -D warnings
-  with_named_tests clippy -- -D warnings
+  cargo clippy --workspace "${named_tests[@]/#/--test=}" --features zab-fuzz/libfuzzer -- -D warnings
+}
+stage_components() { # download or compile the programs of the lab
+  "$lab" components
 }
 stage_build() { # compile all tests, so that no later stage competes with the compiler
   cargo test --workspace --no-run
-  with_named_tests test --no-run
+  compile_named_tests "${named_tests[@]}"
 }
-stage_units() { # unit, property and golden tests of all crates, and the repository rules
-  cargo test --no-fail-fast --workspace
+stage_optimized() { # compile the optimized server and simulator
+  "$lab" binaries
+  cargo test --profile optimized --package zab-sim --test sim --no-run
+}
+stage_units() { # unit, property and golden tests of all crates, a short simulator run, and the repository rules
+  local filter="all()"
+  [[ ${only_affected:-} != yes ]] || filter=$(affected_tests)
+  nextest --filterset "$filter"
+}
+stage_examples() { # the examples in documentation comments
+  expect_tests cargo test --workspace --doc
 }
 stage_simulator() { # 1000 simulated ensembles, and the injected bugs
-  cargo test --no-fail-fast --workspace --test planted --test seeds
+  SIM_SEEDS=1000 expect_tests cargo test --profile optimized --package zab-sim --test sim -- seeds:: planted:: --include-ignored
+}
+stage_simulator_long() { # 1000 simulated ensembles with new seeds
+  SIM_FROM=$(draw_seed simulator_long) SIM_SEEDS=1000 \
+    expect_tests cargo test --profile optimized --package zab-sim --test sim -- seeds::
 }
 stage_histories() { # 100 random operation sequences for each property of the planner, in a model of Kubernetes
-  PROPTEST_CASES=100 cargo test --workspace --test planner -- properties disasters
+  PROPTEST_CASES=100 expect_tests cargo test --workspace --test planner -- properties disasters
 }
-stage_histories_long() { # the stage histories with 2,000 sequences for each property
-  PROPTEST_CASES=2000 cargo test --workspace --test planner -- properties disasters
+stage_histories_long() { # 2,000 sequences with new seeds for each property of the planner
+  PROPTEST_RNG_SEED=$(draw_seed histories_long) PROPTEST_CASES=2000 \
+    expect_tests cargo test --profile optimized --package zab-planner --test planner -- properties disasters stalls::
 }
 stage_docs() { # build the manual
   e2e/tool mdbook build
@@ -150,37 +206,56 @@ stage_chart() { # lint and render the Helm chart, upgrade it from each release, 
     helm lint --strict charts/zab-operator --values "$values"
     helm template zab-operator charts/zab-operator --values "$values" > /dev/null
   done
+  helm template zab-operator charts/zab-operator --values docs/examples/production-values.yaml \
+    --api-versions monitoring.coreos.com/v1 | grep 'kind: PrometheusRule' > /dev/null
   e2e/check-chart-upgrades
   e2e/monitoring/check.py
   e2e/gitops/check-health
 }
+stage_interop_short() { # a mixed ensemble with Apache ZooKeeper, its data files, its Java client and kazoo
+  local tests=(
+    java_ensemble::one_java_and_two_zab_servers_form_an_ensemble
+    data_directories::directory_created_by_java_works_with_both_servers
+    protocol_conformance::responses_match_apache_zookeeper
+    client_tls::java_client_gets_the_same_x509_id_from_both_servers
+    kazoo::smoke_test_passes_on_an_ensemble_that_loses_its_leader
+  )
+  [[ $(run_test interop --test-threads=2 --exact "${tests[@]}" | tee /dev/stderr) = *"ok. ${#tests[@]} passed"* ]]
+}
 stage_interop() { # zab-server with Apache ZooKeeper, kazoo and promtool
-  use_lab_binaries
-  cargo test --no-fail-fast --workspace --test interop --test properties -- --test-threads=2 --skip abuse:: --skip curator::
+  use_optimized_server
+  run_test interop --test-threads=2 --skip abuse:: --skip curator::
+  run_test properties
 }
 stage_s3() { # backups and restores with a real S3 server, without Kubernetes
-  use_lab_binaries
   e2e/tool weed version
-  cargo test --no-fail-fast --workspace --lib --test backup --test cli --test interop -- --ignored s3::
+  nextest --run-ignored only s3::
+  run_test interop --ignored s3::
 }
 stage_curator() { # Curator's own reconfiguration tests against zab-server
-  use_lab_binaries
-  cargo test --workspace --test interop -- curator:: --nocapture
+  use_optimized_server
+  run_test interop curator:: --nocapture
 }
-stage_abuse() { # the short abuse scenarios against zab-server; `make hostile` runs all of them
-  use_lab_binaries
-  cargo test --workspace --test interop -- abuse:: --nocapture
+stage_abuse() { # the short abuse scenarios
+  use_optimized_server
+  run_test interop abuse:: --nocapture
+}
+stage_abuse_long() { # the other abuse scenarios
+  use_optimized_server
+  run_test interop abuse:: --ignored --nocapture
 }
 stage_bench() { # a smoke test of the load generator; `make bench` measures
-  use_lab_binaries
-  cargo test --workspace --test stub --no-run
-  "$target/debug/zab-bench" smoke --server "$ZAB_SERVER"
+  use_optimized_server
+  cargo build --workspace --bin zab-bench --test=cluster
+  "$target/debug/zab-bench" smoke --server "$binaries/zab-server"
 }
 stage_lab() { # start the lab's Kubernetes and import the product's images
   "$lab" up --images
 }
+stage_main_job() { # install with Helm, scale, lose a zone and restart, under a writing client
+  test_in_lab cluster ensemble_is_scaled_loses_a_zone_and_restarts_without_losing_a_write --nocapture
+}
 stage_operator() { # scaling, recovery, maintenance and observers, each with its own operator process
-  use_lab_binaries
   test_in_lab operator --test-threads=7 --skip backup:: --skip moving_in::
 }
 stage_backup() { # restore a deleted subtree from S3, and move in from Apache ZooKeeper
@@ -192,46 +267,44 @@ stage_backup_long() { # schedules, a deleted namespace, faults during backups, a
   test_in_lab operator backup::zone_loss --ignored --nocapture
 }
 stage_cluster() { # rolling restart, zone loss, a bad image and a DNS outage, with the operator installed by Helm
-  test_in_lab cluster --test-threads=1 --nocapture
+  test_in_lab cluster --test-threads=1 --nocapture --skip ensemble_is_scaled_loses_a_zone
 }
 stage_installation() { # the packages and the Kubernetes quick start, the chart's values, and several Helm releases
-  ZAB_IMAGE_PROFILE=lab ZAB_IMAGE_TARGET=${CARGO_TARGET_DIR:-$cache/target} test_in_lab installation --test-threads=1 --nocapture
+  ZAB_IMAGE_PROFILE=lab ZAB_IMAGE_TARGET=$target test_in_lab installation --test-threads=1 --nocapture
 }
 stage_stories() { # the stages operator, cluster and installation
   e2e/check operator cluster installation
 }
 stage_fleet() { # one operator with many ensembles, on a separate API server; FLEET sets their numbers
-  use_lab_binaries
   test_in_lab fleet --nocapture
 }
 stage_interop_long() { # the long interoperability tests: all network faults, large reconfigurations
-  use_lab_binaries
-  cargo test --workspace --test interop -- --ignored --test-threads=1 --skip curator:: --skip differential:: --skip kazoo:: \
-    --skip s3::
+  use_optimized_server
+  run_test interop --ignored --test-threads=1 --skip curator:: --skip differential:: --skip kazoo:: \
+    --skip s3:: --skip abuse::
 }
 stage_differential() { # a million random requests against Apache ZooKeeper and zab-server, and shorter runs on ensembles
-  use_lab_binaries
-  cargo test --workspace --test interop -- differential:: --ignored --test-threads=1 --nocapture
+  use_optimized_server
+  DIFFERENTIAL_FROM=$(draw_seed differential) run_test interop differential:: --ignored --test-threads=1 --nocapture
 }
 stage_fuzz() { # fuzz the parsers, with up to ten million inputs each
   server/fuzz/run
 }
 stage_kazoo() { # kazoo's own test suite against zab-server
-  use_lab_binaries
-  cargo test --workspace --test interop -- kazoo:: --ignored --nocapture
+  use_optimized_server
+  run_test interop kazoo:: --ignored --nocapture
 }
 stage_recipes() { # Curator's own recipes tests against zab-server; CURATOR_CLASSES selects classes
-  use_lab_binaries
-  cargo test --workspace --test interop -- curator::recipes:: --ignored --nocapture
+  use_optimized_server
+  run_test interop curator::recipes:: --ignored --nocapture
 }
 stage_faults() { # the long operator tests, with faults between the operator and the API server
   "$lab" policies build
-  # These tests use the dynamically linked operator, because faketime cannot change the clock of a static one.
-  cargo test --workspace --test requests --no-run
-  test_in_lab operator --ignored --test-threads=1 --nocapture --skip backup:: --skip moving_in::
+  test_in_lab operator --ignored --test-threads=4 --skip backup:: --skip moving_in:: --skip whole_lab
+  test_in_lab operator --ignored --test-threads=1 --nocapture whole_lab
 }
 stage_release_images() { # the Kubernetes quick start and the Dockerfiles, with the release profile
-  ZAB_IMAGE_PROFILE=release ZAB_IMAGE_TARGET=${CARGO_TARGET_DIR:-$cache/target} \
+  ZAB_IMAGE_PROFILE=release ZAB_IMAGE_TARGET=$target \
     test_in_lab installation quick_start --include-ignored --test-threads=1 --nocapture
 }
 stage_oldest_kubernetes() { # the stage installation on the oldest supported Kubernetes; it removes a running lab
@@ -240,10 +313,9 @@ stage_oldest_kubernetes() { # the stage installation on the oldest supported Kub
   ZAB_LAB_KUBERNETES=oldest e2e/check lab installation
 }
 stage_upgrade() { # upgrade from each release and roll back, as local processes and on the lab
-  use_lab_binaries
   "$lab" release "${releases[@]}"
   export ZAB_RELEASES=$cache/releases
-  cargo test --workspace --test server_upgrade
+  run_test server_upgrade
   test_in_lab upgrade --test-threads=1 --nocapture
 }
 stage_fixtures() { # record the Kubernetes objects that the release in RELEASE writes

@@ -15,6 +15,11 @@ defaults:
     shell: bash
 
 jobs:
+  check:
+    uses: ./.github/workflows/check.yml
+    permissions:
+      contents: read
+
   # This job runs the build scripts of all dependencies, so it may not write anything.
   build:
     runs-on: ubuntu-24.04
@@ -48,7 +53,7 @@ jobs:
           retention-days: 7
 
   publish:
-    needs: build
+    needs: [check, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:

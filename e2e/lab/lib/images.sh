@@ -3,27 +3,27 @@
 image_tag=dev
 # Each binary gets an image of the same name.
 product_images=(zab-server zab-operator zab-workload)
-product_target_dir=${CARGO_TARGET_DIR:-$cache_dir/target}
-product_triple=$(uname -m)-unknown-linux-gnu
-product_dir=$product_target_dir/$product_triple/lab
+product_dir=${CARGO_TARGET_DIR:-$repository_dir/target}/debug
 
-# Builds static binaries with the quick `lab` profile. Needs no root. One cargo command for the whole workspace
-# compiles each dependency once. The Dockerfiles use the same flags, so their test reuses this build.
-build_product() {
-  local revision
-  revision=$(git -C "$repository_dir" rev-parse HEAD 2> /dev/null | cut -c1-10) || true
+run_cargo() { # ARGUMENT...
   require_toolchain cargo "Install Rust 1.95 or later with rustup."
-  with_progress "cargo build" "$cache_dir/log/cargo.log" \
-    env -C "$repository_dir" CARGO_TARGET_DIR="$product_target_dir" RUSTFLAGS="-C target-feature=+crt-static" \
-    ZAB_REVISION="${revision:-unknown}" \
-    cargo build --locked --profile lab --target "$product_triple" --workspace "${product_images[@]/#/--bin=}" \
-    --bin=zab --bin=zab-demo
+  with_progress "cargo build" "$cache_dir/log/cargo.log" env -C "$repository_dir" cargo build --locked --workspace "$@"
 }
 
-# Prints the directory that holds the product's binaries.
-print_product_dir() {
-  build_product >&2
-  printf '%s' "$product_dir"
+# Builds the binaries of the images. Naming a test gives each dependency the features that it has in the tests, so the
+# images and the tests share one build.
+build_product() {
+  run_cargo "${product_images[@]/#/--bin=}" --bin=zab --bin=zab-demo --test=cluster
+}
+
+# Builds the static binaries of `make dist PROFILE=lab`, with the same flags, and prints their directory. Needs no root.
+print_static_binaries_dir() {
+  local revision triple target=${CARGO_TARGET_DIR:-$repository_dir/target}
+  revision=$(git -C "$repository_dir" rev-parse HEAD 2> /dev/null | cut -c1-10) || true
+  triple=$(uname -m)-unknown-linux-gnu
+  RUSTFLAGS="-C target-feature=+crt-static" ZAB_REVISION="${revision:-unknown}" \
+    run_cargo --profile lab --target "$triple" --bin=zab-server --bin=zab-operator --bin=zab >&2
+  printf '%s' "$target/$triple/lab"
 }
 
 # Starts the lab while the product compiles, then imports the product's images.
@@ -39,7 +39,7 @@ up_with_images() {
 }
 
 pack_product_images() {
-  local image archive stripped files command=$cache_dir/product-images/zab
+  local image archive stripped files library command=$cache_dir/product-images/zab
   mkdir -p "$cache_dir/product-images"
   for image in "${product_images[@]}"; do
     archive=$cache_dir/product-images/$image.tar
@@ -51,6 +51,10 @@ pack_product_images() {
       strip -o "$command" "$product_dir/zab"
       files+=(--file "/usr/local/bin/zab=$command")
     fi
+    # The images have no base, so they get the host's C library.
+    for library in $(ldd "$product_dir/zab" "$stripped" | grep -oP '/\S+(?= \(0x)' | sort -u); do
+      files+=(--file "$library=$(readlink -f "$library")")
+    done
     "$(tools_dir)/ociarchive" --output "$archive" --name "lab.local/$image:$image_tag" \
       "${files[@]}" --user 65532 --entrypoint "/$image"
     rm -f "$stripped" "$command"

@@ -1,0 +1,70 @@
+# shellcheck shell=bash disable=SC2154 # e2e/check and e2e/stages.sh set the variables
+# Finds the stages and the crates that the changes in the work tree affect.
+#
+# A stage that passes records the Git tree that it tested in target/passed. Without that record, it is affected.
+
+passed=$target/passed
+
+server_core="server/jute server/tree server/zab server/membership server/replica server/store server/shell server/sasl"
+operator="operator/src operator/planner/src crds charts e2e/src e2e/lab docs/examples"
+
+# The paths that each stage tests, as Git pathspecs. A stage that is not listed is always affected.
+declare -A paths_of=(
+  [scripts]=". :!*.rs :!*.md :!*/testdata/*"
+  [examples]="server/client server/jute server/zab"
+  [simulator]="$server_core server/sim server/testkit"
+  [histories]="operator/planner"
+  [chart]="charts crds e2e/monitoring e2e/gitops e2e/check-chart-upgrades docs/monitoring.md docs/runbooks docs/kubernetes/gitops.md"
+  [interop]="server e2e :!e2e/tests/kubernetes :!e2e/lab :!e2e/tidy docs/reference"
+  [s3]="server/backup server/store server/testkit server/src operator/cli e2e/src e2e/tests/interop/backup*"
+  [bench]="$server_core server/src server/bench server/testkit e2e/src"
+  [curator]="$server_core server/src e2e/src e2e/curator e2e/tests/interop/curator*"
+  [abuse]="$server_core server/src e2e/src e2e/tests/interop/abuse.rs"
+  [fleet]="$operator e2e/tests/kubernetes/fleet"
+  [cluster]="$operator server/src server/zab e2e/monitoring e2e/tests/kubernetes/cluster*"
+  [installation]="charts crds e2e/release e2e/src e2e/lab *Dockerfile docs/quickstart-kubernetes.md README.md e2e/tests/kubernetes/installation"
+  [operator]="$operator operator/cli/src server/client server/src e2e/tests/kubernetes/operator"
+  [backup]="$operator operator/cli/src server/backup e2e/tests/kubernetes/operator"
+)
+
+# Prints the id of a Git tree with the files as they are now, committed or not. Prints nothing outside a repository.
+work_tree() {
+  local index
+  index=$(mktemp --dry-run)
+  cp --preserve=timestamps "$(git rev-parse --git-path index 2> /dev/null)" "$index" 2> /dev/null || return 0
+  GIT_INDEX_FILE=$index git add --all 2> /dev/null && GIT_INDEX_FILE=$index git write-tree
+  rm -f "$index"
+}
+
+remember_pass() { mkdir -p "$passed" && echo "$tree" > "$passed/$1"; } # STAGE
+forget_pass() { rm -f "$passed/$1"; }                                  # STAGE
+
+# Prints the files that changed since a stage last passed. Fails if that is not known.
+changed_files() { # STAGE PATHSPEC...
+  [[ -n $tree && -s $passed/$1 ]] && git diff --name-only --no-renames "$(< "$passed/$1")" "$tree" -- "${@:2}" 2> /dev/null
+}
+
+is_affected() { # STAGE...: whether one of them is
+  local stage paths changed
+  for stage in "$@"; do
+    [[ -v paths_of[$stage] ]] || return 0
+    # The dependencies and the stages themselves affect every stage.
+    read -ra paths <<< "Cargo.toml Cargo.lock e2e/stages.sh e2e/tool ${paths_of[$stage]}"
+    changed=$(changed_files "$stage" "${paths[@]}") || return 0
+    [[ -z $changed ]] || return 0
+  done
+  return 1
+}
+
+# Prints a nextest filter for the changed crates, their dependents and the repository rules.
+affected_tests() {
+  local changed file filter="package(zab-tidy)"
+  changed=$(changed_files units) || { echo "all()" && return; }
+  for file in $changed; do
+    until [[ -f $file/Cargo.toml ]]; do file=$(dirname "$file"); done
+    # Tests of several crates read the manual, the CRDs and the chart.
+    [[ $file != . ]] || { echo "all()" && return; }
+    filter+=" | rdeps($(sed -n '0,/^name = /s/^name = "\(.*\)"/\1/p' "$file/Cargo.toml"))"
+  done
+  echo "$filter"
+}
