@@ -11,7 +11,7 @@
 //! ```sh
 //! cargo build --workspace --bin zab-server --bin zab-hostile
 //! target/debug/zab-hostile --list
-//! ZAB_SERVER=target/debug/zab-server target/debug/zab-hostile --only zab big-read
+//! ZAB_SERVER=target/debug/zab-server target/debug/zab-hostile big-read
 //! ```
 
 pub mod tally;

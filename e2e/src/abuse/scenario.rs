@@ -16,7 +16,7 @@ pub struct Scenario {
     pub summary: &'static str,
     /// One or two sentences on why this is hard for a server.
     pub description: &'static str,
-    /// Whether the scenario is short enough for `make test`.
+    /// Which of the two abuse tests runs the scenario.
     pub length: Length,
     /// Runs the scenario. An error names an expectation that the servers did not meet.
     pub run: fn(Target) -> ScenarioFuture,
@@ -28,9 +28,9 @@ pub type ScenarioFuture = Pin<Box<dyn Future<Output = Result<Tally>>>>;
 /// The duration class of a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Length {
-    /// Takes seconds, and is part of `make test`.
+    /// Takes seconds.
     Short,
-    /// Takes too long for `make test`. `make hostile` runs it.
+    /// Takes up to minutes, so its test is ignored by default.
     Long,
 }
 
@@ -41,8 +41,8 @@ pub struct Target {
     pub leader: SocketAddr,
     /// The client addresses of the followers.
     pub followers: Vec<SocketAddr>,
-    /// The leader's HTTP address. `None` for Apache ZooKeeper.
-    pub http: Option<SocketAddr>,
+    /// The leader's HTTP address.
+    pub http: SocketAddr,
 }
 
 impl Target {

@@ -35,7 +35,7 @@ mod words;
 
 use super::scenario::Scenario;
 
-/// All scenarios, in the order of the report.
+/// All scenarios, in the order in which they run.
 pub const SCENARIOS: &[Scenario] = &[
     big_writes::SCENARIO,
     big_writes::CROWD,

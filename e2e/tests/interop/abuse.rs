@@ -1,19 +1,21 @@
-//! A zab-server ensemble passes the short abuse scenarios. `make hostile` runs all scenarios.
+//! A zab-server ensemble passes every abuse scenario.
 
-use e2e::abuse::checker::check;
+use e2e::abuse::SCENARIOS;
+use e2e::abuse::report::check_all;
 use e2e::abuse::scenario::Length;
-use e2e::abuse::{SCENARIOS, report};
-use e2e::local::server::Kind;
 
 #[test]
 fn short_scenarios_pass() {
-    let mut failures = Vec::new();
-    for scenario in SCENARIOS.iter().filter(|scenario| scenario.length == Length::Short) {
-        let report = check(scenario, Kind::Zab, None).unwrap();
-        eprint!("{}", report::row(&report));
-        failures.extend(
-            report.failures.into_iter().map(|failure| format!("{}: {failure}", scenario.name)),
-        );
-    }
-    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    check_scenarios(Length::Short);
+}
+
+#[test]
+#[ignore = "takes many minutes; run by `make test-long`"]
+fn long_scenarios_pass() {
+    check_scenarios(Length::Long);
+}
+
+fn check_scenarios(length: Length) {
+    let scenarios: Vec<_> = SCENARIOS.iter().filter(|scenario| scenario.length == length).collect();
+    check_all(&scenarios, None).unwrap();
 }

@@ -23,19 +23,15 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 async fn run(target: Target) -> Result<Tally> {
     let mut responses = Tally::default();
-    let Some(http) = target.http else {
-        responses.count("skipped (no HTTP port)");
-        return Ok(responses);
-    };
     let mut clients = Vec::new();
     for _ in 0..500 {
-        let mut client = AbusiveClient::dial(http).await?;
+        let mut client = AbusiveClient::dial(target.http).await?;
         // The server may already have closed the connection to make room for a newer one.
         let _ = client.write(b"GET /livez HTTP/1.1\r\nHost: ").await;
         clients.push(client);
         responses.count("partial requests");
     }
-    let mut prober = AbusiveClient::dial(http).await?;
+    let mut prober = AbusiveClient::dial(target.http).await?;
     prober.write(b"GET /livez HTTP/1.1\r\nHost: zab\r\nConnection: close\r\n\r\n").await?;
     let response = timeout(PROBE_TIMEOUT, prober.read_to_end())
         .await
