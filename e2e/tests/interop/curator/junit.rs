@@ -32,9 +32,8 @@ const LAUNCHER: [&str; 4] = [
 /// The result of one JVM.
 #[derive(Debug, Default)]
 pub(super) struct Report {
+    /// The number of successful tests, without those that were disabled or aborted.
     pub(super) passed: usize,
-    /// The number of tests that Curator disables.
-    pub(super) skipped: usize,
     /// The names of the failed methods, or of the class if its setup failed.
     pub(super) failed: Vec<String>,
     text: String,
@@ -55,8 +54,7 @@ impl Report {
         let failed: Vec<_> = text.lines().filter_map(name).collect();
         let expected = count(" tests failed")? + count(" containers failed")?;
         ensure!(failed.len() == expected, "expected {expected} failures in {failed:?}");
-        let (passed, skipped) = (count(" tests successful")?, count(" tests skipped")?);
-        Ok(Self { passed, skipped, failed, text })
+        Ok(Self { passed: count(" tests successful")?, failed, text })
     }
 }
 

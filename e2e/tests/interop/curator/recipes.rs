@@ -33,11 +33,12 @@ const FLAKY_UPSTREAM: [&str; 3] = [
     "TestLeaderLatch#testNoServerAtStart",
 ];
 
-/// A test that needs a slow server, and the message with which it fails on a fast one.
+/// The class and name of a test that needs a slow server, and its failure on a fast one.
 ///
 /// It deletes a znode and then starts a thread, which must run before the watch event arrives.
-/// zab-server wins that race in about half of the runs. The failure counts as skipped.
-const NEEDS_SLOW_SERVER: (&str, &str) = (
+/// zab-server wins that race in about half of the runs. The test is never counted.
+const NEEDS_SLOW_SERVER: (&str, &str, &str) = (
+    "TestLeaderLatch",
     "testResettingOfLeadershipAfterConcurrentLeadershipChange",
     "but was: <TestEvent{eventType=LOST_LEADERSHIP, id='id1'}>",
 );
@@ -45,8 +46,9 @@ const NEEDS_SLOW_SERVER: (&str, &str) = (
 /// The classes that are named like tests, but are base classes or helpers.
 const NOT_TESTS: [&str; 3] = ["TestEventOrdering", "TestInterProcessMutexBase", "TestQueueItem"];
 
-/// The number of tests in all other classes, including the four that Curator disables.
-const TESTS: usize = 290;
+/// The number of tests that must pass. The classes have 290, of which Curator disables four and one
+/// is [`NEEDS_SLOW_SERVER`].
+const TESTS: usize = 285;
 
 /// The default number of classes that run at once. The tests mostly sleep.
 const JVMS: usize = 4;
@@ -76,15 +78,16 @@ fn upstream_recipes_tests_pass() {
         }
     });
 
-    let Report { passed, skipped, failed, .. } = total.into_inner().unwrap();
+    let Report { passed, failed, .. } = total.into_inner().unwrap();
     println!(
-        "{}: {} classes, {passed} tests passed, {} failed, {skipped} skipped",
+        "{}: {} classes, {passed} tests passed, {} failed",
         kind.name(),
         classes.len(),
         failed.len()
     );
     assert!(failed.is_empty(), "{failed:#?}\nthe logs are in {}", log_directory("").display());
-    assert!(wanted.is_some() || passed + skipped == TESTS, "expected {TESTS} tests");
+    assert!(passed > 0, "no test passed");
+    assert!(wanted.is_some() || passed == TESTS, "{passed} tests passed, expected {TESTS}");
 }
 
 /// Returns the classes whose short names are in the comma-separated list `wanted`, or else all
@@ -112,7 +115,7 @@ fn run_class(suite: &Suite, kind: Kind, class: &str, total: &Mutex<Report>) {
     let report = run_with_retry(suite, kind, class);
     let mut total = total.lock().unwrap();
     match report {
-        Ok(Report { passed, skipped, failed, .. }) => {
+        Ok(Report { passed, failed, .. }) => {
             let seconds = start.elapsed().as_secs();
             let failures = if failed.is_empty() { String::new() } else { format!("{failed:?}") };
             println!(
@@ -120,7 +123,6 @@ fn run_class(suite: &Suite, kind: Kind, class: &str, total: &Mutex<Report>) {
                 failed.len()
             );
             total.passed += passed;
-            total.skipped += skipped;
             total.failed.extend(failed.iter().map(|method| format!("{name}#{method}")));
         }
         Err(error) => {
@@ -135,11 +137,13 @@ fn run_with_retry(suite: &Suite, kind: Kind, class: &str) -> Result<Report> {
     let name = short_name(class);
     let mut report =
         suite.run(&format!("{kind:?}/{name}"), &[format!("--select-class={class}")])?;
-    let (racing, message) = NEEDS_SLOW_SERVER;
-    if report.failed.iter().any(|it| it == racing) && report.summary().contains(message) {
+    let (racing_class, racing, message) = NEEDS_SLOW_SERVER;
+    let has_failed = report.failed.iter().any(|it| it == racing);
+    if has_failed && report.summary().contains(message) {
         println!("{name}#{racing} lost its race with the server");
         report.failed.retain(|it| it != racing);
-        report.skipped += 1;
+    } else if name == racing_class && !has_failed {
+        report.passed = report.passed.saturating_sub(1);
     }
     if let [method] = &report.failed[..]
         && FLAKY_UPSTREAM.contains(&format!("{name}#{method}").as_str())

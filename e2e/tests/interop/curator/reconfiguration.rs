@@ -8,9 +8,9 @@ use super::junit::{Report, Suite};
 
 const CLASS: &str = "org.apache.curator.framework.imps.TestReconfiguration";
 
-/// The number of enabled tests. The class has 23, and Curator disables `testApiPermutations` and
-/// `testNewMembers`.
-const TESTS: usize = 21;
+/// The number of tests that must pass. The class has 23. Curator disables `testApiPermutations` and
+/// `testNewMembers`, and `testBasicGetConfig` is never counted because of its race.
+const TESTS: usize = 20;
 
 #[test]
 fn upstream_reconfiguration_tests_pass() {
@@ -19,7 +19,8 @@ fn upstream_reconfiguration_tests_pass() {
     let report = suite.run("TestReconfiguration", &selected).expect("failed to run JUnit");
     let (failed, summary) = (&report.failed, report.summary());
     assert!(failed.is_empty() || differs_only_in_order(&report), "{failed:?} failed: {summary}");
-    assert_eq!(report.passed + failed.len(), TESTS, "wrong number of tests: {summary}");
+    let has_won_race = failed.is_empty();
+    assert_eq!(report.passed, TESTS + usize::from(has_won_race), "wrong number of passed tests");
 }
 
 /// Whether the only failure is a race in `testBasicGetConfig` that does not depend on the server.
