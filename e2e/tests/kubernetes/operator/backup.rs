@@ -1,12 +1,14 @@
 //! Backups to a real S3 server and restores from it, with TLS and authentication on.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use client::{Acl, CreateMode, Id, permission};
 use e2e::commands::{Kubectl, run, run_with_input};
 use e2e::kubernetes::fixture::{OperatorFixture, TIMEOUT};
-use e2e::kubernetes::lab::{archive_to_volume, in_namespace, lab_command, lab_fault, pods};
+use e2e::kubernetes::lab::{
+    CONTROL_PLANE, archive_to_volume, in_namespace, lab_command, lab_fault, pods,
+};
 use e2e::kubernetes::operator::Clock;
 use e2e::local::clients::Clients;
 use e2e::wait::wait_for;
@@ -25,13 +27,40 @@ const RESTORED: &str = "restored";
 /// The subtree that is deleted by accident.
 const ORDERS: &str = "/orders";
 
-/// Creates the ensemble of `backup.yaml`, and waits until it is archived.
+/// Creates the ensemble, and waits until it is archived.
 fn start_archived(fixture: &OperatorFixture<'_>, spec: &Value) -> Result<Endpoint> {
     Bucket::create_secret(fixture.kubectl)?;
     fixture.apply(NAME, spec)?;
     fixture.wait_until_done(NAME)?;
     wait_until_archiving(fixture.kubectl)?;
     Endpoint::of_superuser(fixture.kubectl, NAME)
+}
+
+/// Applies all of `production.yaml`, and checks what the production checklist says to verify.
+fn start_production(fixture: &OperatorFixture<'_>, bucket: &Bucket) -> Result<Endpoint> {
+    const FILE: &str = "production.yaml";
+    let kubectl = fixture.kubectl;
+    let mut spec = bucket.archiving_spec(kubectl, FILE)?;
+    // The lab's nodes share one small machine, and this test's operator runs outside the cluster.
+    spec["pods"]["resources"]["requests"] = json!({ "cpu": "50m", "memory": "64Mi" });
+    for list in ["clientFrom", "metricsFrom"] {
+        let peers = spec["networkPolicy"][list].as_array_mut().context(list)?;
+        peers.push(json!({ "ipBlock": { "cidr": format!("{CONTROL_PLANE}/32") } }));
+    }
+    let endpoint = start_archived(fixture, &spec)?;
+    for kind in ["ZabUser", "ZabBackupSchedule"] {
+        kubectl.apply(&example(kubectl, FILE, kind)?.to_string())?;
+    }
+    for (object, condition) in [
+        ("zab/example", "ZoneFailureTolerant"),
+        ("zab/example", "Encrypted"),
+        ("zabuser/orders", "Ready"),
+        ("zabbackupschedule/nightly", "Ready"),
+    ] {
+        let condition = format!("--for=condition={condition}");
+        kubectl.run_for(TIMEOUT, &["wait", object, &condition, "--timeout=5m"])?;
+    }
+    Ok(endpoint)
 }
 
 fn wait_until_archiving(kubectl: &Kubectl) -> Result<()> {
@@ -121,7 +150,7 @@ fn deleted_subtree_is_restored_into_the_ensemble_and_as_a_new_ensemble() {
     let bucket = Bucket::start().unwrap();
     with_operator("backup", |fixture| {
         let kubectl = fixture.kubectl;
-        let live = start_archived(fixture, &bucket.backup_spec(kubectl)?)?;
+        let live = start_production(fixture, &bucket)?;
         let mut writer = Writer::start(&live)?;
         create_orders(&live, ORDERS)?;
         request_backup(kubectl, "first")?;
@@ -486,17 +515,20 @@ fn zone_loss_moves_the_archiver_and_a_running_backup_within_a_full_quota() {
             lab_fault(&["power-off", &node])
         };
         bucket.relay.during_upload(|| request_backup(kubectl, "interrupted"), power_off)?;
-        let start = Instant::now();
         spec["backup"]["retention"]["days"] = json!(7);
         fixture.apply(NAME, &spec)?;
         wait_until_archiving(kubectl)?;
         let backup = wait_for_backup(kubectl, "interrupted")?;
         ensure!(backup["phase"] == "Completed", "{backup}");
         ensure!(node_of(kubectl, "archiver")? != node);
-        eprintln!("archiving and the backup were back after {:?}", start.elapsed());
-        // Without the operator's help, the quota would count the lost pods for five more minutes.
-        ensure!(start.elapsed() < Duration::from_secs(240));
-        Ok(())
+        // Unless the operator deletes them by force, the lost pods count toward the quota for five
+        // more minutes, and stay until their node returns.
+        let on_node = format!("--field-selector=spec.nodeName={node}");
+        let backup_pods = format!("--selector=zab.dev/backup-of={NAME}");
+        wait_for(TIMEOUT, "the operator to delete the lost pods", || {
+            Ok((kubectl.get(&["pods", &on_node, &backup_pods])?["items"] == json!([]))
+                .then_some(()))
+        })
     });
     // Heal the fault even after a failure, so that the next test has all nodes.
     lab_fault(&["heal"]).unwrap();

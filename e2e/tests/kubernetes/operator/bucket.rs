@@ -40,7 +40,12 @@ impl Bucket {
 
     /// Returns the spec of `backup.yaml`, with this bucket and a short archive interval.
     pub(crate) fn backup_spec(&self, kubectl: &Kubectl) -> Result<Value> {
-        let mut spec = example_spec(kubectl, "backup.yaml")?;
+        self.archiving_spec(kubectl, "backup.yaml")
+    }
+
+    /// Like [`Self::backup_spec`], for the example `file`.
+    pub(crate) fn archiving_spec(&self, kubectl: &Kubectl, file: &str) -> Result<Value> {
+        let mut spec = example_spec(kubectl, file)?;
         self.point_here(&mut spec["backup"]["store"]);
         spec["backup"]["archiveIntervalSeconds"] = json!(1);
         Ok(spec)
