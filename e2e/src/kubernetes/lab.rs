@@ -38,11 +38,11 @@ pub const CRDS: [&str; 5] = [
 /// The HTTP port of the servers.
 const HTTP_PORT: u16 = 7000;
 
-/// Installs or upgrades the operator with Helm. Returns the Helm command in short form.
+/// Installs or upgrades the operator with Helm.
 ///
 /// # Errors
 /// Fails if Helm or the operator's rollout fails.
-pub fn install_operator() -> anyhow::Result<String> {
+pub fn install_operator() -> anyhow::Result<()> {
     apply_crds()?;
     let chart = repository().join("charts/zab-operator");
     let chart = chart.to_str().context("the path of the chart is not UTF-8")?;
@@ -62,13 +62,15 @@ pub fn install_operator() -> anyhow::Result<String> {
         "--timeout",
         "120s",
     ];
-    run(Duration::from_secs(150), "helm", &arguments)?;
-    // The `dev` tag may now point to a newer image, which only a restart picks up.
+    let output = run(Duration::from_secs(150), "helm", &arguments)?;
+    if output.lines().any(|line| line == "REVISION: 1") {
+        return Ok(());
+    }
+    // The release existed. Its `dev` tag may now point to a newer image, which needs a restart.
     let kubectl = Kubectl::new(OPERATOR_NAMESPACE);
     kubectl.run(&["rollout", "restart", "deployment/zab-operator"])?;
     let arguments = ["rollout", "status", "deployment/zab-operator", "--timeout=120s"];
-    kubectl.run_for(Duration::from_secs(130), &arguments)?;
-    Ok(format!("helm {}", arguments_shown(chart)))
+    kubectl.run_for(Duration::from_secs(130), &arguments).map(drop)
 }
 
 /// Applies the current CRDs. Tests install and remove Helm releases, and the chart does not upgrade
@@ -104,10 +106,6 @@ pub fn uninstall_operator() -> anyhow::Result<()> {
         kubectl.run(&["delete", policy, "--ignore-not-found"])?;
     }
     Ok(())
-}
-
-fn arguments_shown(chart: &str) -> String {
-    format!("upgrade --install zab-operator {chart} --namespace {OPERATOR_NAMESPACE} --wait")
 }
 
 /// Runs `test` in a new namespace `name`, and deletes the namespace on success. On failure, prints
@@ -211,19 +209,22 @@ pub fn pods(kubectl: &Kubectl) -> anyhow::Result<Vec<Pod>> {
 /// # Errors
 /// Fails if the manifest is rejected, or after three minutes.
 pub fn deploy_three_zones(kubectl: &Kubectl) -> anyhow::Result<()> {
-    apply_three_zones(kubectl)?;
+    apply_three_zones(kubectl, &json!({}))?;
     let arguments = ["wait", "zab/three-zones", "--for=condition=Ready", "--timeout=180s"];
     kubectl.run_for(Duration::from_secs(190), &arguments)?;
     Ok(())
 }
 
-/// Applies `docs/examples/three-zones.yaml` without waiting.
+/// Applies `docs/examples/three-zones.yaml` with `spec` merged into its spec, without waiting.
 ///
 /// # Errors
 /// Fails if the manifest is rejected.
-pub fn apply_three_zones(kubectl: &Kubectl) -> anyhow::Result<()> {
+pub fn apply_three_zones(kubectl: &Kubectl, spec: &Value) -> anyhow::Result<()> {
     let file = repository().join("docs/examples/three-zones.yaml");
-    let manifest = std::fs::read_to_string(&file).with_context(|| file.display().to_string())?;
+    let file = format!("--filename={}", file.display());
+    let patch = format!("--patch={}", json!({ "spec": spec }));
+    let manifest =
+        kubectl.run(&["patch", "--local", "--type=merge", "--output=json", &file, &patch])?;
     kubectl.apply(&manifest).map(drop)
 }
 
@@ -268,15 +269,17 @@ pub fn zab_line(kubectl: &Kubectl) -> anyhow::Result<String> {
 /// # Errors
 /// As [`start_writing_to`].
 pub fn start_writing(kubectl: &Kubectl, root: &str) -> anyhow::Result<()> {
-    start_writer(kubectl, &writer_manifest("three-zones", root, 50))
+    start_writer(kubectl, &writer_manifest("three-zones", root, "--writes-per-second=50"))
 }
 
-/// Like [`start_writing`], with the pod on `node`.
+/// Starts the writer pod for the ensemble `three-zones` on `node`, at a low rate. Its sessions
+/// outlast the time that Kubernetes needs to take a lost zone out of the Service.
 ///
 /// # Errors
 /// As [`start_writing_to`].
 pub fn start_writing_on(kubectl: &Kubectl, root: &str, node: &str) -> anyhow::Result<()> {
-    let manifest = writer_manifest("three-zones", root, 50);
+    let options = "--writes-per-second=8, --session-timeout-ms=40000";
+    let manifest = writer_manifest("three-zones", root, options);
     start_writer(kubectl, &format!("{manifest}  nodeName: {node}\n"))
 }
 
@@ -286,7 +289,7 @@ pub fn start_writing_on(kubectl: &Kubectl, root: &str, node: &str) -> anyhow::Re
 /// # Errors
 /// Fails if the pod is not ready within a minute.
 pub fn start_writing_to(kubectl: &Kubectl, name: &str, root: &str) -> anyhow::Result<()> {
-    start_writer(kubectl, &writer_manifest(name, root, 8))
+    start_writer(kubectl, &writer_manifest(name, root, "--writes-per-second=8"))
 }
 
 fn start_writer(kubectl: &Kubectl, manifest: &str) -> anyhow::Result<()> {
@@ -320,8 +323,8 @@ pub fn stop_writing(kubectl: &Kubectl) -> anyhow::Result<Outcome> {
     Ok(serde_json::from_str(line)?)
 }
 
-/// Returns the writer pod. Each of its sessions makes `rate` writes per second.
-fn writer_manifest(name: &str, root: &str, rate: u32) -> String {
+/// Returns the writer pod. `options` are comma-separated arguments of `zab-workload run`.
+fn writer_manifest(name: &str, root: &str, options: &str) -> String {
     format!(
         r#"
 apiVersion: v1
@@ -337,7 +340,7 @@ spec:
     - name: writer
       image: {REGISTRY}/zab-workload:dev
       imagePullPolicy: Never
-      args: [run, --servers={name}-client:2181, --root={root}, --writes-per-second={rate}]
+      args: [run, --servers={name}-client:2181, --root={root}, {options}]
       resources: {{requests: {{cpu: 20m, memory: 32Mi}}, limits: {{memory: 256Mi}}}}
       securityContext:
         allowPrivilegeEscalation: false

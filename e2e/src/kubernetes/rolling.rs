@@ -42,7 +42,6 @@ pub fn rolling_restart(
 ) -> anyhow::Result<Report> {
     let before = lab::zab_line(kubectl)?;
     let epoch_before = epoch(kubectl)?;
-    let pods_before = uids(kubectl)?;
     // A new root znode for each run lets the demo be repeated on the same ensemble.
     let nonce = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs().to_string();
     progress("Starting a client that writes continuously and records every acknowledged write");
@@ -50,6 +49,26 @@ pub fn rolling_restart(
     thread::sleep(STEADY_LOAD_TIME);
 
     let start = Instant::now();
+    restart_servers(kubectl, &nonce, progress)?;
+    let took = start.elapsed();
+    thread::sleep(STEADY_LOAD_TIME);
+    progress("All servers were restarted. Reading back every acknowledged write");
+    let outcome = lab::stop_writing(kubectl)?;
+    let elections = epoch(kubectl)? - epoch_before;
+    let after = lab::zab_line(kubectl)?;
+    Ok(Report { outcome, elections, before, after, took })
+}
+
+/// Sets `spec.rollout.restartNonce` of the example, and waits until all servers have restarted.
+///
+/// # Errors
+/// As [`rolling_restart`].
+pub fn restart_servers(
+    kubectl: &Kubectl,
+    nonce: &str,
+    progress: &mut dyn FnMut(&str),
+) -> anyhow::Result<()> {
+    let pods_before = uids(kubectl)?;
     let patch = format!(r#"{{"spec":{{"rollout":{{"restartNonce":"{nonce}"}}}}}}"#);
     progress(&format!(
         "Requesting a rolling restart of all servers\n\
@@ -67,15 +86,9 @@ pub fn rolling_restart(
         }
         Ok(is_done(&zab).then_some(()))
     })?;
-    let took = start.elapsed();
-    thread::sleep(STEADY_LOAD_TIME);
-    progress("All servers were restarted. Reading back every acknowledged write");
-    let outcome = lab::stop_writing(kubectl)?;
     let kept: Vec<_> = uids(kubectl)?.intersection(&pods_before).cloned().collect();
     anyhow::ensure!(kept.is_empty(), "these pods were not restarted: {kept:?}");
-    let elections = epoch(kubectl)? - epoch_before;
-    let after = lab::zab_line(kubectl)?;
-    Ok(Report { outcome, elections, before, after, took })
+    Ok(())
 }
 
 /// Whether the operator has observed the latest spec of a `ZabCluster`, completed its rollout, and

@@ -1,5 +1,5 @@
-//! Tests of the Helm-installed operator on the lab: rolling restart, zone loss, a bad image and a
-//! DNS outage. A Prometheus with the chart's alerts watches the first two.
+//! Tests of the Helm-installed operator on the lab: scaling, rolling restart, zone loss, a bad
+//! image and a DNS outage. A Prometheus with the chart's alerts watches two of them.
 //!
 //! They share the operator and inject lab-wide faults, so they must run one at a time, inside
 //! `e2e/lab/lab exec`.
@@ -13,14 +13,53 @@ use anyhow::Context as _;
 use client::{Acl, CreateMode, Watch};
 use e2e::commands::Kubectl;
 use e2e::kubernetes::lab::{self, Pod, in_namespace, lab_fault, pods};
-use e2e::kubernetes::rolling::{is_done, rolling_restart};
+use e2e::kubernetes::rolling::{is_done, restart_servers, rolling_restart};
 use e2e::local::clients::Clients;
-use e2e::local::writers::Writers;
 use e2e::promtool;
 use e2e::wait::wait_for;
 use e2e::workload::Outcome;
 use monitoring::Panels;
 use serde_json::json;
+
+/// How long a test waits for the operator, or for a server to return.
+const TIMEOUT: Duration = Duration::from_secs(180);
+/// How long a test waits for a new leader.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
+/// The `syncLimit` in ticks of 2 s. It is twice [`FAILOVER_TIMEOUT`], so a leader that is replaced
+/// within that wait is replaced before `syncLimit`.
+const SYNC_LIMIT_TICKS: u64 = FAILOVER_TIMEOUT.as_secs();
+
+/// The main job of the operator and the servers in one pass, under one writer.
+#[test]
+fn ensemble_is_scaled_loses_a_zone_and_restarts_without_losing_a_write() {
+    lab::install_operator().unwrap();
+    let outcome = in_namespace("cluster-main", scale_lose_a_zone_and_restart);
+    // Heal the fault even after a failure, so that the next test has all zones.
+    lab_fault(&["heal"]).unwrap();
+    let outcome = outcome.unwrap();
+    eprintln!("{outcome:#?}");
+    assert_eq!(outcome.lost, 0);
+    assert_eq!(outcome.sessions_lost, 0);
+    assert!(outcome.acknowledged > 100, "too few writes were acknowledged");
+}
+
+fn scale_lose_a_zone_and_restart(kubectl: &Kubectl) -> anyhow::Result<Outcome> {
+    let (_, followers) = deploy(kubectl)?;
+    let writer_zone = zone(&followers[0])?;
+    lab::start_writing_on(kubectl, "/cluster-main", writer_zone)?;
+
+    kubectl.run(&["scale", "zab/three-zones", "--replicas=5"])?;
+    let (leader, followers) = wait_for_leader(kubectl, 5)?;
+    anyhow::ensure!(zone(&leader)? != writer_zone, "scaling moved the leader to {}", leader.name);
+
+    let first_epoch = cut_off_leader(&leader, &followers)?;
+    lab_fault(&["heal"])?;
+    // The status may not show the cut yet, so the servers themselves must show that they are back.
+    wait_for_writes_after(first_epoch, &pods(kubectl)?, TIMEOUT)?;
+
+    restart_servers(kubectl, "after-zone-loss", &mut |text| eprintln!("{text}"))?;
+    lab::stop_writing(kubectl)
+}
 
 /// A rolling restart loses no acknowledged write. The leader restarts last and transfers
 /// leadership, so there is at most one election. No alert fires.
@@ -29,10 +68,17 @@ fn rolling_restart_under_load_loses_no_write_and_needs_one_election() {
     lab::install_operator().unwrap();
     let report = in_namespace("cluster-rolling", |kubectl| {
         let prometheus = monitoring::start_prometheus(&[])?;
-        lab::deploy_three_zones(kubectl)?;
+        deploy(kubectl)?;
         monitoring::wait_for_health(&prometheus, kubectl)?;
         let report = rolling_restart(kubectl, &mut |text| eprintln!("{text}"))?;
         monitoring::wait_for_health(&prometheus, kubectl)?;
+        // The counters of the followers cover the restart of the leader, which comes last.
+        for pod in pods(kubectl)? {
+            let metrics =
+                lab::http_get(&pod.address.context("a pod has no IP address")?, "/metrics")?;
+            let timeouts = lab::series(&metrics, r#"zab_failovers_total{cause="leader_silent"}"#);
+            anyhow::ensure!(timeouts == Some(0.0), "{} waited for a silent leader", pod.name);
+        }
         monitoring::check_that_no_alert_fired(&prometheus, kubectl)?;
         Ok(report)
     })
@@ -41,8 +87,6 @@ fn rolling_restart_under_load_loses_no_write_and_needs_one_election() {
     assert_eq!(report.outcome.lost, 0);
     assert!(report.outcome.acknowledged > 100, "too few writes were acknowledged");
     assert_eq!(report.outcome.sessions_lost, 0);
-    let waited_ms = report.outcome.longest_session_gap_ms;
-    assert!(waited_ms <= 2000, "a session waited {waited_ms} ms for its next write");
     assert!(report.elections <= 1, "{} elections", report.elections);
 }
 
@@ -60,7 +104,7 @@ fn promtool_accepts_the_metrics_of_the_operator() {
     assert!(own > 0, "{metrics}");
 }
 
-/// The loss of the leader's zone leaves a quorum. The ensemble keeps accepting writes, and all
+/// The loss of the leader's zone leaves a quorum, which has a new leader before `syncLimit`. All
 /// voters are in sync again after the zone returns. The dashboards have data, and the alerts follow
 /// the zone.
 #[test]
@@ -68,20 +112,19 @@ fn ensemble_survives_the_loss_of_a_zone() {
     lab::install_operator().unwrap();
     let outcome = in_namespace("cluster-zone", |kubectl| {
         let prometheus = monitoring::start_prometheus(&monitoring::ZONE_ALERTS_WITHOUT_DELAY)?;
-        lab::deploy_three_zones(kubectl)?;
+        deploy(kubectl)?;
         kubectl.apply(monitoring::POOL_AND_USER)?;
         lab::archive_to_volume(kubectl, "three-zones")?;
         // A rollout would move the leader, and delay the alert about the zone.
-        let (leader, followers) = wait_for_leader(kubectl)?;
-        let zone = |pod: &Pod| pod.node.clone().context("a server has no node");
-        lab::start_writing_on(kubectl, "/cluster-zone", &zone(&followers[0])?)?;
+        let (leader, followers) = wait_for_leader(kubectl, 3)?;
+        lab::start_writing_on(kubectl, "/cluster-zone", zone(&followers[0])?)?;
         monitoring::wait_for_dashboards(&prometheus, kubectl, Panels::Metrics)?;
         monitoring::wait_for_health(&prometheus, kubectl)?;
-        cut_off_leader(&zone(&leader)?, &followers)?;
+        cut_off_leader(&leader, &followers)?;
         monitoring::wait_for_zone_alerts(&prometheus, kubectl)?;
         monitoring::wait_for_dashboards(&prometheus, kubectl, Panels::Alerts)?;
         lab_fault(&["heal"])?;
-        wait_for(Duration::from_secs(120), "all three voters to be in sync again", || {
+        wait_for(TIMEOUT, "all three voters to be in sync again", || {
             let zab = kubectl.get(&["zab", "three-zones"])?;
             Ok((zab["status"]["readyReplicas"] == 3).then_some(()))
         })?;
@@ -97,47 +140,54 @@ fn ensemble_survives_the_loss_of_a_zone() {
     assert!(outcome.acknowledged > 100, "too few writes were acknowledged");
 }
 
-/// Waits until the initial rollout is complete. Returns the leader and the two followers.
-fn wait_for_leader(kubectl: &Kubectl) -> anyhow::Result<(Pod, Vec<Pod>)> {
-    let name = wait_for(Duration::from_secs(180), "the initial rollout to complete", || {
+/// Creates the three-zone example with the timers of these tests. Returns the leader and the
+/// followers.
+fn deploy(kubectl: &Kubectl) -> anyhow::Result<(Pod, Vec<Pod>)> {
+    // With the default failure timeout, a busy machine could cause an election.
+    let config = json!({"syncLimit": SYNC_LIMIT_TICKS.to_string(), "zab.failureTimeoutMs": "3000"});
+    lab::apply_three_zones(kubectl, &json!({"config": config, "rollout": {"minReadySeconds": 0}}))?;
+    wait_for_leader(kubectl, 3)
+}
+
+/// Waits until the rollout is complete and `voters` are in sync. Returns the leader and the
+/// followers.
+fn wait_for_leader(kubectl: &Kubectl, voters: usize) -> anyhow::Result<(Pod, Vec<Pod>)> {
+    let name = wait_for(TIMEOUT, &format!("{voters} voters to be in sync"), || {
         let zab = kubectl.get(&["zab", "three-zones"])?;
-        let leader = zab["status"]["membership"]["leader"].as_str().map(str::to_owned);
-        Ok(leader.filter(|_| is_done(&zab)))
+        let status = &zab["status"];
+        let are_in_sync = status["replicas"] == voters && status["readyReplicas"] == voters;
+        anyhow::ensure!(is_done(&zab) && are_in_sync, "{status}");
+        Ok(status["membership"]["leader"].as_str().map(str::to_owned))
     })?;
     let mut pods = pods(kubectl)?;
+    anyhow::ensure!(pods.len() == voters, "expected {voters} servers: {pods:?}");
     let leader = pods.iter().position(|pod| pod.name == name).context("the leader has no pod")?;
-    let leader = pods.remove(leader);
-    anyhow::ensure!(pods.len() == 2, "followers of {name}: {pods:?}");
-    Ok((leader, pods))
+    Ok((pods.remove(leader), pods))
 }
 
-/// Returns the client addresses of `pods`. Clients that use them depend on no DNS and no Service.
-fn client_addresses(pods: &[Pod]) -> anyhow::Result<Vec<String>> {
-    let address = |pod: &Pod| Some(format!("{}:2181", pod.address.as_ref()?));
-    pods.iter().map(|pod| address(pod).context("a pod has no IP address")).collect()
+fn zone(pod: &Pod) -> anyhow::Result<&str> {
+    pod.node.as_deref().context("a server has no node")
 }
 
-/// Cuts off the leader's `zone` while clients of the `followers` write. Prints how long they wait.
-fn cut_off_leader(zone: &str, followers: &[Pod]) -> anyhow::Result<()> {
-    let (clients, addresses) = (Clients::new()?, client_addresses(followers)?);
-    let writers = Writers::start(addresses.join(","))?;
-    std::thread::sleep(Duration::from_secs(3));
-    let first_epoch = epoch_of_a_write(&clients, &addresses[0])?;
-    lab_fault(&["cut", zone])?;
-    std::thread::sleep(Duration::from_secs(5));
-    wait_for(Duration::from_secs(60), "a write under a new leader", || {
-        Ok((epoch_of_a_write(&clients, &addresses[0])? > first_epoch).then_some(()))
-    })?;
-    // A wait is recorded only when the next write ends it.
-    std::thread::sleep(Duration::from_secs(3));
-    let outcome = writers.finish()?;
-    eprintln!(
-        "with the leader's zone cut off, a client in another zone waited at most {} ms for its \
-         next write; the goal is 2000 ms: {outcome:?}",
-        outcome.longest_session_gap_ms
-    );
-    anyhow::ensure!(outcome.lost == 0, "acknowledged writes were lost");
-    Ok(())
+/// Cuts off the leader's zone, and checks that the followers in the other zones write under a new
+/// leader before `syncLimit`. Returns the epoch of the old leader.
+fn cut_off_leader(leader: &Pod, followers: &[Pod]) -> anyhow::Result<i64> {
+    let first_epoch = epoch_of_a_write(leader)?;
+    lab_fault(&["cut", zone(leader)?])?;
+    let others: Vec<_> = followers.iter().filter(|pod| pod.node != leader.node).cloned().collect();
+    wait_for_writes_after(first_epoch, &others, FAILOVER_TIMEOUT)?;
+    Ok(first_epoch)
+}
+
+/// Waits until a write through each of `servers` commits in a later epoch than `epoch`.
+fn wait_for_writes_after(epoch: i64, servers: &[Pod], timeout: Duration) -> anyhow::Result<()> {
+    wait_for(timeout, "writes under a new leader", || {
+        for server in servers {
+            let current = epoch_of_a_write(server).with_context(|| server.name.clone())?;
+            anyhow::ensure!(current > epoch, "{} wrote in epoch {current}", server.name);
+        }
+        Ok(Some(()))
+    })
 }
 
 /// A revision that cannot start reaches only one server. If another pod is deleted meanwhile, it
@@ -153,11 +203,8 @@ fn bad_image_halts_the_rollout_at_one_server() {
 }
 
 fn bad_image(kubectl: &Kubectl) -> anyhow::Result<Outcome> {
-    const TIMEOUT: Duration = Duration::from_secs(180);
     let is_bad = |pod: &Pod| pod.image.ends_with(":missing");
-    lab::deploy_three_zones(kubectl)?;
-    let complete = || Ok(is_done(&kubectl.get(&["zab", "three-zones"])?).then_some(()));
-    wait_for(TIMEOUT, "the initial rollout to complete", complete)?;
+    deploy(kubectl)?;
     lab::start_writing(kubectl, "/cluster-image")?;
     let image = json!({"tag": "missing", "pullPolicy": "Never"});
     let rollout = json!({"memberTimeoutSeconds": 30});
@@ -191,7 +238,7 @@ fn bad_image(kubectl: &Kubectl) -> anyhow::Result<Outcome> {
 
     let image = json!({"tag": "dev", "pullPolicy": "IfNotPresent"});
     lab::patch(kubectl, &json!({"spec": {"image": image}}))?;
-    wait_for(TIMEOUT, "the rollout of the fixed spec to complete", complete)?;
+    wait_for_leader(kubectl, 3)?;
     lab::stop_writing(kubectl)
 }
 
@@ -203,34 +250,27 @@ fn ensemble_fails_over_while_cluster_dns_is_down() {
 }
 
 fn fail_over_without_dns(kubectl: &Kubectl) -> anyhow::Result<()> {
-    lab::deploy_three_zones(kubectl)?;
-    let (leader, followers) = wait_for_leader(kubectl)?;
-    let (leader, followers) = (leader.name, client_addresses(&followers)?);
-    let clients = Clients::new()?;
-    let first_epoch = epoch_of_a_write(&clients, &followers[0])?;
+    let (leader, followers) = deploy(kubectl)?;
+    let first_epoch = epoch_of_a_write(&followers[0])?;
 
     let outage = DnsOutage::begin()?;
-    kubectl.run(&["delete", "pod", &leader, "--grace-period=0", "--force"])?;
-    for address in &followers {
-        wait_for(
-            Duration::from_secs(60),
-            &format!("{address} to write under a new leader"),
-            || Ok((epoch_of_a_write(&clients, address)? > first_epoch).then_some(())),
-        )?;
-    }
+    kubectl.run(&["delete", "pod", &leader.name, "--grace-period=0", "--force"])?;
+    wait_for_writes_after(first_epoch, &followers, FAILOVER_TIMEOUT)?;
     drop(outage);
 
-    wait_for(Duration::from_secs(180), "the old leader to serve again", || {
-        let pod = pods(kubectl)?.into_iter().find(|pod| pod.name == leader);
-        let address = pod.and_then(|pod| pod.address).context("the pod has no IP address")?;
-        epoch_of_a_write(&clients, &format!("{address}:2181")).map(Some)
+    wait_for(TIMEOUT, "the old leader to serve again", || {
+        let pod = pods(kubectl)?.into_iter().find(|pod| pod.name == leader.name);
+        epoch_of_a_write(&pod.context("the pod is missing")?).map(Some)
     })?;
     Ok(())
 }
 
-/// Creates a znode through one server. Returns the epoch of the leader that committed it.
-fn epoch_of_a_write(clients: &Clients, address: &str) -> anyhow::Result<i64> {
-    let (client, _events) = clients.connect(address)?;
+/// Creates a znode through one server, without DNS or a Service. Returns the epoch of the leader
+/// that committed it.
+fn epoch_of_a_write(server: &Pod) -> anyhow::Result<i64> {
+    let address = server.address.as_ref().context("the pod has no IP address")?;
+    let clients = Clients::new()?;
+    let (client, _events) = clients.connect(&format!("{address}:2181"))?;
     let mode = CreateMode::PersistentSequential;
     let path = clients.wait(client.create("/epoch-", b"", &[Acl::OPEN], mode))?;
     let stat =

@@ -5,8 +5,6 @@
 //! - no acknowledged write is lost;
 //! - the ensemble is not bootstrapped twice; and
 //! - the operator converges and then stops sending requests.
-//!
-//! `make test` runs the shortest test, and `make e2e-faults` runs the others.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -27,16 +25,19 @@ const NAME: &str = "three-zones";
 /// How long a converged operator must go without API requests.
 const QUIET_PERIOD: Duration = Duration::from_secs(10);
 
+/// Applies the example without the delay between two restarts, which would only slow a test down.
+fn apply(fixture: &OperatorFixture<'_>) -> anyhow::Result<()> {
+    lab::apply_three_zones(fixture.kubectl, &json!({"rollout": {"minReadySeconds": 0}}))
+}
+
 /// Creates the ensemble and waits until it is ready.
 fn create(fixture: &OperatorFixture<'_>) -> anyhow::Result<()> {
-    lab::apply_three_zones(fixture.kubectl)?;
+    apply(fixture)?;
     fixture.wait_until_done(NAME)
 }
 
 /// Restarts all servers under write load.
 fn roll(fixture: &OperatorFixture<'_>) -> anyhow::Result<()> {
-    // The delay between two restarts would only slow this test down.
-    lab::patch(fixture.kubectl, &json!({"spec": {"rollout": {"minReadySeconds": 0}}}))?;
     let report = rolling_restart(fixture.kubectl, &mut |text| eprintln!("{text}"))?;
     eprintln!("{report:#?}");
     ensure!(report.outcome.lost == 0, "acknowledged writes were lost");
@@ -191,14 +192,14 @@ fn lifecycle_survives_an_api_server_outage_in_each_phase() {
 /// recreated.
 #[test]
 #[ignore = "powers off a node of the lab; run by `make test-long`"]
-fn lifecycle_survives_a_node_that_is_down_from_the_start() {
+fn lifecycle_survives_a_node_that_is_down_from_the_start_on_the_whole_lab() {
     let outcome = in_namespace("faults-dead", |kubectl| {
         let fixture = OperatorFixture::new(kubectl, &["alone"], Clock::Accurate)?;
         let zone = kubectl.get(&["nodes", "--selector=topology.kubernetes.io/zone=zone-c"])?;
         let node = zone["items"][0]["metadata"]["name"].as_str().context("zone-c has no node")?;
         lab_fault(&["power-off", node])?;
         let create_two = || {
-            lab::apply_three_zones(kubectl)?;
+            apply(&fixture)?;
             wait_for(TIMEOUT, "two servers to be ready", || {
                 let status = &kubectl.get(&["zab", NAME])?["status"];
                 Ok((status["readyReplicas"] == 2 && status["bootstrapped"] == true).then_some(()))
@@ -230,7 +231,7 @@ fn lifecycle_survives_a_node_that_is_down_from_the_start() {
 /// onto a new volume.
 #[test]
 #[ignore = "powers off a node of the lab; run by `make test-long`"]
-fn rolling_restart_survives_the_permanent_loss_of_a_node() {
+fn rolling_restart_survives_the_permanent_loss_of_a_node_on_the_whole_lab() {
     let outcome = in_namespace("faults-node", |kubectl| {
         let fixture = OperatorFixture::new(kubectl, &["alone"], Clock::Accurate)?;
         create(&fixture)?;
