@@ -29,11 +29,8 @@ fn run_disrupted(
         fixture.apply(NAME, initial_spec)?;
         fixture.wait_until_done(NAME)?;
         under_load(kubectl, &format!("/{namespace}"), || {
-            // Heal the faults even after a failure, so that the next test has all zones.
-            let result = test(fixture);
-            lab_fault(&["heal"])?;
+            let wanted = test(fixture)?;
             fixture.set_fault(Fault::None);
-            let wanted = result?;
             fixture.wait_until_done(NAME)?;
             wait_for(TIMEOUT, &format!("exactly {wanted} server pods"), || {
                 Ok((pods(kubectl)?.len() == wanted).then_some(()))
@@ -61,6 +58,14 @@ fn another_zone(fixture: &OperatorFixture<'_>) -> Result<&'static str> {
     Ok(if writer == "zone-a" { "b" } else { "a" })
 }
 
+/// Runs `action` while the zone `name` is cut off.
+fn without_zone(name: &str, action: impl FnOnce() -> Result<()>) -> Result<()> {
+    lab_fault(&["cut", &format!("zone-{name}")])?;
+    let result = action();
+    // Heal the fault even after a failure, so that the next test has all zones.
+    lab_fault(&["heal"]).and(result)
+}
+
 /// Waits until the status reports these replica counts and `status.plan` contains `text`.
 fn wait_for_plan(fixture: &OperatorFixture<'_>, voting: u8, ready: u8, text: &str) -> Result<()> {
     wait_for(TIMEOUT, text, || {
@@ -73,29 +78,29 @@ fn wait_for_plan(fixture: &OperatorFixture<'_>, voting: u8, ready: u8, text: &st
 
 #[test]
 #[ignore = "cuts off a zone of the lab; run by `make test-long`"]
-fn scale_up_succeeds_while_a_zone_is_down() {
+fn scale_up_succeeds_while_a_zone_is_down_on_the_whole_lab() {
     run_disrupted("disrupted-before", &in_zones(3), |fixture| {
         let lost = another_zone(fixture)?;
-        lab_fault(&["cut", &format!("zone-{lost}")])?;
         // List the lost zone last. It then gets no second voter, so both joining pods can be
         // scheduled.
         let mut five = in_zones(5);
         five["zones"].as_array_mut().unwrap().sort_by_key(|zone| zone["name"] == lost);
-        fixture.apply(NAME, &five)?;
-        wait_for_plan(fixture, 5, 4, &format!("{NAME}-{lost}-0"))?;
+        without_zone(lost, || {
+            fixture.apply(NAME, &five)?;
+            wait_for_plan(fixture, 5, 4, &format!("{NAME}-{lost}-0"))
+        })?;
         Ok(5)
     });
 }
 
 #[test]
 #[ignore = "cuts off a zone of the lab; run by `make test-long`"]
-fn scale_up_resumes_after_a_zone_outage() {
+fn scale_up_resumes_after_a_zone_outage_on_the_whole_lab() {
     run_disrupted("disrupted-during", &in_zones(3), |fixture| {
         let lost = another_zone(fixture)?;
         scale(fixture, 5)?;
         wait_for_joiner(fixture, 3)?;
-        lab_fault(&["cut", &format!("zone-{lost}")])?;
-        wait_for_plan(fixture, 3, 2, &format!("{NAME}-{lost}-1"))?;
+        without_zone(lost, || wait_for_plan(fixture, 3, 2, &format!("{NAME}-{lost}-1")))?;
         Ok(5)
     });
 }

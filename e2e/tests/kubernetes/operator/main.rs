@@ -1,8 +1,8 @@
 //! Operator tests on the lab. Each test has its own namespace and operator processes. The tests
 //! mostly wait, so those that are not ignored can run concurrently.
 //!
-//! The ignored tests must run one at a time, because some of them inject lab-wide faults. `make
-//! test-long` and `make e2e-faults` run them.
+//! The ignored tests can run concurrently too, except those with `whole_lab` in their names. Those
+//! inject lab-wide faults, so each must run alone. `make test-long` and `make e2e-faults` run them.
 //!
 //! The modules `backup` and `moving_in` also need SeaweedFS and Java, so they have stages of their
 //! own. `make e2e-backup` runs them.

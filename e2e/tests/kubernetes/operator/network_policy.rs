@@ -24,7 +24,7 @@ const CALLERS: [(&str, &str); 4] = [
 
 #[test]
 #[ignore = "turns on policy enforcement for the whole lab; make test-long runs it"]
-fn policy_admits_only_the_selected_pods() {
+fn policy_admits_only_the_selected_pods_on_the_whole_lab() {
     with_operator("network-policy", |fixture| {
         lab_command(&["policies", "on"])?;
         let result = check_policies(fixture);
