@@ -1,10 +1,10 @@
 //! A minimal blocking HTTP client for the endpoints of the server and the operator.
 
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use testkit::raw_client::exchange;
 
 /// The connect timeout and the read timeout.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -26,11 +26,8 @@ pub fn get_unchunked(address: SocketAddr, path: &str) -> Result<(u16, String)> {
 }
 
 fn request(address: SocketAddr, path: &str, version: &str) -> Result<(u16, String)> {
-    let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    write!(stream, "GET {path} {version}\r\nHost: {address}\r\nConnection: close\r\n\r\n")?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response)?;
+    let request = format!("GET {path} {version}\r\nHost: {address}\r\nConnection: close\r\n\r\n");
+    let response = exchange(address, &request, TIMEOUT)?;
     let (head, body) =
         response.split_once("\r\n\r\n").context("the HTTP response has no header")?;
     let status = head.split(' ').nth(1).context("the HTTP response has no status code")?;

@@ -12,7 +12,6 @@ pub mod http;
 pub mod promtool;
 pub mod scratch;
 pub mod trust_file;
-pub mod wait;
 pub mod workload;
 
 pub mod local;
@@ -23,6 +22,8 @@ pub mod prometheus;
 
 pub mod abuse;
 pub mod kubernetes;
+
+pub use testkit::wait;
 
 /// Returns the root directory of the repository.
 #[must_use]

@@ -5,8 +5,6 @@ pub mod clients;
 pub mod java;
 pub mod keytool;
 pub mod links;
-pub mod process;
-pub mod raw;
 pub mod writers;
 
 pub mod server;
@@ -16,3 +14,5 @@ pub mod ensemble;
 pub mod reconfigurable;
 
 pub mod migration;
+
+pub use testkit::process;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Context as _, Result};
+pub use testkit::process::last_lines;
 
 /// A temporary directory. Dropping it removes the directory, unless the test is panicking.
 #[derive(Debug)]
@@ -71,15 +72,8 @@ pub fn lock_cache_entry(name: &str) -> Result<(PathBuf, File)> {
     Ok((cache.join(name), lock))
 }
 
-/// Returns a free loopback port. A process never gets the same port twice.
+/// Returns a free loopback port. No two live processes get the same port, and none gets it twice.
 #[must_use]
 pub fn free_port() -> u16 {
     testkit::free_port(Ipv4Addr::LOCALHOST)
-}
-
-/// Returns the last `count` lines of `log`.
-#[must_use]
-pub fn last_lines(log: &str, count: usize) -> String {
-    let lines: Vec<_> = log.lines().collect();
-    lines[lines.len().saturating_sub(count)..].join("\n")
 }

@@ -10,9 +10,10 @@ use anyhow::{Context as _, Result, ensure};
 use bytes::{Bytes, BytesMut};
 use jute::data::CreateMode;
 use jute::multi::{MultiOp, MultiRequest};
-use jute::request::{ConnectRequest, CreateRequest, GivenAcl, RequestHeader, xid};
-use jute::response::{ConnectResponse, ReplyHeader};
-use jute::{Decode, Encode, ErrorCode, OpCode, Trailing, frame};
+use jute::request::{CreateRequest, GivenAcl, RequestHeader, xid};
+use jute::response::ReplyHeader;
+use jute::{Decode, Encode, ErrorCode, OpCode};
+pub use testkit::raw_client::SessionState as SessionCredentials;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, BufWriter, copy, copy_buf, sink};
 use tokio::net::TcpSocket;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -55,13 +56,6 @@ pub type Request = (OpCode, Bytes);
 /// Encodes a request.
 pub fn request(op: OpCode, record: &impl Encode) -> Request {
     (op, record.to_bytes())
-}
-
-/// The id and password needed to resume a session.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SessionCredentials {
-    session_id: i64,
-    password: [u8; 16],
 }
 
 /// One connection of the abusive client.
@@ -147,18 +141,8 @@ impl AbusiveClient {
         credentials: Option<SessionCredentials>,
         timeout_ms: i32,
     ) -> Result<()> {
-        let password = credentials.map_or([0; 16], |credentials| credentials.password);
-        let request = ConnectRequest {
-            protocol_version: 0,
-            last_zxid_seen: 0,
-            timeout_ms,
-            session_id: credentials.map_or(0, |credentials| credentials.session_id),
-            password: Some(&password),
-            read_only: Trailing(Some(false)),
-        };
-        let mut bytes = BytesMut::new();
-        frame::write(&mut bytes, |out| request.encode(out));
-        self.write(&bytes).await
+        let wanted = SessionCredentials { timeout_ms, ..credentials.unwrap_or_default() };
+        self.write(&wanted.request()).await
     }
 
     async fn read_handshake(&mut self) -> Result<SessionCredentials> {
@@ -170,11 +154,9 @@ impl AbusiveClient {
         );
         let mut frame = vec![0; length as usize];
         self.reader.read_exact(&mut frame).await?;
-        let response = ConnectResponse::decode_all(&frame)?;
-        ensure!(response.timeout_ms > 0, "the session has expired");
-        let password =
-            response.password.context("the connect response has no password")?.try_into()?;
-        Ok(SessionCredentials { session_id: response.session_id, password })
+        let granted = SessionCredentials::decode(&frame)?;
+        ensure!(granted.timeout_ms > 0, "the session has expired");
+        Ok(granted)
     }
 
     /// Sends raw bytes.

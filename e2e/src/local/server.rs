@@ -2,22 +2,20 @@
 
 use std::ffi::OsString;
 use std::fs;
-use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use rustix::process::Signal;
+pub use testkit::process::TIMEOUT;
+use testkit::process::{self, Process, WORD_TIMEOUT};
+use testkit::raw_client::exchange;
 
 use crate::http;
 use crate::local::java;
-use crate::local::process::{self, Process};
 use crate::scratch::free_port;
-
-/// How long a server may take to start serving. A JVM on a busy machine is slow to start.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The name of the configuration file in a server's directory.
 const CONFIGURATION: &str = "zoo.cfg";
@@ -304,12 +302,6 @@ impl Server {
         self.process.id()
     }
 
-    /// Returns the log output of all servers that have run in this directory.
-    #[must_use]
-    pub fn log(&self) -> String {
-        self.process.log()
-    }
-
     /// Sends a GET request to the HTTP port and returns the status code and body.
     ///
     /// # Errors
@@ -323,7 +315,7 @@ impl Server {
     /// # Errors
     /// Fails if no response arrives within a few seconds.
     pub fn four_letter_word(&self, word: &str) -> Result<String> {
-        four_letter_word(self.client_port, word)
+        exchange(self.client_address(), word, WORD_TIMEOUT)
     }
 
     /// Returns `standalone`, `leader`, `follower` or `observer`, or `None` if the server is not
@@ -350,10 +342,7 @@ impl Server {
     /// # Errors
     /// Fails with the end of the log if the server exits or [`TIMEOUT`] expires first.
     pub fn wait_until_serving(&mut self) -> Result<()> {
-        let port = self.client_port;
-        self.process.wait_until("the server is serving", TIMEOUT, || {
-            four_letter_word(port, "srvr").is_ok_and(|response| response.contains("\nMode: "))
-        })
+        self.process.wait_until_serving(self.client_address())
     }
 
     /// Polls `condition` until it is true. `what` describes the condition in errors.
@@ -364,38 +353,12 @@ impl Server {
         self.process.wait_until(what, TIMEOUT, condition)
     }
 
-    /// Checks that the process has not exited.
-    ///
-    /// # Errors
-    /// Fails with the exit status and the end of the log.
-    pub fn ensure_running(&mut self) -> Result<()> {
-        self.process.ensure_running()
-    }
-
     /// Waits for the process to exit.
     ///
     /// # Errors
     /// Fails after [`TIMEOUT`].
     pub fn wait_for_exit(&mut self) -> Result<ExitStatus> {
         self.process.wait_for_exit(TIMEOUT)
-    }
-
-    /// Sends SIGTERM and returns the exit status.
-    ///
-    /// # Errors
-    /// Fails if the process is still running after [`TIMEOUT`].
-    pub fn terminate(&mut self) -> Result<ExitStatus> {
-        self.process.signal(Signal::TERM)?;
-        self.wait_for_exit()
-    }
-
-    /// Stops the process with SIGSTOP until [`resume`](Self::resume) or [`kill`](Self::kill) is
-    /// called.
-    ///
-    /// # Errors
-    /// Fails if the process has exited.
-    pub fn pause(&self) -> Result<()> {
-        self.process.pause()
     }
 
     /// Resumes a paused process.
@@ -405,22 +368,18 @@ impl Server {
     pub fn resume(&self) -> Result<()> {
         self.process.signal(Signal::CONT)
     }
+}
 
-    /// Kills the process with SIGKILL and waits for it to exit.
-    ///
-    /// # Errors
-    /// Fails if the system call fails.
-    pub fn kill(&mut self) -> Result<()> {
-        self.process.kill()
+impl Deref for Server {
+    type Target = Process;
+
+    fn deref(&self) -> &Process {
+        &self.process
     }
 }
 
-fn four_letter_word(client_port: u16, word: &str) -> Result<String> {
-    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, client_port));
-    let mut socket = TcpStream::connect_timeout(&address, Duration::from_secs(1))?;
-    socket.set_read_timeout(Some(Duration::from_secs(5)))?;
-    socket.write_all(word.as_bytes())?;
-    let mut response = String::new();
-    socket.read_to_string(&mut response)?;
-    Ok(response)
+impl DerefMut for Server {
+    fn deref_mut(&mut self) -> &mut Process {
+        &mut self.process
+    }
 }

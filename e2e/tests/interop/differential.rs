@@ -6,7 +6,6 @@
 
 mod step;
 
-mod connection;
 mod exceptions;
 mod format;
 mod values;
@@ -23,7 +22,7 @@ use e2e::local::server::{Kind, Server};
 use e2e::scratch::Scratch;
 
 use self::comparison::{Coverage, SEQUENCE_REQUESTS, Servers};
-use self::connection::SESSION_TIMEOUT_MS;
+use self::driver::SESSION_TIMEOUT_MS;
 use self::exceptions::{HARD_QUOTAS, Sessions};
 
 /// The settings that turn on TTL znodes and spread the clients over threads.

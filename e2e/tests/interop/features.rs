@@ -9,13 +9,12 @@ use client::{Acl, Client, CreateMode, Error, ErrorCode, Watch};
 use e2e::local::clients::Clients;
 use e2e::local::ensemble::Ensemble;
 use e2e::local::links::Link;
-use e2e::local::raw::{RawClient, Received};
 use e2e::local::server::Kind::{self, Java, Zab};
 use e2e::local::server::TIMEOUT;
 use e2e::wait::poll_for;
-use jute::request::{ConnectRequest, ReadRequest, RequestHeader, SetDataRequest};
-use jute::response::{ConnectResponse, ReplyHeader};
-use jute::{Decode as _, Encode, OpCode, Reader, Trailing};
+use jute::OpCode;
+use jute::request::{ReadRequest, SetDataRequest};
+use testkit::raw_client::{RawClient, SessionState};
 
 const FEATURES: &str = "-Dznode.container.checkIntervalMs=200\n\
                         -Dzookeeper.extendedTypesEnabled=true\n\
@@ -204,46 +203,20 @@ impl Fixture {
         let is_read_only = || Ok((server.four_letter_word("isro")? == "ro").then_some(()));
         poll_for(TIMEOUT, "read-only mode", is_read_only)?;
 
-        let handshake = |read_only| {
-            let mut client = RawClient::connect(server.client_address())?;
-            client.send_frame(&connect_request(read_only).to_bytes());
-            let response = client.receive();
-            Ok::<_, anyhow::Error>((client, response))
-        };
-        ensure!(handshake(false)?.1 == Received::Closed, "an ordinary client was accepted");
-        let (mut client, Received::Frame(response)) = handshake(true)? else {
-            anyhow::bail!("a read-only client was not accepted");
-        };
-        ensure!(ConnectResponse::decode_all(&response)?.read_only.0 == Some(true));
+        let dial = || RawClient::dial(server.client_address(), TIMEOUT);
+        let ordinary = SessionState::new(10_000);
+        ensure!(dial()?.handshake(&ordinary)?.is_none(), "an ordinary client was accepted");
+        let mut client = dial()?;
+        let granted = client.handshake(&SessionState { read_only: true, ..ordinary })?;
+        ensure!(granted.context("a read-only client was not accepted")?.read_only);
         let read = ReadRequest { path: "/long-1".into(), watch: false };
-        ensure!(call(&mut client, OpCode::GetData, &read)? == 0, "the read failed");
+        ensure!(client.call(OpCode::GetData, &read)?.err == 0, "the read failed");
         let write = SetDataRequest { path: "/long-1".into(), data: None, version: -1 };
-        let error = call(&mut client, OpCode::SetData, &write)?;
+        let error = client.call(OpCode::SetData, &write)?.err;
         ensure!(error == ErrorCode::NotReadOnly.code(), "the write returned {error}");
 
         self.ensemble.start(3)?;
         self.ensemble.wait_until_healthy(&[survivor, 3], TIMEOUT)?;
         self.create(&self.connect(survivor)?, "/writable", "", CreateMode::Persistent).map(drop)
     }
-}
-
-fn connect_request(read_only: bool) -> ConnectRequest<'static> {
-    ConnectRequest {
-        protocol_version: 0,
-        last_zxid_seen: 0,
-        timeout_ms: 10_000,
-        session_id: 0,
-        password: Some(&[0; 16]),
-        read_only: Trailing(Some(read_only)),
-    }
-}
-
-/// Sends one request, and returns the error code of its response.
-fn call(client: &mut RawClient, op: OpCode, body: &impl Encode) -> Result<i32> {
-    let header = RequestHeader { xid: 1, op: op.code() };
-    client.send_frame(&[header.to_bytes(), body.to_bytes()].concat());
-    let Received::Frame(response) = client.receive() else {
-        anyhow::bail!("no response to {op:?}")
-    };
-    Ok(ReplyHeader::decode(&mut Reader::new(&response))?.err)
 }

@@ -11,14 +11,13 @@ use client::{
 };
 use e2e::local::clients::Clients;
 use e2e::local::ensemble::Ensemble;
-use e2e::local::raw::{RawClient, Received};
 use e2e::local::server::Kind::{self, Java, Zab};
 use e2e::local::server::TIMEOUT;
 use e2e::local::tree_dump::{OWNER, creator_only};
 use e2e::wait::poll_for;
 use jute::multi::MultiOp;
 use jute::request::{CheckVersionRequest, CreateRequest, DeleteRequest, GivenAcl, SetDataRequest};
-use testkit::frames;
+use testkit::raw_client::RawClient;
 
 #[test]
 fn one_java_and_two_zab_servers_form_an_ensemble() {
@@ -153,12 +152,10 @@ fn queued_requests_keep_their_order(fixture: &mut Fixture) -> Result<()> {
 fn abandon_stuck_leader(fixture: &mut Fixture) -> Result<()> {
     fixture.start_with_leader_3()?;
     fixture.write_through(&[1])?;
-    let mut client = RawClient::connect(fixture.ensemble.running(3)?.client_address())?;
-    client.send(&frames::connect());
-    ensure!(matches!(client.receive(), Received::Frame(_)), "no connect response");
+    let mut client = RawClient::connect(fixture.ensemble.running(3)?.client_address(), 5000)?;
     let from = fixture.ensemble.log(1).len();
     // A `create` header without a body.
-    client.send_frame(&[0, 0, 0, 1, 0, 0, 0, 1]);
+    client.send_frames(&[[0, 0, 0, 1, 0, 0, 0, 1]]);
     fixture.ensemble.wait_for_line(1, from, &["PROPOSAL", "is a duplicate"])?;
     // The same server may be elected again, because a new epoch resets its state.
     fixture.ensemble.wait_until_healthy(&[1, 2, 3], TIMEOUT)?;

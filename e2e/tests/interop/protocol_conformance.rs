@@ -6,13 +6,19 @@
 //! ZooKeeper, with the exceptions in [`INTENDED_DIFFERENCES`]. `UPDATE_GOLDENFILES=1` regenerates
 //! it.
 
-use e2e::local::raw::{self, RawClient};
+use std::io::ErrorKind;
+use std::time::Duration;
+
 use e2e::local::server::Kind::{self, Java, Zab};
-use e2e::local::server::{Program, Server, Setup};
-use e2e::scratch::{Scratch, free_port};
+use e2e::local::server::Server;
+use e2e::scratch::Scratch;
 use testkit::conformance::{
     self, ConformanceDriver, ServerOutput, ServerUnderTest as AnySide, golden_text,
 };
+use testkit::raw_client::RawClient;
+
+/// How long the test waits before it records that a server sends nothing.
+const SILENCE: Duration = Duration::from_secs(4);
 
 /// The steps for which zab-server deliberately differs: the step name, zab-server's response, and
 /// the reason.
@@ -86,33 +92,26 @@ struct ServerUnderTest {
 impl ServerUnderTest {
     fn start(name: &str, kind: Kind) -> Self {
         let scratch = Scratch::new(name).unwrap();
-        let setup = Setup {
-            directory: scratch.path(),
-            client_port: free_port(),
-            server_id: None,
-            zoo_cfg: "tickTime=1000\npreAllocSize=1024\nmaxSessionTimeout=600000\nmaxClientCnxns=0\n",
-            prefix: &[],
-        };
-        let mut server = Server::start(&Program::of(kind).unwrap(), &setup).unwrap();
-        server.wait_until_serving().unwrap();
+        let lines = "maxSessionTimeout=600000\nmaxClientCnxns=0\n";
+        let server = Server::serve_standalone(kind, scratch.path(), lines).unwrap();
         Self { server, client: None, _scratch: scratch }
     }
 }
 
 impl AnySide for ServerUnderTest {
     fn open(&mut self) {
-        self.client = Some(RawClient::connect(self.server.client_address()).unwrap());
+        self.client = Some(RawClient::dial(self.server.client_address(), SILENCE).unwrap());
     }
 
     fn send(&mut self, bytes: &[u8]) {
-        self.client.as_mut().expect("the connection is open").send(bytes);
+        self.client.as_mut().expect("the connection is open").send_bytes(bytes);
     }
 
     fn receive(&mut self) -> ServerOutput {
-        match self.client.as_mut().expect("the connection is open").receive() {
-            raw::Received::Frame(body) => ServerOutput::Frame(body),
-            raw::Received::Closed => ServerOutput::Closed,
-            raw::Received::Nothing => ServerOutput::Nothing,
+        match self.client.as_mut().expect("the connection is open").receive_frame() {
+            Ok(Some(body)) => ServerOutput::Frame(body.to_vec()),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => ServerOutput::Nothing,
+            _ => ServerOutput::Closed,
         }
     }
 }

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use e2e::commands::run;
 use e2e::local::java;
-use e2e::local::raw::{RawClient, Received};
 use e2e::local::server::{Kind, Server, TIMEOUT, write_file};
 use e2e::repository;
 use e2e::wait::poll_for;
 use jute::OpCode;
+use testkit::raw_client::{Encoded, RawClient, SessionState};
 
 use crate::kazoo::python;
 
@@ -80,35 +80,19 @@ pub(crate) type Response = (i32, Vec<u8>);
 
 impl Session {
     pub(crate) fn open(server: &Server) -> Self {
-        let mut session = Self(RawClient::connect(server.client_address()).unwrap());
-        let timeout_ms = 20_000_i32.to_be_bytes();
-        session
-            .0
-            .send_frame(&[&[0; 12][..], &timeout_ms, &[0; 8], &buffer(&[0; 16]), &[0]].concat());
-        session.receive().unwrap();
-        session
+        let mut client = RawClient::dial(server.client_address(), TIMEOUT).unwrap();
+        client.handshake(&SessionState::new(20_000)).unwrap().unwrap();
+        Self(client)
     }
 
     /// Returns the response, or `None` if the server has closed the connection.
     pub(crate) fn call(&mut self, opcode: OpCode, body: &[u8]) -> Option<Response> {
-        self.0.send_frame(&[&1_i32.to_be_bytes(), &(opcode as i32).to_be_bytes(), body].concat());
-        let frame = self.receive()?;
-        Some((i32::from_be_bytes(frame[12..16].try_into().unwrap()), frame[16..].to_vec()))
+        self.0.send(opcode, &Encoded(body)).ok()?;
+        self.0.receive_reply().unwrap().map(|reply| (reply.err, reply.body.to_vec()))
     }
 
     pub(crate) fn send_token(&mut self, token: &[u8]) -> Response {
         self.call(OpCode::Sasl, &buffer(token)).unwrap()
-    }
-
-    fn receive(&mut self) -> Option<Vec<u8>> {
-        let received = poll_for(TIMEOUT, "a response", || {
-            Ok(match self.0.receive() {
-                Received::Frame(frame) => Some(Some(frame)),
-                Received::Closed => Some(None),
-                Received::Nothing => None,
-            })
-        });
-        received.unwrap()
     }
 }
 

@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use planner::crd::ZabCluster;
@@ -21,10 +20,11 @@ use planner::plan::step::{Leader, LeaderTransfer, ObserverChange, Reconfiguratio
 use planner::stored::members_json::{Fence, MemberTable, StartupDirectives};
 use serde_json::json;
 use tempfile::TempDir;
-use tokio::sync::oneshot;
 use zab_operator::session::Credentials;
 use zab_operator::{members, password, scrape};
 use zab_server::config::{Config, identity};
+
+use crate::server_thread::ServerThread;
 
 /// How long to wait for an expected state.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -85,13 +85,8 @@ struct Servers {
     locals: Vec<LocalServer>,
     /// Whether newly started servers may start with an empty database.
     is_bootstrapping: bool,
-    running: BTreeMap<ServerId, Running>,
+    running: BTreeMap<ServerId, ServerThread>,
     _scratch: TempDir,
-}
-
-struct Running {
-    stop: oneshot::Sender<()>,
-    thread: JoinHandle<()>,
 }
 
 impl Servers {
@@ -174,35 +169,20 @@ impl Servers {
         ]
         .map(|(name, value)| (name.to_owned(), value))
         .into();
-        let config = Config::load(&local.directory.join(ZOO_CFG_KEY), &environment).unwrap();
-        let (stop, stopped) = oneshot::channel();
-        let thread = std::thread::spawn(move || {
-            let runtime =
-                tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-            let local = tokio::task::LocalSet::new();
-            local.block_on(&runtime, async {
-                tokio::select! {
-                    ended = zab_server::server::run(config, environment) => ended.unwrap(),
-                    _ = stopped => {}
-                }
-            });
-        });
-        self.running.insert(ServerId(id), Running { stop, thread });
+        let server = ServerThread::start(&local.directory.join(ZOO_CFG_KEY), environment);
+        self.running.insert(ServerId(id), server);
     }
 
     /// Stops a server without a graceful shutdown, as a node failure does.
     fn kill(&mut self, id: u8) {
-        let running = self.running.remove(&ServerId(id)).unwrap();
-        running.stop.send(()).unwrap();
-        running.thread.join().unwrap();
+        drop(self.running.remove(&ServerId(id)).unwrap());
     }
 
     /// Scrapes a server as the operator does.
     fn report(&self, id: u8) -> Result<ServerReport, String> {
         let address = SocketAddr::new(self.host, self.local(id).metrics);
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        let metrics = runtime.block_on(scrape::get(address, "/metrics"))?;
-        let status = runtime.block_on(scrape::get(address, "/status"))?;
+        let metrics = block_on(scrape::get(address, "/metrics"))?;
+        let status = block_on(scrape::get(address, "/status"))?;
         // The operator must be able to parse the metrics of a real server in any state.
         let report =
             ServerReport::parse(&metrics).unwrap_or_else(|error| panic!("{error}:\n{metrics}"));
@@ -221,16 +201,6 @@ impl Servers {
             }
             assert!(start.elapsed() < TIMEOUT, "timed out; last reports: {reports:#?}");
             std::thread::sleep(Duration::from_millis(50));
-        }
-    }
-}
-
-impl Drop for Servers {
-    fn drop(&mut self) {
-        for (_, running) in std::mem::take(&mut self.running) {
-            // A thread that panicked has already printed its message.
-            let _ = running.stop.send(());
-            let _ = running.thread.join();
         }
     }
 }

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+mod server_thread;
+
 mod certificates;
 mod contract;
 mod http;

@@ -24,7 +24,6 @@ pub mod namespace;
 pub mod requests;
 pub mod secure;
 
-pub mod plain_client;
 pub mod prepare;
 
 pub mod report;

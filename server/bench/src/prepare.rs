@@ -9,10 +9,10 @@ use jute::request::{DeleteRequest, PathRequest, SetDataRequest};
 use jute::response::GetDataResponse;
 use jute::{ErrorCode, OpCode};
 use serde::{Deserialize, Serialize};
+use testkit::raw_client::{RawClient, Response, error_name};
 
 use crate::ledger::{KeyWrite, Ledger};
 use crate::namespace::{ROOT, created_path, directories, key_path};
-use crate::plain_client::{PlainClient, Response, error_name};
 use crate::requests::{Requests, create, read};
 use crate::workload::{PathShape, Workload};
 
@@ -50,7 +50,7 @@ impl Verification {
 
 /// Creates or resets all keys, with a value of the workload's size.
 pub fn create_keys(address: SocketAddr, workload: &Workload, requests: &Requests) -> Result<()> {
-    let mut client = PlainClient::connect(address, TIMEOUT_MS)?;
+    let mut client = RawClient::connect(address, TIMEOUT_MS)?;
     for path in directories(workload.paths, workload.keys) {
         let response = client.call(OpCode::Create, &create(&path, None))?;
         tolerate(ErrorCode::NodeExists, response, "create", &path)?;
@@ -82,14 +82,14 @@ pub fn create_keys(address: SocketAddr, workload: &Workload, requests: &Requests
 /// Waits until every server has applied all acknowledged writes.
 pub fn sync(addresses: &[SocketAddr]) -> Result<()> {
     for &address in addresses {
-        let mut client = PlainClient::connect(address, TIMEOUT_MS)?;
+        let mut client = RawClient::connect(address, TIMEOUT_MS)?;
         sync_one(&mut client, address)?;
         client.close()?;
     }
     Ok(())
 }
 
-fn sync_one(client: &mut PlainClient, address: SocketAddr) -> Result<()> {
+fn sync_one(client: &mut RawClient, address: SocketAddr) -> Result<()> {
     let response = client.call(OpCode::Sync, &PathRequest { path: ROOT.into() })?;
     response.expect_ok(|| format!("sync at {address}"))?;
     Ok(())
@@ -107,7 +107,7 @@ pub fn read_back(
     let keys = sample_evenly(ledger.written_keys().collect());
     let created = sample_evenly(ledger.existing().collect());
     for &address in addresses {
-        let mut client = PlainClient::connect(address, TIMEOUT_MS)?;
+        let mut client = RawClient::connect(address, TIMEOUT_MS)?;
         sync_one(&mut client, address)?;
 
         let key_paths = keys.iter().map(|&(key, _)| key_path(shape, key));
@@ -139,7 +139,7 @@ pub fn delete_created(address: SocketAddr, run: u32, ledger: &Ledger) -> Result<
     if numbers.peek().is_none() {
         return Ok(());
     }
-    let mut client = PlainClient::connect(address, TIMEOUT_MS)?;
+    let mut client = RawClient::connect(address, TIMEOUT_MS)?;
     let deletes = numbers.map(|number| {
         let path = created_path(run, number);
         DeleteRequest { path: (&path).into(), version: -1 }.to_bytes()

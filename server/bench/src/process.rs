@@ -8,9 +8,9 @@ use anyhow::{Context, Result};
 use e2e::local::links::Links;
 use e2e::local::server::{Program, Server, Setup};
 use e2e::scratch::free_port;
+use testkit::raw_client::RawClient;
 
 use crate::load::Target;
-use crate::plain_client::PlainClient;
 use crate::secure::{self, SecurePorts};
 
 /// The settings that Apache ZooKeeper's documentation recommends for mixed loads, plus disabled
@@ -147,8 +147,8 @@ impl Servers {
         for server in &mut servers.members {
             let address = server.client_address();
             server.wait_until("the server is serving", || {
-                let client = PlainClient::connect_if_serving(address, TIMEOUT_MS);
-                client.and_then(PlainClient::close).is_ok()
+                let client = RawClient::connect_if_serving(address, TIMEOUT_MS);
+                client.and_then(RawClient::close).is_ok()
             })?;
         }
         Ok(servers)

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
 use serde::{Deserialize, Serialize};
+use testkit::raw_client::error_name;
 
 use crate::cpu::CpuUse;
 use crate::latency::LatencySummary;
-use crate::plain_client::error_name;
 use crate::prepare::Verification;
 use crate::workload::{Operation, Pace, PathShape, Workload};
 

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use jute::frame;
 use jute::request::xid;
+use testkit::raw_client::{REPLY_LIMIT, RawClient, SOCKET_TIMEOUT, open_socket};
 use tls::rustls::{ClientConfig, ClientConnection};
 
-use crate::plain_client::{PlainClient, REPLY_LIMIT, open_socket};
 use crate::requests::{self, Request, Requests};
 use crate::secure;
 
@@ -159,11 +159,11 @@ pub(crate) struct Session {
 impl Session {
     /// Opens a session and then makes its socket non-blocking.
     pub(crate) fn connect(address: SocketAddr, tls: Option<&Arc<ClientConfig>>) -> Result<Self> {
-        let socket = open_socket(address)?;
+        let socket = open_socket(address, SOCKET_TIMEOUT)?;
         let mut stream = tls.map(|tls| secure::wrap(socket.try_clone()?, tls)).transpose()?;
         let (next_xid, timeout_ms) = match &mut stream {
-            Some(stream) => PlainClient::over(stream, address, TIMEOUT_MS)?.into_parts(),
-            None => PlainClient::over(&socket, address, TIMEOUT_MS)?.into_parts(),
+            Some(stream) => RawClient::over(stream, address, TIMEOUT_MS)?.into_parts(),
+            None => RawClient::over(&socket, address, TIMEOUT_MS)?.into_parts(),
         };
         socket.set_nonblocking(true)?;
         Ok(Self {

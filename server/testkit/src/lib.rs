@@ -1,6 +1,6 @@
 //! testkit: test support that several crates share. It has a seeded random generator, transaction
-//! generators, client frame helpers, the protocol conformance suite, port allocation, a certificate
-//! authority, a disk with fault injection, and a real S3 server.
+//! generators, a raw client, the protocol conformance suite, port allocation, a process launcher, a
+//! certificate authority, a disk with fault injection, and a real S3 server.
 //!
 //! Only tests and the simulator depend on this crate. All randomness comes from a seed, so every
 //! failure is reproducible.
@@ -18,6 +18,11 @@ pub mod disk;
 pub mod pki;
 
 mod ports;
+
+pub mod raw_client;
+pub mod wait;
+
+pub mod process;
 
 pub mod s3;
 

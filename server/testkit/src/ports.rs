@@ -1,33 +1,59 @@
 //! Port allocation for test servers.
 
 use std::net::{IpAddr, TcpListener};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::ops::Range;
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::sync::Mutex;
 
 /// The first port of the range, which is above the ports of common system services.
-const FIRST_PORT: u32 = 12_000;
+const FIRST_PORT: u16 = 12_000;
 
-/// The size of the range. It ends below 32768, where Linux's ephemeral ports start, because an
+/// The number of ports in a block. A block costs one file descriptor, and a test process may need
+/// more ports than it may open files.
+const BLOCK_PORTS: u16 = 20;
+
+/// The number of blocks. They end below 32768, where Linux's ephemeral ports start, because an
 /// outgoing connection could take such a port while a server restarts.
-const PORTS: u32 = 20_000;
+const BLOCKS: u16 = 1000;
 
-/// Returns a TCP port that is free on `host` and outside the ephemeral range. A process never gets
-/// the same port twice.
+/// Returns a TCP port that is free on `host` and outside the ephemeral range. The port is reserved
+/// until this process exits: no later call returns it, in this process or in another.
 ///
 /// # Panics
 /// If no port is left.
 #[must_use]
 pub fn free_port(host: impl Into<IpAddr>) -> u16 {
-    static GIVEN: AtomicU32 = AtomicU32::new(0);
-    let host = host.into();
-    // Concurrent test processes start far apart in the range.
-    let start = std::process::id().wrapping_mul(977);
+    static UNUSED: Mutex<Range<u16>> = Mutex::new(0..0);
+    let (host, mut unused) = (host.into(), UNUSED.lock().expect("a port is left"));
     loop {
-        let given = GIVEN.fetch_add(1, Ordering::Relaxed);
-        assert!(given < PORTS, "no free port is left in the range from {FIRST_PORT}");
-        let port = u16::try_from(FIRST_PORT + start.wrapping_add(given) % PORTS);
-        let port = port.expect("the range ends below 65536");
-        if TcpListener::bind((host, port)).is_ok() {
+        if let Some(port) = unused.find(|port| TcpListener::bind((host, *port)).is_ok()) {
             return port;
         }
+        // Consecutive processes start far apart, so they rarely reuse each other's ports.
+        let start = (std::process::id().wrapping_mul(977) % u32::from(BLOCKS)) as u16;
+        let mut blocks =
+            (start..BLOCKS).chain(0..start).map(|block| FIRST_PORT + block * BLOCK_PORTS);
+        let first = blocks.find(|first| reserve(*first)).expect("a port is left");
+        *unused = first..first + BLOCK_PORTS;
+    }
+}
+
+/// Tries to reserve the block that starts at the port `first`. Like a port, the name of an abstract
+/// socket belongs to a network namespace, and the kernel frees it when its process exits.
+fn reserve(first: u16) -> bool {
+    let name = SocketAddr::from_abstract_name(format!("zab-test-ports-{first}"));
+    name.and_then(|name| UnixDatagram::bind_addr(&name)).map(std::mem::forget).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn port_stays_reserved_while_nothing_listens_on_it() {
+        let port = free_port([127, 0, 0, 1]);
+        assert!(!reserve(port - (port - FIRST_PORT) % BLOCK_PORTS));
+        assert!((0..2 * BLOCK_PORTS).all(|_| free_port([127, 0, 0, 1]) != port));
     }
 }

@@ -6,12 +6,13 @@
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
 
 use tempfile::TempDir;
 
 use crate::ports::free_port;
+use crate::process::{self, Process};
 
 /// The bucket that exists when the server has started.
 pub const BUCKET: &str = "backups";
@@ -30,9 +31,6 @@ const TOOL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../e2e/tool");
 
 /// How long a start may take. It includes the first download, on an overloaded machine.
 const START_TIMEOUT: Duration = Duration::from_secs(300);
-
-/// The polling interval. It is short compared with the startup time.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The components of SeaweedFS. Each has an HTTP port and a gRPC port.
 const COMPONENTS: [&str; 4] = ["s3", "master", "volume", "filer"];
@@ -53,7 +51,7 @@ pub struct S3Server {
     host: IpAddr,
     ports: [Ports; 4],
     directory: TempDir,
-    process: Option<Child>,
+    process: Option<Process>,
 }
 
 impl S3Server {
@@ -110,11 +108,7 @@ impl S3Server {
 
     /// Kills the server with SIGKILL. Its objects and its address stay for [`Self::restart`].
     pub fn stop(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            // The process may have exited already.
-            let _ = process.kill();
-            let _ = process.wait();
-        }
+        self.process = None;
         // SeaweedFS has no option for the place of these sockets.
         for Ports { component, grpc, .. } in &self.ports {
             let _ = fs::remove_file(format!("/tmp/seaweedfs-{component}-grpc-{grpc}.sock"));
@@ -127,7 +121,8 @@ impl S3Server {
     /// Like [`Self::start`].
     pub fn restart(&mut self) {
         self.stop();
-        self.process = Some(self.command().spawn().expect("setpriv of util-linux is installed"));
+        let log = self.directory.path().join("log");
+        self.process = Some(Process::start(self.command(), &log).expect("SeaweedFS starts"));
         self.wait_until("it serves", |server| server.request("GET", "", None).is_ok());
     }
 
@@ -183,10 +178,8 @@ impl S3Server {
 
     fn command(&self) -> Command {
         let directory = self.directory.path();
-        let log = fs::File::create(directory.join("log")).expect("the directory is writable");
-        // Calling `prctl` directly would need unsafe code.
-        let mut command = Command::new("setpriv");
-        command.args(["--pdeathsig", "KILL", "--", TOOL, "weed", "server", "-dir=."]);
+        let mut command = process::command(TOOL);
+        command.args(["weed", "server", "-dir=."]);
         // Without `-ip`, SeaweedFS listens on the machine's public address.
         command.args(["-ip=127.0.0.1", "-master.telemetry=false", "-master.peers=none"]);
         command.args(["-s3", &format!("-s3.ip.bind={}", self.host), "-s3.port.iceberg=0"]);
@@ -201,25 +194,14 @@ impl S3Server {
         command
             .current_dir(directory)
             .env("AWS_ACCESS_KEY_ID", ACCESS_KEY_ID)
-            .env("AWS_SECRET_ACCESS_KEY", SECRET_ACCESS_KEY)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().expect("a second handle of the log"))
-            .stderr(log);
+            .env("AWS_SECRET_ACCESS_KEY", SECRET_ACCESS_KEY);
         command
     }
 
     fn wait_until(&mut self, what: &str, condition: impl Fn(&Self) -> bool) {
-        let deadline = Instant::now() + START_TIMEOUT;
-        while !condition(self) {
-            let exit = self.process.as_mut().and_then(|process| process.try_wait().ok().flatten());
-            assert!(
-                exit.is_none() && Instant::now() < deadline,
-                "the S3 server {} before {what}:\n{}",
-                exit.map_or("timed out".to_owned(), |status| format!("ended with {status}")),
-                fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
-            );
-            std::thread::sleep(POLL_INTERVAL);
-        }
+        let mut process = self.process.take().expect("the server is running");
+        process.wait_until(what, START_TIMEOUT, || condition(self)).expect("SeaweedFS starts");
+        self.process = Some(process);
     }
 }
 

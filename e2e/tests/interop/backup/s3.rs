@@ -1,18 +1,15 @@
 //! A point-in-time restore, for both kinds of server, standalone and as an ensemble.
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use client::{Acl, CreateMode, Session};
 use e2e::local::clients::Clients;
 use e2e::local::ensemble::Ensemble;
-use e2e::local::raw::{RawClient, Received};
 use e2e::local::server::Kind::{self, Java, Zab};
 use e2e::local::server::{Server, TIMEOUT};
 use e2e::local::tree_dump::{self, OWNER, TreeDump, creator_only};
 use e2e::scratch::{Scratch, free_port};
 use e2e::wait::poll_for;
-use jute::request::ConnectRequest;
-use jute::response::ConnectResponse;
-use jute::{Decode as _, Encode as _, Trailing};
+use testkit::raw_client::{RawClient, SessionState};
 use testkit::s3::BUCKET;
 
 use super::archive::{Archive, SUPERUSER, expect_code};
@@ -117,21 +114,10 @@ impl History {
     /// Connects as a client that has seen `last_zxid`, and returns the session's timeout.
     fn connect(&self, address: &str, session: Option<Session>) -> Result<i32> {
         let Session { id, password } = session.unwrap_or(Session { id: 0, password: [0; 16] });
-        let request = ConnectRequest {
-            protocol_version: 0,
-            last_zxid_seen: self.last_zxid,
-            timeout_ms: 30_000,
-            session_id: id,
-            password: Some(&password),
-            read_only: Trailing(Some(false)),
-        };
-        let mut client = RawClient::connect(address.parse()?)?;
-        client.send_frame(&request.to_bytes());
-        let received = poll_for(TIMEOUT, "the server's answer", || {
-            Ok(Some(client.receive()).filter(|received| *received != Received::Nothing))
-        })?;
-        let Received::Frame(frame) = received else { bail!("the server refused the client") };
-        Ok(ConnectResponse::decode_all(&frame)?.timeout_ms)
+        let wanted =
+            SessionState { id, password, last_zxid: self.last_zxid, ..SessionState::new(30_000) };
+        let granted = RawClient::dial(address.parse()?, TIMEOUT)?.handshake(&wanted)?;
+        Ok(granted.context("the server refused the client")?.timeout_ms)
     }
 }
 

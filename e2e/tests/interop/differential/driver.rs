@@ -3,14 +3,18 @@
 use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result, ensure};
+use e2e::local::server::TIMEOUT;
 use jute::codec::Decode as _;
 use jute::response::ReplyHeader;
 use jute::{OpCode, OpKind, Reader};
+use testkit::raw_client::{RawClient, SessionState};
 
-use super::connection::{Connection, Session};
 use super::exceptions;
 use super::format::{EVENT_XID, Formatter, Frame};
 use super::step::{Action, BASE, CLIENTS, QUOTA_BASE, Request, SUPERUSER, Step, text};
+
+/// The session timeout. It outlasts a sequence, because an expiry would come at a random step.
+pub(super) const SESSION_TIMEOUT_MS: i32 = 600_000;
 
 /// The client that prepares, reads and deletes the tree. It is the superuser and takes no step.
 const INSPECTOR: usize = CLIENTS;
@@ -30,9 +34,9 @@ pub(super) struct Output {
 
 #[derive(Debug, Default)]
 struct Client {
-    connection: Option<Connection>,
-    session: Option<Session>,
-    closed_session: Option<Session>,
+    connection: Option<RawClient>,
+    session: Option<SessionState>,
+    closed_session: Option<SessionState>,
     last_seen_zxid: i64,
     last_xid: i32,
 }
@@ -83,18 +87,18 @@ impl Driver {
             Action::Move => {
                 let old = self.clients[client].connection.take();
                 self.connect(client)?;
-                let frames = old.map(Connection::wait_until_closed).transpose()?;
+                let frames = old.map(RawClient::wait_until_closed).transpose()?;
                 self.note(client, &format!("the old connection closed after {frames:?} frames"));
             }
             Action::WrongPassword => {
                 self.disconnect(client)?;
-                if let Some(mut session) = self.clients[client].session.clone() {
+                if let Some(mut session) = self.clients[client].session {
                     session.password[0] ^= 1;
                     self.try_to_resume(client, &session)?;
                 }
             }
             Action::ResumeClosed => {
-                if let Some(session) = self.clients[client].closed_session.clone() {
+                if let Some(session) = self.clients[client].closed_session {
                     self.try_to_resume(client, &session)?;
                 }
             }
@@ -164,9 +168,9 @@ impl Driver {
 
     fn connect(&mut self, client: usize) -> Result<()> {
         let state = &mut self.clients[client];
-        let wanted = state.session.clone().unwrap_or_default();
-        let (connection, session, timeout_ms) =
-            Connection::open(self.address, &wanted, state.last_seen_zxid)?;
+        let wanted = state.session.unwrap_or_default();
+        let (connection, session) = open(self.address, &wanted, state.last_seen_zxid)?;
+        let timeout_ms = session.timeout_ms;
         ensure!(timeout_ms > 0, "the session of client {client} has expired");
         let line = format!("{}, timeout {timeout_ms}", self.formatter.session(session.id, client));
         (state.connection, state.session) = (Some(connection), Some(session));
@@ -178,17 +182,20 @@ impl Driver {
         Ok(())
     }
 
-    fn try_to_resume(&mut self, client: usize, session: &Session) -> Result<()> {
-        let (connection, granted, timeout_ms) = Connection::open(self.address, session, 0)?;
-        let frames =
-            if timeout_ms == 0 { connection.wait_until_closed() } else { connection.close() };
-        self.note(client, &format!("{granted:?}, timeout {timeout_ms}, then {} frames", frames?));
+    fn try_to_resume(&mut self, client: usize, session: &SessionState) -> Result<()> {
+        let (connection, granted) = open(self.address, session, 0)?;
+        let frames = if granted.timeout_ms == 0 {
+            connection.wait_until_closed()
+        } else {
+            connection.disconnect()
+        };
+        self.note(client, &format!("{granted:?}, then {} frames", frames?));
         Ok(())
     }
 
     fn disconnect(&mut self, client: usize) -> Result<()> {
         if let Some(connection) = self.clients[client].connection.take() {
-            let frames = connection.close()?;
+            let frames = connection.disconnect()?;
             self.note(client, &format!("closed after {frames} frames"));
         }
         Ok(())
@@ -210,7 +217,7 @@ impl Driver {
                 state.closed_session = state.session.take();
             }
             if is_last {
-                let frames = state.connection.take().map(Connection::wait_until_closed);
+                let frames = state.connection.take().map(RawClient::wait_until_closed);
                 self.note(client, &format!("closed after {:?} frames", frames.transpose()?));
             }
         }
@@ -242,7 +249,7 @@ impl Driver {
             xids.push(xid);
             frames.push(frame);
         }
-        connection.send(&frames);
+        connection.send_frames(&frames);
         xids
     }
 
@@ -251,7 +258,7 @@ impl Driver {
         loop {
             let state = &mut self.clients[client];
             let Some(connection) = &mut state.connection else { return Ok(None) };
-            let Some(bytes) = connection.receive()? else {
+            let Some(bytes) = connection.receive_frame()? else {
                 state.connection = None;
                 self.note(client, "the server closed the connection");
                 return Ok(None);
@@ -281,4 +288,16 @@ impl Driver {
         self.note(client, &frame.text);
         self.output.frames.push(frame);
     }
+}
+
+/// Asks for `session` on a new connection. Returns the connection and the server's answer.
+fn open(
+    address: SocketAddr,
+    session: &SessionState,
+    last_zxid: i64,
+) -> Result<(RawClient, SessionState)> {
+    let mut connection = RawClient::dial(address, TIMEOUT)?;
+    let wanted = SessionState { last_zxid, timeout_ms: SESSION_TIMEOUT_MS, ..*session };
+    let granted = connection.handshake(&wanted)?.context("the server closed a new connection")?;
+    Ok((connection, granted))
 }

@@ -117,7 +117,7 @@ pub(super) fn text(value: &str) -> Field {
 }
 
 /// Appends `bytes` with a length prefix.
-pub(super) fn put_buffer(bytes: &[u8], out: &mut Vec<u8>) {
+fn put_buffer(bytes: &[u8], out: &mut Vec<u8>) {
     put_length(bytes.len(), out);
     out.extend(bytes);
 }

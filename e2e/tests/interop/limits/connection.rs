@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use e2e::abuse::abusive_client::Request;
-use jute::request::{ConnectRequest, RequestHeader, xid};
-use jute::response::{ConnectResponse, ReplyHeader};
-use jute::{Decode, Encode, OpCode, Trailing, frame};
+use jute::request::xid;
+use jute::response::ReplyHeader;
+use jute::{Decode, OpCode};
+use testkit::frames::push_request;
+use testkit::raw_client::{Encoded, SessionState};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpSocket;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -67,30 +69,21 @@ impl Connection {
         let socket = socket.connect(server).await.unwrap();
         socket.set_nodelay(true).unwrap();
         let (reader, mut writer) = socket.into_split();
-        let (session_id, password) = options.session.unwrap_or_default();
-        let request = ConnectRequest {
-            protocol_version: 0,
-            last_zxid_seen: 0,
-            timeout_ms: i32::try_from(options.session_timeout.as_millis()).unwrap(),
-            session_id,
-            password: Some(&password),
-            read_only: Trailing(Some(false)),
-        };
-        let mut bytes = BytesMut::new();
-        frame::write(&mut bytes, |out| request.encode(out));
-        writer.write_all(&bytes).await.unwrap();
+        let (id, password) = options.session.unwrap_or_default();
+        let timeout_ms = i32::try_from(options.session_timeout.as_millis()).unwrap();
+        let wanted = SessionState { id, password, ..SessionState::new(timeout_ms) };
+        writer.write_all(&wanted.request()).await.unwrap();
         let (outgoing, queued) = unbounded_channel();
         let mut connection = Self {
             reader: BufReader::with_capacity(16 << 10, reader),
             outgoing,
             read_timeout: options.session_timeout * 2 / 3,
             last_xid: 0,
-            session: (session_id, password),
+            session: (id, password),
         };
-        let frame = connection.read_frame().await;
-        let response = ConnectResponse::decode_all(&frame).unwrap();
-        assert_eq!(response.timeout_ms, request.timeout_ms, "the session was not granted");
-        connection.session = (response.session_id, response.password.unwrap().try_into().unwrap());
+        let granted = SessionState::decode(&connection.read_frame().await).unwrap();
+        assert_eq!(granted.timeout_ms, timeout_ms, "the session was not granted");
+        connection.session = (granted.id, granted.password);
         tokio::spawn(write_and_ping(writer, queued, options));
         connection
     }
@@ -100,10 +93,7 @@ impl Connection {
         let mut bytes = BytesMut::new();
         for (op, body) in requests {
             self.last_xid += 1;
-            frame::write(&mut bytes, |out| {
-                RequestHeader { xid: self.last_xid, op: op.code() }.encode(out);
-                out.extend_from_slice(body);
-            });
+            push_request(self.last_xid, *op, &Encoded(body), &mut bytes);
         }
         self.outgoing.send(bytes).expect("the server closed the connection");
     }
@@ -160,8 +150,7 @@ async fn write_and_ping(
     options: Options,
 ) -> std::io::Result<()> {
     let mut ping = BytesMut::new();
-    let header = RequestHeader { xid: xid::PING, op: OpCode::Ping.code() };
-    frame::write(&mut ping, |out| header.encode(out));
+    push_request(xid::PING, OpCode::Ping, &Encoded([]), &mut ping);
     loop {
         let next = timeout(options.session_timeout / 3, queued.recv()).await;
         let Some(bytes) = next.unwrap_or_else(|_| Some(ping.clone())) else { return Ok(()) };

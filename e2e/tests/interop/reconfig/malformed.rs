@@ -6,7 +6,6 @@ use std::net::{Ipv4Addr, TcpListener, TcpStream};
 
 use anyhow::{Result, ensure};
 use bytes::BytesMut;
-use e2e::local::raw::RawClient;
 use e2e::local::reconfigurable::Port;
 use e2e::local::server::Kind::{Java, Zab};
 use e2e::local::server::TIMEOUT;
@@ -14,6 +13,7 @@ use e2e::wait::poll_for;
 use jute::election::{Hello, Notification, ServerState};
 use jute::quorum::{PROTOCOL_VERSION, PacketType, QuorumPacket, take_packet};
 use jute::{Decode as _, Encode as _};
+use testkit::raw_client::RawClient;
 
 use super::fixture::{Fixture, THREE};
 
@@ -67,10 +67,10 @@ fn win_election(fixture: &Fixture) -> Result<TcpStream> {
     let listener = TcpListener::bind(address(3, Port::Quorum))?;
     listener.set_nonblocking(true)?;
     let mut peer = poll_for(TIMEOUT, "the election port to open", || {
-        RawClient::connect(address(1, Port::Election).into()).map(Some)
+        RawClient::dial(address(1, Port::Election).into(), TIMEOUT).map(Some)
     })?;
     let own = format!("127.0.0.1:{}", fixture.servers.port(3, Port::Election));
-    peer.send(&Hello { server_id: 3, addresses: vec![&own] }.to_bytes());
+    peer.send_bytes(&Hello { server_id: 3, addresses: vec![&own] }.to_bytes());
     let vote = Notification {
         state: ServerState::Looking,
         leader: 3,
@@ -81,7 +81,7 @@ fn win_election(fixture: &Fixture) -> Result<TcpStream> {
         version: Notification::VERSION,
         config: Some(GARBAGE),
     };
-    peer.send_frame(&vote.to_bytes());
+    peer.send_frames(&[vote.to_bytes()]);
     poll_for(TIMEOUT, "server 1 to follow", || Ok(Some(listener.accept()?.0)))
 }
 

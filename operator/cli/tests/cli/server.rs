@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use tempfile::TempDir;
+use testkit::process::{self, Process};
 use zab_server::config::Config;
 
 use crate::command::{Outcome, run, zab};
@@ -16,8 +17,8 @@ const CONFIG_VARIABLE: &str = "ZAB_TEST_SERVER_CONFIG";
 pub(crate) struct Server {
     /// The plaintext client port, as `host:port`.
     pub(crate) address: String,
+    running: Option<Process>,
     directory: TempDir,
-    running: Option<Child>,
 }
 
 impl Server {
@@ -44,11 +45,15 @@ impl Server {
 
     /// Starts the server again after [`Self::stop`].
     pub(crate) fn resume(&mut self) {
-        let mut command = Command::new(std::env::current_exe().expect("the test has a binary"));
+        let mut command = process::command(std::env::current_exe().expect("the test has a binary"));
         command.args(["--exact", "server::server_process", "--ignored", "--nocapture"]);
         command.env(CONFIG_VARIABLE, self.directory().join("zoo.cfg"));
-        command.stdin(Stdio::piped()).stdout(Stdio::null());
-        self.running = Some(command.spawn().expect("the server's process starts"));
+        let log = self.directory().join("server.log");
+        let process =
+            self.running.insert(Process::start(command, &log).expect("the server starts"));
+        // A client that is refused would wait before it tries again.
+        let address = self.address.parse().expect("the address is valid");
+        process.wait_until_serving(address).expect("the server serves");
         let config =
             client::Config { connect_timeout_ms: 120_000, ..client::Config::new(&self.address) };
         runtime().block_on(async {
@@ -60,10 +65,7 @@ impl Server {
 
     /// Kills the server, and waits until its ports and its directory are free.
     pub(crate) fn stop(&mut self) {
-        if let Some(mut child) = self.running.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.running = None;
     }
 
     /// Returns the directory with `zoo.cfg`. A test may put its own files there.
@@ -102,22 +104,11 @@ impl Server {
     }
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.stop();
-    }
-}
-
 /// Cargo does not build another package's binary for a test, so the test binary runs the server.
 #[test]
 #[ignore = "not a test: `Server` runs it in a child process"]
 fn server_process() {
     let Some(file) = std::env::var_os(CONFIG_VARIABLE) else { return };
-    // The pipe closes when the tests end, even if they are killed.
-    std::thread::spawn(|| {
-        let _ = std::io::stdin().read_line(&mut String::new());
-        std::process::exit(0);
-    });
     let config = Config::load(Path::new(&file), &BTreeMap::new()).expect("zoo.cfg is valid");
     let running = zab_server::server::run(config, BTreeMap::new());
     tokio::task::LocalSet::new().block_on(&runtime(), running).expect("the server runs");

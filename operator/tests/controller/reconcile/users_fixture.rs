@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use client::{Client, Config, Options};
@@ -14,13 +13,13 @@ use planner::crd::{ZabCluster, ZabUser};
 use planner::model::desired::{Desired, Settings};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::sync::oneshot;
 use zab_operator::events::EventRecorder;
 use zab_operator::lease::{Election, Guard};
 use zab_operator::users::reconcile::{Context, reconcile};
 use zab_operator::{password, scrape};
 
 use super::fake_api_server::{FakeApiServer, NAMESPACE};
+use crate::server_thread::ServerThread;
 
 pub(crate) const CLUSTER: &str = "/apis/zab.dev/v1/namespaces/ns/zabclusters/x";
 pub(crate) const USERS: &str = "/apis/zab.dev/v1/namespaces/ns/zabusers";
@@ -36,7 +35,7 @@ pub(crate) struct Fixture {
     pub client: kube::Client,
     guard: Guard,
     ip: Ipv4Addr,
-    running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+    running: Option<ServerThread>,
     directory: TempDir,
 }
 
@@ -89,19 +88,7 @@ impl Fixture {
         lines.extend(derived.iter().map(|(key, value)| format!("{key}={value}")));
         let file = self.directory.path().join("zoo.cfg");
         std::fs::write(&file, lines.join("\n")).unwrap();
-        let config = zab_server::config::Config::load(&file, &BTreeMap::new()).unwrap();
-        let (stop, stopped) = oneshot::channel();
-        let thread = std::thread::spawn(move || {
-            let runtime =
-                tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-            tokio::task::LocalSet::new().block_on(&runtime, async {
-                tokio::select! {
-                    ended = zab_server::server::run(config, BTreeMap::new()) => ended.unwrap(),
-                    _ = stopped => {}
-                }
-            });
-        });
-        self.running = Some((stop, thread));
+        self.running = Some(ServerThread::start(&file, BTreeMap::new()));
     }
 
     pub(crate) fn cluster(&self) -> ZabCluster {
@@ -195,15 +182,5 @@ impl Fixture {
         let client = self.connect(Options::new()).await.unwrap();
         client.add_auth("digest", b"super:secret").await.unwrap();
         client
-    }
-}
-
-impl Drop for Fixture {
-    fn drop(&mut self) {
-        if let Some((stop, thread)) = self.running.take() {
-            // Both fail only if the server has panicked, which has printed its reason.
-            let _ = stop.send(());
-            let _ = thread.join();
-        }
     }
 }

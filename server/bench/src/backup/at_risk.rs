@@ -14,10 +14,10 @@ use jute::request::SetDataRequest;
 use jute::response::StatResponse;
 use jute::{Decode as _, OpCode};
 use serde_json::Value;
+use testkit::raw_client::RawClient;
 
 use super::bench::{BackupBench, SESSION_TIMEOUT_MS};
 use crate::namespace::ROOT;
-use crate::plain_client::PlainClient;
 
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -34,7 +34,7 @@ pub(super) fn measure(
     let mut archiver = Process::start(command, &bench.directory.join("archiver.log"))?;
     archiver.wait_until("the first backup is stored", TIMEOUT, || archived(status).is_some())?;
 
-    let mut client = PlainClient::connect(server, SESSION_TIMEOUT_MS)?;
+    let mut client = RawClient::connect(server, SESSION_TIMEOUT_MS)?;
     let (mut pending, mut longest, mut last_archived) = (VecDeque::new(), Duration::ZERO, 0);
     let start = Instant::now();
     while start.elapsed() < bench.watched {

@@ -11,9 +11,9 @@ use e2e::local::process;
 use e2e::local::server::{ADMIN_SERVER, Program, Server, Setup};
 use e2e::scratch::free_port;
 use jute::{Encode as _, OpCode};
+use testkit::raw_client::RawClient;
 
 use crate::namespace::{directories, key_path};
-use crate::plain_client::PlainClient;
 use crate::requests::create;
 use crate::workload::PathShape;
 
@@ -77,7 +77,7 @@ impl BackupBench {
 
     /// Creates the znodes. Their values differ, so that they do not compress to nothing.
     pub(super) fn fill(&self, address: SocketAddr) -> Result<()> {
-        let mut client = PlainClient::connect(address, SESSION_TIMEOUT_MS)?;
+        let mut client = RawClient::connect(address, SESSION_TIMEOUT_MS)?;
         let parents = directories(PathShape::Deep, self.znodes);
         let parents = parents.iter().map(|path| create(path, None).to_bytes());
         let leaves = (0..self.znodes)

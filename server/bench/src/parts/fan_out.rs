@@ -11,11 +11,11 @@ use jute::request::{ReadRequest, SetDataRequest};
 use rustix::buffer::spare_capacity;
 use rustix::event::{Timespec, epoll};
 use serde::{Deserialize, Serialize};
+use testkit::raw_client::RawClient;
 
 use super::fill;
 use crate::cpu;
 use crate::namespace::ROOT;
-use crate::plain_client::PlainClient;
 use crate::process::{Kind, Options, Servers};
 
 /// The longest session timeout that the servers grant, in ms.
@@ -49,12 +49,12 @@ pub fn measure(kind: &Kind, directory: &Path, watchers: u32) -> Result<FanOut> {
     let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
     let mut sessions = Vec::new();
     for index in 0..watchers {
-        let session = PlainClient::connect(address, SESSION_TIMEOUT_MS)?;
+        let session = RawClient::connect(address, SESSION_TIMEOUT_MS)?;
         let flags = epoll::EventFlags::IN | epoll::EventFlags::ET;
         epoll::add(&epoll, &session, epoll::EventData::new_u64(index.into()), flags)?;
         sessions.push(session);
     }
-    let mut writer = PlainClient::connect(address, SESSION_TIMEOUT_MS)?;
+    let mut writer = RawClient::connect(address, SESSION_TIMEOUT_MS)?;
     fill::parent(&mut writer)?;
     let mut last_event_ms = Vec::new();
     for _ in 0..WARM_UP_CHANGES + CHANGES {
@@ -65,13 +65,13 @@ pub fn measure(kind: &Kind, directory: &Path, watchers: u32) -> Result<FanOut> {
         wait_until_all_readable(&epoll, sessions.len())?;
         last_event_ms.push(start.elapsed().as_secs_f64() * 1e3);
         // The events are read after the measurement, because real clients read in parallel.
-        sessions.iter_mut().try_for_each(PlainClient::receive_event)?;
+        sessions.iter_mut().try_for_each(RawClient::receive_event)?;
         writer.receive(xid)?.expect_ok(|| format!("set {ROOT}"))?;
     }
     Ok(FanOut { watchers, last_event_ms: last_event_ms.split_off(WARM_UP_CHANGES) })
 }
 
-fn watch(sessions: &mut [PlainClient]) -> Result<()> {
+fn watch(sessions: &mut [RawClient]) -> Result<()> {
     let request = ReadRequest { path: ROOT.into(), watch: true };
     let xids = sessions.iter_mut().map(|session| session.send(OpCode::GetData, &request));
     let xids = xids.collect::<Result<Vec<_>>>()?;

@@ -5,10 +5,10 @@ use std::ops::Range;
 use anyhow::{Result, ensure};
 use jute::multi::{MultiHeader, MultiOp, MultiRequest};
 use jute::{Decode as _, Encode as _, OpCode, Reader};
+use testkit::raw_client::RawClient;
 
 use crate::compare::plan::VALUE_BYTES;
 use crate::namespace::{ROOT, key_path};
-use crate::plain_client::PlainClient;
 use crate::requests::create;
 use crate::workload::PathShape;
 
@@ -21,13 +21,13 @@ pub(super) fn path(key: u32) -> String {
 }
 
 /// Creates the parent of the znodes.
-pub(super) fn parent(client: &mut PlainClient) -> Result<()> {
+pub(super) fn parent(client: &mut RawClient) -> Result<()> {
     let response = client.call(OpCode::Create, &create(ROOT, None))?;
     response.expect_ok(|| format!("create {ROOT}")).map(drop)
 }
 
 /// Creates the znodes `keys`, each in its own transaction.
-pub(super) fn singly(client: &mut PlainClient, keys: Range<u32>) -> Result<()> {
+pub(super) fn singly(client: &mut RawClient, keys: Range<u32>) -> Result<()> {
     let bodies = keys.map(|key| create(&path(key), Some(&value(key))).to_bytes());
     client.call_all(OpCode::Create, bodies, |_, response| {
         response.expect_ok(|| "create a znode".to_owned()).map(drop)
@@ -35,7 +35,7 @@ pub(super) fn singly(client: &mut PlainClient, keys: Range<u32>) -> Result<()> {
 }
 
 /// Creates the znodes `keys` with `multi`, which is faster.
-pub(super) fn in_batches(client: &mut PlainClient, keys: Range<u32>) -> Result<()> {
+pub(super) fn in_batches(client: &mut RawClient, keys: Range<u32>) -> Result<()> {
     let bodies = keys.clone().step_by(BATCH as usize).map(|first| {
         let batch = first..keys.end.min(first + BATCH);
         let znodes: Vec<_> = batch.map(|key| (path(key), value(key))).collect();

@@ -12,11 +12,11 @@ use anyhow::Result;
 use jute::request::ReadRequest;
 use jute::{Encode as _, OpCode};
 use serde::{Deserialize, Serialize};
+use testkit::raw_client::RawClient;
 
 use super::fill;
 use super::standalone::{HEAP_MIB, Standalone};
 use crate::namespace::ROOT;
-use crate::plain_client::PlainClient;
 use crate::process::Kind;
 use crate::requests::read;
 use crate::statistics;
@@ -159,7 +159,7 @@ fn grow(
     })
 }
 
-fn watch(session: &mut PlainClient, keys: Range<u32>) -> Result<()> {
+fn watch(session: &mut RawClient, keys: Range<u32>) -> Result<()> {
     let request = |key| ReadRequest { path: (&fill::path(key)).into(), watch: true }.to_bytes();
     session.call_all(OpCode::GetData, keys.map(request), |_, response| {
         response.expect_ok(|| "set a watch".to_owned()).map(drop)

@@ -114,7 +114,7 @@ fn pause_in_turn(servers: &Servers, duration: Duration) -> Result<u32> {
         let members = servers.members().iter().enumerate();
         let paused: Vec<_> = members.filter(|&(index, _)| is_paused(index)).collect();
         let until = Instant::now() + PAUSE;
-        paused.iter().try_for_each(|(_, server)| Server::pause(server))?;
+        paused.iter().try_for_each(|(_, server)| |server| server.pause()(server))?;
         thread::sleep(until.saturating_duration_since(Instant::now()));
         paused.iter().try_for_each(|(_, server)| Server::resume(server))?;
         pauses += 1;

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use e2e::local::server::{ADMIN_SERVER, Server, Setup};
 use e2e::scratch::free_port;
+use testkit::raw_client::RawClient;
 
 use super::tool::output_of;
-use crate::plain_client::PlainClient;
 use crate::process::{CONFIGURATION, Kind};
 
 /// The session timeout, in ms. It is so long that idle sessions need no pings.
@@ -56,7 +56,7 @@ impl Standalone {
         directory: &Path,
         heap_mib: (u32, u32),
         lines: &str,
-    ) -> Result<(Self, PlainClient)> {
+    ) -> Result<(Self, RawClient)> {
         let setup = Setup {
             directory,
             client_port: free_port(),
@@ -69,7 +69,7 @@ impl Standalone {
         let mut standalone = Self { server, is_java: kind.is_java() };
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            match PlainClient::connect_if_serving(address, SESSION_TIMEOUT_MS) {
+            match RawClient::connect_if_serving(address, SESSION_TIMEOUT_MS) {
                 Ok(client) => return Ok((standalone, client)),
                 Err(error) if Instant::now() > deadline => return Err(error),
                 Err(_) => standalone.server.ensure_running()?,
@@ -79,8 +79,8 @@ impl Standalone {
     }
 
     /// Opens a session.
-    pub(super) fn connect(&self) -> Result<PlainClient> {
-        PlainClient::connect(self.server.client_address(), SESSION_TIMEOUT_MS)
+    pub(super) fn connect(&self) -> Result<RawClient> {
+        RawClient::connect(self.server.client_address(), SESSION_TIMEOUT_MS)
     }
 
     /// Waits until the server has written a snapshot. It needs [`snapshots_on_request`].

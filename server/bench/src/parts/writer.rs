@@ -6,8 +6,8 @@ use anyhow::Result;
 use jute::request::SetDataRequest;
 use jute::response::StatResponse;
 use jute::{Decode as _, OpCode};
+use testkit::raw_client::RawClient;
 
-use crate::plain_client::PlainClient;
 use crate::requests::create;
 
 /// The session timeout, in ms. It outlasts Apache ZooKeeper's slowest failover.
@@ -18,7 +18,7 @@ const PATH: &str = "/writer";
 /// One session.
 #[derive(Debug)]
 pub(super) struct Writer {
-    client: PlainClient,
+    client: RawClient,
     /// The servers on which the session is resumed, the next one first.
     fallbacks: Vec<SocketAddr>,
 }
@@ -26,7 +26,7 @@ pub(super) struct Writer {
 impl Writer {
     /// Opens the session at `address`, and creates the znode unless it exists.
     pub(super) fn connect(address: SocketAddr, fallbacks: Vec<SocketAddr>) -> Result<Self> {
-        let mut client = PlainClient::connect(address, SESSION_TIMEOUT_MS)?;
+        let mut client = RawClient::connect(address, SESSION_TIMEOUT_MS)?;
         client.call(OpCode::Create, &create(PATH, None))?;
         Ok(Self { client, fallbacks })
     }
@@ -36,7 +36,7 @@ impl Writer {
     pub(super) fn write(&mut self) -> Result<i64> {
         self.set().or_else(|_| {
             self.fallbacks.rotate_left(1);
-            self.client = PlainClient::resume(self.fallbacks[0], self.client.session().clone())?;
+            self.client = RawClient::resume(self.fallbacks[0], self.client.session())?;
             self.set()
         })
     }

@@ -158,8 +158,7 @@ async fn streams_are_limited_and_end_when_the_server_stops() {
         matches!(&error, Error::Unavailable(it) if it.contains("already sending 8")),
         "{error}"
     );
-    server.terminate();
-    server.wait_for_exit();
+    server.process.terminate().unwrap();
     for mut stream in streams {
         while stream.next().await.is_ok() {}
         assert!(matches!(stream.next().await, Err(Error::Unavailable(_))));
@@ -199,7 +198,7 @@ async fn cut_off_follower_sends_no_heartbeat_and_the_stream_continues_in_the_nex
     write_in_a_session(&servers[2]).await;
     catch_up(&mut stream, &mut copy).await;
 
-    servers[2].pause();
+    servers[2].process.pause().unwrap();
     let paused_ms = wall_ms();
     let heartbeats_end = async |stream: &mut Transactions| {
         while let Ok(event) = stream.next().await {

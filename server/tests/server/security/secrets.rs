@@ -9,7 +9,7 @@ use testkit::free_port;
 use testkit::pki::Authority;
 use tree::acl::digest_id;
 
-use super::server::{SUPERUSER, Server};
+use super::server::{SUPERUSER, Server, WAIT_TIMEOUT};
 use super::session::{Session, all_for};
 
 /// Every password in these tests contains this word.
@@ -132,7 +132,7 @@ fn secrets_reach_no_log_or_report_cve_2026_24308() {
     let mut server = spawn(directory, "ssl.quorum.keyStore.password=kestrel\\u12");
     server.wait_until_serving();
     let _sessions = authenticate(&server);
-    server.wait_for_log("the scheme \"basic\"");
+    server.process.wait_for_line(&["the scheme \"basic\""]).unwrap();
     let mut texts = reports(&server);
     assert!(texts.iter().any(|text| text.contains("ssl.keyStore.password=<hidden>")));
     texts.push(server.log());
@@ -155,7 +155,7 @@ fn secrets_reach_no_startup_error_cve_2026_24308() {
     ] {
         let (directory, key) = directory_with(&jaas);
         let mut server = spawn(directory, lines);
-        server.wait_for_exit();
+        server.process.wait_for_exit(WAIT_TIMEOUT).unwrap();
         let log = server.log();
         assert!(log.lines().any(|it| !it.contains("INFO") && it.contains(subject)), "{log}");
         assert_absent(&[MARK, &key], &log);

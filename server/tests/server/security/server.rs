@@ -4,16 +4,13 @@ use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::process::Command;
 
-use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tempfile::TempDir;
 use testkit::free_port;
-
-/// The timeout for any wait. It is far above the normal duration, to allow for a busy machine.
-pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) use testkit::process::TIMEOUT as WAIT_TIMEOUT;
+use testkit::process::{self, Process};
+use testkit::raw_client::open_socket;
 
 /// The credentials of every server's superuser.
 pub(crate) const SUPERUSER: &str = "super:kestrel-password";
@@ -22,8 +19,8 @@ pub(crate) const SUPERUSER: &str = "super:kestrel-password";
 pub(crate) struct Server {
     pub(crate) client_port: u16,
     http_port: u16,
-    process: Child,
-    directory: TempDir,
+    pub(crate) process: Process,
+    _directory: TempDir,
 }
 
 impl Server {
@@ -56,51 +53,21 @@ impl Server {
              admin.rateLimiterIntervalInMS=0\n{lines}"
         );
         fs::write(directory.path().join("zoo.cfg"), zoo_cfg).unwrap();
-        let log = fs::File::create(directory.path().join("server.log")).unwrap();
         let mut command = command(directory.path());
         command.arg("zoo.cfg").envs(variables.iter().copied());
-        command.stdout(log.try_clone().unwrap()).stderr(log);
-        Self { client_port, http_port, process: command.spawn().unwrap(), directory }
+        let process = Process::start(command, &directory.path().join("server.log")).unwrap();
+        Self { client_port, http_port, process, _directory: directory }
     }
 
     pub(crate) fn wait_until_serving(&mut self) {
-        self.wait_until("it serves", |server| {
-            assert!(server.process.try_wait().unwrap().is_none(), "{}", server.log());
-            let answers = |port, request: &str| exchange(port, request.as_bytes());
-            answers(server.client_port, "srvr").contains("Mode: ")
-                && answers(server.http_port, "GET /commands HTTP/1.0\r\n\r\n").contains("ruok")
-        });
-    }
-
-    pub(crate) fn terminate(&self) {
-        kill_process(Pid::from_child(&self.process), Signal::TERM).unwrap();
-    }
-
-    /// Stops all threads of the server. Its connections stay open.
-    pub(crate) fn pause(&self) {
-        let process = Pid::from_child(&self.process);
-        kill_process(process, Signal::STOP).unwrap();
-        waitpid(Some(process), WaitOptions::UNTRACED).unwrap();
-    }
-
-    pub(crate) fn wait_for_exit(&mut self) {
-        self.wait_until("it exits", |server| server.process.try_wait().unwrap().is_some());
-    }
-
-    pub(crate) fn wait_for_log(&mut self, text: &str) {
-        self.wait_until(&format!("it logs {text:?}"), |server| server.log().contains(text));
-    }
-
-    fn wait_until(&mut self, what: &str, mut is_done: impl FnMut(&mut Self) -> bool) {
-        let start = Instant::now();
-        while !is_done(self) {
-            assert!(start.elapsed() < WAIT_TIMEOUT, "timed out until {what}: {}", self.log());
-            sleep(Duration::from_millis(20));
-        }
+        self.process.wait_until_serving((Ipv4Addr::LOCALHOST, self.client_port).into()).unwrap();
+        let answers =
+            || exchange(self.http_port, b"GET /commands HTTP/1.0\r\n\r\n").contains("ruok");
+        self.process.wait_until("the AdminServer answers", WAIT_TIMEOUT, answers).unwrap();
     }
 
     pub(crate) fn log(&self) -> String {
-        fs::read_to_string(self.directory.path().join("server.log")).unwrap()
+        self.process.log()
     }
 
     /// Returns the response to a four-letter word.
@@ -117,25 +84,15 @@ impl Server {
     }
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
 /// Returns a command that runs the server in `directory`, with an empty environment.
 pub(crate) fn command(directory: &Path) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_zab-server"));
-    command.current_dir(directory).env_clear().stdin(Stdio::null());
+    let mut command = process::command(env!("CARGO_BIN_EXE_zab-server"));
+    command.current_dir(directory).env_clear();
     command
 }
 
-pub(crate) fn dial(port: u16) -> std::io::Result<TcpStream> {
-    let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
-    stream.set_read_timeout(Some(WAIT_TIMEOUT))?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
+pub(crate) fn dial(port: u16) -> anyhow::Result<TcpStream> {
+    open_socket((Ipv4Addr::LOCALHOST, port).into(), WAIT_TIMEOUT)
 }
 
 /// Sends `request`, and returns what arrives until the connection ends or fails.
@@ -143,7 +100,7 @@ pub(crate) fn exchange(port: u16, request: &[u8]) -> String {
     let mut response = Vec::new();
     let _ = dial(port).and_then(|mut stream| {
         stream.write_all(request)?;
-        stream.read_to_end(&mut response)
+        Ok(stream.read_to_end(&mut response)?)
     });
     String::from_utf8_lossy(&response).into_owned()
 }

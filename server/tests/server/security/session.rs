@@ -1,19 +1,15 @@
-//! A blocking client that never reconnects, so that tests see each response, event and close.
+//! The requests of these tests, on a raw client so that they see each response, event and close.
 
-use std::io::{ErrorKind, Read as _, Write as _};
-use std::net::TcpStream;
-
-use bytes::BytesMut;
 use jute::data::{Acl, Id, permission};
 use jute::event::WatcherEvent;
 use jute::request::{
-    AuthPacket, ConnectRequest, CreateRequest, DeleteRequest, GivenAcl, PathRequest, ReadRequest,
-    SaslToken, SetAclRequest, SetDataRequest, xid,
+    AuthPacket, CreateRequest, DeleteRequest, GivenAcl, PathRequest, ReadRequest, SaslToken,
+    SetAclRequest, SetDataRequest, xid,
 };
-use jute::response::{GetAclResponse, ReplyHeader};
-use jute::{Decode as _, Encode, ErrorCode, OpCode, Reader, Trailing};
+use jute::response::GetAclResponse;
+use jute::{Decode as _, Encode, ErrorCode, OpCode};
 use sasl::{DigestClient, Login, Service};
-use testkit::frames;
+use testkit::raw_client::{RawClient, SessionState};
 
 use super::server::{SUPERUSER, Server, dial};
 
@@ -26,27 +22,17 @@ pub(crate) fn all_for<'a>(scheme: &'a str, id: &'a str) -> Acl<'a> {
 
 /// One connection with its session.
 pub(crate) struct Session {
-    stream: TcpStream,
+    client: RawClient,
     events: Vec<String>,
 }
 
 impl Session {
     pub(crate) fn anonymous(server: &Server) -> Self {
-        let mut session = Self { stream: dial(server.client_port).unwrap(), events: Vec::new() };
-        let request = ConnectRequest {
-            protocol_version: 0,
-            last_zxid_seen: 0,
-            // The session sends no pings, so it asks for the longest timeout.
-            timeout_ms: i32::MAX,
-            session_id: 0,
-            password: None,
-            read_only: Trailing(Some(true)),
-        };
-        let mut out = BytesMut::new();
-        jute::frame::write(&mut out, |out| request.encode(out));
-        session.stream.write_all(&out).unwrap();
-        session.receive().expect("the server accepts the session");
-        session
+        let mut client = RawClient::new(dial(server.client_port).unwrap());
+        // The session sends no pings, so it asks for the longest timeout.
+        let wanted = SessionState { read_only: true, ..SessionState::new(i32::MAX) };
+        client.handshake(&wanted).unwrap().expect("the server accepts the session");
+        Self { client, events: Vec::new() }
     }
 
     /// Opens a session, and sends `addauth digest` with `credentials`.
@@ -74,35 +60,19 @@ impl Session {
         Ok(SaslToken::decode_all(&body).unwrap().token.unwrap().to_vec())
     }
 
-    /// Returns the next frame, or `None` if the server has closed the connection.
-    fn receive(&mut self) -> Option<Vec<u8>> {
-        let mut length = [0; 4];
-        if let Err(error) = self.stream.read_exact(&mut length) {
-            let closes = [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset];
-            assert!(closes.contains(&error.kind()), "{error}");
-            return None;
-        }
-        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-        self.stream.read_exact(&mut frame).unwrap();
-        Some(frame)
-    }
-
     /// Sends a request, and returns the body of its response.
     pub(crate) fn call(&mut self, op: OpCode, request: &impl Encode) -> Outcome<Vec<u8>> {
-        let mut out = BytesMut::new();
-        frames::push_request(1, op, request, &mut out);
-        self.stream.write_all(&out).map_err(|_| ErrorCode::ConnectionLoss)?;
+        self.client.send(op, request).map_err(|_| ErrorCode::ConnectionLoss)?;
         loop {
-            let frame = self.receive().ok_or(ErrorCode::ConnectionLoss)?;
-            let reader = &mut Reader::new(&frame);
-            let header = ReplyHeader::decode(reader).unwrap();
-            match (header.xid, header.err) {
+            let reply = self.client.receive_reply().unwrap().ok_or(ErrorCode::ConnectionLoss)?;
+            match (reply.xid, reply.err) {
                 (xid::NOTIFICATION, _) => {
-                    self.events.push(WatcherEvent::decode(reader).unwrap().path.to_string());
+                    self.events
+                        .push(WatcherEvent::decode_all(&reply.body).unwrap().path.to_string());
                 }
                 // The server sends heartbeats while it keeps a client waiting.
                 (xid::PING, 0) => {}
-                (_, 0) => return Ok(reader.take_rest().to_vec()),
+                (_, 0) => return Ok(reply.body.to_vec()),
                 (_, err) => return Err(ErrorCode::from_code(err).unwrap()),
             }
         }

@@ -44,7 +44,7 @@ fn open_routes_name_no_znode_if_authentication_is_required() {
 
 #[test]
 fn stored_user_keeps_its_chroot_private_until_it_is_deleted() {
-    let mut server = Server::start("enforce.auth.enabled=true\nenforce.auth.schemes=user");
+    let server = Server::start("enforce.auth.enabled=true\nenforce.auth.schemes=user");
     let mut superuser = Session::superuser(&server);
     superuser.store_user("alice", "old");
     superuser.store_user("bob", "other");
@@ -66,7 +66,7 @@ fn stored_user_keeps_its_chroot_private_until_it_is_deleted() {
     assert_eq!(Session::with_sasl(&server, "alice", "new").unwrap().get_data("/alice/own"), Ok(()));
     assert_eq!(Session::with_sasl(&server, "alice", "old").err(), Some(ErrorCode::AuthFailed));
     assert_eq!(Session::with_digest(&server, "alice:old").get_data("/"), Err(AUTH_REQUIRED));
-    server.wait_for_log("the password of the stored user \"alice\" is wrong");
+    server.process.wait_for_line(&["the password of the stored user \"alice\" is wrong"]).unwrap();
 
     superuser.delete("/zookeeper/users/alice").unwrap();
     assert_eq!(alice.sync(), Err(ErrorCode::ConnectionLoss));

@@ -5,7 +5,6 @@
 use std::fmt::Write as _;
 use std::net::UdpSocket;
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
@@ -114,9 +113,7 @@ fn fail_over(home: &Path, before: Mode, after: Mode) -> (Arc<Dns>, Vec<Server>) 
 }
 
 fn terminate(server: &mut Server) {
-    let pid = server.process.id().to_string();
-    assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
-    assert!(server.wait_for_exit().success(), "{}", server.log());
+    assert!(server.process.terminate().unwrap().success(), "{}", server.log());
 }
 
 #[test]

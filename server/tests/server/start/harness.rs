@@ -3,16 +3,15 @@
 use std::env;
 use std::fmt::Write as _;
 use std::fs;
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::path::Path;
+use std::process::{Command, ExitStatus};
 
-/// The timeout for any wait. It is far above the normal duration, to allow for a busy machine.
-pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) use testkit::process::TIMEOUT as WAIT_TIMEOUT;
+use testkit::process::{self, Process};
+use testkit::raw_client;
+use testkit::wait::poll_for;
 
 /// The environment variable that is set when a test runs inside its namespace.
 const INSIDE: &str = "ZAB_TEST_INSIDE";
@@ -45,8 +44,7 @@ pub(crate) fn enter_network_namespace(prepare: &str) -> bool {
 
 /// A server process, which is killed on drop.
 pub(crate) struct Server {
-    pub(crate) process: Child,
-    log: PathBuf,
+    pub(crate) process: Process,
 }
 
 impl Server {
@@ -60,74 +58,47 @@ impl Server {
         let file = home.join(format!("{name}.cfg"));
         let own = format!("dataDir={}\npreAllocSize=1024\n", directory.display());
         fs::write(&file, own + zoo_cfg).unwrap();
-        let log = home.join(format!("{name}.log"));
-        let mut command = Command::new(env!("CARGO_BIN_EXE_zab-server"));
-        command.arg(file).stdin(Stdio::null()).stdout(Stdio::null()).env_remove(INSIDE);
-        command.stderr(fs::File::create(&log).unwrap());
-        Self { process: command.spawn().unwrap(), log }
+        let mut command = process::command(env!("CARGO_BIN_EXE_zab-server"));
+        command.arg(file).env_remove(INSIDE);
+        Self::with_new_log(command, &home.join(format!("{name}.log")))
     }
 
     /// Starts `binary` in `directory`, with the `zoo.cfg` that is there.
     pub(crate) fn start_in(binary: &Path, directory: &Path, variables: &[(&str, &str)]) -> Self {
-        let log = directory.join("server.log");
-        let mut command = Command::new(binary);
+        let mut command = process::command(binary);
         command.arg("zoo.cfg").current_dir(directory).env_clear().envs(variables.iter().copied());
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(fs::File::create(&log).unwrap());
-        Self { process: command.spawn().unwrap(), log }
+        Self::with_new_log(command, &directory.join("server.log"))
+    }
+
+    fn with_new_log(command: Command, log: &Path) -> Self {
+        fs::write(log, "").unwrap();
+        Self { process: Process::start(command, log).unwrap() }
     }
 
     pub(crate) fn log(&self) -> String {
-        fs::read_to_string(&self.log).unwrap()
+        self.process.log()
     }
 
-    /// Waits until the server logs a line that contains all of `words`.
     pub(crate) fn wait_for_line(&self, words: &[&str]) {
-        let start = Instant::now();
-        let is_there = |line: &str| words.iter().all(|word| line.contains(word));
-        while !self.log().lines().any(is_there) {
-            assert!(start.elapsed() < WAIT_TIMEOUT, "no line with {words:?}: {}", self.log());
-            sleep(Duration::from_millis(50));
-        }
+        self.process.wait_for_line(words).unwrap();
     }
 
     pub(crate) fn wait_for_exit(&mut self) -> ExitStatus {
-        let start = Instant::now();
-        loop {
-            if let Some(status) = self.process.try_wait().unwrap() {
-                return status;
-            }
-            assert!(start.elapsed() < WAIT_TIMEOUT, "the server did not exit: {}", self.log());
-            sleep(Duration::from_millis(20));
-        }
+        self.process.wait_for_exit(WAIT_TIMEOUT).unwrap()
     }
 
-    /// Waits until the server serves clients at `address`.
     pub(crate) fn wait_until_serving(&mut self, address: &str) {
-        let start = Instant::now();
-        while !exchange(address, "srvr").is_some_and(|response| response.contains("Mode: ")) {
-            let is_running = self.process.try_wait().unwrap().is_none();
-            let in_time = start.elapsed() < WAIT_TIMEOUT;
-            assert!(is_running && in_time, "{address} is not serving clients: {}", self.log());
-            sleep(Duration::from_millis(50));
-        }
+        self.process.wait_until_serving(resolve(address)).unwrap();
     }
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
+fn resolve(address: &str) -> SocketAddr {
+    address.to_socket_addrs().unwrap().next().unwrap()
 }
 
 /// Sends `words` to `address` and returns the whole response, or `None` on any error.
 pub(crate) fn exchange(address: &str, words: &str) -> Option<String> {
-    let mut stream = TcpStream::connect(address).ok()?;
-    stream.set_read_timeout(Some(WAIT_TIMEOUT)).ok()?;
-    stream.write_all(words.as_bytes()).ok()?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response).ok()?;
-    Some(response)
+    raw_client::exchange(resolve(address), words, WAIT_TIMEOUT).ok()
 }
 
 pub(crate) fn http_get(address: &str, path: &str) -> Option<String> {
@@ -162,14 +133,7 @@ pub(crate) fn three_members_with_http(id: u64) -> String {
 
 #[track_caller]
 pub(crate) fn wait_for<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
-    let start = Instant::now();
-    loop {
-        if let Some(found) = find() {
-            return found;
-        }
-        assert!(start.elapsed() < WAIT_TIMEOUT, "timed out waiting for {what}");
-        sleep(Duration::from_millis(50));
-    }
+    poll_for(WAIT_TIMEOUT, what, || Ok(find())).unwrap()
 }
 
 /// Returns the `/status` document of server `id`.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use jute::OpCode;
 use jute::request::SetDataRequest;
-use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
+use rustix::process::{Pid, Resource, Rlimit, Signal, prlimit};
 
 use super::harness::{
     Server, block_on, client_of, enter_network_namespace, http_get, start_three, status,
@@ -31,7 +31,7 @@ const LONG_TIMEOUTS: &str =
     "initLimit=600\nsyncLimit=600\nminSessionTimeout=300000\nmaxSessionTimeout=300000\n";
 
 fn signal(server: &Server, signal: Signal) {
-    kill_process(Pid::from_child(&server.process), signal).unwrap();
+    server.process.signal(signal).unwrap();
 }
 
 fn metric(id: u64, name: &str) -> Option<u64> {
@@ -121,7 +121,7 @@ fn servers_elect_a_leader_while_a_flood_exhausts_their_descriptors() {
         // Lower the limit after startup, so that the server's descriptor reserve does not help.
         // This simulates a system that has run out of descriptors.
         let few = Rlimit { current: Some(64), maximum: Some(64) };
-        prlimit(Some(Pid::from_child(&server.process)), Resource::Nofile, few).unwrap();
+        prlimit(Pid::from_raw(server.process.id().cast_signed()), Resource::Nofile, few).unwrap();
         let (running, end) = channel();
         std::thread::spawn(move || flood(id, &end));
         floods.push(running);

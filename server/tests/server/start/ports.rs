@@ -8,6 +8,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use client::{Acl, Client, Config, CreateMode, Id, Watch, permission};
+use rustix::process::Signal;
 use zab::{Epoch, Notification, ServerId, ServerState, Vote, Zxid};
 
 use super::harness::{
@@ -181,8 +182,7 @@ fn stopping_server_closes_new_connections_at_once() {
         let all = format!("{},{}", address(leader), address((leader + 1) % 3));
         let (client, _events) = Client::connect(Config::new(&all)).await.unwrap();
         client.create("/a", b"1", &[Acl::OPEN], CreateMode::Ephemeral).await.unwrap();
-        let pid = servers[leader].process.id().to_string();
-        assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
+        servers[leader].process.signal(Signal::TERM).unwrap();
         servers[leader].wait_for_line(&["stopping"]);
         for _ in 0..20 {
             let mut connection =
@@ -223,15 +223,12 @@ fn server_on_a_volume_of_another_ensemble_is_refused() {
         sleep(Duration::from_millis(10));
     }
     other.process.kill().unwrap();
-    other.wait_for_exit();
 
-    let lines =
-        |id| three_members("127.0.0.1", "") + &format!("metricsProvider.httpPort={}\n", 7000 + id);
+    let lines = three_members_with_http;
     let mut servers = start_three(home.path(), lines);
     let ours: Vec<String> = (1..=3).map(wait_for_ensemble_id).collect();
     assert!(ours.iter().all(|id| *id == ours[0] && *id != theirs), "{ours:?}, {theirs}");
     servers[0].process.kill().unwrap();
-    servers[0].wait_for_exit();
 
     // Start server 1 on the other ensemble's volume.
     let misplaced = Server::start(home.path(), "other", Some(1), &lines(1));

@@ -5,11 +5,12 @@ use std::net::TcpStream;
 use std::thread::sleep;
 use std::time::Duration;
 
-use bytes::BytesMut;
 use client::{Acl, CreateMode, Options, Watch};
+use jute::OpCode;
 use jute::codec::Text;
-use jute::request::{ConnectRequest, ReadRequest, ReconfigRequest, RequestHeader, SetDataRequest};
-use jute::{Encode, OpCode, Trailing, frame};
+use jute::request::{ReadRequest, ReconfigRequest, SetDataRequest};
+use testkit::frames::push_request;
+use testkit::raw_client::{RawClient, SessionState};
 
 use super::harness::{WAIT_TIMEOUT, block_on, enter_network_namespace, exchange};
 use super::tls_fixture::{BOTH_PORTS, Fixture, PLAIN, SECURE, connect, connect_tls, identities};
@@ -111,14 +112,6 @@ fn secure_port_serves_only_tls_while_the_client_port_moves_from_and_to_it() {
     assert_eq!(exchange(SECURE, "ruok").unwrap_or_default(), "");
 }
 
-fn read_frame(stream: &mut impl Read) -> Vec<u8> {
-    let mut length = [0; 4];
-    stream.read_exact(&mut length).unwrap();
-    let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-    stream.read_exact(&mut frame).unwrap();
-    frame
-}
-
 #[test]
 fn slow_reader_gets_every_response_while_others_write() {
     if !enter_network_namespace("") {
@@ -129,31 +122,17 @@ fn slow_reader_gets_every_response_while_others_write() {
     block_on(async {
         let writer = connect_tls(SECURE, fixture.certified("CN=app")).await;
         writer.create("/large", &value, &[Acl::OPEN], CreateMode::Persistent).await.unwrap();
-        let (mut slow, mut out) = (fixture.stream(SECURE), BytesMut::new());
-        let request = ConnectRequest {
-            protocol_version: 0,
-            last_zxid_seen: 0,
-            timeout_ms: 40_000,
-            session_id: 0,
-            password: None,
-            read_only: Trailing(None),
-        };
-        frame::write(&mut out, |out| request.encode(out));
+        let mut slow = RawClient::new(fixture.stream(SECURE));
+        let mut out = SessionState::new(40_000).request();
+        let read = ReadRequest { path: "/large".into(), watch: false };
         // The responses exceed the socket buffers and the output limit of a connection.
+        (1..=30).for_each(|xid| push_request(xid, OpCode::GetData, &read, &mut out));
+        slow.send_bytes(&out);
+        slow.receive_frame().unwrap().unwrap();
         for xid in 1..=30 {
-            frame::write(&mut out, |out| {
-                RequestHeader { xid, op: OpCode::GetData.code() }.encode(out);
-                ReadRequest { path: "/large".into(), watch: false }.encode(out);
-            });
-        }
-        slow.write_all(&out).unwrap();
-        read_frame(&mut slow);
-        for xid in 1..=30_i32 {
             sleep(Duration::from_millis(20));
             writer.set_data("/", b"", -1).await.unwrap();
-            let response = read_frame(&mut slow);
-            assert_eq!(response[..4], xid.to_be_bytes());
-            assert!(response[20..20 + VALUE_BYTES] == value);
+            assert!(slow.receive(xid).unwrap().body[4..4 + VALUE_BYTES] == value);
         }
     });
 }

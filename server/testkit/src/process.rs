@@ -1,16 +1,25 @@
-//! Child processes that log to a file and never outlive the test that started them.
+//! The launcher of servers and other child processes. They log to a file and never outlive the test
+//! that started them.
 
 use std::ffi::OsStr;
 use std::fs;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::scratch::last_lines;
+use crate::raw_client::exchange;
 use crate::wait::poll_for;
+
+/// The timeout for any wait on a server. It is far above the normal duration, to allow for a JVM on
+/// a busy machine.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The timeout of a four-letter word.
+pub const WORD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The polling interval. It is short compared with the startup time of a server.
 const POLL_INTERVAL: Duration = Duration::from_millis(30);
@@ -39,6 +48,27 @@ pub fn peak_mib(process_id: u32) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
     let kib: u64 = line.split_whitespace().next()?.parse().ok()?;
     Some(kib / 1024)
+}
+
+/// Returns the last `count` lines of `log`.
+#[must_use]
+pub fn last_lines(log: &str, count: usize) -> String {
+    let lines: Vec<_> = log.lines().collect();
+    lines[lines.len().saturating_sub(count)..].join("\n")
+}
+
+/// Waits until the file `log` has a line with all of `words`, after the byte offset `from`.
+///
+/// # Errors
+/// Fails after [`TIMEOUT`], with the end of the log.
+pub fn wait_for_line(log: &Path, from: usize, words: &[&str]) -> Result<()> {
+    poll_for(TIMEOUT, &format!("a line with {words:?} in {}", log.display()), || {
+        let log = fs::read_to_string(log)?;
+        let tail = log.get(from..).unwrap_or_default();
+        let is_logged = tail.lines().any(|line| words.iter().all(|word| line.contains(word)));
+        ensure!(is_logged, "\n{}", last_lines(tail, LOG_TAIL_LINES));
+        Ok(Some(()))
+    })
 }
 
 /// A child process. Dropping it kills the process.
@@ -90,18 +120,32 @@ impl Process {
     ) -> Result<()> {
         let deadline = Instant::now() + timeout;
         while !condition() {
-            if let Some(status) = self.child.try_wait()? {
-                bail!(
-                    "the process exited with {status} while waiting until {what}:\n{}",
-                    self.log_tail()
-                );
-            }
+            self.ensure_running()
+                .map_err(|error| anyhow!("while waiting until {what}, {error}"))?;
             if deadline < Instant::now() {
                 bail!("timed out after {timeout:?} waiting until {what}:\n{}", self.log_tail());
             }
             std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
+    }
+
+    /// Waits until the process serves ZooKeeper clients at `address`.
+    ///
+    /// # Errors
+    /// Fails with the end of the log if the process exits or [`TIMEOUT`] expires first.
+    pub fn wait_until_serving(&mut self, address: SocketAddr) -> Result<()> {
+        self.wait_until(&format!("{address} serves clients"), TIMEOUT, || {
+            exchange(address, "srvr", WORD_TIMEOUT).is_ok_and(|text| text.contains("\nMode: "))
+        })
+    }
+
+    /// Waits until the process logs a line that contains all of `words`.
+    ///
+    /// # Errors
+    /// As [`wait_for_line`].
+    pub fn wait_for_line(&self, words: &[&str]) -> Result<()> {
+        wait_for_line(&self.log, 0, words)
     }
 
     /// Checks that the process has not exited.
@@ -132,13 +176,21 @@ impl Process {
         }
     }
 
+    /// Sends SIGTERM and returns the exit status.
+    ///
+    /// # Errors
+    /// Fails if the process is still running after [`TIMEOUT`].
+    pub fn terminate(&mut self) -> Result<ExitStatus> {
+        self.signal(Signal::TERM)?;
+        self.wait_for_exit(TIMEOUT)
+    }
+
     /// Sends a signal, such as `Signal::STOP`.
     ///
     /// # Errors
     /// Fails if the process has exited.
     pub fn signal(&self, signal: Signal) -> Result<()> {
-        let id = Pid::from_raw(i32::try_from(self.id())?).context("invalid process id")?;
-        Ok(kill_process(id, signal)?)
+        Ok(kill_process(Pid::from_child(&self.child), signal)?)
     }
 
     /// Sends SIGSTOP and waits until all threads have stopped. The kernel stops threads one at a
@@ -184,12 +236,11 @@ impl Drop for Process {
 
 #[cfg(test)]
 mod tests {
+    use tempfile::TempDir;
+
     use super::*;
-    use crate::scratch::Scratch;
 
-    const TIMEOUT: Duration = Duration::from_secs(20);
-
-    fn shell(scratch: &Scratch, script: &str) -> Process {
+    fn shell(scratch: &TempDir, script: &str) -> Process {
         let mut command = command("sh");
         command.args(["-c", script]);
         Process::start(command, &scratch.path().join("log")).unwrap()
@@ -201,7 +252,7 @@ mod tests {
 
     #[test]
     fn error_includes_the_end_of_the_log() {
-        let scratch = Scratch::new("process-ends").unwrap();
+        let scratch = TempDir::new().unwrap();
         let mut process = shell(&scratch, "echo no luck; exit 7");
         let error = process.wait_until("it serves", TIMEOUT, || false).unwrap_err().to_string();
         assert!(error.contains("it serves") && error.contains("exit status: 7"), "{error}");
@@ -211,7 +262,7 @@ mod tests {
 
     #[test]
     fn paused_process_makes_no_progress() {
-        let scratch = Scratch::new("process-paused").unwrap();
+        let scratch = TempDir::new().unwrap();
         let mut process = shell(&scratch, "while :; do echo on; done");
         process.wait_until("it writes", TIMEOUT, || scratch.path().join("log").exists()).unwrap();
         process.pause().unwrap();
@@ -223,7 +274,7 @@ mod tests {
 
     #[test]
     fn process_is_killed_on_drop() {
-        let scratch = Scratch::new("process-dropped").unwrap();
+        let scratch = TempDir::new().unwrap();
         let process = shell(&scratch, "exec sleep 60");
         let id = process.id();
         assert!(is_running(id));
@@ -233,20 +284,14 @@ mod tests {
 
     #[test]
     fn process_is_killed_when_its_parent_thread_exits() {
-        let scratch = Scratch::new("process-orphan").unwrap();
-        let (mut process, id) = std::thread::scope(|scope| {
-            let starter = scope.spawn(|| {
-                let mut process = shell(&scratch, "echo up; exec sleep 60");
-                process
-                    .wait_until("it is up", TIMEOUT, || {
-                        std::fs::read(scratch.path().join("log")).is_ok_and(|log| !log.is_empty())
-                    })
-                    .unwrap();
-                let id = process.id();
-                (process, id)
-            });
-            starter.join().unwrap()
-        });
+        let scratch = TempDir::new().unwrap();
+        let start = || {
+            let process = shell(&scratch, "echo up; exec sleep 600");
+            process.wait_for_line(&["up"]).unwrap();
+            process
+        };
+        let mut process = std::thread::scope(|scope| scope.spawn(start).join().unwrap());
+        let id = process.id();
         process.wait_for_exit(TIMEOUT).unwrap();
         assert!(!is_running(id));
     }
