@@ -1,52 +1,72 @@
-//! A local ensemble with static membership, with any mix of zab-server and Apache ZooKeeper.
+//! A local ensemble with any mix of zab-server and Apache ZooKeeper.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::fs;
-use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use testkit::process;
 
 use crate::local::clients::Clients;
 use crate::local::links::Links;
 use crate::local::server::{Kind, Program, Server, Setup, TIMEOUT, write_file};
 use crate::local::tree_dump;
-use crate::scratch::{Scratch, free_port, last_lines};
+use crate::scratch::{Scratch, free_port};
 use crate::wait::poll_for;
+
+/// The default settings of all members.
+pub const COMMON_CONFIG: &str = "tickTime=500\ninitLimit=20\nsyncLimit=10\npreAllocSize=1024\n";
 
 #[derive(Debug)]
 struct Member {
     kind: Kind,
     directory: PathBuf,
-    client_port: u16,
-    /// The quorum port and the election port.
-    peer_ports: (u16, u16),
-    /// The common settings and the member list.
+    /// The host of the quorum port and the election port.
+    peer_host: Ipv4Addr,
+    /// The ports, in the order of [`Port`].
+    ports: [u16; 3],
+    /// The common settings, as changed by [`Ensemble::set`].
     zoo_cfg: String,
     /// The settings of this member alone.
     lines: String,
     running: Option<Server>,
 }
 
-/// The default settings of all members.
-const COMMON_CONFIG: &str = "tickTime=500\ninitLimit=20\nsyncLimit=10\npreAllocSize=1024\n";
-
-/// Whether members connect to each other directly or through fault-injecting [`Links`].
+/// One of the three ports of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum PeerRouting {
+pub enum Port {
+    /// The port on which a leader accepts learners.
+    Quorum,
+    /// The leader election port.
+    Election,
+    /// The client port.
+    Client,
+}
+
+/// How members connect to each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PeerRouting {
+    /// Not at all: each is a standalone server.
+    Standalone,
+    /// On their own ports.
     Direct,
+    /// Through fault-injecting [`Links`].
     ThroughLinks,
 }
 
-/// The members of a local ensemble. Ids start at 1.
+/// The members of a local ensemble. Ids start at 1. Dropping it kills the servers.
 #[derive(Debug)]
 pub struct Ensemble {
     members: Vec<Member>,
+    routing: PeerRouting,
     links: Option<Links>,
+    /// A command that wraps each server, such as `taskset -c 0`.
+    pub prefix: Vec<String>,
+    directory: PathBuf,
     // Declared last, so that the servers are killed before their directories are removed.
-    scratch: Scratch,
+    scratch: Option<Scratch>,
 }
 
 impl Ensemble {
@@ -64,7 +84,7 @@ impl Ensemble {
     /// # Errors
     /// Fails if the scratch directory cannot be created.
     pub fn configured(name: &str, kinds: &[Kind], zoo_cfg: &str) -> Result<Self> {
-        Self::prepare(name, kinds, zoo_cfg, PeerRouting::Direct)
+        Self::in_scratch(name, kinds, zoo_cfg, PeerRouting::Direct)
     }
 
     /// Prepares members with `lines` in addition to the default settings. [`Setup::zoo_cfg`]
@@ -81,51 +101,49 @@ impl Ensemble {
     /// # Errors
     /// Fails if the scratch directory or the links cannot be created.
     pub fn with_links(name: &str, kinds: &[Kind]) -> Result<Self> {
-        Self::prepare(name, kinds, COMMON_CONFIG, PeerRouting::ThroughLinks)
+        Self::in_scratch(name, kinds, COMMON_CONFIG, PeerRouting::ThroughLinks)
     }
 
-    fn prepare(name: &str, kinds: &[Kind], common: &str, routing: PeerRouting) -> Result<Self> {
+    fn in_scratch(name: &str, kinds: &[Kind], zoo_cfg: &str, routing: PeerRouting) -> Result<Self> {
         let scratch = Scratch::new(name)?;
-        let mut addresses = BTreeMap::new();
-        for (id, _) in (1_u8..).zip(kinds) {
-            let ports = [(); 2].map(|()| free_port());
-            addresses.insert(id, (ports[0], ports[1]));
-        }
-        let links = match routing {
-            PeerRouting::Direct => None,
-            PeerRouting::ThroughLinks => Some(Links::start(&addresses)?),
-        };
-        let mut members = Vec::new();
-        for (id, kind) in (1_u8..).zip(kinds) {
-            let mut zoo_cfg = common.to_owned();
-            for (other, own) in &addresses {
-                let link = links.as_ref().filter(|_| *other != id);
-                let (quorum, election) = link.map_or(*own, |links| links.ports(id, *other));
-                writeln!(zoo_cfg, "server.{other}=127.0.0.1:{quorum}:{election}")?;
-            }
-            let directory = scratch.path().join(format!("{id}"));
-            let client_port = free_port();
-            let peer_ports = addresses[&id];
-            members.push(Member {
-                kind: *kind,
-                directory,
-                client_port,
-                peer_ports,
-                zoo_cfg,
-                lines: String::new(),
-                running: None,
-            });
-        }
-        Ok(Self { members, links, scratch })
+        let mut ensemble = Self::in_directory(scratch.path(), kinds, zoo_cfg, routing)?;
+        ensemble.scratch = Some(scratch);
+        Ok(ensemble)
+    }
+
+    /// Prepares members in `directory`, which is kept afterwards.
+    ///
+    /// # Errors
+    /// Fails if the links cannot be created.
+    pub fn in_directory(
+        directory: &Path,
+        kinds: &[Kind],
+        zoo_cfg: &str,
+        routing: PeerRouting,
+    ) -> Result<Self> {
+        let members = Vec::from_iter((1_u8..).zip(kinds).map(|(id, kind)| Member {
+            kind: *kind,
+            directory: directory.join(id.to_string()),
+            peer_host: Ipv4Addr::LOCALHOST,
+            ports: [(); 3].map(|()| free_port()),
+            zoo_cfg: zoo_cfg.to_owned(),
+            lines: String::new(),
+            running: None,
+        }));
+        let peer_ports = members.iter().map(|member| (member.ports[0], member.ports[1]));
+        let peer_ports: BTreeMap<u8, _> = (1..).zip(peer_ports).collect();
+        let links = (routing == PeerRouting::ThroughLinks).then(|| Links::start(&peer_ports));
+        let (links, directory) = (links.transpose()?, directory.to_owned());
+        Ok(Self { members, routing, links, prefix: Vec::new(), directory, scratch: None })
     }
 
     /// Returns the links between the members.
     ///
     /// # Panics
-    /// Panics if the ensemble was not created by [`with_links`](Self::with_links).
+    /// Panics if the ensemble has no links.
     #[must_use]
     pub fn links(&self) -> &Links {
-        self.links.as_ref().expect("the ensemble was created by `with_links`")
+        self.links.as_ref().expect("the ensemble has links")
     }
 
     fn member(&self, id: u8) -> &Member {
@@ -146,6 +164,34 @@ impl Ensemble {
         lines.clone_into(&mut self.member_mut(id).lines);
     }
 
+    /// Adds or replaces a common setting for these members, from their next start on.
+    pub fn set(&mut self, ids: &[u8], key: &str, value: &str) {
+        for id in ids {
+            let zoo_cfg = &mut self.member_mut(*id).zoo_cfg;
+            let is_other = |line: &&str| line.split('=').next() != Some(key);
+            let others: String = zoo_cfg.split_inclusive('\n').filter(is_other).collect();
+            *zoo_cfg = format!("{others}{key}={value}\n");
+        }
+    }
+
+    /// Moves the peer ports of each member to the loopback address that ends in its id, so that
+    /// certificates can tell the members apart.
+    pub fn use_separate_hosts(&mut self) {
+        for (id, member) in (1..).zip(&mut self.members) {
+            member.peer_host = Ipv4Addr::new(127, 0, 0, id);
+        }
+    }
+
+    /// Allocates a new port for a member. The member uses it after a reconfiguration with its new
+    /// [`member_line`](Self::member_line).
+    pub fn move_port(&mut self, id: u8, port: Port) {
+        let member = self.member_mut(id);
+        member.ports[port as usize] = free_port();
+        if let Some(server) = &mut member.running {
+            server.move_client_port(member.ports[Port::Client as usize]);
+        }
+    }
+
     /// Writes a file into a member's directory and returns its absolute path. A running server sees
     /// either the old or the new contents.
     ///
@@ -160,10 +206,16 @@ impl Ensemble {
         (1..).take(self.members.len())
     }
 
-    /// Returns the scratch directory, which has a subdirectory for each member id.
+    /// Returns the directory that has a subdirectory for each member id.
     #[must_use]
-    pub fn directory(&self) -> &std::path::Path {
-        self.scratch.path()
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Returns the directory with a member's configuration files, its `data` and its `server.log`.
+    #[must_use]
+    pub fn directory_of(&self, id: u8) -> &Path {
+        &self.member(id).directory
     }
 
     /// Returns the implementation that a member runs.
@@ -175,7 +227,7 @@ impl Ensemble {
     /// Returns the client address of a member as `host:port`.
     #[must_use]
     pub fn address(&self, id: u8) -> String {
-        format!("127.0.0.1:{}", self.member(id).client_port)
+        format!("127.0.0.1:{}", self.port(id, Port::Client))
     }
 
     /// Returns the connect string for these members.
@@ -187,8 +239,43 @@ impl Ensemble {
     /// Returns the quorum address and the election address of a member.
     #[must_use]
     pub fn peer_addresses(&self, id: u8) -> [SocketAddr; 2] {
-        let (quorum, election) = self.member(id).peer_ports;
-        [quorum, election].map(|port| ([127, 0, 0, 1], port).into())
+        [Port::Quorum, Port::Election]
+            .map(|port| (self.member(id).peer_host, self.port(id, port)).into())
+    }
+
+    /// Returns the number of one of a member's ports.
+    #[must_use]
+    pub fn port(&self, id: u8, port: Port) -> u16 {
+        self.member(id).ports[port as usize]
+    }
+
+    /// Returns the `server.N=…` line of a member, with its client address. `role` is `participant`
+    /// or `observer`.
+    #[must_use]
+    pub fn member_line(&self, id: u8, role: &str) -> String {
+        let Member { peer_host, ports: [quorum, election, _], .. } = self.member(id);
+        format!("server.{id}={peer_host}:{quorum}:{election}:{role};{}", self.address(id))
+    }
+
+    /// Returns the static member list as the server `id` sees it.
+    #[must_use]
+    pub fn member_list(&self, id: u8) -> String {
+        let line = |other| {
+            let Member { peer_host, ports, .. } = self.member(other);
+            let links = self.links.as_ref().filter(|_| other != id);
+            let (quorum, election) = links.map_or((ports[0], ports[1]), |it| it.ports(id, other));
+            format!("server.{other}={peer_host}:{quorum}:{election}\n")
+        };
+        self.ids().filter(|_| self.routing != PeerRouting::Standalone).map(line).collect()
+    }
+
+    /// Starts these members at once, and waits until they serve. Returns the leader's id.
+    ///
+    /// # Errors
+    /// Fails if a member cannot start, or after [`TIMEOUT`].
+    pub fn serve(&mut self, ids: &[u8]) -> Result<u8> {
+        ids.iter().try_for_each(|id| self.start(*id))?;
+        self.wait_until_new_leader(ids)
     }
 
     /// Starts a member on its existing data.
@@ -205,15 +292,38 @@ impl Ensemble {
     /// # Errors
     /// As [`start`](Self::start).
     pub fn start_program(&mut self, id: u8, program: &Program) -> Result<()> {
+        self.launch(id, program, &self.member_list(id))
+    }
+
+    /// Starts a member with only `voters` in its member list.
+    ///
+    /// # Errors
+    /// As [`start`](Self::start).
+    pub fn start_among(&mut self, id: u8, voters: &[u8]) -> Result<()> {
+        let lines = voters.iter().map(|voter| self.member_line(*voter, "participant") + "\n");
+        self.launch(id, &Program::of(self.kind(id))?, &String::from_iter(lines))
+    }
+
+    fn launch(&mut self, id: u8, program: &Program, member_list: &str) -> Result<()> {
         let member = self.member(id);
         let setup = Setup {
             directory: &member.directory,
-            client_port: member.client_port,
-            server_id: Some(id),
-            zoo_cfg: &format!("{}{}", member.zoo_cfg, member.lines),
-            prefix: &[],
+            client_port: self.port(id, Port::Client),
+            server_id: (self.routing != PeerRouting::Standalone).then_some(id),
+            zoo_cfg: &format!("{}{member_list}{}", member.zoo_cfg, member.lines),
+            prefix: &Vec::from_iter(self.prefix.iter().map(String::as_str)),
         };
-        let server = Server::start(program, &setup)?;
+        self.member_mut(id).running = Some(Server::start(program, &setup)?);
+        Ok(())
+    }
+
+    /// Starts a member with the configuration files that its previous run left.
+    ///
+    /// # Errors
+    /// Fails if the binary or the configuration file is missing.
+    pub fn restart(&mut self, id: u8) -> Result<()> {
+        let (program, port) = (Program::of(self.kind(id))?, self.port(id, Port::Client));
+        let server = Server::restart(&program, self.directory_of(id), port, &[])?;
         self.member_mut(id).running = Some(server);
         Ok(())
     }
@@ -247,11 +357,15 @@ impl Ensemble {
         self.member(id).running.as_ref().with_context(|| format!("member {id} is not running"))
     }
 
-    fn running_mut(&mut self, id: u8) -> Result<&mut Server> {
+    /// Returns the process of a member, to wait for it.
+    ///
+    /// # Errors
+    /// Fails if the member is not running.
+    pub fn running_mut(&mut self, id: u8) -> Result<&mut Server> {
         self.member_mut(id).running.as_mut().with_context(|| format!("member {id} is not running"))
     }
 
-    /// Returns `leader` or `follower`, or `None` if the member is not serving.
+    /// Returns `leader`, `follower` or `observer`, or `None` if the member is not serving.
     #[must_use]
     pub fn mode(&self, id: u8) -> Option<String> {
         self.running(id).ok()?.mode()
@@ -270,19 +384,24 @@ impl Ensemble {
         }
     }
 
-    /// Waits until all of `ids` serve and one of them leads. Returns the leader's id.
+    /// Waits until a member reports the mode `expected`.
     ///
     /// # Errors
     /// Fails after [`TIMEOUT`].
-    pub fn wait_until_new_leader(&mut self, ids: &[u8]) -> Result<u8> {
-        poll_for(TIMEOUT, "all members to serve under a leader", || {
-            let modes: Vec<_> = ids.iter().map(|id| (*id, self.mode(*id))).collect();
-            let leader = modes.iter().find(|(_, mode)| mode.as_deref() == Some("leader"));
-            match leader {
-                Some((id, _)) if modes.iter().all(|(_, mode)| mode.is_some()) => Ok(Some(*id)),
-                _ => bail!("{modes:?}"),
-            }
+    pub fn wait_for_mode(&self, id: u8, expected: &str) -> Result<()> {
+        poll_for(TIMEOUT, &format!("member {id} to reach mode {expected}"), || {
+            let mode = self.mode(id);
+            ensure!(mode.as_deref() == Some(expected), "its mode is {mode:?}");
+            Ok(Some(()))
         })
+    }
+
+    /// Like [`wait_until_healthy`](Self::wait_until_healthy), with the usual timeout.
+    ///
+    /// # Errors
+    /// Fails after [`TIMEOUT`].
+    pub fn wait_until_new_leader(&self, ids: &[u8]) -> Result<u8> {
+        self.wait_until_healthy(ids, TIMEOUT)
     }
 
     /// Waits until all of `ids` serve and exactly one of them leads. Returns the leader's id.
@@ -383,13 +502,7 @@ impl Ensemble {
     /// # Errors
     /// Fails after [`TIMEOUT`], with the end of the log.
     pub fn wait_for_line(&self, id: u8, from: usize, words: &[&str]) -> Result<()> {
-        poll_for(TIMEOUT, &format!("member {id} to log a line with {words:?}"), || {
-            let log = self.log(id);
-            let tail = log.get(from..).unwrap_or_default();
-            let is_logged = tail.lines().any(|line| words.iter().all(|word| line.contains(word)));
-            ensure!(is_logged, "\n{}", last_lines(tail, 40));
-            Ok(Some(()))
-        })
+        process::wait_for_line(&self.directory_of(id).join("server.log"), from, words)
     }
 
     /// Checks that these members show clients identical trees.

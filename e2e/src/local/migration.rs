@@ -9,7 +9,7 @@ use client::Client;
 
 use crate::local::clients::Clients;
 use crate::local::ensemble::Ensemble;
-use crate::local::reconfigurable::{Change, ReconfigurableEnsemble, SUPER_CREDENTIALS};
+use crate::local::reconfigurable::{Change, SUPER_CREDENTIALS};
 use crate::local::server::Kind::{self, Java, Zab};
 use crate::local::server::TIMEOUT;
 use crate::local::writers::Writers;
@@ -104,10 +104,7 @@ pub const TABLE_HEADER: &str = "\
 fn in_place(name: &str, kinds: &[Kind]) -> Result<Outcome> {
     let mut ensemble = Ensemble::new(name, &[Java; 3])?;
     let ids: Vec<u8> = ensemble.ids().collect();
-    for id in &ids {
-        ensemble.start(*id)?;
-    }
-    ensemble.wait_until_new_leader(&ids)?;
+    ensemble.serve(&ids)?;
     let writers = Writers::start(ensemble.addresses(&ids))?;
     for kind in kinds {
         let leader = ensemble.wait_until_new_leader(&ids)?;
@@ -135,13 +132,13 @@ fn in_place(name: &str, kinds: &[Kind]) -> Result<Outcome> {
 fn by_joining() -> Result<Outcome> {
     let name = "migration-by-joining";
     let kinds = [[Java; 3], [Zab; 3], [Java; 3]].concat();
-    let (clients, mut ensemble) = (Clients::new()?, ReconfigurableEnsemble::new(name, &kinds)?);
+    let (clients, mut ensemble) = (Clients::new()?, Ensemble::reconfigurable(name, &kinds)?);
     let generations = [[1, 2, 3], [4, 5, 6], [7, 8, 9]];
     let initial = generations[0];
     for id in initial {
-        ensemble.start(id, &initial)?;
+        ensemble.start_among(id, &initial)?;
     }
-    ensemble.wait_for_leader(&initial)?;
+    ensemble.wait_until_new_leader(&initial)?;
     let all_addresses = ensemble.addresses(&generations.concat());
     let writers = Writers::start(all_addresses.clone())?;
     let (admin, _events) = clients.connect(&all_addresses)?;
@@ -150,7 +147,7 @@ fn by_joining() -> Result<Outcome> {
     for (old, new) in generations.iter().zip(&generations[1..]) {
         for id in new {
             let known = [&members[..], &[*id]].concat();
-            ensemble.start(*id, &known)?;
+            ensemble.start_among(*id, &known)?;
             ensemble.wait_for_mode(*id, "follower")?;
             members.push(*id);
             let line = ensemble.member_line(*id, "participant");
@@ -177,7 +174,7 @@ fn by_joining() -> Result<Outcome> {
 fn change_members(
     clients: &Clients,
     admin: &Client,
-    ensemble: &ReconfigurableEnsemble,
+    ensemble: &Ensemble,
     change: Change<'_>,
     members: &[u8],
 ) -> Result<()> {
@@ -186,6 +183,6 @@ fn change_members(
     poll_for(TIMEOUT, "the reconfiguration to succeed", || {
         clients.wait(change.send(admin)).inspect_err(|error| eprintln!("{error:#}")).map(Some)
     })?;
-    ensemble.wait_for_leader(members)?;
+    ensemble.wait_until_new_leader(members)?;
     ensemble.wait_for_members(clients, members, &lines).map(drop)
 }

@@ -151,10 +151,7 @@ fn ensemble_members_match_apache_zookeeper() {
     let mut ensemble =
         Ensemble::with_lines("words-three", &[Zab, Java, Zab], "localSessionsEnabled=true\n")
             .unwrap();
-    for id in ensemble.ids() {
-        ensemble.start(id).unwrap();
-    }
-    assert_eq!(ensemble.wait_until_new_leader(&[1, 2, 3]).unwrap(), 3, "the highest id leads");
+    assert_eq!(ensemble.serve(&[1, 2, 3]).unwrap(), 3, "the highest id leads");
     ensemble.wait_until_in_sync(&[1, 2, 3]).unwrap();
     let followers = [2, 1].map(|id| ensemble.running(id).unwrap());
     for word in ["isro", "srvr", "conf", "dirs"] {

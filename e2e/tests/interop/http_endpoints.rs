@@ -19,11 +19,7 @@ use e2e::wait::poll_for;
 #[test]
 fn promtool_accepts_the_metrics_of_every_role() {
     let mut ensemble = Ensemble::new("http", &[Zab, Zab, Zab]).unwrap();
-    for id in ensemble.ids() {
-        ensemble.start(id).unwrap();
-    }
-    ensemble.wait_until_serving(&[1, 2, 3]).unwrap();
-    ensemble.wait_until_new_leader(&[1, 2, 3]).unwrap();
+    ensemble.serve(&[1, 2, 3]).unwrap();
     let clients = Clients::new().unwrap();
     let (client, _events) = clients.connect(&ensemble.address(1)).unwrap();
     clients.wait(client.create("/a", b"", &[Acl::OPEN], CreateMode::Persistent)).unwrap();
@@ -150,10 +146,7 @@ fn bad_frame_closes_only_its_connection_and_logs_one_line() {
 fn idle_peer_connections_are_closed_and_do_not_block_members() {
     let zoo_cfg = "tickTime=500\ninitLimit=20\nsyncLimit=10\ncnxTimeout=2000\n";
     let mut ensemble = Ensemble::configured("http-silent", &[Zab; 3], zoo_cfg).unwrap();
-    for id in ensemble.ids() {
-        ensemble.start(id).unwrap();
-    }
-    let leader = ensemble.wait_until_new_leader(&[1, 2, 3]).unwrap();
+    let leader = ensemble.serve(&[1, 2, 3]).unwrap();
     let follower = ensemble.ids().find(|id| *id != leader).unwrap();
     ensemble.kill(follower).unwrap();
     // Open more connections than there are handshake slots. Each sends nothing or a partial

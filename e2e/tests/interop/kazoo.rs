@@ -59,11 +59,7 @@ fn smoke_test_passes_on_a_standalone_server() {
 fn smoke_test_passes_on_an_ensemble_that_loses_its_leader() {
     let python = python().unwrap();
     let mut ensemble = Ensemble::new("kazoo-three", &[Zab, Zab, Zab]).unwrap();
-    for id in ensemble.ids() {
-        ensemble.start(id).unwrap();
-    }
-    ensemble.wait_until_serving(&[1, 2, 3]).unwrap();
-    let leader = ensemble.wait_until_new_leader(&[1, 2, 3]).unwrap();
+    let leader = ensemble.serve(&[1, 2, 3]).unwrap();
     // The script kills the first server in the list. Put the leader first, which is the hardest
     // case.
     let mut order = vec![leader];

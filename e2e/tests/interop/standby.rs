@@ -89,8 +89,7 @@ fn move_in(
     meanwhile: impl FnOnce(&mut Ensemble, &mut Standby, &Clients) -> Result<()>,
 ) -> Result<()> {
     let clients = Clients::new()?;
-    ALL.iter().try_for_each(|id| source.start(*id))?;
-    source.wait_until_new_leader(&ALL)?;
+    source.serve(&ALL)?;
     let mut standby = Standby::new(source);
     standby.direct(&format!("follow=1 {words}"))?;
     standby.servers = IDS.iter().map(|id| standby.start(*id)).collect::<Result<_>>()?;

@@ -175,7 +175,7 @@ impl Servers {
 
     /// Stops a server without a graceful shutdown, as a node failure does.
     fn kill(&mut self, id: u8) {
-        drop(self.running.remove(&ServerId(id)).unwrap());
+        self.running.remove(&ServerId(id)).unwrap().kill();
     }
 
     /// Scrapes a server as the operator does.

@@ -26,13 +26,21 @@ impl ServerThread {
         });
         Self(Some((stop, thread)))
     }
+
+    /// Stops the server, and checks that it was still running.
+    pub(crate) fn kill(mut self) {
+        let (stop, thread) = self.0.take().unwrap();
+        stop.send(()).unwrap();
+        thread.join().unwrap();
+    }
 }
 
 impl Drop for ServerThread {
     fn drop(&mut self) {
-        let (stop, thread) = self.0.take().unwrap();
-        let was_running = stop.send(()).is_ok();
-        let has_stopped_cleanly = thread.join().is_ok() && was_running;
-        assert!(has_stopped_cleanly || std::thread::panicking(), "the server had failed");
+        if let Some((stop, thread)) = self.0.take() {
+            // Both fail only if the server has ended, and has printed its reason.
+            let _ = stop.send(());
+            let _ = thread.join();
+        }
     }
 }

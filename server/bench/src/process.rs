@@ -1,12 +1,12 @@
 //! Starts the servers under test on loopback: one or three of zab-server or Apache ZooKeeper.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use e2e::local::links::Links;
-use e2e::local::server::{Program, Server, Setup};
+use e2e::local::ensemble::{Ensemble, PeerRouting};
+use e2e::local::server::Kind::{Java, Zab};
+use e2e::local::server::{Program, Server};
 use e2e::scratch::free_port;
 use testkit::raw_client::RawClient;
 
@@ -94,16 +94,15 @@ pub struct Options {
     pub transport: Transport,
     /// A command that wraps each server, such as `taskset -c 0`.
     pub prefix: Vec<String>,
-    /// Whether the members connect to each other through [`Links`].
+    /// Whether the members connect to each other through fault-injecting links.
     pub has_links: bool,
 }
 
 /// Running servers. Dropping this kills them.
 #[derive(Debug)]
 pub struct Servers {
-    members: Vec<Server>,
+    pub(crate) ensemble: Ensemble,
     secure: Option<SecurePorts>,
-    links: Option<Links>,
 }
 
 impl Servers {
@@ -112,75 +111,57 @@ impl Servers {
     pub fn start(kind: &Kind, count: u8, directory: &Path, options: &Options) -> Result<Self> {
         delete_directory(directory)?;
         let program = kind.program(if count == 1 { (1024, 1024) } else { (512, 512) });
-        let prefix: Vec<_> = options.prefix.iter().map(String::as_str).collect();
-        let ids = (1..=count).filter(|_| count > 1);
-        let peer_ports: BTreeMap<_, _> = ids.map(|id| (id, (free_port(), free_port()))).collect();
-        let links = options.has_links.then(|| Links::start(&peer_ports)).transpose()?;
-        let mut shared = CONFIGURATION.to_owned();
-        let mut servers = Self { members: Vec::new(), secure: None, links };
+        let routing = match (count, options.has_links) {
+            (1, _) => PeerRouting::Standalone,
+            (_, false) => PeerRouting::Direct,
+            (_, true) => PeerRouting::ThroughLinks,
+        };
+        let kinds = vec![if kind.is_java() { Java } else { Zab }; count.into()];
+        let mut ensemble = Ensemble::in_directory(directory, &kinds, CONFIGURATION, routing)?;
+        ensemble.prefix.clone_from(&options.prefix);
+        let mut secure = None;
         if options.transport == Transport::Tls {
             let (lines, config) = secure::issue_certificates(directory)?;
-            shared += &lines;
-            servers.secure = Some(SecurePorts { servers: Vec::new(), config });
-        }
-        for id in 1..=count {
-            let mut zoo_cfg = shared.clone();
-            for (&other, &direct) in &peer_ports {
-                let links = servers.links.as_ref().filter(|_| other != id);
-                let (quorum, election) = links.map_or(direct, |links| links.ports(id, other));
-                zoo_cfg += &format!("server.{other}=127.0.0.1:{quorum}:{election}\n");
-            }
-            if let Some(secure) = &mut servers.secure {
+            let servers = Vec::from_iter(ensemble.ids().map(|id| {
                 let port = free_port();
-                zoo_cfg += &format!("secureClientPort={port}\n");
-                secure.servers.push(([127, 0, 0, 1], port).into());
-            }
-            let setup = Setup {
-                directory: &directory.join(id.to_string()),
-                client_port: free_port(),
-                server_id: (count > 1).then_some(id),
-                zoo_cfg: &zoo_cfg,
-                prefix: &prefix,
-            };
-            servers.members.push(Server::start(&program, &setup)?);
+                ensemble.add_lines(id, &format!("{lines}secureClientPort={port}\n"));
+                ([127, 0, 0, 1], port).into()
+            }));
+            secure = Some(SecurePorts { servers, config });
         }
-        for server in &mut servers.members {
+        ensemble.ids().try_for_each(|id| ensemble.start_program(id, &program))?;
+        for id in ensemble.ids() {
+            let server = ensemble.running_mut(id)?;
             let address = server.client_address();
             server.wait_until("the server is serving", || {
                 let client = RawClient::connect_if_serving(address, TIMEOUT_MS);
                 client.and_then(RawClient::close).is_ok()
             })?;
         }
-        Ok(servers)
+        Ok(Self { ensemble, secure })
     }
 
     /// Returns the servers as the target of a load whose writes are read back.
     #[must_use]
     pub fn target(&self) -> Target {
         Target {
-            servers: self.members.iter().map(Server::client_address).collect(),
+            servers: self.members().into_iter().map(Server::client_address).collect(),
             secure: self.secure.clone(),
-            processes: self.members.iter().map(Server::process_id).collect(),
+            processes: self.members().into_iter().map(Server::process_id).collect(),
             read_back: true,
         }
     }
 
     /// Returns the servers. A server's id is its index plus one.
     #[must_use]
-    pub fn members(&self) -> &[Server] {
-        &self.members
-    }
-
-    /// Returns the links between the members, if [`Options::has_links`] was set.
-    #[must_use]
-    pub fn links(&self) -> Option<&Links> {
-        self.links.as_ref()
+    pub fn members(&self) -> Vec<&Server> {
+        self.ensemble.ids().flat_map(|id| self.ensemble.running(id)).collect()
     }
 
     /// Returns the index of the leader.
     pub fn leader(&self) -> Result<usize> {
         let leads = |server: &Server| server.mode().as_deref() == Some("leader");
-        self.members.iter().position(leads).context("no server is the leader")
+        self.members().into_iter().position(leads).context("no server is the leader")
     }
 }
 

@@ -3,7 +3,8 @@
 
 use anyhow::{Result, ensure};
 use e2e::local::clients::Clients;
-use e2e::local::reconfigurable::{Change, ReconfigurableEnsemble, SUPER_CREDENTIALS};
+use e2e::local::ensemble::Ensemble;
+use e2e::local::reconfigurable::{Change, SUPER_CREDENTIALS};
 use e2e::local::server::Kind::Zab;
 use e2e::local::server::{TIMEOUT, write_file};
 use e2e::scratch::last_lines;
@@ -13,14 +14,14 @@ use testkit::pki::{Authority, Identity};
 use super::scenarios::ALL;
 
 struct Servers {
-    ensemble: ReconfigurableEnsemble,
+    ensemble: Ensemble,
     authority: Authority,
 }
 
 impl Servers {
     /// Prepares five servers with valid certificates.
     fn new(name: &str) -> Result<Self> {
-        let mut ensemble = ReconfigurableEnsemble::new(name, &[Zab; 5])?;
+        let mut ensemble = Ensemble::reconfigurable(name, &[Zab; 5])?;
         ensemble.use_separate_hosts();
         let mut servers = Self { ensemble, authority: Authority::new("Quorum CA") };
         for id in 1..=5 {
@@ -36,7 +37,7 @@ impl Servers {
     }
 
     fn set_store(&mut self, id: u8, store: &str, pem: &str) -> Result<()> {
-        let path = write_file(self.ensemble.directory(id), &format!("{store}.pem"), pem)?;
+        let path = write_file(self.ensemble.directory_of(id), &format!("{store}.pem"), pem)?;
         let key = format!("ssl.quorum.{store}.location");
         self.ensemble.set(&[id], &key, &path.display().to_string());
         Ok(())
@@ -45,7 +46,7 @@ impl Servers {
     /// Starts server `id`, and waits until server 1 logs a new refusal with all of `words`.
     fn start_refused(&mut self, id: u8, members: &[u8], words: &[&str]) -> Result<()> {
         let from = self.ensemble.running(1)?.log().len();
-        self.ensemble.start(id, members)?;
+        self.ensemble.start_among(id, members)?;
         poll_for(TIMEOUT, &format!("server 1 to log a refusal with {words:?}"), || {
             let log = self.ensemble.running(1)?.log();
             let mut refusals = log[from..].lines().filter(|it| it.contains("connection refused"));
@@ -65,8 +66,8 @@ fn server_with_a_wrong_certificate_cannot_join_cve_2018_8012() {
 
 fn wrong_certificates() -> Result<()> {
     let mut servers = Servers::new("quorum-tls-wrong")?;
-    [1, 2].into_iter().try_for_each(|id| servers.ensemble.start(id, &ALL))?;
-    servers.ensemble.wait_for_leader(&[1, 2])?;
+    [1, 2].into_iter().try_for_each(|id| servers.ensemble.start_among(id, &ALL))?;
+    servers.ensemble.wait_until_new_leader(&[1, 2])?;
     let names_key = "ssl.quorum.hostnameVerification";
     let authority = &servers.authority;
     let cases = [
@@ -83,8 +84,8 @@ fn wrong_certificates() -> Result<()> {
     }
     let expired = servers.authority.issue_valid("CN=zk3", &["127.0.0.3"], -7200, -3600);
     servers.set_store(3, "keyStore", &expired.pem())?;
-    servers.ensemble.start(3, &ALL)?;
-    let three = servers.ensemble.running(3)?;
+    servers.ensemble.start_among(3, &ALL)?;
+    let three = servers.ensemble.running_mut(3)?;
     ensure!(!three.wait_for_exit()?.success(), "a server started with an expired certificate");
     ensure!(last_lines(&three.log(), 1).contains("expired"), "{}", three.log());
 
@@ -93,7 +94,7 @@ fn wrong_certificates() -> Result<()> {
     servers.start_refused(3, &ALL, &["does not use TLS", "sslQuorum=true"])?;
 
     servers.ensemble.set(&[3], "sslQuorum", "true");
-    servers.ensemble.start(3, &ALL)?;
+    servers.ensemble.start_among(3, &ALL)?;
     servers.ensemble.wait_for_mode(3, "follower")
 }
 
@@ -105,12 +106,12 @@ fn unlisted_server_joins_only_with_permission() {
 fn join_and_replace() -> Result<()> {
     let (mut servers, clients) = (Servers::new("quorum-tls-reconfig")?, Clients::new()?);
     servers.ensemble.set(&ALL, "zab.unlistedObserverHosts", "127.0.0.4");
-    ALL.into_iter().try_for_each(|id| servers.ensemble.start(id, &ALL))?;
-    let leader = servers.ensemble.wait_for_leader(&ALL)?;
+    ALL.into_iter().try_for_each(|id| servers.ensemble.start_among(id, &ALL))?;
+    let leader = servers.ensemble.wait_until_new_leader(&ALL)?;
     servers.start_refused(5, &[1, 2, 3, 5], &["server 5", "zab.unlistedObserverHosts"])?;
 
     let ensemble = &mut servers.ensemble;
-    ensemble.start(4, &[1, 2, 3, 4])?;
+    ensemble.start_among(4, &[1, 2, 3, 4])?;
     ensemble.wait_for_mode(4, "follower")?;
     let members: Vec<u8> = (1..=4).filter(|id| *id != leader).collect();
     let (admin, _events) = clients.connect(&ensemble.address(leader))?;
@@ -118,13 +119,13 @@ fn join_and_replace() -> Result<()> {
     let (joining, leaving) = (ensemble.member_line(4, "participant"), leader.to_string());
     let change = Change { joining: Some(&joining), leaving: Some(&leaving), ..Change::NONE };
     clients.wait(change.send(&admin))?;
-    ensemble.wait_for_leader(&members)?;
+    ensemble.wait_until_new_leader(&members)?;
     let lines: Vec<_> = members.iter().map(|id| ensemble.member_line(*id, "participant")).collect();
     ensemble.wait_for_members(&clients, &members, &lines)?;
 
     // The remaining quorum needs the vote of the new member.
     ensemble.kill(leader)?;
     ensemble.kill(members[0])?;
-    ensemble.wait_for_leader(&members[1..])?;
+    ensemble.wait_until_new_leader(&members[1..])?;
     ensemble.ensure_same_tree(&clients, &members[1..])
 }

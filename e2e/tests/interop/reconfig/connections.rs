@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use client::{Client, Event, Events};
-use e2e::local::reconfigurable::Port;
+use e2e::local::ensemble::Port;
 use e2e::local::server::Kind::Zab;
 use e2e::local::server::TIMEOUT;
 use e2e::wait::poll_for;
@@ -31,7 +31,7 @@ fn clients_stay_connected_through_changes_that_keep_role_and_leader() {
             (LEADER, Port::Election),
             (LEADER, Port::Client),
         ] {
-            fixture.servers.move_port(id, port)?;
+            fixture.servers.move_port(id, port);
             fixture.change(&admin, joining(&fixture.servers.member_line(id, VOTER)))?;
         }
         fixture.wait_for_voters(THREE)?;
@@ -50,7 +50,7 @@ fn clients_reconnect_after_a_change_of_role_or_leader() {
             fixture.bootstrap(THREE)?;
             let mut idle_client = IdleClient::at(fixture, id)?;
             if role == VOTER {
-                fixture.servers.move_port(id, Port::Quorum)?;
+                fixture.servers.move_port(id, Port::Quorum);
             }
             fixture
                 .change(&fixture.admin(LEADER)?, joining(&fixture.servers.member_line(id, role)))?;

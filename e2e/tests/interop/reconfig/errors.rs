@@ -3,7 +3,8 @@
 use anyhow::Result;
 use client::{Client, Error, ErrorCode};
 use e2e::local::clients::Clients;
-use e2e::local::reconfigurable::{Change, ReconfigurableEnsemble, SUPER_CREDENTIALS};
+use e2e::local::ensemble::Ensemble;
+use e2e::local::reconfigurable::{Change, SUPER_CREDENTIALS};
 use e2e::local::server::Kind::{self, Java, Zab};
 
 /// The expected error of a request, or `None` for success.
@@ -126,13 +127,12 @@ fn zab_server_returns_the_expected_errors() {
 fn run_cases(kind: Kind) -> Result<()> {
     let (clients, mut servers) = (
         Clients::new()?,
-        ReconfigurableEnsemble::new(&format!("reconfig-errors-{kind:?}"), &[kind; 3])?,
+        Ensemble::reconfigurable(&format!("reconfig-errors-{kind:?}"), &[kind; 3])?,
     );
     for id in [1, 2, 3] {
-        servers.start(id, &[1, 2, 3])?;
-        servers.running(id)?;
+        servers.start_among(id, &[1, 2, 3])?;
     }
-    servers.wait_for_leader(&[1, 2, 3])?;
+    servers.wait_until_new_leader(&[1, 2, 3])?;
     let (client, _events) = clients.connect(&servers.address(1))?;
     let mut mismatches = Vec::new();
     for case in UNAUTHENTICATED_CASES {
@@ -150,7 +150,7 @@ fn run_cases(kind: Kind) -> Result<()> {
 fn mismatch(
     clients: &Clients,
     client: &Client,
-    servers: &ReconfigurableEnsemble,
+    servers: &Ensemble,
     case: &Case,
 ) -> Result<Option<String>> {
     let members = case.change.members.map(|members| {

@@ -47,8 +47,8 @@ fn removed_servers_refuse_to_start_from_a_stale_static_file() {
         fixture.servers.set(&[1, 2], "reconfigEnabled", "false");
         for id in [1, 2] {
             fixture.servers.terminate(id)?;
-            fixture.servers.start(id, THREE)?;
-            let server = fixture.servers.running(id)?;
+            fixture.servers.start_among(id, THREE)?;
+            let server = fixture.servers.running_mut(id)?;
             let (exit, output) = (server.wait_for_exit()?, server.log());
             let names_version = output.contains(&format!("(version {version})"));
             ensure!(exit.code() == Some(2) && names_version, "{exit}: {output}");
@@ -83,7 +83,7 @@ fn files_stay(fixture: &mut Fixture) -> Result<()> {
     let before = files(fixture)?;
     THREE.iter().try_for_each(|id| fixture.servers.kill(*id))?;
     THREE.iter().try_for_each(|id| fixture.servers.restart(*id))?;
-    fixture.servers.wait_for_leader(THREE)?;
+    fixture.servers.wait_until_new_leader(THREE)?;
     assert_eq!(files(fixture)?, before);
     Ok(())
 }
@@ -94,7 +94,7 @@ fn files(fixture: &Fixture) -> Result<BTreeMap<PathBuf, String>> {
     let mut files = BTreeMap::new();
     for id in THREE {
         fixture.wait_for_file(*id, &version)?;
-        for entry in fs::read_dir(fixture.servers.directory(*id))? {
+        for entry in fs::read_dir(fixture.servers.directory_of(*id))? {
             let entry = entry?;
             if entry.file_name().to_string_lossy().starts_with("zoo.cfg") {
                 files.insert(entry.path(), fs::read_to_string(entry.path())?);
@@ -108,9 +108,9 @@ fn file_is_renamed(fixture: &mut Fixture) -> Result<()> {
     let version = fixture.wait_for_voters(THREE)?;
     fixture.wait_for_file(1, &version)?;
     fixture.servers.kill(1)?;
-    let leader = fixture.servers.wait_for_leader(&[2, 3])?;
+    let leader = fixture.servers.wait_until_new_leader(&[2, 3])?;
     let [old, new] = [version.as_str(), FAR_AHEAD].map(|it| format!("zoo.cfg.dynamic.{it}"));
-    let directory = fixture.servers.directory(1);
+    let directory = fixture.servers.directory_of(1);
     fs::rename(directory.join(&old), directory.join(&new))?;
     let zoo_cfg = directory.join("zoo.cfg");
     fs::write(&zoo_cfg, fs::read_to_string(&zoo_cfg)?.replace(&old, &new))?;
@@ -132,7 +132,7 @@ fn file_is_renamed(fixture: &mut Fixture) -> Result<()> {
     // configuration of server 1.
     for id in [2, 3] {
         fixture.servers.restart(id)?;
-        fixture.servers.wait_for_leader(&THREE[..id.into()])?;
+        fixture.servers.wait_until_new_leader(&THREE[..id.into()])?;
     }
     assert_eq!(fixture.wait_for_voters(THREE)?, FAR_AHEAD);
     THREE.iter().try_for_each(|id| fixture.wait_for_file(*id, FAR_AHEAD))

@@ -3,7 +3,8 @@
 use anyhow::{Result, bail, ensure};
 use client::{Acl, Client, CreateMode, Error, ErrorCode};
 use e2e::local::clients::Clients;
-use e2e::local::reconfigurable::{Change, ReconfigurableEnsemble, SUPER_CREDENTIALS};
+use e2e::local::ensemble::Ensemble;
+use e2e::local::reconfigurable::{Change, SUPER_CREDENTIALS};
 use e2e::local::server::{Kind, TIMEOUT};
 use e2e::wait::poll_for;
 
@@ -27,7 +28,7 @@ pub(crate) const fn members(lines: &str) -> Change<'_> {
 
 pub(crate) struct Fixture {
     pub(crate) clients: Clients,
-    pub(crate) servers: ReconfigurableEnsemble,
+    pub(crate) servers: Ensemble,
 }
 
 impl Fixture {
@@ -35,7 +36,7 @@ impl Fixture {
     /// fails.
     pub(crate) fn run(kinds: &[Kind], test: impl FnOnce(&mut Self) -> Result<()>) {
         let servers =
-            ReconfigurableEnsemble::new("reconfig", kinds).expect("failed to create the fixture");
+            Ensemble::reconfigurable("reconfig", kinds).expect("failed to create the fixture");
         let mut fixture =
             Self { clients: Clients::new().expect("failed to start the client runtime"), servers };
         test(&mut fixture).expect("the test failed");
@@ -47,9 +48,9 @@ impl Fixture {
         let (others, majority) = ids.split_at((ids.len() - 1) / 2);
         for (starting, running) in [(majority, majority), (others, ids)] {
             for id in starting {
-                self.servers.start(*id, ids)?;
+                self.servers.start_among(*id, ids)?;
             }
-            let leader = self.servers.wait_for_leader(running)?;
+            let leader = self.servers.wait_until_new_leader(running)?;
             ensure!(Some(&leader) == ids.last(), "unexpected leader {leader} among {running:?}");
         }
         Ok(())
@@ -57,7 +58,7 @@ impl Fixture {
 
     /// Starts a server that is not yet a member, and waits until it is in sync.
     pub(crate) fn start_joiner(&mut self, id: u8, members: &[u8]) -> Result<()> {
-        self.servers.start(id, &[members, &[id]].concat())?;
+        self.servers.start_among(id, &[members, &[id]].concat())?;
         self.servers.wait_for_mode(id, "follower")
     }
 
@@ -79,7 +80,8 @@ impl Fixture {
     /// Waits until a server's `zoo.cfg` refers to the dynamic file of `version`, that file exists,
     /// and no other configuration is pending.
     pub(crate) fn wait_for_file(&self, id: u8, version: &str) -> Result<()> {
-        let (directory, name) = (self.servers.directory(id), format!("zoo.cfg.dynamic.{version}"));
+        let (directory, name) =
+            (self.servers.directory_of(id), format!("zoo.cfg.dynamic.{version}"));
         poll_for(TIMEOUT, &format!("server {id} to write {name}"), || {
             let text = std::fs::read_to_string(directory.join("zoo.cfg"))?;
             ensure!(text.lines().any(|line| line.ends_with(&name)), "{text}");

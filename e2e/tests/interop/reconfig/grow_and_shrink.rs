@@ -4,7 +4,8 @@
 use anyhow::{Result, ensure};
 use client::{Acl, Client, CreateMode, Watch};
 use e2e::local::clients::Clients;
-use e2e::local::reconfigurable::{Change, ReconfigurableEnsemble, SUPER_CREDENTIALS};
+use e2e::local::ensemble::Ensemble;
+use e2e::local::reconfigurable::{Change, SUPER_CREDENTIALS};
 use e2e::local::server::Kind::{self, Java, Zab};
 use e2e::local::server::TIMEOUT;
 use e2e::wait::poll_for;
@@ -30,15 +31,15 @@ fn zab_ensemble_grows_with_java_servers() {
 /// leader, and restarts the remaining two from their own configuration files.
 fn grows_and_shrinks(name: &str, kinds: &[Kind; 5]) -> Result<()> {
     let clients = Clients::new()?;
-    let mut ensemble = ReconfigurableEnsemble::new(name, kinds)?;
+    let mut ensemble = Ensemble::reconfigurable(name, kinds)?;
     let initial = [1, 2, 3];
     // The administrator's session starts with a secret password, and must survive every joiner.
     let own = initial.into_iter().filter(|id| kinds[usize::from(*id) - 1] == Zab);
     ensemble.set(&Vec::from_iter(own), "zab.sessionPasswords", "auto");
     for id in initial {
-        ensemble.start(id, &initial)?;
+        ensemble.start_among(id, &initial)?;
     }
-    let leader = ensemble.wait_for_leader(&initial)?;
+    let leader = ensemble.wait_until_new_leader(&initial)?;
     eprintln!("{name}: server {leader} leads");
     let (admin, _events) = clients.connect(&ensemble.addresses(&[1, 2, 3, 4, 5]))?;
     clients.wait(admin.add_auth("digest", SUPER_CREDENTIALS))?;
@@ -49,7 +50,7 @@ fn grows_and_shrinks(name: &str, kinds: &[Kind; 5]) -> Result<()> {
     for joiner in [4, 5] {
         let mut known = members.clone();
         known.push(joiner);
-        ensemble.start(joiner, &known)?;
+        ensemble.start_among(joiner, &known)?;
         ensemble.wait_for_mode(joiner, "follower")?;
         members.push(joiner);
         let line = ensemble.member_line(joiner, VOTER);
@@ -69,12 +70,12 @@ fn grows_and_shrinks(name: &str, kinds: &[Kind; 5]) -> Result<()> {
             eprintln!("{name}: {error:#}");
         }
         let lines: Vec<_> = members.iter().map(|id| ensemble.member_line(*id, VOTER)).collect();
-        let leader = ensemble.wait_for_leader(&members)?;
+        let leader = ensemble.wait_until_new_leader(&members)?;
         let version = ensemble.wait_for_members(&clients, &members, &lines)?;
         eprintln!("{name}: server {leaver} left in version {version}; server {leader} leads");
         write(&clients, &admin, &mut written)?;
         ensemble.kill(leaver)?;
-        ensemble.wait_for_leader(&members)?;
+        ensemble.wait_until_new_leader(&members)?;
         // The administrator may have been connected to that server. A change that it sent before
         // reconnecting would fail without reaching the ensemble.
         write(&clients, &admin, &mut written)?;
@@ -85,7 +86,7 @@ fn grows_and_shrinks(name: &str, kinds: &[Kind; 5]) -> Result<()> {
     for id in [4, 5] {
         ensemble.restart(id)?;
     }
-    ensemble.wait_for_leader(&members)?;
+    ensemble.wait_until_new_leader(&members)?;
     write(&clients, &admin, &mut written)?;
     for id in members {
         let (client, _events) = clients.connect(&ensemble.address(id))?;

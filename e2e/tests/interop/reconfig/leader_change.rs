@@ -48,7 +48,7 @@ fn repeat_through_followers(request: impl Fn(&Fixture, u8, u8, u8) -> Result<()>
     Fixture::run(&[Zab; 3], |fixture| {
         fixture.bootstrap(THREE)?;
         for round in 0..ROUNDS {
-            let leader = fixture.servers.wait_for_leader(THREE)?;
+            let leader = fixture.servers.wait_until_new_leader(THREE)?;
             let followers: Vec<_> = THREE.iter().copied().filter(|id| *id != leader).collect();
             let follower = followers[round % 2];
             request(fixture, leader, follower, followers[round / 2 % 2]).with_context(|| {
@@ -64,7 +64,7 @@ fn wait_for_successor(fixture: &Fixture, leader: u8) -> Result<u8> {
     // A follower may serve slightly longer than its old leader. A new session proves that it is in
     // the new epoch.
     THREE.iter().try_for_each(|id| fixture.anonymous(*id).map(drop))?;
-    fixture.servers.wait_for_leader(THREE)
+    fixture.servers.wait_until_new_leader(THREE)
 }
 
 fn all_are_replaced(fixture: &mut Fixture) -> Result<()> {
@@ -76,14 +76,14 @@ fn all_are_replaced(fixture: &mut Fixture) -> Result<()> {
     let response = fixture.change(&admin, members(&fixture.voters(&joiners).join(",")));
     // An Apache ZooKeeper leader may disconnect its clients before it responds.
     ensure!(response.is_ok() || fixture.servers.kind(3) == Java, "{response:?}");
-    fixture.servers.wait_for_leader(&joiners)?;
+    fixture.servers.wait_until_new_leader(&joiners)?;
     THREE.iter().try_for_each(|id| fixture.servers.kill(*id))?;
     let version = fixture.wait_for_voters(&joiners)?;
     let after = fixture.write(&fixture.anonymous(4)?)?;
 
     joiners.iter().try_for_each(|id| fixture.servers.kill(*id))?;
     joiners.iter().try_for_each(|id| fixture.servers.restart(*id))?;
-    fixture.servers.wait_for_leader(&joiners)?;
+    fixture.servers.wait_until_new_leader(&joiners)?;
     assert_eq!(fixture.wait_for_voters(&joiners)?, version);
     let reader = fixture.anonymous(5)?;
     for path in [before, after] {

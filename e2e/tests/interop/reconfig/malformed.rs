@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, TcpListener, TcpStream};
 
 use anyhow::{Result, ensure};
 use bytes::BytesMut;
-use e2e::local::reconfigurable::Port;
+use e2e::local::ensemble::Port;
 use e2e::local::server::Kind::{Java, Zab};
 use e2e::local::server::TIMEOUT;
 use e2e::wait::poll_for;
@@ -39,7 +39,7 @@ fn apache_zookeeper_ignores_a_malformed_member_list() {
 fn lead_with_garbage(fixture: &mut Fixture) -> Result<()> {
     // The fake leader sends no pings.
     fixture.servers.set(&[1], "syncLimit", "120");
-    fixture.servers.start(1, THREE)?;
+    fixture.servers.start_among(1, THREE)?;
     let mut link = win_election(fixture)?;
     link.set_read_timeout(Some(TIMEOUT))?;
     let mut received = BytesMut::new();

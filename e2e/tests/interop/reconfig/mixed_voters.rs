@@ -74,7 +74,7 @@ fn change_under(fixture: &mut Fixture, leader: u8) -> Result<()> {
         let version = fixture.wait_for_members(&ids, &lines)?;
         // An unchanged epoch proves that the leader never changed.
         ensure!(epoch(&version)? == first_epoch, "version {version} is not in epoch {first_epoch}");
-        let found = fixture.servers.wait_for_leader(&ids)?;
+        let found = fixture.servers.wait_until_new_leader(&ids)?;
         ensure!(found == leader, "server {found} leads instead of {leader}");
         for id in &ids {
             written.push(fixture.write(&fixture.anonymous(*id)?)?);

@@ -85,7 +85,7 @@ fn permission_is_granted(fixture: &mut Fixture) -> Result<()> {
 
 fn standalone_refuses(fixture: &mut Fixture) -> Result<()> {
     fixture.servers.set(&[1], "standaloneEnabled", "true");
-    fixture.servers.start(1, &[])?;
+    fixture.servers.start_among(1, &[])?;
     fixture.servers.wait_for_mode(1, "standalone")?;
     let response = fixture.change(&fixture.admin(1)?, joining("server.7=127.0.0.7:1:2;3"));
     ensure_refused(response, ErrorCode::Unimplemented)

@@ -78,15 +78,15 @@ fn group_is_missing(fixture: &mut Fixture) -> Result<()> {
     })?;
     fixture.servers.kill(1)?;
     fixture.servers.restart(1)?;
-    fixture.servers.wait_for_leader(THREE)?;
+    fixture.servers.wait_until_new_leader(THREE)?;
     fixture.write(&fixture.anonymous(3)?)?;
     fixture.servers.ensure_same_tree(&fixture.clients, THREE)
 }
 
 fn observer_is_promoted(fixture: &mut Fixture) -> Result<()> {
     // Server 1 never starts, so no leader can count it as alive.
-    fixture.servers.start(2, THREE)?;
-    fixture.servers.start(3, THREE)?;
+    fixture.servers.start_among(2, THREE)?;
+    fixture.servers.start_among(3, THREE)?;
     fixture.servers.wait_for_mode(3, "leader")?;
     fixture.start_joiner(4, THREE)?;
     let admin = fixture.admin(3)?;

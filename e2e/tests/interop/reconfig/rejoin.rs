@@ -14,7 +14,7 @@ fn voter_that_missed_the_growth_to_five_elects_with_the_two_new_voters() {
         fixture.bootstrap(THREE)?;
         wait_for_ensemble_id(fixture, THREE)?;
         fixture.servers.kill(3)?;
-        fixture.servers.wait_for_leader(&[1, 2])?;
+        fixture.servers.wait_until_new_leader(&[1, 2])?;
         for id in [4, 5] {
             fixture.start_joiner(id, &[1, 2])?;
         }
@@ -26,7 +26,7 @@ fn voter_that_missed_the_growth_to_five_elects_with_the_two_new_voters() {
         fixture.servers.kill(1)?;
         fixture.servers.kill(2)?;
         fixture.servers.restart(3)?;
-        fixture.servers.wait_for_leader(&[3, 4, 5])?;
+        fixture.servers.wait_until_new_leader(&[3, 4, 5])?;
         fixture.write(&fixture.anonymous(3)?).map(drop)
     });
 }
@@ -40,7 +40,7 @@ fn running_observer_with_newer_data_follows_the_survivor_of_a_forced_recovery() 
         // With frequent snapshots the observer's store cannot go back to the survivor's last zxid.
         fixture.servers.set(&[4], "snapSizeLimitInKb", "1");
         fixture.bootstrap(THREE)?;
-        fixture.servers.start(4, THREE)?;
+        fixture.servers.start_among(4, THREE)?;
         fixture.servers.wait_for_mode(4, "observer")?;
         let kept = fixture.write(&fixture.anonymous(1)?)?;
         fixture.servers.kill(1)?;
@@ -50,8 +50,8 @@ fn running_observer_with_newer_data_follows_the_survivor_of_a_forced_recovery() 
         fixture.servers.kill(3)?;
 
         fixture.servers.set(&[1], "version", "2710ffffffff");
-        fixture.servers.start(1, &[1])?;
-        fixture.servers.wait_for_leader(&[1])?;
+        fixture.servers.start_among(1, &[1])?;
+        fixture.servers.wait_until_new_leader(&[1])?;
         fixture.servers.wait_for_mode(4, "observer")?;
         let mut events = std::iter::from_fn(|| events.try_recv().ok());
         ensure!(events.any(|it| it == Event::Disconnected), "the old connection stayed open");
@@ -71,7 +71,7 @@ fn running_observer_with_newer_data_follows_the_survivor_of_a_forced_recovery() 
 
 /// Waits until these servers have stored the ensemble id, about two seconds after they first serve.
 fn wait_for_ensemble_id(fixture: &Fixture, ids: &[u8]) -> Result<()> {
-    let file = |id: &u8| fixture.servers.directory(*id).join("data/version-2/zab-ensemble");
+    let file = |id: &u8| fixture.servers.directory_of(*id).join("data/version-2/zab-ensemble");
     poll_for(TIMEOUT, "the ensemble id on disk", || {
         Ok(ids.iter().all(|id| file(id).exists()).then_some(()))
     })

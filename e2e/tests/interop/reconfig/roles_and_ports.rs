@@ -4,7 +4,8 @@
 use anyhow::{Result, ensure};
 use client::{Acl, Client, CreateMode};
 use e2e::local::clients::Clients;
-use e2e::local::reconfigurable::{Change, Port, ReconfigurableEnsemble, SUPER_CREDENTIALS};
+use e2e::local::ensemble::{Ensemble, Port};
+use e2e::local::reconfigurable::{Change, SUPER_CREDENTIALS};
 use e2e::local::server::Kind::{self, Java, Zab};
 use e2e::local::server::TIMEOUT;
 use e2e::wait::poll_for;
@@ -43,7 +44,7 @@ const OBSERVER: &str = "observer";
 struct Scenario {
     name: String,
     clients: Clients,
-    servers: ReconfigurableEnsemble,
+    servers: Ensemble,
     admin: Client,
     /// The implementation of each server. Ids start at 1.
     kinds: Vec<Kind>,
@@ -63,13 +64,13 @@ impl Scenario {
             "moving-{}",
             kinds.iter().map(|kind| format!("{kind:?}")).collect::<Vec<_>>().join("-")
         );
-        let (clients, mut servers) = (Clients::new()?, ReconfigurableEnsemble::new(&name, kinds)?);
+        let (clients, mut servers) = (Clients::new()?, Ensemble::reconfigurable(&name, kinds)?);
         let all: Vec<u8> = (1..).take(kinds.len()).collect();
         let initial = all[..kinds.len() - 1].to_vec();
         for id in initial.iter().copied() {
-            servers.start(id, &initial)?;
+            servers.start_among(id, &initial)?;
         }
-        servers.wait_for_leader(&initial)?;
+        servers.wait_until_new_leader(&initial)?;
         let (admin, _events) = clients.connect(&servers.addresses(&all))?;
         clients.wait(admin.add_auth("digest", SUPER_CREDENTIALS))?;
         let roles = initial.into_iter().map(|id| (id, VOTER)).collect();
@@ -79,12 +80,12 @@ impl Scenario {
     fn run_steps(&mut self) -> Result<()> {
         let all = self.all();
         let last = *all.last().expect("there are servers");
-        self.servers.start(last, &all)?;
+        self.servers.start_among(last, &all)?;
         self.servers.wait_for_mode(last, "follower")?;
         self.set_role(last, OBSERVER)?;
         self.servers.wait_for_mode(last, "observer")?;
         self.set_role(last, VOTER)?;
-        let leader = self.servers.wait_for_leader(&all)?;
+        let leader = self.servers.wait_until_new_leader(&all)?;
         self.set_role(leader, OBSERVER)?;
         self.servers.wait_for_mode(leader, "observer")?;
         self.set_role(leader, VOTER)?;
@@ -92,20 +93,20 @@ impl Scenario {
         self.transfer_leadership_to_each()?;
 
         for port in [Port::Client, Port::Election, Port::Quorum] {
-            let leader = self.servers.wait_for_leader(&all)?;
+            let leader = self.servers.wait_until_new_leader(&all)?;
             let follower = if leader == 1 { 2 } else { 1 };
             for id in [follower, leader] {
-                self.move_port(id, port)?;
+                self.move_port(id, port);
             }
         }
         // Force an election, to check that the new election and quorum ports work.
-        let leader = self.servers.wait_for_leader(&all)?;
+        let leader = self.servers.wait_until_new_leader(&all)?;
         self.servers.kill(leader)?;
         let others: Vec<_> = all.iter().copied().filter(|id| *id != leader).collect();
-        self.servers.wait_for_leader(&others)?;
+        self.servers.wait_until_new_leader(&others)?;
         self.write()?;
         self.servers.restart(leader)?;
-        self.servers.wait_for_leader(&all)?;
+        self.servers.wait_until_new_leader(&all)?;
 
         self.use_hierarchical_quorum()?;
         self.servers.ensure_same_tree(&self.clients, &all)
@@ -120,7 +121,7 @@ impl Scenario {
     fn transfer_leadership_to_each(&mut self) -> Result<()> {
         let all = self.all();
         for id in all.iter().copied() {
-            let leader = self.servers.wait_for_leader(&all)?;
+            let leader = self.servers.wait_until_new_leader(&all)?;
             if leader == id || self.kinds[usize::from(leader) - 1] == Java {
                 continue;
             }
@@ -128,7 +129,7 @@ impl Scenario {
             let change = Change { joining: Some(&wanted), ..Change::NONE };
             // The client is often disconnected before the response arrives.
             let response = self.clients.wait(change.send(&self.admin));
-            let found = self.servers.wait_for_leader(&all)?;
+            let found = self.servers.wait_until_new_leader(&all)?;
             let may_win = found > id && self.kinds[usize::from(found) - 1] == Java;
             ensure!(found != leader, "server {leader} still leads: {response:?}");
             ensure!(found == id || may_win, "server {found} leads instead of {id}: {response:?}");
@@ -146,7 +147,7 @@ impl Scenario {
     }
 
     fn move_port(&mut self, id: u8, port: Port) -> Result<()> {
-        self.servers.move_port(id, port)?;
+        self.servers.move_port(id, port);
         self.change(id, &format!("server {id} moves its {port:?} port"))
     }
 
@@ -162,7 +163,7 @@ impl Scenario {
         // Retry on error: the client may be disconnected before the response, and repeating the
         // request is harmless.
         poll_for(TIMEOUT, what, || self.clients.wait(change.send(&self.admin)).map(Some))?;
-        self.servers.wait_for_leader(&ids)?;
+        self.servers.wait_until_new_leader(&ids)?;
         self.servers.wait_for_members(&self.clients, &ids, &lines)?;
         eprintln!("{}: {what}", self.name);
         self.write()
@@ -183,7 +184,7 @@ impl Scenario {
         self.clients.wait(change.send(&self.admin))?;
         self.write()?;
         // The quorum does not need servers with weight zero.
-        let leader = self.servers.wait_for_leader(&all)?;
+        let leader = self.servers.wait_until_new_leader(&all)?;
         for id in [2, 4].into_iter().filter(|id| *id != leader) {
             self.servers.kill(id)?;
         }
@@ -191,7 +192,7 @@ impl Scenario {
         for id in [2, 4].into_iter().filter(|id| *id != leader) {
             self.servers.restart(id)?;
         }
-        self.servers.wait_for_leader(&all)?;
+        self.servers.wait_until_new_leader(&all)?;
         ensure!(self.servers.mode(1).is_some());
         self.write()
     }

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use anyhow::{Context as _, Result, ensure};
 use client::{Acl, CreateMode, Watch};
 use e2e::local::clients::Clients;
-use e2e::local::ensemble::Ensemble;
+use e2e::local::ensemble::{COMMON_CONFIG, Ensemble};
 use e2e::local::server::Kind::{self, Java, Zab};
 use e2e::local::server::{Program, Server, Setup, TIMEOUT};
 use e2e::scratch::free_port;
@@ -45,8 +45,7 @@ fn unlisted_observers_join_with_their_ids_exchanged() {
 fn run(voters: Kind, observers: [Kind; 2], lines: &str) -> Result<()> {
     let clients = Clients::new()?;
     let mut ensemble = Ensemble::with_lines("unlisted", &[voters; 3], lines)?;
-    VOTERS.iter().try_for_each(|id| ensemble.start(*id))?;
-    let first_leader = ensemble.wait_until_new_leader(&VOTERS)?;
+    let first_leader = ensemble.serve(&VOTERS)?;
     let start = |(id, kind)| start_observer(&ensemble, id, kind, lines);
     let observers = OBSERVER_IDS.into_iter().zip(observers).map(start);
     let mut observers = observers.collect::<Result<Vec<_>>>()?;
@@ -68,12 +67,7 @@ fn run(voters: Kind, observers: [Kind; 2], lines: &str) -> Result<()> {
 }
 
 fn start_observer(ensemble: &Ensemble, id: u8, kind: Kind, lines: &str) -> Result<Server> {
-    let mut zoo_cfg =
-        format!("tickTime=500\ninitLimit=20\nsyncLimit=10\npreAllocSize=1024\n{lines}");
-    for voter in VOTERS {
-        let [quorum, election] = ensemble.peer_addresses(voter);
-        writeln!(zoo_cfg, "server.{voter}={quorum}:{}", election.port())?;
-    }
+    let mut zoo_cfg = format!("{COMMON_CONFIG}{lines}{}", ensemble.member_list(id));
     writeln!(zoo_cfg, "server.{id}=127.0.0.1:{}:{}:observer", free_port(), free_port())?;
     let setup = Setup {
         directory: &ensemble.directory().join(id.to_string()),

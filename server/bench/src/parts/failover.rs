@@ -158,7 +158,7 @@ fn trial(servers: Servers, directory: &Path, fault: Fault, delay: Duration) -> R
             Fault::Hung => kill_process(process, Signal::STOP)?,
             Fault::Killed => kill_process(process, Signal::KILL)?,
             Fault::CutOff => {
-                let links = servers.links().context("the ensemble has no links")?;
+                let links = servers.ensemble.links();
                 links.set_between(&[u8::try_from(leader + 1)?], Link::Silent);
             }
             Fault::DiskStalled | Fault::OwnDiskStalled => fs::write(&stall_flag, "")?,

@@ -111,7 +111,7 @@ fn pause_in_turn(servers: &Servers, duration: Duration) -> Result<u32> {
         thread::sleep(BETWEEN_PAUSES);
         let leader = poll_for(TIMEOUT, "a leader", || servers.leader().map(Some))?;
         let is_paused = |index| (index == leader) == (pauses % 2 == 0);
-        let members = servers.members().iter().enumerate();
+        let members = servers.members().into_iter().enumerate();
         let paused: Vec<_> = members.filter(|&(index, _)| is_paused(index)).collect();
         let until = Instant::now() + PAUSE;
         paused.iter().try_for_each(|(_, server)| |server| server.pause()(server))?;
