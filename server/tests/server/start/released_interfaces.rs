@@ -48,22 +48,58 @@ const ROUTES: &[&str] =
 const WORDS: &str =
     "conf cons crst dirs dump envi gtmk hash isro mntr ruok srst srvr stat stmk wchc wchp wchs";
 
+/// Returns the lines of all releases.
+fn released() -> BTreeSet<String> {
+    let read = |release: &Path| fs::read_to_string(release.join("interfaces.txt")).unwrap();
+    let text: String = recorded().iter().map(|release| read(release)).collect();
+    text.lines().map(str::to_owned).collect()
+}
+
+/// Checks the released settings of one `kind`. Each needs a start of the server, so they are
+/// divided by whether their name has the optional prefix `zookeeper`.
+fn assert_accepted(kind: &str, has_prefix: bool) {
+    if !enter_network_namespace("") {
+        return;
+    }
+    let is_chosen = |it: &&str| {
+        has_prefix == (it.starts_with("zookeeper.") || it.starts_with("ZAB_ZOOKEEPER_"))
+    };
+    let lines = released();
+    let settings = lines.iter().filter_map(|line| line.strip_prefix(kind)?.strip_prefix(' '));
+    let mut settings = Vec::from_iter(settings.filter(is_chosen));
+    assert!(!settings.is_empty(), "no {kind} is recorded");
+    settings.retain(|setting| !accepts(current_binary(), kind, setting));
+    assert!(settings.is_empty(), "released settings are refused or ignored: {settings:#?}");
+}
+
+#[test]
+fn released_keys_are_accepted() {
+    assert_accepted("key", false);
+}
+
+#[test]
+fn released_keys_are_accepted_with_a_prefix() {
+    assert_accepted("key", true);
+}
+
+#[test]
+fn released_variables_are_accepted() {
+    assert_accepted("variable", false);
+}
+
+#[test]
+fn released_variables_are_accepted_with_a_prefix() {
+    assert_accepted("variable", true);
+}
+
 #[test]
 fn interfaces_of_every_release_are_still_there() {
     if !enter_network_namespace("") {
         return;
     }
-    let mut missing = BTreeSet::new();
-    for release in recorded() {
-        let text = fs::read_to_string(release.join("interfaces.txt")).unwrap();
-        missing.extend(text.lines().map(str::to_owned));
-    }
     let binary = current_binary();
-    missing = &missing - &flags(binary);
-    missing.retain(|line| match line.split_once(' ') {
-        Some((kind @ ("key" | "variable"), setting)) => !accepts(binary, kind, setting),
-        _ => true,
-    });
+    let mut missing = &released() - &flags(binary);
+    missing.retain(|line| !line.starts_with("key ") && !line.starts_with("variable "));
     in_every_role(binary, |role, id| {
         // Some series appear a moment after the election.
         let start = Instant::now();
