@@ -1,14 +1,16 @@
 //! A server with a superuser, a store, and archivers in child processes.
 
-use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use anyhow::anyhow;
 use serde_json::Value;
 use tempfile::TempDir;
+use testkit::process::Process;
+use testkit::raw_client::exchange;
+use testkit::wait::poll_for;
 
 use crate::command::{Outcome, run, zab};
 use crate::server::Server;
@@ -38,14 +40,8 @@ pub(super) fn voter(settings: &str) -> Server {
 
 #[track_caller]
 pub(super) fn wait_for<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
-    let started = Instant::now();
-    loop {
-        match attempt() {
-            Ok(value) => return value,
-            Err(state) => assert!(started.elapsed() < DEADLINE, "waiting for {what}: {state}"),
-        }
-        std::thread::sleep(Duration::from_millis(25));
-    }
+    let check = || attempt().map(Some).map_err(|state| anyhow!(state));
+    poll_for(DEADLINE, what, check).expect("the state is reached in time")
 }
 
 /// A store, and the environment that reaches it.
@@ -101,9 +97,8 @@ impl Store {
         let address = format!("127.0.0.1:{}", testkit::free_port(Ipv4Addr::LOCALHOST));
         let mut command = self.writer(server, "run", arguments);
         let log = self.path(&format!("archiver-{address}.log"));
-        let file = std::fs::File::create(&log).expect("the directory is writable");
-        command.args(["--listen", &address]).stdin(Stdio::null()).stderr(file);
-        Archiver { child: command.spawn().expect("the binary starts"), address, log }
+        command.args(["--listen", &address]);
+        Archiver { process: Process::start(command, &log).expect("the binary starts"), address }
     }
 
     /// Returns the archives.
@@ -134,25 +129,21 @@ impl Store {
 
 /// `zab backup run`, which is killed on drop.
 pub(super) struct Archiver {
-    child: Child,
+    process: Process,
     address: String,
-    log: PathBuf,
 }
 
 impl Archiver {
     /// Returns the body of an endpoint.
     pub(super) fn get(&self, path: &str) -> Result<String, String> {
-        let request = || {
-            let (mut socket, mut response) = (TcpStream::connect(&self.address)?, String::new());
-            write!(socket, "GET {path} HTTP/1.0\r\n\r\n")?;
-            socket.read_to_string(&mut response).map(|_| response)
-        };
-        let response = request().map_err(|error| format!("{error}\n{}", self.log()))?;
+        let address = self.address.parse().expect("the address is valid");
+        let response = exchange(address, &format!("GET {path} HTTP/1.0\r\n\r\n"), DEADLINE);
+        let response = response.map_err(|error| format!("{error:#}\n{}", self.log()))?;
         Ok(response.split_once("\r\n\r\n").ok_or("the response has no body")?.1.to_owned())
     }
 
     pub(super) fn log(&self) -> String {
-        std::fs::read_to_string(&self.log).expect("the log is readable")
+        self.process.log()
     }
 
     /// Returns the first status that satisfies `condition`.
@@ -181,15 +172,7 @@ impl Archiver {
     /// Sends SIGTERM, and checks that the archiver ends successfully.
     #[track_caller]
     pub(super) fn terminate(mut self) {
-        kill_process(Pid::from_child(&self.child), Signal::TERM).expect("the archiver is running");
-        assert!(self.child.wait().expect("it ends").success(), "{}", self.log());
-    }
-}
-
-impl Drop for Archiver {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        assert!(self.process.terminate().expect("it ends").success(), "{}", self.log());
     }
 }
 

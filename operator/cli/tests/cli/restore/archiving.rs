@@ -1,7 +1,10 @@
 //! A real server with a real archiver.
 
-use std::process::{Child, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use anyhow::ensure;
+use testkit::process::Process;
+use testkit::wait::poll_for;
 
 use crate::command::Outcome;
 use crate::server::Server;
@@ -11,15 +14,16 @@ const SUPERUSER: &str =
     "DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=";
 
 pub(super) struct Archiving {
+    // Declared first, so that it is killed before its store is removed.
+    archiver: Process,
     pub(super) server: Server,
     pub(super) store: String,
-    archiver: Child,
 }
 
-fn start_archiver(server: &Server, store: &str) -> Child {
+fn start_archiver(server: &Server, store: &str) -> Process {
     let mut command = server.command(&["backup", "run", store, "--interval", "100ms"]);
     command.args(["--user", "super", "--digest"]).env("ZABCLI_PASSWORD", "test");
-    command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("the archiver starts")
+    Process::start(command, &server.directory().join("archiver.log")).expect("the archiver starts")
 }
 
 impl Archiving {
@@ -48,19 +52,17 @@ impl Archiving {
 
     fn wait_for(&self, point: &str) {
         let unused = self.server.directory().join("unused").display().to_string();
-        let deadline = Instant::now() + Duration::from_secs(120);
-        while let outcome = self.restore(&["--to", point, "--data-dir", &unused, "--dry-run"])
-            && outcome.code != Some(0)
-        {
-            assert!(Instant::now() < deadline, "{point} was not archived: {outcome:?}");
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        let is_archived = || {
+            let outcome = self.restore(&["--to", point, "--data-dir", &unused, "--dry-run"]);
+            ensure!(outcome.code == Some(0), "{outcome:?}");
+            Ok(Some(()))
+        };
+        poll_for(Duration::from_secs(120), point, is_archived).expect("the point is archived");
     }
 
     /// Kills the archiver, so that no later write is archived.
     pub(super) fn stop_archiver(&mut self) {
-        let _ = self.archiver.kill();
-        let _ = self.archiver.wait();
+        self.archiver.kill().expect("the archiver is killed");
     }
 
     pub(super) fn resume_archiver(&mut self) {
@@ -69,11 +71,5 @@ impl Archiving {
 
     pub(super) fn restore(&self, arguments: &[&str]) -> Outcome {
         self.server.run(&[&["restore", &self.store], arguments].concat())
-    }
-}
-
-impl Drop for Archiving {
-    fn drop(&mut self) {
-        self.stop_archiver();
     }
 }
