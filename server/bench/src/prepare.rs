@@ -201,7 +201,7 @@ mod tests {
     fn get_data_response(data: &[u8], mzxid: i64) -> Response {
         let stat = Stat { mzxid, ..Stat::decode_all(&[0; 68]).unwrap() };
         let data = Some(data);
-        Response { err: 0, body: GetDataResponse { data, stat }.to_bytes() }
+        Response { xid: 1, err: 0, body: GetDataResponse { data, stat }.to_bytes() }
     }
 
     #[test]
@@ -212,7 +212,7 @@ mod tests {
         let wrong = [
             get_data_response(b"old", 7),
             get_data_response(b"new", 6),
-            Response { err: ErrorCode::NoNode.code(), body: Bytes::new() },
+            Response { xid: 1, err: ErrorCode::NoNode.code(), body: Bytes::new() },
         ]
         .map(|response| mismatch(response).unwrap());
         assert_eq!(

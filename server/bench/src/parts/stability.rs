@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use e2e::local::server::{Server, TIMEOUT};
+use e2e::local::server::TIMEOUT;
 use e2e::wait::poll_for;
 use serde::{Deserialize, Serialize};
 
@@ -114,9 +114,9 @@ fn pause_in_turn(servers: &Servers, duration: Duration) -> Result<u32> {
         let members = servers.members().into_iter().enumerate();
         let paused: Vec<_> = members.filter(|&(index, _)| is_paused(index)).collect();
         let until = Instant::now() + PAUSE;
-        paused.iter().try_for_each(|(_, server)| |server| server.pause()(server))?;
+        paused.iter().try_for_each(|(_, server)| server.pause())?;
         thread::sleep(until.saturating_duration_since(Instant::now()));
-        paused.iter().try_for_each(|(_, server)| Server::resume(server))?;
+        paused.iter().try_for_each(|(_, server)| server.resume())?;
         pauses += 1;
     }
     Ok(pauses)
