@@ -96,7 +96,7 @@ impl Scenario {
             let leader = self.servers.wait_until_new_leader(&all)?;
             let follower = if leader == 1 { 2 } else { 1 };
             for id in [follower, leader] {
-                self.move_port(id, port);
+                self.move_port(id, port)?;
             }
         }
         // Force an election, to check that the new election and quorum ports work.
