@@ -8,7 +8,7 @@ use kube::{Api, Client};
 use planner::model::desired::Desired;
 use planner::names::{self, CA_KEY, CA_PRIVATE_KEY, CERTIFICATE_KEY, KEY_STORE_KEY, PRIVATE_KEY};
 use planner::objects::{self, Object};
-use planner::observed::certificates::{Certificates, Source, required_names};
+use planner::observed::certificates::{CertificateSource, Certificates, required_names};
 use planner::observed::inventory::Observed;
 use planner::outcome::FailureKind;
 use planner::plan::step::{CertificateWrite, Issue, Keys};
@@ -36,7 +36,8 @@ pub async fn read(client: &Client, desired: &Desired) -> Observed<Certificates> 
         let secret = with_timeout(api.get_opt(name)).await.map_err(|error| error.message())?;
         Ok(secret.map(|secret| inspect(&secret, &required)))
     };
-    let (mounted, (kind, source)) = (names::tls_secret(&desired.name), Source::of(desired));
+    let (mounted, (kind, source)) =
+        (names::tls_secret(&desired.name), CertificateSource::of(desired));
     let client_ca = desired.tls.as_ref().and_then(|tls| tls.client.ca_secret_name.as_deref());
     let (mounted, source, client_ca, request) = futures::join!(
         get(Some(&mounted)),
@@ -54,13 +55,17 @@ pub async fn read(client: &Client, desired: &Desired) -> Observed<Certificates> 
 
 /// Reads the cert-manager Certificate. With another source it is only read to be deleted, so a
 /// failure does not count.
-async fn request(client: &Client, desired: &Desired, source: Source) -> Observed<Option<Value>> {
+async fn request(
+    client: &Client,
+    desired: &Desired,
+    source: CertificateSource,
+) -> Observed<Option<Value>> {
     let api: Api<DynamicObject> =
         Api::namespaced_with(client.clone(), &desired.namespace, &request_resource());
     match with_timeout(api.get(&names::issued_certificate(&desired.name))).await {
         Ok(object) => serde_json::to_value(object).map(Some).map_err(|error| error.to_string()),
         Err(error) if error.status().is_some_and(|status| status.code == 404) => Ok(None),
-        Err(_) if source != Source::CertManager => Ok(None),
+        Err(_) if source != CertificateSource::CertManager => Ok(None),
         Err(error) => Err(error.message()),
     }
 }

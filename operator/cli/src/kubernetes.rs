@@ -42,7 +42,7 @@ pub(crate) use self::credentials::connect;
 use self::ensemble::Ensemble;
 pub(crate) use self::options::Options;
 use self::options::{Target, pod_name};
-use self::status::{Source, Status};
+use self::status::{RoleSource, Status};
 use crate::console::{Confirmation, Console};
 use crate::exit::Code;
 
@@ -190,8 +190,8 @@ async fn show_status(api: &ApiServer, ensemble: &Ensemble, console: &Console) ->
     );
     drop(spinner);
     let observations = observations?;
-    let source = Source::of(&observations);
-    if source == Source::Operator {
+    let source = RoleSource::of(&observations);
+    if source == RoleSource::Operator {
         console.warn(
             "you may not open pods/portforward, so the roles are the operator's last view, and \
              the lag is unknown",

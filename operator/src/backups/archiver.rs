@@ -10,7 +10,7 @@ use planner::backups::archive_status::BackupPart;
 use planner::backups::archiver::{self, Plan, Write};
 use planner::backups::reasons::{BackupReason, Finding};
 use planner::backups::report::ArchiverReport;
-use planner::backups::source::Source;
+use planner::backups::source::BackupSource;
 use planner::crd::ZabCluster;
 use planner::names::ports;
 use planner::objects::backup_pods::archiver_name;
@@ -30,7 +30,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) async fn reconcile(
     writer: Writer<'_>,
     cluster: &ZabCluster,
-    source: Result<&Source<'_>, &Finding>,
+    source: Result<&BackupSource<'_>, &Finding>,
     pods: &[Value],
 ) -> Result<BackupPart, Unwritten> {
     let mut plan = match execute(writer, cluster, source).await {
@@ -47,7 +47,7 @@ pub(super) async fn reconcile(
 async fn execute(
     writer: Writer<'_>,
     cluster: &ZabCluster,
-    source: Result<&Source<'_>, &Finding>,
+    source: Result<&BackupSource<'_>, &Finding>,
 ) -> Result<Plan, Unwritten> {
     let name = archiver_name(&cluster.name_any());
     let api = untyped::<Deployment>(&writer.recorder.client, writer.namespace);

@@ -13,7 +13,7 @@ use planner::backups::archive_status::BackupPart;
 use planner::backups::archiver::{lost_pods, poll_delay};
 use planner::backups::backup::{self, Workloads};
 use planner::backups::reasons::{BackupReason, Finding};
-use planner::backups::source::{Source, not_found};
+use planner::backups::source::{BackupSource, not_found};
 use planner::crd::{ZabBackup, ZabBackupSchedule, ZabCluster};
 use serde_json::{Value, json};
 use tracing::warn;
@@ -197,19 +197,19 @@ impl<'a> Pass<'a> {
         Ok(())
     }
 
-    async fn source<'c>(&mut self, cluster: &'c ZabCluster) -> Result<Source<'c>, Finding> {
+    async fn source<'c>(&mut self, cluster: &'c ZabCluster) -> Result<BackupSource<'c>, Finding> {
         let observed = observe::source(self.client(), cluster).await.map_err(|error| {
             self.is_finished = false;
             let message = format!("Failed to read what backups need: {}.", error.message());
             Finding::new(BackupReason::StepFailed, message)
         })?;
-        Source::new(cluster, &observed)
+        BackupSource::new(cluster, &observed)
     }
 
     async fn update_archiver(
         &mut self,
         cluster: &ZabCluster,
-        source: Result<&Source<'_>, &Finding>,
+        source: Result<&BackupSource<'_>, &Finding>,
         pods: &[Value],
     ) -> Result<(), Unwritten> {
         let status = archiver::reconcile(self.writer, cluster, source, pods).await?;

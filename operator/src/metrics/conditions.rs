@@ -100,14 +100,14 @@ impl Summary {
 type Summaries = Mutex<BTreeMap<Key, Summary>>;
 
 /// The resources of one running watch.
-struct Source {
+struct WatchedResources {
     kind: Kind,
     summaries: Weak<Summaries>,
 }
 
 /// The resources of all running watches.
 #[derive(Clone, Default)]
-pub struct Conditions(Arc<Mutex<Vec<Source>>>);
+pub struct Conditions(Arc<Mutex<Vec<WatchedResources>>>);
 
 impl Conditions {
     /// Exports the resources that `events` reports, until the stream ends or the future is dropped.
@@ -119,8 +119,8 @@ impl Conditions {
         events: impl Stream<Item = watcher::Result<Event<DynamicObject>>>,
     ) {
         let summaries = Arc::new(Summaries::default());
-        let source = Source { kind, summaries: Arc::downgrade(&summaries) };
-        self.0.lock().expect("the mutex is not poisoned").push(source);
+        let watch = WatchedResources { kind, summaries: Arc::downgrade(&summaries) };
+        self.0.lock().expect("the mutex is not poisoned").push(watch);
         let key =
             |object: &DynamicObject| (object.namespace().unwrap_or_default(), object.name_any());
         let mut listed = BTreeMap::new();
@@ -145,7 +145,7 @@ impl Conditions {
 
     /// Builds the series.
     pub(super) fn gather(&self) -> Result<Vec<MetricFamily>, prometheus::Error> {
-        let sources = self.0.lock().expect("the mutex is not poisoned");
+        let watches = self.0.lock().expect("the mutex is not poisoned");
         let registry = Registry::new();
         let gauge = |options: Opts, labels: &[&str]| {
             let gauge = IntGaugeVec::new(options, labels)?;
@@ -163,8 +163,8 @@ impl Conditions {
         for kind in Kind::ALL {
             let labels = ["namespace", "name", "ensemble", "condition", "status", "reason"];
             let conditions = gauge(kind.metric(), &labels)?;
-            let of_kind = sources.iter().filter(|source| source.kind == kind);
-            for summaries in of_kind.filter_map(|source| source.summaries.upgrade()) {
+            let of_kind = watches.iter().filter(|watch| watch.kind == kind);
+            for summaries in of_kind.filter_map(|watch| watch.summaries.upgrade()) {
                 let summaries = summaries.lock().expect("the mutex is not poisoned");
                 for ((namespace, name), summary) in summaries.iter() {
                     let ensemble = &summary.ensemble;

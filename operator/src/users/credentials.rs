@@ -5,7 +5,7 @@ use kube::{Api, ResourceExt};
 use planner::model::connection::{self, Endpoint, SecretOwner};
 use planner::names::PASSWORD_KEY;
 use planner::users::account::Account;
-use planner::users::password::{self, CHANGE_ANNOTATION, Change, Published, Source};
+use planner::users::password::{self, CHANGE_ANNOTATION, Change, PasswordSource, Published};
 use planner::users::reasons::{Problem, UserReason};
 use planner::users::status::Credentials;
 use secrecy::ExposeSecret as _;
@@ -80,9 +80,9 @@ impl<'a> UserPasswords<'a> {
             Some(Published { password: passwords.add(password), change })
         });
         let source = match &user.given {
-            Some(Ok(given)) => Source::Given(passwords.add(given.clone())),
-            Some(Err(_)) => Source::Unavailable,
-            None => Source::Generated(
+            Some(Ok(given)) => PasswordSource::Given(passwords.add(given.clone())),
+            Some(Err(_)) => PasswordSource::Unavailable,
+            None => PasswordSource::Generated(
                 (passwords.generate())
                     .map_err(|error| failed("generate a password", &error.to_string()))?,
             ),

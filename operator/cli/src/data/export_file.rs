@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tree::Owner;
 
 use super::acl_text::JsonEntry;
-use super::import_source::{Source, Znode};
+use super::import_source::{Znode, ZnodeSource};
 use super::path;
 use super::value::Encoding;
 use crate::escape;
@@ -153,7 +153,7 @@ impl<R: BufRead> Reader<R> {
     }
 }
 
-impl<R: BufRead> Source for Reader<R> {
+impl<R: BufRead> ZnodeSource for Reader<R> {
     fn root(&self) -> &str {
         &self.root
     }

@@ -5,7 +5,7 @@ use client::{Error, ErrorCode, OwnedAcl};
 use futures::future::{join, join_all};
 
 use super::export::BATCH_BYTES;
-use super::import_source::{Source, Znode};
+use super::import_source::{Znode, ZnodeSource};
 use super::walk::WINDOW;
 use super::{acl_text, import_acl, path};
 use crate::exit::Code;
@@ -34,7 +34,7 @@ pub(super) struct Item {
 
 pub(super) struct Plan<'a> {
     session: &'a Session,
-    source: &'a mut dyn Source,
+    source: &'a mut dyn ZnodeSource,
     /// The path of the source's root in the ensemble.
     pub(super) target: String,
     /// The ACL that new znodes get instead of the source's. Existing znodes then keep theirs.
@@ -45,7 +45,7 @@ pub(super) struct Plan<'a> {
 impl<'a> Plan<'a> {
     pub(super) fn new(
         session: &'a Session,
-        source: &'a mut dyn Source,
+        source: &'a mut dyn ZnodeSource,
         target: Option<&str>,
         acl: Option<&'a [OwnedAcl]>,
     ) -> Result<Self> {

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::context::Context;
 use super::import_plan::{Item, Plan, State};
-use super::import_source::Source;
+use super::import_source::ZnodeSource;
 use super::import_writer::Writer;
 use crate::console::{Console, Progress};
 use crate::exit::Code;
@@ -91,7 +91,7 @@ impl Run<'_> {
     }
 
     /// Reads the whole source and compares it with the ensemble. A dry run prints each action.
-    pub(crate) async fn check(&self, source: &mut dyn Source) -> Result<Counts> {
+    pub(crate) async fn check(&self, source: &mut dyn ZnodeSource) -> Result<Counts> {
         let Context { session, console, .. } = self.context;
         let mut plan = Plan::new(self.context.session, source, self.target, self.acl)?;
         let target = session.absolute(&plan.target);
@@ -123,7 +123,7 @@ impl Run<'_> {
     }
 
     /// Compares again, and writes. `total` is the number of znodes that the check counted.
-    pub(crate) async fn write(&self, source: &mut dyn Source, total: u64) -> Result<Counts> {
+    pub(crate) async fn write(&self, source: &mut dyn ZnodeSource, total: u64) -> Result<Counts> {
         let context = self.context;
         let bar = context.console.progress("Writing", Progress::Items(total));
         let mut plan = Plan::new(self.context.session, source, self.target, self.acl)?;

@@ -16,7 +16,7 @@ pub(crate) struct Znode {
 }
 
 /// A subtree, in depth-first order with parents first.
-pub(crate) trait Source {
+pub(crate) trait ZnodeSource {
     /// Returns the path of the first znode.
     fn root(&self) -> &str;
 

@@ -14,7 +14,7 @@ use super::ensemble::Ensemble;
 use super::forward::HTTP_TIMEOUT;
 use super::options::pod_name;
 use super::servers::{self, Server};
-use super::status::Source;
+use super::status::RoleSource;
 use super::table::{cell, table};
 use crate::console::Console;
 use crate::exit::Code;
@@ -73,7 +73,7 @@ pub(super) async fn preview(
     // A slow server may have the newest data.
     let observations = servers::observe(api, &ensemble.name, HTTP_TIMEOUT).await?;
     drop(spinner);
-    if Source::of(&observations) == Source::Operator {
+    if RoleSource::of(&observations) == RoleSource::Operator {
         let message = "comparing the servers' data needs the permission to open pods/portforward";
         return Err(Code::Denied.error(message));
     }

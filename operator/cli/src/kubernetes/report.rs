@@ -31,7 +31,7 @@ use super::logs::{self, CONCURRENT_LOGS, Line};
 use super::options::{Options, Target};
 use super::redact::Redactor;
 use super::servers::{self, Observation};
-use super::status::{Source, Status};
+use super::status::{RoleSource, Status};
 use super::{archiver, forward, operator, pods};
 use crate::console::Console;
 use crate::exit::Code;
@@ -227,7 +227,7 @@ impl Bundle {
         let observations = self.part(observations).unwrap_or_default();
         if let Some(ensemble) = &ensemble {
             let (all, source) =
-                (servers::combine(ensemble, &observations), Source::of(&observations));
+                (servers::combine(ensemble, &observations), RoleSource::of(&observations));
             let status = Status::new(ensemble, &all, source, liveness, Timestamp::now());
             self.files.insert("status.txt".to_owned(), status.to_string());
         }

@@ -74,13 +74,13 @@ struct Zone {
 
 /// Where the roles come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Source {
+pub(super) enum RoleSource {
     Servers,
     /// The user may not reach the servers, so the operator's last view must do.
     Operator,
 }
 
-impl Source {
+impl RoleSource {
     pub(super) fn of(observations: &[Observation]) -> Self {
         let mut errors = observations.iter().filter_map(|(_, it)| it.as_ref()?.as_ref().err());
         let is_denied = errors.any(|error| Code::of(error) == Code::Denied);
@@ -92,20 +92,20 @@ impl Status {
     pub(super) fn new(
         ensemble: &Ensemble,
         servers: &[Server],
-        source: Source,
+        source: RoleSource,
         operator_state: Liveness,
         now: Timestamp,
     ) -> Self {
         let live_leader = servers::leader(servers);
         let leader = match source {
-            Source::Servers => live_leader.map(|(it, answer)| (&it.pod, answer.report.epoch)),
-            Source::Operator => {
+            RoleSource::Servers => live_leader.map(|(it, answer)| (&it.pod, answer.report.epoch)),
+            RoleSource::Operator => {
                 ensemble.status.membership.as_ref().map(|it| (&it.leader, it.epoch))
             }
         };
         let member = |server| match source {
-            Source::Servers => live_member(server, live_leader.map(|(_, answer)| answer)),
-            Source::Operator => recorded_member(server, ensemble),
+            RoleSource::Servers => live_member(server, live_leader.map(|(_, answer)| answer)),
+            RoleSource::Operator => recorded_member(server, ensemble),
         };
         let members: Vec<Member> = servers.iter().map(member).collect();
         let mut problems = operator_problems(ensemble, operator_state);
@@ -300,9 +300,9 @@ fn operator_problems(ensemble: &Ensemble, state: Liveness) -> Vec<String> {
     vec![problem.to_owned()]
 }
 
-fn server_problem(server: &Server, source: Source) -> Option<String> {
+fn server_problem(server: &Server, source: RoleSource) -> Option<String> {
     let Server { pod, state, .. } = server;
-    match server.answer.as_ref().filter(|_| source == Source::Servers) {
+    match server.answer.as_ref().filter(|_| source == RoleSource::Servers) {
         Some(Err(error)) => Some(format!("{pod} did not answer: {error}")),
         Some(Ok(answer)) if !answer.report.serving => {
             let reason = answer.why_not.as_deref().unwrap_or("it gives no reason");

@@ -10,7 +10,7 @@ use client::{Error, ErrorCode, Stat};
 use super::source::Walk;
 use crate::console::Progress;
 use crate::data::context::Context;
-use crate::data::import_source::Source;
+use crate::data::import_source::ZnodeSource;
 use crate::data::path;
 use crate::request_error::{self, Explain};
 

@@ -4,7 +4,7 @@ use anyhow::Result;
 use client::OwnedAcl;
 use tree::{ChildNames, DataTree, Owner};
 
-use crate::data::import_source::{Source, Znode};
+use crate::data::import_source::{Znode, ZnodeSource};
 use crate::data::path;
 
 /// Iterates over a subtree in depth-first order, with the depth of each znode. It leaves out
@@ -47,7 +47,7 @@ impl<'a> Walk<'a> {
     }
 }
 
-impl Source for Walk<'_> {
+impl ZnodeSource for Walk<'_> {
     fn root(&self) -> &str {
         &self.root
     }

@@ -10,7 +10,7 @@ use super::archive_status::{BackupPart, archive};
 use super::pod_state::{self, condition, text, time};
 use super::reasons::{BACKUP_READY, BackupReason, Finding};
 use super::report::ArchiverReport;
-use super::source::Source;
+use super::source::BackupSource;
 use super::workloads::{self, LOCATION_ANNOTATION};
 use crate::crd::ZabCluster;
 use crate::model::drift;
@@ -48,7 +48,7 @@ pub struct Plan {
 /// Plans the archiver of `cluster`. `live` is the Deployment that has its name.
 pub fn plan(
     cluster: &ZabCluster,
-    source: Result<&Source<'_>, &Finding>,
+    source: Result<&BackupSource<'_>, &Finding>,
     live: Option<&Value>,
 ) -> Plan {
     let own = live.filter(|live| is_owned(live, cluster));

@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::pod_state::{self, condition, text, time};
 use super::reasons::{BackupReason, Finding, is_own};
 use super::report::ReportedBackup;
-use super::source::Source;
+use super::source::BackupSource;
 use super::workloads::{self, BACKUP_UID_LABEL, LOCATION_ANNOTATION};
 use crate::crd::backup::BackupPhase;
 use crate::crd::{ZabBackup, ZabBackupStatus};
@@ -78,7 +78,7 @@ pub fn recorded(backup: &ZabBackup) -> ZabBackupStatus {
 /// that many resources do not make the servers send many snapshots at once.
 pub fn plan<'a>(
     backups: &'a [ZabBackup],
-    source: Result<&Source<'_>, &Finding>,
+    source: Result<&BackupSource<'_>, &Finding>,
     workloads: Workloads<'_>,
     now: Timestamp,
 ) -> Vec<(&'a ZabBackup, Action)> {

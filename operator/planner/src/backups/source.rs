@@ -41,7 +41,7 @@ pub(super) enum Transport {
 
 /// An ensemble that can be backed up.
 #[derive(Clone, Debug)]
-pub struct Source<'a> {
+pub struct BackupSource<'a> {
     pub(super) cluster: &'a ZabCluster,
     pub(super) settings: &'a Backup,
     pub(super) revision: Revision,
@@ -61,7 +61,7 @@ pub fn not_found(name: &str) -> Finding {
     Finding::new(BackupReason::ClusterNotFound, message)
 }
 
-impl<'a> Source<'a> {
+impl<'a> BackupSource<'a> {
     /// Returns the ensemble as a source of backups.
     ///
     /// # Errors

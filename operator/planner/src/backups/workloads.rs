@@ -3,7 +3,7 @@
 use kube_core::{Resource, ResourceExt};
 use serde_json::{Value, json};
 
-use super::source::{Source, Transport};
+use super::source::{BackupSource, Transport};
 use crate::crd::ZabBackup;
 use crate::model::tls::MOUNT_PATH;
 use crate::names::{self, CA_KEY, KEY_STORE_KEY, PASSWORD_KEY, USERNAME_KEY, ports};
@@ -37,7 +37,7 @@ pub fn job_name(backup: &ZabBackup) -> String {
 }
 
 /// Builds the archiver's Deployment.
-pub fn deployment(source: &Source<'_>) -> Value {
+pub fn deployment(source: &BackupSource<'_>) -> Value {
     let (name, settings) = (source.cluster.name_any(), source.settings);
     let retention = settings.retention.clone().unwrap_or_default();
     let mut options = vec![
@@ -86,7 +86,7 @@ pub fn deployment(source: &Source<'_>) -> Value {
 }
 
 /// Builds the Job of `backup`.
-pub fn job(source: &Source<'_>, backup: &ZabBackup) -> Value {
+pub fn job(source: &BackupSource<'_>, backup: &ZabBackup) -> Value {
     let cluster = source.cluster.name_any();
     let options = vec![
         format!("--label=backup={}", backup.name_any()),
@@ -142,7 +142,12 @@ pub(super) fn owner_references<K: Resource<DynamicType = ()>>(owner: &K) -> Valu
 }
 
 /// Renders a pod that runs `zab backup <command>` as the superuser.
-fn pod_template(source: &Source<'_>, command: &str, own: Vec<String>, component: &str) -> Value {
+fn pod_template(
+    source: &BackupSource<'_>,
+    command: &str,
+    own: Vec<String>,
+    component: &str,
+) -> Value {
     let (name, namespace) = (source.cluster.name_any(), source.cluster.namespace());
     let namespace = namespace.unwrap_or_default();
     let mut options =
@@ -185,7 +190,7 @@ fn pod_template(source: &Source<'_>, command: &str, own: Vec<String>, component:
 
 /// Returns the addresses of the voters. With each one's own address, the command can prefer a
 /// follower, and can find the voter that still has a transaction that the others have purged.
-fn servers(source: &Source<'_>) -> Vec<String> {
+fn servers(source: &BackupSource<'_>) -> Vec<String> {
     let (name, namespace) = (source.cluster.name_any(), source.cluster.namespace());
     let namespace = namespace.unwrap_or_default();
     let members = source.cluster.status.iter().flat_map(|status| &status.members);
@@ -199,7 +204,7 @@ fn servers(source: &Source<'_>) -> Vec<String> {
 
 /// Returns the variables with the superuser's login. A password file would lose a final line break,
 /// which is part of the password for the servers.
-fn login(source: &Source<'_>) -> [Value; 2] {
+fn login(source: &BackupSource<'_>) -> [Value; 2] {
     let secret = names::super_secret(&source.cluster.name_any());
     let from_secret = |variable: &str, key: &str| json!({ "name": variable, "valueFrom": { "secretKeyRef": { "name": secret, "key": key } } });
     let user = match source.superuser.has_username {
@@ -209,7 +214,7 @@ fn login(source: &Source<'_>) -> [Value; 2] {
     [user, from_secret("ZABCLI_PASSWORD", PASSWORD_KEY)]
 }
 
-fn apply_pod_settings(source: &Source<'_>, template: &mut Value) {
+fn apply_pod_settings(source: &BackupSource<'_>, template: &mut Value) {
     let pods = source.settings.pods.clone().unwrap_or_default();
     let default = json!({ "requests": { "cpu": CPU_REQUEST, "memory": MEMORY_REQUEST } });
     template["spec"]["containers"][0]["resources"] = pods.resources.map_or(default, |it| json!(it));

@@ -1,4 +1,4 @@
-//! The stored formats of a standby: [`Standby`] is part of `members.json`, and [`Source`] is also
+//! The stored formats of a standby: [`Standby`] is part of `members.json`, and [`SourceEnsemble`] is also
 //! `source.json` in the bootstrap ConfigMap and an annotation of the PVCs.
 //!
 //! Each field has an explicit stored name, and every new field is optional.
@@ -13,7 +13,7 @@ use crate::model::quorum::ServerId;
 pub struct Standby {
     /// The ensemble that the servers follow, or followed.
     #[serde(rename = "source")]
-    pub source: Source,
+    pub source: SourceEnsemble,
     /// What the servers are told to do.
     #[serde(rename = "directive")]
     pub directive: Directive,
@@ -70,7 +70,7 @@ pub struct Promoted {
 
 /// The ensemble that a standby follows, and how to connect to it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Source {
+pub struct SourceEnsemble {
     /// The voters, sorted by id.
     #[serde(rename = "voters")]
     pub voters: Vec<SourceVoter>,
@@ -129,7 +129,7 @@ impl SourceSecrets {
 
 impl Standby {
     /// Returns the state of a standby that starts to follow `source`.
-    pub fn new(source: Source) -> Self {
+    pub fn new(source: SourceEnsemble) -> Self {
         let directive = Directive::Follow;
         Self {
             source,
@@ -149,7 +149,7 @@ impl Standby {
     }
 }
 
-impl Source {
+impl SourceEnsemble {
     /// Names the source for messages, such as `zk-0.zk:2888 and 2 more`.
     pub fn summary(&self) -> String {
         let Some(SourceVoter { host, quorum_port, .. }) = self.voters.first() else {

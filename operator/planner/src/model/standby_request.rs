@@ -4,7 +4,7 @@ use std::net::Ipv6Addr;
 
 use crate::crd::spec::{FromZooKeeper, SourceServer, SourceStatefulSet};
 use crate::model::quorum::ServerId;
-use crate::model::standby_json::{Source, SourceSecrets, SourceVoter};
+use crate::model::standby_json::{SourceEnsemble, SourceSecrets, SourceVoter};
 use crate::names::{self, ports};
 
 /// The default id of a standby's first server. A source rarely has ids this high, and ids below 128
@@ -17,7 +17,7 @@ const VOTERS_MAX: u8 = 11;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StandbyRequest {
     /// The ensemble to follow.
-    pub source: Source,
+    pub source: SourceEnsemble,
     /// Whether to take over from the source.
     pub promote: bool,
     /// Whether to take over without proof that this is safe.
@@ -48,7 +48,7 @@ impl StandbyRequest {
             ));
         }
         let highest = voters.last().ok_or("the source needs at least one server")?.id;
-        let source = Source {
+        let source = SourceEnsemble {
             first_server_id: first_server_id(spec.first_server_id, highest)?,
             voters,
             secrets: SourceSecrets {
@@ -118,7 +118,7 @@ mod tests {
 
     use super::*;
 
-    fn read(spec: Value) -> Result<Source, String> {
+    fn read(spec: Value) -> Result<SourceEnsemble, String> {
         let spec = serde_json::from_value(spec).expect("the spec has the right shape");
         StandbyRequest::read(&spec, "x", "ns").map(|request| request.source)
     }

@@ -11,7 +11,7 @@ use crate::crd::spec::Storage;
 use crate::model::desired::Desired;
 use crate::model::ensemble::{Ensemble, Member};
 use crate::model::revision::Revision;
-use crate::model::standby_json::Source;
+use crate::model::standby_json::SourceEnsemble;
 use crate::names::{
     self, DYNAMIC_CFG_KEY, ENSEMBLE_KEY, INITIALIZE_KEY, MEMBERS_KEY, REVISION_KEY, STORAGE_KEY,
     ZOO_CFG_KEY, ports,
@@ -59,7 +59,7 @@ pub fn standby_bootstrap(
     desired: &Desired,
     ensemble: &Ensemble,
     storage: &Storage,
-    source: &Source,
+    source: &SourceEnsemble,
 ) -> Object {
     let source = serde_json::to_string_pretty(source).expect("a source serializes to JSON");
     let mut map = bootstrap_map(desired, ensemble, storage, BootstrapPermission::Closed);

@@ -18,7 +18,7 @@ const CLUSTER_DOMAIN: &str = "cluster.local";
 pub struct Certificates {
     /// The Secret that the servers mount, if it exists.
     pub mounted: Option<CertificateSecret>,
-    /// The Secret of the [`Source`], if it exists.
+    /// The Secret of the [`CertificateSource`], if it exists.
     pub source: Option<CertificateSecret>,
     /// The Secret that `spec.tls.client.caSecretName` names, if it exists.
     pub client_ca: Option<CertificateSecret>,
@@ -152,7 +152,7 @@ pub fn bundle(authorities: &[Authority]) -> String {
 
 /// Where the servers' certificate comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Source {
+pub enum CertificateSource {
     /// The operator's own CA. It also serves servers that still use TLS after `spec.tls` is gone.
     Operator,
     /// The Secret that `spec.tls.secretName` names.
@@ -161,7 +161,7 @@ pub enum Source {
     CertManager,
 }
 
-impl Source {
+impl CertificateSource {
     /// Returns the source that the spec asks for, and the name of its Secret.
     pub fn of(desired: &Desired) -> (Self, String) {
         match &desired.tls {

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::quorum::ServerId;
-use crate::model::standby_json::Source;
+use crate::model::standby_json::SourceEnsemble;
 use crate::observed::inventory::Inventory;
 use crate::stored::members_json::MemberTable;
 
@@ -83,7 +83,7 @@ impl IdAllocator {
         &mut self,
         pod: &str,
         previous: impl IntoIterator<Item = ServerId>,
-        source: &Source,
+        source: &SourceEnsemble,
     ) -> Option<ServerId> {
         self.taken.extend(source.voters.iter().map(|voter| voter.id));
         let new =

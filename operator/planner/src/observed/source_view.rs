@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::crd::standby::StandbyState;
 use crate::model::quorum::{ServerId, majority};
-use crate::model::standby_json::{Source, SourceVoter};
+use crate::model::standby_json::{SourceEnsemble, SourceVoter};
 use crate::observed::server::Server;
 use crate::observed::standby_report::Response;
 
@@ -12,7 +12,7 @@ use crate::observed::standby_report::Response;
 /// may have no route to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SourceView<'a> {
-    source: &'a Source,
+    source: &'a SourceEnsemble,
     /// How each listed voter responds.
     responses: BTreeMap<ServerId, Response>,
     /// The voters that the source reports, and that the spec does not list.
@@ -27,7 +27,7 @@ pub struct SourceView<'a> {
 
 impl<'a> SourceView<'a> {
     /// Combines the reports of `servers`.
-    pub fn new(source: &'a Source, servers: &[Server]) -> Self {
+    pub fn new(source: &'a SourceEnsemble, servers: &[Server]) -> Self {
         let reports = || servers.iter().filter_map(Server::standby);
         let response = |voter: &SourceVoter| {
             let address = voter.address();

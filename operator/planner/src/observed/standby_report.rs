@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::crd::standby::StandbyState;
 use crate::model::quorum::ServerId;
-use crate::model::standby_json::Source;
+use crate::model::standby_json::SourceEnsemble;
 
 /// What a server of a standby reports about itself and its source.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ impl Response {
 
 impl StandbyReport {
     /// Whether the server's file lists exactly the voters of `source`.
-    pub fn is_about(&self, source: &Source) -> bool {
+    pub fn is_about(&self, source: &SourceEnsemble) -> bool {
         self.source.len() == source.voters.len()
             && source.voters.iter().all(|voter| self.source.contains_key(&voter.address()))
     }

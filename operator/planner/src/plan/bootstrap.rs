@@ -45,7 +45,7 @@ use crate::model::desired::Desired;
 use crate::model::ensemble::{Configuration, Ensemble, pod_slots};
 use crate::model::quorum::{ServerId, majority};
 use crate::model::reasons::Reason;
-use crate::model::standby_json::{Directive, Source, Standby};
+use crate::model::standby_json::{Directive, SourceEnsemble, Standby};
 use crate::names;
 use crate::objects::{self, config_map};
 use crate::observed::inventory::parse::REBUILD_HINT;
@@ -451,7 +451,7 @@ fn initial_members(
     inventory: &Inventory,
     id: &str,
     formed: bool,
-    source: Option<&Source>,
+    source: Option<&SourceEnsemble>,
 ) -> Result<Ensemble, String> {
     let placement = &desired.servers.placement;
     if let Ok(Some(StoredMemberTable { table, .. })) = &inventory.table
@@ -466,7 +466,7 @@ fn initial_members(
     taken
         .extend(observers.filter_map(|(claim, it)| Some((claim.clone(), ServerId(it.member_id?)))));
     for slot in pod_slots(&desired.name, &desired.counts) {
-        let mut ids = source.into_iter().flat_map(Source::standby_ids);
+        let mut ids = source.into_iter().flat_map(SourceEnsemble::standby_ids);
         if let Some(free) = ids.find(|id| !taken.values().any(|taken| taken == id)) {
             taken.entry(slot.pod).or_insert(free);
         }

@@ -6,7 +6,7 @@ use super::step::Step;
 use crate::crd::spec::Claim;
 use crate::model::desired::Desired;
 use crate::model::ensemble::{Configuration, Ensemble, Member};
-use crate::model::standby_json::Source;
+use crate::model::standby_json::SourceEnsemble;
 use crate::observed::inventory::{Inventory, Kind, ObjectKey, Volume};
 use crate::{names, objects};
 
@@ -29,7 +29,7 @@ pub struct EnsembleAnnotations<'a> {
     /// Whether the pods of the last good revision run as the default user.
     pub has_default_user: bool,
     /// The source of a standby. This annotation is never removed.
-    pub source: Option<&'a Source>,
+    pub source: Option<&'a SourceEnsemble>,
 }
 
 /// Returns the last good revision that each member PVC is annotated with.

@@ -54,7 +54,7 @@ impl Published {
 
 /// Where a user's next password comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Source {
+pub enum PasswordSource {
     /// This random password, if a new one is due.
     Generated(PasswordId),
     /// This password from `spec.passwordSecret`.
@@ -67,7 +67,7 @@ pub enum Source {
 pub fn choose(
     account: &Account,
     current: Option<&Published>,
-    source: Source,
+    source: PasswordSource,
     now_s: i64,
 ) -> Option<Published> {
     let is_due = |current: &Published| {
@@ -76,9 +76,11 @@ pub fn choose(
             || current.rotation_time_s(account).is_some_and(|time_s| time_s <= now_s)
     };
     let password = match source {
-        Source::Generated(new) if current.is_none_or(is_due) => new,
-        Source::Given(given) if current.is_none_or(|it| it.password != given) => given,
-        Source::Generated(_) | Source::Given(_) | Source::Unavailable => return current.cloned(),
+        PasswordSource::Generated(new) if current.is_none_or(is_due) => new,
+        PasswordSource::Given(given) if current.is_none_or(|it| it.password != given) => given,
+        PasswordSource::Generated(_) | PasswordSource::Given(_) | PasswordSource::Unavailable => {
+            return current.cloned();
+        }
     };
     Some(Published { password, change: Change { nonce: account.nonce.clone(), time_s: now_s } })
 }

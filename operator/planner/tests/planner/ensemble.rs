@@ -10,7 +10,7 @@ use planner::crd::status::{Position, Role};
 use planner::model::quorum::{ServerId, majority};
 use planner::observed::server_report::{HoldReason, ServerReport};
 
-use crate::source::{SOURCE_EPOCH, Source};
+use crate::source::{SOURCE_EPOCH, SimulatedSource};
 
 /// The seconds that a server needs to sync after it connects to a leader.
 const SYNC_SECONDS: i64 = 2;
@@ -89,7 +89,7 @@ pub(crate) struct Servers {
     /// Pods whose servers never sync, each with the ensemble id of its data.
     pub(crate) isolated: BTreeMap<String, &'static str>,
     /// The source of a standby, and the servers that follow it.
-    pub(crate) source: Source,
+    pub(crate) source: SimulatedSource,
     /// A description of a safety violation, if one occurred.
     pub(crate) violation: Option<String>,
 }

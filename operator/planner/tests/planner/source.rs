@@ -13,7 +13,7 @@ const SYNC_SECONDS: i64 = 2;
 
 /// The source, and what the servers of the standby have stored about it.
 #[derive(Clone, Debug)]
-pub(crate) struct Source {
+pub(crate) struct SimulatedSource {
     /// How each voter responds, in the order of their ids, which start at 1.
     pub(crate) voters: Vec<Response>,
     /// Whether the source admits only servers that mount a password.
@@ -45,7 +45,7 @@ pub(crate) struct Follower {
     pub(crate) updated: Option<i64>,
 }
 
-impl Default for Source {
+impl Default for SimulatedSource {
     fn default() -> Self {
         Self {
             voters: vec![Response::Answers; 3],
@@ -81,7 +81,7 @@ impl Follower {
     }
 }
 
-impl Source {
+impl SimulatedSource {
     /// Whether a majority of the source is running.
     pub(crate) fn has_quorum(&self) -> bool {
         let running = self.voters.iter().filter(|it| **it == Response::Answers).count();

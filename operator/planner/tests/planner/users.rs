@@ -5,7 +5,7 @@ use planner::crd::{ZabUser, user_definition};
 use planner::users::account::{Account, admit};
 use planner::users::acl::{self, Entry};
 use planner::users::password::{
-    ACCEPTED_MAX, PasswordId, Source, accepted, choose, has_property_reference,
+    ACCEPTED_MAX, PasswordId, PasswordSource, accepted, choose, has_property_reference,
 };
 use planner::users::reasons::{AccessEvent, UserReason};
 use planner::users::status::events;
@@ -55,7 +55,7 @@ fn conflict_is_won_by_the_user_that_has_credentials() {
 #[test]
 fn password_changes_for_a_new_nonce_or_after_the_interval() {
     let account = |rotation| Account::read(&user("a", json!({ "rotation": rotation })));
-    let new = |id| Source::Generated(PasswordId(id));
+    let new = |id| PasswordSource::Generated(PasswordId(id));
     let current = choose(&account(json!({ "nonce": "1" })), None, new(0), 100).unwrap();
     for (rotation, now_s, expected) in [
         (json!({ "nonce": "1" }), 999_999, 0),
@@ -102,7 +102,7 @@ proptest! {
         let (mut stored, mut secret, mut now_s) = (Vec::new(), None, 0);
         for (round, (nonce, elapsed_s, crashes)) in rounds.into_iter().enumerate() {
             (account.nonce, now_s) = (nonce.to_string(), now_s + elapsed_s);
-            let source = Source::Generated(PasswordId(round));
+            let source = PasswordSource::Generated(PasswordId(round));
             let chosen = choose(&account, secret.as_ref(), source, now_s).unwrap();
             stored = accepted(&account, &stored, secret.as_ref(), &chosen, now_s);
             prop_assert!(stored.len() <= ACCEPTED_MAX && stored.contains(&chosen.password));

@@ -7,7 +7,12 @@ use super::super::servers::combine;
 use super::super::servers::tests::{running, silent};
 use super::*;
 
-fn status(ensemble: &Ensemble, seen: &[Observation], source: Source, operator: Liveness) -> Status {
+fn status(
+    ensemble: &Ensemble,
+    seen: &[Observation],
+    source: RoleSource,
+    operator: Liveness,
+) -> Status {
     let now = "2026-01-01T03:00:00Z".parse().unwrap();
     Status::new(ensemble, &combine(ensemble, seen), source, operator, now)
 }
@@ -20,7 +25,7 @@ fn healthy_ensemble_shows_members_zones_and_lag() {
         running("example-1", "follower", 7, 16),
         running("example-2", "leader", 7, 16),
     ];
-    let status = status(&example(|_| ()), &seen, Source::Servers, Liveness::Running);
+    let status = status(&example(|_| ()), &seen, RoleSource::Servers, Liveness::Running);
     let expected = "\
 Ensemble:  shop/example
 Status:    Ready: Details.
@@ -46,7 +51,7 @@ QuorumHealthy  True    3h   QuorumServes  -
 #[test]
 fn servers_overrule_the_status_of_an_operator_that_is_down() {
     let seen = [running("example-0", "looking", 7, 14), silent("example-2")];
-    let status = status(&example(|_| ()), &seen, Source::Servers, Liveness::NotRunning);
+    let status = status(&example(|_| ()), &seen, RoleSource::Servers, Liveness::NotRunning);
     assert!(!status.healthy);
     assert_eq!(status.leader, None);
     assert!(status.problems[0].starts_with("The operator is not running"));
@@ -62,7 +67,7 @@ fn servers_overrule_the_status_of_an_operator_that_is_down() {
 #[test]
 fn operator_supplies_the_roles_when_servers_may_not_be_asked() {
     let seen = ["example-0", "example-1", "example-2"].map(silent);
-    let status = status(&example(|_| ()), &seen, Source::Operator, Liveness::Unknown);
+    let status = status(&example(|_| ()), &seen, RoleSource::Operator, Liveness::Unknown);
     assert!(status.healthy, "{status}");
     assert_eq!(status.leader.as_deref(), Some("example-2"));
     assert_eq!(json!(status)["members"][2]["role"], "Leader");
@@ -77,7 +82,7 @@ fn halt_plan_and_unusual_conditions_are_explained() {
         object["status"]["rollout"] =
             json!({ "phase": "Halted", "target": "ab", "updated": 1, "haltedReason": "no image" });
     });
-    let text = status(&ensemble, &[], Source::Servers, Liveness::Running).to_string();
+    let text = status(&ensemble, &[], RoleSource::Servers, Liveness::Running).to_string();
     for expected in [
         "Rollout:   Halted, 1 of 3 servers on revision ab: no image\n",
         "RolloutHalted  Details.\n",
@@ -105,7 +110,7 @@ fn backup_restore_and_source_have_a_line_each() {
             "lagSeconds": 0, "members": [member],
         });
     });
-    let text = status(&ensemble, &[], Source::Servers, Liveness::Running).to_string();
+    let text = status(&ensemble, &[], RoleSource::Servers, Liveness::Running).to_string();
     for expected in [
         "Leader:    server 2 of the source\n",
         "Source:    zk:2888 (Following: 1 of 1 servers follow it, lag 0 s)\n",

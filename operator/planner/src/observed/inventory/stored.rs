@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::crd::spec::Storage;
 use crate::model::ensemble::Ensemble;
 use crate::model::revision::Revision;
-use crate::model::standby_json::Source;
+use crate::model::standby_json::SourceEnsemble;
 use crate::stored::members_json::MemberTable;
 
 /// The identity and version of an object at the time it was read.
@@ -38,7 +38,7 @@ pub struct StoredBootstrap {
     /// The storage settings at bootstrap. Older operators did not store them.
     pub storage: Option<Storage>,
     /// The source at bootstrap, if the ensemble started as a standby.
-    pub source: Option<Source>,
+    pub source: Option<SourceEnsemble>,
     /// Whether servers may still start as voters with an empty database.
     pub permission: BootstrapPermission,
     /// The version of the ConfigMap.

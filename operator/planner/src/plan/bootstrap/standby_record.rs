@@ -6,14 +6,18 @@
 use super::rebuild_members;
 use crate::crd::standby::StandbyPhase;
 use crate::model::desired::Desired;
-use crate::model::standby_json::{Directive, Source, Standby};
+use crate::model::standby_json::{Directive, SourceEnsemble, Standby};
 use crate::names;
 use crate::observed::inventory::{Inventory, Volume};
 use crate::observed::server_report::ServerReport;
 
 /// Returns the source to record in a new bootstrap ConfigMap. The spec counts only if the ensemble
 /// has not `formed`, or the status shows that it started as a standby.
-pub fn initial_source(desired: &Desired, inventory: &Inventory, formed: bool) -> Option<Source> {
+pub fn initial_source(
+    desired: &Desired,
+    inventory: &Inventory,
+    formed: bool,
+) -> Option<SourceEnsemble> {
     if let Some(stored) = inventory.members() {
         return stored.table.standby.as_ref().map(|standby| standby.source.clone());
     }
@@ -23,7 +27,7 @@ pub fn initial_source(desired: &Desired, inventory: &Inventory, formed: bool) ->
 }
 
 /// Returns the state for a new members ConfigMap of an ensemble that started from `source`.
-pub fn rebuild(desired: &Desired, source: Source, inventory: &Inventory) -> Standby {
+pub fn rebuild(desired: &Desired, source: SourceEnsemble, inventory: &Inventory) -> Standby {
     let mut standby = Standby::new(annotated_source(inventory).unwrap_or(source));
     standby.has_stale_request = desired.standby.as_ref().is_some_and(|request| request.promote);
     let reports = || inventory.voters.reports.values().flatten();
@@ -56,7 +60,7 @@ pub fn with_secrets(mut desired: Desired, standby: Option<&Standby>) -> Desired 
     desired
 }
 
-fn annotated_source(inventory: &Inventory) -> Option<Source> {
+fn annotated_source(inventory: &Inventory) -> Option<SourceEnsemble> {
     let parse = |volume: &Volume| {
         serde_json::from_str(volume.annotations.get(names::SOURCE_ANNOTATION)?).ok()
     };

@@ -12,7 +12,9 @@ use crate::model::desired::Desired;
 use crate::model::reasons::Reason;
 use crate::names;
 use crate::objects::{self, certificate};
-use crate::observed::certificates::{CertificateSecret, Certificates, Source, requested_names};
+use crate::observed::certificates::{
+    CertificateSecret, CertificateSource, Certificates, requested_names,
+};
 use crate::observed::inventory::{Inventory, Kind, ObjectKey};
 use crate::plan::step::{CertificateWrite, Issue, Keys, Step, Wait};
 
@@ -31,7 +33,7 @@ pub fn plan<'a>(
     certificates: &'a Certificates,
     now: Timestamp,
 ) -> SourcePlan<'a> {
-    let (source, name) = Source::of(desired);
+    let (source, name) = CertificateSource::of(desired);
     let pools = inventory.pools.resources.iter().flatten().map(ResourceExt::name_any);
     let hosts = requested_names(desired, &pools.collect::<Vec<_>>());
     let secret = certificates.source.as_ref();
@@ -43,15 +45,15 @@ pub fn plan<'a>(
         ))),
     });
     let (step, target) = match source {
-        Source::Secret => {
+        CertificateSource::Secret => {
             let missing = format!("Secret {name} from spec.tls.secretName does not exist.");
             (None, checked.unwrap_or_else(|| Err(Wait::new(Reason::CertificatePending, missing))))
         }
-        Source::CertManager => match request(desired, inventory, certificates, &hosts) {
+        CertificateSource::CertManager => match request(desired, inventory, certificates, &hosts) {
             Ok(step) => (step, checked.unwrap_or_else(|| Err(not_issued(&name, certificates)))),
             Err(taken) => (None, Err(taken)),
         },
-        Source::Operator => {
+        CertificateSource::Operator => {
             let issuing = Wait::new(Reason::CertificatePending, "Issuing a certificate.");
             match issue(desired, secret, hosts, now) {
                 Ok(None) => (None, checked.unwrap_or(Err(issuing))),
@@ -66,8 +68,8 @@ pub fn plan<'a>(
 /// Returns the step that deletes the cert-manager Certificate, if the spec no longer asks for it.
 pub fn delete_request(desired: &Desired, certificates: &Certificates) -> Option<Step> {
     let live = certificates.request.as_ref()?;
-    let is_unwanted =
-        Source::of(desired).0 != Source::CertManager && objects::is_owned_by_cluster(live, desired);
+    let is_unwanted = CertificateSource::of(desired).0 != CertificateSource::CertManager
+        && objects::is_owned_by_cluster(live, desired);
     let key = ObjectKey { kind: Kind::Certificate, name: names::issued_certificate(&desired.name) };
     is_unwanted.then(|| Step::delete(key, &objects::version(live)))
 }

@@ -5,7 +5,7 @@ use crate::crd::ZabClusterStatus;
 use crate::model::desired::Desired;
 use crate::model::reasons::{ConditionStatus, ConditionType, Reason};
 use crate::model::tls::is_reserved_key;
-use crate::observed::certificates::Source;
+use crate::observed::certificates::CertificateSource;
 use crate::observed::inventory::Inventory;
 use crate::plan::Report;
 use crate::plan::tls::certificates::CertificatePlan;
@@ -62,13 +62,13 @@ pub(super) fn certificates_valid(
 
 /// Returns what to do about a certificate that expires soon.
 fn renewal_advice(desired: &Desired, is_ca_first: bool) -> String {
-    match (Source::of(desired), is_ca_first) {
-        ((Source::CertManager, name), true) => format!(
+    match (CertificateSource::of(desired), is_ca_first) {
+        ((CertificateSource::CertManager, name), true) => format!(
             "cert-manager does not renew a certificate because of its CA. Renew the CA, then run \
              `cmctl renew {name} -n {}`.",
             desired.namespace
         ),
-        ((Source::CertManager, name), false) => {
+        ((CertificateSource::CertManager, name), false) => {
             format!("cert-manager has not renewed it. Check the conditions of Certificate {name}.")
         }
         ((_, name), true) => format!("Put a new CA and certificate into Secret {name}."),

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use planner::backups::reasons::Finding;
-use planner::backups::source::{Observed, Source, Superuser};
+use planner::backups::source::{BackupSource, Observed, Superuser};
 use planner::backups::workloads;
 use planner::crd::{ZabBackup, ZabCluster};
 use planner::model::desired::{Desired, Settings};
@@ -47,8 +47,8 @@ impl Ensemble {
         self.cluster = serde_json::from_value(value).expect("the resource is valid");
     }
 
-    pub(crate) fn source(&self) -> Result<Source<'_>, Finding> {
-        Source::new(&self.cluster, &self.observed)
+    pub(crate) fn source(&self) -> Result<BackupSource<'_>, Finding> {
+        BackupSource::new(&self.cluster, &self.observed)
     }
 
     pub(crate) fn deployment(&self) -> Value {

@@ -8,7 +8,8 @@ use planner::model::drift;
 use planner::model::revision::template_content;
 use planner::names::{self, CA_KEY, CLIENT_CA_KEY};
 use planner::observed::certificates::{
-    Authority, CertificateSecret, Certificates, Leaf, Source, Validity, digests, required_names,
+    Authority, CertificateSecret, CertificateSource, Certificates, Leaf, Validity, digests,
+    required_names,
 };
 use planner::observed::inventory::{Inventory, Kind};
 use planner::observed::server_report::{LoadedCertificates, ServerReport};
@@ -156,7 +157,7 @@ impl World {
         let client_ca = desired.tls.as_ref().and_then(|tls| tls.client.ca_secret_name.as_deref());
         inventory.certificates = Some(Ok(Certificates {
             mounted: get(MOUNTED),
-            source: get(&Source::of(&desired).1),
+            source: get(&CertificateSource::of(&desired).1),
             client_ca: client_ca.and_then(get),
             request: self.objects.get(&key(Kind::Certificate, "x-issued")).map(|it| (**it).clone()),
         }));
