@@ -1947,7 +1947,9 @@ spec:
                   clears this field in time.
                 type: string
               ensembleId:
-                description: Unique id of the ensemble. Its PersistentVolumeClaims are annotated with it.
+                description: |-
+                  Bootstrap id, which is the UID of the ZabCluster that bootstrapped the ensemble. Its
+                  PersistentVolumeClaims are annotated with it. It is not the ensemble id of the servers.
                 type: string
               imageDefaults:
                 description: |-

@@ -57,7 +57,8 @@ pub struct ZabClusterStatus {
     /// The storage classes in the spec, and whether the volumes are moving to them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<StorageStatus>,
-    /// Unique id of the ensemble. Its PersistentVolumeClaims are annotated with it.
+    /// Bootstrap id, which is the UID of the ZabCluster that bootstrapped the ensemble. Its
+    /// PersistentVolumeClaims are annotated with it. It is not the ensemble id of the servers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ensemble_id: Option<String>,
     /// Defaults for the image fields that the spec leaves unset. They are those of the first good

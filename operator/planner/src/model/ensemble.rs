@@ -116,7 +116,7 @@ pub struct Observer {
 /// source of truth for which members vote.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ensemble {
-    /// The ensemble id, which is the UID of the resource that bootstrapped it.
+    /// The bootstrap id, which is the UID of the resource that bootstrapped the ensemble.
     #[serde(rename = "id")]
     pub id: String,
     /// The zone placement at bootstrap.

@@ -1,5 +1,5 @@
-//! The stored formats of a standby: [`Standby`] is part of `members.json`, and [`SourceEnsemble`] is also
-//! `source.json` in the bootstrap ConfigMap and an annotation of the PVCs.
+//! The stored formats of a standby: [`Standby`] is part of `members.json`, and [`SourceEnsemble`]
+//! is also `source.json` in the bootstrap ConfigMap and an annotation of the PVCs.
 //!
 //! Each field has an explicit stored name, and every new field is optional.
 

@@ -387,7 +387,7 @@ pub struct Volume {
     pub uid: String,
     /// The `resourceVersion` that was read.
     pub resource_version: String,
-    /// The ensemble id from the `zab.dev/ensemble-id` annotation.
+    /// The bootstrap id from the `zab.dev/ensemble-id` annotation, not the servers' ensemble id.
     pub ensemble_id: Option<String>,
     /// The server id from the `zab.dev/member-id` annotation.
     pub member_id: Option<u8>,

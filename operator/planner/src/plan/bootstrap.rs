@@ -12,7 +12,7 @@
 //!    vote. `status.bootstrapped` mirrors this, and the client Service starts to select the
 //!    servers.
 //! 3. Once it observes a leader with a majority of voters in sync, it annotates the PVCs with the
-//!    ensemble id and their server id.
+//!    bootstrap id and their server id.
 //!
 //! The next reconcile resumes after a crash at any point. Before step 1 nothing exists. Between
 //! steps 1 and 2 the servers may form the ensemble at any time. Steps 2 and 3 are retried until

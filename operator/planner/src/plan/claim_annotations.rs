@@ -1,4 +1,4 @@
-//! Annotates PVCs with their ensemble id and server id, so that each PVC identifies its owner.
+//! Annotates PVCs with their bootstrap id and server id, so that each PVC identifies its owner.
 
 use serde_json::{Value, json};
 

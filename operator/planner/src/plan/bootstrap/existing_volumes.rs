@@ -70,7 +70,7 @@ fn is_from_own_set(desired: &Desired, volume: &Volume) -> bool {
 }
 
 /// Whether a member of `ensemble` has a PVC that was created outside the operator, may hold data,
-/// and has no ensemble id annotation.
+/// and has no bootstrap id annotation.
 pub fn is_any_restored(desired: &Desired, ensemble: &Ensemble, inventory: &Inventory) -> bool {
     let is_member =
         |claim: &str| names::pod(claim).is_some_and(|pod| ensemble.member_in(pod).is_some());
