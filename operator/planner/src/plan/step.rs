@@ -20,6 +20,8 @@ use crate::observed::server::Server;
 pub const RESTORE_REPLICAS: &str = "restore the replicas of";
 /// The purpose of the patch that must precede a promotion or its cancellation.
 pub const RECORD_PROMOTION: &str = "record the state of the promotion on";
+/// The cause of a leadership transfer that is retried on a schedule, and not by the next reconcile.
+pub const PREFERRED_ZONE: &str = "which is in one of spec.preferredLeaderZones";
 
 /// One write. Each step carries its own preconditions, which the API server or the leader checks.
 #[derive(Clone, Debug, PartialEq)]
@@ -331,6 +333,11 @@ impl Step {
         )
     }
 
+    /// Whether the step transfers leadership to a preferred zone.
+    pub fn is_for_preferred_zone(&self) -> bool {
+        matches!(self, Self::TransferLeadership(it) if it.cause == PREFERRED_ZONE)
+    }
+
     /// Whether the step writes certificates, or makes a kubelet fetch them.
     pub fn is_for_certificates(&self) -> bool {
         matches!(self, Self::WriteCertificates(_))
@@ -437,6 +444,13 @@ impl PlanBuilder {
     /// Adds a step.
     pub fn step(&mut self, step: Step) {
         self.steps.push(step);
+    }
+
+    /// Adds the steps and waits of `other`.
+    pub fn append(&mut self, other: Self) {
+        self.steps.extend(other.steps);
+        self.waits.extend(other.waits);
+        self.requeue_after = self.requeue_after.into_iter().chain(other.requeue_after).min();
     }
 
     /// Adds a wait that is expected to end after `left`.

@@ -48,6 +48,23 @@ fn harmless_edit() -> impl Strategy<Value = Action> {
     ]
 }
 
+/// The attempts are ten minutes or more apart, so their failures never add up to a stall.
+#[test]
+fn failing_transfer_to_a_preferred_zone_leaves_the_ensemble_ready() {
+    let mut scenario = Scenario::new(3);
+    scenario.run_for(120);
+    scenario.apply(&Action::LeaderZone("a"));
+    let world = &mut scenario.world;
+    world.is_client_port_closed = true;
+    let mut attempts = 0;
+    for _ in 0..30 {
+        attempts += world.reconcile(usize::MAX).1.failed.len();
+        assert_eq!(world.condition("Ready").unwrap().status, "True", "{:?}", world.status());
+        world.advance(30);
+    }
+    assert_eq!(attempts, 2);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 16, ..ProptestConfig::default() })]
 

@@ -16,7 +16,7 @@ use crate::plan::context::PlanContext;
 use crate::plan::membership::Membership;
 use crate::plan::rollout::RolloutState;
 use crate::plan::rollout::phase::Phase;
-use crate::plan::step::{LeaderTransfer, PlanBuilder, Step};
+use crate::plan::step::{LeaderTransfer, PREFERRED_ZONE, PlanBuilder, Step};
 use crate::stored::members_json::LeaderMoved;
 
 /// How long the voters must be unchanged before a transfer. A restart is often followed by another
@@ -117,7 +117,7 @@ fn plan_preferred(context: &PlanContext<'_>, leader_view: &LeaderView, builder: 
     let purpose = format!("record the leadership transfer to server {}", next.member.id);
     builder.step(persisted_state::replace(context.desired, stored, &table, purpose));
     let (version, next, pod) = (leader_view.version, next.member.id, pod.clone());
-    let cause = "which is in one of spec.preferredLeaderZones";
+    let cause = PREFERRED_ZONE;
     builder.step(Step::TransferLeadership(LeaderTransfer { leader, version, next, pod, cause }));
 }
 

@@ -44,8 +44,10 @@ fn current_activity(report: &Report, outcome: &Outcome, status: &ZabClusterStatu
         return finding(ConditionStatus::True, Reason::MembersChange, message);
     }
     let next = status.plan.first().map(|line| format!(" Plan: {line}")).unwrap_or_default();
+    // A failed transfer to a preferred zone has only recorded its attempt.
+    let is_postponed = outcome.failed.iter().any(|it| it.step.is_for_preferred_zone());
     // A renewal must not make the ensemble unready. `CertificatesValid` reports it.
-    let is_applying = !outcome.done.iter().all(Step::is_for_certificates);
+    let is_applying = !is_postponed && !outcome.done.iter().all(Step::is_for_certificates);
     let elections = status.rollout.as_ref().map_or(0, |rollout| rollout.elections);
     match &rolling.phase {
         Phase::Rolling => finding(
@@ -114,7 +116,8 @@ pub(super) fn degraded(plan: &Plan, outcome: &Outcome, recorded: &ZabClusterStat
         return finding(ConditionStatus::True, halt.reason(), halt.message() + &others);
     }
     // A failed volume expansion does not degrade the servers. `StorageResized` reports it.
-    let mut failed = outcome.failed.iter();
+    // Neither does a failed transfer to a preferred zone, which an event reports.
+    let mut failed = outcome.failed.iter().filter(|it| !it.step.is_for_preferred_zone());
     let failed = failed.find(|it| it.kind.is_error() && !it.step.is_for_volume());
     if let Some(failure) = failed {
         return finding(
