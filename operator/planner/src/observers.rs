@@ -102,9 +102,10 @@ pub fn plan(voters: &Report, inventory: &Inventory) -> Plan {
         (None, Some(good)) => {
             let mut used = BTreeSet::new();
             for state in &mut pools {
-                let before = builder.steps.len();
-                used.extend(provision::plan(voters, &good, observed, state, &mut builder));
-                state.steps.extend_from_slice(&builder.steps[before..]);
+                let mut own = PlanBuilder::default();
+                used.extend(provision::plan(voters, &good, observed, state, &mut own));
+                state.steps.extend_from_slice(&own.steps);
+                builder.append(own);
             }
             provision::delete_orphaned_pods(&pools, observed, &mut builder);
             members::plan(voters, inventory, &mut pools, &mut builder);

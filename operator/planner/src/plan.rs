@@ -329,63 +329,78 @@ fn next_steps(
     volumes
 }
 
-/// Plans either a membership change or a restart, never both. Both require that the objects which
-/// pods depend on are up to date. Returns whether they are, and nothing was planned.
+/// A kind of change to the servers.
+#[derive(Clone, Copy)]
+enum Change {
+    /// The restart of a server whose startup directives have changed.
+    Directives,
+    /// The addition or removal of voters.
+    Members,
+    /// The restart of one server, which this function plans.
+    Restart(fn(&PlanContext<'_>, &RolloutState, &mut PlanBuilder)),
+}
+
+/// The changes that exclude each other, in order of priority. A reconcile plans only the first that
+/// has work. [`restart_comes_first`] is the one exception to this order.
+const PRIORITY: [Change; 5] = [
+    Change::Directives,
+    Change::Members,
+    Change::Restart(restarting::plan),
+    Change::Restart(password::restart),
+    Change::Restart(restart_requests::plan),
+];
+
+/// Plans at most one change from [`PRIORITY`]. All of them wait for a recovery, a restore and a
+/// promotion, and require that the objects which pods depend on are up to date. Returns whether
+/// they are, and nothing was planned.
 fn change_servers(
     context: &PlanContext<'_>,
     rollout: &RolloutState,
     provisioned: Provisioned,
     builder: &mut PlanBuilder,
 ) -> bool {
-    let before = builder.steps.len();
-    let recovery = recovery::plan(context, &rollout.templates, builder);
-    let restore = restore::plan(context, builder);
-    let directives = directives::plan(context, rollout, builder);
-    let standby = standby::plan(context, builder);
-    let refreshes = standby.as_ref().map(|next| &next.standby).or(context.standby);
+    // A restart is collected separately, because it must follow the write of the members ConfigMap.
+    let (mut own, mut restart) = (PlanBuilder::default(), PlanBuilder::default());
+    let mut updates = persisted_state::StateUpdates {
+        members: scaling::MemberUpdates::default(),
+        recovery: recovery::plan(context, &rollout.templates, &mut own),
+        restore: restore::plan(context, &mut own),
+        directives: directives::plan(context, rollout, &mut own),
+        standby: standby::plan(context, &mut own),
+    };
+    let refreshes = updates.standby.as_ref().map(|next| &next.standby).or(context.standby);
     let refreshes = refreshes.map(|standby| promotion::refresh_volumes(context, standby));
     // Clients are waiting, and every server must report its history.
     let is_detaching = context.standby.is_some_and(|it| it.directive == Directive::Detach);
     let is_prepared = provisioned == Provisioned::Yes
-        && standby.is_none()
+        && updates.standby.is_none()
         && !is_detaching
         && context.tls.may_start_servers()
-        && directives == context.directives();
-    let may_proceed = |builder: &PlanBuilder| is_prepared && builder.steps.len() == before;
-    if may_proceed(builder) {
-        builder.steps.extend(directives::restart(context, rollout));
-    }
+        && updates.directives == context.directives();
     // An invalid spec does not define the desired members.
     let may_scale = context.desired.problem.is_none() && !restart_comes_first(context, rollout);
-    let entries = match (may_proceed(builder) && may_scale, context.unpromoted()) {
-        (true, None) => scaling::plan(context, rollout, builder),
-        (true, Some(standby)) => standby::scale(context, standby, builder),
-        (false, _) => scaling::MemberUpdates::default(),
-    };
-    let may_restart = may_proceed(builder) && entries.is_empty();
-    persisted_state::plan(
-        context,
-        rollout,
-        persisted_state::StateUpdates { members: entries, recovery, restore, standby, directives },
-        builder,
-    );
-    if may_restart {
-        plan_restart(context, rollout, builder);
+    for change in PRIORITY {
+        let is_idle =
+            own.steps.is_empty() && updates.members.is_empty() && restart.steps.is_empty();
+        match change {
+            _ if !is_prepared || !is_idle => break,
+            Change::Directives => own.steps.extend(directives::restart(context, rollout)),
+            Change::Members if !may_scale => {}
+            Change::Members => {
+                updates.members = match context.unpromoted() {
+                    None => scaling::plan(context, rollout, &mut own),
+                    Some(standby) => standby::scale(context, standby, &mut own),
+                };
+            }
+            Change::Restart(plan) => plan(context, rollout, &mut restart),
+        }
     }
-    builder.steps.extend(refreshes.into_iter().flatten());
-    may_proceed(builder)
-}
-
-/// Plans at most one restart: for a rollout, for a changed password, or on request.
-fn plan_restart(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut PlanBuilder) {
-    let before = builder.steps.len();
-    restarting::plan(context, rollout, builder);
-    if builder.steps.len() == before {
-        password::restart(context, rollout, builder);
-    }
-    if builder.steps.len() == before {
-        restart_requests::plan(context, rollout, builder);
-    }
+    persisted_state::plan(context, rollout, updates, &mut own);
+    own.append(restart);
+    own.steps.extend(refreshes.into_iter().flatten());
+    let is_idle = is_prepared && own.steps.is_empty();
+    builder.append(own);
+    is_idle
 }
 
 /// Whether restarts take priority over a membership change because the leader is rejecting
@@ -396,7 +411,11 @@ fn restart_comes_first(context: &PlanContext<'_>, rollout: &RolloutState) -> boo
         return false;
     }
     let mut trial = PlanBuilder::default();
-    plan_restart(context, rollout, &mut trial);
+    for change in PRIORITY {
+        if let (Change::Restart(plan), true) = (change, trial.steps.is_empty()) {
+            plan(context, rollout, &mut trial);
+        }
+    }
     let is_restarted = |id: ServerId| {
         rollout.updated.contains(&id)
             || timing::restarting(context).is_some_and(|server| server.member.id == id)

@@ -81,14 +81,14 @@ pub fn plan(
         true => [update, Some(change)],
         false => [Some(change), update],
     };
-    let before = builder.steps.len();
-    steps.into_iter().flatten().for_each(|step| builder.step(step));
+    let steps = Vec::from_iter(steps.into_iter().flatten());
     let observers = stored.table.observers.iter().chain(&table.observers);
     let changed = observers.filter(|it| joining.union(&leaving).any(|id| *id == it.member.id));
     let changed: BTreeSet<&String> = changed.map(|observer| &observer.pool).collect();
     for state in pools.iter_mut().filter(|state| changed.contains(&state.pool.name)) {
-        state.steps.extend_from_slice(&builder.steps[before..]);
+        state.steps.extend_from_slice(&steps);
     }
+    builder.steps.extend(steps);
 }
 
 /// Returns the observers to add, and gives each pool that lacks some a wait that explains the

@@ -20,7 +20,7 @@ use super::pool_state::PoolState;
 use super::{restarts, spec_check, volume_replacement};
 
 /// Plans the pool's objects. Returns the name of the revision that the observers should run, or
-/// `None` if the pool cannot be provisioned.
+/// `None` if the pool cannot be provisioned. `builder` must be empty.
 pub fn plan(
     voters: &Report,
     good: &Revision,
@@ -60,7 +60,6 @@ pub fn plan(
             false => name.to_owned(),
         });
     }
-    let before = builder.steps.len();
     if observed.voters.revisions.iter().all(|stored| !stored.contains_key(revision.name())) {
         let map = config_map::revision(desired, &revision).owned_by_pool(&state.pool);
         builder.step(Step::Apply(map));
@@ -81,7 +80,7 @@ pub fn plan(
             (Some(live), _) => builder.steps.extend(correct_drift(object, live)),
         }
     }
-    let is_idle = builder.steps.len() == before;
+    let is_idle = builder.steps.is_empty();
     plan_volumes(voters, observed, state, builder);
     report_progress(voters, &revision, observed, state);
     volume_replacement::plan(voters, observed, (&revision, is_idle), state, builder);
