@@ -43,7 +43,9 @@ enum Behavior {
     TooMany,
     /// Never respond.
     Hang,
-    /// Accept after this time.
+    /// Advance the runtime's clock by this time, and never respond.
+    HangFor(Duration),
+    /// Advance the runtime's clock by this time, and accept.
     AcceptAfter(Duration),
 }
 
@@ -78,10 +80,14 @@ async fn respond(State(fake): State<Fake>, request: Request) -> Response {
                 status(StatusCode::TOO_MANY_REQUESTS, "disruption budget exhausted")
             }
             Behavior::Hang => std::future::pending().await,
+            Behavior::HangFor(delay) => {
+                skip(delay).await;
+                std::future::pending().await
+            }
             Behavior::AcceptAfter(delay) => {
                 let body = to_bytes(request.into_body(), 1 << 20).await.unwrap();
                 fake.bodies.lock().unwrap().push(serde_json::from_slice(&body).unwrap());
-                tokio::time::sleep(delay).await;
+                skip(delay).await;
                 Response::new(Body::from(r#"{"kind": "Status", "status": "Success"}"#))
             }
         };
@@ -97,6 +103,14 @@ async fn respond(State(fake): State<Fake>, request: Request) -> Response {
         return Response::new(Body::from(lease.to_string()));
     }
     status(StatusCode::NOT_FOUND, "not found")
+}
+
+/// Advances the runtime's clock. It must not stay paused: it would then jump to the next timeout
+/// whenever all tasks wait for a socket.
+async fn skip(time: Duration) {
+    tokio::time::pause();
+    tokio::time::advance(time).await;
+    tokio::time::resume();
 }
 
 fn status(code: StatusCode, message: &str) -> Response {
@@ -148,17 +162,8 @@ fn eviction() -> Step {
 #[tokio::test]
 async fn rejected_eviction_is_not_retried() {
     let (fake, client) = Fake::start("/eviction", Behavior::TooMany).await;
-    let guard = guard(&client).await;
-    let metrics = Metrics::new();
-    let writer = Writer {
-        client: &client,
-        guard: &guard,
-        metrics: &metrics,
-        name: "x",
-        namespace: "ns",
-        observed_at: Instant::now(),
-    };
-    let outcome = execute(&writer, vec![eviction()]).await;
+    let outcome =
+        execute_with_age(&client, &guard(&client).await, Duration::ZERO, vec![eviction()]).await;
     let failed = &outcome.failed[0];
     assert_eq!(
         (failed.kind, failed.message.as_str()),
@@ -171,18 +176,15 @@ async fn rejected_eviction_is_not_retried() {
 
 #[tokio::test]
 async fn unanswered_write_times_out_and_counts_as_failed() {
-    let (fake, client) = Fake::start("/eviction", Behavior::Hang).await;
-    let guard = guard(&client).await;
-    let metrics = Metrics::new();
-    let writer = Writer {
-        client: &client,
-        guard: &guard,
-        metrics: &metrics,
-        name: "x",
-        namespace: "ns",
-        observed_at: Instant::now(),
-    };
-    let outcome = execute(&writer, vec![eviction(), eviction()]).await;
+    let (fake, client) =
+        Fake::start("/eviction", Behavior::HangFor(api_server::WRITE_TIMEOUT)).await;
+    let outcome = execute_with_age(
+        &client,
+        &guard(&client).await,
+        Duration::ZERO,
+        vec![eviction(), eviction()],
+    )
+    .await;
     assert_eq!(outcome.done, vec![]);
     assert_eq!(outcome.failed[0].kind, FailureKind::Unavailable);
     assert_eq!(fake.seen("/eviction"), 1);
@@ -225,8 +227,7 @@ async fn write_outlasts_the_default_timeout_of_a_dead_webhook() {
 
 #[tokio::test]
 async fn write_is_cancelled_when_its_observations_become_too_old() {
-    let (fake, client) =
-        Fake::start("/eviction", Behavior::AcceptAfter(Duration::from_secs(10))).await;
+    let (fake, client) = Fake::start("/eviction", Behavior::HangFor(Duration::from_secs(10))).await;
     let (guard, age) = (guard(&client).await, Duration::from_secs(13));
     let outcome = execute_with_age(&client, &guard, age, vec![eviction(), eviction()]).await;
     assert_eq!(outcome.done, vec![]);

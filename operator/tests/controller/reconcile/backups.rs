@@ -76,7 +76,7 @@ impl Fixture {
 
     /// Runs the archiver's pod, which reports an archive that is up to date.
     async fn start_archiver(&self) {
-        let (address, time) = (self.api_server.archiver_address(), "2026-01-01T00:00:00Z");
+        let (address, time) = (self.api_server.spare_address(), "2026-01-01T00:00:00Z");
         let range = json!({ "fromZxid": "0x1", "fromTime": time, "toZxid": "0x2", "toTime": time });
         let report = json!({ "ready": true, "reason": "Archiving", "ranges": [range] }).to_string();
         let router = Router::new().route("/status", axum::routing::get(move || async { report }));

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use axum::Router;
@@ -26,9 +25,6 @@ use zab_operator::api_server;
 /// The namespace of all objects.
 pub(crate) const NAMESPACE: &str = "ns";
 
-/// The number of fake API servers started so far. Each uses its own loopback addresses.
-static STARTED: AtomicU8 = AtomicU8::new(0);
-
 /// A handle to an in-memory API server. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct FakeApiServer {
@@ -41,8 +37,8 @@ pub(crate) struct FakeApiServer {
 #[derive(Default)]
 struct Store {
     version: u64,
-    /// The index of this fake API server within the process.
-    nth: u8,
+    /// The port on which this fake API server listens.
+    port: u16,
     objects: BTreeMap<String, Value>,
     requests: Vec<String>,
     /// Requests whose path contains this string get no response.
@@ -53,12 +49,12 @@ struct Store {
 
 impl FakeApiServer {
     pub(crate) async fn start() -> (Self, Client) {
-        let nth = STARTED.fetch_add(1, Ordering::Relaxed);
-        serve_endpoints(nth).await;
-        let store = Store { nth, ..Store::default() };
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        serve_endpoints(port).await;
+        let store = Store { port, ..Store::default() };
         let fake =
             Self { state: Arc::new(Mutex::new(store)), writes: Arc::new(watch::Sender::new(0)) };
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let router = Router::new().fallback(respond).with_state(fake.clone());
         tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
@@ -80,9 +76,9 @@ impl FakeApiServer {
         self.state().objects.get(path).cloned().unwrap_or_default()
     }
 
-    /// Returns the address for the HTTP endpoints of an archiver.
-    pub(crate) fn archiver_address(&self) -> SocketAddr {
-        address(self.state().nth, 7)
+    /// Returns an HTTP address for a process that the test runs: an archiver or a real server.
+    pub(crate) fn spare_address(&self) -> SocketAddr {
+        address(self.state().port, 15)
     }
 
     /// Stops responding to requests whose path contains `part`.
@@ -161,7 +157,7 @@ impl Store {
             let mut pod = set["spec"]["template"].clone();
             let at = "2026-01-01T00:00:00Z";
             pod["status"] = json!({
-                "podIP": address(self.nth, ordinal + 1).ip(),
+                "podIP": address(self.port, ordinal + 1).ip(),
                 "conditions": [{ "type": "Ready", "status": "True", "lastTransitionTime": at }],
                 "containerStatuses": [{
                     "name": "server", "image": "", "imageID": "", "ready": true, "restartCount": 0,
@@ -331,15 +327,17 @@ async fn respond(State(fake): State<FakeApiServer>, request: Request) -> Respons
     response
 }
 
-/// Returns the HTTP address of a server. The loopback address is unique to this process.
-fn address(nth: u8, server: u8) -> SocketAddr {
-    let [.., high, low] = std::process::id().to_be_bytes();
+/// Returns the HTTP address of a server. It contains the port of its fake API server, which no
+/// other test in any process has at the same time.
+fn address(api_port: u16, server: u8) -> SocketAddr {
+    let [high, low] = api_port.to_be_bytes();
     let port = u16::try_from(ports::METRICS).unwrap();
-    SocketAddr::from((Ipv4Addr::new(127, high.max(1), low, nth * 8 + server), port))
+    // The high last byte keeps the address apart from those that other tests count up.
+    SocketAddr::from((Ipv4Addr::new(127, high, low, 230 + server), port))
 }
 
 /// Serves the HTTP endpoints of three in-sync servers, with server 3 as the leader.
-async fn serve_endpoints(nth: u8) {
+async fn serve_endpoints(api_port: u16) {
     for id in 1..=3_u8 {
         let role = if id == 3 { "leader" } else { "follower" };
         let mut metrics = format!(
@@ -353,7 +351,7 @@ async fn serve_endpoints(nth: u8) {
         let router = Router::new()
             .route("/metrics", axum::routing::get(move || async { metrics }))
             .route("/status", axum::routing::get(move || async { status }));
-        let listener = TcpListener::bind(address(nth, id)).await.unwrap();
+        let listener = TcpListener::bind(address(api_port, id)).await.unwrap();
         tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
     }
 }

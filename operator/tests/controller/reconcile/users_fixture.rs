@@ -1,8 +1,7 @@
 //! A real server with a `ZabCluster` that describes it, for the tests of users.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use client::{Client, Config, Options};
@@ -26,15 +25,12 @@ pub(crate) const USERS: &str = "/apis/zab.dev/v1/namespaces/ns/zabusers";
 pub(crate) const SECRETS: &str = "/api/v1/namespaces/ns/secrets";
 pub(crate) const POD: &str = "/api/v1/namespaces/ns/pods/x-0";
 
-/// The last byte of the next server's address. The fake API servers use lower ones.
-static NEXT_HOST: AtomicU8 = AtomicU8::new(230);
-
 /// A running server, and an API server with its objects.
 pub(crate) struct Fixture {
     pub api_server: FakeApiServer,
     pub client: kube::Client,
     guard: Guard,
-    ip: Ipv4Addr,
+    ip: IpAddr,
     running: Option<ServerThread>,
     directory: TempDir,
 }
@@ -47,8 +43,7 @@ impl Fixture {
         let (guard, lease) = election.acquire().await;
         let renewed = guard.clone();
         tokio::spawn(async move { election.keep_renewing(&renewed, lease).await });
-        let [.., high, low] = std::process::id().to_be_bytes();
-        let ip = Ipv4Addr::new(127, high.max(1), low, NEXT_HOST.fetch_add(1, Ordering::Relaxed));
+        let ip = api_server.spare_address().ip();
         let leader = json!({ "leader": "x-0", "leaderId": 1, "epoch": 1 });
         let status = json!({ "operator": "ns/lease", "bootstrapped": true, "membership": leader });
         let cluster = json!({
