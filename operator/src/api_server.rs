@@ -5,12 +5,16 @@
 //! with a new observation.
 
 use std::error::Error as _;
+use std::fmt::Debug;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use k8s_openapi::serde::de::DeserializeOwned;
+use kube::api::{ApiResource, DynamicObject, Patch, PatchParams};
 use kube::core::Status;
-use kube::{Client, Config};
+use kube::{Api, Client, Config, Resource, ResourceExt};
 use planner::outcome::FailureKind;
+use serde_json::{Value, json};
 use thiserror::Error;
 use tokio::time::timeout;
 
@@ -40,6 +44,11 @@ impl RequestError {
             Self::Failed(kube::Error::Api(status)) => Some(status),
             Self::Failed(_) | Self::Timeout(_) => None,
         }
+    }
+
+    /// Whether the API server has answered with one of these status codes.
+    pub fn has_code(&self, codes: &[u16]) -> bool {
+        self.status().is_some_and(|status| codes.contains(&status.code))
     }
 
     /// Returns the message and the class of the error. A version conflict (409), a deleted object
@@ -97,6 +106,40 @@ pub fn client(mut config: Config) -> anyhow::Result<Client> {
     // A watch may be idle for a long time. `with_timeout` bounds all other reads.
     config.read_timeout = None;
     Client::try_from(config).context("failed to create the Kubernetes client")
+}
+
+/// Returns an API for the kind `K` whose objects are untyped.
+pub fn untyped<K>(client: &Client, namespace: &str) -> Api<DynamicObject>
+where
+    K: Resource<DynamicType = ()>,
+{
+    Api::namespaced_with(client.clone(), namespace, &ApiResource::erase::<K>(&()))
+}
+
+/// Applies the `status` of `resource` as the field manager `manager`. With `version`, a delayed
+/// write cannot replace a later status.
+pub(crate) async fn apply_status<K: Resource<DynamicType = ()>, R>(
+    api: &Api<R>,
+    resource: &K,
+    manager: &str,
+    version: Option<String>,
+    status: Value,
+) -> kube::Result<R>
+where
+    R: Clone + Debug + DeserializeOwned,
+{
+    let mut metadata = json!({ "uid": resource.uid() });
+    // The API server rejects a null version.
+    if let Some(version) = version {
+        metadata["resourceVersion"] = version.into();
+    }
+    let patch = Patch::Apply(json!({
+        "apiVersion": K::api_version(&()),
+        "kind": K::kind(&()),
+        "metadata": metadata,
+        "status": status,
+    }));
+    api.patch_status(&resource.name_any(), &PatchParams::apply(manager).force(), &patch).await
 }
 
 /// Awaits `request` for at most [`REQUEST_TIMEOUT`].

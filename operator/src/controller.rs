@@ -1,4 +1,4 @@
-//! The controller: its watches, its error backoff, and its lifecycle from lease acquisition to
+//! The controller of ensembles, and the lifecycle of all controllers from lease acquisition to
 //! shutdown.
 
 use std::collections::HashMap;
@@ -9,16 +9,15 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use futures::future::{join_all, join4};
-use futures::{FutureExt, StreamExt};
+use futures::FutureExt;
+use futures::future::{BoxFuture, join, join_all};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::core::{DeserializeGuard, DynamicObject};
-use kube::runtime::controller::{self, Action, Config};
-use kube::runtime::reflector::ObjectRef;
-use kube::runtime::{Controller, WatchStreamExt, watcher};
-use kube::{Api, Client, Resource, ResourceExt};
+use kube::api::ApiResource;
+use kube::runtime::controller::Action;
+use kube::runtime::{WatchStreamExt, watcher};
+use kube::{Client, Resource};
 use planner::crd::{ZabCluster, ZabObserverPool};
 use planner::model::desired::{Desired, Settings};
 use planner::names;
@@ -40,18 +39,15 @@ use crate::pools::report_missing_ensemble;
 use crate::reconcile::{
     ActiveReconciles, Context, forget, note_result, reconcile, report_unreadable,
 };
-use crate::reconcile_limiter::ReconcileLimiter;
+use crate::reconcile_limiter::{ReconcileLimiter, backoff};
+use crate::secondary::manages;
 use crate::users;
+use crate::watches::{self, Guarded, Reconciler, Related, Scope};
 
-/// Disables the library's concurrency limit, under which hung reconciles would block all others.
-/// [`ReconcileLimiter`] replaces it.
-const CONCURRENCY: u16 = 0;
-/// The page size of a watch's initial list. Each watch holds one page in memory.
-const LIST_PAGE_SIZE: u32 = 50;
 /// The time after which a reconcile is aborted. Each of its requests times out within seconds.
 const RECONCILE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The delay that merges a burst of changes into one reconcile.
-const DEBOUNCE: Duration = Duration::from_millis(300);
+/// The backoff after the first failed reconcile.
+const BACKOFF_MIN: Duration = Duration::from_secs(5);
 /// The maximum backoff after failed reconciles.
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
 /// The requeue delay of a resource that cannot be parsed. It may have no objects whose deletion
@@ -78,8 +74,6 @@ pub struct Options {
 
 /// The maximum backoff after reconciles in which a step failed.
 const STEP_BACKOFF_MAX: Duration = Duration::from_secs(30);
-
-type Guarded = DeserializeGuard<ZabCluster>;
 
 /// Runs the controller until SIGTERM or SIGINT, or until the lease is lost.
 ///
@@ -204,140 +198,84 @@ async fn control(
     let controllers = scopes.into_iter().map(|namespace| {
         let scope = Scope { client: client.clone(), namespace };
         let Context { operator, guard, recorder, .. } = &*context;
-        let of_users = users::controller::watch(
-            users::reconcile::Context::new(operator.clone(), guard.clone(), recorder.clone()),
-            scope.api(),
-            scope.api(),
-            watcher::Config::default().page_size(LIST_PAGE_SIZE),
-            stopped.clone(),
-        );
-        let of_backups = backups::controller::watch(
-            backups::reconcile::Context::new(operator.clone(), guard.clone(), recorder.clone()),
-            scope.api(),
-            watcher::Config::default().page_size(LIST_PAGE_SIZE),
-            stopped.clone(),
-        );
-        let conditions = export_conditions(scope.clone(), &context, stopped.clone());
-        join4(watch(scope, context.clone(), stopped.clone()), of_users, of_backups, conditions)
+        let reconcilers: [Arc<dyn Reconciler>; 3] = [
+            context.clone(),
+            Arc::new(users::reconcile::Context::new(
+                operator.clone(),
+                guard.clone(),
+                recorder.clone(),
+            )),
+            Arc::new(backups::reconcile::Context::new(
+                operator.clone(),
+                guard.clone(),
+                recorder.clone(),
+            )),
+        ];
+        let controllers = reconcilers.map(|it| watches::run(scope.clone(), it, stopped.clone()));
+        (join_all(controllers), watch_without_controller(scope, &context))
     });
-    join_all(controllers).await;
+    let (controllers, others): (Vec<_>, Vec<_>) = controllers.unzip();
+    tokio::select! {
+        _ = join_all(controllers) => {}
+        _ = join_all(others) => {}
+    }
 }
 
-/// Exports the conditions of the resources within `scope` as metrics, until `stopped`.
-async fn export_conditions(scope: Scope, context: &Context, stopped: impl Future<Output = ()>) {
-    let watches = Kind::ALL.map(|kind| {
-        let (client, resource) = (scope.client.clone(), kind.resource());
-        let api: Api<DynamicObject> = match &scope.namespace {
-            Some(namespace) => Api::namespaced_with(client, namespace, &resource),
-            None => Api::all_with(client, &resource),
-        };
-        let events = watcher(api, watcher::Config::default().page_size(LIST_PAGE_SIZE));
+/// Watches the NetworkPolicies within `scope`, and exports the conditions of its resources as
+/// metrics. It never returns.
+async fn watch_without_controller(scope: Scope, context: &Context) {
+    let conditions = Kind::ALL.map(|kind| {
+        let events = watcher(scope.untyped(&kind.resource()), watches::config());
         context.metrics.conditions().export(kind, &context.operator, events.default_backoff())
     });
-    tokio::select! {
-        _ = join_all(watches) => {}
-        () = stopped => {}
+    join(join_all(conditions), context.network_policies.watch(scope)).await;
+}
+
+impl Reconciler for Context {
+    fn related(&self) -> Vec<Related> {
+        let labelled = [
+            ApiResource::erase::<StatefulSet>(&()),
+            ApiResource::erase::<Service>(&()),
+            ApiResource::erase::<ConfigMap>(&()),
+            ApiResource::erase::<PodDisruptionBudget>(&()),
+            ApiResource::erase::<Pod>(&()),
+            ApiResource::erase::<PersistentVolumeClaim>(&()),
+        ];
+        let labelled = labelled.map(|kind| Related::ByLabel(kind, names::ENSEMBLE_LABEL));
+        let pools = Related::BySpec(ApiResource::erase::<ZabObserverPool>(&()));
+        labelled.into_iter().chain([pools]).collect()
+    }
+
+    fn on_change(&self, key: &Key) {
+        self.cache.invalidate(key);
+    }
+
+    fn reconcile<'a>(&'a self, cluster: &'a Guarded) -> BoxFuture<'a, Action> {
+        let result = self.limiter.run(move || reconcile_once(cluster, self));
+        result.map(move |it| it.unwrap_or_else(|error| on_error(cluster, &error, self))).boxed()
+    }
+
+    /// A resource's objects are deleted after it, and each deletion calls this.
+    fn on_missing<'a>(&'a self, key: &'a Key) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            forget(self, key);
+            if self.guard.is_held() {
+                report_missing_ensemble(&self.client, &self.recorder, key).await;
+            }
+        })
+    }
+
+    fn on_watch_error(&self, error: &watcher::Error) {
+        note_watch_error(&self.metrics, &self.cache, error);
     }
 }
 
-/// Runs the controller for the resources within `scope`.
-async fn watch(
-    scope: Scope,
-    context: Arc<Context>,
-    stopped: impl Future<Output = ()> + Send + Sync + 'static,
-) {
-    let (shared, cache) = (context.clone(), context.cache.clone());
-    let all = watcher::Config::default().page_size(LIST_PAGE_SIZE);
-    let labelled = all.clone().labels(names::ENSEMBLE_LABEL);
-    let policies = shared.network_policies.watch(scope.api(), scope.namespace.clone(), all.clone());
-    let controller = Controller::new(scope.api::<Guarded>(), all.clone())
-        .with_config(Config::default().concurrency(CONCURRENCY).debounce(DEBOUNCE))
-        .watches(scope.api::<StatefulSet>(), labelled.clone(), on_object_change(&cache))
-        .watches(scope.api::<Service>(), labelled.clone(), on_object_change(&cache))
-        .watches(scope.api::<ConfigMap>(), labelled.clone(), on_object_change(&cache))
-        .watches(scope.api::<PodDisruptionBudget>(), labelled.clone(), on_object_change(&cache))
-        .watches(scope.api::<Pod>(), labelled.clone(), on_object_change(&cache))
-        .watches(scope.api::<PersistentVolumeClaim>(), labelled, on_object_change(&cache))
-        .watches(scope.api::<DeserializeGuard<ZabObserverPool>>(), all, on_pool_change(&cache))
-        .graceful_shutdown_on(stopped)
-        .run(reconcile_limited, on_error, context)
-        .for_each(|result| async {
-            if let Err(controller::Error::QueueError(error)) = &result {
-                note_watch_error(&shared.metrics, &shared.cache, error);
-            }
-            // A resource's objects are deleted after it, and each deletion triggers a reconcile of
-            // the missing resource.
-            if let Err(controller::Error::ObjectNotFound(gone)) = result {
-                let key = (gone.namespace.unwrap_or_default(), gone.name);
-                forget(&shared, &key);
-                if shared.guard.is_held() {
-                    report_missing_ensemble(&shared.client, &shared.recorder, &key).await;
-                }
-            }
-        });
-    tokio::select! {
-        () = controller => {}
-        () = policies => {}
-    }
-}
-
-/// Logs and counts a failed watch. The library restarts it.
+/// Logs and counts a failed watch.
 fn note_watch_error(metrics: &Metrics, cache: &InventoryCache, error: &watcher::Error) {
-    // The API server routinely ends a watch whose version is too old.
-    if matches!(error, watcher::Error::WatchError(status) if status.code == 410) {
-        return;
-    }
     warn!(%error, "a watch failed; check the API server and the operator's RBAC rules");
     metrics.watch_failed();
     // Changes may have been missed, so cached inventories cannot be trusted.
     cache.invalidate_all();
-}
-
-/// A client that is limited to one namespace, or covers all namespaces.
-#[derive(Clone)]
-struct Scope {
-    client: Client,
-    namespace: Option<String>,
-}
-
-impl Scope {
-    fn api<K>(&self) -> Api<K>
-    where
-        K: Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()>,
-    {
-        match &self.namespace {
-            Some(namespace) => Api::namespaced(self.client.clone(), namespace),
-            None => Api::all(self.client.clone()),
-        }
-    }
-}
-
-/// Returns a watch handler that maps a changed object to its `ZabCluster` by label, and invalidates
-/// the cached inventory.
-fn on_object_change<K: ResourceExt>(
-    cache: &InventoryCache,
-) -> impl Fn(K) -> Option<ObjectRef<Guarded>> + use<K> {
-    let cache = cache.clone();
-    move |object| {
-        let name = object.labels().get(names::ENSEMBLE_LABEL)?;
-        let namespace = object.namespace()?;
-        cache.invalidate(&(namespace.clone(), name.clone()));
-        Some(ObjectRef::new(name).within(&namespace))
-    }
-}
-
-/// Returns a watch handler that maps a changed pool to its `ZabCluster`, and invalidates the cached
-/// inventory.
-fn on_pool_change(
-    cache: &InventoryCache,
-) -> impl Fn(DeserializeGuard<ZabObserverPool>) -> Option<ObjectRef<Guarded>> + use<> {
-    let cache = cache.clone();
-    move |pool| {
-        let pool = pool.0.ok()?;
-        let (namespace, name) = (pool.namespace()?, pool.spec.cluster);
-        cache.invalidate(&(namespace.clone(), name.clone()));
-        Some(ObjectRef::new(&name).within(&namespace))
-    }
 }
 
 fn key_of(cluster: &Guarded) -> Key {
@@ -345,13 +283,9 @@ fn key_of(cluster: &Guarded) -> Key {
     (meta.namespace.clone().unwrap_or_default(), meta.name.clone().unwrap_or_default())
 }
 
-async fn reconcile_limited(cluster: Arc<Guarded>, context: Arc<Context>) -> Result<Action, Error> {
-    context.limiter.run(|| reconcile_once(cluster, context.clone())).await
-}
-
-async fn reconcile_once(cluster: Arc<Guarded>, context: Arc<Context>) -> Result<Action, Error> {
+async fn reconcile_once(cluster: &Guarded, context: &Context) -> Result<Action, Error> {
     let meta = cluster.meta();
-    let key = key_of(&cluster);
+    let key = key_of(cluster);
     let (namespace, name) = (key.0.as_str(), key.1.as_str());
     let span = info_span!("pass", namespace, name, generation = meta.generation);
     if !context.guard.is_held() {
@@ -360,18 +294,18 @@ async fn reconcile_once(cluster: Arc<Guarded>, context: Arc<Context>) -> Result<
     let watched = match &cluster.0 {
         Ok(watched) => watched,
         Err(invalid) => {
-            report_unreadable(&context, &key, &invalid.error).await?;
+            report_unreadable(context, &key, &invalid.error).await?;
             return Err(Error::Malformed(invalid.error.clone()));
         }
     };
     let start = Instant::now();
     let active = context.active_reconciles.begin(&key);
-    let reconciling = reconcile(&context, watched).instrument(span.clone());
+    let reconciling = reconcile(context, watched).instrument(span.clone());
     let result = tokio::time::timeout(RECONCILE_TIMEOUT, reconciling).await;
     let result = result.unwrap_or(Err(Error::Timeout(RECONCILE_TIMEOUT.as_secs())));
-    reconcile_network_policy(&context, watched).instrument(span.clone()).await;
+    reconcile_network_policy(context, watched).instrument(span.clone()).await;
     drop(active);
-    note_result(&context, watched, &result).instrument(span.clone()).await;
+    note_result(context, watched, &result).instrument(span.clone()).await;
     let _entered = span.enter();
     context.metrics.reconciled(start.elapsed(), result.as_ref().err().map(Error::stage));
     match &result {
@@ -387,8 +321,7 @@ async fn reconcile_once(cluster: Arc<Guarded>, context: Arc<Context>) -> Result<
 }
 
 async fn reconcile_network_policy(context: &Context, cluster: &ZabCluster) {
-    let manager = cluster.status.as_ref().and_then(|status| status.operator.as_ref());
-    if manager != Some(&context.operator) || cluster.metadata.deletion_timestamp.is_some() {
+    if !manages(&context.operator, cluster) {
         return;
     }
     let (namespace, _lease) = context.operator.split_once('/').unwrap_or_default();
@@ -398,16 +331,16 @@ async fn reconcile_network_policy(context: &Context, cluster: &ZabCluster) {
 }
 
 /// Requeues a failed reconcile with exponential backoff and jitter.
-fn on_error(cluster: Arc<Guarded>, error: &Error, context: Arc<Context>) -> Action {
+fn on_error(cluster: &Guarded, error: &Error, context: &Context) -> Action {
     if matches!(error, Error::Malformed(_)) {
         return Action::requeue(MALFORMED_REQUEUE);
     }
     // One rejected step must not keep the operator from managing the rest of the ensemble for long.
     let max = if matches!(error, Error::Execute { .. }) { STEP_BACKOFF_MAX } else { BACKOFF_MAX };
-    let key = key_of(&cluster);
+    let key = key_of(cluster);
     let mut failures = context.failures.lock().expect("the mutex is not poisoned");
     let failed = failures.entry(key.clone()).or_insert(0);
-    let backoff = Duration::from_secs(5).saturating_mul(1 << (*failed).min(6)).min(max);
+    let backoff = backoff(BACKOFF_MIN, *failed, max);
     *failed += 1;
     let mut hasher = DefaultHasher::new();
     (key, *failed).hash(&mut hasher);
@@ -428,8 +361,7 @@ mod tests {
         let generation = cache.generation(&key);
         let error =
             |code| watcher::Error::WatchError(Box::new(Status { code, ..Status::default() }));
-        note_watch_error(&metrics, &cache, &error(410));
-        assert_eq!(cache.generation(&key), generation);
+        assert!(watches::is_routine(&error(410)) && !watches::is_routine(&error(403)));
         note_watch_error(&metrics, &cache, &error(403));
         assert_ne!(cache.generation(&key), generation);
         assert!(metrics.render().unwrap().contains("\nzab_operator_watch_errors_total 1\n"));

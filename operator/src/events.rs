@@ -57,6 +57,16 @@ impl EventRecorder {
         }
     }
 
+    /// Records several events on `resource`.
+    pub async fn record_all<K>(&self, resource: &K, events: &[Event<impl Display>])
+    where
+        K: Resource<DynamicType = ()>,
+    {
+        for event in events {
+            self.record(&EventTarget::new(resource, &()), event).await;
+        }
+    }
+
     fn to_kube_event(&self, about: &ObjectReference, event: &Event<impl Display>) -> KubeEvent {
         let reason = event.reason.to_string();
         let hash = names::hash8(&(&about.uid, &about.resource_version, &reason, &event.note));

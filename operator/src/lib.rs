@@ -34,11 +34,13 @@ pub mod members;
 pub mod collect;
 pub mod lease;
 
+pub mod watches;
 pub mod write_window;
 
 pub mod connection;
 pub mod execute;
 pub mod network_policies;
+pub mod secondary;
 
 pub mod backups;
 pub mod pools;

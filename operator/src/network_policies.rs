@@ -23,6 +23,7 @@ use crate::api_server::{WRITE_TIMEOUT, within};
 use crate::events::{EventRecorder, EventTarget};
 use crate::inventory_cache::Key;
 use crate::lease::Guard;
+use crate::watches::{self, Scope};
 
 /// The policies by namespace and name.
 type Listing = HashMap<String, BTreeMap<String, NetworkPolicy>>;
@@ -48,13 +49,9 @@ impl NetworkPolicies {
     }
 
     /// Keeps the policies of `scope` up to date. It never returns.
-    pub async fn watch(
-        &self,
-        api: Api<NetworkPolicy>,
-        scope: Option<String>,
-        all: watcher::Config,
-    ) {
-        let mut events = watcher(api, all).default_backoff().boxed();
+    pub async fn watch(&self, scope: Scope) {
+        let mut events = watcher(scope.api(), watches::config()).default_backoff().boxed();
+        let scope = scope.namespace;
         let mut listing = Listing::new();
         while let Some(event) = events.next().await {
             let mut scopes = self.scopes();
@@ -189,7 +186,7 @@ async fn write(api: &Api<NetworkPolicy>, change: Change) -> Result<(), String> {
             Ok(())
         }
         // The watch has not yet delivered the latest version. The next reconcile has it.
-        Err(error) if error.status().is_some_and(|it| [404, 409].contains(&it.code)) => Ok(()),
+        Err(error) if error.has_code(&[404, 409]) => Ok(()),
         Err(error) => Err(error.message()),
     }
 }

@@ -4,8 +4,8 @@
 use std::iter;
 
 use jiff::Timestamp;
-use kube::api::{ListParams, Patch, PatchParams};
-use kube::{Api, Client, Resource, ResourceExt};
+use kube::api::ListParams;
+use kube::{Api, Client, ResourceExt};
 use planner::crd::{ZabCluster, ZabObserverPool, ZabObserverPoolStatus};
 use planner::events::Event;
 use planner::names::FIELD_MANAGER;
@@ -16,8 +16,8 @@ use planner::outcome::Outcome;
 use serde_json::json;
 use tracing::warn;
 
-use crate::api_server::{WRITE_TIMEOUT, with_timeout, within};
-use crate::events::{EventRecorder, EventTarget};
+use crate::api_server::{WRITE_TIMEOUT, apply_status, untyped, with_timeout, within};
+use crate::events::EventRecorder;
 use crate::execute::{Writer, execute};
 use crate::inventory_cache::Key;
 
@@ -78,23 +78,13 @@ async fn publish(
     after: &ZabObserverPoolStatus,
     events: &[Event],
 ) {
-    for event in events {
-        recorder.record(&EventTarget::new(pool, &()), event).await;
-    }
+    recorder.record_all(pool, events).await;
     if recorded_status(pool) == *after {
         return;
     }
-    let namespace = pool.namespace().unwrap_or_default();
-    let api: Api<ZabObserverPool> = Api::namespaced(client.clone(), &namespace);
-    let patch = json!({
-        "apiVersion": ZabObserverPool::api_version(&()),
-        "kind": ZabObserverPool::kind(&()),
-        "metadata": { "uid": pool.uid() },
-        "status": after,
-    });
-    let (name, patch) = (pool.name_any(), Patch::Apply(&patch));
-    let params = PatchParams::apply(FIELD_MANAGER).force();
-    if let Err(error) = within(WRITE_TIMEOUT, api.patch_status(&name, &params, &patch)).await {
-        warn!(%error, name, "failed to write the status of a ZabObserverPool");
+    let api = untyped::<ZabObserverPool>(client, &pool.namespace().unwrap_or_default());
+    let write = apply_status(&api, pool, FIELD_MANAGER, None, json!(after));
+    if let Err(error) = within(WRITE_TIMEOUT, write).await {
+        warn!(%error, name = pool.name_any(), "failed to write the status of a ZabObserverPool");
     }
 }

@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
-use kube::api::{ApiResource, DynamicObject, Patch, PatchParams};
+use kube::api::{ApiResource, Patch, PatchParams};
 use kube::core::Status;
 use kube::runtime::controller::Action;
-use kube::{Api, Client, Resource, ResourceExt};
+use kube::{Api, Client, ResourceExt};
 use planner::crd::{ZabCluster, ZabClusterStatus};
 use planner::events::{Event, events_for, other_operator};
 use planner::model::desired::{Desired, Settings};
@@ -30,7 +30,7 @@ use planner::unreadable::{self, unreadable};
 use serde_json::{Value, json};
 use tracing::{info, warn};
 
-use crate::api_server::{RequestError, WRITE_TIMEOUT, with_timeout, within};
+use crate::api_server::{RequestError, WRITE_TIMEOUT, apply_status, untyped, with_timeout, within};
 use crate::certificates;
 use crate::collect::{api, collect, scrape_all};
 use crate::connection;
@@ -396,9 +396,7 @@ async fn publish(
     if !context.guard.is_held() {
         return Err(Error::LeaseLost);
     }
-    for event in events_for(before, after, outcome) {
-        context.recorder.record(&EventTarget::new(cluster, &()), &event).await;
-    }
+    context.recorder.record_all(cluster, &events_for(before, after, outcome)).await;
     if before != after {
         write_status(context, api, cluster, before, after).await?;
     }
@@ -427,27 +425,18 @@ async fn replace_status(
     before: &ZabClusterStatus,
     after: &ZabClusterStatus,
 ) -> Result<ZabCluster, RequestError> {
-    let name = cluster.name_any();
-    let params = PatchParams::apply(FIELD_MANAGER).force();
-    let patch = |version: Option<String>| {
-        json!({
-            "apiVersion": ZabCluster::api_version(&()),
-            "kind": ZabCluster::kind(&()),
-            "metadata": { "uid": cluster.uid(), "resourceVersion": version },
-            "status": after,
-        })
+    let write = |version| {
+        within(WRITE_TIMEOUT, apply_status(api, cluster, FIELD_MANAGER, version, json!(after)))
     };
-    let read = Patch::Apply(patch(cluster.resource_version()));
-    match within(WRITE_TIMEOUT, api.patch_status(&name, &params, &read)).await {
+    match write(cluster.resource_version()).await {
         Err(error) if error.status().is_some_and(Status::is_conflict) => {
             // A concurrent spec edit is harmless, because the status has `observedGeneration`. A
             // concurrent status write is a real conflict.
-            let current = with_timeout(api.get(&name)).await?;
+            let current = with_timeout(api.get(&cluster.name_any())).await?;
             if without_foreign_conditions(current.status.clone().unwrap_or_default()) != *before {
                 return Err(error);
             }
-            let again = Patch::Apply(patch(current.resource_version()));
-            within(WRITE_TIMEOUT, api.patch_status(&name, &params, &again)).await
+            write(current.resource_version()).await
         }
         written => written,
     }
@@ -459,7 +448,7 @@ async fn replace_status(
 /// Fails if the resource cannot be fetched or its status cannot be written.
 pub async fn report_unreadable(context: &Context, key: &Key, error: &str) -> Result<(), Error> {
     let kind = ApiResource::erase::<ZabCluster>(&());
-    let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), &key.0, &kind);
+    let api = untyped::<ZabCluster>(&context.client, &key.0);
     let resource = with_timeout(api.get_opt(&key.1)).await.map_err(Error::Read)?;
     let Some(resource) = resource else { return Ok(()) };
     let value = serde_json::to_value(&resource).expect("a resource serializes to JSON");
@@ -511,8 +500,7 @@ async fn report(
     let Some((event, patch)) = change else { return Ok(()) };
     context.metrics.stalled(namespace, name);
     context.recorder.record(about, &event).await;
-    let kind = ApiResource::erase::<ZabCluster>(&());
-    let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), namespace, &kind);
+    let api = untyped::<ZabCluster>(&context.client, namespace);
     let params = PatchParams { field_manager: Some(FIELD_MANAGER.into()), ..Default::default() };
     let patched =
         within(WRITE_TIMEOUT, api.patch_status(name, &params, &Patch::Merge(patch))).await;

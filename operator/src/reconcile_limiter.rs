@@ -18,6 +18,11 @@ const RUNNING_MAX: usize = 32;
 /// reconcile takes a tenth of this.
 const SLOT_HOLD_MAX: Duration = Duration::from_secs(1);
 
+/// Returns the delay before a retry: `first`, doubled for each of the `earlier` failures.
+pub fn backoff(first: Duration, earlier: u32, max: Duration) -> Duration {
+    first.saturating_mul(2_u32.saturating_pow(earlier)).min(max)
+}
+
 /// Admits reconciles in FIFO order, and limits how many run at once.
 #[derive(Debug)]
 pub struct ReconcileLimiter {

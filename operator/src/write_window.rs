@@ -1,8 +1,14 @@
 //! Limits the writes that follow from one observation, for code that runs outside a plan.
 
+use std::fmt::Display;
 use std::time::{Duration, Instant};
 
-use crate::api_server::{RequestError, WRITE_TIMEOUT, within};
+use kube::{Resource, ResourceExt};
+use planner::events::Event;
+use serde_json::Value;
+
+use crate::api_server::{RequestError, WRITE_TIMEOUT, apply_status, untyped, within};
+use crate::events::EventRecorder;
 use crate::lease::Guard;
 
 /// The maximum age of the observation when a write starts. Another operator takes a resource over
@@ -41,5 +47,23 @@ impl WriteWindow<'_> {
             result = within(limit, request) => Some(result),
             () = self.guard.lost() => None,
         }
+    }
+
+    /// Records the events, then applies the status of `resource`. See [`apply_status`] for
+    /// `manager` and `version`, and [`Self::write`] for the result.
+    pub(crate) async fn report<K: Resource<DynamicType = ()>>(
+        &self,
+        recorder: &EventRecorder,
+        resource: &K,
+        (manager, version): (&str, Option<String>),
+        events: &[Event<impl Display>],
+        status: Value,
+    ) -> Option<Result<(), RequestError>> {
+        if !self.is_open() {
+            return None;
+        }
+        recorder.record_all(resource, events).await;
+        let api = untyped::<K>(&recorder.client, &resource.namespace().unwrap_or_default());
+        Some(self.write(apply_status(&api, resource, manager, version, status)).await?.map(drop))
     }
 }

@@ -17,9 +17,8 @@ use planner::objects::backup_pods::archiver_name;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use super::observe::{has_code, untyped};
 use super::writer::{Unwritten, Writer};
-use crate::api_server::with_timeout;
+use crate::api_server::{untyped, with_timeout};
 use crate::scrape;
 
 /// The timeout for the report. The archiver may be busy compressing a backup.
@@ -54,7 +53,7 @@ async fn execute(
     let live = match with_timeout(api.get_opt(&name)).await {
         Ok(live) => live.map(|live| json!(live)),
         // An operator without the RBAC rule cannot have created an archiver.
-        Err(error) if has_code(&error, &[403]) && cluster.spec.backup.is_none() => None,
+        Err(error) if error.has_code(&[403]) && cluster.spec.backup.is_none() => None,
         Err(error) => {
             let message = format!("Failed to read Deployment {name}: {}.", error.message());
             return Err(Unwritten::Failed(Finding::new(BackupReason::StepFailed, message)));

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use k8s_openapi::api::core::v1::{ConfigMap, Event, Secret};
 use k8s_openapi::serde::de::DeserializeOwned;
-use kube::api::{ApiResource, DynamicObject, ListParams};
+use kube::api::ListParams;
 use kube::{Api, Client, Resource, ResourceExt};
 use planner::backups::source::{Observed, Superuser, proven_revision};
 use planner::crd::ZabCluster;
@@ -12,21 +12,8 @@ use planner::names::{self, REVISION_KEY, USERNAME_KEY};
 use planner::objects::backup_pods::BACKUP_LABEL;
 use serde_json::{Value, json};
 
-use crate::api_server::{RequestError, with_timeout};
+use crate::api_server::{RequestError, untyped, with_timeout};
 use crate::inventory_cache::Key;
-
-/// Returns an API for the kind `K` whose objects are untyped, as the planner needs them.
-pub(super) fn untyped<K>(client: &Client, namespace: &str) -> Api<DynamicObject>
-where
-    K: Resource<DynamicType = ()>,
-{
-    Api::namespaced_with(client.clone(), namespace, &ApiResource::erase::<K>(&()))
-}
-
-/// Whether the API server has answered with one of these status codes.
-pub(super) fn has_code(error: &RequestError, codes: &[u16]) -> bool {
-    error.status().is_some_and(|status| codes.contains(&status.code))
-}
 
 /// Lists the objects of the kind `K` that back up the ensemble `key`.
 pub(super) async fn labelled<K: Resource<DynamicType = ()>>(
@@ -53,7 +40,7 @@ where
     K: Resource + Clone + Debug + DeserializeOwned,
 {
     let mut resources = match with_timeout(api.list(&ListParams::default())).await {
-        Err(error) if has_code(&error, &[403, 404]) => Vec::new(),
+        Err(error) if error.has_code(&[403, 404]) => Vec::new(),
         listed => listed?.items,
     };
     resources.retain(|resource| resource.meta().deletion_timestamp.is_none());
@@ -84,7 +71,7 @@ pub(super) async fn source(
         // read.
         match with_timeout(secrets.get_metadata_opt(secret)).await {
             Ok(None) => observed.missing_secrets.push(secret.to_owned()),
-            Err(error) if !has_code(&error, &[403]) => return Err(error),
+            Err(error) if !error.has_code(&[403]) => return Err(error),
             Ok(Some(_)) | Err(_) => {}
         }
     }

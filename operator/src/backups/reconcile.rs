@@ -1,14 +1,12 @@
 //! One reconcile of the backups of one ensemble: its archiver, its `ZabBackup` resources, and its
 //! schedules.
 
-use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
-use kube::{Api, Client, ResourceExt};
+use kube::{Api, ResourceExt};
 use planner::backups::archive_status::BackupPart;
 use planner::backups::archiver::{lost_pods, poll_delay};
 use planner::backups::backup::{self, Workloads};
@@ -22,10 +20,9 @@ use super::resources::{execute_backup, execute_schedule};
 use super::writer::{Unwritten, Writer};
 use super::{archiver, observe};
 use crate::api_server::{RequestError, with_timeout};
-use crate::events::EventRecorder;
 use crate::inventory_cache::Key;
-use crate::lease::Guard;
-use crate::write_window::WriteWindow;
+use crate::reconcile_limiter::backoff;
+use crate::secondary::{self, manages};
 
 /// The delay after a reconcile that did not finish. It doubles up to [`RETRY_MAX`].
 const RETRY: Duration = Duration::from_secs(1);
@@ -36,46 +33,16 @@ const JOB_POLL: Duration = Duration::from_secs(5);
 const SCHEDULE_WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// The dependencies and the in-memory state that all reconciles of backups share.
-pub struct Context {
-    operator: String,
-    guard: Guard,
-    recorder: EventRecorder,
-    /// The ensembles that may have objects for backups. The others cost no request.
-    memories: Mutex<HashMap<Key, Memory>>,
-}
+pub type Context = secondary::Context<Memory>;
 
-/// What the process remembers about an ensemble.
+/// What the process remembers about an ensemble that may have objects for backups. The others have
+/// no memory, and cost no request.
 #[derive(Default)]
-struct Memory {
+pub struct Memory {
     /// When the status of the `ZabCluster` was last written.
     written_at: Option<Instant>,
     /// The number of consecutive reconciles that did not finish.
     retries: u32,
-}
-
-impl Context {
-    /// Creates the context of the operator with the name `operator` in `status.operator`.
-    pub fn new(operator: String, guard: Guard, recorder: EventRecorder) -> Self {
-        Self { operator, guard, recorder, memories: Mutex::default() }
-    }
-
-    /// Notes that the ensemble `key` has a backup, a schedule or an archiver.
-    pub fn note_use(&self, key: &Key) {
-        self.update(key, |_| ());
-    }
-
-    fn memories(&self) -> MutexGuard<'_, HashMap<Key, Memory>> {
-        self.memories.lock().expect("the mutex is not poisoned")
-    }
-
-    fn update<T>(&self, key: &Key, change: impl FnOnce(&mut Memory) -> T) -> T {
-        change(self.memories().entry(key.clone()).or_default())
-    }
-
-    fn manages(&self, cluster: &ZabCluster) -> bool {
-        let operator = cluster.status.as_ref().and_then(|status| status.operator.as_ref());
-        operator == Some(&self.operator) && cluster.metadata.deletion_timestamp.is_none()
-    }
 }
 
 /// Reconciles the backups of `watched`, the watch's copy of a `ZabCluster`. Returns the delay until
@@ -85,7 +52,7 @@ pub async fn reconcile(context: &Context, watched: &ZabCluster) -> Option<Durati
     let is_used = watched.spec.backup.is_some()
         || BackupPart::recorded(watched) != BackupPart::default()
         || context.memories().contains_key(&key);
-    if !is_used || !context.manages(watched) {
+    if !is_used || !manages(&context.operator, watched) {
         return None;
     }
     reconcile_key(context, &key).await
@@ -93,8 +60,8 @@ pub async fn reconcile(context: &Context, watched: &ZabCluster) -> Option<Durati
 
 /// Reconciles the backups of the ensemble `key`, which may not exist.
 pub async fn reconcile_key(context: &Context, key: &Key) -> Option<Duration> {
-    let window = WriteWindow { guard: &context.guard, observed_at: Instant::now() };
-    let writer = Writer { window, recorder: &context.recorder, namespace: &key.0 };
+    let writer =
+        Writer { window: context.window(), recorder: &context.recorder, namespace: &key.0 };
     let mut pass = Pass { context, key, writer, delay: None, is_finished: true, is_gone: false };
     // The future is large, and would be part of the future of every caller.
     if let Err(error) = Box::pin(pass.run()).await {
@@ -109,8 +76,7 @@ pub async fn reconcile_key(context: &Context, key: &Key) -> Option<Duration> {
         memory.retries = if pass.is_finished { 0 } else { memory.retries.saturating_add(1) };
         memory.retries
     });
-    let retry = retries.checked_sub(1).map(|earlier| RETRY * (1 << earlier.min(8)));
-    pass.wake_after(retry.map(|retry| retry.min(RETRY_MAX)));
+    pass.wake_after(retries.checked_sub(1).map(|earlier| backoff(RETRY, earlier, RETRY_MAX)));
     pass.delay
 }
 
@@ -128,10 +94,6 @@ struct Pass<'a> {
 }
 
 impl<'a> Pass<'a> {
-    fn client(&self) -> &'a Client {
-        &self.context.recorder.client
-    }
-
     fn wake_after(&mut self, delay: Option<Duration>) {
         self.delay = self.delay.into_iter().chain(delay).min();
     }
@@ -143,10 +105,10 @@ impl<'a> Pass<'a> {
     }
 
     async fn run(&mut self) -> Result<(), RequestError> {
-        let (client, (namespace, name)) = (self.client(), self.key);
+        let (client, (namespace, name)) = (self.context.client(), self.key);
         let api: Api<ZabCluster> = Api::namespaced(client.clone(), namespace);
         let cluster = with_timeout(api.get_opt(name)).await?;
-        if cluster.as_ref().is_some_and(|cluster| !self.context.manages(cluster)) {
+        if cluster.as_ref().is_some_and(|cluster| !manages(&self.context.operator, cluster)) {
             return Ok(());
         }
         let source = match &cluster {
@@ -198,7 +160,7 @@ impl<'a> Pass<'a> {
     }
 
     async fn source<'c>(&mut self, cluster: &'c ZabCluster) -> Result<BackupSource<'c>, Finding> {
-        let observed = observe::source(self.client(), cluster).await.map_err(|error| {
+        let observed = observe::source(self.context.client(), cluster).await.map_err(|error| {
             self.is_finished = false;
             let message = format!("Failed to read what backups need: {}.", error.message());
             Finding::new(BackupReason::StepFailed, message)

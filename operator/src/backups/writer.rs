@@ -6,12 +6,11 @@ use kube::{Api, Resource, ResourceExt};
 use planner::backups::archive_status::FIELD_MANAGER;
 use planner::backups::reasons::{BackupReason, Finding};
 use planner::events::Event;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tracing::{info, warn};
 
-use super::observe::{has_code, untyped};
-use crate::api_server::RequestError;
-use crate::events::{EventRecorder, EventTarget};
+use crate::api_server::{RequestError, untyped};
+use crate::events::EventRecorder;
 use crate::write_window::WriteWindow;
 
 /// Why a write did not happen.
@@ -88,27 +87,10 @@ impl Writer<'_> {
         events: impl IntoIterator<Item = Event<String>>,
         status: Value,
     ) -> Result<(), Unwritten> {
-        if !self.window.is_open() {
-            return Err(Unwritten::Outdated);
-        }
-        for event in events {
-            self.recorder.record(&EventTarget::new(resource, &()), &event).await;
-        }
-        let mut metadata = json!({ "uid": resource.uid() });
-        // The API server rejects a null version.
-        if let Some(version) = version {
-            metadata["resourceVersion"] = version.into();
-        }
-        let patch = Patch::Apply(json!({
-            "apiVersion": K::api_version(&()),
-            "kind": K::kind(&()),
-            "metadata": metadata,
-            "status": status,
-        }));
-        let (name, params) = (resource.name_any(), PatchParams::apply(FIELD_MANAGER).force());
-        match self.window.write(self.api::<K>().patch_status(&name, &params, &patch)).await {
-            Some(Ok(_)) => Ok(()),
-            result => outcome("write the status of", &K::kind(&()), &name, result),
+        let (author, events) = ((FIELD_MANAGER, version), Vec::from_iter(events));
+        match self.window.report(self.recorder, resource, author, &events, status).await {
+            Some(Ok(())) => Ok(()),
+            result => outcome("write the status of", &K::kind(&()), &resource.name_any(), result),
         }
     }
 }
@@ -124,7 +106,7 @@ fn outcome<T>(
             info!(step = verb, kind, name, "executed a step for backups");
             Ok(())
         }
-        Some(Err(error)) if !has_code(&error, &[404, 409]) => {
+        Some(Err(error)) if !error.has_code(&[404, 409]) => {
             warn!(%error, kind, name, "failed to {verb} an object for backups");
             let message = format!("Failed to {verb} {kind} {name}: {}.", error.message());
             Err(Unwritten::Failed(Finding::new(BackupReason::StepFailed, message)))

@@ -132,7 +132,7 @@ impl<'a> KeptPasswords<'a> {
         };
         match written {
             Some(Ok(())) => Ok(()),
-            Some(Err(error)) if error.status().is_some_and(|it| matches!(it.code, 403 | 422)) => {
+            Some(Err(error)) if error.has_code(&[403, 422]) => {
                 let name = secret_name(self.cluster);
                 Err(Failure::Refused(format!(
                     "Failed to write Secret {name}: {}.",

@@ -41,8 +41,8 @@ pub(super) async fn resources(
     let mut users = match with_timeout(api.list(&ListParams::default())).await {
         Ok(users) => users.items,
         // Without the CRD there are no users.
-        Err(error) if error.status().is_some_and(|status| status.code == 404) => Vec::new(),
-        Err(error) if error.status().is_some_and(|status| status.code == 403) => return Ok(None),
+        Err(error) if error.has_code(&[404]) => Vec::new(),
+        Err(error) if error.has_code(&[403]) => return Ok(None),
         Err(error) => return Err(error),
     };
     users.retain(|user| user.spec.cluster == *name && user.metadata.deletion_timestamp.is_none());
@@ -96,7 +96,7 @@ pub(super) async fn get(
     name: &str,
 ) -> Result<Result<Option<Secret>, Problem>, RequestError> {
     match with_timeout(api.get_opt(name)).await {
-        Err(error) if error.status().is_some_and(|status| status.code == 403) => {
+        Err(error) if error.has_code(&[403]) => {
             let message = format!("Failed to read Secret {name}: {}.", error.message());
             Ok(Err(Problem::new(UserReason::StepFailed, message)))
         }

@@ -1,13 +1,11 @@
 //! One reconcile of the users of one ensemble: revoke, provide the chroots, write the credentials,
 //! report.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use jiff::Timestamp;
-use kube::api::{Patch, PatchParams};
-use kube::{Api, Client, Resource, ResourceExt};
+use kube::{Api, ResourceExt};
 use planner::crd::spec::{Auth, ClientTlsMode};
 use planner::crd::{ZabCluster, ZabUser};
 use planner::events::EventType;
@@ -27,9 +25,10 @@ use super::observe::{self, User};
 use super::servers::{self, Servers};
 use super::znodes::{Znodes, describe};
 use crate::api_server::{RequestError, with_timeout};
-use crate::events::{EventRecorder, EventTarget};
+use crate::events::EventTarget;
 use crate::inventory_cache::Key;
-use crate::lease::Guard;
+use crate::reconcile_limiter::backoff;
+use crate::secondary::{self, manages};
 use crate::session;
 use crate::write_window::WriteWindow;
 
@@ -43,16 +42,11 @@ const RETRY_WITHOUT_USERS_MAX: Duration = Duration::from_secs(300);
 const RETRY_BLOCKED_S: i64 = 300;
 
 /// The dependencies and the in-memory state that all reconciles of users share.
-pub struct Context {
-    operator: String,
-    guard: Guard,
-    recorder: EventRecorder,
-    memories: Mutex<HashMap<Key, Memory>>,
-}
+pub type Context = secondary::Context<Memory>;
 
 /// What the process remembers about an ensemble.
 #[derive(Clone, Default)]
-struct Memory {
+pub struct Memory {
     /// The number of changes to users that the watch has reported.
     changes: u64,
     /// The inputs of the last reconcile that left nothing to do.
@@ -70,31 +64,16 @@ struct Settled {
 }
 
 impl Context {
-    /// Creates the context of the operator with the name `operator` in `status.operator`.
-    pub fn new(operator: String, guard: Guard, recorder: EventRecorder) -> Self {
-        Self { operator, guard, recorder, memories: Mutex::default() }
-    }
-
-    /// Returns the Kubernetes client.
-    pub fn client(&self) -> &Client {
-        &self.recorder.client
-    }
-
     /// Notes that a user of the ensemble `key` was created, changed or deleted.
     pub fn note_change(&self, key: &Key) {
         self.update(key, |memory| memory.changes += 1);
-    }
-
-    fn update<T>(&self, key: &Key, change: impl FnOnce(&mut Memory) -> T) -> T {
-        let mut memories = self.memories.lock().expect("the mutex is not poisoned");
-        change(memories.entry(key.clone()).or_default())
     }
 
     fn retry(&self, key: &Key, delay_max: Duration) -> Duration {
         self.update(key, |memory| {
             memory.settled = None;
             memory.retries = memory.retries.saturating_add(1);
-            RETRY.saturating_mul(2_u32.saturating_pow(memory.retries - 1)).min(delay_max)
+            backoff(RETRY, memory.retries - 1, delay_max)
         })
     }
 }
@@ -115,7 +94,7 @@ pub async fn reconcile(context: &Context, watched: &ZabCluster) -> Option<Durati
     let key = (watched.namespace().unwrap_or_default(), watched.name_any());
     let memory = context.update(&key, |memory| memory.clone());
     let has_no_users = |it: &Settled| it.inputs == inputs(watched, memory.changes, &[]);
-    if memory.settled.as_ref().is_some_and(has_no_users) || !is_managed(context, watched) {
+    if memory.settled.as_ref().is_some_and(has_no_users) || !manages(&context.operator, watched) {
         return None;
     }
     let result = tokio::select! {
@@ -128,21 +107,16 @@ pub async fn reconcile(context: &Context, watched: &ZabCluster) -> Option<Durati
     })
 }
 
-fn is_managed(context: &Context, cluster: &ZabCluster) -> bool {
-    let operator = cluster.status.as_ref().and_then(|status| status.operator.as_ref());
-    operator == Some(&context.operator) && cluster.metadata.deletion_timestamp.is_none()
-}
-
 async fn reconcile_key(
     context: &Context,
     key: &Key,
     memory: &Memory,
 ) -> Result<Option<Duration>, RequestError> {
-    let window = WriteWindow { guard: &context.guard, observed_at: Instant::now() };
+    let window = context.window();
     let client = context.client();
     let api: Api<ZabCluster> = Api::namespaced(client.clone(), &key.0);
     let cluster = with_timeout(api.get_opt(&key.1)).await?;
-    let Some(cluster) = cluster.filter(|it| is_managed(context, it)) else {
+    let Some(cluster) = cluster.filter(|it| manages(&context.operator, it)) else {
         return Ok(None);
     };
     let resources = observe::resources(client, key).await?;
@@ -181,8 +155,8 @@ async fn reconcile_key(
 
 /// If the `ZabCluster` `key` does not exist, reports that in the status of each of its users.
 pub async fn report_missing_ensemble(context: &Context, key: &Key) {
-    context.memories.lock().expect("the mutex is not poisoned").remove(key);
-    let window = WriteWindow { guard: &context.guard, observed_at: Instant::now() };
+    context.memories().remove(key);
+    let window = context.window();
     let api: Api<ZabCluster> = Api::namespaced(context.client().clone(), &key.0);
     if !matches!(with_timeout(api.get_opt(&key.1)).await, Ok(None)) {
         return;
@@ -444,24 +418,14 @@ async fn report(
 ) -> bool {
     let before = status::recorded(user);
     let after = status::status(user, credentials, problem, Timestamp::now());
-    if before == after || !window.is_open() {
-        return before == after;
+    if before == after {
+        return true;
     }
-    for event in status::events(&before, &after) {
-        context.recorder.record(&EventTarget::new(user, &()), &event).await;
-    }
-    let (name, namespace) = (user.name_any(), user.namespace().unwrap_or_default());
-    let api: Api<ZabUser> = Api::namespaced(context.client().clone(), &namespace);
-    let patch = Patch::Apply(json!({
-        "apiVersion": ZabUser::api_version(&()),
-        "kind": ZabUser::kind(&()),
-        "metadata": { "uid": user.uid(), "resourceVersion": user.resource_version() },
-        "status": after,
-    }));
-    let params = PatchParams::apply(FIELD_MANAGER).force();
-    let written = window.write(api.patch_status(&name, &params, &patch)).await;
+    let (author, events) =
+        ((FIELD_MANAGER, user.resource_version()), status::events(&before, &after));
+    let written = window.report(&context.recorder, user, author, &events, json!(after)).await;
     if let Some(Err(error)) = &written {
-        warn!(%error, name, "failed to write the status of a ZabUser");
+        warn!(%error, name = user.name_any(), "failed to write the status of a ZabUser");
     }
-    matches!(written, Some(Ok(_)))
+    matches!(written, Some(Ok(())))
 }

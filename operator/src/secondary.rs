@@ -1,0 +1,69 @@
+//! What the controllers of users and of backups share. They act only on ensembles that the
+//! controller of ensembles has claimed.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use kube::Client;
+use kube::runtime::controller::Action;
+use planner::crd::ZabCluster;
+
+use crate::events::EventRecorder;
+use crate::inventory_cache::Key;
+use crate::lease::Guard;
+use crate::reconcile_limiter::ReconcileLimiter;
+use crate::watches::Guarded;
+use crate::write_window::WriteWindow;
+
+/// The dependencies of a controller, and its memory `M` of each ensemble.
+pub struct Context<M> {
+    pub(crate) operator: String,
+    pub(crate) guard: Guard,
+    pub(crate) recorder: EventRecorder,
+    limiter: ReconcileLimiter,
+    memories: Mutex<HashMap<Key, M>>,
+}
+
+impl<M: Default> Context<M> {
+    /// Creates the context of the operator with the name `operator` in `status.operator`.
+    pub fn new(operator: String, guard: Guard, recorder: EventRecorder) -> Self {
+        let limiter = ReconcileLimiter::default();
+        Self { operator, guard, recorder, limiter, memories: Mutex::default() }
+    }
+
+    pub(crate) fn client(&self) -> &Client {
+        &self.recorder.client
+    }
+
+    /// Returns the window for an observation that begins now.
+    pub(crate) fn window(&self) -> WriteWindow<'_> {
+        WriteWindow { guard: &self.guard, observed_at: Instant::now() }
+    }
+
+    pub(crate) fn memories(&self) -> MutexGuard<'_, HashMap<Key, M>> {
+        self.memories.lock().expect("the mutex is not poisoned")
+    }
+
+    pub(crate) fn update<T>(&self, key: &Key, change: impl FnOnce(&mut M) -> T) -> T {
+        change(self.memories().entry(key.clone()).or_default())
+    }
+
+    /// Runs `reconcile` within the limit on concurrent reconciles, and requeues after its delay.
+    pub(crate) async fn run<'a, F: Future<Output = Option<Duration>>>(
+        &'a self,
+        cluster: &'a Guarded,
+        reconcile: impl FnOnce(&'a Self, &'a ZabCluster) -> F,
+    ) -> Action {
+        // The controller of ensembles reports a resource that cannot be parsed.
+        let Ok(cluster) = &cluster.0 else { return Action::await_change() };
+        let delay = self.limiter.run(|| reconcile(self, cluster)).await;
+        delay.map_or_else(Action::await_change, Action::requeue)
+    }
+}
+
+/// Whether `operator` has claimed `cluster`, and the resource is not being deleted.
+pub(crate) fn manages(operator: &str, cluster: &ZabCluster) -> bool {
+    let claimed_by = cluster.status.as_ref().and_then(|status| status.operator.as_deref());
+    claimed_by == Some(operator) && cluster.metadata.deletion_timestamp.is_none()
+}
