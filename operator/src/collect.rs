@@ -14,7 +14,7 @@ use std::sync::Arc;
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::{self as core, ConfigMap, PersistentVolumeClaim};
 use kube::api::{ApiResource, DynamicObject, ListParams};
-use kube::{Api, Client, Resource, ResourceExt};
+use kube::{Api, Client, ResourceExt};
 use planner::crd::status::StorageStatus;
 use planner::crd::{ZabClusterStatus, ZabObserverPool};
 use planner::model::desired::Desired;
@@ -289,19 +289,16 @@ pub fn api(client: &Client, namespace: &str, kind: Kind) -> Api<DynamicObject> {
     use k8s_openapi::api::{
         apps::v1::StatefulSet, batch::v1::Job, policy::v1::PodDisruptionBudget,
     };
-    fn resource<K: Resource<DynamicType = ()>>() -> ApiResource {
-        ApiResource::erase::<K>(&())
-    }
     let resource = match kind {
-        Kind::Service => resource::<core::Service>(),
-        Kind::ConfigMap => resource::<ConfigMap>(),
-        Kind::PodDisruptionBudget => resource::<PodDisruptionBudget>(),
-        Kind::StatefulSet => resource::<StatefulSet>(),
-        Kind::PersistentVolumeClaim => resource::<PersistentVolumeClaim>(),
+        Kind::Service => ApiResource::erase::<core::Service>(&()),
+        Kind::ConfigMap => ApiResource::erase::<ConfigMap>(&()),
+        Kind::PodDisruptionBudget => ApiResource::erase::<PodDisruptionBudget>(&()),
+        Kind::StatefulSet => ApiResource::erase::<StatefulSet>(&()),
+        Kind::PersistentVolumeClaim => ApiResource::erase::<PersistentVolumeClaim>(&()),
         Kind::Certificate => certificates::request_resource(),
-        Kind::Job => resource::<Job>(),
-        Kind::Pod => resource::<core::Pod>(),
-        Kind::Secret => resource::<core::Secret>(),
+        Kind::Job => ApiResource::erase::<Job>(&()),
+        Kind::Pod => ApiResource::erase::<core::Pod>(&()),
+        Kind::Secret => ApiResource::erase::<core::Secret>(&()),
     };
     Api::namespaced_with(client.clone(), namespace, &resource)
 }

@@ -114,12 +114,8 @@ pub struct Context {
 
 impl Context {
     fn memory(&self, key: &Key) -> Memory {
-        self.memories
-            .lock()
-            .expect("the mutex is not poisoned")
-            .get(key)
-            .cloned()
-            .unwrap_or_default()
+        let memories = self.memories.lock().expect("the mutex is not poisoned");
+        memories.get(key).cloned().unwrap_or_default()
     }
 }
 

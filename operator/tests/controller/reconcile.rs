@@ -1,7 +1,7 @@
 //! Runs complete reconciles, from the first read to the last write, against a minimal in-memory API
 //! server.
 
-mod fake_api_server;
+pub(crate) mod fake_api_server;
 
 mod ensemble_fixture;
 mod users_fixture;

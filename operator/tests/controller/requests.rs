@@ -22,8 +22,10 @@ use tokio::net::TcpListener;
 use zab_operator::api_server;
 use zab_operator::collect::collect;
 use zab_operator::execute::{Writer, execute};
-use zab_operator::lease::{Election, Guard};
+use zab_operator::lease::Guard;
 use zab_operator::metrics::Metrics;
+
+use crate::reconcile::fake_api_server::guard;
 
 /// A fake API server that logs all requests, and applies `behavior` to those whose path contains
 /// `pattern`. Its Lease can always be acquired.
@@ -123,15 +125,6 @@ fn status(code: StatusCode, message: &str) -> Response {
     *response.status_mut() = code;
     response.headers_mut().insert("retry-after", "0".parse().unwrap());
     response
-}
-
-/// Acquires the Lease and keeps renewing it.
-async fn guard(client: &Client) -> Guard {
-    let election = Election::new(client.clone(), "ns", "lease", "me".to_owned());
-    let (guard, lease) = election.acquire().await;
-    let renewed = guard.clone();
-    tokio::spawn(async move { election.keep_renewing(&renewed, lease).await });
-    guard
 }
 
 /// Executes steps that were planned from observations of this `age`.

@@ -13,12 +13,12 @@ use serde_json::{Value, json};
 use zab_operator::error::Error;
 use zab_operator::events::EventRecorder;
 use zab_operator::inventory_cache::InventoryCache;
-use zab_operator::lease::{Election, Guard};
+use zab_operator::lease::Guard;
 use zab_operator::metrics::Metrics;
 use zab_operator::reconcile::{ActiveReconciles, Context};
 use zab_operator::reconcile_limiter::ReconcileLimiter;
 
-use super::fake_api_server::{FakeApiServer, NAMESPACE};
+use super::fake_api_server::{FakeApiServer, guard};
 
 pub(crate) const RESOURCE: &str = "/apis/zab.dev/v1/namespaces/ns/zabclusters/x";
 
@@ -52,10 +52,7 @@ pub(crate) async fn setup(spec: Value) -> (FakeApiServer, Client, Guard) {
     let resource =
         json!({ "apiVersion": "zab.dev/v1", "kind": "ZabCluster", "metadata": {}, "spec": spec });
     api_server.create(RESOURCE, resource);
-    let election = Election::new(client.clone(), NAMESPACE, "lease", "me".to_owned());
-    let (guard, lease) = election.acquire().await;
-    let renewed = guard.clone();
-    tokio::spawn(async move { election.keep_renewing(&renewed, lease).await });
+    let guard = guard(&client).await;
     (api_server, client, guard)
 }
 

@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use zab_operator::api_server;
+use zab_operator::lease::{Election, Guard};
 
 /// The namespace of all objects.
 pub(crate) const NAMESPACE: &str = "ns";
@@ -325,6 +326,15 @@ async fn respond(State(fake): State<FakeApiServer>, request: Request) -> Respons
     let mut response = Response::new(Body::from(answer.to_string()));
     *response.status_mut() = StatusCode::from_u16(code).unwrap();
     response
+}
+
+/// Acquires the Lease and keeps renewing it.
+pub(crate) async fn guard(client: &Client) -> Guard {
+    let election = Election::new(client.clone(), NAMESPACE, "lease", "me".to_owned());
+    let (guard, lease) = election.acquire().await;
+    let renewed = guard.clone();
+    tokio::spawn(async move { election.keep_renewing(&renewed, lease).await });
+    guard
 }
 
 /// Returns the HTTP address of a server. It contains the port of its fake API server, which no

@@ -13,11 +13,11 @@ use planner::model::desired::{Desired, Settings};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use zab_operator::events::EventRecorder;
-use zab_operator::lease::{Election, Guard};
+use zab_operator::lease::Guard;
 use zab_operator::users::reconcile::{Context, reconcile};
 use zab_operator::{password, scrape};
 
-use super::fake_api_server::{FakeApiServer, NAMESPACE};
+use super::fake_api_server::{FakeApiServer, NAMESPACE, guard};
 use crate::server_thread::ServerThread;
 
 pub(crate) const CLUSTER: &str = "/apis/zab.dev/v1/namespaces/ns/zabclusters/x";
@@ -39,10 +39,7 @@ impl Fixture {
     /// Starts a server with the settings that the operator derives from `spec`.
     pub(crate) async fn start(spec: Value) -> Self {
         let (api_server, client) = FakeApiServer::start().await;
-        let election = Election::new(client.clone(), NAMESPACE, "lease", "me".to_owned());
-        let (guard, lease) = election.acquire().await;
-        let renewed = guard.clone();
-        tokio::spawn(async move { election.keep_renewing(&renewed, lease).await });
+        let guard = guard(&client).await;
         let ip = api_server.spare_address().ip();
         let leader = json!({ "leader": "x-0", "leaderId": 1, "epoch": 1 });
         let status = json!({ "operator": "ns/lease", "bootstrapped": true, "membership": leader });
