@@ -16,7 +16,7 @@ use crate::layout::{self, Object};
 use crate::manifest::Backup;
 use crate::object_storage::{Store, Upload};
 use crate::retention::LEFTOVER_AGE_MS;
-use crate::source::{self, PATIENCE, Position, Snapshot, Source};
+use crate::source::{self, PATIENCE, Position, Snapshot, SourceServers};
 use crate::time;
 
 /// How often a backup asks whether a new ensemble has its id.
@@ -39,7 +39,7 @@ pub struct Naming {
 /// `on_progress` gets the uncompressed bytes so far, and an estimate of their total.
 pub async fn create(
     store: &Store,
-    source: &Source,
+    source: &SourceServers,
     naming: &Naming,
     cancelled: impl Future<Output = ()>,
     mut on_progress: impl FnMut(u64, u64),
@@ -104,7 +104,7 @@ impl Ends {
 pub(crate) struct Pending {
     pub(crate) snapshot: Snapshot,
     pub(crate) timeline: String,
-    source: Source,
+    source: SourceServers,
     follows: BTreeMap<String, Zxid>,
     ensemble: String,
     id: String,
@@ -114,7 +114,7 @@ pub(crate) struct Pending {
 impl Pending {
     /// Requests a snapshot for the archive of `ends`. Without a timeline, it starts a new one.
     pub(crate) async fn start(
-        source: &Source,
+        source: &SourceServers,
         expected: Option<EnsembleId>,
         ends: Ends,
         timeline: Option<String>,
@@ -187,7 +187,7 @@ impl Pending {
 /// Returns the next chunk. Fails after `pause` if a server of `source` answers.
 async fn next_chunk(
     snapshot: &mut Snapshot,
-    (source, pause): (&Source, Duration),
+    (source, pause): (&SourceServers, Duration),
 ) -> std::result::Result<Option<Bytes>, source::Error> {
     let has_alternative = async {
         tokio::time::sleep(pause).await;
@@ -208,7 +208,7 @@ async fn next_chunk(
 /// Returns the stored object, and its size before compression.
 async fn copy(
     snapshot: &mut Snapshot,
-    pause: (&Source, Duration),
+    pause: (&SourceServers, Duration),
     upload: &mut Upload,
     mut on_progress: impl FnMut(u64, u64),
 ) -> Result<(Object, u64)> {

@@ -8,7 +8,7 @@ use crate::catalog::{self, Catalog, Range};
 use crate::error::{Error, Result};
 use crate::layout::{self, NO_ID_PREFIX};
 use crate::object_storage::Store;
-use crate::source::{self, PATIENCE, Position, ServerInfo, Source};
+use crate::source::{self, PATIENCE, Position, ServerInfo, SourceServers};
 
 /// A load balancer chooses a server for each request, and another one may still have the log.
 /// If one of three servers has it, these attempts miss it in 0.15 % of the cases.
@@ -48,7 +48,7 @@ pub(crate) struct Destination {
 /// archive only if its history provably continues it, and a new one otherwise.
 pub(crate) async fn destination(
     store: &Store,
-    source: &Source,
+    source: &SourceServers,
     server: &ServerInfo,
     chosen: Option<&str>,
 ) -> Result<Destination> {
@@ -78,7 +78,7 @@ pub(crate) async fn destination(
 }
 
 /// Prefers the archiver's newest range to a later backup, because continuing it leaves no gap.
-async fn head(source: &Source, catalog: &Catalog) -> Result<Option<Head>> {
+async fn head(source: &SourceServers, catalog: &Catalog) -> Result<Option<Head>> {
     let (ranges, order) = (catalog.ranges(), catalog.order());
     let archived = ranges.iter().rfind(|it| it.is_continuous && !order.is_discarded(it.timeline));
     let is_other = |range: &&Range<'_>| archived.is_none_or(|it| it.timeline != range.timeline);
@@ -125,7 +125,7 @@ pub(crate) fn backup_ahead(
 
 /// Checks that the servers have the transactions after `position`.
 pub(crate) async fn check(
-    source: &Source,
+    source: &SourceServers,
     position: &Position,
 ) -> std::result::Result<(), source::Error> {
     let first = source.transactions(position).await.map(drop);

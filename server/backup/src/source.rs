@@ -12,7 +12,7 @@ mod transactions;
 mod servers;
 
 pub(crate) use servers::PATIENCE;
-pub use servers::Source;
+pub use servers::SourceServers;
 pub use snapshot::Snapshot;
 pub use transactions::{Event, Transaction, Transactions};
 pub(crate) use types::transaction_time_ms;

@@ -62,4 +62,4 @@ pub use reads::{PipelinedReads, ReadResponses};
 pub use replica::{Recovered, Replica, SessionDeadlines};
 pub use request::{AuthIds, Client, Connect, ConnectionId, Order, Request, SessionId, ShardId};
 pub use shard::Shard;
-pub use standby::Source;
+pub use standby::SourceView;

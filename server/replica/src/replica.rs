@@ -65,7 +65,7 @@ use crate::peer_passwords::Passwords;
 use crate::request::{Client, Connect, Origin, Request, SessionId, ShardId};
 use crate::session_tracker::{SessionIds, SessionTracker};
 use crate::snapshot_schedule::SnapshotSchedule;
-use crate::standby::Source;
+use crate::standby::SourceView;
 
 /// The current role and its state.
 #[derive(Debug)]
@@ -190,7 +190,7 @@ pub struct Replica {
     session_ids: SessionIds,
     passwords: Passwords,
     /// The source, if this server is a standby.
-    source: Option<Box<Source>>,
+    source: Option<Box<SourceView>>,
     /// The handshakes with a wrong password that wait for a `sync` before they are checked again.
     unconfirmed_refusals: BTreeMap<Client, Connect>,
     /// The handshakes whose `sync` is complete. Empty between calls.
@@ -208,7 +208,7 @@ impl Replica {
     pub fn new(config: Config, recovered: Recovered, now: Now, outputs: &mut Vec<Output>) -> Self {
         let Recovered { history, tree, replayed_txns, replayed_bytes, started_ms } = recovered;
         let source = config.features.standby.then(|| {
-            let mut source = Source::new(config.zab.id, &config.zab.configurations.current);
+            let mut source = SourceView::new(config.zab.id, &config.zab.configurations.current);
             if let Some((zxid, payload)) = history.recent.last() {
                 source.check.on_appended(*zxid, payload);
             }
@@ -378,7 +378,7 @@ impl Replica {
 
     /// Returns what a standby knows about its source, or `None` on any other server.
     #[must_use]
-    pub fn source(&self) -> Option<&Source> {
+    pub fn source(&self) -> Option<&SourceView> {
         self.source.as_deref()
     }
 

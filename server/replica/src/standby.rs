@@ -10,7 +10,7 @@ use crate::source_check::SourceCheck;
 
 /// A standby's view of its source.
 #[derive(Debug)]
-pub struct Source {
+pub struct SourceView {
     id: ServerId,
     /// The member list that this server was given.
     given: Option<Members>,
@@ -26,7 +26,7 @@ pub struct Source {
     pub(crate) refusal: Option<&'static str>,
 }
 
-impl Source {
+impl SourceView {
     pub(crate) fn new(id: ServerId, given: &Configuration) -> Self {
         Self {
             id,
@@ -144,9 +144,9 @@ mod tests {
 
     use super::*;
 
-    fn source() -> Source {
+    fn source() -> SourceView {
         let given = Members::read(b"server.1=a:1:2\nserver.9=me:1:2:observer").unwrap();
-        Source::new(ServerId(9), &given.configuration())
+        SourceView::new(ServerId(9), &given.configuration())
     }
 
     #[test]

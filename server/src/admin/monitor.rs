@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use membership::Members;
 use replica::shard::{Counters, Tally};
-use replica::{PasswordMode, Replica, Source};
+use replica::{PasswordMode, Replica, SourceView};
 use store::provenance::Provenance;
 use store::volume::Incarnation;
 use zab::{Epochs, FailoverCounts, MemberStatus, Phase, ServerId, Zxid};
@@ -217,9 +217,9 @@ impl Monitor {
             standby.accepted_epoch = status.epochs.accepted.0;
             standby.lag_ms = replica.source_lag_ms(now);
             standby.source_ensemble_id = status.ensemble.take().map(|id| id.to_string());
-            let voters = replica.source().map(Source::voters).unwrap_or_default();
+            let voters = replica.source().map(SourceView::voters).unwrap_or_default();
             standby.source_voters = voters.iter().map(|id| id.0).collect();
-            let unlisted = replica.source().map(Source::unlisted_voters).unwrap_or_default();
+            let unlisted = replica.source().map(SourceView::unlisted_voters).unwrap_or_default();
             standby.unlisted_voters = unlisted.iter().map(|id| id.0).collect();
         });
         match (standby.phase, &mut status.serving) {

@@ -14,7 +14,7 @@ use crate::disk::{Dir, Disk};
 use crate::error::{Error, Result};
 use crate::files::Files;
 use crate::reader::{Reader, Tail, logs};
-use crate::snapshot_file::{PacedFile, SnapshotName, Source};
+use crate::snapshot_file::{PacedFile, SnapshotName, SnapshotOrigin};
 use crate::snapshot_reader::{ReadError, SnapshotReader};
 use crate::store::{EmptyDir, Options, Store};
 use crate::{ensemble_file, epoch_file, log_marker, segment, snapshot_file, txn_log};
@@ -80,7 +80,7 @@ pub fn downgrade(disk: Arc<dyn Disk>) -> Result<Zxid> {
 
 /// Replaces a compressed snapshot with an uncompressed one.
 fn decompress(files: &Files, snapshot: &SnapshotName) -> Result<()> {
-    let temporary = Source::Own.temporary_name(snapshot.zxid);
+    let temporary = SnapshotOrigin::Own.temporary_name(snapshot.zxid);
     let mut plain = PacedFile::new(files.create(Dir::Data, &temporary)?);
     match SnapshotReader::open(files, snapshot)?.verify(|bytes| plain.append(bytes)) {
         Ok(()) => {

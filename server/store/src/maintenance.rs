@@ -18,7 +18,7 @@ use crate::error::Result;
 use crate::files::Files;
 use crate::reader::logs;
 use crate::retention::SNAPSHOTS_MIN;
-use crate::snapshot_file::{PendingSnapshot, Source};
+use crate::snapshot_file::{PendingSnapshot, SnapshotOrigin};
 use crate::snapshot_reader::SnapshotReader;
 use crate::standby_file::{self, StandbyState};
 use crate::txn_log::UnusedSpace;
@@ -131,8 +131,13 @@ impl SnapshotWriter {
                 purge_if_low_on_space(&self.files)?;
                 drop(guard);
                 let tree = *self.tree.take().expect("no step follows a failed one");
-                let writing =
-                    PendingSnapshot::begin(&self.files, Source::Own, zxid, tree, self.compression)?;
+                let writing = PendingSnapshot::begin(
+                    &self.files,
+                    SnapshotOrigin::Own,
+                    zxid,
+                    tree,
+                    self.compression,
+                )?;
                 self.writing.insert(Box::new(writing))
             }
         };

@@ -126,14 +126,14 @@ pub(crate) fn parse_name(name: String) -> Option<SnapshotName> {
 /// Each origin has its own temporary file name. A local and a received snapshot can be written at
 /// the same time, even for the same zxid. With a shared name, both would write to the same file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Source {
+pub(crate) enum SnapshotOrigin {
     /// This server's own tree.
     Own,
     /// A tree received from the leader.
     Leader,
 }
 
-impl Source {
+impl SnapshotOrigin {
     /// The name must not start with `snapshot.`, or Apache ZooKeeper would load the file.
     pub(crate) fn temporary_name(self, zxid: Zxid) -> String {
         match self {
@@ -146,12 +146,12 @@ impl Source {
 /// Writes and syncs a snapshot under a temporary name, and returns that name.
 pub(crate) fn write_temporary(
     files: &Files,
-    source: Source,
+    origin: SnapshotOrigin,
     zxid: Zxid,
     tree: &FrozenTree,
     compression: Compression,
 ) -> Result<String> {
-    let mut writing = PendingSnapshot::begin(files, source, zxid, tree.clone(), compression)?;
+    let mut writing = PendingSnapshot::begin(files, origin, zxid, tree.clone(), compression)?;
     while writing.advance(CHUNK_BYTES)? == Progress::More {}
     Ok(writing.name)
 }
@@ -170,12 +170,12 @@ pub(crate) struct PendingSnapshot {
 impl PendingSnapshot {
     pub(crate) fn begin(
         files: &Files,
-        source: Source,
+        origin: SnapshotOrigin,
         zxid: Zxid,
         tree: FrozenTree,
         compression: Compression,
     ) -> Result<Self> {
-        let name = source.temporary_name(zxid);
+        let name = origin.temporary_name(zxid);
         let file = files.create(Dir::Data, &name)?;
         let mut buffer = BytesMut::with_capacity(CHUNK_BYTES + 4096);
         buffer.extend_from_slice(&header());

@@ -8,7 +8,7 @@ use crate::disk::Dir;
 use crate::error::Result;
 use crate::files::Files;
 use crate::maintenance::{LOG_HEADROOM_BYTES, Maintenance};
-use crate::snapshot_file::{self, PacedFile, Source};
+use crate::snapshot_file::{self, PacedFile, SnapshotOrigin};
 
 /// Gives each file of this process another name for the moment in which it has one.
 static CREATED: AtomicI64 = AtomicI64::new(0);
@@ -36,7 +36,7 @@ impl SpoolFile {
         drop(guard);
         // Every release removes a file with such a name at startup. No snapshot has such a zxid.
         let unused = Zxid(i64::MAX - CREATED.fetch_add(1, Ordering::Relaxed));
-        let name = Source::Own.temporary_name(unused);
+        let name = SnapshotOrigin::Own.temporary_name(unused);
         let file = PacedFile::new(files.create(Dir::Data, &name)?);
         files.remove(Dir::Data, &name)?;
         Ok(Self { files, file, reserved_bytes, is_empty: true, read_bytes: 0 })

@@ -2,7 +2,7 @@
 
 use crate::certificate::Certificate;
 use crate::error::{Error, readable};
-use crate::files::{Source, Sources};
+use crate::files::{RawStore, RawStores};
 use crate::host_name::server_name;
 use crate::material::Material;
 use crate::settings::{ClientAuth, Settings};
@@ -36,7 +36,7 @@ impl Context {
     ///
     /// Fails if a store is unusable, or if the certificate is not valid now.
     pub fn load(settings: &Settings) -> Result<Self, Error> {
-        Self::new(settings.clone(), &Sources::read(settings)?)
+        Self::new(settings.clone(), &RawStores::read(settings)?)
     }
 
     /// Takes the stores from memory, and ignores those of `settings`. `identity` is a private key
@@ -50,15 +50,15 @@ impl Context {
         identity: Option<&[u8]>,
         trusted: &[u8],
     ) -> Result<Self, Error> {
-        let sources = Sources {
-            keys: identity.map(|bytes| Source::in_memory("the key and certificate", bytes)),
-            trust: Some(Source::in_memory("the trusted certificates", trusted)),
+        let raw = RawStores {
+            keys: identity.map(|bytes| RawStore::in_memory("the key and certificate", bytes)),
+            trust: Some(RawStore::in_memory("the trusted certificates", trusted)),
         };
-        Self::new(Settings { key_store: None, trust_store: None, ..settings.clone() }, &sources)
+        Self::new(Settings { key_store: None, trust_store: None, ..settings.clone() }, &raw)
     }
 
-    fn new(settings: Settings, sources: &Sources) -> Result<Self, Error> {
-        let material = Material::new(&settings, sources)?;
+    fn new(settings: Settings, raw: &RawStores) -> Result<Self, Error> {
+        let material = Material::new(&settings, raw)?;
         let skipped = suites::unsupported(&settings);
         if !skipped.is_empty() {
             let keys = settings.prefix.as_str();
@@ -100,11 +100,11 @@ impl Context {
         if settings.key_store.is_none() && settings.trust_store.is_none() {
             return Ok(false);
         }
-        let sources = Sources::read(settings)?;
-        if sources.digest() == current.digest {
+        let raw = RawStores::read(settings)?;
+        if raw.digest() == current.digest {
             return Ok(false);
         }
-        let new = Material::new(settings, &sources)?;
+        let new = Material::new(settings, &raw)?;
         check(&current, &new)?;
         *self.0.current.write() = Arc::new(new);
         Ok(true)

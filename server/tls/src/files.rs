@@ -12,7 +12,7 @@ use std::path::Path;
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// The bytes of one store.
-pub(crate) struct Source {
+pub(crate) struct RawStore {
     /// Names the store in messages.
     pub(crate) place: String,
     pub(crate) bytes: Zeroizing<Vec<u8>>,
@@ -20,7 +20,7 @@ pub(crate) struct Source {
     pub(crate) password: SecretString,
 }
 
-impl Source {
+impl RawStore {
     pub(crate) fn in_memory(place: &str, bytes: &[u8]) -> Self {
         Self { place: place.to_owned(), bytes: bytes.to_vec().into(), password: "".into() }
     }
@@ -47,16 +47,16 @@ impl Source {
 }
 
 /// The bytes of both stores at one time.
-pub(crate) struct Sources {
-    pub(crate) keys: Option<Source>,
-    pub(crate) trust: Option<Source>,
+pub(crate) struct RawStores {
+    pub(crate) keys: Option<RawStore>,
+    pub(crate) trust: Option<RawStore>,
 }
 
-impl Sources {
+impl RawStores {
     pub(crate) fn read(settings: &Settings) -> Result<Self, Error> {
         let read = |name: &str, store: &Option<Store>| {
             let key = format!("{}{name}", settings.prefix.as_str());
-            store.as_ref().map(|store| Source::read(&key, store)).transpose()
+            store.as_ref().map(|store| RawStore::read(&key, store)).transpose()
         };
         Ok(Self {
             keys: read("keyStore", &settings.key_store)?,
@@ -68,8 +68,8 @@ impl Sources {
     /// of a symbolic link, by which Kubernetes updates a mounted Secret.
     pub(crate) fn digest(&self) -> Vec<u8> {
         let mut digest = ring::digest::Context::new(&ring::digest::SHA256);
-        for source in self.keys.iter().chain(&self.trust) {
-            for part in [&source.bytes, source.password.expose_secret().as_bytes()] {
+        for store in self.keys.iter().chain(&self.trust) {
+            for part in [&store.bytes, store.password.expose_secret().as_bytes()] {
                 digest.update(&part.len().to_be_bytes());
                 digest.update(part);
             }

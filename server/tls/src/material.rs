@@ -2,7 +2,7 @@
 
 use crate::certificate::Certificate;
 use crate::error::Error;
-use crate::files::{Source, Sources};
+use crate::files::{RawStore, RawStores};
 use crate::identity::Identity;
 use crate::settings::{ClientAuth, Settings};
 use crate::stores::{self, Role};
@@ -31,11 +31,11 @@ pub(crate) struct Material {
 }
 
 impl Material {
-    pub(crate) fn new(settings: &Settings, sources: &Sources) -> Result<Self, Error> {
+    pub(crate) fn new(settings: &Settings, raw: &RawStores) -> Result<Self, Error> {
         let prefix = settings.prefix.as_str();
         let Enabled { provider, versions } = suites::enabled(settings)?;
-        let identity = sources.keys.as_ref().map(identity).transpose()?;
-        let trusted = sources.trust.as_ref().map(trusted).transpose()?.unwrap_or_default();
+        let identity = raw.keys.as_ref().map(identity).transpose()?;
+        let trusted = raw.trust.as_ref().map(trusted).transpose()?.unwrap_or_default();
         if trusted.is_empty() && settings.client_auth == ClientAuth::Need {
             return Err(Error::new(format!(
                 "{prefix}trustStore.location is not set, so no peer could be verified. Set it, or \
@@ -60,7 +60,7 @@ impl Material {
         let servers =
             [server(ClientAuth::Need)?, server(ClientAuth::Want)?, server(ClientAuth::None)?];
         let client = Arc::new(client_config(settings, &trust, key, &versions).map_err(invalid)?);
-        Ok(Self { digest: sources.digest(), identity, trust, servers, client })
+        Ok(Self { digest: raw.digest(), identity, trust, servers, client })
     }
 
     pub(crate) fn server(&self, client_auth: ClientAuth) -> Arc<ServerConfig> {
@@ -95,21 +95,21 @@ impl Material {
 ///
 /// Returns why the bytes are no trust store either.
 pub fn check_store(bytes: &[u8], password: &str) -> Result<Vec<Certificate>, Error> {
-    let source = Source { password: password.into(), ..Source::in_memory("the store", bytes) };
-    identity(&source).map(|identity| vec![identity.certificate]).or_else(|_| trusted(&source))
+    let store = RawStore { password: password.into(), ..RawStore::in_memory("the store", bytes) };
+    identity(&store).map(|identity| vec![identity.certificate]).or_else(|_| trusted(&store))
 }
 
-fn identity(source: &Source) -> Result<Identity, Error> {
-    stores::read(&source.bytes, source.password.expose_secret(), Role::Keys)
+fn identity(store: &RawStore) -> Result<Identity, Error> {
+    stores::read(&store.bytes, store.password.expose_secret(), Role::Keys)
         .and_then(|contents| Identity::choose(&contents, UnixTime::now().as_secs().cast_signed()))
-        .map_err(|error| error.at(&source.place))
+        .map_err(|error| error.at(&store.place))
 }
 
-fn trusted(source: &Source) -> Result<Vec<Certificate>, Error> {
-    let contents = stores::read(&source.bytes, source.password.expose_secret(), Role::Trust)
-        .map_err(|error| error.at(&source.place))?;
+fn trusted(store: &RawStore) -> Result<Vec<Certificate>, Error> {
+    let contents = stores::read(&store.bytes, store.password.expose_secret(), Role::Trust)
+        .map_err(|error| error.at(&store.place))?;
     if contents.certificates.is_empty() {
-        return Err(Error::new("the trust store has no certificate").at(&source.place));
+        return Err(Error::new("the trust store has no certificate").at(&store.place));
     }
     Ok(contents.certificates)
 }

@@ -1,6 +1,6 @@
 //! Turns the connection options into the source of a backup, and waits for stop signals.
 
-use ::backup::source::{Login, Settings, Source};
+use ::backup::source::{Login, Settings, SourceServers};
 use anyhow::{Context as _, Result};
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
@@ -12,7 +12,7 @@ use crate::invocation::Invocation;
 const TIMEOUT_MIN: std::time::Duration = std::time::Duration::from_secs(30);
 
 /// Returns the servers. It reads the files with passwords and certificates.
-pub(super) fn source(invocation: &Invocation<'_>, runtime: &Handle) -> Result<Source> {
+pub(super) fn source(invocation: &Invocation<'_>, runtime: &Handle) -> Result<SourceServers> {
     let (endpoint, settings) = invocation.locate(runtime)?;
     if !endpoint.chroot.is_empty() {
         return Err(Code::Usage.error(format!(
@@ -27,7 +27,7 @@ pub(super) fn source(invocation: &Invocation<'_>, runtime: &Handle) -> Result<So
         ));
     }
     let login = endpoint.digest.or(endpoint.sasl);
-    Ok(Source::new(Settings {
+    Ok(SourceServers::new(Settings {
         servers: endpoint.servers,
         tls: endpoint.tls,
         login: login.map(|login| Login { user: login.user, password: login.password }),

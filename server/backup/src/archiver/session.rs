@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::history::Head;
 use crate::log_segment::Builder;
 use crate::object_storage::Store;
-use crate::source::{ServerInfo, Source};
+use crate::source::{ServerInfo, SourceServers};
 use crate::time::{self, CLOCK_SKEW_MS};
 
 /// The size at which a segment is stored before its time. At most two segments are in memory.
@@ -24,7 +24,7 @@ pub(super) struct Context<'a> {
     pub(super) settings: &'a Settings,
     pub(super) monitor: &'a Monitor,
     /// Returns the servers with the current password and certificates.
-    pub(super) connect: &'a dyn Fn() -> Result<Source>,
+    pub(super) connect: &'a dyn Fn() -> Result<SourceServers>,
     pub(super) store: RefCell<Store>,
     /// Whether the archiver was told to stop.
     pub(super) is_stopping: watch::Sender<bool>,

@@ -18,7 +18,7 @@ use crate::error::{Error, Result};
 use crate::history::{self, Destination, ENSEMBLE_ID_WAIT, Head, may_get_id};
 use crate::layout::{self, format_zxid};
 use crate::object_storage::Store;
-use crate::source::{self, Source};
+use crate::source::{self, SourceServers};
 
 /// How long a stopping archiver tries to store what it has. Kubernetes waits 30 s by default.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -35,7 +35,7 @@ const STABLE_SESSION: Duration = Duration::from_secs(600);
 /// other failures are retried, and `monitor` shows them.
 pub async fn run(
     settings: &Settings,
-    connect: &dyn Fn() -> Result<Source>,
+    connect: &dyn Fn() -> Result<SourceServers>,
     monitor: &Monitor,
     stop: impl Future<Output = ()>,
 ) -> Result<()> {

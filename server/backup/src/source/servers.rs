@@ -31,9 +31,9 @@ const ROUND_PAUSE: Duration = Duration::from_millis(250);
 /// Each call tries followers first, then observers, then the leader. It does not wait for a silent
 /// server while another one answers.
 #[derive(Clone, Debug)]
-pub struct Source(Arc<Settings>);
+pub struct SourceServers(Arc<Settings>);
 
-impl Source {
+impl SourceServers {
     /// Creates a source. It connects only when it is used.
     #[must_use]
     pub fn new(settings: Settings) -> Self {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use zab::{Epoch, Zxid};
 
 use super::directories::{Directories, FileKind, HistoryFile, Key, Listing};
-use super::overlay::{Contents, Overlay, Source};
+use super::overlay::{BackingFile, Contents, Overlay};
 use super::step::{NewFile, Records, Step};
 use crate::disk::{Dir, Disk};
 use crate::epoch_file;
@@ -56,11 +56,11 @@ impl Draft {
         match origin {
             Origin::File(name) => {
                 let (end, _) = self.existing[&(dir, name.clone())];
-                Contents::of(Source { path: path(name), skip: 0, end })
+                Contents::of(BackingFile { path: path(name), skip: 0, end })
             }
             Origin::Records(Records { source, from, to, has_watermarks }) => {
                 let (skip, end) = (from - HEADER_BYTES, to - from + HEADER_BYTES);
-                let mut contents = Contents::of(Source { path: path(source), skip, end });
+                let mut contents = Contents::of(BackingFile { path: path(source), skip, end });
                 let (head, tail) = segment::frame(to - from, *has_watermarks);
                 contents.write(0, &head);
                 contents.write(end, &tail);

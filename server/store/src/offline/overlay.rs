@@ -12,7 +12,7 @@ use crate::os_disk::OsFile;
 
 /// The part of a real file that shows through an overlay file.
 #[derive(Debug)]
-pub(super) struct Source {
+pub(super) struct BackingFile {
     pub(super) path: PathBuf,
     /// The offset in the real file that is offset 0 of the overlay file.
     pub(super) skip: u64,
@@ -20,17 +20,17 @@ pub(super) struct Source {
     pub(super) end: u64,
 }
 
-/// The contents of an overlay file: zeros, covered by the source, covered by the writes.
+/// The contents of an overlay file: zeros, covered by the backing file, covered by the writes.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
-    source: Option<Source>,
+    backing: Option<BackingFile>,
     size: u64,
     writes: Vec<(u64, Vec<u8>)>,
 }
 
 impl Contents {
-    pub(super) fn of(source: Source) -> Self {
-        Self { size: source.end, source: Some(source), writes: Vec::new() }
+    pub(super) fn of(backing: BackingFile) -> Self {
+        Self { size: backing.end, backing: Some(backing), writes: Vec::new() }
     }
 
     pub(super) fn write(&mut self, offset: u64, bytes: &[u8]) {
@@ -74,7 +74,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Disk for Overlay {
     /// Returns the path of the real file, so that messages name a file that exists.
     fn path(&self, dir: Dir, name: &str) -> PathBuf {
-        let real = |contents: Shared| lock(&contents).source.as_ref().map(|it| it.path.clone());
+        let real = |contents: Shared| lock(&contents).backing.as_ref().map(|it| it.path.clone());
         self.get(dir, name).and_then(real).unwrap_or_else(|| self.directories.path(dir).join(name))
     }
 
@@ -86,7 +86,7 @@ impl Disk for Overlay {
 
     fn open(&self, dir: Dir, name: &str) -> io::Result<Box<dyn File>> {
         let contents = self.get(dir, name).ok_or(io::ErrorKind::NotFound)?;
-        let real = lock(&contents).source.as_ref().map(|it| fs::File::open(&it.path));
+        let real = lock(&contents).backing.as_ref().map(|it| fs::File::open(&it.path));
         Ok(Box::new(OverlayFile { real: real.transpose()?.map(OsFile), contents }))
     }
 
@@ -127,8 +127,9 @@ impl File for OverlayFile {
             |end: u64, length: usize| end.saturating_sub(offset).min(length as u64) as usize;
         let length = up_to(contents.size, buffer.len());
         let mut read = 0;
-        if let (Some(real), Some(source)) = (&self.real, &contents.source) {
-            read = real.read_at(offset + source.skip, &mut buffer[..up_to(source.end, length)])?;
+        if let (Some(real), Some(backing)) = (&self.real, &contents.backing) {
+            read =
+                real.read_at(offset + backing.skip, &mut buffer[..up_to(backing.end, length)])?;
         }
         buffer[read..length].fill(0);
         for (at, bytes) in &contents.writes {
@@ -154,8 +155,8 @@ impl File for OverlayFile {
     fn truncate(&mut self, size: u64) -> io::Result<()> {
         let mut contents = lock(&self.contents);
         contents.size = size;
-        if let Some(source) = &mut contents.source {
-            source.end = source.end.min(size);
+        if let Some(backing) = &mut contents.backing {
+            backing.end = backing.end.min(size);
         }
         for (at, bytes) in &mut contents.writes {
             bytes.truncate(size.saturating_sub(*at) as usize);

@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::net::Ipv4Addr;
 
-use backup::source::{Error, Settings, Source};
+use backup::source::{Error, Settings, SourceServers};
 use client::Tls;
 use testkit::free_port;
 use testkit::pki::Authority;
@@ -15,7 +15,7 @@ use super::session::{Session, all_for};
 const ROUTES: [&str; 3] = ["info", "snapshot", "transactions?after=0x0&fingerprint=t00000000"];
 
 async fn denial(settings: Settings) -> String {
-    match Source::new(settings).snapshot().await {
+    match SourceServers::new(settings).snapshot().await {
         Err(Error::Denied(message)) => message,
         other => panic!("expected a denial, found {other:?}"),
     }
@@ -76,12 +76,12 @@ async fn superuser_gets_a_backup_over_tls_by_password_or_certificate() {
             Settings { tls, login: None, ..by_password.clone() }
         };
         assert!(denial(by_certificate("CN=app")).await.contains("the certificate is not that of"));
-        for source in [by_certificate("CN=backup"), by_password.clone()].map(Source::new) {
+        for source in [by_certificate("CN=backup"), by_password.clone()].map(SourceServers::new) {
             let (_, position) = download(&source).await;
             source.transactions(&position).await.unwrap().next().await.unwrap();
         }
     }
-    let plain = Source::new(settings(&[secure_port], SUPERUSER)).info().await.unwrap_err();
+    let plain = SourceServers::new(settings(&[secure_port], SUPERUSER)).info().await.unwrap_err();
     assert!(matches!(&plain, Error::Unavailable(it) if it.contains("may require TLS")), "{plain}");
 }
 
@@ -94,5 +94,5 @@ async fn unfinished_requests_give_way_to_new_connections() {
         unfinished.last_mut().unwrap().write_all(b"GET /backup/v1/info HTTP/1.1\r\n").unwrap();
         assert!(server.word("srvr").contains("Mode: "));
     }
-    download(&Source::new(settings(&[server.client_port], SUPERUSER))).await;
+    download(&SourceServers::new(settings(&[server.client_port], SUPERUSER))).await;
 }

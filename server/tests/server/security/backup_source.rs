@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use backup::source::{Error, Event, Login, Position, Settings, Source, Transactions};
+use backup::source::{Error, Event, Login, Position, Settings, SourceServers, Transactions};
 use client::{Acl, Client, Config, CreateMode};
 use jute::txn::decode_log_payload;
 use testkit::free_port;
@@ -22,12 +22,12 @@ pub(crate) fn settings(ports: &[u16], credentials: &str) -> Settings {
     }
 }
 
-fn source_of<'a>(servers: impl IntoIterator<Item = &'a Server>) -> Source {
+fn source_of<'a>(servers: impl IntoIterator<Item = &'a Server>) -> SourceServers {
     let ports: Vec<u16> = servers.into_iter().map(|server| server.client_port).collect();
-    Source::new(settings(&ports, SUPERUSER))
+    SourceServers::new(settings(&ports, SUPERUSER))
 }
 
-pub(crate) async fn download(source: &Source) -> (DataTree, Position) {
+pub(crate) async fn download(source: &SourceServers) -> (DataTree, Position) {
     let (mut snapshot, mut file) = (source.snapshot().await.unwrap(), Vec::new());
     while let Some(chunk) = snapshot.chunk().await.unwrap() {
         file.extend_from_slice(&chunk);
@@ -79,7 +79,7 @@ async fn catch_up(stream: &mut Transactions, (tree, position): &mut (DataTree, P
     }
 }
 
-async fn assert_current(source: &Source, (tree, position): &(DataTree, Position)) {
+async fn assert_current(source: &SourceServers, (tree, position): &(DataTree, Position)) {
     let (current, current_position) = download(source).await;
     assert_eq!((tree.node_count(), tree.digest()), (current.node_count(), current.digest()));
     assert!(position.matches(&current_position), "{position:?} is not {current_position:?}");
