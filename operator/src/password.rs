@@ -1,7 +1,6 @@
 //! Generates and hashes the superuser password, which the operator needs to change an ensemble's
 //! membership.
 
-use std::fmt::Write as _;
 use std::fs::File;
 use std::io::{self, Read as _};
 
@@ -22,11 +21,7 @@ const PASSWORD_BYTES: usize = 24;
 pub fn random() -> io::Result<String> {
     let mut bytes = [0; PASSWORD_BYTES];
     File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-    let mut password = String::new();
-    for byte in bytes {
-        write!(password, "{byte:02x}").expect("writing to a String cannot fail");
-    }
-    Ok(password)
+    Ok(hex::encode(bytes))
 }
 
 /// Generates the Secret's data: a random password and its digest.

@@ -5,7 +5,6 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
@@ -45,11 +44,7 @@ impl Java {
     /// Returns Java's settings for a file, hex-encoded and in key order, or `None` if Java refuses
     /// it.
     fn settings(&mut self, file: &[u8]) -> Option<String> {
-        let mut request = String::new();
-        for byte in file {
-            write!(request, "{byte:02x}").unwrap();
-        }
-        writeln!(self.requests, "{request}").unwrap();
+        writeln!(self.requests, "{}", hex::encode(file)).unwrap();
         let mut response = String::new();
         assert!(self.responses.read_line(&mut response).unwrap() > 0, "the Java process exited");
         let response = response.trim_end().to_owned();

@@ -48,8 +48,7 @@ impl Realm {
     fn first_token(&self, service: &str, variables: &[String]) -> Vec<u8> {
         let environment = [self.kdc.environment(), variables].concat();
         let hex = run_script(&environment, "first_token.py", &[&format!("{service}@127.0.0.1")]);
-        let byte = |index| u8::from_str_radix(&hex[index..index + 2], 16).unwrap();
-        (0..hex.len()).step_by(2).map(byte).collect()
+        hex::decode(hex).unwrap()
     }
 
     /// Gives the service new keys of the given types, as an administrator does.

@@ -144,6 +144,7 @@ const PURE: &[Pure] = &[
         directory: "operator/planner",
         dependencies: &[
             "cronexpr",
+            "hex",
             "jiff",
             "k8s_openapi",
             "kube_core",

@@ -305,6 +305,5 @@ pub fn hash32(value: &impl Serialize) -> String {
 
 fn hash(value: &impl Serialize, length_bytes: usize) -> String {
     let bytes = serde_json::to_vec(value).expect("hashed values serialize to JSON");
-    let digest = Sha1::digest(&bytes);
-    digest.iter().take(length_bytes).map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&Sha1::digest(&bytes)[..length_bytes])
 }

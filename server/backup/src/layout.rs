@@ -10,8 +10,6 @@
 //! A name says everything about a log segment, so a listing is enough to plan a restore. A name
 //! also determines the contents, so two writers never replace an object with a different one.
 
-use std::fmt::Write as _;
-
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
@@ -178,7 +176,7 @@ pub(crate) fn id_time_ms(id: &str) -> Option<i64> {
 pub(crate) fn random_digits() -> String {
     let mut bytes = [0; 4];
     SystemRandom::new().fill(&mut bytes).expect("the system provides random bytes");
-    hexadecimal(&bytes)
+    hex::encode(bytes)
 }
 
 /// Whether `id` can be the directory of an archive.
@@ -191,12 +189,5 @@ pub fn is_ensemble_id(id: &str) -> bool {
 /// Returns the SHA-256 of `data`, in hexadecimal.
 #[must_use]
 pub fn sha256(data: &[u8]) -> String {
-    hexadecimal(ring::digest::digest(&ring::digest::SHA256, data).as_ref())
-}
-
-pub(crate) fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
+    hex::encode(ring::digest::digest(&ring::digest::SHA256, data))
 }

@@ -10,8 +10,7 @@ use zab::Zxid;
 /// Returns the bytes of each `<label> <hexadecimal>` line in a recording of Apache ZooKeeper.
 pub(crate) fn recorded(recording: &str, label: &str) -> Vec<Vec<u8>> {
     let lines = recording.lines().filter_map(|line| line.strip_prefix(label)?.strip_prefix(' '));
-    let byte = |digits| u8::from_str_radix(digits, 16).expect("recordings are hexadecimal");
-    lines.map(|hex| (0..hex.len()).step_by(2).map(|at| byte(&hex[at..at + 2])).collect()).collect()
+    lines.map(|digits| hex::decode(digits).expect("recordings are hexadecimal")).collect()
 }
 
 /// Returns `body` behind its length.

@@ -220,10 +220,8 @@ mod tests {
 
     use super::*;
 
-    /// Decodes a hexadecimal string.
     fn bytes(digits: &str) -> Vec<u8> {
-        let pairs = (0..digits.len()).step_by(2).map(|at| &digits[at..at + 2]);
-        pairs.map(|pair| u8::from_str_radix(pair, 16).unwrap()).collect()
+        hex::decode(digits).unwrap()
     }
 
     fn units(digits: &str) -> Vec<u16> {

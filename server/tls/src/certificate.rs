@@ -1,6 +1,5 @@
 //! A parsed X.509 certificate.
 
-use crate::der::hex;
 use crate::error::Error;
 use crate::host_name::Names;
 use crate::subject;
@@ -109,7 +108,7 @@ impl Certificate {
     /// Returns the SHA-256 digest of the encoded certificate, in lower-case hexadecimal.
     #[must_use]
     pub fn sha256(&self) -> String {
-        hex(ring::digest::digest(&ring::digest::SHA256, self.der()).as_ref())
+        hex::encode(ring::digest::digest(&ring::digest::SHA256, self.der()))
     }
 
     /// Returns whether the certificate names a DNS name or an IP address.

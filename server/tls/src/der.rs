@@ -2,7 +2,6 @@
 
 use pkcs8::der::asn1::AnyRef;
 use pkcs8::der::{Decode, Encode, Tag};
-use std::fmt::Write;
 
 /// Returns the elements of a SEQUENCE that fills `bytes`.
 pub(crate) fn sequence(bytes: &[u8]) -> Option<Vec<AnyRef<'_>>> {
@@ -12,12 +11,4 @@ pub(crate) fn sequence(bytes: &[u8]) -> Option<Vec<AnyRef<'_>>> {
 /// Encodes one element.
 pub(crate) fn element(tag: Tag, content: &[u8]) -> Option<Vec<u8>> {
     AnyRef::new(tag, content).ok()?.to_der().ok()
-}
-
-/// Returns the bytes in lower-case hexadecimal.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }

@@ -5,7 +5,6 @@
 //! conversion: unlike in Java 17, each string type is decoded as what it is, and a value that is
 //! not valid text is spelled in hexadecimal.
 
-use crate::der::hex;
 use x509_parser::asn1_rs::{Any, Class, Tag, ToDer};
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
@@ -39,7 +38,7 @@ pub(crate) fn common_name(name: &X509Name<'_>) -> Option<String> {
 
 fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
     let (oid, value) = (attribute.attr_type(), attribute.attr_value());
-    let encoded = || hex(&value.to_der_vec().unwrap_or_else(|_| value.data.to_vec()));
+    let encoded = || hex::encode(value.to_der_vec().unwrap_or_else(|_| value.data.to_vec()));
     match KEYWORDS.iter().find(|(known, _)| *known == oid.as_bytes()) {
         Some((_, keyword)) => match text(value) {
             Some(text) => format!("{keyword}={}", escape(&text)),

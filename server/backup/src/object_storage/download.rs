@@ -6,7 +6,7 @@ use ring::digest::{Context, SHA256};
 
 use super::backend::Chunks;
 use crate::error::{Error, Result};
-use crate::layout::{self, Object};
+use crate::layout::Object;
 
 /// An object that is being read.
 pub struct Download {
@@ -40,7 +40,7 @@ impl Download {
         } else if self.bytes != *bytes {
             format!("it is truncated to {} bytes, expected {bytes}", self.bytes)
         } else {
-            let actual = layout::hexadecimal(self.digest.clone().finish().as_ref());
+            let actual = hex::encode(self.digest.clone().finish());
             if actual == *sha256 {
                 return Ok(None);
             }

@@ -6,7 +6,7 @@ use ring::digest::{Context, SHA256};
 
 use super::backend::{Backend, Failure, Parts};
 use crate::error::Result;
-use crate::layout::{self, Object};
+use crate::layout::Object;
 
 /// S3 requires at least 5 MiB, and some compatible stores require equal parts. With the limit of
 /// 10,000 parts, an object can have 78 GiB.
@@ -73,7 +73,7 @@ impl Upload {
             None => self.backend.put(&self.key, rest).await,
         };
         written.map_err(|failure| failure.into_error("write", self.location.clone()))?;
-        let sha256 = layout::hexadecimal(self.digest.clone().finish().as_ref());
+        let sha256 = hex::encode(self.digest.clone().finish());
         Ok(Object { key: self.key.clone(), bytes: self.bytes, sha256 })
     }
 

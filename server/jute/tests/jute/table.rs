@@ -100,12 +100,7 @@ pub(crate) fn golden(file: &str) -> Vec<(String, Vec<u8>)> {
     lines
         .map(|line| {
             let (name, hex) = line.split_once(' ').expect(line);
-            (name.to_owned(), unhex(hex))
+            (name.to_owned(), hex::decode(hex).expect(line))
         })
         .collect()
-}
-
-fn unhex(hex: &str) -> Vec<u8> {
-    let digit = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).expect("hex digits");
-    (0..hex.len()).step_by(2).map(digit).collect()
 }

@@ -5,7 +5,7 @@ use subtle::ConstantTimeEq as _;
 
 use super::credentials::{Login, Passwords};
 use super::directives::{Directives, push_quoted};
-use super::verifier::{Service, Transcript, Verifier, hex};
+use super::verifier::{Service, Transcript, Verifier};
 use crate::failure::{Failure, quoted};
 
 /// The accepting side.
@@ -35,7 +35,7 @@ impl DigestServer {
     /// Starts an exchange. `random` becomes the nonce, and must never repeat.
     #[must_use]
     pub fn new(service: Service, random: [u8; 16]) -> Self {
-        Self { service, nonce: hex(&random) }
+        Self { service, nonce: hex::encode(random) }
     }
 
     /// Returns the answer to the connecting side's empty token.
@@ -133,7 +133,7 @@ impl DigestClient {
     #[must_use]
     pub fn new(service: Service, login: &Login, random: [u8; 16]) -> Self {
         let (user, verifier) = (login.user().to_owned(), login.verifier(service));
-        Self { service, user, verifier, nonce: hex(&random), server_proof: None }
+        Self { service, user, verifier, nonce: hex::encode(random), server_proof: None }
     }
 
     /// Returns the response to a challenge.

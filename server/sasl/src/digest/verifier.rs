@@ -64,11 +64,8 @@ impl Verifier {
 
     fn parse_line(line: &[u8]) -> Option<Self> {
         let digits = line.trim_ascii().strip_prefix(LINE_PREFIX.as_bytes())?;
-        if digits.len() != 32 || !digits.iter().all(u8::is_ascii_hexdigit) {
-            return None;
-        }
-        let number = u128::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()?;
-        Some(Self(Box::new(number).into()))
+        let hash = hex::FromHex::from_hex(digits).ok()?;
+        Some(Self(Box::new(u128::from_be_bytes(hash)).into()))
     }
 
     /// Returns the value of `response`, which the connecting side sends.
@@ -87,9 +84,9 @@ impl Verifier {
         let hash = self.0.expose_secret().to_be_bytes();
         let mut session = vec![&hash[..], nonce, client_nonce];
         session.extend(authorization_id);
-        let (session, request) = (hex(&md5(&session)), hex(&md5(&[method, uri])));
+        let (session, request) = (hex::encode(md5(&session)), hex::encode(md5(&[method, uri])));
         let (session, request) = (session.as_bytes(), request.as_bytes());
-        hex(&md5(&[session, nonce, b"00000001", client_nonce, b"auth", request]))
+        hex::encode(md5(&[session, nonce, b"00000001", client_nonce, b"auth", request]))
     }
 }
 
@@ -111,8 +108,4 @@ fn hashed_form(text: &str) -> Zeroizing<Vec<u8>> {
 /// Hashes the parts, joined by colons.
 fn md5(parts: &[&[u8]]) -> [u8; 16] {
     Md5::digest(&*Zeroizing::new(parts.join(&b':'))).into()
-}
-
-pub(super) fn hex(bytes: &[u8; 16]) -> String {
-    format!("{:032x}", u128::from_be_bytes(*bytes))
 }

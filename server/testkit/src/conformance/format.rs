@@ -70,7 +70,7 @@ impl ResponseFormatter {
         let shape = if is_event { "iis" } else { shape.0 };
         // After some errors, Apache ZooKeeper sends the start of a record, which clients ignore.
         let record = match header.err {
-            0 => self.record(&mut reader, shape).unwrap_or_else(|| hex(&body[16..])),
+            0 => self.record(&mut reader, shape).unwrap_or_else(|| hex::encode(&body[16..])),
             _ => String::new(),
         };
         format!("{xid} {zxid} {error} {record}").trim_end().to_owned()
@@ -171,7 +171,7 @@ pub(super) fn connect_response(body: &[u8]) -> String {
         () => "other",
     };
     let session = if session == 0 { "none" } else { "some" };
-    format!("{version} {timeout_ms} {session} {password} {}", hex(reader.rest()))
+    format!("{version} {timeout_ms} {session} {password} {}", hex::encode(reader.rest()))
 }
 
 fn buffer(reader: &mut Reader<'_>) -> Option<String> {
@@ -183,7 +183,7 @@ fn buffer(reader: &mut Reader<'_>) -> Option<String> {
             // zab-server writes UTF-8, which Java clients read correctly.
             Err(_) => match Cow::<str>::decode_all(&[&length(bytes)[..], bytes].concat()) {
                 Ok(text) => format!("{text:?}"),
-                Err(_) => hex(bytes),
+                Err(_) => hex::encode(bytes),
             },
         },
     })
@@ -204,8 +204,4 @@ fn list(
 fn sorted(mut items: Vec<String>) -> String {
     items.sort_unstable();
     items.join(",")
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -16,8 +16,7 @@ const SESSION: &str = include_str!("../../../jute/testdata/session.hex");
 fn lines(text: &str) -> Vec<(&str, Bytes)> {
     let line = |line: &'static str| {
         let (name, hex) = line.split_once(' ').unwrap();
-        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
-        (name, (0..hex.len()).step_by(2).map(byte).collect())
+        (name, hex::decode(hex).unwrap().into())
     };
     let text: &'static str = if std::ptr::eq(text, LOG) { LOG } else { SESSION };
     text.lines().filter(|it| !it.starts_with('#')).map(line).collect()
