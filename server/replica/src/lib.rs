@@ -34,7 +34,11 @@ pub mod io;
 
 pub mod session_tracker;
 
+mod apply_backlog;
+mod chunk_pacer;
 mod deferred;
+mod incoming_trees;
+mod password_rechecks;
 mod peer_passwords;
 mod reaper;
 mod snapshot_schedule;

@@ -47,22 +47,23 @@ mod syncs;
 mod timers;
 mod unloading;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use jute::OpCode;
-use tree::{
-    Budget, Change, DataTree, IncrementalApply, Prep, PrepOptions, RefusedWrites, SharedTree,
-};
+use tree::{Budget, Change, DataTree, Prep, PrepOptions, RefusedWrites, SharedTree};
 use zab::{Configurations, LinkId, QuorumPeer, Zxid};
 
+use crate::apply_backlog::ApplyBacklog;
+use crate::chunk_pacer::ChunkPacer;
 use crate::config::{Config, Mode};
+use crate::incoming_trees::IncomingTrees;
 use crate::io::{Input, Now, Output, ShardOutput};
 use crate::leader_state::LeaderState;
 use crate::learner_state::LearnerState;
+use crate::password_rechecks::PasswordRechecks;
 use crate::peer_passwords::Passwords;
-use crate::request::{Client, Connect, Origin, Request, SessionId, ShardId};
+use crate::request::{Origin, Request, SessionId};
 use crate::session_tracker::{SessionIds, SessionTracker};
 use crate::snapshot_schedule::SnapshotSchedule;
 use crate::standby::SourceView;
@@ -149,29 +150,8 @@ pub struct Replica {
     prep: Prep,
     /// The changes made by the transaction being applied. Empty between calls.
     changes: Vec<Change>,
-    /// The tree work left in the current chunk. It is always spent while transactions wait to be
-    /// applied.
-    budget: Budget,
-    /// A second chunk budget that is charged only for preparing. Until it is spent, a request that
-    /// finds the queue empty is proposed directly, which is faster.
-    preparing_budget: Budget,
-    /// The transaction that is partly applied.
-    applying: Option<IncrementalApply>,
-    /// The delivered transactions that wait to be applied, each with its delivery time.
-    unapplied: VecDeque<(Zxid, Bytes)>,
-    unapplied_bytes: usize,
-    /// The shards that reported being behind with watch delivery.
-    shards_behind: BTreeSet<ShardId>,
-    /// When the current frozen trees first retained more than their limit.
-    short_of_memory_since: Option<zab::Millis>,
-    /// The time of the next check, while transactions wait for frozen trees to release memory.
-    memory_check_at: Option<zab::Millis>,
-    /// The durable appends that have not been reported to Zab yet, each with the time at which it
-    /// became durable.
-    withheld_durable: VecDeque<(zab::AppendId, zab::Millis)>,
-    /// The sessions with a local response that waits until `applying` is done. Reads may be
-    /// attached to its request, and they need a consistent tree.
-    deferred_refusals: BTreeSet<SessionId>,
+    pacer: ChunkPacer,
+    backlog: ApplyBacklog,
     role: Role,
     read_only: ReadOnly,
     /// The sessions that only this server knows.
@@ -180,21 +160,14 @@ pub struct Replica {
     generation: u64,
     /// The link to the most recently dialed leader.
     dialed: Option<LinkId>,
-    /// The tree from the SNAP packet that Zab is currently handling.
-    received: Option<Box<DataTree>>,
-    /// The received trees that are not durable yet, oldest first. There can be several: the link
-    /// may break while one is being written, and the leader then sends a newer one.
-    installing: VecDeque<Box<DataTree>>,
+    incoming: IncomingTrees,
     /// Whether the tree is an empty stand-in for one that is being received or rebuilt.
     is_tree_unloaded: bool,
     session_ids: SessionIds,
     passwords: Passwords,
     /// The source, if this server is a standby.
     source: Option<Box<SourceView>>,
-    /// The handshakes with a wrong password that wait for a `sync` before they are checked again.
-    unconfirmed_refusals: BTreeMap<Client, Connect>,
-    /// The handshakes whose `sync` is complete. Empty between calls.
-    rechecks: Vec<(Client, Connect)>,
+    rechecks: PasswordRechecks,
     snapshots: SnapshotSchedule,
     /// The time of the last `Input::Tick`.
     last_tick: zab::Millis,
@@ -231,21 +204,12 @@ impl Replica {
         let prep = Prep::with_options(prep_options(&config));
         let mut replica = Self {
             source,
-            budget: Budget::new(config.chunk_operations),
-            preparing_budget: Budget::new(config.chunk_operations),
-            applying: None,
-            unapplied: VecDeque::new(),
-            unapplied_bytes: 0,
-            shards_behind: BTreeSet::new(),
-            short_of_memory_since: None,
-            memory_check_at: None,
-            withheld_durable: VecDeque::new(),
-            deferred_refusals: BTreeSet::new(),
+            pacer: ChunkPacer::new(Budget::new(config.chunk_operations)),
+            backlog: ApplyBacklog::default(),
             read_only: ReadOnly::Off,
             local_sessions: SessionTracker::new(config.zab.tick_ms),
             passwords: Passwords::new(config.features.passwords.as_ref()),
-            unconfirmed_refusals: BTreeMap::new(),
-            rechecks: Vec::new(),
+            rechecks: PasswordRechecks::default(),
             config,
             zab,
             from_zab,
@@ -255,8 +219,7 @@ impl Replica {
             role: Role::Looking,
             generation: 0,
             dialed: None,
-            received: None,
-            installing: VecDeque::new(),
+            incoming: IncomingTrees::default(),
             is_tree_unloaded: false,
             session_ids,
             snapshots,
@@ -279,9 +242,7 @@ impl Replica {
         if matches!(&self.role, Role::Leader(leader) if leader.has_waiting()) {
             self.process_queue(now, outputs);
         }
-        if !self.rechecks.is_empty() {
-            self.recheck_passwords(now, outputs);
-        }
+        self.recheck_passwords(now, outputs);
     }
 
     fn dispatch(&mut self, now: Now, input: Input, outputs: &mut Vec<Output>) {
@@ -298,11 +259,8 @@ impl Replica {
                 self.step_zab(now, zab::Input::Truncated { after }, outputs);
             }
             Input::SnapshotInstalled { zxid } => {
-                let tree = self
-                    .installing
-                    .pop_front()
-                    .expect("an installed snapshot was queued in `installing`");
-                self.replace_tree(*tree, outputs);
+                let tree = self.incoming.finish_installing();
+                self.replace_tree(tree, outputs);
                 self.snapshots.reset_counts();
                 self.step_zab(now, zab::Input::SnapshotInstalled { zxid }, outputs);
             }
@@ -311,7 +269,7 @@ impl Replica {
                 self.submit(now, Origin::Client(client), reads, request, outputs);
             }
             Input::Touched { sessions } => self.touch_sessions(now, &sessions),
-            Input::ShardLag { shard, lag } => self.set_shard_lag(shard, lag),
+            Input::ShardLag { shard, lag } => self.pacer.set_shard_lag(shard, lag),
             Input::Notification { from, notification } => {
                 self.on_notification(now, from, notification, outputs);
             }
@@ -336,7 +294,7 @@ impl Replica {
             Input::LogRead { link, entries } => {
                 self.step_zab(now, zab::Input::LogRead { link, entries }, outputs);
             }
-            Input::Durable { append } => self.withheld_durable.push_back((append, now.monotonic)),
+            Input::Durable { append } => self.backlog.on_durable(append, now.monotonic),
             Input::EpochsSaved { epochs } => {
                 self.step_zab(now, zab::Input::EpochsSaved { epochs }, outputs);
             }
@@ -455,8 +413,7 @@ impl Replica {
         self.generation += 1;
         self.tree.write().set_generation(self.generation);
         self.local_sessions = SessionTracker::new(self.config.zab.tick_ms);
-        self.unconfirmed_refusals.clear();
-        self.rechecks.clear();
+        self.rechecks = PasswordRechecks::default();
     }
 
     /// Drops the leader's state for a link that is down or being closed.

@@ -13,16 +13,8 @@ use tree::{ApplyMode, Budget, IncrementalApply};
 use zab::Zxid;
 
 use super::{Replica, Role};
-use crate::io::{Changes, Lag, Now, Output, Report, ShardOutput};
-use crate::request::ShardId;
-
-/// The apply backlog, in bytes, above which acknowledgements are withheld. This is a few thousand
-/// operations.
-const UNAPPLIED_BYTES_MAX: usize = 128 << 10;
-
-/// The apply backlog, in proposal windows, up to which one long transaction delays acknowledgements
-/// by only a tick.
-const UNAPPLIED_WINDOWS_MAX: usize = 4;
+use crate::apply_backlog::Next;
+use crate::io::{Changes, Now, Output, Report, ShardOutput};
 
 impl Replica {
     /// Whether work may be waiting for [`Input::Resume`](crate::Input::Resume). Returns false while
@@ -30,23 +22,13 @@ impl Replica {
     /// writes.
     #[must_use]
     pub fn wants_to_resume(&self) -> bool {
-        self.budget.is_spent() && self.shards_behind.is_empty() && self.memory_check_at.is_none()
-    }
-
-    /// Records whether a shard is behind with watch delivery. If it is, the current chunk ends.
-    pub(super) fn set_shard_lag(&mut self, shard: ShardId, lag: Lag) {
-        if lag == Lag::Behind {
-            self.shards_behind.insert(shard);
-            self.budget.exhaust();
-        } else {
-            self.shards_behind.remove(&shard);
-        }
+        self.pacer.wants_to_resume()
     }
 
     /// Whether a transaction is partly applied. Shards do not read the tree until it is complete.
     #[must_use]
     pub fn is_mid_transaction(&self) -> bool {
-        self.applying.is_some()
+        self.backlog.is_mid_transaction()
     }
 
     /// Returns a full chunk budget. Each transaction starts with its own, so a small transaction is
@@ -58,13 +40,12 @@ impl Replica {
     /// Renews the budgets and works on the backlog for one chunk.
     pub(super) fn resume(&mut self, now: Now, outputs: &mut Vec<Output>) {
         self.check_old_versions(now, outputs);
-        if self.memory_check_at.is_some() {
+        if !self.pacer.start_chunk(self.chunk_budget()) {
             return;
         }
-        (self.budget, self.preparing_budget) = (self.chunk_budget(), self.chunk_budget());
         self.prefetch_unapplied();
-        while !self.budget.is_spent() && self.apply_next(now, outputs) {}
-        self.prep.prune(&mut self.budget);
+        while !self.pacer.is_spent() && self.apply_next(now, outputs) {}
+        self.prep.prune(self.pacer.budget());
     }
 
     /// Applies a committed transaction, or queues it if the budget is spent.
@@ -76,11 +57,10 @@ impl Replica {
         outputs: &mut Vec<Output>,
     ) {
         // A server that is not serving yet has nothing to do but catch up.
-        if !self.budget.is_spent() || matches!(self.role, Role::Looking) {
+        if !self.pacer.is_spent() || matches!(self.role, Role::Looking) {
             return self.apply(now, zxid, payload, outputs);
         }
-        self.unapplied_bytes += payload.len();
-        self.unapplied.push_back((zxid, payload));
+        self.backlog.push(zxid, payload);
     }
 
     /// Reports durable appends to Zab, unless the apply backlog is too large.
@@ -91,36 +71,15 @@ impl Replica {
         // The leader never waits for an observer. Disconnect, or its clients would read an
         // increasingly stale tree.
         if let Role::Learner(learner) = &self.role
-            && self.withheld_ms(now) > self.config.zab.sync_limit_ms()
+            && self.backlog.withheld_ms(now.monotonic) > Some(self.config.zab.sync_limit_ms())
         {
             let reason =
                 "this server is more than syncLimit behind in applying transactions".to_owned();
             self.step_zab(now, zab::Input::Refuse { link: learner.link, reason }, outputs);
         }
-        while (!self.is_behind() || self.is_acknowledgement_overdue(now))
-            && let Some((append, _)) = self.withheld_durable.pop_front()
-        {
+        while let Some(append) = self.backlog.pop_durable(&self.config, now.monotonic) {
             self.step_zab(now, zab::Input::Durable { append }, outputs);
         }
-    }
-
-    /// Whether the oldest acknowledgement must go out although the server is behind. Delivering the
-    /// watch events of one transaction can take longer than `syncLimit`. If that happens on a
-    /// majority, withholding all acknowledgements meanwhile would cause an election.
-    fn is_acknowledgement_overdue(&self, now: Now) -> bool {
-        self.is_mid_transaction()
-            && self.withheld_ms(now) > self.config.zab.tick_ms
-            && self.unapplied_bytes / UNAPPLIED_WINDOWS_MAX < self.config.proposed_bytes_max
-    }
-
-    /// Returns how long the oldest acknowledgement has been withheld, in milliseconds.
-    fn withheld_ms(&self, now: Now) -> u64 {
-        self.withheld_durable.front().map_or(0, |(_, since)| now.monotonic.since(*since))
-    }
-
-    /// Whether the apply backlog is large enough to withhold acknowledgements.
-    pub(super) fn is_behind(&self) -> bool {
-        self.unapplied_bytes > UNAPPLIED_BYTES_MAX.min(self.config.proposed_bytes_max)
     }
 
     /// Applies all delivered transactions, ignoring the budget.
@@ -130,15 +89,14 @@ impl Replica {
 
     /// Applies the next chunk or transaction. Returns false if the backlog is empty.
     fn apply_next(&mut self, now: Now, outputs: &mut Vec<Output>) -> bool {
-        if let Some(applying) = self.applying.take() {
-            self.apply_chunk(now, applying, outputs);
-            // Yield even after the last chunk, because reads have been waiting for it.
-            self.budget.exhaust();
-        } else if let Some((zxid, payload)) = self.unapplied.pop_front() {
-            self.unapplied_bytes -= payload.len();
-            self.apply(now, zxid, payload, outputs);
-        } else {
-            return false;
+        match self.backlog.pop() {
+            Some(Next::Chunk(applying)) => {
+                self.apply_chunk(now, applying, outputs);
+                // Yield even after the last chunk, because reads have been waiting for it.
+                self.pacer.budget().exhaust();
+            }
+            Some(Next::Transaction(zxid, payload)) => self.apply(now, zxid, payload, outputs),
+            None => return false,
         }
         true
     }
@@ -146,7 +104,7 @@ impl Replica {
     /// Applies a transaction, or its first chunk.
     fn apply(&mut self, now: Now, zxid: Zxid, payload: Bytes, outputs: &mut Vec<Output>) {
         self.snapshots.count_bytes(payload.len());
-        self.budget.spend(payload.len());
+        self.pacer.budget().spend(payload.len());
         // Before it serves, a server may receive transactions that a fuzzy snapshot already
         // contains.
         let mode = match self.role {
@@ -193,15 +151,15 @@ impl Replica {
     fn apply_chunk(&mut self, now: Now, mut applying: IncrementalApply, outputs: &mut Vec<Output>) {
         let (header, mut chunk) = (applying.header(), self.chunk_budget());
         let result = applying.resume(&mut self.tree.write(), &mut chunk, &mut self.changes);
-        self.budget.add(chunk);
+        self.pacer.budget().add(chunk);
         let Some(result) = expect_decoded(Zxid(header.zxid), result) else {
-            self.applying = Some(applying);
+            self.backlog.suspend(applying);
             self.audit_ephemerals(&header, outputs);
             let changes = Changes::take(&mut self.changes);
             return outputs.push(Output::Shard(ShardOutput::Applying { changes }));
         };
         self.after_applying(now, &header, result, outputs);
-        while let Some(session) = self.deferred_refusals.pop_first() {
+        while let Some(session) = self.backlog.pop_deferred() {
             self.answer_locally(session, outputs);
         }
     }

@@ -32,7 +32,7 @@ impl Replica {
                 // Clients are about to be disconnected. Do that first, because delivering watch
                 // events for the whole backlog could take long.
                 if matches!(output, zab::Output::StatusChanged(MemberStatus::Looking))
-                    && (self.is_behind() || self.is_mid_transaction())
+                    && (self.backlog.is_behind(&self.config) || self.is_mid_transaction())
                 {
                     outputs.push(Output::Shard(ShardOutput::Halted));
                 }
@@ -81,9 +81,7 @@ impl Replica {
                 LogTask::Truncate { after, rebuild }.into()
             }
             zab::Output::InstallSnapshot { zxid } => {
-                let received = self.received.take().expect("a snapshot was just received");
-                let tree = Box::new(received.freeze());
-                self.installing.push_back(received);
+                let tree = Box::new(self.incoming.start_installing().freeze());
                 LogTask::InstallSnapshot { zxid, tree }.into()
             }
             zab::Output::StatusChanged(member_status) => {

@@ -105,7 +105,7 @@ impl Replica {
         } else if matches!(self.role, Role::Looking) {
             outputs.push(Output::Shard(ShardOutput::Undecided { client }));
         } else {
-            self.unconfirmed_refusals.insert(client, connect);
+            self.rechecks.wait_for_sync(client, connect);
             let sync = Request::sync_without_session();
             self.submit(now, Origin::Client(client), None, sync, outputs);
         }
@@ -113,7 +113,7 @@ impl Replica {
 
     /// Finishes the handshakes whose password was wrong before their `sync`.
     pub(super) fn recheck_passwords(&mut self, now: Now, outputs: &mut Vec<Output>) {
-        while let Some((client, connect)) = self.rechecks.pop() {
+        while let Some((client, connect)) = self.rechecks.pop_due() {
             if self.has_right_password(&connect) {
                 self.connect(now, client, connect, outputs);
             } else {

@@ -12,13 +12,6 @@ use crate::io::{Now, Output, Report};
 /// The old versions may take this fraction of the memory even beside a tree that fills it.
 const OLD_VERSIONS_SHARE_MIN: u64 = 16;
 
-/// While writes wait, the limit grows by the whole memory in this time. Sessions and locks then
-/// keep working during a long snapshot, and a hung disk does not stop the ensemble permanently.
-const GROWTH_MS: u64 = 1_000_000;
-
-/// How often waiting writes check the memory.
-const CHECK_INTERVAL_MS: u64 = 5;
-
 /// The proposal windows that a learner still receives while its writes wait. One that the quorum
 /// needs is at most one window behind, so it keeps receiving the leader's heartbeats.
 const RECEIVED_WINDOWS_MAX: u64 = 2;
@@ -35,9 +28,9 @@ impl Replica {
 
     /// Sets the memory pressure of the frozen trees, and decides whether writes wait for them.
     pub(super) fn check_old_versions(&mut self, now: Now, outputs: &mut Vec<Output>) {
-        self.memory_check_at = None;
+        self.pacer.start_memory_check();
         // Reads wait for a transaction that is partly applied, so it must finish.
-        let memory = self.config.features.tree_memory_max.filter(|_| self.applying.is_none());
+        let memory = self.config.features.tree_memory_max.filter(|_| !self.is_mid_transaction());
         let Some(memory) = memory.map(|bytes| bytes as u64) else { return };
         let tree = self.tree.read();
         let free = memory.saturating_sub(tree.memory_bytes() + tree.frozen_index_bytes_max());
@@ -56,17 +49,12 @@ impl Replica {
         };
         self.tree.read().set_memory_pressure(pressure);
         match pressure {
-            MemoryPressure::Low => self.short_of_memory_since = None,
+            MemoryPressure::Low => self.pacer.end_memory_shortage(),
             MemoryPressure::High => {}
             MemoryPressure::WritesWait => {
-                let since = *self.short_of_memory_since.get_or_insert_with(|| {
+                if self.pacer.on_memory_short(now.monotonic, bytes - bytes_max, memory) {
                     self.counters.waits_for_memory += 1;
                     outputs.push(Output::Report(Report::WritesWaitForMemory { bytes }));
-                    now.monotonic
-                });
-                if bytes > bytes_max + memory.saturating_mul(now.monotonic.since(since)) / GROWTH_MS
-                {
-                    self.memory_check_at = Some(now.monotonic.plus(CHECK_INTERVAL_MS));
                 }
             }
         }
@@ -76,7 +64,7 @@ impl Replica {
     /// applies each one at once.
     pub(super) fn has_memory_for_packets(&self) -> bool {
         let received_max = RECEIVED_WINDOWS_MAX * self.config.proposed_bytes_max as u64;
-        self.memory_check_at.is_none()
+        self.pacer.memory_check_at().is_none()
             || !matches!(self.role, Role::Looking) && self.zab.unwritten_bytes() <= received_max
     }
 }

@@ -74,9 +74,9 @@ impl Replica {
                 }
                 let configuration = tree.config().map(Bytes::copy_from_slice).unwrap_or_default();
                 let message = Message::Snap { to, configuration };
-                self.received = Some(tree);
+                self.incoming.receive(tree);
                 self.handle_zab_message(now, link, message, outputs);
-                self.received = None;
+                self.incoming.drop_received();
             }
             PeerMessage::Request(request, order) => {
                 self.submit(now, Origin::Learner(link, order), None, request, outputs);

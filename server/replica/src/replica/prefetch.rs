@@ -32,13 +32,12 @@ impl Replica {
 
     /// Prefetches the znodes of the transactions that the next chunk may apply.
     pub(super) fn prefetch_unapplied(&self) {
-        if self.unapplied.len() < 2 || self.is_mid_transaction() {
+        if self.backlog.payloads().len() < 2 || self.is_mid_transaction() {
             return;
         }
-        let payloads = self.unapplied.iter().take(self.config.chunk_operations);
-        let paths = payloads.filter_map(|(_, payload)| {
-            leading_path(op_of(payload)?, payload.get(TxnHeader::SIZE..)?)
-        });
+        let payloads = self.backlog.payloads().take(self.config.chunk_operations);
+        let paths = payloads
+            .filter_map(|payload| leading_path(op_of(payload)?, payload.get(TxnHeader::SIZE..)?));
         self.tree.read().prefetch(paths);
     }
 }

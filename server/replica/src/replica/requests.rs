@@ -48,7 +48,7 @@ impl Replica {
                 // session's earlier requests are still answered first.
                 let op = next.request.op;
                 let skips_queue = op == OpCode::Sync && !leader.has_forwarded_waiting(origin);
-                let can_propose = leader.can_propose_now() && !self.preparing_budget.is_spent();
+                let can_propose = leader.can_propose_now() && self.pacer.may_prepare_directly();
                 if skips_queue || (can_propose && op != OpCode::Reconfig) {
                     self.process_as_leader(now, next, outputs);
                 } else {
@@ -115,7 +115,7 @@ impl Replica {
     /// leadership transfer, requests stay queued in case the transfer fails.
     pub(super) fn process_queue(&mut self, now: Now, outputs: &mut Vec<Output>) {
         while let Role::Leader(leader) = &mut self.role
-            && !self.budget.is_spent()
+            && !self.pacer.is_spent()
             && self.zab.next_zxid().is_some()
         {
             if let Some(preparing) = leader.preparing.take() {
@@ -132,7 +132,7 @@ impl Replica {
                 continue;
             }
             let Some(next) = leader.take_next() else { return };
-            self.budget.spend(next.request.body.len());
+            self.pacer.budget().spend(next.request.body.len());
             if !self.needs_liveness_probe(&next) {
                 self.process_as_leader(now, next, outputs);
                 continue;
@@ -175,8 +175,7 @@ impl Replica {
     /// Responds to a session's requests that need no transaction and have reached the front of its
     /// queue on this learner.
     pub(super) fn answer_locally(&mut self, session: SessionId, outputs: &mut Vec<Output>) {
-        if self.is_mid_transaction() {
-            self.deferred_refusals.insert(session);
+        if self.backlog.defer_responses(session) {
             return;
         }
         while let Role::Learner(learner) = &mut self.role
@@ -208,8 +207,8 @@ impl Replica {
     ) {
         let tree = self.tree.read();
         let (zxid, responses) = (Zxid(tree.last_zxid()), reads.answer(&tree));
-        reads.frames.iter().for_each(|frame| self.budget.spend(frame.len()));
-        responses.iter().for_each(|run| self.budget.spend(run.output.allocated_bytes()));
+        reads.frames.iter().for_each(|frame| self.pacer.budget().spend(frame.len()));
+        responses.iter().for_each(|run| self.pacer.budget().spend(run.output.allocated_bytes()));
         outputs.push(Output::Shard(ShardOutput::ReadResponses { client, zxid, responses }));
     }
 
@@ -279,8 +278,7 @@ impl Replica {
     fn prepare(&mut self, now: Now, preparing: Preparing, outputs: &mut Vec<Output>) {
         let mut chunk = self.chunk_budget();
         let payload = self.prep.prepare_some(&self.tree.read(), &preparing.request(), &mut chunk);
-        self.budget.add(chunk);
-        self.preparing_budget.add(chunk);
+        self.pacer.charge_preparing(chunk);
         if let Some(payload) = payload {
             self.report_limits(outputs);
             self.propose(now, preparing, payload, None, outputs);
@@ -383,8 +381,8 @@ impl Replica {
             if client.shard == ShardId::SERVER {
                 return outputs.push(Output::Report(Report::Synced { id: client.connection.0 }));
             }
-            if let Some(connect) = self.unconfirmed_refusals.remove(&client) {
-                return self.rechecks.push((client, connect));
+            if self.rechecks.on_synced(client) {
+                return;
             }
         }
         outputs.push(Output::Shard(ShardOutput::Reply { client, xid, zxid, outcome }));

@@ -36,7 +36,8 @@ impl Replica {
         let sessions = global.into_iter().chain(self.local_sessions.wake_at()).min();
         let sessions = sessions.map(|at| at.max(self.last_tick.plus(1)).min(next_check));
         let (read_only, passwords) = (self.read_only_deadline(), self.passwords.wake_at());
-        [self.zab.wake_at(), sessions, reaper, read_only, passwords, self.memory_check_at]
+        let memory = self.pacer.memory_check_at();
+        [self.zab.wake_at(), sessions, reaper, read_only, passwords, memory]
             .into_iter()
             .flatten()
             .min()
@@ -68,7 +69,7 @@ impl Replica {
         self.free_old_versions();
         self.check_old_versions(now, outputs);
         self.admit_delayed_learners(now, outputs);
-        if !self.withheld_durable.is_empty() {
+        if self.backlog.withheld_ms(now.monotonic).is_some() {
             // The apply backlog is the cause, and another leader would have the same work.
             self.zab.excuse_disk();
         }

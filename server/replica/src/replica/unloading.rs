@@ -47,7 +47,7 @@ impl Replica {
     /// Lets a standby record its newest tree, to compare it with the source's snapshot.
     pub(super) fn remember_copy(&mut self) {
         let Some(source) = &mut self.source else { return };
-        if let Some(tree) = self.installing.back() {
+        if let Some(tree) = self.incoming.newest_installing() {
             source.check.remember(tree);
         } else if !self.is_tree_unloaded {
             source.check.remember(&self.tree.read());

@@ -34,7 +34,7 @@
 //! # The core
 //!
 //! The core's limits are fields of [`Config`](crate::Config). The proposal window (`leader_state`)
-//! queues writes on the leader, and the apply backlog (`replica::chunks`) delays acknowledgements.
+//! queues writes on the leader, and the apply backlog (`apply_backlog`) delays acknowledgements.
 //! Both leave requests pending in the shards, which then stop reading from clients.
 //!
 //! # Fairness

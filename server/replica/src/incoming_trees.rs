@@ -1,0 +1,40 @@
+//! The trees on their way from the leader's snapshot to the server's own tree.
+
+use std::collections::VecDeque;
+
+use tree::DataTree;
+
+/// A tree is received, then written to disk, and only then replaces the server's tree.
+#[derive(Debug, Default)]
+pub(crate) struct IncomingTrees {
+    /// The tree from the SNAP packet that Zab is currently handling.
+    received: Option<Box<DataTree>>,
+    /// The received trees that are not durable yet, oldest first. There can be several: the link
+    /// may break while one is being written, and the leader then sends a newer one.
+    installing: VecDeque<Box<DataTree>>,
+}
+
+impl IncomingTrees {
+    pub(crate) fn receive(&mut self, tree: Box<DataTree>) {
+        self.received = Some(tree);
+    }
+
+    /// Drops the received tree, unless its installation has started.
+    pub(crate) fn drop_received(&mut self) {
+        self.received = None;
+    }
+
+    /// Starts to install the received tree, and returns it.
+    pub(crate) fn start_installing(&mut self) -> &DataTree {
+        self.installing.push_back_mut(self.received.take().expect("a snapshot was just received"))
+    }
+
+    /// Returns the oldest tree, which has become durable.
+    pub(crate) fn finish_installing(&mut self) -> DataTree {
+        *self.installing.pop_front().expect("an installed snapshot was being installed")
+    }
+
+    pub(crate) fn newest_installing(&self) -> Option<&DataTree> {
+        self.installing.back().map(Box::as_ref)
+    }
+}
