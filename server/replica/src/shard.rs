@@ -31,6 +31,10 @@ mod pending;
 
 mod connection;
 
+mod authenticator;
+mod core_view;
+mod outbox;
+
 mod state;
 
 mod memory;
@@ -126,10 +130,7 @@ impl Shard {
         let previous = self.connections.last_key_value().map(|(_, previous)| &**previous);
         let connection = Box::new(Connection::new(id, address, previous));
         let connection = self.connections.entry(id).or_insert(connection);
-        if self.state.superuser == Some(Superuser::Everyone) {
-            connection.skip_acl_ids = Some([Superuser::id()].into());
-        }
-        connection.is_admitted = self.state.auth.admits(&connection.auth);
+        self.state.auth.on_opened(connection);
         self.state.close_if_drained(connection);
     }
 
@@ -246,30 +247,19 @@ impl Shard {
     /// Returns the connections that have new output, must be closed or can make progress, for a
     /// reason other than their own `receive` call.
     pub fn take_woken(&mut self) -> Vec<ConnectionId> {
-        let woken = std::mem::take(&mut self.state.woken);
-        for id in &woken {
-            if let Some(connection) = self.connections.get_mut(id) {
-                connection.woken = false;
-            }
-        }
-        woken
+        self.state.outbox.take_woken(&mut self.connections)
     }
 
     /// Whether [`take_woken`](Self::take_woken) would return a connection.
     #[must_use]
     pub fn has_woken(&self) -> bool {
-        !self.state.woken.is_empty()
+        self.state.outbox.has_woken()
     }
 
     /// Returns the pending inputs for the core, in order.
     pub fn take_for_core(&mut self) -> Vec<Input> {
         self.state.admission.exchange();
-        if self.state.for_core.is_empty() {
-            return Vec::new();
-        }
-        // Preallocate, because consecutive batches usually have a similar size.
-        let next = Vec::with_capacity(self.state.for_core.len());
-        std::mem::replace(&mut self.state.for_core, next)
+        self.state.outbox.take_for_core()
     }
 
     /// Returns the values that are slow to free, once enough of them have accumulated.
@@ -281,14 +271,7 @@ impl Shard {
     /// Returns the sessions that were active since the last call, as an input for the core. Call it
     /// a few times per tick.
     pub fn take_touched(&mut self) -> Option<Input> {
-        let mut sessions = Vec::with_capacity(self.state.touched.len());
-        for id in self.state.touched.drain(..) {
-            if let Some(connection) = self.connections.get_mut(&id) {
-                connection.touched = false;
-                sessions.extend(connection.session);
-            }
-        }
-        (!sessions.is_empty()).then_some(Input::Touched { sessions })
+        self.state.outbox.take_touched(&mut self.connections)
     }
 
     /// Whether reads may be answered from `tree`. That requires all of the following:
@@ -303,7 +286,7 @@ impl Shard {
 
     /// Returns the latency of each write that was answered since the last call, in microseconds.
     pub fn take_write_latencies_us(&mut self) -> impl Iterator<Item = u64> + '_ {
-        self.state.write_latencies_us.drain(..)
+        self.state.latency.take_writes_us()
     }
 
     /// Records `took_us` as the latency of the reads that were answered on arrival since the last
@@ -481,7 +464,7 @@ impl ShardState {
                 if reads.is_some() && !request.is_decodable() {
                     connection.pending.block_until_empty();
                 }
-                self.for_core.push(Input::Request {
+                self.outbox.send(Input::Request {
                     client: self.client(connection),
                     request,
                     reads,
@@ -514,8 +497,6 @@ impl ShardState {
 
     fn touch(&mut self, connection: &mut Connection) {
         connection.last_active = self.now;
-        if connection.session.is_some() && !std::mem::replace(&mut connection.touched, true) {
-            self.touched.push(connection.id);
-        }
+        self.outbox.touch(connection);
     }
 }

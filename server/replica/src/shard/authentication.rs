@@ -19,10 +19,6 @@ use super::state::ShardState;
 use crate::cost::{BYTES_PER_COST_UNIT, COST_UNITS_PER_MS};
 use crate::request::ConnectionId;
 
-/// The failures that are kept until the caller takes them. Further ones are only counted, because
-/// clients decide how many there are.
-const FAILURES_MAX: usize = 64;
-
 /// The characters of an unknown scheme that are logged. A client can send a megabyte.
 const SCHEME_CHARACTERS_MAX: usize = 32;
 
@@ -35,7 +31,7 @@ const AUTH_REQUIRED: ErrorCode = ErrorCode::SessionClosedRequireSaslAuth;
 impl Shard {
     /// Sets how clients authenticate. Call it before the first connection opens.
     pub fn set_auth(&mut self, settings: AuthSettings) {
-        self.state.auth = settings;
+        self.state.auth.configure(settings);
     }
 
     /// Gives a new connection the `x509` identity of its verified certificate.
@@ -43,7 +39,9 @@ impl Shard {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let mut ids = Vec::new();
         // Many certificates have an empty subject, so it cannot name the superuser.
-        if !subject.is_empty() && self.state.auth.x509_superuser.as_deref() == Some(subject) {
+        if !subject.is_empty()
+            && self.state.auth.settings().x509_superuser.as_deref() == Some(subject)
+        {
             ids.push(identity("super", subject));
         }
         ids.push(identity("x509", subject));
@@ -55,14 +53,14 @@ impl Shard {
 
     /// Returns the failed authentications since the last call, for the log.
     pub fn take_auth_failures(&mut self) -> Vec<AuthFailure> {
-        std::mem::take(&mut self.state.auth_failures)
+        self.state.auth.take_failures()
     }
 
     /// Closes the connections of the stored users that `changes` delete. Their sessions survive,
     /// but cannot get the identity again.
     #[inline]
     pub(super) fn close_deleted_users(&mut self, changes: &[Change]) {
-        if !self.state.has_stored_users {
+        if !self.state.auth.has_stored_users() {
             return;
         }
         let deleted = changes.iter().filter(|change| change.kind == ChangeKind::Deleted);
@@ -118,7 +116,7 @@ impl ShardState {
         connection: &mut Connection,
         credentials: &[u8],
     ) -> Result<(), String> {
-        let super_digest = self.superuser.as_ref().and_then(Superuser::digest);
+        let super_digest = self.auth.superuser().and_then(Superuser::digest);
         let mut ids = authenticate_digest(credentials, super_digest);
         let login = str::from_utf8(credentials).ok().and_then(|text| text.split_once(':'));
         if let Some((name, password)) = login
@@ -159,7 +157,7 @@ impl ShardState {
 
     /// Returns the SASL mechanisms, unless there are no credentials to check a client against.
     fn offered_sasl(&self, tree: &DataTree) -> Option<&sasl::Server> {
-        let server = self.auth.sasl.as_deref()?;
+        let server = self.auth.settings().sasl.as_deref()?;
         (server.has_credentials() || tree.get(tree::path::USERS).is_some()).then_some(server)
     }
 
@@ -205,7 +203,7 @@ impl ShardState {
                 Identity::User(name) => ids.push(identity("user", name)),
                 Identity::Sasl(name) => {
                     ids.push(identity("sasl", name));
-                    if !name.is_empty() && self.auth.sasl_superusers.contains(name) {
+                    if !name.is_empty() && self.auth.settings().sasl_superusers.contains(name) {
                         ids.push(Superuser::id());
                     }
                 }
@@ -216,7 +214,8 @@ impl ShardState {
 
     fn fail_sasl(&mut self, connection: &mut Connection, xid: i32, reason: String) {
         self.record_failure(connection, reason);
-        let err = match (self.auth.requires_sasl(), self.auth.allow_sasl_failed_clients) {
+        let settings = self.auth.settings();
+        let err = match (settings.requires_sasl(), settings.allow_sasl_failed_clients) {
             (true, _) => AUTH_REQUIRED.code(),
             (false, false) => ErrorCode::AuthFailed.code(),
             (false, true) => 0,
@@ -230,7 +229,7 @@ impl ShardState {
     /// Refuses a request of a connection that lacks a required identity, and closes the connection.
     #[cold]
     pub(super) fn refuse_unauthenticated(&mut self, connection: &mut Connection, xid: i32) {
-        let required = self.auth.required_schemes.join(", ");
+        let required = self.auth.settings().required_schemes.join(", ");
         let reason = format!("a request came before authentication; enforce.auth needs {required}");
         self.record_failure(connection, reason);
         self.reply(connection, xid, AUTH_REQUIRED.code(), None);
@@ -239,22 +238,16 @@ impl ShardState {
 
     /// Adds proven identities to a connection. Fails and adds none if it would have too many.
     fn grant(&mut self, connection: &mut Connection, ids: Vec<OwnedId>) -> Result<(), String> {
-        let has_user = ids.iter().any(|id| id.scheme == "user");
-        if !connection.add_identities(ids) {
+        if !self.auth.grant(connection, ids) {
             self.counters.identities_refused += 1;
             return Err(format!("the connection's identities exceed {IDENTITY_BYTES_MAX} bytes"));
         }
-        self.has_stored_users |= has_user;
-        connection.is_admitted = self.auth.admits(&connection.auth);
         Ok(())
     }
 
     fn record_failure(&mut self, connection: &Connection, reason: String) {
         self.counters.auth_failed += 1;
-        if self.auth_failures.len() < FAILURES_MAX {
-            let (address, session) = (connection.address, connection.session.unwrap_or_default());
-            self.auth_failures.push(AuthFailure { address, session, reason });
-        }
+        self.auth.record_failure(connection, reason);
     }
 
     /// Appends a response with the zxid 0, which Apache ZooKeeper uses for all authentication.

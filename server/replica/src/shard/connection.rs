@@ -146,13 +146,6 @@ impl Connection {
         (self.session.unwrap_or_default(), self.read_ids())
     }
 
-    /// Adds the connection to `woken` unless it is already there.
-    pub(super) fn wake(&mut self, woken: &mut Vec<ConnectionId>) {
-        if !std::mem::replace(&mut self.woken, true) {
-            woken.push(self.id);
-        }
-    }
-
     /// Whether the next frame may be consumed, given the pending requests of the whole server.
     /// If not, the connection's next response makes the shell try again.
     pub(super) fn may_receive(&self, limits: &Limits, server_load: Load) -> bool {

@@ -6,7 +6,6 @@
 //! until the shard has caught up.
 
 use tree::DataTree;
-use zab::Zxid;
 
 use super::Shard;
 use super::io::Micros;
@@ -70,7 +69,7 @@ impl Shard {
 
     /// Queues a report that pauses or resumes the core: see [`Shard::take_for_core`].
     pub fn report_lag(&mut self, lag: Lag) {
-        self.state.for_core.push(Input::ShardLag { shard: self.state.id, lag });
+        self.state.outbox.send(Input::ShardLag { shard: self.state.id, lag });
     }
 
     /// Enforces the limits, and wakes the connections with batched events unless more events will
@@ -102,7 +101,7 @@ impl Shard {
                     return self.backlog.push_front(ShardOutput::Applied { zxid, changes });
                 }
                 self.state.watch_delivery.set_mid_transaction(false);
-                self.state.last_processed = self.state.last_processed.max(zxid);
+                self.state.core.on_processed(zxid);
             }
             ShardOutput::Established { client, session, .. } if client.shard != self.state.id => {
                 self.close_session_connection(session);
@@ -133,10 +132,8 @@ impl Shard {
             }
             ShardOutput::SessionClosed { session } => self.close_session_connection(session),
             ShardOutput::Serving { generation } | ShardOutput::ServingReadOnly { generation } => {
-                self.state.is_read_only = matches!(output, ShardOutput::ServingReadOnly { .. });
-                self.state.serving = true;
-                self.state.generation = generation;
-                self.state.last_processed = Zxid(tree.last_zxid());
+                let is_read_only = matches!(output, ShardOutput::ServingReadOnly { .. });
+                self.state.core.serve(tree, generation, is_read_only);
             }
             ShardOutput::Halted => self.halt(),
             ShardOutput::Draining => self.start_draining(),
@@ -157,8 +154,8 @@ impl Shard {
     /// Stops serving and closes every connection, so that clients move to a server that has a
     /// leader.
     fn halt(&mut self) {
-        self.state.serving = false;
-        self.state.touched.clear();
+        self.state.core.halt();
+        self.state.outbox.clear_touched();
         for connection in self.connections.values_mut() {
             self.state.close(connection);
         }
@@ -168,7 +165,7 @@ impl Shard {
     /// Stops admitting requests behind pending ones, and closes each connection that has none
     /// pending.
     fn start_draining(&mut self) {
-        self.state.draining = true;
+        self.state.core.start_draining();
         self.state.limits.pending_per_connection = Load::default();
         for connection in self.connections.values_mut() {
             self.state.close_if_drained(connection);

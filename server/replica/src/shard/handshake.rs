@@ -28,7 +28,7 @@ impl ShardState {
         self.counters.resumes += u64::from(request.session_id != 0);
         connection.last_active = self.now;
         let needs_leader = request.read_only != Trailing(Some(true));
-        if !self.serving || (self.is_read_only && needs_leader) {
+        if !self.core.is_serving() || (self.core.is_read_only() && needs_leader) {
             // This is not a client error, and the client tries the next server. Logging each client
             // would flood the log.
             self.close(connection);
@@ -53,7 +53,7 @@ impl ShardState {
             session,
             password: Bytes::copy_from_slice(request.password.unwrap_or_default()),
         };
-        self.for_core.push(Input::Connect { client: self.client(connection), connect });
+        self.outbox.send(Input::Connect { client: self.client(connection), connect });
         Ok(())
     }
 
@@ -71,7 +71,7 @@ impl ShardState {
             password: Some(password),
             read_only: Trailing(match connection.state {
                 ConnectionState::Handshaking(_, ConnectFormat::WithReadOnly) => {
-                    Some(self.is_read_only)
+                    Some(self.core.is_read_only())
                 }
                 _ => None,
             }),
@@ -99,7 +99,7 @@ impl Shard {
         // Creating a session is a write, and resuming one is not.
         if matches!(connection.state, ConnectionState::Handshaking(ConnectKind::Create, _)) {
             let waited_us = now.0.saturating_sub(arrived.0);
-            self.state.write_latencies_us.push(waited_us);
+            self.state.latency.add_write(waited_us);
             self.state.latency.record(Some(OpCode::CreateSession), waited_us);
         }
         connection.state = ConnectionState::Ready;

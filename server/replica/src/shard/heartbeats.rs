@@ -30,8 +30,7 @@ impl Shard {
     /// `is_lagging` tells whether a connection waits until the tree is readable.
     pub fn send_heartbeats(&mut self, is_lagging: impl Fn(ConnectionId) -> bool) {
         let Self { state, connections, .. } = self;
-        let before = std::mem::replace(&mut state.processed_at_timer, state.last_processed);
-        let has_core_progressed = before != state.last_processed;
+        let has_core_progressed = state.core.take_progress();
         for connection in connections.values_mut() {
             let is_waiting = match connection.pending.first() {
                 _ if connection.state != ConnectionState::Ready => false,

@@ -166,6 +166,8 @@ pub(super) struct LatencyMeter {
     /// One bit for each count in `batch` that is not zero. Most batches have a single request.
     in_batch: u32,
     pub(super) totals: OperationLatencies,
+    /// The latencies of the writes answered since the caller last collected them.
+    writes_us: Vec<u64>,
 }
 
 impl LatencyMeter {
@@ -175,6 +177,15 @@ impl LatencyMeter {
         if let Some(operation) = Operation::of(op) {
             self.totals.0[operation as usize].add(waited_us, 1);
         }
+    }
+
+    /// Keeps the latency of a write for [`take_writes_us`](Self::take_writes_us).
+    pub(super) fn add_write(&mut self, waited_us: u64) {
+        self.writes_us.push(waited_us);
+    }
+
+    pub(super) fn take_writes_us(&mut self) -> impl Iterator<Item = u64> + '_ {
+        self.writes_us.drain(..)
     }
 
     /// Counts a read that was answered on arrival.

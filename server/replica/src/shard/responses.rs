@@ -39,7 +39,7 @@ impl ShardState {
         if connection.pending.first().is_some_and(is_request)
             && let Some(Pending::Write { op, arrived, body, .. }) = self.dequeue(connection)
         {
-            self.write_latencies_us.push(self.now.0.saturating_sub(arrived.0));
+            self.latency.add_write(self.now.0.saturating_sub(arrived.0));
             self.respond_to_write(connection, xid, zxid, op, &body, &outcome);
             return self.advance(tree, connection);
         }
@@ -114,7 +114,7 @@ impl ShardState {
                 }
                 Some(Pending::Write { xid, op, arrived, body, response: Some(response) }) => {
                     let (zxid, outcome) = *response;
-                    self.write_latencies_us.push(self.now.0.saturating_sub(arrived.0));
+                    self.latency.add_write(self.now.0.saturating_sub(arrived.0));
                     self.respond_to_write(connection, xid, zxid, op, &body, &outcome);
                 }
                 Some(Pending::Write { response: None, .. }) | None => return,

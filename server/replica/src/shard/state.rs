@@ -5,10 +5,10 @@
 
 use tree::acl::Superuser;
 use tree::{DataTree, WatchTable};
-use zab::Zxid;
 
-use super::auth_settings::{AuthFailure, AuthSettings};
+use super::authenticator::Authenticator;
 use super::connection::{Connection, ConnectionState};
+use super::core_view::CoreView;
 use super::io::Micros;
 use super::latency::LatencyMeter;
 use super::limits::admission::Admission;
@@ -16,11 +16,11 @@ use super::limits::large_read_queue::LargeReads;
 use super::limits::memory_growth::MemoryGrowth;
 use super::limits::watch_delivery::WatchDelivery;
 use super::limits::{Limits, SharedUsage};
+use super::outbox::Outbox;
 use super::pending::{Pending, Responder};
 use super::stats::{ClosedForMemory, Counters};
 use super::tally::Activity;
 use crate::deferred_drop::DeferredDrop;
-use crate::io::Input;
 use crate::output_buffer::SpareBuffer;
 use crate::request::{Client, ConnectionId, ShardId};
 
@@ -41,12 +41,7 @@ pub(super) enum Step<'a> {
 #[derive(Debug)]
 pub(super) struct ShardState {
     pub(super) id: ShardId,
-    /// The identity that bypasses ACL checks.
-    pub(super) superuser: Option<Superuser>,
-    pub(super) auth: AuthSettings,
-    /// Whether a stored user has ever logged in. Until then, no change can delete one that is
-    /// connected.
-    pub(super) has_stored_users: bool,
+    pub(super) auth: Authenticator,
     pub(super) watches: WatchTable,
     /// The time at which the current call started.
     pub(super) now: Micros,
@@ -63,34 +58,17 @@ pub(super) struct ShardState {
     /// [cost units](crate::cost).
     pub(super) slice_cost: usize,
 
-    // What the shard knows about the core.
-    pub(super) serving: bool,
-    /// Whether the server serves without a leader.
-    pub(super) is_read_only: bool,
-    /// Whether the server is shutting down.
-    pub(super) draining: bool,
-    /// The tree generation that may be read while the shard is serving.
-    pub(super) generation: u64,
-    /// The newest transaction whose watches have all fired.
-    pub(super) last_processed: Zxid,
-    /// The value of `last_processed` at the last timer call.
-    pub(super) processed_at_timer: Zxid,
+    pub(super) core: CoreView,
     /// Connections whose next request is a read that waits until the tree is readable.
     pub(super) blocked_readers: Vec<ConnectionId>,
 
     // Results that the caller collects.
-    pub(super) for_core: Vec<Input>,
-    pub(super) woken: Vec<ConnectionId>,
-    /// Connections that were active since the last report to the core.
-    pub(super) touched: Vec<ConnectionId>,
+    pub(super) outbox: Outbox,
     pub(super) deferred_drop: DeferredDrop,
     pub(super) closed_for_memory: Vec<ClosedForMemory>,
-    pub(super) auth_failures: Vec<AuthFailure>,
     pub(super) counters: Counters,
     pub(super) activity: Activity,
     pub(super) latency: LatencyMeter,
-    /// The latencies of the writes answered since the caller last collected them, in microseconds.
-    pub(super) write_latencies_us: Vec<u64>,
 }
 
 impl ShardState {
@@ -102,9 +80,7 @@ impl ShardState {
     ) -> Self {
         Self {
             id,
-            superuser,
-            auth: AuthSettings::default(),
-            has_stored_users: false,
+            auth: Authenticator::new(superuser),
             watches: WatchTable::new(limits.hash_seed),
             now: Micros::default(),
             spare_output: SpareBuffer::default(),
@@ -115,23 +91,14 @@ impl ShardState {
             watch_delivery: WatchDelivery::default(),
             large_reads: LargeReads::default(),
             slice_cost: 0,
-            serving: false,
-            is_read_only: false,
-            draining: false,
-            generation: 0,
-            last_processed: Zxid::ZERO,
-            processed_at_timer: Zxid::ZERO,
+            core: CoreView::default(),
             blocked_readers: Vec::new(),
-            for_core: Vec::new(),
-            woken: Vec::new(),
-            touched: Vec::new(),
+            outbox: Outbox::default(),
             deferred_drop: DeferredDrop::default(),
             closed_for_memory: Vec::new(),
-            auth_failures: Vec::new(),
             counters: Counters::default(),
             activity: Activity::default(),
             latency: LatencyMeter::default(),
-            write_latencies_us: Vec::new(),
         }
     }
 
@@ -142,13 +109,7 @@ impl ShardState {
 
     /// Implements [`Shard::may_read`](super::Shard::may_read).
     pub(super) fn may_read(&self, tree: &DataTree) -> bool {
-        let are_events_delivered =
-            self.watches.path_count() == 0 || self.last_processed >= Zxid(tree.last_zxid());
-        // A shard that is not serving has no established connections, so it reads nothing.
-        !self.serving
-            || (tree.generation() == self.generation
-                && tree.is_consistent()
-                && are_events_delivered)
+        self.core.may_read(tree, self.watches.path_count() > 0)
     }
 
     /// Whether the current time slice has budget for another change or another queued read.
@@ -166,12 +127,12 @@ impl ShardState {
 
     /// Schedules the connection to be flushed by the shell.
     pub(super) fn wake(&mut self, connection: &mut Connection) {
-        connection.wake(&mut self.woken);
+        self.outbox.wake(connection);
     }
 
     /// Closes the connection if the server is shutting down and all its requests are answered.
     pub(super) fn close_if_drained(&mut self, connection: &mut Connection) {
-        if self.draining
+        if self.core.is_draining()
             && connection.pending.is_empty()
             && !matches!(connection.state, ConnectionState::Handshaking(..))
         {

@@ -76,7 +76,7 @@ impl Shard {
     pub(super) fn fire(&mut self, changes: Changes) -> Option<Changes> {
         // A shard that is not serving is closing all connections, and the server may have many
         // changes to catch up on.
-        if !self.state.serving {
+        if !self.state.core.is_serving() {
             return None;
         }
         if self.state.watches.path_count() == 0 {
@@ -159,7 +159,7 @@ impl ShardState {
         connection: &Connection,
         zxid: i64,
     ) {
-        self.watches.set_processed(self.last_processed.0);
+        self.watches.set_processed(self.core.last_processed().0);
         let before = self.watches.bytes();
         self.watches.add(kind, path, watcher(connection.id), zxid);
         self.memory_growth.add(self.watches.bytes() - before);

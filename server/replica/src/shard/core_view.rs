@@ -1,0 +1,68 @@
+//! What a shard knows about the core, which decides whether it may read the tree.
+
+use tree::DataTree;
+use zab::Zxid;
+
+/// The core's state, as of the last output that the shard has processed.
+#[derive(Debug, Default)]
+pub(super) struct CoreView {
+    /// The tree generation that may be read, or `None` if the server is not serving.
+    generation: Option<u64>,
+    is_read_only: bool,
+    is_draining: bool,
+    last_processed: Zxid,
+    /// The value of `last_processed` at the last timer call.
+    processed_at_timer: Zxid,
+}
+
+impl CoreView {
+    pub(super) fn serve(&mut self, tree: &DataTree, generation: u64, is_read_only: bool) {
+        (self.generation, self.is_read_only) = (Some(generation), is_read_only);
+        self.last_processed = Zxid(tree.last_zxid());
+    }
+
+    pub(super) fn halt(&mut self) {
+        self.generation = None;
+    }
+
+    pub(super) fn start_draining(&mut self) {
+        self.is_draining = true;
+    }
+
+    pub(super) fn on_processed(&mut self, zxid: Zxid) {
+        self.last_processed = self.last_processed.max(zxid);
+    }
+
+    pub(super) fn is_serving(&self) -> bool {
+        self.generation.is_some()
+    }
+
+    /// Whether the server serves without a leader.
+    pub(super) fn is_read_only(&self) -> bool {
+        self.is_read_only
+    }
+
+    /// Whether the server is shutting down.
+    pub(super) fn is_draining(&self) -> bool {
+        self.is_draining
+    }
+
+    /// Returns the newest transaction whose watches have all fired.
+    pub(super) fn last_processed(&self) -> Zxid {
+        self.last_processed
+    }
+
+    /// Returns whether a transaction was processed since the last call.
+    pub(super) fn take_progress(&mut self) -> bool {
+        std::mem::replace(&mut self.processed_at_timer, self.last_processed) != self.last_processed
+    }
+
+    /// Implements [`Shard::may_read`](super::Shard::may_read).
+    pub(super) fn may_read(&self, tree: &DataTree, has_watches: bool) -> bool {
+        let are_events_delivered = !has_watches || self.last_processed >= Zxid(tree.last_zxid());
+        // A shard that is not serving has no established connections, so it reads nothing.
+        self.generation.is_none_or(|generation| {
+            tree.generation() == generation && tree.is_consistent() && are_events_delivered
+        })
+    }
+}

@@ -1,0 +1,75 @@
+//! The inputs for the core and the lists of connections that the shard's caller collects.
+
+use std::collections::BTreeMap;
+use std::mem::{replace, take};
+
+use super::connection::Connection;
+use crate::io::Input;
+use crate::request::ConnectionId;
+
+type Connections = BTreeMap<ConnectionId, Box<Connection>>;
+
+/// A connection is in each list at most once, because it has a flag for each.
+#[derive(Debug, Default)]
+pub(super) struct Outbox {
+    for_core: Vec<Input>,
+    woken: Vec<ConnectionId>,
+    /// Connections that were active since the last report to the core.
+    touched: Vec<ConnectionId>,
+}
+
+impl Outbox {
+    pub(super) fn send(&mut self, input: Input) {
+        self.for_core.push(input);
+    }
+
+    pub(super) fn take_for_core(&mut self) -> Vec<Input> {
+        if self.for_core.is_empty() {
+            return Vec::new();
+        }
+        // Preallocate, because consecutive batches usually have a similar size.
+        let next = Vec::with_capacity(self.for_core.len());
+        replace(&mut self.for_core, next)
+    }
+
+    pub(super) fn wake(&mut self, connection: &mut Connection) {
+        if !replace(&mut connection.woken, true) {
+            self.woken.push(connection.id);
+        }
+    }
+
+    pub(super) fn has_woken(&self) -> bool {
+        !self.woken.is_empty()
+    }
+
+    pub(super) fn take_woken(&mut self, connections: &mut Connections) -> Vec<ConnectionId> {
+        for id in &self.woken {
+            if let Some(connection) = connections.get_mut(id) {
+                connection.woken = false;
+            }
+        }
+        take(&mut self.woken)
+    }
+
+    pub(super) fn touch(&mut self, connection: &mut Connection) {
+        if connection.session.is_some() && !replace(&mut connection.touched, true) {
+            self.touched.push(connection.id);
+        }
+    }
+
+    pub(super) fn take_touched(&mut self, connections: &mut Connections) -> Option<Input> {
+        let mut sessions = Vec::with_capacity(self.touched.len());
+        for id in self.touched.drain(..) {
+            if let Some(connection) = connections.get_mut(&id) {
+                connection.touched = false;
+                sessions.extend(connection.session);
+            }
+        }
+        (!sessions.is_empty()).then_some(Input::Touched { sessions })
+    }
+
+    /// Forgets the active connections. The caller must close all connections.
+    pub(super) fn clear_touched(&mut self) {
+        self.touched.clear();
+    }
+}
