@@ -73,8 +73,15 @@ pub async fn collect(client: &Client, desired: &Desired, recorded: ZabClusterSta
         volumes,
         reports: voters.reports,
     };
-    let mut inventory =
-        Inventory { recorded, bootstrap, table, voters, pools, certificates: None, restore: None };
+    let mut inventory = Inventory {
+        recorded,
+        bootstrap,
+        table,
+        group: voters,
+        pools,
+        certificates: None,
+        restore: None,
+    };
     if needs_job(desired, &inventory) {
         inventory.restore = Some(from_backup::read(client, desired).await);
     }

@@ -69,7 +69,7 @@ impl InventoryCache {
     ) {
         // `managedFields` makes up most of an object. It is needed only to correct drift, which
         // always follows a fresh read.
-        let all = [&mut inventory.voters.objects, &mut inventory.pools.observers.objects];
+        let all = [&mut inventory.group.objects, &mut inventory.pools.observers.objects];
         for (_, object) in all.into_iter().flatten().flatten() {
             Arc::make_mut(object)["metadata"]["managedFields"].take();
         }

@@ -181,8 +181,8 @@ async fn reconcile_from_cache(
     }
     let observers = inventory.pools.observers.pods.as_ref().ok()?;
     let reports =
-        futures::join!(scrape_all(inventory.voters.pods.as_ref().ok()?), scrape_all(observers));
-    (inventory.voters.reports, inventory.pools.observers.reports) = reports;
+        futures::join!(scrape_all(inventory.group.pods.as_ref().ok()?), scrape_all(observers));
+    (inventory.group.reports, inventory.pools.observers.reports) = reports;
     let observation = Observation { cluster: cluster.clone(), inventory, at };
     let memory = context.memory(key);
     let plan = observation.plan(context, &memory);
@@ -231,7 +231,7 @@ async fn is_secret_unchanged(
     inventory: &Inventory,
 ) -> bool {
     let key = ObjectKey { kind: Kind::Secret, name: super_secret(name) };
-    let cached = inventory.voters.objects.iter().find_map(|objects| objects.get(&key));
+    let cached = inventory.group.objects.iter().find_map(|objects| objects.get(&key));
     let cached = cached.and_then(|cached| cached["metadata"]["resourceVersion"].as_str());
     let live = with_timeout(api(&context.client, namespace, key.kind).get_opt(&key.name)).await;
     live.is_ok_and(|live| live.and_then(|live| live.resource_version()).as_deref() == cached)
@@ -276,7 +276,7 @@ async fn reconcile_once(context: &Context, watched: &ZabCluster) -> Result<Actio
         plan = observation.plan(context, &memory).confirmed_by(&plan);
     }
     let Observation { cluster, inventory, at: observed_at } = observation;
-    for _ in inventory.voters.reports.values().filter(|report| report.is_err()) {
+    for _ in inventory.group.reports.values().filter(|report| report.is_err()) {
         context.metrics.scrape_failed(namespace, name);
     }
     let writer = Writer {

@@ -133,7 +133,7 @@ fn keep_zone_placement(
         |zone: &&PoolZone| zone.topology_value.is_none() && !known.contains_key(&zone.name);
     for PoolZone { name, .. } in resource.spec.zones.iter().filter(is_unplaced) {
         let key = objects::observer_set_key(&pool.name, &Some(name.clone()));
-        let live = observed.voters.objects.iter().find_map(|objects| objects.get(&key));
+        let live = observed.group.objects.iter().find_map(|objects| objects.get(&key));
         let before = live.and_then(|live| Revision::read(template_content(live)?).ok());
         let value = before.and_then(|before| before.placement.values.get(name).cloned());
         pool.placement.values.extend(value.map(|value| (name.clone(), value)));
@@ -143,9 +143,9 @@ fn keep_zone_placement(
 /// Returns the first error from reading the observers' objects, revisions, pods or PVCs.
 fn read_error(observed: &Inventory) -> Option<&String> {
     let (objects, revisions) =
-        (observed.voters.objects.as_ref().err(), observed.voters.revisions.as_ref().err());
-    objects.or(revisions).or(observed.voters.pods.as_ref().err()).or(observed
-        .voters
+        (observed.group.objects.as_ref().err(), observed.group.revisions.as_ref().err());
+    objects.or(revisions).or(observed.group.pods.as_ref().err()).or(observed
+        .group
         .volumes
         .as_ref()
         .err())
@@ -167,12 +167,12 @@ fn remove_old_revisions(
     if !builder.steps.is_empty() {
         return;
     }
-    let pods = observed.voters.pods.iter().flatten().filter_map(|(_, pod)| pod.revision.clone());
-    let sets = observed.voters.objects.iter().flatten();
+    let pods = observed.group.pods.iter().flatten().filter_map(|(_, pod)| pod.revision.clone());
+    let sets = observed.group.objects.iter().flatten();
     used.extend(
         pods.chain(sets.filter_map(|(_, live)| template_revision(live).map(str::to_owned))),
     );
-    let stored = observed.voters.revisions.iter().flatten();
+    let stored = observed.group.revisions.iter().flatten();
     for (_, stored) in stored.filter(|(name, _)| !used.contains(*name)) {
         let key = ObjectKey { kind: Kind::ConfigMap, name: stored.name.clone() };
         builder.step(Step::delete(key, &stored.version));

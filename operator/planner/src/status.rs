@@ -80,7 +80,7 @@ pub fn status(
         conditions: Vec::new(),
     };
     // If the ensemble or its pods could not be read, these fields keep their recorded values.
-    if let Some(ensemble) = report.ensemble.as_ref().filter(|_| inventory.voters.pods.is_ok()) {
+    if let Some(ensemble) = report.ensemble.as_ref().filter(|_| inventory.group.pods.is_ok()) {
         let voters = || report.servers.iter().filter(|server| server.has_vote);
         let up = voters().filter(|server| server.is_up()).count();
         status.replicas = i32::try_from(voters().count()).unwrap_or(i32::MAX);

@@ -32,7 +32,7 @@ impl IdAllocator {
     pub fn new(table: &MemberTable, inventory: &Inventory) -> Self {
         let observers = table.observers.iter().map(|it| &it.member);
         let reports =
-            inventory.voters.reports.values().chain(inventory.pools.observers.reports.values());
+            inventory.group.reports.values().chain(inventory.pools.observers.reports.values());
         Self {
             taken: table.members.iter().chain(observers).map(|member| member.id).collect(),
             former: table.former.iter().map(|it| (it.id, it.pod.clone())).collect(),

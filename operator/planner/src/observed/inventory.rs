@@ -63,8 +63,8 @@ pub struct Inventory {
     pub bootstrap: Result<Option<StoredBootstrap>, ReadError>,
     /// The members ConfigMap, if it exists.
     pub table: Result<Option<StoredMemberTable>, ReadError>,
-    /// The voters and their objects.
-    pub voters: ObservedServers,
+    /// The voters and their objects, or the observers after [`Self::for_observers`].
+    pub group: ObservedServers,
     /// The observer pools.
     pub pools: Pools,
     /// The certificates, or `None` if the ensemble has no use for any.
@@ -172,7 +172,7 @@ impl Inventory {
             recorded: ZabClusterStatus::default(),
             bootstrap: self.bootstrap.clone(),
             table: self.table.clone(),
-            voters: self.pools.observers.clone(),
+            group: self.pools.observers.clone(),
             pools: Pools::default(),
             certificates: None,
             restore: None,
@@ -182,7 +182,7 @@ impl Inventory {
     /// Returns the server ids in the claim annotations of voters and observers.
     pub fn annotated_ids(&self) -> impl Iterator<Item = ServerId> {
         let volumes = self
-            .voters
+            .group
             .volumes
             .iter()
             .flatten()
@@ -206,13 +206,13 @@ impl Inventory {
         let labelled = |volume: &Volume| {
             volume.labels.get(names::ENSEMBLE_LABEL).is_some_and(|label| label == name)
         };
-        let pods = self.voters.pods.as_ref().map_or(0, BTreeMap::len);
+        let pods = self.group.pods.as_ref().map_or(0, BTreeMap::len);
         self.bootstrap.is_ok()
             && self.table.is_ok()
-            && self.voters.revisions.is_ok()
-            && self.voters.probes.values().all(|probe| *probe == Ok(None))
-            && self.voters.volumes.as_ref().is_ok_and(|it| it.values().all(labelled))
-            && self.voters.objects.as_ref().is_ok_and(|it| {
+            && self.group.revisions.is_ok()
+            && self.group.probes.values().all(|probe| *probe == Ok(None))
+            && self.group.volumes.as_ref().is_ok_and(|it| it.values().all(labelled))
+            && self.group.objects.as_ref().is_ok_and(|it| {
                 it.values().all(|live| live["metadata"]["labels"][names::ENSEMBLE_LABEL] == name)
                     && it.values().map(|set| drift::replicas(set)).sum::<usize>() <= pods
             })
@@ -221,11 +221,11 @@ impl Inventory {
     /// Returns the revision with this name, from its ConfigMap or from the annotation of a
     /// StatefulSet or pod that uses it.
     pub fn revision(&self, name: &str) -> Option<Revision> {
-        if let Some(stored) = self.voters.revisions.iter().find_map(|stored| stored.get(name)) {
+        if let Some(stored) = self.group.revisions.iter().find_map(|stored| stored.get(name)) {
             return Some(stored.revision.clone());
         }
-        let sets = self.voters.objects.iter().flatten().map(|(_, live)| template_content(live));
-        let pods = self.voters.pods.iter().flatten().map(|(_, pod)| pod.content.as_deref());
+        let sets = self.group.objects.iter().flatten().map(|(_, live)| template_content(live));
+        let pods = self.group.pods.iter().flatten().map(|(_, pod)| pod.content.as_deref());
         let contents = sets.chain(pods).flatten();
         let mut revisions = contents.filter_map(|text| Revision::read(text).ok());
         revisions.find(|revision| revision.name() == name)

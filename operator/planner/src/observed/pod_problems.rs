@@ -38,7 +38,7 @@ impl PodProblems {
     /// Returns the problems after a new observation. If the pods could not be listed, no problem
     /// ends or ages.
     pub fn observe(&self, inventory: &Inventory, uptime: Duration) -> Self {
-        let Inventory { voters, pools, .. } = inventory;
+        let Inventory { group: voters, pools, .. } = inventory;
         if voters.pods.is_err() || pools.observers.pods.is_err() {
             return self.clone();
         }
@@ -66,7 +66,7 @@ fn problem(name: &str, pod: &Pod, inventory: &Inventory) -> Option<PodProblem> {
     if pod.terminating {
         return Some(PodProblem::Terminating);
     }
-    if let Some(report) = inventory.voters.reports.get(name) {
+    if let Some(report) = inventory.group.reports.get(name) {
         let is_ready = matches!(pod.ready, Readiness::Since(_));
         return (is_ready && report.is_err()).then_some(PodProblem::Unreachable);
     }

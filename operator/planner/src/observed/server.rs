@@ -80,9 +80,9 @@ impl Server {
     /// [`Self::evaluate_state`] once the leader is known.
     pub(crate) fn join(member: &Member, inventory: &Inventory) -> Self {
         let pod =
-            inventory.voters.pods.as_ref().ok().and_then(|pods| pods.get(&member.pod)).cloned();
+            inventory.group.pods.as_ref().ok().and_then(|pods| pods.get(&member.pod)).cloned();
         let report =
-            inventory.voters.reports.get(&member.pod).and_then(|report| report.as_ref().ok());
+            inventory.group.reports.get(&member.pod).and_then(|report| report.as_ref().ok());
         let is_member = |it: &&ServerReport| it.id == member.id || is_only_voter(it, inventory);
         let report = report.filter(is_member).filter(|_| pod.is_some());
         let own = inventory.members().and_then(|it| it.table.server_ensemble_id.as_ref());
@@ -94,9 +94,9 @@ impl Server {
         let report = report.filter(|_| other_ensemble.is_none() && hold.is_none()).cloned();
         let (set, ordinal) = member.pod.rsplit_once('-').unwrap_or_default();
         let create_error =
-            inventory.voters.create_errors.get(set).filter(|_| pod.is_none()).cloned();
+            inventory.group.create_errors.get(set).filter(|_| pod.is_none()).cloned();
         let key = ObjectKey { kind: Kind::StatefulSet, name: set.to_owned() };
-        let live = inventory.voters.objects.iter().find_map(|objects| objects.get(&key));
+        let live = inventory.group.objects.iter().find_map(|objects| objects.get(&key));
         // A StatefulSet that is scaled below this ordinal, such as a stopped one, will not create
         // the pod.
         let live =
@@ -134,7 +134,7 @@ impl Server {
         in_sync: Option<bool>,
         inventory: &Inventory,
     ) -> ServerState {
-        if inventory.voters.pods.is_err() {
+        if inventory.group.pods.is_err() {
             return ServerState::Unknown;
         }
         let Some(pod) = &self.pod else {
@@ -200,7 +200,7 @@ impl Server {
     }
 
     fn claims<'a>(&self, inventory: &'a Inventory) -> impl Iterator<Item = (&'a str, &'a Volume)> {
-        let all = inventory.voters.volumes.iter().flatten();
+        let all = inventory.group.volumes.iter().flatten();
         all.filter(|(name, _)| names::pod(name) == Some(&self.member.pod))
             .map(|(name, volume)| (name.as_str(), volume))
     }
@@ -213,7 +213,7 @@ impl Server {
             if claims.is_empty() {
                 claims.push(names::volume_claim(&self.member.pod));
             }
-            let reports = inventory.voters.reports.values().flatten();
+            let reports = inventory.group.reports.values().flatten();
             let same = reports.filter(|report| report.ensemble_id.as_ref() == Some(other)).count();
             let all = inventory.members().map_or(0, |it| it.table.members.len());
             if same >= majority(all) {
@@ -230,7 +230,7 @@ impl Server {
                 claims.join(" and ")
             );
         }
-        match (self.hold, inventory.voters.reports.get(&self.member.pod)) {
+        match (self.hold, inventory.group.reports.get(&self.member.pod)) {
             (Some(HoldReason::Fenced), _) => "fenced by spec.maintenance.fenced".to_owned(),
             (Some(HoldReason::Misplaced(owner)), _) => {
                 format!("its volume belongs to server {owner}")

@@ -103,7 +103,7 @@ fn new_observers(
     for state in pools.iter_mut() {
         // No observer is added while a name conflict exists or the PVCs are unknown.
         let is_blocked = state.waits.iter().any(|wait| wait.reason == Reason::NameTaken)
-            || inventory.voters.volumes.is_err()
+            || inventory.group.volumes.is_err()
             || inventory.pools.observers.volumes.is_err();
         let vacant =
             state.pool.slots.iter().filter(|slot| {

@@ -28,7 +28,7 @@ pub fn plan(
     state: &mut PoolState,
     builder: &mut PlanBuilder,
 ) -> Option<String> {
-    let (desired, objects) = (&voters.desired, observed.voters.objects.as_ref().ok()?);
+    let (desired, objects) = (&voters.desired, observed.group.objects.as_ref().ok()?);
     let observers = &observed.members()?.table.observers;
     let keys = objects::pool_keys(&state.pool, observers, std::iter::empty());
     let taken = keys.iter().filter_map(|key| {
@@ -60,7 +60,7 @@ pub fn plan(
             false => name.to_owned(),
         });
     }
-    if observed.voters.revisions.iter().all(|stored| !stored.contains_key(revision.name())) {
+    if observed.group.revisions.iter().all(|stored| !stored.contains_key(revision.name())) {
         let map = config_map::revision(desired, &revision).owned_by_pool(&state.pool);
         builder.step(Step::Apply(map));
     }
@@ -89,7 +89,7 @@ pub fn plan(
 
 /// Scales the pool's StatefulSets to zero, regardless of any other problem. Changes nothing else.
 pub fn stop(voters: &Report, observed: &Inventory, state: &mut PoolState) {
-    let all = observed.voters.objects.iter().flatten().map(|(_, live)| live);
+    let all = observed.group.objects.iter().flatten().map(|(_, live)| live);
     let running =
         all.filter(|it| objects::is_owned_by_pool(it, &state.pool) && drift::replicas(it) > 0);
     let stop = running.filter_map(|live| {
@@ -117,7 +117,7 @@ fn stateful_sets(
     let (desired, pool) = (&voters.desired, &state.pool);
     let live = |zone: &ZoneName| {
         let key = objects::observer_set_key(&pool.name, zone);
-        observed.voters.objects.iter().find_map(|objects| objects.get(&key)).map(|live| (key, live))
+        observed.group.objects.iter().find_map(|objects| objects.get(&key)).map(|live| (key, live))
     };
     let mut removed_zones: Vec<&ZoneName> =
         state.servers.iter().map(|it| &it.member.zone).collect();
@@ -180,7 +180,7 @@ fn delete_untracked_sets(state: &PoolState, observed: &Inventory) -> Vec<Step> {
     let in_zone = state.servers.iter().map(|server| &server.member.zone).chain(&pool.zones);
     let known: Vec<ObjectKey> =
         in_zone.map(|zone| objects::observer_set_key(&pool.name, zone)).collect();
-    let all = observed.voters.objects.iter().flatten();
+    let all = observed.group.objects.iter().flatten();
     let sets = all.filter(|(key, live)| {
         key.kind == Kind::StatefulSet
             && objects::is_owned_by_pool(live, pool)
@@ -192,7 +192,7 @@ fn delete_untracked_sets(state: &PoolState, observed: &Inventory) -> Vec<Step> {
 /// Deletes orphaned observer pods that none of `pools` manages. A StatefulSet can be deleted
 /// without its pods, and the members ConfigMap may no longer list them.
 pub fn delete_orphaned_pods(pools: &[PoolState], observed: &Inventory, builder: &mut PlanBuilder) {
-    for (name, pod) in observed.voters.pods.iter().flatten() {
+    for (name, pod) in observed.group.pods.iter().flatten() {
         let tracks_pod = |state: &PoolState| {
             state.wants_pod(name) || state.servers.iter().any(|it| it.member.pod == *name)
         };

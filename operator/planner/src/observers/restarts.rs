@@ -26,7 +26,7 @@ pub(super) fn updates(
     // The caller gives a new revision to one zone at a time. The servers have canonical revision
     // names, so their pods are read again.
     let in_zone = state.servers.iter().filter(|server| server.member.zone == *zone);
-    let mut pods = in_zone.filter_map(|it| observed.voters.pods.as_ref().ok()?.get(&it.member.pod));
+    let mut pods = in_zone.filter_map(|it| observed.group.pods.as_ref().ok()?.get(&it.member.pod));
     let has_new_revision = pods.any(|pod| pod.revision.as_deref() != Some(revision.name()));
     match has_new_revision || zone_in_turn(voters, observed, state) == Some(zone) {
         true => Updates::Rolling,
@@ -68,5 +68,5 @@ fn zone_in_turn<'a>(
 
 fn set<'a>(observed: &'a Inventory, state: &PoolState, zone: &ZoneName) -> Option<&'a Value> {
     let key = objects::observer_set_key(&state.pool.name, zone);
-    observed.voters.objects.as_ref().ok()?.get(&key).map(AsRef::as_ref)
+    observed.group.objects.as_ref().ok()?.get(&key).map(AsRef::as_ref)
 }

@@ -13,11 +13,11 @@ use crate::observed::inventory::Inventory;
 /// Reports the mistakes of the pool, and returns whether its spec may be applied.
 pub(super) fn check(observed: &Inventory, state: &mut PoolState) -> bool {
     let pool = &state.pool;
-    let tree_bytes = Some(observed.voters.tree_bytes());
+    let tree_bytes = Some(observed.group.tree_bytes());
     let find = |resources| mistakes::in_resources("spec.resources", &resources, tree_bytes);
     let found = find(json!(pool.resources));
     // Kubernetes already restarts the observers with what a StatefulSet has.
-    let sets = observed.voters.objects.iter().flatten().map(|(_, live)| live);
+    let sets = observed.group.objects.iter().flatten().map(|(_, live)| live);
     let sets = sets.filter(|live| !found.is_empty() && objects::is_owned_by_pool(live, pool));
     let known: Vec<Vec<Mistake>> = sets
         .filter_map(|live| Revision::read(template_content(live)?).ok())

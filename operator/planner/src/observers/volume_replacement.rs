@@ -26,7 +26,7 @@ pub(super) fn change<'a>(observed: &'a Inventory, state: &'a PoolState) -> Optio
     pool.classes.changing.then_some(ClassChange {
         owner,
         storage,
-        observed: &observed.voters,
+        observed: &observed.group,
         servers,
     })
 }
@@ -47,7 +47,7 @@ pub(super) fn plan(
         volume_probe::job(&voters.desired, &name, &next.member, revision, &pool.storage)
             .owned_by_pool(pool)
     });
-    let probe = Probe { name, owner: &pool.uid, observed: &observed.voters, wanted };
+    let probe = Probe { name, owner: &pool.uid, observed: &observed.group, wanted };
     builder.steps.extend(probe.clean_up());
     let Some(change) = change else { return };
     if change.is_complete() && has_all_servers(state) {

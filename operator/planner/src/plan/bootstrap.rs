@@ -202,7 +202,7 @@ fn report_unknown_members(detail: &str, builder: &mut PlanBuilder) {
 /// Whether the status or a PVC shows that the ensemble has formed. Also true if the PVCs are
 /// unknown.
 fn may_have_formed(inventory: &Inventory) -> bool {
-    let volumes = inventory.voters.volumes.as_ref();
+    let volumes = inventory.group.volumes.as_ref();
     inventory.recorded.bootstrapped
         || volumes.map_or(true, |it| it.values().any(Volume::belongs_to_member))
 }
@@ -214,7 +214,7 @@ fn must_restart_bootstrap(
     bootstrap: &StoredBootstrap,
     inventory: &Inventory,
 ) -> bool {
-    let Ok(volumes) = &inventory.voters.volumes else { return false };
+    let Ok(volumes) = &inventory.group.volumes else { return false };
     if desired.problem.is_some() || inventory.has_formed() {
         return false;
     }
@@ -260,10 +260,10 @@ fn restart_bootstrap(
     }
     let sets = delete_sets(desired, inventory);
     let pods: Vec<&str> =
-        inventory.voters.pods.iter().flatten().map(|(pod, _)| pod.as_str()).collect();
+        inventory.group.pods.iter().flatten().map(|(pod, _)| pod.as_str()).collect();
     if !sets.is_empty() {
         builder.steps.extend(sets);
-    } else if inventory.voters.objects.is_err() || inventory.voters.pods.is_err() {
+    } else if inventory.group.objects.is_err() || inventory.group.pods.is_err() {
         // It is unknown whether the StatefulSets and pods are gone.
     } else if !pods.is_empty() {
         builder.steps.extend(delete_orphans(&bootstrap.ensemble, inventory));
@@ -300,7 +300,7 @@ fn delete_orphans(ensemble: &Ensemble, inventory: &Inventory) -> Vec<Step> {
         (!pod.terminating)
             .then(|| Step::replace_idle(member, pod, "the bootstrap is being restarted"))
     };
-    inventory.voters.pods.iter().flatten().filter_map(delete).collect()
+    inventory.group.pods.iter().flatten().filter_map(delete).collect()
 }
 
 /// Returns a message if pods or PVCs of a deleted ensemble are still terminating. Such PVCs prove
@@ -309,7 +309,7 @@ fn terminating_leftovers_message(
     volumes: &BTreeMap<String, Volume>,
     inventory: &Inventory,
 ) -> Option<String> {
-    let pods = inventory.voters.pods.iter().flatten().filter(|(_, pod)| pod.terminating);
+    let pods = inventory.group.pods.iter().flatten().filter(|(_, pod)| pod.terminating);
     let claims = volumes.iter().filter(|(_, volume)| volume.terminating);
     let terminating: Vec<&str> =
         pods.map(|(name, _)| name.as_str()).chain(claims.map(|(name, _)| name.as_str())).collect();
@@ -357,7 +357,7 @@ fn create_bootstrap_config_map(
         // This ensemble's own pods may block the deletion of a PVC. They are deleted only if none
         // of them is running.
         let runs = |pod: &Pod| pod.process == ContainerState::Running;
-        if inventory.voters.pods.as_ref().is_ok_and(|pods| !pods.values().any(runs)) {
+        if inventory.group.pods.as_ref().is_ok_and(|pods| !pods.values().any(runs)) {
             builder.steps.extend(delete_sets(desired, inventory));
         }
         builder.wait(Reason::Founding, message);
@@ -366,7 +366,7 @@ fn create_bootstrap_config_map(
     // Servers can form an ensemble and serve while the bootstrap ConfigMap is missing. Servers of a
     // deleted ZabCluster may still run too, but their StatefulSets have another owner.
     let sets = delete_sets(desired, inventory);
-    let mut reports = inventory.voters.reports.values().flatten();
+    let mut reports = inventory.group.reports.values().flatten();
     let serves = !sets.is_empty() && reports.any(ServerReport::has_formed);
     let formed = !is_new || serves;
     let id = recorded
@@ -494,7 +494,7 @@ pub fn complete(
     let ensemble = &state.ensemble;
     // Kubelets probe the servers too, and may reach them when the operator cannot.
     let is_ready = |pod: &Pod| matches!(pod.ready, Readiness::Since(_));
-    let mut pods = inventory.voters.pods.iter().flatten();
+    let mut pods = inventory.group.pods.iter().flatten();
     let has_formed = leader_view.is_some()
         || inventory.recorded.bootstrapped
         || pods.any(|(name, pod)| is_ready(pod) && ensemble.member_in(name).is_some());
@@ -522,7 +522,7 @@ pub fn complete(
             purpose: "record that bootstrap is complete".to_owned(),
         });
     }
-    if let Err(detail) = &inventory.voters.volumes {
+    if let Err(detail) = &inventory.group.volumes {
         return builder.wait(Reason::VolumesUnknown, format!("Failed to list the PVCs: {detail}."));
     }
     // Without a leader, all volumes may be empty with no server to sync from, so they are not

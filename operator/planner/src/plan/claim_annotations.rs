@@ -37,15 +37,14 @@ pub fn good_revisions<'a>(
     desired: &'a Desired,
     inventory: &'a Inventory,
 ) -> impl Iterator<Item = &'a str> {
-    let volumes =
-        inventory.voters.volumes.iter().flatten().filter(|(_, it)| it.belongs_to_member());
+    let volumes = inventory.group.volumes.iter().flatten().filter(|(_, it)| it.belongs_to_member());
     // The last good revision of an earlier ZabCluster counts only if that resource left orphaned
     // objects.
     let mut sets =
-        inventory.voters.objects.iter().flatten().filter(|(key, _)| key.kind == Kind::StatefulSet);
+        inventory.group.objects.iter().flatten().filter(|(key, _)| key.kind == Kind::StatefulSet);
     let is_inherited = inventory.bootstrap.iter().flatten().any(|it| it.version.is_orphan)
         || sets.any(|(_, set)| objects::version(set).is_orphan)
-        || inventory.voters.pods.iter().flatten().any(|(_, pod)| pod.is_orphan && !pod.terminating);
+        || inventory.group.pods.iter().flatten().any(|(_, pod)| pod.is_orphan && !pod.terminating);
     let annotations = volumes.filter_map(|(_, volume)| last_good(volume));
     annotations.filter(move |(uid, _)| is_inherited || *uid == desired.uid).map(|(_, name)| name)
 }
@@ -106,7 +105,7 @@ fn outdated_claims<'a>(
     annotations: EnsembleAnnotations<'a>,
     inventory: &'a Inventory,
 ) -> impl Iterator<Item = (&'a String, &'a Volume, &'a Member)> {
-    inventory.voters.volumes.iter().flatten().filter_map(move |(name, volume)| {
+    inventory.group.volumes.iter().flatten().filter_map(move |(name, volume)| {
         // No server uses a PVC that the spec does not request.
         let pod = names::pod(name).filter(|_| requested_claim(desired, name).is_some())?;
         let member = ensemble.member_in(pod)?;

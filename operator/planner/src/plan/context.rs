@@ -72,7 +72,7 @@ impl<'a> PlanContext<'a> {
     /// Returns a warning if the server runs on a PVC that is being deleted. Kubernetes keeps such a
     /// PVC only until the pod is gone.
     pub fn deleted_volume_warning(&self, server: &Server) -> Option<String> {
-        let volumes = self.inventory.voters.volumes.as_ref().ok()?;
+        let volumes = self.inventory.group.volumes.as_ref().ok()?;
         let pod = server.live_pod().map(|_| &server.member.pod)?;
         let is_deleted = |name: &String| volumes.get(name).is_some_and(|it| it.terminating);
         let claim = self.desired.storage.claims(pod).map(|(name, _)| name).find(is_deleted)?;

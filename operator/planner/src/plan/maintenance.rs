@@ -50,13 +50,13 @@ pub fn pause(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pl
         .waits
         .extend(dry_run.waits.into_iter().filter(|wait| wait.reason.needs_administrator()));
     // The servers of a stopped ensemble stay down for as long as the pause lasts.
-    if !is_scaled_to_zero(&context.inventory.voters) {
+    if !is_scaled_to_zero(&context.inventory.group) {
         restarting::report_down_servers(context, builder);
     }
     let zones = context.ensemble.zones().into_iter();
     builder.steps.extend(zones.filter_map(|zone| revert_to_last_good(context, rollout, zone)));
     let is_unnecessary =
-        context.view.leader_view().is_some() || is_scaled_to_zero(&context.inventory.voters);
+        context.view.leader_view().is_some() || is_scaled_to_zero(&context.inventory.group);
     let recovery = recovery::decline(context).filter(|_| is_unnecessary);
     let updates = StateUpdates {
         directives: directives::already_in_effect(context),
@@ -77,7 +77,7 @@ fn revert_to_last_good(
     let is_good = |name: &str| rollout.last_good.as_deref() == Some(name);
     let good = rollout.templates.get(&zone.name).filter(|it| is_good(it.name()))?;
     let key = objects::set_key(&desired.name, &zone.name);
-    let live = context.inventory.voters.objects.as_ref().ok()?.get(&key)?;
+    let live = context.inventory.group.objects.as_ref().ok()?.get(&key)?;
     if is_good(templates::live_template(context, &zone.name)?)
         || !objects::is_owned_by_cluster(live, desired)
     {
@@ -126,7 +126,7 @@ pub fn stop(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
 /// Returns the `Stopping` or `Stopped` wait. The ensemble is stopped when no pod exists and none
 /// can be created. Only then is it safe to copy the volumes.
 fn stop_progress(context: &PlanContext<'_>) -> Wait {
-    let all = [&context.inventory.voters, &context.inventory.pools.observers];
+    let all = [&context.inventory.group, &context.inventory.pools.observers];
     let pods: Option<usize> = all.iter().map(|seen| Some(seen.pods.as_ref().ok()?.len())).sum();
     let (reason, what) = match pods {
         Some(0) if all.into_iter().all(is_scaled_to_zero) => {

@@ -43,7 +43,7 @@ pub fn plan(
     builder: &mut PlanBuilder,
 ) -> Provisioned {
     let PlanContext { desired, ensemble, inventory, .. } = *context;
-    let (objects, revisions) = match (&inventory.voters.objects, &inventory.voters.revisions) {
+    let (objects, revisions) = match (&inventory.group.objects, &inventory.group.revisions) {
         (Ok(objects), Ok(revisions)) => (objects, revisions),
         (Err(error), _) | (_, Err(error)) => {
             builder.wait(
@@ -161,7 +161,7 @@ fn budget_pod_count(context: &PlanContext<'_>) -> usize {
     // on a dead node must not block the eviction of others.
     let counts =
         |(name, pod): &(&String, &Pod)| !pod.terminating || ensemble.member_in(name).is_some();
-    let pods = context.inventory.voters.pods.iter().flatten().filter(counts).count();
+    let pods = context.inventory.group.pods.iter().flatten().filter(counts).count();
     // A joining server that never comes up would otherwise block all evictions.
     let is_stuck = |server: &&Server| {
         let down = !server.has_vote && !server.is_up();
@@ -263,7 +263,7 @@ pub fn adopt(desired: &Desired, inventory: &Inventory, builder: &mut PlanBuilder
 /// Returns the revisions that current and future pods use, by name. A pod cannot start without the
 /// ConfigMap of its revision.
 fn revisions_in_use(rollout: &RolloutState, inventory: &Inventory) -> BTreeMap<String, Revision> {
-    let pods = inventory.voters.pods.iter().flatten().filter_map(|(_, pod)| pod.revision.as_ref());
+    let pods = inventory.group.pods.iter().flatten().filter_map(|(_, pod)| pod.revision.as_ref());
     let run = pods.collect::<BTreeSet<_>>().into_iter();
     let templates =
         rollout.templates.values().map(|revision| (revision.name().to_owned(), revision.clone()));
@@ -300,7 +300,7 @@ pub fn clean_up(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut
 /// PVCs are not deleted.
 fn remove_vacated_sets(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
     let (Some(stored), Ok(objects)) =
-        (context.inventory.members(), &context.inventory.voters.objects)
+        (context.inventory.members(), &context.inventory.group.objects)
     else {
         return;
     };
@@ -322,7 +322,7 @@ fn remove_vacated_sets(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
             builder.step(Step::delete(key, &objects::version(live)));
         }
     }
-    let pods = context.inventory.voters.pods.as_ref().ok();
+    let pods = context.inventory.group.pods.as_ref().ok();
     let gone = former.iter().filter(|member| {
         let key = objects::set_key(&context.desired.name, &member.zone);
         !needed.contains(&member.id) && !objects.contains_key(&key)
@@ -345,11 +345,11 @@ fn remove_old_revisions(
 ) {
     let inventory = context.inventory;
     let (Ok(revisions), Ok(pods), Ok(objects)) =
-        (&inventory.voters.revisions, &inventory.voters.pods, &inventory.voters.objects)
+        (&inventory.group.revisions, &inventory.group.pods, &inventory.group.objects)
     else {
         return;
     };
-    if !builder.steps.is_empty() || inventory.voters.volumes.is_err() {
+    if !builder.steps.is_empty() || inventory.group.volumes.is_err() {
         return;
     }
     let mut used: BTreeSet<String> = pods.values().filter_map(|pod| pod.revision.clone()).collect();

@@ -317,10 +317,10 @@ fn unknown_voters(context: &PlanContext<'_>) -> BTreeSet<ServerId> {
 /// Whether a server that reports no log position may have the latest data: it is still loading its
 /// data, or it is down and its PVC may exist.
 fn may_have_latest_data(context: &PlanContext<'_>, server: &Server) -> bool {
-    let volume = || context.inventory.voters.volume_of(&server.member.pod);
+    let volume = || context.inventory.group.volume_of(&server.member.pod);
     // A replaced PVC counts too: the server may have synced to it long ago.
     let has_volume = || {
-        context.inventory.voters.volumes.is_err()
+        context.inventory.group.volumes.is_err()
             || volume().is_some_and(|volume| volume.may_hold_data)
     };
     match &server.report {

@@ -53,7 +53,7 @@ impl LastGood {
 
     /// Whether the servers run as the default user. The revision says so, or else the PVCs.
     pub fn has_default_user(&self, inventory: &Inventory) -> bool {
-        let mut volumes = inventory.voters.volumes.iter().flatten().map(|(_, volume)| volume);
+        let mut volumes = inventory.group.volumes.iter().flatten().map(|(_, volume)| volume);
         match &self.revision {
             Some(good) => good.pods["spec"]["securityContext"]["runAsUser"] == USER_ID,
             None => volumes.any(|it| {
@@ -66,7 +66,7 @@ impl LastGood {
     /// Whether the ensemble's pods have default resource requests. Its revisions say so, or else
     /// its PVCs. A new ensemble has them.
     pub fn has_pod_defaults(&self, inventory: &Inventory) -> bool {
-        let voters = &inventory.voters;
+        let voters = &inventory.group;
         let stored = voters.revisions.iter().flatten().map(|(name, _)| name.as_str());
         let sets = voters.objects.iter().flatten().filter_map(|(_, live)| template_revision(live));
         let pods = voters.pods.iter().flatten().filter_map(|(_, pod)| pod.revision.as_deref());
@@ -105,7 +105,7 @@ impl LastGood {
         stage: Stage,
     ) -> Option<Revision> {
         if desired.problem.is_some() {
-            let sets = inventory.voters.objects.iter().flatten();
+            let sets = inventory.group.objects.iter().flatten();
             let live_revision = sets.filter_map(|(_, live)| template_revision(live));
             let live_revision = live_revision.chain(servers.iter().filter_map(revision_of));
             let live_revision = || inventory.revision(most_frequent(live_revision)?);
@@ -229,7 +229,7 @@ pub fn with_asked<'a>(inventory: &'a Inventory, desired: &Desired) -> Cow<'a, In
 /// recreated bootstrap ConfigMap has only the zones that the spec had at that time.
 fn set_topology_value(desired: &Desired, zone: &str, inventory: &Inventory) -> Option<String> {
     let key = objects::set_key(&desired.name, &Some(zone.to_owned()));
-    let set = inventory.voters.objects.as_ref().ok()?.get(&key)?;
+    let set = inventory.group.objects.as_ref().ok()?.get(&key)?;
     inventory.revision(template_revision(set)?)?.placement.values.get(zone).cloned()
 }
 

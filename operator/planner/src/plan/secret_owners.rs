@@ -18,7 +18,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory) -> Vec<Step> {
     if desired.mode == Mode::Paused {
         return Vec::new();
     }
-    let objects = inventory.voters.objects.iter().flatten();
+    let objects = inventory.group.objects.iter().flatten();
     let passwords = objects.filter(|(key, _)| key.kind == Kind::Secret).map(|(_, live)| &**live);
     let certificates = inventory.certificates.iter().flatten();
     let certificates = certificates.flat_map(|it| [&it.mounted, &it.source]).flatten();
@@ -32,7 +32,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory) -> Vec<Step> {
 fn add_volumes(secret: &Value, inventory: &Inventory) -> Option<Step> {
     let metadata = &secret["metadata"];
     let owners = metadata["ownerReferences"].as_array()?;
-    let volumes = inventory.voters.volumes.iter().flatten();
+    let volumes = inventory.group.volumes.iter().flatten();
     let missing: Vec<Value> = volumes
         .filter(|(_, it)| !it.terminating && owners.iter().all(|owner| owner["uid"] != it.uid))
         .map(|(name, it)| {

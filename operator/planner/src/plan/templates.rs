@@ -134,7 +134,7 @@ pub fn is_target_pod_pending(context: &PlanContext<'_>) -> bool {
 /// observed it.
 pub fn is_applied(context: &PlanContext<'_>, templates: &Templates, zone: &ZoneName) -> bool {
     let key = objects::set_key(&context.desired.name, zone);
-    let objects = context.inventory.voters.objects.as_ref().ok();
+    let objects = context.inventory.group.objects.as_ref().ok();
     let Some(live) = objects.and_then(|objects| objects.get(&key)) else { return false };
     let wanted = templates.get(zone).map(Revision::name);
     drift::is_observed(live) && (wanted.is_none() || live_template(context, zone) == wanted)
@@ -150,6 +150,6 @@ fn is_being_recreated(context: &PlanContext<'_>, server: &Server) -> bool {
 /// Returns the revision that the zone's StatefulSet currently has in its template.
 pub fn live_template<'a>(context: &PlanContext<'a>, zone: &ZoneName) -> Option<&'a str> {
     let key = objects::set_key(&context.desired.name, zone);
-    let revision = template_revision(context.inventory.voters.objects.as_ref().ok()?.get(&key)?)?;
+    let revision = template_revision(context.inventory.group.objects.as_ref().ok()?.get(&key)?)?;
     Some(context.last_good.canonical_name(context.target, zone, revision, context.inventory))
 }

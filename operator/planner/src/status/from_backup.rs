@@ -15,7 +15,7 @@ pub(super) fn status(report: &Report, inventory: &Inventory) -> Option<RestoreSt
         return Some(record.status());
     }
     let has_succeeded = recorded.as_ref().is_some_and(|it| it.phase == RestorePhase::Succeeded);
-    if report.formed && !has_succeeded && inventory.voters.volumes.is_ok() {
+    if report.formed && !has_succeeded && inventory.group.volumes.is_ok() {
         let message = "The ensemble already has data, so spec.bootstrap.fromBackup is ignored. To \
              restore, create a ZabCluster with another name, or delete this one and its PVCs first."
             .to_owned();

@@ -24,7 +24,7 @@ fn objects_without_the_ensemble_label_are_not_watched() {
         recorded: ZabClusterStatus::default(),
         bootstrap: Ok(None),
         table: Ok(None),
-        voters: ObservedServers {
+        group: ObservedServers {
             objects: Ok(service(service_labels.clone())),
             volumes: Ok(claim(claim_labels.clone())),
             ..ObservedServers::default()

@@ -557,7 +557,7 @@ fn print_status(world: &mut World, output: &mut String) -> Result<(), Box<dyn Er
         )?;
     }
     let inventory = world.inventory();
-    for (name, pod) in inventory.voters.pods.unwrap() {
+    for (name, pod) in inventory.group.pods.unwrap() {
         let image = &world.pods[&name].image;
         let state = match pod.process {
             ContainerState::Running => "running".to_owned(),

@@ -26,7 +26,7 @@ pub fn owned_sets<'a>(
     desired: &Desired,
     inventory: &'a Inventory,
 ) -> impl Iterator<Item = (&'a ObjectKey, &'a Arc<Value>)> {
-    let sets = inventory.voters.objects.iter().flatten();
+    let sets = inventory.group.objects.iter().flatten();
     let sets = sets.filter(|(key, _)| key.kind == Kind::StatefulSet);
     sets.filter(|(_, live)| objects::is_owned_by_cluster(live, desired))
 }
@@ -38,7 +38,7 @@ pub fn without_unusable_claims<'a>(
     inventory: &'a Inventory,
     builder: &mut PlanBuilder,
 ) -> Option<&'a BTreeMap<String, Volume>> {
-    let volumes = match &inventory.voters.volumes {
+    let volumes = match &inventory.group.volumes {
         Ok(volumes) => volumes,
         Err(error) => {
             builder.wait(
@@ -74,7 +74,7 @@ fn is_from_own_set(desired: &Desired, volume: &Volume) -> bool {
 pub fn is_any_restored(desired: &Desired, ensemble: &Ensemble, inventory: &Inventory) -> bool {
     let is_member =
         |claim: &str| names::pod(claim).is_some_and(|pod| ensemble.member_in(pod).is_some());
-    let mut volumes = inventory.voters.volumes.iter().flatten();
+    let mut volumes = inventory.group.volumes.iter().flatten();
     volumes.any(|(claim, it)| {
         may_hold_member_data(it)
             && it.ensemble_id.is_none()
@@ -155,7 +155,7 @@ pub fn storage_spec_changed(
         let size = requested_claim(desired, name).and_then(|requested| quantity(&requested.size));
         was_never_bound(desired, volume) && quantity(&volume.requested) > size
     };
-    let mut volumes = inventory.voters.volumes.iter().flatten();
+    let mut volumes = inventory.group.volumes.iter().flatten();
     volumes.any(|(name, volume)| match claimed.is_empty() {
         false => is_too_large(name, volume),
         // The StatefulSets are already deleted. Restart the bootstrap so that it also deletes PVCs
@@ -211,7 +211,7 @@ pub fn unannotated_volumes_message(
 /// Infers `spec.storage.log` from the PVCs that hold data. Returns `None` if no PVC holds data, and
 /// `Some(None)` if none of them is a log PVC.
 fn claimed_log(inventory: &Inventory) -> Option<Option<Claim>> {
-    let volumes = || inventory.voters.volumes.iter().flatten();
+    let volumes = || inventory.group.volumes.iter().flatten();
     let mut kept = volumes().filter(|(_, volume)| may_hold_member_data(volume)).peekable();
     kept.peek()?;
     let mut logs = kept.filter(|(claim, _)| is_log(claim));
@@ -224,7 +224,7 @@ fn claimed_log(inventory: &Inventory) -> Option<Option<Claim>> {
 /// Infers the data claim from the PVCs that hold data, if none of them has the requested storage
 /// class. Returns `None` if the spec names no class, because the default class is unknown.
 fn claimed_data(inventory: &Inventory, requested: &Claim) -> Option<Claim> {
-    let volumes = inventory.voters.volumes.iter().flatten();
+    let volumes = inventory.group.volumes.iter().flatten();
     let mut kept =
         volumes.filter(|(claim, it)| may_hold_member_data(it) && !is_log(claim)).map(|(_, it)| it);
     let class = requested.storage_class_name.as_ref()?;
@@ -261,7 +261,7 @@ fn has_moved(desired: &Desired, inventory: &Inventory) -> bool {
     let is_recorded = recorded.bootstrapped
         && !recorded.storage_refused
         && recorded.storage.as_ref() == Some(&desired.classes);
-    let mut volumes = inventory.voters.volumes.iter().flatten().filter(|(name, _)| !is_log(name));
+    let mut volumes = inventory.group.volumes.iter().flatten().filter(|(name, _)| !is_log(name));
     is_recorded || volumes.any(|(_, it)| may_hold_member_data(it) && it.storage_class == *class)
 }
 

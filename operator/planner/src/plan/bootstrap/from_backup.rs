@@ -43,7 +43,7 @@ type Volumes = BTreeMap<String, Volume>;
 /// Whether the inventory needs the restore Job. It does only before the bootstrap begins, so a
 /// running ensemble never depends on the permission to read Jobs.
 pub fn needs_job(desired: &Desired, inventory: &Inventory) -> bool {
-    let mut volumes = inventory.voters.volumes.iter().flatten();
+    let mut volumes = inventory.group.volumes.iter().flatten();
     let recorded = inventory.recorded.restore.as_ref();
     let has_begun = recorded.is_some_and(|it| it.phase != RestorePhase::Skipped)
         || volumes.any(|(_, volume)| is_pending(volume));
@@ -54,7 +54,7 @@ pub fn needs_job(desired: &Desired, inventory: &Inventory) -> bool {
 
 /// Returns the record of the restore that this resource has completed.
 pub fn record(desired: &Desired, inventory: &Inventory) -> Option<RestoreRecord> {
-    let volumes = inventory.voters.volumes.iter().flatten().filter(|(_, it)| !it.terminating);
+    let volumes = inventory.group.volumes.iter().flatten().filter(|(_, it)| !it.terminating);
     let texts = volumes.filter_map(|(_, it)| it.annotations.get(names::RESTORED_ANNOTATION));
     let mut records = texts.filter_map(|text| serde_json::from_str::<RestoreRecord>(text).ok());
     records.find(|record| record.resource_uid == desired.uid)
@@ -67,15 +67,14 @@ pub fn blocks_bootstrap(
     builder: &mut PlanBuilder,
 ) -> bool {
     // The bootstrap itself waits while the PVCs are unknown.
-    let (Some(observed), Ok(volumes)) = (&inventory.restore, &inventory.voters.volumes) else {
+    let (Some(observed), Ok(volumes)) = (&inventory.restore, &inventory.group.volumes) else {
         return false;
     };
     let is_restored = record(desired, inventory).is_some();
     if has_ensemble(desired, inventory, volumes) && !is_restored {
         return false;
     }
-    let read_error =
-        inventory.voters.pods.as_ref().err().or(inventory.voters.objects.as_ref().err());
+    let read_error = inventory.group.pods.as_ref().err().or(inventory.group.objects.as_ref().err());
     let observed = match (observed, read_error) {
         (Ok(observed), None) => observed,
         (Err(error), _) | (_, Some(error)) => {
@@ -98,7 +97,7 @@ pub fn blocks_bootstrap(
 fn has_ensemble(desired: &Desired, inventory: &Inventory, volumes: &Volumes) -> bool {
     let table = inventory.members().map(|stored| &stored.table);
     let has_sets = existing_volumes::owned_sets(desired, inventory).next().is_some();
-    let mut reports = inventory.voters.reports.values().flatten();
+    let mut reports = inventory.group.reports.values().flatten();
     volumes.values().any(|volume| volume.belongs_to_member() && !volume.terminating)
         || table.is_some_and(|it| it.ensemble_id == desired.uid && it.last_good.is_some())
         || (has_sets && reports.any(ServerReport::has_formed))
@@ -262,7 +261,7 @@ impl<'a> Restore<'a> {
         let missing = claims.iter().filter(|it| !self.volumes.contains_key(&it.key.name));
         let missing = Vec::from_iter(missing.cloned().map(Step::Create));
         let obsolete: Vec<(&String, &Volume)> = obsolete.collect();
-        let pods = self.inventory.voters.pods.iter().flatten().map(|(pod, _)| pod.as_str());
+        let pods = self.inventory.group.pods.iter().flatten().map(|(pod, _)| pod.as_str());
         let leftovers: Vec<&str> = pods.chain(obsolete.iter().map(|it| it.0.as_str())).collect();
         if !leftovers.is_empty() {
             // The Job's pod would keep a PVC from being deleted.

@@ -26,7 +26,7 @@ pub fn members(
     initial: &Ensemble,
     inventory: &Inventory,
 ) -> Result<Vec<Member>, String> {
-    let seen = &inventory.voters;
+    let seen = &inventory.group;
     let read_error = seen.volumes.as_ref().err().or(seen.pods.as_ref().err());
     if let Some(error) = read_error.or(seen.objects.as_ref().err()) {
         return Err(error.clone());
@@ -86,7 +86,7 @@ pub fn members(
 /// Returns the newest configuration in the PVC annotations. After a recovery it may have a single
 /// voter, even if the other servers do not know that yet.
 pub fn configuration(inventory: &Inventory) -> Option<Configuration> {
-    let volumes = inventory.voters.volumes.iter().flatten();
+    let volumes = inventory.group.volumes.iter().flatten();
     // The annotation on a removed server's PVC is no longer updated.
     let volumes = volumes.filter(|(_, volume)| volume.left.is_none());
     let configurations = volumes.filter_map(|(_, volume)| volume.voters.clone());
@@ -103,7 +103,7 @@ pub fn recorded_configuration(inventory: &Inventory) -> Option<Configuration> {
 
 /// Returns the removed members whose PVCs still exist.
 pub fn former(desired: &Desired, ensemble: &Ensemble, inventory: &Inventory) -> Vec<Member> {
-    let left = inventory.voters.volumes.iter().flatten().filter(|(_, volume)| {
+    let left = inventory.group.volumes.iter().flatten().filter(|(_, volume)| {
         volume.left.is_some() && volume.ensemble_id.as_ref() == Some(&ensemble.id)
     });
     let left = left.filter_map(|(claim, volume)| {
@@ -124,10 +124,10 @@ pub fn ids(inventory: &Inventory) -> BTreeMap<String, ServerId> {
         inventory.recorded.members.iter().filter_map(|member| {
             Some((member.pod.clone(), ServerId(u8::try_from(member.id).ok()?)))
         });
-    let annotated = inventory.voters.volumes.iter().flatten().filter_map(|(name, volume)| {
+    let annotated = inventory.group.volumes.iter().flatten().filter_map(|(name, volume)| {
         Some((names::pod(name)?.to_owned(), ServerId(volume.member_id?)))
     });
-    let report = inventory.voters.reports.iter();
+    let report = inventory.group.reports.iter();
     let report = report.filter_map(|(pod, report)| Some((pod.clone(), report.as_ref().ok()?.id)));
     // Annotations can be duplicated by backups or written by hand, so each id is assigned only
     // once.

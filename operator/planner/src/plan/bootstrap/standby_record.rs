@@ -30,7 +30,7 @@ pub fn initial_source(
 pub fn rebuild(desired: &Desired, source: SourceEnsemble, inventory: &Inventory) -> Standby {
     let mut standby = Standby::new(annotated_source(inventory).unwrap_or(source));
     standby.has_stale_request = desired.standby.as_ref().is_some_and(|request| request.promote);
-    let reports = || inventory.voters.reports.values().flatten();
+    let reports = || inventory.group.reports.values().flatten();
     let attempts = reports().filter_map(|report| Some(report.standby.as_ref()?.attempt));
     let annotated = |it: &Volume| it.annotations.get(names::PROMOTION_ANNOTATION)?.parse().ok();
     let attempts = attempts.chain(member_volumes(inventory).filter_map(annotated));
@@ -68,6 +68,6 @@ fn annotated_source(inventory: &Inventory) -> Option<SourceEnsemble> {
 }
 
 fn member_volumes(inventory: &Inventory) -> impl Iterator<Item = &Volume> {
-    let volumes = inventory.voters.volumes.iter().flatten().map(|(_, volume)| volume);
+    let volumes = inventory.group.volumes.iter().flatten().map(|(_, volume)| volume);
     volumes.filter(|volume| volume.belongs_to_member() && !volume.terminating)
 }

@@ -27,7 +27,7 @@ pub fn plan(
     rollout: &RolloutState,
     builder: &mut PlanBuilder,
 ) -> StartupDirectives {
-    if context.inventory.voters.pods.is_err() {
+    if context.inventory.group.pods.is_err() {
         return context.directives();
     }
     StartupDirectives {

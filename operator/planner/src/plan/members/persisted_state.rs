@@ -77,9 +77,9 @@ pub fn plan(
         purposes.extend(record_quorum(context, &mut table, leader_view));
     }
     // The target revision is unreliable unless objects, revisions and pods were all read.
-    if inventory.voters.objects.is_ok()
-        && inventory.voters.revisions.is_ok()
-        && inventory.voters.pods.is_ok()
+    if inventory.group.objects.is_ok()
+        && inventory.group.revisions.is_ok()
+        && inventory.group.pods.is_ok()
     {
         // The status may be older than this ConfigMap if the operator crashed between the two
         // writes. Accepting only the target keeps later reconciles from reverting the value
@@ -230,7 +230,7 @@ fn record_volumes(
     let mut changed = BTreeSet::new();
     for member in table.members.iter_mut().filter(|member| leader_view.synced.contains(&member.id))
     {
-        let volume = inventory.voters.volume_of(&member.pod);
+        let volume = inventory.group.volume_of(&member.pod);
         let Some(volume) = volume.filter(|it| member.volume_uid.as_ref() != Some(&it.uid)) else {
             continue;
         };

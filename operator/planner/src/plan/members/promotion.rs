@@ -97,7 +97,7 @@ pub fn plan(
     builder: &mut PlanBuilder,
 ) -> Option<Transition> {
     // Without the PVCs, a decision could be neither recorded nor withdrawn there.
-    if standby.directive == Directive::Detach && context.inventory.voters.volumes.is_err() {
+    if standby.directive == Directive::Detach && context.inventory.group.volumes.is_err() {
         return None;
     }
     if standby.belongs_to_source()
@@ -310,7 +310,7 @@ fn record_on_claims(
     let annotate = |server: &Server| {
         let Member { id, pod, .. } = &server.member;
         let wanted = configuration.filter(|configuration| configuration.voters.contains(id));
-        let volume = context.inventory.voters.volume_of(pod);
+        let volume = context.inventory.group.volume_of(pod);
         let volume = volume.filter(|volume| volume.voters.as_ref() != wanted)?;
         let voters = wanted.map(|it| json!(it).to_string());
         let patch = json!({ "metadata": {

@@ -147,7 +147,7 @@ fn add_members(
     table: &MemberTable,
     change: &Change,
 ) -> Result<Vec<Member>, String> {
-    if let Err(detail) = &context.inventory.voters.volumes {
+    if let Err(detail) = &context.inventory.group.volumes {
         // The PVCs show which ids are taken, and which volumes must be deleted first.
         return Err(format!("No server can be added: failed to list the PVCs: {detail}."));
     }
@@ -165,7 +165,7 @@ fn add_members(
     if rollout.phase == Phase::Rolling && !is_urgent {
         // Existing pods are added anyway. A pod that is not in the members ConfigMap cannot start
         // and counts against the PodDisruptionBudget, so it would deadlock with the restarts.
-        let pods = context.inventory.voters.pods.as_ref().ok();
+        let pods = context.inventory.group.pods.as_ref().ok();
         vacant.retain(|slot| pods.is_some_and(|pods| pods.contains_key(&slot.pod)));
         if vacant.is_empty() {
             return Err("Waiting for the rollout to finish.".to_owned());
@@ -211,7 +211,7 @@ fn new_members(table: &MemberTable, inventory: &Inventory, vacant: &[PodSlot]) -
     let mut ids = IdAllocator::new(table, inventory);
     let new_member = |PodSlot { pod, zone }: &PodSlot| {
         let former = table.former.iter().find(|member| member.pod == *pod).map(|it| it.id);
-        let id = ids.for_voter(pod, inventory.voters.ids_of(pod).chain(former))?;
+        let id = ids.for_voter(pod, inventory.group.ids_of(pod).chain(former))?;
         Some(Member { id, pod: pod.clone(), zone: zone.clone(), volume_uid: None })
     };
     vacant.iter().filter_map(new_member).collect()

@@ -84,12 +84,12 @@ pub fn scale(
     let mut ids = IdAllocator::new(table, inventory);
     let new_member = |PodSlot { pod, zone }: &PodSlot| {
         let former = table.former.iter().find(|member| member.pod == *pod).map(|it| it.id);
-        let previous = inventory.voters.ids_of(pod).chain(former);
+        let previous = inventory.group.ids_of(pod).chain(former);
         let id = ids.for_standby(pod, previous, &standby.source)?;
         Some(Member { id, pod: pod.clone(), zone: zone.clone(), volume_uid: None })
     };
     // The PVCs show which ids are taken.
-    let vacant = change.vacant.iter().filter(|_| inventory.voters.volumes.is_ok());
+    let vacant = change.vacant.iter().filter(|_| inventory.group.volumes.is_ok());
     updates.added = vacant.filter_map(new_member).collect();
     let mut staying = context.servers.iter().filter(|it| !change.leaving.contains(&it.member.id));
     if change.vacant.is_empty() && staying.all(Server::is_up) {

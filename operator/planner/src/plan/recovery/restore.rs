@@ -28,7 +28,7 @@ pub struct Restore {
 pub fn plan(context: &PlanContext<'_>, builder: &mut PlanBuilder) -> Option<Restore> {
     let table = &context.inventory.members()?.table;
     let waiting = context.servers.iter().filter(|server| server.hold == Some(HoldReason::Restored));
-    let reports = &context.inventory.voters.reports;
+    let reports = &context.inventory.group.reports;
     let waiting = waiting.filter_map(|it| Some((it, reports.get(&it.member.pod)?.as_ref().ok()?)));
     let waiting: Vec<(&Server, &ServerReport)> = waiting.collect();
     let persisted = table.restored.as_ref().filter(|it| it.namespace == context.desired.namespace);

@@ -14,7 +14,7 @@ pub(crate) fn checked(mut desired: Desired, inventory: &Inventory) -> Desired {
     if desired.problem.is_some() {
         return desired;
     }
-    let tree_bytes = inventory.voters.tree_bytes();
+    let tree_bytes = inventory.group.tree_bytes();
     let config = desired.servers.config.iter().map(|(key, value)| (&**key, &**value)).collect();
     let in_pods = mistakes::in_pods(&pods::containers(&desired), tree_bytes);
     // Most specs have no mistake, and need no revision parsed.
@@ -39,7 +39,7 @@ pub(crate) fn checked(mut desired: Desired, inventory: &Inventory) -> Desired {
 
 /// Returns the last good revision, and the revisions of the ready pods.
 fn revisions_in_use(desired: &Desired, inventory: &Inventory) -> Vec<Revision> {
-    let pods = inventory.voters.pods.iter().flatten().map(|(_, pod)| pod);
+    let pods = inventory.group.pods.iter().flatten().map(|(_, pod)| pod);
     let ready = pods.filter(|pod| matches!(pod.ready, Readiness::Since(_)));
     let names = ready.filter_map(|pod| pod.revision.clone());
     let names: BTreeSet<String> = names.chain(recorded_last_good(desired, inventory)).collect();

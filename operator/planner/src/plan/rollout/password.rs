@@ -125,7 +125,7 @@ fn running_pods(context: &PlanContext<'_>) -> Option<BTreeSet<String>> {
             && pod.process == ContainerState::Running
             && !pod.terminating
     };
-    let pods = context.inventory.voters.pods.as_ref().ok()?;
+    let pods = context.inventory.group.pods.as_ref().ok()?;
     Some(pods.values().filter(has_read).map(|pod| pod.uid.clone()).collect())
 }
 
@@ -135,6 +135,6 @@ fn key(context: &PlanContext<'_>) -> ObjectKey {
 
 /// Returns the Secret if it exists and belongs to this ensemble.
 fn live<'a>(context: &PlanContext<'a>) -> Option<&'a Value> {
-    let live = context.inventory.voters.objects.as_ref().ok()?.get(&key(context))?;
+    let live = context.inventory.group.objects.as_ref().ok()?.get(&key(context))?;
     objects::is_owned_by_cluster(live, context.desired).then_some(live)
 }

@@ -38,7 +38,7 @@ fn latest_request(set: &Value) -> Option<&str> {
 /// Whether the server's pod is older than the latest request for its StatefulSet.
 pub fn is_pending(context: &PlanContext<'_>, server: &Server) -> bool {
     let key = objects::set_key(&context.desired.name, &server.member.zone);
-    let set = context.inventory.voters.objects.iter().find_map(|objects| objects.get(&key));
+    let set = context.inventory.group.objects.iter().find_map(|objects| objects.get(&key));
     let request = set.and_then(|set| {
         let ignored = ignored_request(set)?;
         latest_request(set).filter(|request| *request != ignored)

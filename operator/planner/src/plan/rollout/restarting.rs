@@ -21,7 +21,7 @@ use crate::plan::timing::{self, START_SECONDS_MAX, STUCK_SECONDS};
 
 /// Plans at most one restart of a server that may be serving, or adds a wait that explains why not.
 pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut PlanBuilder) {
-    if let Err(detail) = &context.inventory.voters.pods {
+    if let Err(detail) = &context.inventory.group.pods {
         return builder.wait(
             Reason::PodsUnknown,
             format!("Restarts are blocked: failed to list the pods: {detail}."),
@@ -230,7 +230,7 @@ fn is_idle(context: &PlanContext<'_>, server: &Server) -> bool {
 /// Returns a StatefulSet whose controller has not observed its latest template. A pod deleted now
 /// could be recreated from the old template.
 fn unobserved_set(context: &PlanContext<'_>) -> Option<String> {
-    let objects = context.inventory.voters.objects.as_ref().ok()?;
+    let objects = context.inventory.group.objects.as_ref().ok()?;
     let sets = objects.iter().filter(|(key, _)| key.kind == Kind::StatefulSet);
     let mut owned = sets.filter(|(_, live)| objects::is_owned_by_cluster(live, context.desired));
     owned.find_map(|(key, live)| {

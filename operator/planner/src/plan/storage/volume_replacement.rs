@@ -31,7 +31,7 @@ pub fn change<'a>(
     servers: &'a [Server],
 ) -> Option<ClassChange<'a>> {
     let (owner, storage) = (&desired.uid, &desired.storage);
-    let change = ClassChange { owner, storage, observed: &inventory.voters, servers };
+    let change = ClassChange { owner, storage, observed: &inventory.group, servers };
     (desired.classes.changing && (servers.is_empty() || !change.is_complete())).then_some(change)
 }
 
@@ -81,7 +81,7 @@ fn probe<'a>(context: &PlanContext<'a>, change: Option<&ClassChange<'_>>) -> Pro
     let wanted = next
         .filter(|_| !desired.unchecked.contains(UNCHECKED))
         .map(|it| volume_probe::job(desired, &name, &it.member, revision, &desired.storage));
-    Probe { name, owner: &desired.uid, observed: &context.inventory.voters, wanted }
+    Probe { name, owner: &desired.uid, observed: &context.inventory.group, wanted }
 }
 
 fn leader(context: &PlanContext<'_>) -> Option<ServerId> {
@@ -125,7 +125,7 @@ fn may_act(context: &PlanContext<'_>, rollout: &RolloutState) -> bool {
         && !rollout.suspects_write_loss()
         // A StatefulSet may be the last copy of the revision that it must be recreated with.
         && last_good.stored_name.as_ref().is_none_or(|name| {
-            inventory.voters.revisions.as_ref().is_ok_and(|stored| stored.contains_key(name))
+            inventory.group.revisions.as_ref().is_ok_and(|stored| stored.contains_key(name))
         })
 }
 

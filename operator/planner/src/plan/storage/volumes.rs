@@ -42,7 +42,7 @@ pub fn plan(
     inventory: &Inventory,
     builder: &mut PlanBuilder,
 ) -> Resize {
-    let Ok(volumes) = &inventory.voters.volumes else {
+    let Ok(volumes) = &inventory.group.volumes else {
         return Resize::Unknown;
     };
     let is_valid = desired.problem.is_none();
@@ -109,7 +109,7 @@ pub fn plan_for_former_members(
     rollout: &RolloutState,
     builder: &mut PlanBuilder,
 ) {
-    let Ok(pods) = &inventory.voters.pods else { return };
+    let Ok(pods) = &inventory.group.pods else { return };
     if rollout.suspects_write_loss() {
         return;
     }
@@ -144,7 +144,7 @@ fn former_member_claims(
     inventory: &Inventory,
 ) -> impl Iterator<Item = (&String, &Volume, &Member)> {
     let table = inventory.members().map(|stored| &stored.table);
-    inventory.voters.volumes.iter().flatten().filter_map(move |(name, volume)| {
+    inventory.group.volumes.iter().flatten().filter_map(move |(name, volume)| {
         let is_owner = |member: &&Member| {
             names::pod(name) == Some(&member.pod) && volume.member_id == Some(member.id.0)
         };

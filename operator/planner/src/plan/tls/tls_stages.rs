@@ -31,7 +31,7 @@ pub struct StagesInUse {
 impl StagesInUse {
     /// Collects the stages of voters and observers. `members` are all their servers.
     pub fn observe(desired: &Desired, inventory: &Inventory, members: &[Server]) -> Self {
-        let groups = [&inventory.voters, &inventory.pools.observers];
+        let groups = [&inventory.group, &inventory.pools.observers];
         // A removed server on a dead node would otherwise block every change.
         let is_member = |name: &str| members.iter().any(|server| server.member.pod == name);
         let pods = groups.iter().flat_map(|group| group.pods.iter().flatten());
@@ -155,7 +155,7 @@ fn sets<'a>(
 
 /// Whether the spec, a stored revision, a pod or a template uses TLS from `spec.tls`.
 pub fn needs_certificates(desired: &Desired, inventory: &Inventory) -> bool {
-    let mut revisions = inventory.voters.revisions.iter().flatten();
+    let mut revisions = inventory.group.revisions.iter().flatten();
     desired.tls.is_some()
         || revisions.any(|(_, stored)| !stored.revision.tls.is_plaintext())
         || StagesInUse::observe(desired, inventory, &[]).stages().any(|it| !it.is_plaintext())
@@ -176,9 +176,9 @@ pub fn checked(mut desired: Desired, inventory: &Inventory) -> Desired {
             .to_owned(),
     });
     let running = || {
-        let pods = inventory.voters.pods.iter().flatten();
+        let pods = inventory.group.pods.iter().flatten();
         let pods = pods.filter_map(|(_, pod)| pod.revision.as_deref());
-        let templates = sets(&desired, &inventory.voters).filter_map(|it| template_revision(it.1));
+        let templates = sets(&desired, &inventory.group).filter_map(|it| template_revision(it.1));
         let mut revisions = pods.chain(templates).filter_map(|name| inventory.revision(name));
         let key = revisions.find_map(|revision| revision.manual_tls_key().map(str::to_owned))?;
         Some(SpecError::Tls(format!(

@@ -48,7 +48,7 @@ pub(super) fn storage(inventory: &Inventory, report: &Report, outcome: &Outcome)
     let finding = |status, reason, message| {
         Finding::new(ConditionType::StorageResized, status, reason, message)
     };
-    match (&report.volumes, &inventory.voters.volumes) {
+    match (&report.volumes, &inventory.group.volumes) {
         (Resize::Done, _) => finding(
             ConditionStatus::True,
             Reason::AsSpecified,

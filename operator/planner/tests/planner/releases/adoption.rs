@@ -19,7 +19,7 @@ fn healthy_fixtures_of(releases: &[&str]) -> impl Iterator<Item = Fixture> {
 }
 
 fn running_revision(fixture: &Fixture) -> String {
-    let (_, pod) = fixture.inventory().voters.pods.unwrap().pop_first().unwrap();
+    let (_, pod) = fixture.inventory().group.pods.unwrap().pop_first().unwrap();
     pod.revision.unwrap()
 }
 
@@ -213,7 +213,7 @@ fn stored_members_and_revisions_are_written_back_byte_for_byte() {
         |key: &'static str| fixture.objects.iter().filter_map(move |it| it["data"][key].as_str());
     let table = serde_json::to_string_pretty(&inventory.members().unwrap().table).unwrap();
     assert_eq!(stored(names::MEMBERS_KEY).collect::<Vec<_>>(), [table]);
-    let revisions = inventory.voters.revisions.unwrap();
+    let revisions = inventory.group.revisions.unwrap();
     let written = revisions.values().map(|it| serde_json::to_string(&*it.revision).unwrap());
     assert_eq!(stored(names::REVISION_KEY).collect::<Vec<_>>(), written.collect::<Vec<_>>());
 }

@@ -99,7 +99,7 @@ impl Fixture {
             recorded,
             bootstrap: record,
             table,
-            voters: seen,
+            group: seen,
             pools: Pools::default(),
             certificates: None,
             restore: None,
@@ -109,7 +109,7 @@ impl Fixture {
     /// Reconciles for a minute, long enough for any restart to be planned, and returns the last
     /// plan. Writes are stored; pods and servers stay as recorded.
     pub(crate) fn settle(&mut self) -> Plan {
-        let pods = self.inventory().voters.pods.unwrap();
+        let pods = self.inventory().group.pods.unwrap();
         let start = pods.values().filter_map(|pod| pod.created).max().unwrap();
         let mut memory = Memory::default();
         let passes = (0..12).map(|pass| {

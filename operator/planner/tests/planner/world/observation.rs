@@ -49,7 +49,7 @@ impl World {
             recorded,
             bootstrap: record,
             table,
-            voters: seen,
+            group: seen,
             pools: Pools::default(),
             certificates: None,
             restore: None,
@@ -70,7 +70,7 @@ impl World {
         self.advance(seconds);
         let mut mixed = self.inventory();
         for (seen, old) in
-            [(&mut mixed.voters, &old.voters), (&mut mixed.pools.observers, &old.pools.observers)]
+            [(&mut mixed.group, &old.group), (&mut mixed.pools.observers, &old.pools.observers)]
         {
             for read in early {
                 match read {
@@ -111,21 +111,21 @@ impl World {
                     unknown(&mut inventory.table);
                 }
                 ApiRead::Objects => {
-                    unknown(&mut inventory.voters.objects);
+                    unknown(&mut inventory.group.objects);
                     unknown(&mut inventory.pools.observers.objects);
                 }
                 ApiRead::Revisions => {
-                    unknown(&mut inventory.voters.revisions);
+                    unknown(&mut inventory.group.revisions);
                     unknown(&mut inventory.pools.observers.revisions);
                 }
                 ApiRead::Volumes => {
-                    unknown(&mut inventory.voters.volumes);
+                    unknown(&mut inventory.group.volumes);
                     unknown(&mut inventory.pools.observers.volumes);
                 }
                 ApiRead::Pods => {
-                    unknown(&mut inventory.voters.pods);
+                    unknown(&mut inventory.group.pods);
                     unknown(&mut inventory.pools.observers.pods);
-                    inventory.voters.reports.clear();
+                    inventory.group.reports.clear();
                     inventory.pools.observers.reports.clear();
                 }
             }
