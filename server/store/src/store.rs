@@ -18,7 +18,7 @@ use crate::members_file::{self, SavedMembers};
 use crate::placement::{QUARANTINED, REPAIRING, RESTORING, UNTRUSTED, is_store_file, is_temporary};
 use crate::reader::logs;
 use crate::recovery::{self, LoadTimes, RecoveredHistory, Report};
-use crate::snapshot_file::SnapshotOrigin;
+use crate::snapshot_file::{SnapshotOrigin, write_temporary};
 use crate::txn_log::TxnLog;
 use crate::{
     epoch_file, log_marker, log_repair, maintenance, passwords_file, quarantine, segment,
@@ -384,13 +384,8 @@ impl Store {
             // The old files are removed below anyway, and the new snapshot may need their space.
             maintenance::purge_all_but_newest(&store.files)?;
             let (files, compression) = (&store.files, store.compression);
-            let temporary = snapshot_file::write_temporary(
-                files,
-                SnapshotOrigin::Leader,
-                zxid,
-                tree,
-                compression,
-            )?;
+            let temporary =
+                write_temporary(files, SnapshotOrigin::Leader, zxid, tree, compression)?;
             let name = snapshot_file::name(zxid, compression);
             // Clear the marker before the snapshot is published. Recovery accepts a snapshot that
             // is newer than the log only if the marker names no file.
@@ -535,8 +530,7 @@ fn initialize(files: &Files, options: &Options) -> Result<RecoveredHistory> {
         files.sync_dir(Dir::Data)?;
     }
     let (tree, plain) = (DataTree::new(options.hash_seed).freeze(), Compression::None);
-    let temporary =
-        snapshot_file::write_temporary(files, SnapshotOrigin::Own, Zxid::ZERO, &tree, plain)?;
+    let temporary = write_temporary(files, SnapshotOrigin::Own, Zxid::ZERO, &tree, plain)?;
     snapshot_file::publish(files, &temporary, &snapshot_file::name(Zxid::ZERO, plain))?;
     let mut history =
         recovery::recover(files, 0, options.hash_seed)?.expect("a snapshot was just published");
