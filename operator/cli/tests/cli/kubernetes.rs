@@ -65,7 +65,8 @@ fn proxy_of_the_kubeconfig_has_priority_over_the_environment() {
     let [environment, own] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let url = |listener: &TcpListener| format!("http://{}", listener.local_addr().unwrap());
     let (proxy, own_field) = (url(&environment), format!("proxy-url: \"{}\", server:", url(&own)));
-    let own = std::thread::spawn(move || own.accept().map(drop));
+    let (sender, accepted) = std::sync::mpsc::channel();
+    std::thread::spawn(move || own.accept().map(|_connection| sender.send(())));
     for field in ["server:", &own_field] {
         let file = directory.path().join("config");
         fs::write(&file, kubeconfig(&server).replace("server:", field)).unwrap();
@@ -74,7 +75,7 @@ fn proxy_of_the_kubeconfig_has_priority_over_the_environment() {
         run(command.env("HTTPS_PROXY", &proxy).env("HTTP_PROXY", &proxy), b"").failure(6);
     }
     environment.set_nonblocking(true).unwrap();
-    assert!(own.is_finished() && environment.accept().is_err());
+    assert!(accepted.try_recv().is_ok() && environment.accept().is_err());
 }
 
 #[test]
