@@ -20,11 +20,11 @@ check: ## run the format check, the linters and the unit tests that the changes 
 	@e2e/check --quick
 
 .PHONY: test
-test: ## run the linters, all unit tests, and short tests with Apache ZooKeeper and on Kubernetes (root for the last)
+test: ## run all unit tests, and short tests with Apache ZooKeeper and on Kubernetes (root for the last)
 	@e2e/check
 
 .PHONY: test-all
-test-all: ## run `make test` and the full simulator, interoperability and Kubernetes suites
+test-all: ## run `make test`, the linters, and the full simulator, interoperability and Kubernetes suites
 	@e2e/check --all
 
 .PHONY: test-long
@@ -94,7 +94,7 @@ FROM ?= 0
 
 .PHONY: sim
 sim: ## simulate RUNS seeds starting at FROM; SEED=n replays one with its trace
-	@cargo run -q --profile optimized -p zab-sim -- $(if $(SEED),$(SEED),--runs $(RUNS) --from $(FROM) --keep-going)
+	@cargo run -q -p zab-sim -- $(if $(SEED),$(SEED),--runs $(RUNS) --from $(FROM) --keep-going)
 
 .PHONY: seeds
 seeds: ## simulate RUNS seeds with a fully optimized simulator

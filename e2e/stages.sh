@@ -80,7 +80,7 @@ test_binary() { # TEST
 compile_named_tests() { # TEST...
   local log=$target/tests/build-$BASHPID.log binary name
   mkdir -p "$target/tests"
-  cargo build --workspace --bins --test=cluster
+  cargo build --workspace --bin=zab{,-server,-operator,-workload,-demo} "${@/#/--test=}"
   cargo test --workspace --no-run --color=never "${@/#/--test=}" 2>&1 | tee "$log"
   while read -r binary; do
     name=${binary##*/}
@@ -122,7 +122,7 @@ stage_tools() { # install the Debian packages that the tests need
   done
   # `make test` needs only a few of the packages.
   local programs=("${!package_of[@]}")
-  [[ ${plan:-} != plan_test ]] || programs=(javac mvn python3 g++ krb5-config shellcheck)
+  [[ ${plan:-} != plan_test ]] || programs=(javac mvn python3 g++ krb5-config)
   for name in "${programs[@]}"; do
     command -v "$name" > /dev/null || missing+=("${package_of[$name]}")
   done
@@ -166,13 +166,16 @@ stage_lints() { # clippy, with warnings as errors
 stage_components() { # download or compile the programs of the lab
   "$lab" components
 }
+stage_binaries() { # compile what the lab needs
+  compile_named_tests cluster
+}
 stage_build() { # compile all tests, so that no later stage competes with the compiler
   cargo test --workspace --no-run
+  [[ ${plan:-} != plan_test ]] || named_tests=(interop)
   compile_named_tests "${named_tests[@]}"
 }
-stage_optimized() { # compile the optimized server and simulator
+stage_optimized() { # compile the optimized server for the tests that put load on it
   "$lab" binaries
-  cargo test --profile optimized --package zab-sim --test sim --no-run
 }
 stage_units() { # unit, property and golden tests of all crates, a short simulator run, and the repository rules
   local filter="all()"
@@ -183,18 +186,18 @@ stage_examples() { # the examples in documentation comments
   expect_tests cargo test --workspace --doc
 }
 stage_simulator() { # 1000 simulated ensembles, and the injected bugs
-  SIM_SEEDS=1000 expect_tests cargo test --profile optimized --package zab-sim --test sim -- seeds:: planted:: --include-ignored
+  SIM_SEEDS=1000 expect_tests cargo test --workspace --test sim -- seeds:: planted:: --include-ignored
 }
 stage_simulator_long() { # 1000 simulated ensembles with new seeds
   SIM_FROM=$(draw_seed simulator_long) SIM_SEEDS=1000 \
-    expect_tests cargo test --profile optimized --package zab-sim --test sim -- seeds::
+    expect_tests cargo test --workspace --test sim -- seeds::
 }
 stage_histories() { # 100 random operation sequences for each property of the planner, in a model of Kubernetes
   PROPTEST_CASES=100 expect_tests cargo test --workspace --test planner -- properties disasters
 }
 stage_histories_long() { # 2,000 sequences with new seeds for each property of the planner
   PROPTEST_RNG_SEED=$(draw_seed histories_long) PROPTEST_CASES=2000 \
-    expect_tests cargo test --profile optimized --package zab-planner --test planner -- properties disasters stalls::
+    expect_tests cargo test --workspace --test planner -- properties disasters stalls::
 }
 stage_docs() { # build the manual
   e2e/tool mdbook build
@@ -246,7 +249,7 @@ stage_abuse_long() { # the other abuse scenarios
 }
 stage_bench() { # a smoke test of the load generator; `make bench` measures
   use_optimized_server
-  cargo build --workspace --bin zab-bench --test=cluster
+  cargo test --workspace --test stub --no-run
   "$target/debug/zab-bench" smoke --server "$binaries/zab-server"
 }
 stage_lab() { # start the lab's Kubernetes and import the product's images

@@ -2,7 +2,8 @@
 //! compares responses, watch events, their order and the final tree.
 //!
 //! Each seed gives one sequence. A failure prints the seed and a shrunken trace.
-//! `DIFFERENTIAL_SEEDS=17..18` runs other seeds. `exceptions` lists what may differ.
+//! `DIFFERENTIAL_SEEDS=17..18` runs these seeds, and `DIFFERENTIAL_FROM=n` adds n to the default
+//! ones. `exceptions` lists what may differ.
 
 mod step;
 
@@ -79,6 +80,8 @@ fn requests_match_on_a_follower_with_local_sessions() {
 
 /// Returns the seeds from `first` on that give this many requests.
 fn seeds(first: u64, requests: u64) -> Range<u64> {
+    let offset = std::env::var("DIFFERENTIAL_FROM").map_or(0, |text| text.parse().unwrap());
+    let first = first + offset;
     chosen_seeds().unwrap_or(first..first + requests.div_ceil(SEQUENCE_REQUESTS))
 }
 

@@ -46,7 +46,7 @@ fn verify(spec: &BugSpec) -> Result<(), String> {
 }
 
 #[test]
-#[ignore = "needs an optimized build; the stage simulator runs it"]
+#[ignore = "takes minutes; the stage simulator runs it"]
 fn injected_bugs_are_caught_by_their_listed_checks() {
     let next = AtomicUsize::new(0);
     let work = || {

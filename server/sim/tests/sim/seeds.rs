@@ -7,8 +7,8 @@ use std::time::Instant;
 
 use sim::{Feature, Options, Summary, Violation};
 
-/// The default number of seeds, which an unoptimized build runs in seconds.
-const SEEDS: u64 = 10;
+/// The default number of seeds, which take a few seconds.
+const SEEDS: u64 = 30;
 /// A run of this many seeds reaches every case that the coverage counts.
 const SEEDS_FOR_COVERAGE: u64 = 1000;
 
