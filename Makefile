@@ -136,7 +136,7 @@ e2e-backup: ## test backups, restores and moving in, on the lab with a real S3 s
 
 .PHONY: e2e
 e2e: ## run the short and the long Kubernetes tests (root)
-	@e2e/check lab operator backup cluster installation faults backup_long
+	@e2e/check lab main_job operator backup cluster installation faults backup_long
 
 .PHONY: upgrade-test
 upgrade-test: ## upgrade from each earlier release under a writing client, and roll back (root)

@@ -5,8 +5,9 @@
 
 passed=$target/passed
 
+harness="e2e/src e2e/java server/testkit"
 server_core="server/jute server/tree server/zab server/membership server/replica server/store server/shell server/sasl"
-operator="operator/src operator/planner/src crds charts e2e/src e2e/lab docs/examples"
+operator="operator/src operator/planner/src crds charts e2e/lab docs/examples $harness"
 
 # The paths that each stage tests, as Git pathspecs. A stage that is not listed is always affected.
 declare -A paths_of=(
@@ -14,17 +15,17 @@ declare -A paths_of=(
   [examples]="server/client server/jute server/zab"
   [simulator]="$server_core server/sim server/testkit"
   [histories]="operator/planner"
-  [chart]="charts crds e2e/monitoring e2e/gitops e2e/check-chart-upgrades docs/monitoring.md docs/runbooks docs/kubernetes/gitops.md"
+  [chart]="charts crds e2e/monitoring e2e/gitops e2e/check-chart-upgrades docs/examples docs/monitoring.md docs/runbooks docs/kubernetes/gitops.md"
   [interop]="server e2e :!e2e/tests/kubernetes :!e2e/lab :!e2e/tidy docs/reference"
-  [s3]="server/backup server/store server/testkit server/src operator/cli e2e/src e2e/tests/interop/backup*"
-  [bench]="$server_core server/src server/bench server/testkit e2e/src"
-  [curator]="$server_core server/src e2e/src e2e/curator e2e/tests/interop/curator*"
-  [abuse]="$server_core server/src e2e/src e2e/tests/interop/abuse.rs"
+  [s3]="server/backup server/store server/src operator/cli $harness e2e/tests/interop/backup*"
+  [bench]="$server_core server/src server/bench $harness"
+  [curator]="$server_core server/src $harness e2e/curator e2e/tests/interop/curator*"
+  [abuse]="$server_core server/src $harness e2e/tests/interop/abuse.rs"
   [fleet]="$operator e2e/tests/kubernetes/fleet"
   [cluster]="$operator server/src server/zab e2e/monitoring e2e/tests/kubernetes/cluster*"
-  [installation]="charts crds e2e/release e2e/src e2e/lab *Dockerfile docs/quickstart-kubernetes.md README.md e2e/tests/kubernetes/installation"
-  [operator]="$operator operator/cli/src server/client server/src e2e/tests/kubernetes/operator"
-  [backup]="$operator operator/cli/src server/backup e2e/tests/kubernetes/operator"
+  [installation]="$operator Makefile e2e/release *Dockerfile docs/quickstart-kubernetes.md README.md e2e/tests/kubernetes/installation"
+  [operator]="$operator operator/cli/src server/client server/src server/tls e2e/tests/kubernetes/operator"
+  [backup]="$operator operator/cli/src server/backup server/src server/store e2e/tests/kubernetes/operator"
 )
 
 # Prints the id of a Git tree with the files as they are now, committed or not. Prints nothing outside a repository.

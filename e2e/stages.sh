@@ -33,7 +33,7 @@ missing_for() { # STAGE: prints what the stage needs and does not have
     installation) needs=(root go make skopeo docker-registry) ;;
     release_images) needs=(root go make skopeo docker-registry podman) ;;
     oldest_kubernetes) needs=(root micromamba) ;;
-    components) needs=(go) ;;
+    components) needs=(root go) ;;
     scripts) needs=(go python3) ;;
     interop_short) needs=(javac mvn python3 g++ krb5-config) ;;
     chart) needs=(go jq python3 promtool lua5.1) ;;
@@ -166,13 +166,12 @@ stage_lints() { # clippy, with warnings as errors
 stage_components() { # download or compile the programs of the lab
   "$lab" components
 }
-stage_binaries() { # compile what the lab needs
-  compile_named_tests cluster
+stage_binaries() { # compile what the lab and the short end-to-end tests need
+  compile_named_tests cluster interop
 }
 stage_build() { # compile all tests, so that no later stage competes with the compiler
   cargo test --workspace --no-run
-  [[ ${plan:-} != plan_test ]] || named_tests=(interop)
-  compile_named_tests "${named_tests[@]}"
+  [[ ${plan:-} = plan_test ]] || compile_named_tests "${named_tests[@]}"
 }
 stage_optimized() { # compile the optimized server for the tests that put load on it
   "$lab" binaries
@@ -275,8 +274,8 @@ stage_cluster() { # rolling restart, zone loss, a bad image and a DNS outage, wi
 stage_installation() { # the packages and the Kubernetes quick start, the chart's values, and several Helm releases
   ZAB_IMAGE_PROFILE=lab ZAB_IMAGE_TARGET=$target test_in_lab installation --test-threads=1 --nocapture
 }
-stage_stories() { # the stages operator, cluster and installation
-  e2e/check operator cluster installation
+stage_stories() { # the stages main_job, operator, cluster and installation
+  e2e/check main_job operator cluster installation
 }
 stage_fleet() { # one operator with many ensembles, on a separate API server; FLEET sets their numbers
   test_in_lab fleet --nocapture

@@ -16,6 +16,14 @@ fn resident_mebibytes() -> usize {
 }
 
 fn main() {
+    // cargo-nextest lists the tests, and then the ignored ones, before it runs them.
+    let has_option = |option: &str| std::env::args().any(|argument| argument == option);
+    if has_option("--list") {
+        if !has_option("--ignored") {
+            println!("purge: test");
+        }
+        return;
+    }
     allocator::defer_purging().expect("the process has one thread");
     drop(black_box(vec![vec![1_u8; 1 << 20]; MEBIBYTES]));
     // With its default settings, mimalloc would purge during an allocation after one second.

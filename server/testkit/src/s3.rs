@@ -2,7 +2,7 @@
 //!
 //! It checks signatures, and supports multipart uploads and conditional puts. Starting it takes
 //! about three seconds. `cargo test` needs only Rust, so a test that uses this server is ignored
-//! and lives in a module named `s3`, which the stage `s3` of `make test` runs.
+//! and lives in a module named `s3`, which the stage `s3` runs.
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -216,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    #[ignore = "needs SeaweedFS; the stage s3 of make test runs it"]
+    #[ignore = "needs SeaweedFS; the stage s3 runs it"]
     fn objects_survive_a_restart() {
         let mut server = S3Server::start();
         server.request("PUT", "backups/a/b", Some(b"first")).unwrap();

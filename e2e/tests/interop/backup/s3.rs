@@ -18,7 +18,7 @@ use super::archive::{Archive, SUPERUSER, expect_code};
 const RECONFIGURABLE: &str = "reconfigEnabled=true\n";
 
 #[test]
-#[ignore = "needs SeaweedFS; the stage s3 of make test runs it"]
+#[ignore = "needs SeaweedFS; the stage s3 runs it"]
 fn both_servers_start_from_a_restore_and_accept_clients_that_saw_later_zxids() {
     let (archive, clients) = (Archive::new(), Clients::new().unwrap());
     let history = History::write(&archive, &clients).unwrap();

@@ -141,7 +141,7 @@ mod s3 {
     }
 
     #[tokio::test]
-    #[ignore = "needs SeaweedFS; the stage s3 of make test runs it"]
+    #[ignore = "needs SeaweedFS; the stage s3 runs it"]
     async fn bucket_stores_whole_objects_and_reports_wrong_keys() {
         let (server, directory) = (S3Server::start(), tempfile::tempdir().unwrap());
         for needs_checksum in [false, true] {

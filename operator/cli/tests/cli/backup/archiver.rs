@@ -130,7 +130,7 @@ mod s3 {
     use super::*;
 
     #[test]
-    #[ignore = "needs SeaweedFS; the stage s3 of make test runs it"]
+    #[ignore = "needs SeaweedFS; the stage s3 runs it"]
     fn archiver_reads_changed_keys_and_continues_without_deletes() {
         let (bucket, server, mut store) = (S3Server::start(), voter(""), Store::new());
         let keys = store.path("");
