@@ -77,7 +77,7 @@ last_line() { tail -n 1 "$1" | awk 'NF { $1 = $1; print " (" substr($0, 1, 60) "
 
 # Without inlining and debug information the build is much faster, and no test depends on the speed of these binaries.
 go_build() { # DIRECTORY OUT LINKER_FLAGS PACKAGE
-  CGO_ENABLED=0 GOGC=400 go -C "$1" build -buildvcs=false -trimpath -gcflags='all=-l -dwarf=false' -ldflags "$3" -o "$2" "$4"
+  CGO_ENABLED=0 GOGC=400 go -C "$1" build -buildvcs=false -trimpath -gcflags="all=-l -dwarf=false ${go_flags:-}" -ldflags "$3" -o "$2" "$4"
 }
 
 install_from_conda() { # PREFIX PACKAGE...
@@ -119,7 +119,8 @@ build_components() {
   partial=$target.partial
   rm -rf "$partial"
   mkdir -p "$partial" "$logs"
-  install_prebuilt "$partial" || compile_kubernetes "$partial"
+  # The other components do little work, so they are not optimized, unless they can share packages with Kubernetes.
+  if install_prebuilt "$partial"; then local go_flags=-N; else compile_kubernetes "$partial"; fi
   # conda-forge has no volume provisioner, and its etcd and CoreDNS are too old for this Kubernetes.
   with_progress "etcd" "$logs/etcd.log" go_build "$modules" "$partial/etcd" "-s -w" go.etcd.io/etcd/server/v3
   with_progress "coredns" "$logs/coredns.log" go_build "$modules" "$partial/coredns" "-s -w" ./coredns
