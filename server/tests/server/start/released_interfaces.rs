@@ -243,7 +243,9 @@ fn observe(role: &str, id: u64) -> BTreeSet<String> {
         }
     }
     for word in WORDS.split(' ') {
-        let response = exchange(&format!("127.0.0.1:{}", 2180 + id), word).unwrap();
+        // The server would wait ten seconds for the mask of `stmk`.
+        let request = if word == "stmk" { "stmk\0\0\0\0\0\0\0\0" } else { word };
+        let response = exchange(&format!("127.0.0.1:{}", 2180 + id), request).unwrap();
         if response.contains("is not supported") {
             continue;
         }
