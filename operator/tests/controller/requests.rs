@@ -220,7 +220,7 @@ async fn write_outlasts_the_default_timeout_of_a_dead_webhook() {
 
 #[tokio::test]
 async fn write_is_cancelled_when_its_observations_become_too_old() {
-    let (fake, client) = Fake::start("/eviction", Behavior::HangFor(Duration::from_secs(10))).await;
+    let (fake, client) = Fake::start("/eviction", Behavior::Hang).await;
     let (guard, age) = (guard(&client).await, Duration::from_secs(13));
     let outcome = execute_with_age(&client, &guard, age, vec![eviction(), eviction()]).await;
     assert_eq!(outcome.done, vec![]);
