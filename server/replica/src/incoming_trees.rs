@@ -1,4 +1,4 @@
-//! The trees on their way from the leader's snapshot to the server's own tree.
+//! The trees that were received in the leader's snapshots and are not installed yet.
 
 use std::collections::VecDeque;
 

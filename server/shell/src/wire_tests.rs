@@ -8,7 +8,8 @@ const TXN: &[u8] = b"txn bytes";
 
 fn bytes_of(hex: &str) -> Bytes {
     let hex: Vec<u8> = hex.bytes().filter(u8::is_ascii_hexdigit).collect();
-    hex::decode(hex).unwrap().into()
+    let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();
+    hex.chunks(2).map(byte).collect()
 }
 
 fn encoded(message: &PeerMessage, to: RemoteRole) -> Bytes {

@@ -1,7 +1,7 @@
 //! The metrics of `/metrics` and `mntr`: those of Apache ZooKeeper, so that existing dashboards
 //! work, and the `zab_*` metrics.
 //!
-//! Each metric is one row of a table that reads a [`ServerStatus`](crate::monitoring::status::ServerStatus).
+//! Each metric is one row of a table that reads a [`ServerStatus`](super::status::ServerStatus).
 //! Nothing is counted here.
 
 mod series;

@@ -1,4 +1,4 @@
-//! Records the Kubernetes objects that a release writes, for `operator/planner/tests/planner/releases.rs`.
+//! Records the Kubernetes objects that a release writes, for the planner's tests of releases.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,8 +1,8 @@
 //! The keys of `zoo.cfg` that the servers of this release know, and the values that they accept.
 //!
-//! `operator/tests/controller/server_keys.rs` generates the table from the server's own parser. A line has a
-//! key, or a prefix that ends in a dot. It may continue with what the server does with an invalid
-//! value, `refuses` or `ignores`, and with `number MIN MAX` or `one-of VALUE...`.
+//! `operator/tests/controller/server_keys.rs` generates the table from the server's own parser. A
+//! line has a key, or a prefix that ends in a dot. It may continue with what the server does with
+//! an invalid value, `refuses` or `ignores`, and with `number MIN MAX` or `one-of VALUE...`.
 
 const TABLE: &str = include_str!("server_keys.txt");
 
