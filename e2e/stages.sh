@@ -59,6 +59,9 @@ missing_for() { # STAGE: prints what the stage needs and does not have
 # Points the tests that put load on a server at the optimized one.
 use_optimized_server() { binaries=$("$lab" binaries); }
 
+# Many ensembles under load need the optimized server too.
+use_optimized_images() { "$lab" images --optimized; }
+
 # Prints a new seed, or SEED, and says how to repeat the run.
 draw_seed() { # STAGE
   local seed=${SEED:-$((SRANDOM % 1000000000))}
@@ -66,9 +69,11 @@ draw_seed() { # STAGE
   echo "$seed"
 }
 
-# Runs a command, and fails unless it reports a passed test. A filter that selects nothing would otherwise pass.
+# Runs a command, and fails unless it reports `passes` tests, or any. A filter that selects nothing would otherwise pass.
 expect_tests() { # COMMAND...
-  "$@" | awk '{ print; fflush() } /^test result: ok. [1-9]/ { found = 1 } END { if (!found) print "no test passed"; exit !found }'
+  local output
+  { output=$("$@" | tee >(cat >&3)) || return; } 3>&1
+  grep -q "^test result: ok. ${passes:-[1-9][0-9]*} passed" <<< "$output" || { echo "too few tests ran" && return 1; }
 }
 
 # Prints the path of a test binary. A plan has built it already, and calling cargo would wait for clippy.
@@ -103,6 +108,7 @@ test_in_lab() { # TEST ARGUMENT...
 
 # Runs the tests of backups and of moving in. They cannot download in the lab's network, so that is done first.
 test_backups_in_lab() { # ARGUMENT...
+  use_optimized_images
   e2e/tool weed version
   run_test operator moving_in::zookeeper_jars_are_downloaded
   test_in_lab operator backup:: moving_in:: --nocapture "$@"
@@ -222,7 +228,7 @@ stage_interop_short() { # a mixed ensemble with Apache ZooKeeper, its data files
     client_tls::java_client_gets_the_same_x509_id_from_both_servers
     kazoo::smoke_test_passes_on_an_ensemble_that_loses_its_leader
   )
-  [[ $(run_test interop --test-threads=2 --exact "${tests[@]}" | tee /dev/stderr) = *"ok. ${#tests[@]} passed"* ]]
+  passes=${#tests[@]} run_test interop --test-threads=2 --exact "${tests[@]}"
 }
 stage_interop() { # zab-server with Apache ZooKeeper, kazoo and promtool
   use_optimized_server
@@ -258,6 +264,7 @@ stage_main_job() { # install with Helm, scale, lose a zone and restart, under a 
   test_in_lab cluster ensemble_is_scaled_loses_a_zone_and_restarts_without_losing_a_write --nocapture
 }
 stage_operator() { # scaling, recovery, maintenance and observers, each with its own operator process
+  use_optimized_images
   test_in_lab operator --test-threads=7 --skip backup:: --skip moving_in::
 }
 stage_backup() { # restore a deleted subtree from S3, and move in from Apache ZooKeeper
@@ -302,6 +309,7 @@ stage_recipes() { # Curator's own recipes tests against zab-server; CURATOR_CLAS
 }
 stage_faults() { # the long operator tests, with faults between the operator and the API server
   "$lab" policies build
+  use_optimized_images
   test_in_lab operator --ignored --test-threads=4 --skip backup:: --skip moving_in:: --skip whole_lab
   test_in_lab operator --ignored --test-threads=1 --nocapture whole_lab
 }

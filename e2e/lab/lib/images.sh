@@ -22,7 +22,7 @@ print_static_binaries_dir() {
   revision=$(git -C "$repository_dir" rev-parse HEAD 2> /dev/null | cut -c1-10) || true
   triple=$(uname -m)-unknown-linux-gnu
   RUSTFLAGS="-C target-feature=+crt-static" ZAB_REVISION="${revision:-unknown}" \
-    run_cargo --profile lab --target "$triple" --bin=zab-server --bin=zab-operator --bin=zab >&2
+    run_cargo --profile lab --target "$triple" "${product_images[@]/#/--bin=}" --bin=zab >&2
   printf '%s' "$target/$triple/lab"
 }
 
@@ -52,7 +52,7 @@ pack_product_images() {
       files+=(--file "/usr/local/bin/zab=$command")
     fi
     # The images have no base, so they get the host's C library.
-    for library in $(ldd "$product_dir/zab" "$stripped" | grep -oP '/\S+(?= \(0x)' | sort -u); do
+    for library in $(ldd "$product_dir/zab" "$stripped" 2> /dev/null | grep -oP '/\S+(?= \(0x)' | sort -u); do
       files+=(--file "$library=$(readlink -f "$library")")
     done
     "$(tools_dir)/ociarchive" --output "$archive" --name "lab.local/$image:$image_tag" \
