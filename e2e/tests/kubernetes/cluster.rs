@@ -87,9 +87,8 @@ fn rolling_restart_under_load_loses_no_write_and_needs_one_election() {
     assert_eq!(report.outcome.lost, 0);
     assert!(report.outcome.acknowledged > 100, "too few writes were acknowledged");
     assert_eq!(report.outcome.sessions_lost, 0);
-    // The limit is far above the usual wait, so that only a stalled session reaches it.
     let waited_ms = report.outcome.longest_session_gap_ms;
-    assert!(waited_ms < 10_000, "a session waited {waited_ms} ms for its next write");
+    assert!(waited_ms <= 2000, "a session waited {waited_ms} ms for its next write");
     assert!(report.elections <= 1, "{} elections", report.elections);
 }
 
