@@ -76,7 +76,7 @@ expect_tests() { # COMMAND...
   grep -q "^test result: ok. ${passes:-[1-9][0-9]*} passed" <<< "$output" || { echo "too few tests ran" && return 1; }
 }
 
-# Prints the path of a test binary. A plan has built it already, and calling cargo would wait for clippy.
+# Prints the path of a test binary. A plan has built it already, and calling cargo would wait for a build in the background.
 test_binary() { # TEST
   [[ -n ${plan:-} ]] || compile_named_tests "$1" >&2
   readlink --canonicalize-existing "$target/tests/$1"
