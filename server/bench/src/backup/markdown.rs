@@ -24,18 +24,18 @@ pub fn section(bench: &BackupBench, results: &Results) -> String {
         [show(zab), java.as_ref().map_or("–".to_owned(), show)].join(" | ")
     };
     let rows = [
-        format!("Writes at risk | {} | – | 60 s", seconds(*at_risk)),
-        format!("p99 without a backup | {} |", both(|it| with_range(&it.latency.p99_without_ms))),
-        format!("p99 during backups | {} |", both(|it| with_range(&it.latency.p99_during_ms))),
-        format!("Ratio of the medians | {} | 1.2×", both(|it| ratio(it, median))),
-        format!("Ratio of the lowest | {} |", both(|it| ratio(it, |p99| range(p99).0))),
-        format!("One backup | {} |", both(|it| median_time(&it.latency.backups_ms))),
-        format!("`zab restore` | {} | – | 10 s", seconds(*restore)),
-        format!("Start on the restored data | {} |", both(|it| seconds(it.startup))),
+        format!("Writes at risk | {} | –", seconds(*at_risk)),
+        format!("p99 without a backup | {}", both(|it| with_range(&it.latency.p99_without_ms))),
+        format!("p99 during backups | {}", both(|it| with_range(&it.latency.p99_during_ms))),
+        format!("Ratio of the medians | {}", both(|it| ratio(it, median))),
+        format!("Ratio of the lowest | {}", both(|it| ratio(it, |p99| range(p99).0))),
+        format!("One backup | {}", both(|it| median_time(&it.latency.backups_ms))),
+        format!("`zab restore` | {} | –", seconds(*restore)),
+        format!("Start on the restored data | {}", both(|it| seconds(it.startup))),
     ];
     format!(
         "{HEADING}\n`make bench-backup` generates this section. It ran zab-server {} on {}.\n\n\
-         | Figure | zab | Java | Goal |\n|---|---|---|---|\n| {} |\n\n{}",
+         | Figure | zab | Java |\n|---|---|---|\n| {} |\n\n{}",
         machine.zab_server,
         machine.hardware(),
         rows.join(" |\n| "),
