@@ -66,19 +66,19 @@ lab-down: ## remove the lab
 	@$(lab) down
 
 ROUNDS ?= 3
-SECONDS ?= 1.5
+SECONDS ?= 5
 BENCHMARKS ?= docs/benchmarks.md
-# The parts to measure again, such as failover,memory. The page keeps the saved results of the others.
+# The parts to measure again, such as failover,memory. They are merged into docs/benchmarks/results.json.
 PARTS ?=
 # More options, such as --trials 9. `target/release/zab-bench compare --help` lists them and the parts.
 BENCH_OPTIONS ?=
 
 .PHONY: bench
-bench: ## benchmark beside Apache ZooKeeper and write docs/benchmarks.md; PARTS=memory runs one part, ROUNDS=5 SECONDS=4 is a longer run, BASELINE=binary adds an earlier build
+bench: ## benchmark beside Apache ZooKeeper and write docs/benchmarks.md; PARTS=memory runs one part, ROUNDS=9 SECONDS=10 is a longer run, BASELINE=binary adds an earlier build
 	cargo build --release -p zab-server -p zab-bench
 	$(release)/zab-bench compare --server $(release)/zab-server \
 		$(if $(BASELINE),--baseline $(BASELINE)) $(if $(PARTS),--parts $(PARTS)) --rounds $(ROUNDS) --seconds $(SECONDS) \
-		--output $(BENCHMARKS) --json target/bench/results.json $(BENCH_OPTIONS)
+		--output $(BENCHMARKS) --json $(basename $(BENCHMARKS))/results.json $(BENCH_OPTIONS)
 
 # The `zab` command is built with the settings of server/Dockerfile, because this target measures it.
 .PHONY: bench-backup

@@ -7,6 +7,8 @@
 
 pub mod plan;
 
+pub mod bare_sync;
+
 pub mod results;
 
 pub mod summary;
@@ -21,7 +23,8 @@ use crate::cpu;
 use crate::load;
 use crate::process::{Kind, Options, Servers, Transport};
 use crate::report::Outcome;
-use plan::Row;
+use crate::workload::Operation;
+use plan::{Row, Runs};
 use results::{Cell, RowResult, Run, Throughput};
 
 /// A run is disturbed if CPU steal time exceeds this share of the machine.
@@ -35,7 +38,7 @@ const FOREIGN_LIMIT: f64 = 0.10;
 const PAUSE_BETWEEN_RUNS: Duration = Duration::from_millis(100);
 
 /// The maximum number of repeats in a whole comparison. It bounds the duration on a busy machine.
-const REPEATS_MAX: usize = 20;
+const REPEATS_MAX: usize = 2;
 
 /// The parameters of a comparison.
 #[derive(Clone, Debug)]
@@ -46,7 +49,7 @@ pub struct Comparison {
     pub three: Vec<Kind>,
     /// The transports to measure. Each has its own rows and server processes.
     pub transports: Vec<Transport>,
-    /// The number of runs for each row and contender.
+    /// The number of runs for each contender in a row with [`Runs::All`].
     pub rounds: usize,
     /// The measured duration of each run.
     pub measured: Duration,
@@ -67,13 +70,14 @@ impl Comparison {
         let mut repeats_left = REPEATS_MAX;
         for &transport in &self.transports {
             let split = cpu::Split::new()?;
-            let options = Options { transport, prefix: split.server_prefix(), has_links: false };
+            let options =
+                Options { transport, prefix: split.server_prefix(), ..Options::default() };
             let rows = plan::one_server(transport);
             one.extend(self.table(&self.one, 1, &options, rows, &mut repeats_left));
             drop(split);
             let options = Options { transport, ..Options::default() };
-            let (kinds, rows) = (self.three_contenders(transport), plan::three_servers(transport));
-            three.extend(self.table(&kinds, 3, &options, rows, &mut repeats_left));
+            let rows = plan::three_servers(transport);
+            three.extend(self.table(&self.three, 3, &options, rows, &mut repeats_left));
         }
         Ok(Throughput {
             rounds: self.rounds,
@@ -84,16 +88,6 @@ impl Comparison {
         })
     }
 
-    /// With TLS, only the tuned Apache ZooKeeper runs, because each configuration needs a warm-up.
-    fn three_contenders(&self, transport: Transport) -> Vec<Kind> {
-        let mut kinds = self.three.clone();
-        let has_tuned = kinds.iter().any(|kind| matches!(kind, Kind::Java { tuned: true }));
-        if transport == Transport::Tls && has_tuned {
-            kinds.retain(|kind| !matches!(kind, Kind::Java { tuned: false }));
-        }
-        kinds
-    }
-
     fn table(
         &self,
         kinds: &[Kind],
@@ -102,13 +96,19 @@ impl Comparison {
         mut rows: Vec<Row>,
         repeats_left: &mut usize,
     ) -> Vec<RowResult> {
-        rows.retain(|row| self.only.as_ref().is_none_or(|only| row.name.contains(only)));
+        rows.retain(|row| match &self.only {
+            Some(only) => row.name.contains(only),
+            None => row.runs != Runs::OnRequest,
+        });
         if kinds.is_empty() || rows.is_empty() {
             return Vec::new();
         }
         let title = if count == 1 { "one server" } else { "three servers" };
         let mut contenders = Vec::new();
-        for kind in kinds {
+        let has_no_trial =
+            kinds.iter().any(Kind::is_tuned) && rows.iter().all(|row| row.runs == Runs::Few);
+        let is_unused = |kind: &Kind| has_no_trial && kind.is_java() && !kind.is_tuned();
+        for kind in kinds.iter().filter(|kind| !is_unused(kind)) {
             eprintln!("{title}: starting {}", kind.name());
             let name = format!("{count}-{}", kind.name().replace(' ', "-").to_lowercase());
             let servers = Servers::start(kind, count, &self.directory.join(name), options);
@@ -124,12 +124,18 @@ impl Comparison {
         for contender in contenders.iter().filter(|one| one.kind.is_java()) {
             eprintln!("{title}: warming up {}", contender.kind.name());
             // A failure here will recur in the measured run, which reports it.
-            let _ = contender.run(&plan::warm_up(), self.java_warm_up);
+            let warm_up = || contender.run(&plan::warm_up(), self.java_warm_up);
+            let _ = contender
+                .servers
+                .as_ref()
+                .map(|servers| cpu::with_compilers_here(&servers.target().processes, warm_up));
         }
         rows.iter().map(|row| self.row(title, row, &contenders, repeats_left)).collect()
     }
 
-    /// Runs all rounds of one row, alternating between the contenders.
+    /// Runs all rounds of one row, alternating between the contenders. The first round is the trial
+    /// of Apache ZooKeeper's configurations, and only the better one continues. In a row with few
+    /// runs, only the tuned one starts.
     fn row(
         &self,
         title: &str,
@@ -137,10 +143,21 @@ impl Comparison {
         contenders: &[Contender<'_>],
         repeats_left: &mut usize,
     ) -> RowResult {
-        let mut cells: Vec<_> = contenders.iter().map(Contender::cell).collect();
-        for round in 1..=self.rounds {
-            for (contender, cell) in contenders.iter().zip(&mut cells) {
-                if cell.failure.is_some() {
+        let mut result = RowResult {
+            name: row.name.clone(),
+            measures_rate: row.measures_rate(),
+            cells: contenders.iter().map(Contender::cell).collect(),
+            bare_syncs: Vec::new(),
+        };
+        let is_short = row.runs == Runs::Few;
+        let rounds = if is_short { self.rounds.div_ceil(3) } else { self.rounds };
+        let tuned =
+            contenders.iter().find(|it| is_short && it.kind.is_tuned() && it.servers.is_ok());
+        let mut java = tuned.map(|it| it.kind.name().to_owned());
+        for round in 1..=rounds {
+            for (contender, cell) in contenders.iter().zip(&mut result.cells) {
+                let has_lost = java.as_ref().is_some_and(|best| *best != cell.contender);
+                if cell.failure.is_some() || (contender.kind.is_java() && has_lost) {
                     continue;
                 }
                 let run = self.run_undisturbed(contender, row, repeats_left);
@@ -149,16 +166,22 @@ impl Comparison {
                     Err(failure) => format!("failed: {failure}"),
                 };
                 eprintln!(
-                    "{title}: {} round {round}/{} {:<10} {shown}",
-                    row.name, self.rounds, cell.contender
+                    "{title}: {} round {round}/{rounds} {:<10} {shown}",
+                    row.name, cell.contender
                 );
                 match run {
                     Ok(run) => cell.runs.push(run),
                     Err(failure) => cell.failure = Some(failure),
                 }
             }
+            java = summary::best_java(&result).map(|(name, _)| name.to_owned());
+            if row.name == plan::OPEN_LOOP_ROW {
+                let sync = bare_sync::measure(&self.directory, self.measured);
+                eprintln!("{title}: bare sync: {sync:.0?}");
+                result.bare_syncs.extend(sync);
+            }
         }
-        RowResult { name: row.name.clone(), measures_rate: row.measures_rate(), cells }
+        result
     }
 
     fn run_undisturbed(
@@ -202,7 +225,11 @@ impl Contender<'_> {
         let servers = self.servers.as_ref().map_err(Clone::clone)?;
         let run = if self.has_keys.get() { load::run_on_existing_keys } else { load::run };
         let outcome = run(&row.workload(measured), &servers.target());
-        let outcome = outcome.map_err(|error| format!("{error:#}"))?;
+        let mut outcome = outcome.map_err(|error| format!("{error:#}"))?;
+        let reads = outcome.kinds.iter().find(|kind| kind.operation == Operation::Get);
+        if let Some(reads) = reads.filter(|_| row.name == plan::READERS_ROW) {
+            outcome.latency = reads.latency;
+        }
         self.has_keys.set(true);
         match outcome.failure() {
             Some(failure) => Err(failure),

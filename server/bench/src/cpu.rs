@@ -4,6 +4,7 @@
 use std::fs;
 
 use anyhow::{Context, Result};
+use rustix::process::Pid;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
@@ -36,6 +37,14 @@ pub struct CpuUse {
     pub steal: f64,
     /// The share of the machine's CPU time that other processes used, from 0 to 1.
     pub foreign: f64,
+}
+
+/// The shares of one CPU that a client and a server used, each from 0 to 1.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the field names are self-explanatory")]
+pub struct CpuShares {
+    pub client: f64,
+    pub server: f64,
 }
 
 impl CpuTimes {
@@ -118,6 +127,26 @@ impl Drop for Split {
         // The kernel accepted this mask before.
         let _ = spread_over(&self.cpus);
     }
+}
+
+/// Runs `warm_up` while the compiler threads of the JVMs `processes` use the caller's CPUs. On the
+/// one saturated CPU of a server, they would need minutes to compile its code.
+pub fn with_compilers_here<T>(processes: &[u32], warm_up: impl FnOnce() -> T) -> T {
+    let here = sched_getaffinity(None).ok();
+    let move_here = |thread: fs::DirEntry| {
+        let name = fs::read_to_string(thread.path().join("comm")).ok()?;
+        let id = Pid::from_raw(thread.file_name().to_str()?.parse().ok()?);
+        let before = sched_getaffinity(id).ok().filter(|_| name.contains("Compiler"))?;
+        sched_setaffinity(id, &here?).ok().map(|()| (id, before))
+    };
+    let threads = processes.iter().flat_map(|id| fs::read_dir(format!("/proc/{id}/task")));
+    let moved: Vec<_> = threads.flatten().flatten().filter_map(move_here).collect();
+    let result = warm_up();
+    for (id, before) in moved {
+        // The thread may have ended.
+        let _ = sched_setaffinity(id, &before);
+    }
+    result
 }
 
 /// Returns the CPUs in the calling thread's affinity mask, in ascending order.

@@ -45,6 +45,16 @@ pub fn run(workload: &Workload, target: &Target) -> Result<Outcome> {
 
 /// Like [`run`], for servers that have all keys already.
 pub fn run_on_existing_keys(workload: &Workload, target: &Target) -> Result<Outcome> {
+    run_until(workload, target, || false)
+}
+
+/// Like [`run_on_existing_keys`], and ends the measurement early when `is_done` returns true. The
+/// first call of `is_done` comes after the warm-up.
+pub fn run_until(
+    workload: &Workload,
+    target: &Target,
+    is_done: impl Fn() -> bool,
+) -> Result<Outcome> {
     workload.check()?;
     let first = *target.servers.first().context("no server address was given")?;
     let run = run_number();
@@ -52,7 +62,7 @@ pub fn run_on_existing_keys(workload: &Workload, target: &Target) -> Result<Outc
     prepare::sync(&target.servers)?;
 
     let mut driver = Driver::connect(workload, &target.servers, target.secure.as_ref(), &requests)?;
-    let window = driver.drive(&target.processes)?;
+    let window = driver.drive(&target.processes, is_done)?;
     driver.close()?;
     let (tally, ledger) = (driver.tally, driver.ledger);
 

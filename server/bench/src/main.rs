@@ -57,7 +57,7 @@ enum Command {
     /// Write the report of `compare` and its plots from saved results.
     Render {
         /// The file that `compare --json` wrote.
-        #[arg(long, default_value = "target/bench/results.json")]
+        #[arg(long, default_value = "docs/benchmarks/results.json")]
         json: PathBuf,
         /// Write the Markdown report to this file instead of standard output.
         #[arg(long)]
@@ -95,20 +95,20 @@ struct CompareOptions {
     /// Comma-separated parts to run (default: all, or throughput with --only).
     #[arg(long, value_enum, value_delimiter = ',')]
     parts: Vec<Part>,
-    /// Number of runs for each load and server.
+    /// Number of runs for each load and server. Loads in which they are far apart get a third.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
     /// Measured duration of each run, in seconds.
-    #[arg(long, default_value_t = 1.5)]
+    #[arg(long, default_value_t = 5.0)]
     seconds: f64,
-    /// JVM warm-up load before the throughput rows, in seconds (default: 20, or 5 with fewer than
+    /// JVM warm-up load before the throughput rows, in seconds (default: 15, or 5 with fewer than
     /// three rounds).
     #[arg(long)]
     java_warm_up: Option<f64>,
     /// Maximum number of repeats of a run that steal time or other processes disturbed.
     #[arg(long, default_value_t = 2)]
     repeats: usize,
-    /// Run only the throughput rows whose name contains this text.
+    /// Run only the throughput rows whose name contains this text. Some rows run only in this way.
     #[arg(long)]
     only: Option<String>,
     /// Comma-separated servers and throughput rows to skip.
@@ -167,7 +167,7 @@ enum Without {
     Zab,
     /// Apache ZooKeeper.
     Java,
-    /// Apache ZooKeeper with tuned settings, which runs only in the three-server rows.
+    /// Apache ZooKeeper with tuned settings.
     Tuned,
     /// The standalone rows.
     One,
@@ -325,9 +325,11 @@ impl CompareOptions {
         for &part in parts {
             suite.run(part, &mut results);
             if let Some(path) = &self.json {
-                write(path, &serde_json::to_string_pretty(&results)?)?;
+                write(path, &results.to_json()?)?;
             }
         }
+        // The page shows the rounded figures, so that `render` gives the same page.
+        let results: Results = serde_json::from_str(&results.to_json()?)?;
         if self.baseline.is_some() {
             eprint!("{}", page::change_from_baseline(&results.throughput));
         }
@@ -337,27 +339,25 @@ impl CompareOptions {
     fn suite(&self) -> Result<Suite> {
         ensure!(self.rounds > 0, "--rounds: expected at least 1");
         let with = |part| !self.without.contains(&part);
-        let mut one = Vec::new();
+        let mut kinds = Vec::new();
         if with(Without::Zab) {
-            one.push(Kind::Zab(self.server.clone()));
+            kinds.push(Kind::Zab(self.server.clone()));
         }
-        one.extend(self.baseline.clone().map(Kind::Baseline));
-        let mut three = one.clone();
+        kinds.extend(self.baseline.clone().map(Kind::Baseline));
+        let (mut all_kinds, mut tuned_kinds) = (kinds.clone(), kinds.clone());
         if with(Without::Java) {
             // Download the jars first, so that a failure shows before the long run.
             e2e::local::java::jars()?;
-            one.push(Kind::Java { tuned: false });
-            three.push(Kind::Java { tuned: false });
-            if with(Without::Tuned) {
-                three.push(Kind::Java { tuned: true });
-            }
+            kinds.push(Kind::Java { tuned: false });
+            tuned_kinds.push(Kind::Java { tuned: with(Without::Tuned) });
+            all_kinds.clone_from(&kinds);
+            all_kinds.extend(with(Without::Tuned).then_some(Kind::Java { tuned: true }));
         }
         let none = Vec::new;
-        let warm_up = if self.rounds < 3 { 5.0 } else { 20.0 };
-        let kinds = one.clone();
+        let warm_up = if self.rounds < 3 { 5.0 } else { 15.0 };
         let comparison = Comparison {
-            one: if with(Without::One) { one } else { none() },
-            three: if with(Without::Three) { three } else { none() },
+            one: if with(Without::One) { all_kinds.clone() } else { none() },
+            three: if with(Without::Three) { tuned_kinds.clone() } else { none() },
             transports: [
                 (Without::Plaintext, Transport::Plaintext),
                 (Without::Tls, Transport::Tls),
@@ -372,7 +372,8 @@ impl CompareOptions {
             only: self.only.clone(),
             directory: self.directory.clone(),
         };
-        Ok(Suite { server: self.server.clone(), kinds, comparison, sizes: self.sizes.clone() })
+        let (server, sizes) = (self.server.clone(), self.sizes.clone());
+        Ok(Suite { server, kinds, all_kinds, tuned_kinds, comparison, sizes })
     }
 }
 

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 
+use crate::process::TUNING;
 use crate::results::Results;
 pub use throughput::change_from_baseline;
 
@@ -46,19 +47,21 @@ pub fn render(results: &Results, directory: &str) -> Result<Page> {
     ];
     let markdown = [
         introduction(results),
-        headline::table(results),
+        headline::tables(results),
         missing(results),
-        method(results),
+        method(results, directory),
         sections::limit(results),
         sections::failover(results, &image("failover", plots::failover(results))?),
         sections::stability(results),
         sections::memory(results, &image("memory", plots::memory(results))?),
         sections::restart(results),
+        sections::join(results),
         sections::large_tree(results),
         sections::throughput(results, &throughput_plots.concat()),
+        sections::java_client(results),
+        sections::load_gen(results),
         sections::fan_out(results),
         sections::etcd(results),
-        sections::load_gen(results),
     ];
     Ok(Page { markdown: markdown.concat(), plots: files })
 }
@@ -68,7 +71,8 @@ fn introduction(results: &Results) -> String {
         "# Benchmarks\n\n\
          This page compares zab-server {} with Apache ZooKeeper {}. `make bench` runs the \
          comparison and generates the page. In the tables, *zab* is zab-server and *Java* is \
-         Apache ZooKeeper. A dash marks a figure that was not measured.\n",
+         Apache ZooKeeper. Its throughput and latency figures include a run with \
+         [tuned settings](#method). A dash marks a figure that was not measured.\n",
         results.machine.zab_server, results.machine.zookeeper,
     )
 }
@@ -82,7 +86,7 @@ fn missing(results: &Results) -> String {
     lines.collect()
 }
 
-fn method(results: &Results) -> String {
+fn method(results: &Results, directory: &str) -> String {
     let machine = &results.machine;
     let minutes = results.parts.values().map(|run| run.seconds).sum::<f64>() / 60.0;
     let older = results.parts.values().map(|run| run.version.as_str());
@@ -96,18 +100,24 @@ fn method(results: &Results) -> String {
         "\n## Method\n\n\
          - **Machine:** {}. All processes run on it and connect over loopback. Absolute figures \
          depend on the machine more than the ratios do.\n\
-         - **JVM:** {}, with G1. Its heap is 1 GiB for one server, 512 MiB each for three, and 3 \
-         GiB for a restart. For the memory figures, it grows from 64 MiB to at most 3 GiB.\n\
+         - **JVM:** {}, with G1. Its heap is 1 GiB for one server, 512 MiB each for three, 2 GiB \
+         for a join, and 3 GiB for a restart. For the memory figures, it grows from 64 MiB to at \
+         most 3 GiB.\n\
          - **Settings:** both servers have `tickTime=2000`, `initLimit=10`, `syncLimit=5` and no \
          connection limit. Both sync every write to the same disk before they acknowledge it.\n\
+         - **Tuned:** Apache ZooKeeper has `{}`. The commit processor exists only in an ensemble. \
+         The Java client and `load_gen` run against these settings. The sections on throughput, \
+         failover and elections say where they use them. The others use the defaults.\n\
          - **Data:** znodes are children of one parent, with paths of 16 bytes and values of 100 \
          bytes.\n\
          - **Figures:** a repeated measurement shows the median, with the lowest and the highest \
          value in parentheses. A kB is 1,000 bytes.\n\
          - **Duration:** the measurements took {minutes:.0} min.{older} `make bench PARTS=memory` \
-         repeats one part, and `zab-bench render` writes this page from the saved results.\n",
+         repeats one part, and `zab-bench render` writes this page from the \
+         [raw results]({directory}/results.json).\n",
         machine.hardware(),
         machine.java,
+        TUNING.join(" "),
     )
 }
 
@@ -137,8 +147,8 @@ mod tests {
     fn page_shows_only_what_was_measured_and_why_the_rest_is_missing() {
         let Page { markdown, plots } = render(&results(), "plots").unwrap();
         for expected in [
-            "| Leader hung: pause of Java clients | 520 ms, 0 disconnects | 20.0 s, 8 disconnects | ≤ 1 s |\n",
-            "| Leader hung | kazoo | 520 ms (500 ms–700 ms) | 20.0 s | 3 / 24 / 0 / 0 | 1 / 8 / 8 / 0 |\n",
+            "| Leader hung: pause of Java clients | 520 ms, 0 disconnects | 20.0 s, 8 disconnects | – |\n",
+            "| Leader hung | kazoo | 520 ms (500 ms–700 ms) | 20.0 s | – | 3 / 3 / 24 / 0 / 0 | 1 / 1 / 8 / 8 / 0 | – |\n",
             "\n**etcd: not measured.** it needs Go\n\n",
             "zab-server: Leader hung 520 ms. Apache ZooKeeper: Leader hung 20.0 s.](plots/failover.svg)",
         ] {
@@ -149,8 +159,21 @@ mod tests {
     }
 
     #[test]
+    fn committed_page_and_plots_are_rendered_from_the_committed_results() {
+        let read = |name: &str| std::fs::read_to_string(e2e::repository().join("docs").join(name));
+        let Ok(json) = read("benchmarks/results.json") else { return };
+        let page = render(&serde_json::from_str(&json).unwrap(), "benchmarks").unwrap();
+        let fix = "run `zab-bench render --output docs/benchmarks.md`";
+        // The section about backups follows.
+        assert!(read("benchmarks.md").unwrap().starts_with(&page.markdown), "{fix}");
+        for (name, svg) in page.plots {
+            assert!(read(&name).unwrap() == svg, "{name} is outdated: {fix}");
+        }
+    }
+
+    #[test]
     fn saved_results_give_the_same_page() {
-        let saved = serde_json::from_str(&serde_json::to_string(&results()).unwrap()).unwrap();
+        let saved = serde_json::from_str(&results().to_json().unwrap()).unwrap();
         let [before, after] = [results(), saved].map(|results| render(&results, "plots").unwrap());
         assert_eq!((before.markdown, before.plots), (after.markdown, after.plots));
     }

@@ -5,9 +5,11 @@ pub mod tool;
 mod cgroup;
 mod fill;
 mod standalone;
+mod warm;
 
 pub mod etcd;
 pub mod fan_out;
+pub mod join;
 pub mod limit;
 pub mod load_gen;
 pub mod memory;
@@ -16,4 +18,5 @@ pub mod restart;
 pub mod stability;
 
 pub mod failover;
+pub mod java_client;
 pub mod large_tree;

@@ -13,9 +13,10 @@ use testkit::raw_client::RawClient;
 use crate::load::Target;
 use crate::secure::{self, SecurePorts};
 
-/// The settings that Apache ZooKeeper's documentation recommends for mixed loads, plus disabled
-/// digests.
-const TUNING: [&str; 3] = [
+/// The JVM options of the tuned Apache ZooKeeper: the collector with the least overhead, the batch
+/// sizes that its documentation recommends for mixed loads, and no digests.
+pub const TUNING: [&str; 4] = [
+    "-XX:+UseParallelGC",
     "-Dzookeeper.commitProcessor.maxReadBatchSize=200",
     "-Dzookeeper.commitProcessor.maxCommitBatchSize=200",
     "-Dzookeeper.digest.enabled=false",
@@ -23,6 +24,11 @@ const TUNING: [&str; 3] = [
 
 /// The settings of all servers. The timers are those of Apache ZooKeeper's `zoo_sample.cfg`.
 pub const CONFIGURATION: &str = "tickTime=2000\ninitLimit=10\nsyncLimit=5\nmaxClientCnxns=0\n";
+
+/// The timers with which the tuned Apache ZooKeeper detects a failure in 500 ms, as zab-server
+/// does. The limits of a synchronization and of a session keep their durations.
+pub const SHORT_TIMERS: [(&str, &str); 4] =
+    [("tickTime", "250"), ("syncLimit", "2"), ("initLimit", "80"), ("maxSessionTimeout", "40000")];
 
 /// The session timeout of the readiness check, in milliseconds.
 const TIMEOUT_MS: i32 = 10_000;
@@ -59,18 +65,22 @@ impl Kind {
         matches!(self, Self::Java { .. })
     }
 
+    /// Whether the server is Apache ZooKeeper with tuned settings.
+    #[must_use]
+    pub fn is_tuned(&self) -> bool {
+        matches!(self, Self::Java { tuned: true })
+    }
+
     /// Returns the executable. A JVM's heap starts at the first size and may grow to the second.
     #[must_use]
     pub fn program(&self, (initial_heap_mib, heap_mib): (u32, u32)) -> Program {
         match self {
             Self::Zab(binary) | Self::Baseline(binary) => Program::Zab(binary.clone()),
             Self::Java { tuned } => {
-                let mut options = vec![
-                    format!("-Xms{initial_heap_mib}m"),
-                    format!("-Xmx{heap_mib}m"),
-                    "-XX:+UseG1GC".to_owned(),
-                ];
-                options.extend(TUNING.iter().filter(|_| *tuned).map(|&option| option.to_owned()));
+                let mut options =
+                    vec![format!("-Xms{initial_heap_mib}m"), format!("-Xmx{heap_mib}m")];
+                let settings: &[&str] = if *tuned { &TUNING } else { &["-XX:+UseG1GC"] };
+                options.extend(settings.iter().map(|&option| option.to_owned()));
                 Program::Java(options)
             }
         }
@@ -96,6 +106,8 @@ pub struct Options {
     pub prefix: Vec<String>,
     /// Whether the members connect to each other through fault-injecting links.
     pub has_links: bool,
+    /// Whether the servers get [`SHORT_TIMERS`].
+    pub has_short_timers: bool,
 }
 
 /// Running servers. Dropping this kills them.
@@ -119,6 +131,10 @@ impl Servers {
         let kinds = vec![if kind.is_java() { Java } else { Zab }; count.into()];
         let mut ensemble = Ensemble::in_directory(directory, &kinds, CONFIGURATION, routing)?;
         ensemble.prefix.clone_from(&options.prefix);
+        if options.has_short_timers {
+            let ids = Vec::from_iter(ensemble.ids());
+            SHORT_TIMERS.iter().for_each(|(key, value)| ensemble.set(&ids, key, value));
+        }
         let mut secure = None;
         if options.transport == Transport::Tls {
             let (lines, config) = secure::issue_certificates(directory)?;

@@ -2,13 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::Result;
 use e2e::machine::Machine;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::compare::results::Throughput;
 use crate::parts::etcd::Etcd;
 use crate::parts::failover::{Fault, Trial};
 use crate::parts::fan_out::FanOut;
+use crate::parts::java_client::ClientRun;
+use crate::parts::join::Join;
 use crate::parts::large_tree::LargeTree;
 use crate::parts::limit::Limit;
 use crate::parts::load_gen::LoadGen;
@@ -22,26 +26,30 @@ use crate::parts::stability::{Disturbance, Stability};
 )]
 #[serde(rename_all = "kebab-case")]
 pub enum Part {
+    /// Throughput, latency and CPU time per operation.
+    Throughput,
+    /// The hardware's limit: a stub server, and a loop of system calls.
+    Limit,
+    /// Workloads through Apache ZooKeeper's Java client and Curator.
+    JavaClient,
+    /// The load generator of Apache ZooKeeper's C client.
+    LoadGen,
+    /// An empty follower joins an ensemble under load.
+    Join,
+    /// The restart from a snapshot and from the log.
+    Restart,
+    /// Memory, snapshots and restart with ten million znodes.
+    LargeTree,
     /// What real clients notice when a server fails or stalls.
     Failover,
     /// The elections under pauses and CPU throttling.
     Stability,
     /// The memory per znode, session and watch.
     Memory,
-    /// The restart from a snapshot and from the log.
-    Restart,
     /// One change to many watchers.
     FanOut,
-    /// Throughput, latency and CPU time per operation.
-    Throughput,
-    /// The hardware's limit: a stub server, and the disk's sync time.
-    Limit,
     /// etcd under its own benchmark tool.
     Etcd,
-    /// The load generator of Apache ZooKeeper's C client.
-    LoadGen,
-    /// Memory, snapshots and restart with ten million znodes.
-    LargeTree,
 }
 
 /// A result for each server that has one, by the server's name in reports.
@@ -88,6 +96,8 @@ pub struct Results {
     pub limit: Option<Limit>,
     pub etcd: Option<Etcd>,
     pub load_gen: ByServer<LoadGen>,
+    pub java_client: ByServer<Vec<ClientRun>>,
+    pub join: ByServer<Vec<Join>>,
     pub large_tree: ByServer<LargeTree>,
 }
 
@@ -96,5 +106,26 @@ impl Results {
     #[must_use]
     pub fn has_failure(&self) -> bool {
         self.throughput.has_failure() || self.missing.values().any(|missing| missing.is_failure)
+    }
+
+    /// Returns compact JSON, with one line for each field so that a diff shows which parts ran.
+    pub fn to_json(&self) -> Result<String> {
+        let mut value = serde_json::to_value(self)?;
+        round(&mut value);
+        let fields = value.as_object().into_iter().flatten();
+        let lines = Vec::from_iter(fields.map(|(name, value)| format!("\"{name}\":{value}")));
+        Ok(format!("{{\n{}\n}}\n", lines.join(",\n")))
+    }
+}
+
+/// Rounds all fractions to five significant digits, which is more than any measurement has.
+fn round(value: &mut Value) {
+    match value {
+        Value::Array(values) => values.iter_mut().for_each(round),
+        Value::Object(fields) => fields.values_mut().for_each(round),
+        _ if value.is_f64() => {
+            *value = value.as_f64().and_then(|it| format!("{it:.4e}").parse::<f64>().ok()).into();
+        }
+        _ => {}
     }
 }

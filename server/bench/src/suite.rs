@@ -14,24 +14,22 @@ use crate::parts::failover::{self, Fault};
 use crate::parts::memory::{self, Item};
 use crate::parts::stability::{self, Disturbance};
 use crate::parts::tool::Unavailable;
-use crate::parts::{etcd, fan_out, large_tree, limit, load_gen, restart};
+use crate::parts::{etcd, fan_out, java_client, join, large_tree, limit, load_gen, restart};
 use crate::process::{Kind, delete_directory};
 use crate::results::{ByServer, Missing, Part, PartRun, Results};
-
-/// The maximum number of restarts of zab-server in each way. They vary little.
-const RESTARTS_MAX: usize = 3;
 
 /// The sizes of the parts other than throughput.
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Sizes")]
 pub struct Sizes {
-    /// Maximum number of trials of each fault and restart.
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
+    /// Number of trials of each lasting fault, restart and join. Apache ZooKeeper gets a third of
+    /// them, because its trials are long.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     trials: u8,
     /// Comma-separated faults of the failover part (default: all).
     #[arg(long, value_enum, value_delimiter = ',')]
     faults: Vec<Fault>,
-    /// Number of znodes for memory and restart. 0 skips those measurements.
+    /// Number of znodes for memory, restart and join. 0 skips those measurements.
     #[arg(long, default_value_t = 1_000_000)]
     znodes: u32,
     /// Number of idle sessions for memory. 0 skips that measurement.
@@ -54,10 +52,10 @@ pub struct Sizes {
     #[arg(long)]
     large_java: bool,
     /// Seconds of each disturbance and of each load on the large tree. load_gen runs twice as long.
-    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
     long_seconds: u64,
     /// Number of requests of each load on etcd.
-    #[arg(long, default_value_t = 60_000, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 50_000, value_parser = clap::value_parser!(u32).range(1..))]
     etcd_requests: u32,
 }
 
@@ -66,8 +64,12 @@ pub struct Sizes {
 pub struct Suite {
     /// The zab-server binary.
     pub server: PathBuf,
-    /// The servers of the parts other than throughput.
+    /// The servers with default settings.
     pub kinds: Vec<Kind>,
+    /// All servers, with both configurations of Apache ZooKeeper.
+    pub all_kinds: Vec<Kind>,
+    /// The servers, with only the tuned Apache ZooKeeper unless that is skipped.
+    pub tuned_kinds: Vec<Kind>,
     /// The throughput part. Its directory is the parent of all data directories.
     pub comparison: Comparison,
     /// The sizes of the other parts.
@@ -90,36 +92,36 @@ impl Suite {
 
     fn measure(&self, part: Part, results: &mut Results) {
         let (sizes, missing) = (&self.sizes, &mut results.missing);
-        let trials = usize::from(sizes.trials);
+        // These clients continue the warm-up.
+        let (measured, warm_up) = (self.comparison.measured, self.comparison.java_warm_up / 2);
         let long = Duration::from_secs(sizes.long_seconds);
         match part {
-            Part::Failover => {
-                let all = <Fault as clap::ValueEnum>::value_variants();
-                for &fault in if sizes.faults.is_empty() { all } else { &sizes.faults } {
-                    let into = results.failover.entry(fault).or_default();
-                    self.each(fault.name(), &self.kinds, into, missing, |kind, directory| {
-                        failover::measure(kind, directory, fault, trials)
-                    });
-                }
-            }
+            Part::Failover => self.failover(results),
             Part::Stability => {
                 for disturbance in [Disturbance::Pauses, Disturbance::Throttling] {
                     let into = results.stability.entry(disturbance).or_default();
-                    self.each(disturbance.name(), &self.kinds, into, missing, |kind, directory| {
-                        stability::measure(kind, directory, disturbance, long)
-                    });
+                    self.each(
+                        disturbance.name(),
+                        &self.tuned_kinds,
+                        into,
+                        missing,
+                        |kind, path| stability::measure(kind, path, disturbance, long),
+                    );
                 }
             }
             Part::Memory => self.memory(results),
-            Part::Restart if sizes.znodes == 0 => {}
+            Part::Restart | Part::Join if sizes.znodes == 0 => {}
+            Part::Join => {
+                self.each("Join", &self.kinds, &mut results.join, missing, |kind, path| {
+                    join::measure(kind, path, sizes.znodes, measured, self.trials(kind))
+                });
+            }
             Part::Restart => {
                 let zab = Kind::Zab(self.server.clone());
                 self.each("Restart", &self.kinds, &mut results.restart, missing, |kind, path| {
-                    // Apache ZooKeeper would take a minute to write the files, and needs over
-                    // 10 s for each start.
-                    let (writer, trials) =
-                        if kind.is_java() { (&zab, 1) } else { (kind, trials.min(RESTARTS_MAX)) };
-                    restart::measure(kind, writer, path, sizes.znodes, trials)
+                    // Apache ZooKeeper would take a minute to write the files.
+                    let writer = if kind.is_java() { &zab } else { kind };
+                    restart::measure(kind, writer, path, sizes.znodes, self.trials(kind))
                 });
             }
             Part::FanOut => {
@@ -132,17 +134,22 @@ impl Suite {
                 measured.into_iter().for_each(|rows| results.throughput.merge(rows));
             }
             Part::Limit => {
-                let measure =
-                    |path: &Path| limit::measure(path, self.comparison.measured, sizes.watchers);
-                results.limit = record("Limit", self.in_directory("Limit", measure), missing);
+                results.limit = record("Limit", limit::measure(measured, sizes.watchers), missing);
             }
             Part::Etcd => {
                 let measure = |path: &Path| etcd::measure(path, sizes.etcd_requests);
                 results.etcd = record("etcd", self.in_directory("etcd", measure), missing);
             }
+            Part::JavaClient => {
+                let into = &mut results.java_client;
+                self.each("Java client", &self.tuned_kinds, into, missing, |kind, path| {
+                    java_client::measure(kind, path, measured, warm_up)
+                });
+            }
             Part::LoadGen => {
-                self.each("load_gen", &self.kinds, &mut results.load_gen, missing, |kind, path| {
-                    load_gen::measure(kind, path, 2 * long)
+                let into = &mut results.load_gen;
+                self.each("load_gen", &self.tuned_kinds, into, missing, |kind, path| {
+                    load_gen::measure(kind, path, 2 * long, warm_up)
                 });
             }
             Part::LargeTree => {
@@ -153,6 +160,21 @@ impl Suite {
                     large_tree::measure(kind, path, sizes.large_znodes, long, wait)
                 });
             }
+        }
+    }
+
+    fn trials(&self, kind: &Kind) -> usize {
+        usize::from(self.sizes.trials).div_ceil(if kind.is_java() { 3 } else { 1 })
+    }
+
+    fn failover(&self, results: &mut Results) {
+        let all = <Fault as clap::ValueEnum>::value_variants();
+        for &fault in if self.sizes.faults.is_empty() { all } else { &self.sizes.faults } {
+            let into = results.failover.entry(fault).or_default();
+            let kinds = if fault.depends_on_timers() { &self.all_kinds } else { &self.kinds };
+            self.each(fault.name(), kinds, into, &mut results.missing, |kind, directory| {
+                failover::measure(kind, directory, fault, self.trials(kind))
+            });
         }
     }
 

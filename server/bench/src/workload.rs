@@ -74,6 +74,8 @@ impl Operation {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mix {
     shares: Vec<(Operation, u32)>,
+    /// Whether the shares divide the sessions, so that each session sends only one operation.
+    pub is_by_session: bool,
 }
 
 /// The maximum sum of the shares in a [`Mix`].
@@ -83,7 +85,7 @@ impl Mix {
     /// Returns a mix with a single operation.
     #[must_use]
     pub fn only(operation: Operation) -> Self {
-        Self { shares: vec![(operation, 1)] }
+        Self { shares: vec![(operation, 1)], is_by_session: false }
     }
 
     /// Returns the operations and their shares. No share is 0.
@@ -135,7 +137,7 @@ impl FromStr for Mix {
             (1..=u64::from(SHARES_LIMIT)).contains(&sum),
             "mix `{text}`: the shares add up to {sum}, expected 1 to {SHARES_LIMIT}"
         );
-        Ok(Self { shares })
+        Ok(Self { shares, is_by_session: false })
     }
 }
 

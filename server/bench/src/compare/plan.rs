@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::process::Transport;
-use crate::workload::{Mix, Operation, Pace, PathShape, Workload};
+use crate::workload::{Mix, Pace, PathShape, Workload};
 
 /// The size of all values, in bytes.
 pub const VALUE_BYTES: usize = 100;
@@ -14,33 +14,40 @@ pub const KEYS: u32 = 10_000;
 /// The duration of the unmeasured load before each run.
 const WARM_UP: Duration = Duration::from_millis(300);
 
+/// How often a row runs. The time goes to the rows in which the noise could change the verdict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Runs {
+    /// In every round.
+    All,
+    /// In a third of the rounds, because the servers are far apart.
+    Few,
+    /// In every round, but only if the row is selected by name. Other rows show much the same.
+    OnRequest,
+}
+
 /// One load, shown as one table row.
 #[derive(Clone, Debug)]
 pub struct Row {
     /// The label in the table.
     pub name: String,
+    /// How often the row runs.
+    pub runs: Runs,
     mix: Mix,
     sessions: usize,
     pace: Pace,
 }
 
 impl Row {
-    fn closed(label: &str, mix: Mix, sessions: usize, outstanding: usize) -> Self {
-        Self {
-            name: format!("{label} {sessions}×{outstanding}"),
-            mix,
-            sessions,
-            pace: Pace::Outstanding(outstanding),
-        }
+    fn closed(label: &str, shares: &str, sessions: usize, outstanding: usize, runs: Runs) -> Self {
+        let name = format!("{label} {sessions}×{outstanding}");
+        Self { name, runs, mix: mix(shares), sessions, pace: Pace::Outstanding(outstanding) }
     }
 
-    fn open(label: &str, mix: Mix, sessions: usize, rate: u32) -> Self {
-        Self {
-            name: format!("{label}, {sessions} sessions, {rate}/s offered"),
-            mix,
-            sessions,
-            pace: Pace::PerSecond(rate),
-        }
+    fn open(name: &str, is_by_session: bool) -> Self {
+        let mut mix = mix("1/1");
+        mix.is_by_session = is_by_session;
+        let pace = Pace::PerSecond(OFFERED_RATE);
+        Self { name: name.to_owned(), runs: Runs::All, mix, sessions: 16, pace }
     }
 
     /// Returns the workload of this row.
@@ -65,8 +72,14 @@ impl Row {
     }
 }
 
-/// The name of the row with a fixed request rate.
+/// The requests per second in the rows with a fixed request rate. Half of them are writes.
+pub const OFFERED_RATE: u32 = 10_000;
+
+/// The name of the row in which every session reads and writes at a fixed rate.
 pub const OPEN_LOOP_ROW: &str = "50/50, 16 sessions, 10000/s offered";
+
+/// The name of the row in which half of the sessions only read. Its latency is that of the reads.
+pub const READERS_ROW: &str = "8 readers beside 8 writers, 10000/s offered";
 
 /// The labels of the pipelined loads that differ only in their share of reads, with that share in
 /// percent.
@@ -76,42 +89,53 @@ pub const READ_SHARES: [(&str, u32); 5] =
 /// Returns the load that warms up a JVM. It has the operations of all rows.
 #[must_use]
 pub fn warm_up() -> Row {
-    Row::closed("warm-up", mix("get=8,set=8,create=1,delete=1"), 48, 16)
+    Row::closed("warm-up", "get=8,set=8,create=1,delete=1", 48, 16, Runs::Few)
 }
 
 /// Returns the rows for a standalone server.
 #[must_use]
 pub fn one_server(transport: Transport) -> Vec<Row> {
     if transport == Transport::Tls {
-        return tls_rows(64);
+        return tls_rows(64, Runs::Few);
     }
-    let mut rows: Vec<_> = READ_SHARES.iter().map(|&share| by_read_share(share, 64)).collect();
-    for (label, operation) in [("read", Operation::Get), ("set", Operation::Set)] {
-        rows.extend([16, 1].map(|sessions| Row::closed(label, Mix::only(operation), sessions, 1)));
-    }
-    rows.push(Row::open("50/50", mix("50/50"), 16, 10_000));
-    rows.push(Row::closed("create", Mix::only(Operation::Create), 16, 16));
+    let mut rows = pipelined(64);
+    rows.extend([
+        Row::closed("read", "get", 16, 1, Runs::OnRequest),
+        Row::closed("read", "get", 1, 1, Runs::Few),
+        Row::closed("set", "set", 16, 1, Runs::All),
+        Row::closed("set", "set", 1, 1, Runs::All),
+        Row::open(OPEN_LOOP_ROW, false),
+        Row::open(READERS_ROW, true),
+        Row::closed("create", "create", 16, 16, Runs::OnRequest),
+    ]);
     rows
 }
 
 /// Returns the rows for three servers. Sessions are spread over the servers.
 #[must_use]
 pub fn three_servers(transport: Transport) -> Vec<Row> {
-    if transport == Transport::Tls {
-        return tls_rows(48);
+    match transport {
+        Transport::Tls => tls_rows(48, Runs::OnRequest),
+        Transport::Plaintext => pipelined(48),
     }
-    // A row of this table takes longer, because it has two configurations of Apache ZooKeeper.
-    let shares = READ_SHARES.into_iter().filter(|&(_, percent)| percent != 75);
-    shares.map(|share| by_read_share(share, 48)).collect()
 }
 
-fn by_read_share((label, percent): (&str, u32), sessions: usize) -> Row {
-    Row::closed(label, mix(&format!("{percent}/{}", 100 - percent)), sessions, 16)
+/// Returns a row for each share of reads.
+fn pipelined(sessions: usize) -> Vec<Row> {
+    let row = |(label, percent)| {
+        let runs = match percent {
+            0 => Runs::All,
+            75 | 90 => Runs::OnRequest,
+            _ => Runs::Few,
+        };
+        Row::closed(label, &format!("{percent}/{}", 100 - percent), sessions, 16, runs)
+    };
+    READ_SHARES.map(row).to_vec()
 }
 
-fn tls_rows(sessions: usize) -> Vec<Row> {
-    let row = |(label, operation)| Row::closed(label, Mix::only(operation), sessions, 16);
-    [("TLS read", Operation::Get), ("TLS set", Operation::Set)].map(row).to_vec()
+fn tls_rows(sessions: usize, runs: Runs) -> Vec<Row> {
+    let row = |(label, shares)| Row::closed(label, shares, sessions, 16, runs);
+    [("TLS read", "get"), ("TLS set", "set")].map(row).to_vec()
 }
 
 fn mix(text: &str) -> Mix {

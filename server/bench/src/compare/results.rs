@@ -2,13 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::bare_sync::BareSync;
 use crate::report::Outcome;
 
 /// The rows of a comparison, and the settings with which they were measured.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Throughput {
-    /// The number of runs for each row and contender.
+    /// The most runs for a row and contender.
     pub rounds: usize,
     /// The measured duration of each run, in seconds.
     pub seconds: f64,
@@ -54,6 +55,9 @@ pub struct RowResult {
     pub measures_rate: bool,
     /// One cell per contender, in the order of the contenders.
     pub cells: Vec<Cell>,
+    /// The disk's own latency after each round, in the row that is compared with it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub bare_syncs: Vec<BareSync>,
 }
 
 /// The runs of one contender in one row.

@@ -10,6 +10,8 @@ const GENERATOR_LIMIT: f64 = 0.95;
 /// The medians of a cell's runs.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Summary {
+    /// The number of runs.
+    pub runs: usize,
     /// The throughput, in operations per second.
     pub rate: f64,
     /// The throughput of the slowest and the fastest run, in operations per second.
@@ -20,6 +22,8 @@ pub struct Summary {
     pub p90_us: f64,
     /// The 99th percentile latency, in µs.
     pub p99_us: f64,
+    /// The lowest and the highest 99th percentile latency of the runs, in µs.
+    pub p99s_us: (f64, f64),
     /// The 99.9th percentile latency, in µs.
     pub p999_us: f64,
     /// The CPU time of all servers per operation, in µs.
@@ -44,11 +48,13 @@ impl Summary {
         let median = |of| statistics::median(&values(of));
         let checked = |run: &Run| run.outcome.verification.as_ref().map_or(0, |it| it.checked);
         Some(Self {
+            runs: runs.len(),
             rate: median(|run| run.outcome.rate),
             rates: statistics::range(&values(|run| run.outcome.rate)),
             p50_us: median(|run| run.outcome.latency.p50_us),
             p90_us: median(|run| run.outcome.latency.p90_us),
             p99_us: median(|run| run.outcome.latency.p99_us),
+            p99s_us: statistics::range(&values(|run| run.outcome.latency.p99_us)),
             p999_us: median(|run| run.outcome.latency.p999_us),
             cpu_us: median(|run| run.outcome.server_us_per_operation),
             read_back: runs.iter().map(checked).sum(),
@@ -66,14 +72,18 @@ pub fn summary_of(row: &RowResult, contender: &str) -> Option<Summary> {
     Summary::of(row.cells.iter().find(|cell| cell.contender == contender)?)
 }
 
-/// Returns the name and summary of the Apache ZooKeeper configuration with the highest throughput.
+/// Returns the name and summary of the better Apache ZooKeeper configuration. It has more runs than
+/// the other, or else the higher throughput, or at a fixed request rate the lower p99.
 #[must_use]
 pub fn best_java(row: &RowResult) -> Option<(&str, Summary)> {
+    let merit = |it: &Summary| if row.measures_rate { it.rate } else { -it.p99_us };
     row.cells
         .iter()
         .filter(|cell| cell.contender.starts_with("Java"))
         .filter_map(|cell| Some((cell.contender.as_str(), Summary::of(cell)?)))
-        .max_by(|(_, one), (_, other)| one.rate.total_cmp(&other.rate))
+        .max_by(|(_, one), (_, other)| {
+            one.runs.cmp(&other.runs).then(merit(one).total_cmp(&merit(other)))
+        })
 }
 
 /// Formats one run for the progress log.

@@ -7,6 +7,7 @@ use crate::workload::{Operation, Workload};
 /// A deterministic source of requests that follows the workload's mix.
 pub(super) struct Chooser {
     weighted_operations: Vec<Operation>,
+    is_by_session: bool,
     keys: u32,
     random: u64,
     stamps: u64,
@@ -16,6 +17,7 @@ impl Chooser {
     pub(super) fn new(workload: &Workload) -> Self {
         Self {
             weighted_operations: workload.mix.weighted_operations(),
+            is_by_session: workload.mix.is_by_session,
             keys: workload.keys,
             random: 0x9e37_79b9_7f4a_7c15,
             stamps: 0,
@@ -25,7 +27,9 @@ impl Chooser {
     pub(super) fn choose(&mut self, session: usize, ledger: &mut Ledger) -> Request {
         let random = self.next_random();
         let below = |bits: u64, limit: u64| ((bits & 0xffff_ffff) * limit) >> 32;
-        let index = below(random, self.weighted_operations.len() as u64) as usize;
+        let count = self.weighted_operations.len();
+        let index =
+            if self.is_by_session { session % count } else { below(random, count as u64) as usize };
         match self.weighted_operations[index] {
             Operation::Create => create(ledger),
             Operation::Delete => match ledger.take_created(session) {
@@ -89,6 +93,15 @@ mod tests {
         }
         assert!((89_000..91_000).contains(&reads), "{reads}");
         assert!(keys.iter().all(|count| (9_500..10_500).contains(count)), "{keys:?}");
+    }
+
+    #[test]
+    fn session_keeps_its_operation_if_the_mix_is_by_session() {
+        let mut chooser = Chooser { is_by_session: true, ..chooser("1/1") };
+        for session in 0..100 {
+            let operation = chooser.choose(session, &mut Ledger::new(10, 1)).operation;
+            assert_eq!(operation, [Operation::Get, Operation::Set][session % 2]);
+        }
     }
 
     #[test]

@@ -99,8 +99,13 @@ impl<'a> Driver<'a> {
         })
     }
 
-    /// Runs all phases, and returns the duration and CPU use of the measurement.
-    pub(super) fn drive(&mut self, processes: &[u32]) -> Result<Window> {
+    /// Runs all phases, and returns the duration and CPU use of the measurement. The
+    /// measurement ends early when `is_done` returns true.
+    pub(super) fn drive(
+        &mut self,
+        processes: &[u32],
+        is_done: impl Fn() -> bool,
+    ) -> Result<Window> {
         let mut events = Vec::with_capacity(EVENTS);
         let (mut before, mut window) = (CpuTimes::default(), None);
         let (mut began_ns, mut drain_deadline_ns) = (0, u64::MAX);
@@ -119,7 +124,8 @@ impl<'a> Driver<'a> {
                     began_ns = now_ns;
                     self.phase = Phase::Measured;
                 }
-                Phase::Measured if now_ns >= self.measured_until_ns => {
+                Phase::Measured if now_ns >= self.measured_until_ns || is_done() => {
+                    self.measured_until_ns = self.measured_until_ns.min(now_ns);
                     window = Some(Window {
                         seconds: (now_ns - began_ns) as f64 / 1e9,
                         cpu: CpuTimes::now(processes)?.since(&before),

@@ -1,26 +1,60 @@
 //! Builds the tables, and the cells that both the headline table and a section show.
 
 use super::units::{ABSENT, bytes, milliseconds};
+use crate::compare::bare_sync::BareSync;
 use crate::compare::results::RowResult;
 use crate::compare::summary::{Summary, best_java, summary_of};
 use crate::parts::failover::Trial;
+use crate::parts::java_client::ClientRun;
 use crate::parts::real_clients::{Library, Noticed};
 use crate::results::ByServer;
 use crate::statistics::{median, range};
 
-/// The names of the two servers in the results.
-pub(super) const SERVERS: [&str; 2] = ["zab", "Java"];
+/// The names of the servers in the results.
+pub(super) const SERVERS: [&str; 3] = ["zab", "Java", "Java tuned"];
 
 /// Returns a table. The cells of the header and of each row are separated by ` | `.
 pub(super) fn table(header: &str, rows: impl IntoIterator<Item = String>) -> String {
     let rule = "---|".repeat(header.split(" | ").count());
     let rows: String = rows.into_iter().map(|row| format!("| {row} |\n")).collect();
+    if rows.is_empty() {
+        return rows;
+    }
     format!("\n| {header} |\n|{rule}\n{rows}")
 }
 
-/// Returns one cell for each of the two servers.
+/// Returns the results of zab-server and of Apache ZooKeeper, in a part with one configuration.
+pub(super) fn pair<T>(results: &ByServer<T>) -> [Option<&T>; 2] {
+    let [zab, java, tuned] = SERVERS.map(|server| results.get(server));
+    [zab, tuned.or(java)]
+}
+
+/// Returns one cell for each server of [`pair`].
 pub(super) fn both<T>(results: &ByServer<T>, show: impl Fn(&T) -> String) -> String {
+    pair(results).map(|result| or_absent(result.map(&show))).join(" | ")
+}
+
+/// Returns one cell for each of [`SERVERS`].
+pub(super) fn all<T>(results: &ByServer<T>, show: impl Fn(&T) -> String) -> String {
     SERVERS.map(|server| or_absent(results.get(server).map(&show))).join(" | ")
+}
+
+/// Returns the runs of both servers for each workload of the Java client, with its name.
+pub(super) fn client_runs(
+    results: &ByServer<Vec<ClientRun>>,
+) -> Vec<(&str, [Option<&ClientRun>; 2])> {
+    let workloads = any(results).into_iter().flatten().enumerate();
+    workloads.map(|(index, run)| (&*run.name, pair(results).map(|runs| runs?.get(index)))).collect()
+}
+
+/// Returns the bare syncs that alternated with the row at a fixed request rate.
+pub(super) fn bare_syncs(rows: &[RowResult]) -> Vec<BareSync> {
+    rows.iter().flat_map(|row| row.bare_syncs.clone()).collect()
+}
+
+/// Returns a figure of each trial.
+pub(super) fn each<T>(trials: &[T], figure: impl Fn(&T) -> f64) -> Vec<f64> {
+    trials.iter().map(figure).collect()
 }
 
 pub(super) fn or_absent(cell: Option<String>) -> String {

@@ -10,10 +10,10 @@ use crate::parts::real_clients::Library;
 use crate::results::Results;
 use crate::statistics::median;
 
-/// Returns a series for each of the two servers. `points` gets the server's index.
-fn series(points: impl Fn(usize) -> Vec<(f64, f64)>) -> Vec<Series> {
-    let names = ["zab-server", "Apache ZooKeeper"].into_iter().enumerate();
-    names.map(|(server, name)| Series { name, points: points(server) }).collect()
+/// Returns a series for each of the first `servers` of [`SERVERS`]. `points` gets the index.
+fn series(servers: usize, points: impl Fn(usize) -> Vec<(f64, f64)>) -> Vec<Series> {
+    let names = ["zab-server", "Apache ZooKeeper", "Apache ZooKeeper, tuned"];
+    (0..servers).map(|server| Series { name: names[server], points: points(server) }).collect()
 }
 
 /// Returns 0, 1, 2 and so on, the positions of categories on the x axis.
@@ -33,7 +33,7 @@ pub(super) fn throughput(rows: &[RowResult], servers: &str) -> Chart {
         style: Style::Lines,
         ticks: loads.iter().map(|&(percent, _)| (percent, format!("{percent} %"))).collect(),
         format: |rate| if rate == 0.0 { "0".to_owned() } else { thousands(rate) },
-        series: series(|server| {
+        series: series(2, |server| {
             loads
                 .iter()
                 .filter_map(|(percent, both)| Some((*percent, both[server]?.rate)))
@@ -50,7 +50,7 @@ pub(super) fn latency(results: &Throughput) -> Chart {
         style: Style::LogLines,
         ticks: positions().zip(["p50", "p90", "p99", "p99.9"].map(str::to_owned)).collect(),
         format: duration,
-        series: series(|server| {
+        series: series(2, |server| {
             let latencies =
                 summaries[server].map(|it| [it.p50_us, it.p90_us, it.p99_us, it.p999_us]);
             positions().zip(latencies.into_iter().flatten()).collect()
@@ -65,7 +65,7 @@ pub(super) fn failover(results: &Results) -> Chart {
         style: Style::LogPoints,
         ticks: faults().map(|(x, (fault, _))| (x, fault.name().to_owned())).collect(),
         format: milliseconds,
-        series: series(|server| {
+        series: series(3, |server| {
             let trials = faults().filter_map(|(x, (_, all))| Some((x, all.get(SERVERS[server])?)));
             trials.map(|(x, trials)| (x, median(&pauses_ms(trials, Library::Java)))).collect()
         }),

@@ -1,14 +1,20 @@
 //! Renders the section of each part: how it was measured, and its table.
 
 use super::cells::{
-    any, both, median_time, or_absent, pauses_ms, slope, spread, summaries, table, total,
+    all, any, both, client_runs, each, median_time, or_absent, pauses_ms, slope, spread, summaries,
+    table, total,
 };
 use super::throughput::tables;
 use super::units::{bytes, count, duration, milliseconds, thousands, times};
+use crate::cpu::CpuShares;
 use crate::latency::LatencySummary;
 use crate::parts::real_clients::{self, Library};
-use crate::parts::{failover, fan_out, large_tree, load_gen, memory};
+use crate::parts::{fan_out, join, large_tree, load_gen, memory};
+use crate::process::SHORT_TIMERS;
 use crate::results::Results;
+
+/// A process is the limit if it uses this share of its CPU. The rest goes to interrupts and steal.
+const SATURATED: f64 = 0.85;
 
 pub(super) fn limit(results: &Results) -> String {
     let Some(limit) = &results.limit else { return String::new() };
@@ -27,15 +33,12 @@ pub(super) fn limit(results: &Results) -> String {
          The stub is a server on one CPU that answers every request with a prepared response and \
          stores nothing. It shows what the kernel and the load generator allow for the \
          throughput rows.\n{}\n\
-         A durable write also needs a sync. Overwriting one page and syncing it takes {} \
-         (p50 / p99 / p99.9).\n\n\
          A watch event needs a system call. A loop that only sends one event to each of {} sockets \
          takes {}.\n",
         table(
             "Load | Stub ops/s | Stub p50 | Generator CPU/op | zab's share of the stub's ops/s",
             rows
         ),
-        percentiles(&limit.sync),
         count(limit.sockets),
         time(&limit.sends_ms),
     )
@@ -47,12 +50,13 @@ pub(super) fn failover(results: &Results, plot: &str) -> String {
     }
     let rows = results.failover.iter().flat_map(|(fault, trials)| {
         Library::ALL.map(|library| {
-            let pauses = both(trials, |trials| time(&pauses_ms(trials, library)));
-            let counts = both(trials, |trials| {
+            let pauses = all(trials, |trials| time(&pauses_ms(trials, library)));
+            let counts = all(trials, |trials| {
                 let sum = |count| total(trials, library, count);
                 let elections: i64 = trials.iter().map(|it| it.elections).sum();
                 let (disconnects, failures) = (sum(|it| it.disconnects), sum(|it| it.failures));
-                format!("{elections} / {} / {disconnects} / {failures}", sum(|it| it.sessions))
+                let (trials, sessions) = (trials.len(), sum(|it| it.sessions));
+                format!("{trials} / {elections} / {sessions} / {disconnects} / {failures}")
             });
             format!("{} | {} | {pauses} | {counts}", fault.name(), library.name())
         })
@@ -62,19 +66,26 @@ pub(super) fn failover(results: &Results, plot: &str) -> String {
          Apache ZooKeeper's Java client and kazoo each run {} sessions with default settings, a \
          timeout of 30 s and all three servers in the connect string. A session writes every {} ms \
          and repeats a failed write. The pause is the longest write of any session. The counts are \
-         elections / sessions / disconnects / failed writes, summed over all trials.\n{plot}{}\n\
+         trials / elections / sessions / disconnects / failed writes, summed over all trials.\n{plot}{}\n\
          - **Stopped, killed and hung:** the leader gets SIGTERM, SIGKILL or SIGSTOP. On SIGTERM, \
          zab-server transfers its leadership.\n\
          - **Cut off:** relays withhold the leader's peer traffic without an error.\n\
-         - **Trials:** these four faults are repeated with new ensembles for {} s. Only the clients \
-         of the surviving servers count. The other faults run once, and all clients count.\n\
-         - **Frozen:** the leader is stopped four times for 1.5 s.\n\
+         - **Trials:** each trial has a new ensemble. In these four faults, only the clients of the \
+         surviving servers count. In the others, all clients count.\n\
+         - **Frozen:** the leader is stopped three times for 1.5 s.\n\
          - **Disk stalls:** a preloaded library blocks `fsync` and `fdatasync`. Short stalls hit each \
-         server for 1 to 3 s in every 10 s, for 150 s. The long stall hits the leader for 12 s.\n",
+         server for 1 to 3 s in every 10 s, for 20 s. The long stall hits the leader for 12 s.\n\
+         - **Tuned:** Apache ZooKeeper also has {}. It then detects a silent server in 500 ms, as \
+         zab-server does by default. It runs only the faults in which these timers matter. A \
+         disconnected client that tries a hung server still waits a third of its session \
+         timeout.\n",
         real_clients::SESSIONS,
         real_clients::INTERVAL.as_millis(),
-        table("Fault | Client | zab pause | Java pause | zab counts | Java counts", rows),
-        failover::BUDGET.as_secs(),
+        table(
+            "Fault | Client | zab pause | Java pause | Java tuned pause | zab counts | Java counts | Java tuned counts",
+            rows
+        ),
+        SHORT_TIMERS.map(|(key, value)| format!("`{key}={value}`")).join(", "),
     )
 }
 
@@ -92,13 +103,15 @@ pub(super) fn stability(results: &Results) -> String {
     });
     format!(
         "\n## Unwanted elections\n\n\
-         A short failure timeout must not replace a leader that is only slow.\n{}\n\
+         A short failure timeout must not replace a leader that is only slow. Apache ZooKeeper is \
+         tuned as in the failover rows. Its default timeout of 10 s is longer than these runs, so it \
+         would cause no election.\n{}\n\
          - **Pauses:** the leader and both followers are stopped in turn for 300 ms, with 400 ms \
          between two pauses, under 500 writes per second.\n\
          - **Throttling:** each server has a cgroup with a quota of 10 ms in 100 ms, which is a \
          Kubernetes limit of `100m`. Twelve sessions keep 64 writes in flight each. An \
          interruption is a period in which the kernel throttled a server.\n",
-        table("Measure | zab | Java", rows),
+        table("Measure | zab | Java tuned", rows),
     )
 }
 
@@ -126,12 +139,12 @@ pub(super) fn memory(results: &Results, plot: &str) -> String {
          a JVM needs, and the fair figure to compare. A JVM's resident set also depends on how it \
          sizes its heap, so that slope varies from run to run and can be negative.\n\
          - **Watches:** {} sessions set data watches on existing znodes. Either each znode has one \
-         watcher, or all sessions watch the same znodes. To save time, Apache ZooKeeper gets 1/{} of \
-         the count.\n",
+         watcher, or all sessions watch the same znodes.\n\
+         - **Count:** to save time, Apache ZooKeeper gets 1/{} of the sessions and watches.\n",
         memory::STEPS,
         table("Measure | Count | zab resident | Java resident | Java live heap", rows),
         memory::WATCHING_SESSIONS,
-        memory::JAVA_WATCH_DIVISOR,
+        memory::JAVA_DIVISOR,
     )
 }
 
@@ -145,11 +158,31 @@ pub(super) fn restart(results: &Results) -> String {
         "\n## Restart\n\n\
          The time from starting a standalone server until a new session has read the last of {} \
          znodes. Both servers start on all CPUs, from copies of the files of a killed zab-server. \
-         zab-server starts {} times and Apache ZooKeeper once. The files are in the page cache, \
-         and the previous process has just exited. The log has one transaction per znode.\n{}",
+         The files are in the page cache, and the previous process has just exited. The log has \
+         one transaction per znode.\n{}",
         count(first.znodes),
-        first.from_log_ms.len(),
         table("Restart from | zab | Java", rows),
+    )
+}
+
+pub(super) fn join(results: &Results) -> String {
+    let join = &results.join;
+    let Some(first) = any(join).and_then(|trials| trials.first()) else { return String::new() };
+    let rows = [
+        ("Time until it serves", both(join, |all| time(&each(all, |it| it.join_ms)))),
+        ("Write p99 before", both(join, |all| time(&each(all, |it| it.before.p99_us / 1e3)))),
+        ("Write p99 during", both(join, |all| time(&each(all, |it| it.during.p99_us / 1e3)))),
+        ("Longest write during", both(join, |all| time(&each(all, |it| it.during.max_us / 1e3)))),
+    ];
+    format!(
+        "\n## Joining follower\n\n\
+         Two servers of three hold {} znodes, and their clients offer {} writes per second to \
+         random znodes. The third server starts without data. The join lasts from its start until \
+         a new session has read the last znode from it. All processes share the CPUs and the \
+         disk. `initLimit` is 180 s, and no server takes periodic snapshots.\n{}",
+        count(first.znodes),
+        count(join::RATE),
+        table("Measure | zab | Java", rows.map(|(name, cells)| format!("{name} | {cells}"))),
     )
 }
 
@@ -185,11 +218,19 @@ pub(super) fn throughput(results: &Results, plots: &str) -> String {
         "\n## Throughput and latency\n\n\
          - **Load:** 64×16 means 64 sessions with 16 requests in flight on each, for 10,000 znodes. \
          90/10 is the ratio of reads to writes. A row with an offered rate sends on a fixed \
-         schedule, and measures latency from the scheduled send time.\n\
-         - **Runs:** each row has {} runs of {} s, which alternate between the servers. A JVM is \
-         first warmed up for {} s with all operations.\n\
-         - **TLS:** these rows use TLS 1.3 with client certificates, and `sslQuorum` between three \
+         schedule, and measures latency from the scheduled send time. Readers only read and writers \
+         only write, and that row shows the latency of the reads.\n\
+         - **Runs:** a row has up to {} runs of {} s, which alternate between the servers. A figure \
+         without a range is from one run. A JVM is first warmed up for {} s with all operations, \
+         while its compiler threads may use the load generator's CPU.\n\
+         - **Configuration:** in the repeated rows for one server, Apache ZooKeeper's default and \
+         tuned settings both run in the first round. The one with the higher throughput continues, \
+         or at an offered rate the one with the lower p99. In the other rows, only the tuned \
+         settings run. The table says *tuned* where it shows them.\n\
+         - **TLS:** these rows use TLS 1.3 with client certificates, and `sslQuorum` if there are three \
          servers. Apache ZooKeeper runs on Netty with the JDK's TLS provider.\n\
+         - **More rows:** some rows run only on request, as in `make bench BENCH_OPTIONS=\"--only \
+         create\"`. `server/bench/src/compare/plan.rs` lists them.\n\
          - **CPU/op:** the user and system time of the server processes per operation. It is the \
          figure least affected by noise.\n{plots}{}",
         results.rounds,
@@ -243,6 +284,34 @@ pub(super) fn etcd(results: &Results) -> String {
     )
 }
 
+pub(super) fn java_client(results: &Results) -> String {
+    let rows = client_runs(&results.java_client).into_iter().flat_map(|(name, runs)| {
+        ["zab", "Java"].into_iter().zip(runs).filter_map(move |(server, run)| {
+            let (run, rate) = (run?, thousands(run?.rate));
+            let latency = [run.p50_us, run.p99_us].map(duration).join(" / ");
+            let (shares, limit) = (shares(run.cpu), limited_by(run.cpu));
+            Some(format!("{name} | {server} | {rate} | {latency} | {shares} | {limit}"))
+        })
+    });
+    let table = table("Workload | Server | ops/s | p50 / p99 | Client / server CPU | Limit", rows);
+    if table.is_empty() {
+        return table;
+    }
+    format!(
+        "\n## Java client\n\n\
+         One JVM runs Apache ZooKeeper's own client against a standalone server, and each has its \
+         own CPU. Each workload is measured once, after a warm-up of the client and the server.\n\
+         {table}\n\
+         - **Synchronous:** each thread has its own session, and reads and writes in turn.\n\
+         - **Asynchronous:** one session keeps 256 requests in flight.\n\
+         - **Lock:** the sessions compete for one `InterProcessMutex` of Curator. An operation \
+         acquires and releases it, and its latency includes the wait for the other sessions.\n\
+         - **Limit:** the process that uses at least {:.0} % of its CPU. If neither does, they wait \
+         for each other and for the disk. A JVM's share includes its compiler threads.\n",
+        SATURATED * 100.0,
+    )
+}
+
 pub(super) fn load_gen(results: &Results) -> String {
     let results = &results.load_gen;
     if results.is_empty() {
@@ -253,6 +322,8 @@ pub(super) fn load_gen(results: &Results) -> String {
     });
     let totals = [
         format!("CPU/op | {}", both(results, |it| format!("{:.2} µs", it.cpu_us))),
+        format!("Client / server CPU | {}", both(results, |it| shares(it.cpu))),
+        format!("Limit | {}", both(results, |it| limited_by(it.cpu).to_owned())),
         format!("Measured cycles | {}", both(results, |it| it.cycles.to_string())),
     ];
     format!(
@@ -260,11 +331,24 @@ pub(super) fn load_gen(results: &Results) -> String {
          `load_gen` is part of Apache ZooKeeper's C client, here from Debian's package \
          `zookeeper-bin`. On one session, it creates, sets, reads and deletes {} znodes in a \
          cycle, without waiting within a phase. The server and the tool each have their own CPU, \
-         and the first half of the cycles is the warm-up. The tool sends its requests one by \
-         one, so it can limit the rate of a fast server.\n{}",
+         and the first half of the cycles is the warm-up. The limit is determined as for the \
+         Java client.\n{}",
         count(load_gen::CHILDREN),
         table("Measure | zab | Java", rates.chain(totals)),
     )
+}
+
+fn shares(cpu: CpuShares) -> String {
+    format!("{:.0} % / {:.0} %", cpu.client * 100.0, cpu.server * 100.0)
+}
+
+fn limited_by(cpu: CpuShares) -> &'static str {
+    match (cpu.client >= SATURATED, cpu.server >= SATURATED) {
+        (true, true) => "both",
+        (true, false) => "the client",
+        (false, true) => "the server",
+        (false, false) => "neither",
+    }
 }
 
 fn time(times_ms: &[f64]) -> String {

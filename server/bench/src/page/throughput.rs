@@ -2,9 +2,12 @@
 
 use std::fmt::Write as _;
 
+use super::cells::{self, bare_syncs, each, or_absent, summaries};
 use super::units::{ABSENT, duration, thousands, times};
+use crate::compare::plan::{OPEN_LOOP_ROW, READERS_ROW};
 use crate::compare::results::{RowResult, Throughput};
 use crate::compare::summary::{Summary, best_java, summary_of};
+use crate::statistics::{median, range};
 
 /// Returns the tables and the notes about them.
 pub(super) fn tables(results: &Throughput) -> String {
@@ -14,6 +17,7 @@ pub(super) fn tables(results: &Throughput) -> String {
             "\n### One server\n\nThe server and the load generator each have their own CPU.\n\n",
         );
         text.push_str(&table(&results.one));
+        text.push_str(&tail(&results.one));
     }
     if !results.three.is_empty() {
         text.push_str(
@@ -77,6 +81,34 @@ fn table(rows: &[RowResult]) -> String {
     text
 }
 
+/// Returns the spread of the p99 in the rows with a fixed request rate, beside that of the disk.
+fn tail(rows: &[RowResult]) -> String {
+    let syncs = bare_syncs(rows);
+    if syncs.is_empty() {
+        return String::new();
+    }
+    let show = |p99_us: f64, (low, high)| {
+        format!("{} ({}–{})", duration(p99_us), duration(low), duration(high))
+    };
+    let loads = [OPEN_LOOP_ROW, READERS_ROW].map(|name| {
+        let cells =
+            summaries(rows, name).map(|it| or_absent(it.map(|it| show(it.p99_us, it.p99s_us))));
+        format!("{name} | {}", cells.join(" | "))
+    });
+    let [sync, writes] =
+        [each(&syncs, |it| it.each.p99_us), each(&syncs, |it| it.scheduled_writes.p99_us)]
+            .map(|p99s_us| show(median(&p99s_us), range(&p99s_us)));
+    format!(
+        "\n### Tail latency and the disk\n{}\n\
+         After each round of the first row, a loop overwrites one page and syncs it, for as long \
+         as a run. Such a bare sync has a p50 of {} and a p99 of {sync}. A slow sync counts once \
+         there, but delays every write that arrives meanwhile. If 5,000 writes per second waited \
+         only for the next of these syncs, their p99 would be {writes}.\n",
+        cells::table("Load | zab p99 | Java p99", loads),
+        duration(median(&each(&syncs, |it| it.each.p50_us))),
+    )
+}
+
 fn notes(results: &Throughput) -> String {
     let cells: Vec<_> = results
         .one
@@ -92,14 +124,6 @@ fn notes(results: &Throughput) -> String {
          server. {read_back} writes were checked{}.\n",
         if results.has_failure() { "" } else { ", and none was missing or different" }
     );
-    if cells.iter().any(|(_, cell)| cell.contender == "Java tuned") {
-        text.push_str(
-            "\nFor three servers, the Java figures are the better of two configurations: the \
-             defaults, and *tuned* (`commitProcessor.maxReadBatchSize=200`, \
-             `commitProcessor.maxCommitBatchSize=200`, `digest.enabled=false`). With TLS, only \
-             *tuned* runs.\n",
-        );
-    }
     if summaries.iter().any(|summary| summary.generator_bound) {
         text.push_str(
             "\n`>` marks a figure for which the load generator saturated its CPU, so the server \
@@ -133,7 +157,11 @@ fn rate(summary: Option<Summary>) -> String {
     };
     let (low, high) = summary.rates;
     let [rate, low, high] = [summary.rate, low, high].map(thousands);
-    format!("{mark}{rate} ({low}–{high})")
+    if summary.runs == 1 {
+        format!("{mark}{rate}")
+    } else {
+        format!("{mark}{rate} ({low}–{high})")
+    }
 }
 
 fn latencies(summary: Option<Summary>) -> String {
@@ -209,11 +237,29 @@ mod tests {
             rounds: 1,
             seconds: 1.0,
             java_warm_up_seconds: 0.0,
-            one: vec![RowResult { name: "set".to_owned(), measures_rate: true, cells }],
+            one: vec![RowResult {
+                name: "set".to_owned(),
+                measures_rate: true,
+                cells,
+                bare_syncs: Vec::new(),
+            }],
             three: Vec::new(),
         };
         assert!(change_from_baseline(&results).ends_with("| 1 | set | -10.0 % | +10.0 % |\n"));
         assert!(best_java(&results.one[0]).is_none());
+    }
+
+    #[test]
+    fn better_java_configuration_has_more_runs_or_at_a_fixed_rate_the_lower_p99() {
+        let cells = vec![
+            cell("Java", vec![run(9_999.0, 500.0, 1.0)]),
+            cell("Java tuned", vec![run(10_000.0, 900.0, 1.0)]),
+        ];
+        let mut row =
+            RowResult { name: String::new(), measures_rate: false, cells, bare_syncs: Vec::new() };
+        assert_eq!(best_java(&row).unwrap().0, "Java");
+        row.cells[0].runs.push(run(9_999.0, 5_000.0, 1.0));
+        assert_eq!(best_java(&row).unwrap().0, "Java");
     }
 
     #[test]
@@ -229,6 +275,7 @@ mod tests {
             one: vec![RowResult {
                 name: "set 64×16".to_owned(),
                 measures_rate: true,
+                bare_syncs: Vec::new(),
                 cells: vec![
                     cell("zab", zab),
                     cell("Java", vec![run(40_000.0, 20_000.0, 21.0)]),
@@ -238,6 +285,7 @@ mod tests {
             three: vec![RowResult {
                 name: "read 48×16".to_owned(),
                 measures_rate: true,
+                bare_syncs: Vec::new(),
                 cells: vec![
                     Cell {
                         failure: Some("3 connections were lost".to_owned()),
@@ -256,7 +304,7 @@ mod tests {
 
             | Load | zab ops/s | Java ops/s | Throughput ratio | zab p50 / p99 / p99.9 | Java p50 / p99 / p99.9 | zab CPU/op | Java CPU/op | CPU ratio |
             |---|---|---|---|---|---|---|---|---|
-            | set 64×16 | >~450 k (400 k–500 k) | 45.0 k (45.0 k–45.0 k) tuned | **10×** | 650 µs / 1.30 ms / 6.50 ms | 18.0 ms / 36.0 ms / 180.0 ms | 1.75 µs | 20.00 µs | **11×** |
+            | set 64×16 | >~450 k (400 k–500 k) | 45.0 k tuned | **10×** | 650 µs / 1.30 ms / 6.50 ms | 18.0 ms / 36.0 ms / 180.0 ms | 1.75 µs | 20.00 µs | **11×** |
 
             ### Three servers
 
@@ -269,8 +317,6 @@ mod tests {
             ### Notes
 
             After each run with writes, a sample of the acknowledged writes is read back from every server. 700 writes were checked.
-
-            For three servers, the Java figures are the better of two configurations: the defaults, and *tuned* (`commitProcessor.maxReadBatchSize=200`, `commitProcessor.maxCommitBatchSize=200`, `digest.enabled=false`). With TLS, only *tuned* runs.
 
             `>` marks a figure for which the load generator saturated its CPU, so the server may be able to do more.
 

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use e2e::local::links::Link;
@@ -25,22 +25,22 @@ const BEFORE_FAULT: Duration = Duration::from_secs(2);
 /// Each trial's fault comes this much later, so that it meets another phase of the heartbeats.
 const PHASE_STEP: Duration = Duration::from_millis(37);
 
-/// How long the clients write after a fault, before anything else uses the CPUs.
-const AFTER_FAULT: Duration = Duration::from_secs(2);
+/// How long the clients write after a lasting fault, before anything else uses the CPUs.
+const AFTER_FAULT: Duration = Duration::from_secs(1);
 
-/// No trial of a fault starts after this time, because some take more than 10 s.
-pub const BUDGET: Duration = Duration::from_secs(30);
+/// How long the clients write after a fault has ended, so that the delayed writes complete.
+const AFTER_RECOVERY: Duration = Duration::from_secs(2);
 
 /// How long the leader's disk stalls. It exceeds `syncLimit`.
 const LONG_STALL: Duration = Duration::from_secs(12);
 
 /// Each disk stalls once in each round of this length.
 const ROUND_MS: u64 = 10_000;
-const ROUNDS: u64 = 15;
+const ROUNDS: u64 = 2;
 
-const FREEZES: usize = 4;
+const FREEZES: usize = 3;
 const FREEZE: Duration = Duration::from_millis(1500);
-const BETWEEN_FREEZES: Duration = Duration::from_secs(4);
+const BETWEEN_FREEZES: Duration = Duration::from_millis(2500);
 
 /// A fault of an ensemble.
 #[derive(
@@ -56,9 +56,9 @@ pub enum Fault {
     Hung,
     /// The leader's peer traffic is withheld without an error, in both directions.
     CutOff,
-    /// The leader is frozen four times for 1.5 s.
+    /// The leader is frozen three times for 1.5 s.
     Freezes,
-    /// The syncs of each server block for 1 to 3 s in every 10 s, for 150 s.
+    /// The syncs of each server block for 1 to 3 s in every 10 s, for 20 s.
     ShortStalls,
     /// The leader's syncs block for 12 s.
     #[value(alias = "own-disk-stalled")]
@@ -80,6 +80,13 @@ impl Fault {
         }
     }
 
+    /// Whether Apache ZooKeeper's reaction depends on `syncLimit`. It notices a closed connection
+    /// at once, and its leader commits without its own disk.
+    #[must_use]
+    pub fn depends_on_timers(self) -> bool {
+        !matches!(self, Self::Stopped | Self::Killed | Self::DiskStalled)
+    }
+
     /// Whether the leader does not come back.
     fn is_lasting(self) -> bool {
         matches!(self, Self::Stopped | Self::Killed | Self::Hung | Self::CutOff)
@@ -96,19 +103,17 @@ pub struct Trial {
     pub clients: BTreeMap<Library, Noticed>,
 }
 
-/// Runs up to `trials` trials, each with a new ensemble of three.
+/// Runs `trials` trials of a lasting fault, or one of another. Each has a new ensemble of three.
 pub fn measure(kind: &Kind, directory: &Path, fault: Fault, trials: usize) -> Result<Vec<Trial>> {
     let stalls_disk = matches!(fault, Fault::ShortStalls | Fault::DiskStalled);
     let prefix = if stalls_disk { stall_prefix(directory)? } else { Vec::new() };
-    let options = Options { prefix, has_links: fault == Fault::CutOff, ..Options::default() };
-    let start = Instant::now();
+    let (has_links, has_short_timers) = (fault == Fault::CutOff, kind.is_tuned());
+    let options = Options { prefix, has_links, has_short_timers, ..Options::default() };
     let mut results = Vec::new();
-    for number in 0..u32::try_from(trials)? {
+    for number in 0..if fault.is_lasting() { u32::try_from(trials)? } else { 1 } {
         let servers = Servers::start(kind, 3, &directory.join("ensemble"), &options)?;
-        results.push(trial(&servers, directory, fault, BEFORE_FAULT + PHASE_STEP * number)?);
-        if !fault.is_lasting() || start.elapsed() > BUDGET {
-            break;
-        }
+        let delay = BEFORE_FAULT + PHASE_STEP * number;
+        results.push(trial(kind, &servers, directory, fault, delay)?);
     }
     Ok(results)
 }
@@ -126,22 +131,30 @@ fn stall_prefix(directory: &Path) -> Result<Vec<String>> {
     ])
 }
 
-fn trial(servers: &Servers, directory: &Path, fault: Fault, delay: Duration) -> Result<Trial> {
-    let (ensemble, leader) = (&servers.ensemble, servers.members()[servers.leader()?]);
-    let before = epoch(leader.client_address())?;
+fn trial(
+    kind: &Kind,
+    servers: &Servers,
+    directory: &Path,
+    fault: Fault,
+    delay: Duration,
+) -> Result<Trial> {
+    let (ensemble, members) = (&servers.ensemble, servers.members());
+    let first = epoch(members[0].client_address())?;
     let mut writers = BTreeMap::new();
     for library in Library::ALL {
         let connect_string = ensemble.addresses(&[1, 2, 3]);
         writers.insert(library, Writers::start(library, &connect_string, ensemble.directory())?);
     }
-    let excluded = if fault.is_lasting() { sessions_of(leader)? } else { BTreeSet::new() };
     sleep(delay);
-    let is_undisturbed = epoch(leader.client_address())? == before;
-    ensure!(is_undisturbed, "the ensemble lost its leader before the fault");
+    let before = epoch(members[0].client_address())?;
+    // With short timers, the start of the clients can slow new JVMs enough for an election.
+    ensure!(before == first || kind.is_tuned(), "the ensemble lost its leader before the fault");
+    let leader = members[servers.leader()?];
+    let excluded = if fault.is_lasting() { sessions_of(leader)? } else { BTreeSet::new() };
     writers.values_mut().for_each(|it| it.begin(&excluded));
 
     inject(fault, servers, directory)?;
-    sleep(AFTER_FAULT);
+    sleep(if fault.is_lasting() { AFTER_FAULT } else { AFTER_RECOVERY });
 
     let mut trial = Trial { elections: 0, clients: BTreeMap::new() };
     let awaited = before + i64::from(fault.is_lasting());

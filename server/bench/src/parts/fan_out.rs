@@ -22,10 +22,10 @@ use crate::process::{Kind, Options, Servers};
 const SESSION_TIMEOUT_MS: i32 = 40_000;
 
 /// The number of unmeasured changes, which warm up a JVM.
-pub const WARM_UP_CHANGES: usize = 15;
+pub const WARM_UP_CHANGES: usize = 10;
 
 /// The number of measured changes.
-const CHANGES: usize = 15;
+const CHANGES: usize = 11;
 
 /// How long the events of one change may take.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,16 +1,20 @@
-//! Creates many znodes with the paths and the value size of the throughput rows.
+//! Creates and writes many znodes with the paths and the value size of the throughput rows.
 
+use std::net::SocketAddr;
 use std::ops::Range;
+use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use jute::multi::{MultiHeader, MultiOp, MultiRequest};
 use jute::{Decode as _, Encode as _, OpCode, Reader};
 use testkit::raw_client::RawClient;
 
 use crate::compare::plan::VALUE_BYTES;
+use crate::latency::LatencySummary;
+use crate::load::{self, Target};
 use crate::namespace::{ROOT, key_path};
 use crate::requests::create;
-use crate::workload::PathShape;
+use crate::workload::{Mix, Operation, Pace, PathShape, Workload};
 
 /// The number of creates in one `multi`.
 const BATCH: u32 = 100;
@@ -49,6 +53,34 @@ pub(super) fn in_batches(client: &mut RawClient, keys: Range<u32>) -> Result<()>
         ensure!(first.op == OpCode::Create.code(), "the server refused a batch of znodes");
         Ok(())
     })
+}
+
+/// Writes to random ones of the first `znodes` znodes `rate` times per second, for `measured` or
+/// until `is_done`.
+pub(super) fn write_latency(
+    servers: &[SocketAddr],
+    znodes: u32,
+    rate: u32,
+    measured: Duration,
+    is_done: impl Fn() -> bool,
+) -> Result<LatencySummary> {
+    let workload = Workload {
+        mix: Mix::only(Operation::Set),
+        sessions: 16,
+        pace: Pace::PerSecond(rate),
+        value_bytes: VALUE_BYTES,
+        keys: znodes,
+        paths: PathShape::Short,
+        warm_up: Duration::from_millis(300),
+        measured,
+    };
+    let target =
+        Target { servers: servers.to_vec(), secure: None, processes: Vec::new(), read_back: true };
+    let outcome = load::run_until(&workload, &target, is_done)?;
+    match outcome.failure() {
+        Some(failure) => bail!("{failure}"),
+        None => Ok(outcome.latency),
+    }
 }
 
 /// Returns the value of znode number `key`. Values differ, so that a server cannot share them.

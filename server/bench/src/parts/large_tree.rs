@@ -5,16 +5,13 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use super::standalone::{Standalone, snapshots_on_request};
 use super::{fill, restart};
-use crate::compare::plan::VALUE_BYTES;
 use crate::latency::LatencySummary;
-use crate::load::{self, Target};
 use crate::process::Kind;
-use crate::workload::{Mix, Operation, Pace, PathShape, Workload};
 
 /// The writes per second. At a higher rate, the load generator would take a whole CPU for pacing.
 pub const RATE: u32 = 2_000;
@@ -57,10 +54,12 @@ pub fn measure(
     fill::in_batches(&mut client, 0..znodes)?;
     thread::sleep(wait);
     let resident_bytes = server.resident_bytes()?;
-    let without_snapshots = write_latency(&server, znodes, measured)?;
+    let address = server.server.client_address();
+    let write_latency = || fill::write_latency(&[address], znodes, RATE, measured, || false);
+    let without_snapshots = write_latency()?;
     let mut snapshots_ms = Vec::new();
     let during_snapshots = thread::scope(|scope| {
-        let writes = scope.spawn(|| write_latency(&server, znodes, measured));
+        let writes = scope.spawn(write_latency);
         while snapshots_ms.is_empty() || !writes.is_finished() {
             let start = Instant::now();
             server.take_snapshot()?;
@@ -80,29 +79,4 @@ pub fn measure(
         snapshots_ms,
         restart_ms,
     })
-}
-
-/// Writes to random znodes of the whole tree at a fixed rate.
-fn write_latency(server: &Standalone, znodes: u32, measured: Duration) -> Result<LatencySummary> {
-    let workload = Workload {
-        mix: Mix::only(Operation::Set),
-        sessions: 16,
-        pace: Pace::PerSecond(RATE),
-        value_bytes: VALUE_BYTES,
-        keys: znodes,
-        paths: PathShape::Short,
-        warm_up: Duration::from_millis(300),
-        measured,
-    };
-    let target = Target {
-        servers: vec![server.server.client_address()],
-        secure: None,
-        processes: Vec::new(),
-        read_back: true,
-    };
-    let outcome = load::run_on_existing_keys(&workload, &target)?;
-    match outcome.failure() {
-        Some(failure) => bail!("{failure}"),
-        None => Ok(outcome.latency),
-    }
 }

@@ -27,8 +27,8 @@ pub const STEPS: u32 = 4;
 /// The number of sessions that set the watches. It is a multiple of [`STEPS`].
 pub const WATCHING_SESSIONS: u32 = 100;
 
-/// Apache ZooKeeper gets this fraction of the watches, because all of them would take minutes.
-pub const JAVA_WATCH_DIVISOR: u32 = 4;
+/// Apache ZooKeeper gets this fraction of the sessions and watches, which would take minutes.
+pub const JAVA_DIVISOR: u32 = 8;
 
 /// The heap of a JVM starts small, so that its resident memory follows its data.
 const INITIAL_HEAP_MIB: u32 = 64;
@@ -97,10 +97,11 @@ pub fn measure(
     let (server, mut client) = Standalone::start(kind, directory, heap_mib, "")?;
     fill::parent(&mut client)?;
     let wait = if kind.is_java() { Duration::ZERO } else { wait };
+    let divisor = if kind.is_java() { JAVA_DIVISOR } else { 1 };
     let mut sessions = Vec::new();
     match item {
         Item::Znode => grow(&server, count, wait, |keys| fill::in_batches(&mut client, keys)),
-        Item::Session => grow(&server, count, wait, |numbers| {
+        Item::Session => grow(&server, count.div_ceil(divisor), wait, |numbers| {
             for _ in numbers {
                 let mut session = server.connect()?;
                 session.call(OpCode::GetData, &read(ROOT))?.expect_ok(|| format!("get {ROOT}"))?;
@@ -110,7 +111,6 @@ pub fn measure(
         }),
         Item::OwnWatch | Item::SharedWatch => {
             let is_shared = item == Item::SharedWatch;
-            let divisor = if kind.is_java() { JAVA_WATCH_DIVISOR } else { 1 };
             let watches_each = (count / WATCHING_SESSIONS).div_ceil(divisor);
             let count = watches_each * WATCHING_SESSIONS;
             fill::in_batches(&mut client, 0..if is_shared { watches_each } else { count })?;

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -75,10 +76,7 @@ impl Writers {
     pub(super) fn start(library: Library, connect_string: &str, directory: &Path) -> Result<Self> {
         let mut command = match library {
             Library::Java => {
-                let quiet = r#"<configuration><root level="OFF"/></configuration>"#;
-                let logback = write_file(directory, "writers-logback.xml", quiet)?;
-                let mut command = process::command("java");
-                command.arg(format!("-Dlogback.configurationFile={}", logback.display()));
+                let mut command = java_command(directory)?;
                 // The optimizing compiler would compete with the servers for most of a trial.
                 command.arg("-XX:TieredStopAtLevel=1").arg("-cp").arg(java::jars()?.join("*"));
                 command.arg(repository().join("e2e/java/Writers.java"));
@@ -117,6 +115,15 @@ impl Writers {
         let have_all_written = epochs.len() == self.sessions.len();
         Ok((noticed, epochs.into_values().min().filter(|_| have_all_written)))
     }
+}
+
+/// Returns the command for a JVM whose libraries log nothing.
+pub(super) fn java_command(directory: &Path) -> Result<Command> {
+    let quiet = r#"<configuration><root level="OFF"/></configuration>"#;
+    let logback = write_file(directory, "clients-logback.xml", quiet)?;
+    let mut command = process::command("java");
+    command.arg(format!("-Dlogback.configurationFile={}", logback.display()));
+    Ok(command)
 }
 
 /// Returns what the sessions that count have noticed, and the epoch of the last write of each.

@@ -72,7 +72,8 @@ pub fn measure(
     disturbance: Disturbance,
     duration: Duration,
 ) -> Result<Stability> {
-    let servers = Servers::start(kind, 3, directory, &Options::default())?;
+    let options = Options { has_short_timers: kind.is_tuned(), ..Options::default() };
+    let servers = Servers::start(kind, 3, directory, &options)?;
     let target = servers.target();
     let epoch_before = epoch(target.servers[0])?;
     let writes = |pace| {

@@ -1,0 +1,186 @@
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.IntConsumer;
+import org.apache.curator.framework.CuratorFramework;
+import org.apache.curator.framework.CuratorFrameworkFactory;
+import org.apache.curator.framework.recipes.locks.InterProcessMutex;
+import org.apache.curator.retry.RetryOneTime;
+import org.apache.zookeeper.CreateMode;
+import org.apache.zookeeper.ZooDefs;
+import org.apache.zookeeper.ZooKeeper;
+
+/**
+ * The workloads of server/bench/src/parts/java_client.rs. It prints one line of JSON for each.
+ *
+ * <p>Usage: java Workloads.java CONNECT_STRING SERVER_PROCESS_ID MEASURED_MS
+ */
+public class Workloads {
+    static final int THREADS = 16;
+    static final int IN_FLIGHT = 256;
+    static final int LOCK_SESSIONS = 8;
+    static final byte[] VALUE = new byte[100];
+    static final String[] PATHS = new String[1000];
+
+    /** The latencies of a run in ns. Later operations are only counted. */
+    static final long[] latencies = new long[1 << 22];
+    static final AtomicInteger operations = new AtomicInteger();
+    static volatile boolean isRunning;
+
+    /** Starts a load that continues while `isRunning`. The latch opens when it has ended. */
+    interface Workload {
+        CountDownLatch start();
+    }
+
+    interface Operation {
+        void run(int thread, int number) throws Exception;
+    }
+
+    public static void main(String[] arguments) throws Exception {
+        Thread.setDefaultUncaughtExceptionHandler((thread, error) -> fail(error));
+        List<ZooKeeper> sessions = new ArrayList<>();
+        for (int number = 0; number < THREADS; number++) {
+            CountDownLatch connected = new CountDownLatch(1);
+            sessions.add(new ZooKeeper(arguments[0], 30_000, event -> connected.countDown()));
+            connected.await();
+        }
+        List<InterProcessMutex> locks = new ArrayList<>();
+        for (int number = 0; number < LOCK_SESSIONS; number++) {
+            CuratorFramework curator = CuratorFrameworkFactory.newClient(arguments[0], new RetryOneTime(100));
+            curator.start();
+            locks.add(new InterProcessMutex(curator, "/lock"));
+        }
+        ZooKeeper first = sessions.get(0);
+        for (int key = 0; key < PATHS.length; key++) {
+            PATHS[key] = first.create("/java-", VALUE, ZooDefs.Ids.OPEN_ACL_UNSAFE, CreateMode.PERSISTENT_SEQUENTIAL);
+        }
+
+        Map<String, Workload> workloads = new LinkedHashMap<>();
+        workloads.put("synchronous, " + THREADS + " threads, half reads", threads(THREADS, (thread, number) -> {
+            if (number % 2 == 0) {
+                sessions.get(thread).getData(randomPath(), false, null);
+            } else {
+                sessions.get(thread).setData(randomPath(), VALUE, -1);
+            }
+        }));
+        workloads.put("asynchronous reads", asynchronous(first, false));
+        workloads.put("asynchronous writes", asynchronous(first, true));
+        workloads.put("Curator lock, " + LOCK_SESSIONS + " sessions", threads(LOCK_SESSIONS, (thread, number) -> {
+            locks.get(thread).acquire();
+            locks.get(thread).release();
+        }));
+
+        ProcessHandle server = ProcessHandle.of(Long.parseLong(arguments[1])).orElseThrow();
+        long measuredMs = Long.parseLong(arguments[2]);
+        // The compiler sees all workloads first, because each changes the code that the others share.
+        for (Workload workload : workloads.values()) {
+            run("", workload, server, measuredMs / 2);
+        }
+        for (Map.Entry<String, Workload> entry : workloads.entrySet()) {
+            System.out.println(run(entry.getKey(), entry.getValue(), server, measuredMs));
+        }
+        System.exit(0);
+    }
+
+    static String run(String name, Workload workload, ProcessHandle server, long measuredMs) throws Exception {
+        isRunning = true;
+        CountDownLatch ended = workload.start();
+        Thread.sleep(measuredMs / 10);
+        long clientNs = cpuNs(ProcessHandle.current());
+        long serverNs = cpuNs(server);
+        long start = System.nanoTime();
+        operations.set(0);
+        Thread.sleep(measuredMs);
+        int count = operations.get();
+        double elapsedNs = System.nanoTime() - start;
+        clientNs = cpuNs(ProcessHandle.current()) - clientNs;
+        serverNs = cpuNs(server) - serverNs;
+        isRunning = false;
+        ended.await();
+        int kept = Math.min(count, latencies.length);
+        Arrays.sort(latencies, 0, kept);
+        return String.format(Locale.ROOT,
+            "{\"name\":\"%s\",\"rate\":%f,\"p50Us\":%f,\"p99Us\":%f,\"cpu\":{\"client\":%f,\"server\":%f}}",
+            name, count / elapsedNs * 1e9, latencies[kept / 2] / 1e3, latencies[kept * 99 / 100] / 1e3,
+            clientNs / elapsedNs, serverNs / elapsedNs);
+    }
+
+    static Workload threads(int count, Operation operation) {
+        return () -> {
+            CountDownLatch ended = new CountDownLatch(count);
+            for (int index = 0; index < count; index++) {
+                int thread = index;
+                new Thread(() -> {
+                    try {
+                        for (int number = 0; isRunning; number++) {
+                            long start = System.nanoTime();
+                            operation.run(thread, number);
+                            record(start);
+                        }
+                        ended.countDown();
+                    } catch (Exception error) {
+                        fail(error);
+                    }
+                }).start();
+            }
+            return ended;
+        };
+    }
+
+    static Workload asynchronous(ZooKeeper session, boolean isWrite) {
+        return () -> {
+            CountDownLatch ended = new CountDownLatch(IN_FLIGHT);
+            for (int request = 0; request < IN_FLIGHT; request++) {
+                send(session, isWrite, ended);
+            }
+            return ended;
+        };
+    }
+
+    /** Sends a request whose callback sends the next one. */
+    static void send(ZooKeeper session, boolean isWrite, CountDownLatch ended) {
+        if (!isRunning) {
+            ended.countDown();
+            return;
+        }
+        long start = System.nanoTime();
+        IntConsumer next = code -> {
+            if (code != 0) {
+                fail(new IllegalStateException("a request failed with the code " + code));
+            }
+            record(start);
+            send(session, isWrite, ended);
+        };
+        if (isWrite) {
+            session.setData(randomPath(), VALUE, -1, (code, path, context, stat) -> next.accept(code), null);
+        } else {
+            session.getData(randomPath(), false, (code, path, context, data, stat) -> next.accept(code), null);
+        }
+    }
+
+    static void record(long start) {
+        int index = operations.getAndIncrement();
+        if (index < latencies.length) {
+            latencies[index] = System.nanoTime() - start;
+        }
+    }
+
+    static String randomPath() {
+        return PATHS[ThreadLocalRandom.current().nextInt(PATHS.length)];
+    }
+
+    static long cpuNs(ProcessHandle process) {
+        return process.info().totalCpuDuration().orElseThrow().toNanos();
+    }
+
+    static void fail(Throwable error) {
+        error.printStackTrace();
+        Runtime.getRuntime().halt(1);
+    }
+}
