@@ -176,9 +176,9 @@ impl Metrics {
     /// # Errors
     /// Fails if a metric cannot be encoded.
     pub fn render(&self) -> Result<String, prometheus::Error> {
-        let mut families = self.registry.gather();
-        families.extend(self.conditions.gather()?);
-        TextEncoder::new().encode_to_string(&families)
+        let mut text = TextEncoder::new().encode_to_string(&self.registry.gather())?;
+        self.conditions.render(&mut text);
+        Ok(text)
     }
 
     /// Records the duration and result of a reconcile.

@@ -13,8 +13,6 @@ use kube::ResourceExt;
 use kube::api::{ApiResource, DynamicObject};
 use kube::runtime::watcher::{self, Event};
 use planner::crd::{ZabBackupSchedule, ZabCluster, ZabObserverPool, ZabUser};
-use prometheus::proto::MetricFamily;
-use prometheus::{IntGaugeVec, Opts, Registry};
 use serde_json::Value;
 use tracing::debug;
 
@@ -49,7 +47,7 @@ impl Kind {
         }
     }
 
-    fn metric(self) -> Opts {
+    fn metric(self) -> Family {
         let name = match self {
             Self::Cluster => "zab_operator_cluster_condition",
             Self::Pool => "zab_operator_pool_condition",
@@ -57,7 +55,39 @@ impl Kind {
             Self::Schedule => "zab_operator_backup_schedule_condition",
         };
         let kind = self.resource().kind;
-        Opts::new(name, format!("Status and reason of each condition of a {kind}. Always 1."))
+        Family::new(name, &format!("Status and reason of each condition of a {kind}. Always 1."))
+    }
+}
+
+/// The series of one gauge, as text. The library's gauges allocate every label several times, and
+/// a thousand ensembles have over ten thousand conditions.
+struct Family {
+    name: &'static str,
+    help: String,
+    /// The value of each series, by its formatted labels.
+    series: BTreeMap<String, i64>,
+}
+
+impl Family {
+    fn new(name: &'static str, help: &str) -> Self {
+        Self { name, help: help.to_owned(), series: BTreeMap::new() }
+    }
+
+    fn set(&mut self, labels: &[(&str, &String)], value: i64) {
+        let mut pairs = Vec::from_iter(labels.iter().map(|(label, text)| {
+            let text = text.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n");
+            format!("{label}=\"{text}\"")
+        }));
+        pairs.sort();
+        self.series.insert(pairs.join(","), value);
+    }
+
+    fn render(self, text: &mut String) {
+        let Self { name, help, series } = self;
+        if !series.is_empty() {
+            text.push_str(&format!("# HELP {name} {help}\n# TYPE {name} gauge\n"));
+        }
+        text.extend(series.iter().map(|(labels, value)| format!("{name}{{{labels}}} {value}\n")));
     }
 }
 
@@ -143,26 +173,16 @@ impl Conditions {
         }
     }
 
-    /// Builds the series.
-    pub(super) fn gather(&self) -> Result<Vec<MetricFamily>, prometheus::Error> {
+    /// Appends the series to `text`, in the Prometheus text format.
+    pub(super) fn render(&self, text: &mut String) {
         let watches = self.0.lock().expect("the mutex is not poisoned");
-        let registry = Registry::new();
-        let gauge = |options: Opts, labels: &[&str]| {
-            let gauge = IntGaugeVec::new(options, labels)?;
-            registry.register(Box::new(gauge.clone())).map(|()| gauge)
-        };
         let help = "Whether the ensemble has bootstrapped and is not stopped by its spec: 1 or 0.";
-        let options = Opts::new("zab_operator_cluster_quorum_expected", help);
-        let expected = gauge(options, &["namespace", "name", "ensemble"])?;
-        let of_archives = archive::METRICS
-            .iter()
-            .map(|(name, help)| gauge(Opts::new(*name, *help), &["namespace", "name", "ensemble"]))
-            .collect::<Result<Vec<_>, _>>()?;
-        let mut foreign = BTreeSet::new();
+        let mut expected = Family::new("zab_operator_cluster_quorum_expected", help);
+        let mut of_archives = archive::METRICS.map(|(name, help)| Family::new(name, help));
+        let (mut families, mut foreign) = (Vec::new(), BTreeSet::new());
         // Ensembles come first, because they decide whose pools and users are left out.
         for kind in Kind::ALL {
-            let labels = ["namespace", "name", "ensemble", "condition", "status", "reason"];
-            let conditions = gauge(kind.metric(), &labels)?;
+            let mut conditions = kind.metric();
             let of_kind = watches.iter().filter(|watch| watch.kind == kind);
             for summaries in of_kind.filter_map(|watch| watch.summaries.upgrade()) {
                 let summaries = summaries.lock().expect("the mutex is not poisoned");
@@ -173,22 +193,25 @@ impl Conditions {
                         foreign.insert(key);
                         continue;
                     }
+                    let labels = [("namespace", namespace), ("name", name), ("ensemble", ensemble)];
                     if kind == Kind::Cluster {
-                        let series = expected.with_label_values(&[namespace, name, ensemble]);
-                        series.set(i64::from(summary.expects_quorum));
+                        expected.set(&labels, i64::from(summary.expects_quorum));
                     }
-                    for (gauge, value) in of_archives.iter().zip(summary.archive) {
+                    for (gauge, value) in of_archives.iter_mut().zip(summary.archive) {
                         let Some(value) = value else { continue };
-                        gauge.with_label_values(&[namespace, name, ensemble]).set(value);
+                        gauge.set(&labels, value);
                     }
                     for [type_, status, reason] in &summary.conditions {
-                        let values = [namespace, name, ensemble, type_, status, reason];
-                        conditions.with_label_values(&values).set(1);
+                        let own = [("condition", type_), ("status", status), ("reason", reason)];
+                        conditions.set(&[labels, own].concat(), 1);
                     }
                 }
             }
+            families.push(conditions);
         }
-        Ok(registry.gather())
+        families.extend(of_archives.into_iter().chain([expected]));
+        families.sort_by_key(|family| family.name);
+        families.into_iter().for_each(|family| family.render(text));
     }
 }
 
@@ -197,7 +220,8 @@ mod tests {
     use futures::FutureExt;
     use futures::channel::mpsc::{UnboundedSender, unbounded};
     use futures::future::LocalBoxFuture;
-    use prometheus::TextEncoder;
+    use prometheus::core::Collector as _;
+    use prometheus::{IntGaugeVec, Opts, TextEncoder};
     use serde_json::json;
 
     use super::*;
@@ -232,9 +256,21 @@ mod tests {
     }
 
     fn series(conditions: &Conditions, part: &str) -> Vec<String> {
-        let text = TextEncoder::new().encode_to_string(&conditions.gather().unwrap()).unwrap();
+        let mut text = String::new();
+        conditions.render(&mut text);
         let lines = text.lines().filter(|line| !line.starts_with('#') && line.contains(part));
         lines.map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn family_has_the_text_of_the_library() {
+        let value = "a\\b\"c\nd".to_owned();
+        let gauge = IntGaugeVec::new(Opts::new("x", "Help."), &["namespace", "name"]).unwrap();
+        gauge.with_label_values(&[&value, &value]).set(7);
+        let (mut family, mut text) = (Family::new("x", "Help."), String::new());
+        family.set(&[("namespace", &value), ("name", &value)], 7);
+        family.render(&mut text);
+        assert_eq!(text, TextEncoder::new().encode_to_string(&gauge.collect()).unwrap());
     }
 
     #[test]
