@@ -42,7 +42,7 @@ use crate::reconcile::{
 use crate::reconcile_limiter::{ReconcileLimiter, backoff};
 use crate::secondary::manages;
 use crate::users;
-use crate::watches::{self, Guarded, Reconciler, Related, Scope};
+use crate::watches::{self, Reconciler, Related, Scope, Watched};
 
 /// The time after which a reconcile is aborted. Each of its requests times out within seconds.
 const RECONCILE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -250,7 +250,7 @@ impl Reconciler for Context {
         self.cache.invalidate(key);
     }
 
-    fn reconcile<'a>(&'a self, cluster: &'a Guarded) -> BoxFuture<'a, Action> {
+    fn reconcile<'a>(&'a self, cluster: &'a Watched) -> BoxFuture<'a, Action> {
         let result = self.limiter.run(move || reconcile_once(cluster, self));
         result.map(move |it| it.unwrap_or_else(|error| on_error(cluster, &error, self))).boxed()
     }
@@ -278,26 +278,25 @@ fn note_watch_error(metrics: &Metrics, cache: &InventoryCache, error: &watcher::
     cache.invalidate_all();
 }
 
-fn key_of(cluster: &Guarded) -> Key {
+fn key_of(cluster: &Watched) -> Key {
     let meta = cluster.meta();
     (meta.namespace.clone().unwrap_or_default(), meta.name.clone().unwrap_or_default())
 }
 
-async fn reconcile_once(cluster: &Guarded, context: &Context) -> Result<Action, Error> {
-    let meta = cluster.meta();
+async fn reconcile_once(cluster: &Watched, context: &Context) -> Result<Action, Error> {
     let key = key_of(cluster);
     let (namespace, name) = (key.0.as_str(), key.1.as_str());
-    let span = info_span!("pass", namespace, name, generation = meta.generation);
     if !context.guard.is_held() {
         return Err(Error::LeaseLost);
     }
-    let watched = match &cluster.0 {
+    let watched = &match cluster.parse() {
         Ok(watched) => watched,
-        Err(invalid) => {
-            report_unreadable(context, &key, &invalid.error).await?;
-            return Err(Error::Malformed(invalid.error.clone()));
+        Err(error) => {
+            report_unreadable(context, &key, &error).await?;
+            return Err(Error::Malformed(error));
         }
     };
+    let span = info_span!("pass", namespace, name, generation = watched.metadata.generation);
     let start = Instant::now();
     let active = context.active_reconciles.begin(&key);
     let reconciling = reconcile(context, watched).instrument(span.clone());
@@ -331,7 +330,7 @@ async fn reconcile_network_policy(context: &Context, cluster: &ZabCluster) {
 }
 
 /// Requeues a failed reconcile with exponential backoff and jitter.
-fn on_error(cluster: &Guarded, error: &Error, context: &Context) -> Action {
+fn on_error(cluster: &Watched, error: &Error, context: &Context) -> Action {
     if matches!(error, Error::Malformed(_)) {
         return Action::requeue(MALFORMED_REQUEUE);
     }

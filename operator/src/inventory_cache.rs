@@ -1,11 +1,19 @@
 //! Caches the inventory of each resource until a watch reports a change. In steady state, a
 //! reconcile therefore scrapes the servers but does not read from the API server.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
+use std::mem::take;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use planner::observed::inventory::Inventory;
+use planner::crd::ZabClusterStatus;
+use planner::model::revision::Revision;
+use planner::observed::inventory::{
+    Inventory, ObjectKey, ObjectVersion, ObservedServers, StoredRevision,
+};
+use serde_json::Value;
+
+use crate::compressed::Compressed;
 
 /// The namespace and name of a resource.
 pub type Key = (String, String);
@@ -19,9 +27,91 @@ struct Entry {
     /// The number of changes that watches have reported.
     changes: u64,
     /// The `resourceVersion` of the resource, and the inventory that was read with it.
-    read: Option<(String, Inventory)>,
+    read: Option<(String, Box<CompressedInventory>)>,
     /// The process uptime at which the Secrets were last checked.
     secret_checked: Option<Duration>,
+}
+
+/// An inventory whose large parts are compressed.
+struct CompressedInventory {
+    rest: Inventory,
+    recorded: Compressed<ZabClusterStatus>,
+    voters: CompressedServers,
+    observers: CompressedServers,
+}
+
+impl CompressedInventory {
+    fn new(mut rest: Inventory) -> Self {
+        let recorded = Compressed::new(&take(&mut rest.recorded));
+        let voters = CompressedServers::take_from(&mut rest.group);
+        let observers = CompressedServers::take_from(&mut rest.pools.observers);
+        Self { rest, recorded, voters, observers }
+    }
+
+    fn parse(&self) -> Option<Inventory> {
+        let mut inventory =
+            Inventory { recorded: self.recorded.parse().ok()?, ..self.rest.clone() };
+        self.voters.restore(&mut inventory.group)?;
+        self.observers.restore(&mut inventory.pools.observers)?;
+        Some(inventory)
+    }
+}
+
+/// The large parts of a group of servers.
+struct CompressedServers {
+    objects: Vec<ObjectKey>,
+    /// The hash of each revision, and the name and version of its ConfigMap.
+    revisions: Vec<(String, String, ObjectVersion)>,
+    contents: Compressed<Contents>,
+}
+
+/// The contents of the objects, the revisions and the pods' revisions, each in the order of their
+/// keys. They are compressed together, because all three repeat the pod template.
+type Contents = (Vec<Value>, Vec<String>, Vec<Option<String>>);
+
+impl CompressedServers {
+    fn take_from(servers: &mut ObservedServers) -> Self {
+        servers.reports = BTreeMap::new();
+        let (mut objects, mut revisions) = (Vec::new(), Vec::new());
+        let mut contents = Contents::default();
+        for (key, object) in servers.objects.iter_mut().flat_map(take) {
+            let mut object = Arc::unwrap_or_clone(object);
+            // `managedFields` makes up most of an object. It is needed only to correct drift, which
+            // always follows a fresh read.
+            object["metadata"]["managedFields"].take();
+            objects.push(key);
+            contents.0.push(object);
+        }
+        if let Ok(all) = &mut servers.revisions {
+            for (hash, stored) in take(all) {
+                let text = stored.revision.text();
+                if Revision::read(text).is_ok_and(|read| read == stored.revision) {
+                    contents.1.push(text.to_owned());
+                    revisions.push((hash, stored.name, stored.version));
+                } else {
+                    // The text of a revision of format 1 does not determine its name.
+                    all.insert(hash, stored);
+                }
+            }
+        }
+        contents.2.extend(servers.pods.iter_mut().flatten().map(|(_, pod)| pod.content.take()));
+        Self { objects, revisions, contents: Compressed::new(&contents) }
+    }
+
+    fn restore(&self, servers: &mut ObservedServers) -> Option<()> {
+        let (objects, revisions, pods) = self.contents.parse().ok()?;
+        for (key, object) in self.objects.iter().cloned().zip(objects) {
+            servers.objects.as_mut().ok()?.insert(key, Arc::new(object));
+        }
+        for ((hash, name, version), text) in self.revisions.iter().cloned().zip(revisions) {
+            let stored = StoredRevision { revision: Revision::read(&text).ok()?, name, version };
+            servers.revisions.as_mut().ok()?.insert(hash, stored);
+        }
+        for ((_, pod), content) in servers.pods.iter_mut().flatten().zip(pods) {
+            pod.content = content;
+        }
+        Some(())
+    }
 }
 
 /// The number of changes that had been reported for a resource when an observation began.
@@ -65,27 +155,21 @@ impl InventoryCache {
         key: &Key,
         generation: CacheGeneration,
         version: String,
-        mut inventory: Inventory,
+        inventory: Inventory,
     ) {
-        // `managedFields` makes up most of an object. It is needed only to correct drift, which
-        // always follows a fresh read.
-        let all = [&mut inventory.group.objects, &mut inventory.pools.observers.objects];
-        for (_, object) in all.into_iter().flatten().flatten() {
-            Arc::make_mut(object)["metadata"]["managedFields"].take();
-        }
         let mut entries = self.0.lock().expect("the mutex is not poisoned");
         let entry = entries.entry(key.clone()).or_default();
         if entry.changes == generation.0 && inventory.is_watched(&key.1) {
-            entry.read = Some((version, inventory));
+            entry.read = Some((version, Box::new(CompressedInventory::new(inventory))));
         }
     }
 
     /// Returns the cached inventory, if it is still valid and was read with this `version` of the
-    /// resource.
+    /// resource. It has no server reports and no `managedFields`.
     pub fn get(&self, key: &Key, version: &str) -> Option<Inventory> {
         let entries = self.0.lock().expect("the mutex is not poisoned");
         let (read, inventory) = entries.get(key)?.read.as_ref()?;
-        (read == version).then(|| inventory.clone())
+        (read == version).then(|| inventory.parse())?
     }
 
     /// Returns the number of resources that have an entry.

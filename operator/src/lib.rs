@@ -12,6 +12,8 @@
 //!
 //! Modules are declared bottom-up: each uses only those above it.
 
+mod compressed;
+
 pub mod api_server;
 pub mod authority;
 pub mod build_info;

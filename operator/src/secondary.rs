@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use kube::Client;
 use kube::runtime::controller::Action;
 use planner::crd::ZabCluster;
@@ -13,7 +14,7 @@ use crate::events::EventRecorder;
 use crate::inventory_cache::Key;
 use crate::lease::Guard;
 use crate::reconcile_limiter::ReconcileLimiter;
-use crate::watches::Guarded;
+use crate::watches::Watched;
 use crate::write_window::WriteWindow;
 
 /// The dependencies of a controller, and its memory `M` of each ensemble.
@@ -50,14 +51,14 @@ impl<M: Default> Context<M> {
     }
 
     /// Runs `reconcile` within the limit on concurrent reconciles, and requeues after its delay.
-    pub(crate) async fn run<'a, F: Future<Output = Option<Duration>>>(
-        &'a self,
-        cluster: &'a Guarded,
-        reconcile: impl FnOnce(&'a Self, &'a ZabCluster) -> F,
+    pub(crate) async fn run(
+        &self,
+        cluster: &Watched,
+        reconcile: impl for<'a> FnOnce(&'a Self, &'a ZabCluster) -> BoxFuture<'a, Option<Duration>>,
     ) -> Action {
         // The controller of ensembles reports a resource that cannot be parsed.
-        let Ok(cluster) = &cluster.0 else { return Action::await_change() };
-        let delay = self.limiter.run(|| reconcile(self, cluster)).await;
+        let parse_and_reconcile = || async { reconcile(self, &cluster.parse().ok()?).await };
+        let delay = self.limiter.run(parse_and_reconcile).await;
         delay.map_or_else(Action::await_change, Action::requeue)
     }
 }

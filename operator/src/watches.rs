@@ -12,14 +12,17 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use k8s_openapi::NamespaceResourceScope;
-use kube::api::{ApiResource, DynamicObject, PartialObjectMeta};
+use k8s_openapi::serde::{Deserialize, Deserializer, de};
+use kube::api::{ApiResource, DynamicObject, ObjectMeta, PartialObjectMeta};
 use kube::core::{DeserializeGuard, DynamicResourceScope};
 use kube::runtime::controller::{self, Action, Config};
 use kube::runtime::reflector::ObjectRef;
 use kube::runtime::{Controller, watcher};
 use kube::{Api, Client, Resource, ResourceExt};
 use planner::crd::ZabCluster;
+use serde_json::Value;
 
+use crate::compressed::Compressed;
 use crate::inventory_cache::Key;
 
 /// Disables the library's concurrency limit, under which hung reconciles would block all others.
@@ -30,8 +33,39 @@ const LIST_PAGE_SIZE: u32 = 50;
 /// The delay that merges a burst of changes into one reconcile.
 const DEBOUNCE: Duration = Duration::from_millis(300);
 
-/// The watch's copy of a `ZabCluster`, or the reason why it cannot be parsed.
-pub type Guarded = DeserializeGuard<ZabCluster>;
+/// The watch's copy of a `ZabCluster`. Each controller keeps one of every resource, so it is
+/// compressed and has no `managedFields`.
+#[derive(Clone, Debug, Resource)]
+#[resource(inherit = ZabCluster)]
+pub struct Watched {
+    /// Only the fields that identify the resource and its version.
+    metadata: ObjectMeta,
+    resource: Compressed<DeserializeGuard<ZabCluster>>,
+}
+
+impl Watched {
+    /// Returns the resource.
+    ///
+    /// # Errors
+    /// Returns the reason why the resource cannot be parsed.
+    pub fn parse(&self) -> Result<ZabCluster, String> {
+        let guarded = self.resource.parse().map_err(|error| error.to_string())?;
+        guarded.0.map_err(|invalid| invalid.error)
+    }
+}
+
+impl<'de> Deserialize<'de> for Watched {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut resource = Value::deserialize(deserializer)?;
+        if let Some(metadata) = resource.get_mut("metadata").and_then(Value::as_object_mut) {
+            metadata.remove("managedFields");
+        }
+        let ObjectMeta { name, namespace, uid, resource_version, .. } =
+            ObjectMeta::deserialize(&resource["metadata"]).map_err(de::Error::custom)?;
+        let metadata = ObjectMeta { name, namespace, uid, resource_version, ..Default::default() };
+        Ok(Self { metadata, resource: Compressed::new(&resource) })
+    }
+}
 
 /// Returns the configuration of a watch that selects all objects.
 pub fn config() -> watcher::Config {
@@ -85,7 +119,7 @@ pub trait Reconciler: Send + Sync {
     fn on_change(&self, key: &Key);
 
     /// Reconciles an ensemble, and returns when to do so again.
-    fn reconcile<'a>(&'a self, cluster: &'a Guarded) -> BoxFuture<'a, Action>;
+    fn reconcile<'a>(&'a self, cluster: &'a Watched) -> BoxFuture<'a, Action>;
 
     /// Handles a change of an object whose `ZabCluster` does not exist.
     fn on_missing<'a>(&'a self, key: &'a Key) -> BoxFuture<'a, ()>;
@@ -100,13 +134,13 @@ pub async fn run(
     reconciler: Arc<dyn Reconciler>,
     stopped: impl Future<Output = ()> + Send + Sync + 'static,
 ) {
-    let mut controller = Controller::new(scope.api::<Guarded>(), config());
+    let mut controller = Controller::new(scope.api::<Watched>(), config());
     for related in reconciler.related() {
         let reconciler = reconciler.clone();
         let trigger = move |namespace: Option<String>, name: &str| {
             let key = (namespace?, name.to_owned());
             reconciler.on_change(&key);
-            Some(ObjectRef::<Guarded>::new(name).within(&key.0))
+            Some(ObjectRef::<Watched>::new(name).within(&key.0))
         };
         controller = match related {
             Related::BySpec(kind) => {
@@ -124,7 +158,7 @@ pub async fn run(
         };
     }
     let shared = reconciler.clone();
-    let reconcile = move |cluster: Arc<Guarded>, _| {
+    let reconcile = move |cluster: Arc<Watched>, _| {
         let reconciler = shared.clone();
         async move { Ok::<_, Infallible>(reconciler.reconcile(&cluster).await) }.boxed()
     };
@@ -149,4 +183,26 @@ pub async fn run(
 /// Whether the API server has ended a watch because its version is too old.
 pub(crate) fn is_routine(error: &watcher::Error) -> bool {
     matches!(error, watcher::Error::WatchError(status) if status.code == 410)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn watched_resource_loses_only_its_managed_fields() {
+        let metadata = json!({ "name": "x", "labels": { "a": "b" }, "managedFields": [{}] });
+        let mut resource = json!({ "metadata": metadata, "spec": { "replicas": 5 } });
+        let mut expected = ZabCluster::deserialize(&resource).unwrap();
+        expected.metadata.managed_fields = None;
+        let parsed = Watched::deserialize(&resource).unwrap().parse().unwrap();
+        assert_eq!(json!(parsed), json!(expected));
+
+        resource["spec"]["replicas"] = json!("five");
+        let malformed = Watched::deserialize(&resource).unwrap();
+        assert_eq!(malformed.name_any(), "x");
+        assert!(malformed.parse().unwrap_err().contains("five"));
+    }
 }

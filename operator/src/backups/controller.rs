@@ -14,7 +14,7 @@ use tracing::{Instrument, info_span, warn};
 
 use super::reconcile::{Context, reconcile, reconcile_key};
 use crate::inventory_cache::Key;
-use crate::watches::{Guarded, Reconciler, Related};
+use crate::watches::{Reconciler, Related, Watched};
 
 impl Reconciler for Context {
     fn related(&self) -> Vec<Related> {
@@ -31,9 +31,11 @@ impl Reconciler for Context {
         self.update(key, |_| ());
     }
 
-    fn reconcile<'a>(&'a self, cluster: &'a Guarded) -> BoxFuture<'a, Action> {
+    fn reconcile<'a>(&'a self, cluster: &'a Watched) -> BoxFuture<'a, Action> {
         let (namespace, name) = (cluster.namespace(), cluster.name_any());
-        self.run(cluster, reconcile).instrument(info_span!("backups", namespace, name)).boxed()
+        self.run(cluster, |context, cluster| reconcile(context, cluster).boxed())
+            .instrument(info_span!("backups", namespace, name))
+            .boxed()
     }
 
     /// Lets backups and schedules report that their ensemble is missing.

@@ -11,7 +11,7 @@ use tracing::{Instrument, info_span, warn};
 
 use super::reconcile::{Context, reconcile, report_missing_ensemble};
 use crate::inventory_cache::Key;
-use crate::watches::{Guarded, Reconciler, Related};
+use crate::watches::{Reconciler, Related, Watched};
 
 impl Reconciler for Context {
     fn related(&self) -> Vec<Related> {
@@ -22,9 +22,11 @@ impl Reconciler for Context {
         self.note_change(key);
     }
 
-    fn reconcile<'a>(&'a self, cluster: &'a Guarded) -> BoxFuture<'a, Action> {
+    fn reconcile<'a>(&'a self, cluster: &'a Watched) -> BoxFuture<'a, Action> {
         let span = info_span!("users", namespace = cluster.namespace(), name = cluster.name_any());
-        self.run(cluster, reconcile).instrument(span).boxed()
+        self.run(cluster, |context, cluster| reconcile(context, cluster).boxed())
+            .instrument(span)
+            .boxed()
     }
 
     fn on_missing<'a>(&'a self, key: &'a Key) -> BoxFuture<'a, ()> {

@@ -9,11 +9,16 @@ mod users_fixture;
 mod backups;
 mod users;
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use kube::Client;
 use planner::crd::ZabCluster;
+use planner::model::desired::Desired;
+use planner::model::revision::Revision;
 use serde_json::{Value, json};
+use zab_operator::collect::collect;
 use zab_operator::lease::Guard;
 use zab_operator::password;
 use zab_operator::reconcile::{note_result, report_unreadable};
@@ -58,6 +63,33 @@ async fn steady_state_makes_no_api_requests() {
         !requests.is_empty() && requests.iter().all(|it| it.starts_with("GET ")),
         "{requests:?}"
     );
+}
+
+#[tokio::test]
+async fn cached_inventory_loses_only_reports_and_managed_fields() {
+    let (api_server, client, guard) = setup(json!({ "replicas": 3 })).await;
+    let mut operator = operator(&client, &guard);
+    for _ in 0..10 {
+        reconcile_once(&mut operator, &api_server).await;
+    }
+    let cluster: ZabCluster = serde_json::from_value(api_server.get(RESOURCE)).unwrap();
+    let desired = Desired::read(&cluster, &operator.settings);
+    let mut inventory = Box::pin(collect(&client, &desired, cluster.status.unwrap())).await;
+    let revisions = inventory.group.revisions.as_mut().unwrap();
+    let mut old = revisions.values().next().unwrap().clone();
+    old.revision = Revision::from_format_1("old", (*old.revision).clone());
+    revisions.insert("old".to_owned(), old);
+    inventory.pools.observers = inventory.group.clone();
+
+    let (cache, key) = (&operator.cache, (NAMESPACE.to_owned(), "x".to_owned()));
+    cache.insert(&key, cache.generation(&key), "version".to_owned(), inventory.clone());
+    for servers in [&mut inventory.group, &mut inventory.pools.observers] {
+        servers.reports = BTreeMap::new();
+        for object in servers.objects.as_mut().unwrap().values_mut() {
+            Arc::make_mut(object)["metadata"]["managedFields"].take();
+        }
+    }
+    assert_eq!(cache.get(&key, "version"), Some(inventory));
 }
 
 #[tokio::test]
