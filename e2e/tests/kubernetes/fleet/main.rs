@@ -12,7 +12,9 @@ mod api_server;
 mod pods;
 
 use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
+use std::sync::LazyLock;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -20,7 +22,7 @@ use anyhow::{Context as _, Result, ensure};
 use e2e::background::Background;
 use e2e::kubernetes::fixture::TIMEOUT;
 use e2e::local::process::{Process, command};
-use e2e::scratch::Scratch;
+use e2e::scratch::{Scratch, free_port};
 use e2e::wait::wait_for;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use rustix::process::Signal;
@@ -33,6 +35,9 @@ const RESYNC_PERIOD: Duration = Duration::from_secs(30);
 const QUIET_PERIOD: Duration = Duration::from_secs(7);
 /// The number of ensembles that are created concurrently.
 const CONCURRENT_CREATES: usize = 32;
+
+/// The address of the operator's `/metrics`.
+static METRICS: LazyLock<SocketAddr> = LazyLock::new(|| (Ipv4Addr::LOCALHOST, free_port()).into());
 
 #[test]
 fn one_operator_manages_many_ensembles() {
@@ -96,7 +101,8 @@ fn measure(api: &ApiServer, operator: &mut Process, directory: &Path, size: usiz
 
 fn start_operator(api: &ApiServer, directory: &Path) -> Result<Process> {
     let mut command = command(e2e::kubernetes::operator::binary()?);
-    command.env("KUBECONFIG", &api.kubeconfig).args(["run", "--metrics-address=127.0.0.1:0"]);
+    command.env("KUBECONFIG", &api.kubeconfig).args(["run", "--metrics-address"]);
+    command.arg(METRICS.to_string());
     Process::start(command, &directory.join("operator.log"))
 }
 
@@ -119,6 +125,8 @@ fn cpu(process: &Process) -> Result<Duration> {
     Ok(Duration::from_nanos(times.split(' ').next().unwrap_or_default().parse()?))
 }
 
+/// Returns the operator's peak memory after a scrape, whose response grows with the fleet.
 fn peak_mib(process: &Process) -> Result<u64> {
+    wait_for(TIMEOUT, "the operator's metrics", || e2e::http::get(*METRICS, "/metrics").map(Some))?;
     e2e::local::process::peak_mib(process.id()).context("the operator has exited")
 }
