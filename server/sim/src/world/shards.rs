@@ -65,6 +65,13 @@ impl World {
         while self.run_slice(host, shard, connection) == Some(Wait::Yield) {}
     }
 
+    /// Whether a server has a connection whose client has moved to another one.
+    pub(crate) fn has_left_connection(&self) -> bool {
+        let shards = self.hosts.iter().flat_map(|host| &host.process).flat_map(|it| &it.shards);
+        let mut ends = shards.flat_map(|shard| shard.clients.values());
+        ends.any(|end| self.clients[end.client].attempt != end.attempt)
+    }
+
     /// Runs one time slice: consumes received frames, writes what the socket accepts, and closes
     /// the connection if required.
     fn run_slice(&mut self, host: usize, shard: usize, connection: ConnectionId) -> Option<Wait> {
