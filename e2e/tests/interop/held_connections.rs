@@ -15,6 +15,9 @@ use e2e::wait::poll_for;
 
 const MEMBERS: [u8; 3] = [1, 2, 3];
 
+/// The id of a fourth server, if a test has one.
+const OBSERVER: u8 = 4;
+
 /// The hold outlasts an election with Apache ZooKeeper on a busy machine.
 const ZOO_CONFIG: &str = "tickTime=2000\ninitLimit=30\nsyncLimit=30\npreAllocSize=1024\n\
                           minSessionTimeout=120000\nmaxSessionTimeout=120000\n\
@@ -22,17 +25,26 @@ const ZOO_CONFIG: &str = "tickTime=2000\ninitLimit=30\nsyncLimit=30\npreAllocSiz
 
 #[test]
 fn clients_do_not_notice_that_the_leader_shuts_down() {
-    check("held-stop", [Zab; 3], &[1, 2], |it| it.terminate(3)).unwrap();
+    check("held-stop", &[Zab; 3], &[1, 2], |it| it.terminate(3)).unwrap();
 }
 
 #[test]
 fn clients_do_not_notice_that_the_leader_is_killed() {
-    check("held-kill", [Zab; 3], &[1, 2], |it| it.kill(3)).unwrap();
+    check("held-kill", &[Zab; 3], &[1, 2], |it| it.kill(3)).unwrap();
+}
+
+#[test]
+fn clients_of_an_observer_do_not_notice_that_the_leader_is_killed() {
+    check("held-observer", &[Zab; 4], &[OBSERVER], |it| {
+        ensure!(it.mode(OBSERVER).as_deref() == Some("observer"));
+        it.kill(3)
+    })
+    .unwrap();
 }
 
 #[test]
 fn clients_of_a_paused_leader_keep_their_connections_too() {
-    check("held-pause", [Zab; 3], &MEMBERS, |it| {
+    check("held-pause", &[Zab; 3], &MEMBERS, |it| {
         it.running(3)?.pause()?;
         it.wait_until_healthy(&[1, 2], TIMEOUT)?;
         it.running(3)?.resume()
@@ -42,25 +54,30 @@ fn clients_of_a_paused_leader_keep_their_connections_too() {
 
 #[test]
 fn clients_do_not_notice_that_a_java_leader_is_killed() {
-    check("held-old-java", [Zab, Zab, Java], &[1, 2], |it| it.kill(3)).unwrap();
+    check("held-old-java", &[Zab, Zab, Java], &[1, 2], |it| it.kill(3)).unwrap();
 }
 
 #[test]
 fn clients_do_not_notice_that_a_java_server_takes_over() {
-    check("held-new-java", [Zab, Java, Zab], &[1], |it| it.kill(3)).unwrap();
+    check("held-new-java", &[Zab, Java, Zab], &[1], |it| it.kill(3)).unwrap();
 }
 
 /// Replaces member 3 as the leader with `fault`, while a client writes through each of `writing`.
 fn check(
     name: &str,
-    kinds: [Kind; 3],
+    kinds: &[Kind],
     writing: &[u8],
     fault: impl FnOnce(&mut Ensemble) -> Result<()>,
 ) -> Result<()> {
-    let mut ensemble = Ensemble::configured(name, &kinds, ZOO_CONFIG)?;
+    let mut ensemble = Ensemble::configured(name, kinds, ZOO_CONFIG)?;
+    let all = Vec::from_iter(ensemble.ids());
+    if all.contains(&OBSERVER) {
+        let line = ensemble.member_line(OBSERVER, "observer") + "\n";
+        all.iter().for_each(|id| ensemble.add_lines(*id, &line));
+    }
     ensemble.serve(&[1, 3])?;
-    ensemble.start(2)?;
-    ensure!(ensemble.wait_until_healthy(&MEMBERS, TIMEOUT)? == 3, "member 3 does not lead");
+    all.iter().filter(|id| ![1, 3].contains(*id)).try_for_each(|id| ensemble.start(*id))?;
+    ensure!(ensemble.wait_until_healthy(&all, TIMEOUT)? == 3, "member 3 does not lead");
     let (clients, stop) = (Clients::new()?, Arc::new(AtomicBool::new(false)));
     let mut writers = Vec::new();
     for id in writing {
