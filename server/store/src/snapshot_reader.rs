@@ -107,8 +107,13 @@ impl SnapshotReader {
         self.contents().header()?;
         // The parser must never see damaged bytes. With a wrong count or length, it could exhaust
         // the memory at every start, and recovery would never try an older snapshot.
-        self.verify(|_| Ok(()))?;
+        let mut size = 0;
+        self.verify(|bytes| {
+            size += bytes.len() as u64;
+            Ok(())
+        })?;
         let mut reader = TreeReader::new(hash_seed);
+        reader.expect_bytes(size);
         let recorded = self.parse(|chunk| reader.feed(chunk))?;
         Ok(finish_tree(reader, zxid.or(recorded.zxid))?)
     }

@@ -174,6 +174,11 @@ impl NodeStore {
         self.map.index.insert_batch(batch);
     }
 
+    /// Makes room in the index for `len` znodes in all.
+    pub(crate) fn reserve(&mut self, len: usize) {
+        self.map.index.reserve(len);
+    }
+
     /// Removes the znode `path`, which is at `at` and has no children, and returns its metadata.
     /// It does not change the parent's Stat.
     pub(crate) fn remove(&mut self, at: Location, path: &str) -> Metadata {

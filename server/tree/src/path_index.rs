@@ -57,10 +57,12 @@ fn position_of(entries: &[Entry], hash: u32, wanted: Entry) -> usize {
 }
 
 impl Bucket {
-    /// Creates a bucket with room for more entries. It fills a block of the allocator.
-    fn new(entries: &[Entry]) -> Self {
+    /// Creates a bucket with room for more entries, and for at least `expected`. It fills a block
+    /// of the allocator.
+    fn new(entries: &[Entry], expected: usize) -> Self {
         let len = entries.len();
-        let block_bytes = memory::shared((len * 3 / 2 + 3) * size_of::<Entry>());
+        let slots = (len * 3 / 2 + 3).max(expected * 4 / 3);
+        let block_bytes = memory::shared(slots * size_of::<Entry>());
         let capacity = memory::capacity_of(block_bytes) / size_of::<Entry>();
         let mut table: Arc<[Entry]> = iter::repeat_n(VACANT, capacity).collect();
         let slots = Arc::make_mut(&mut table);
@@ -69,20 +71,20 @@ impl Bucket {
     }
 
     /// Returns a new bucket with the entries whose hashes satisfy `keep`.
-    fn rebuilt(&self, keep: impl Fn(u32) -> bool) -> Self {
+    fn rebuilt(&self, expected: usize, keep: impl Fn(u32) -> bool) -> Self {
         // The CPU cannot predict which entries are kept, so the loop does not branch on that.
         let (mut kept, mut len) = (vec![VACANT; self.len + 1], 0);
         for entry in &*self.entries {
             kept[len] = *entry;
             len += usize::from((entry.at != Location::NONE) & keep(entry.hash));
         }
-        Self::new(&kept[..len])
+        Self::new(&kept[..len], expected)
     }
 
     #[inline]
     fn insert(&mut self, entry: Entry) {
         if (self.len + 1) * 5 > self.entries.len() * 4 {
-            *self = self.rebuilt(|_| true);
+            *self = self.rebuilt(0, |_| true);
         }
         let entries = Arc::make_mut(&mut self.entries);
         entries[position_of(entries, entry.hash, VACANT)] = entry;
@@ -107,7 +109,7 @@ impl Bucket {
         entries[gap] = VACANT;
         self.len -= 1;
         if (self.len + 2) * 3 < capacity {
-            *self = self.rebuilt(|_| true);
+            *self = self.rebuilt(0, |_| true);
         }
     }
 }
@@ -125,7 +127,7 @@ pub(crate) struct PathIndex {
 impl PathIndex {
     pub(crate) fn new() -> Self {
         let mut buckets = Table::new();
-        buckets.set(0, Bucket::new(&[]));
+        buckets.set(0, Bucket::new(&[], 0));
         Self { buckets, bucket_count: 1, mask: 0, len: 0 }
     }
 
@@ -175,6 +177,21 @@ impl PathIndex {
         }
     }
 
+    /// Makes room for `len` entries in all. Growing to that size bucket by bucket would move each
+    /// entry several times. This visits every bucket, so only a tree that is being loaded uses it.
+    pub(crate) fn reserve(&mut self, len: usize) {
+        while len > self.bucket_count as usize * LOAD {
+            self.split_one();
+        }
+        let half = self.mask / 2 + 1;
+        for number in 0..self.bucket_count {
+            let is_split = number >= half || number + half < self.bucket_count;
+            let expected = len / half as usize / if is_split { 2 } else { 1 };
+            let bucket = self.buckets.get_mut(number);
+            *bucket = bucket.rebuilt(expected, |_| true);
+        }
+    }
+
     /// Inserts a few entries. Their cache misses overlap, because all are read before any is added.
     pub(crate) fn insert_batch(&mut self, batch: &[(u32, Location)]) {
         black_box(batch.iter().fold(0, |all, (hash, _)| {
@@ -204,7 +221,7 @@ impl PathIndex {
         let (mask, old) = (self.mask, new & (self.mask / 2));
         let both = self.buckets.take(old);
         for number in [old, new] {
-            self.buckets.set(number, both.rebuilt(|hash| hash & mask == number));
+            self.buckets.set(number, both.rebuilt(0, |hash| hash & mask == number));
         }
     }
 }
@@ -220,6 +237,19 @@ mod tests {
 
     fn contains(index: &PathIndex, number: u32, slot: u32) -> bool {
         index.find(hash(number), |at| (at == Location::new(number, slot)).then_some(())).is_some()
+    }
+
+    #[test]
+    fn reserved_index_keeps_its_entries_and_needs_no_more_buckets() {
+        for (before, after) in [(0, 10), (100, 5_000), (3_000, 4_000), (4_000, 3_000)] {
+            let mut index = PathIndex::new();
+            (0..before).for_each(|number| index.insert(hash(number), Location::new(number, 0)));
+            index.reserve(after as usize);
+            let buckets = index.bucket_count;
+            (before..after).for_each(|number| index.insert(hash(number), Location::new(number, 0)));
+            assert_eq!(index.bucket_count, buckets);
+            assert!((0..before.max(after)).all(|number| contains(&index, number, 0)));
+        }
     }
 
     #[test]

@@ -17,11 +17,19 @@ use crate::tree::DataTree;
 /// garbage, and the numbers of later lists could overflow.
 const ACL_NUMBER_MAX: i64 = i64::MAX / 2;
 
+/// The index grows by at most this factor at once, because later znodes may be far larger than
+/// those that the estimate is based on.
+const RESERVE_FACTOR_MAX: u64 = 4;
+
 /// Builds a [`DataTree`] from the chunks of a stream.
 #[derive(Debug)]
 pub struct TreeReader {
     builder: Builder,
     entries: EntryReader,
+    fed_bytes: u64,
+    expected_bytes: u64,
+    /// The number of znodes for which the index has room.
+    reserved: u64,
 }
 
 /// Adds entries to a tree. Siblings usually follow each other, so their parent is looked up once
@@ -53,7 +61,18 @@ impl TreeReader {
             unindexed: Vec::new(),
             is_ascending: false,
         };
-        Self { builder, entries: EntryReader::default() }
+        Self {
+            builder,
+            entries: EntryReader::default(),
+            fed_bytes: 0,
+            expected_bytes: 0,
+            reserved: 0,
+        }
+    }
+
+    /// Announces the approximate size of the stream, so that the index can grow in a few steps.
+    pub const fn expect_bytes(&mut self, bytes: u64) {
+        self.expected_bytes = bytes;
     }
 
     /// Consumes the next chunk. Call [`finish`](Self::finish) after [`FeedStatus::Done`].
@@ -61,7 +80,21 @@ impl TreeReader {
     /// # Errors
     /// If the stream is invalid. The reader is unusable after an error.
     pub fn feed(&mut self, chunk: &[u8]) -> Result<FeedStatus, SnapshotError> {
+        self.reserve();
+        self.fed_bytes += chunk.len() as u64;
         self.entries.feed(chunk, |entry| self.builder.add(entry))
+    }
+
+    /// Enlarges a full index for the znodes that the rest of the stream probably has.
+    fn reserve(&mut self) {
+        let nodes = &mut self.builder.tree.nodes;
+        let len = nodes.len() as u64;
+        let bytes = self.expected_bytes.min(self.fed_bytes * RESERVE_FACTOR_MAX);
+        // A small step would cost more than it saves.
+        if len > self.reserved && bytes > self.fed_bytes / 2 * 3 {
+            self.reserved = bytes / (self.fed_bytes / len).max(1);
+            nodes.reserve(self.reserved as usize);
+        }
     }
 
     /// Returns the tree, with `last_zxid` as its last transaction.
