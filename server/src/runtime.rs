@@ -3,6 +3,7 @@
 
 pub mod core_sink;
 pub mod liveness;
+pub(crate) mod prefault;
 pub mod process_stats;
 pub(crate) mod random;
 pub mod shutdown;

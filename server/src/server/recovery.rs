@@ -13,6 +13,7 @@ use crate::config::Config;
 use crate::config::identity::Initialize;
 use crate::core_loop::wall_ms;
 use crate::monitoring::status::Startup;
+use crate::runtime::prefault;
 use crate::runtime::random::random_u64;
 
 /// Opens the store on a separate thread and logs the result.
@@ -132,7 +133,8 @@ fn open_store(
         hash_seed: random_u64(),
     };
     let file = config.ensemble.members.as_ref().map(membership::Members::configuration);
-    let mut opened = shell::open_store(Arc::new(disk), options, id, file.as_ref(), config.codec())?;
+    let open = || shell::open_store(Arc::new(disk), options, id, file.as_ref(), config.codec());
+    let mut opened = prefault::during(process.memory.limit.bytes, open)?;
     opened.0.set_compression(process.snapshot_compression);
     initialize.remove_marker().context(
         "failed to remove the marker file that allows starting with an empty data directory",
