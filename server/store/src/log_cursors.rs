@@ -1,6 +1,8 @@
 //! Reads the log while it is being written. A leader uses this to send a learner the transactions
 //! that are no longer in its in-memory history.
 
+use std::path::Path;
+
 use bytes::Bytes;
 use zab::Zxid;
 
@@ -15,7 +17,7 @@ use crate::{epoch_boundary, segment};
 const CURSORS_MAX: usize = 8;
 
 /// The positions where recent log reads stopped, newest first. Each cursor keeps its file open
-/// until [`LogCursors::clear`].
+/// until it is dropped.
 #[derive(Debug, Default)]
 pub(crate) struct LogCursors(Vec<LogCursor>);
 
@@ -59,6 +61,11 @@ impl LogCursors {
         self.0.truncate(CURSORS_MAX - 1);
         self.0.insert(0, cursor);
         Ok(entries)
+    }
+
+    /// Drops the cursors in all other files than `path`.
+    pub(crate) fn keep_only(&mut self, path: Option<&Path>) {
+        self.0.retain(|cursor| Some(cursor.reader.path()) == path);
     }
 
     /// Drops all cursors and closes their files. A deleted file keeps its space while it is open.

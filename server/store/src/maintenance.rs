@@ -21,7 +21,6 @@ use crate::retention::SNAPSHOTS_MIN;
 use crate::snapshot_file::{PendingSnapshot, SnapshotOrigin};
 use crate::snapshot_reader::SnapshotReader;
 use crate::standby_file::{self, StandbyState};
-use crate::txn_log::UnusedSpace;
 use crate::{retention, segment, snapshot_file, txn_log};
 
 /// The number of times that the history was truncated or replaced, behind a lock.
@@ -55,8 +54,6 @@ pub struct SnapshotWriter {
     /// The tree, until `writing` takes it. A second reference would retain what is written.
     pub(crate) tree: Option<Box<FrozenTree>>,
     pub(crate) compression: Compression,
-    /// The rest of the log file that was closed for this snapshot. The first step releases it.
-    pub(crate) unused_log_space: Option<UnusedSpace>,
     pub(crate) writing: Option<Box<PendingSnapshot>>,
 }
 
@@ -125,8 +122,6 @@ impl SnapshotWriter {
         let writing = match &mut self.writing {
             Some(writing) => writing,
             None => {
-                // After a failure, the space is released when the file is purged.
-                let _ = self.unused_log_space.take().map(UnusedSpace::release);
                 let guard = self.history_generation.lock();
                 purge_if_low_on_space(&self.files)?;
                 drop(guard);

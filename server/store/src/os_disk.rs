@@ -193,7 +193,7 @@ impl Disk for OsDisk {
 const PAGE_BYTES: usize = 4096;
 
 /// The size of a direct write. A sync of the log waits for the one that is in progress.
-const DIRECT_WRITE_BYTES: usize = 256 * 1024;
+const DIRECT_WRITE_BYTES: usize = 64 * 1024;
 
 /// The flag for direct I/O.
 #[cfg(target_os = "linux")]

@@ -411,7 +411,7 @@ impl Store {
     }
 
     /// Starts a snapshot of `tree`, whose last transaction must have been appended. Syncs the log,
-    /// rolls it to a new file, and returns the writer for the snapshot.
+    /// and returns the writer for the snapshot. The log may continue in the same file.
     ///
     /// # Errors
     /// If the disk fails. The error is fatal.
@@ -427,10 +427,10 @@ impl Store {
         );
         self.unless_poisoned(|store| {
             store.log.sync()?;
-            let unused_log_space = store.log.roll_without_release()?;
+            store.log.roll_for_snapshot()?;
             // Old log files are purged after a snapshot, and open cursors would keep their space in
             // use.
-            store.cursors.clear();
+            store.cursors.keep_only(store.log.active_path());
             let generation = *store.history_generation.lock();
             Ok(SnapshotWriter {
                 files: store.files.clone(),
@@ -439,7 +439,6 @@ impl Store {
                 zxid: Zxid(tree.last_zxid()),
                 tree: Some(Box::new(tree)),
                 compression: store.compression,
-                unused_log_space,
                 writing: None,
             })
         })
@@ -451,6 +450,14 @@ impl Store {
     /// # Errors
     /// If the disk fails.
     pub fn close(mut self) -> Result<()> {
+        self.roll()
+    }
+
+    /// Syncs the log and closes its file, so that the next append starts a new one.
+    ///
+    /// # Errors
+    /// If the disk fails. The error is fatal.
+    pub fn roll(&mut self) -> Result<()> {
         self.unless_poisoned(|store| {
             store.log.sync()?;
             store.log.roll()

@@ -7,6 +7,8 @@
 //!   batch.
 //! - Files that exist at startup are never appended to. The first append starts a new file.
 
+use std::path::Path;
+
 use bytes::Bytes;
 use zab::Zxid;
 
@@ -32,10 +34,6 @@ pub(crate) const FALLBACK: &str = "prepared-log.hurried";
 /// milliseconds to fill.
 const FALLBACK_BYTES: u64 = 1024 * 1024;
 
-/// The number of bytes that are released at a time. A file system that is mounted with `discard`
-/// passes each release on to the disk, and a sync of the log waits for it.
-const RELEASE_BYTES: u64 = 1024 * 1024;
-
 /// Whether `next` may follow `last` in a log.
 ///
 /// Zxids are contiguous within an epoch. A new epoch starts at counter 1, and epochs may be
@@ -50,6 +48,15 @@ pub fn may_follow(last: Zxid, next: Zxid) -> bool {
 /// snapshots and for other users of the volume.
 const PREPARED_SHARE: u64 = 4;
 
+/// Returns the most space that a preallocated file may take.
+fn spare_bytes(files: &Files) -> Result<u64> {
+    let free = files.free_bytes(Dir::Log)?;
+    // If the log shares a volume with the snapshots, reserve space for the next snapshot first.
+    let is_shared = free == files.free_bytes(Dir::Data)?;
+    let taken = if is_shared { snapshot_file::estimate_next_bytes(files)? } else { 0 };
+    Ok(free.map_or(u64::MAX, |free| free.saturating_sub(taken) / PREPARED_SHARE))
+}
+
 /// Preallocates the next log file, unless one is ready. The file is smaller than `bytes` if space
 /// is low, and is not created if there is none to spare. This is slow, so it must not run on the
 /// thread that syncs the log.
@@ -57,11 +64,7 @@ pub(crate) fn prepare(files: &Files, bytes: u64) -> Result<()> {
     if files.exists(Dir::Log, PREPARED)? {
         return Ok(());
     }
-    let free = files.free_bytes(Dir::Log)?;
-    // If the log shares a volume with the snapshots, reserve space for the next snapshot first.
-    let is_shared = free == files.free_bytes(Dir::Data)?;
-    let taken = if is_shared { snapshot_file::estimate_next_bytes(files)? } else { 0 };
-    let share = free.map_or(bytes, |free| free.saturating_sub(taken) / PREPARED_SHARE);
+    let share = spare_bytes(files)?;
     if share < bytes.min(FALLBACK_BYTES) {
         return Ok(());
     }
@@ -93,28 +96,6 @@ struct ActiveSegment {
     end: u64,
     /// The offset up to which whole pages have been written, and are therefore in the page cache.
     cached_end: u64,
-}
-
-/// The preallocated space that a closed log file has not used.
-#[derive(Debug)]
-pub(crate) struct UnusedSpace {
-    file: OpenFile,
-    /// The size of the file without that space.
-    used_bytes: u64,
-}
-
-impl UnusedSpace {
-    /// Truncates the file. This needs neither a sync nor a lock, because the bytes after the
-    /// records of a closed file are irrelevant, and nothing is appended to it.
-    pub(crate) fn release(mut self) -> Result<()> {
-        loop {
-            let size = self.file.size()?;
-            if size <= self.used_bytes {
-                return Ok(());
-            }
-            self.file.truncate(size.saturating_sub(RELEASE_BYTES).max(self.used_bytes))?;
-        }
-    }
 }
 
 /// Encoded records that have not been written yet.
@@ -208,28 +189,30 @@ impl TxnLog {
 
     /// Closes the active file, so that the next append starts a new one.
     pub(crate) fn roll(&mut self) -> Result<()> {
-        let Some(UnusedSpace { mut file, used_bytes }) = self.mark_closed()? else { return Ok(()) };
-        file.truncate(used_bytes)?;
+        let Some(ActiveSegment { mut file, end, .. }) = self.active.take() else { return Ok(()) };
+        let (offset, dbid) = segment::closed(end);
+        file.write_at(offset, &dbid)?;
+        file.truncate(segment::closed_bytes(end, file.page_bytes()))?;
         file.sync()
     }
 
-    /// Like [`Self::roll`], but leaves the slow release of the unused space to the caller, unless
-    /// the next log file may need that space.
-    pub(crate) fn roll_without_release(&mut self) -> Result<Option<UnusedSpace>> {
-        if !self.files.exists(Dir::Log, PREPARED)? {
-            return self.roll().map(|()| None);
+    /// Closes the active file if little of it is left, or if the volume needs its space.
+    ///
+    /// Releasing the rest of a file and preallocating another delays the log's syncs. At an
+    /// ordinary load, doing that at every snapshot would write many more zeros than records.
+    pub(crate) fn roll_for_snapshot(&mut self) -> Result<()> {
+        let left = self.active.as_ref().map_or(0, |active| active.size.saturating_sub(active.end));
+        // A fault of the data directory must fail only the snapshot.
+        let has_space = || spare_bytes(&self.files).is_ok_and(|it| it >= self.segment_bytes);
+        if left > FALLBACK_BYTES.min(self.segment_bytes / 4) && has_space() {
+            return Ok(());
         }
-        let Some(mut unused) = self.mark_closed()? else { return Ok(None) };
-        unused.file.sync()?;
-        Ok(Some(unused))
+        self.roll()
     }
 
-    /// Writes the end of the records to the header of the active file, without a sync.
-    fn mark_closed(&mut self) -> Result<Option<UnusedSpace>> {
-        let Some(ActiveSegment { mut file, end, .. }) = self.active.take() else { return Ok(None) };
-        let (offset, dbid) = segment::closed(end);
-        file.write_at(offset, &dbid)?;
-        Ok(Some(UnusedSpace { used_bytes: segment::closed_bytes(end, file.page_bytes()), file }))
+    /// Returns the path of the file that records are appended to, if one is open.
+    pub(crate) fn active_path(&self) -> Option<&Path> {
+        self.active.as_ref().map(|active| active.file.path())
     }
 
     /// Discards the unwritten records and continues after `last`, which must be the last durable

@@ -90,7 +90,7 @@ fn damage_at_the_end_of_a_file_is_not_taken_for_the_end_of_an_epoch() {
     for counter in 1..=10 {
         append(&mut store, &mut tree, zxid(1, counter));
     }
-    drop(store.begin_snapshot(tree.freeze()).unwrap());
+    store.roll().unwrap();
     append(&mut store, &mut tree, zxid(2, 1));
     assert_eq!(
         all_after(&mut store, zxid(1, 8)),

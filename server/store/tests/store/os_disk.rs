@@ -49,15 +49,15 @@ fn history_is_recovered_after_a_restart() {
     drop(store);
     let there = ["acceptedEpoch", "currentEpoch", "snapshot.0", "snapshot.100000032"];
     assert_eq!(names(&data), [&there[..], &["zab-log-exists", "zab-started", "zab.lock"]].concat());
-    assert_eq!(names(&log), ["log.100000001", "log.100000033", "zab-log", "zab.lock"]);
+    assert_eq!(names(&log), ["log.100000001", "zab-log", "zab.lock"]);
     let (_, found) = open(&data, &log).unwrap();
     assert_eq!(found.last, Zxid::new(Epoch(1), 100));
     assert_eq!(found.tree.digest(), tree.digest());
     assert_eq!(found.epochs, epochs);
     assert_eq!(found.recent.len(), 100);
     // The unused preallocated space has been released.
-    let size = fs::metadata(log.join("version-2/log.100000033")).unwrap().len();
-    assert!(size < 16 * 1024, "{size}");
+    let size = fs::metadata(log.join("version-2/log.100000001")).unwrap().len();
+    assert!(size < 32 * 1024, "{size}");
 }
 
 #[test]

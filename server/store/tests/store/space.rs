@@ -123,15 +123,28 @@ fn first_log_bytes(disk: &CrashDisk) -> usize {
 }
 
 #[test]
-fn unused_log_space_is_released_by_the_snapshot_writer() {
+fn log_continues_in_its_file_after_a_snapshot() {
     let disk = CrashDisk::default();
     let (mut store, mut tree) = begin_preallocated(&disk, true);
-    let writer = store.begin_snapshot(tree.freeze()).unwrap();
-    let last = append(&mut store, &mut tree, 3).unwrap();
-    assert_eq!(first_log_bytes(&disk), PREALLOCATED_BYTES);
-    assert_eq!(open(&disk.after_crash(Unsynced::Lost)).unwrap().1.last, last);
-    writer.write(&mut |_| {}).unwrap();
+    for counter in 3..=8 {
+        snapshot(&mut store, &tree);
+        let last = append(&mut store, &mut tree, counter).unwrap();
+        store.maintenance().remove_old(3, None).unwrap();
+        let found = open(&disk.after_crash(Unsynced::Lost)).unwrap().1;
+        assert_eq!((found.last, found.report.transactions_replayed), (last, 1));
+        assert_eq!(found.tree.digest(), tree.digest());
+    }
+    assert_eq!((store.rolls(), first_log_bytes(&disk)), (1, PREALLOCATED_BYTES));
+}
+
+#[test]
+fn unused_log_space_is_released_at_a_snapshot_if_the_volume_is_small() {
+    let disk = CrashDisk::default();
+    let (mut store, mut tree) = begin_preallocated(&disk, true);
+    disk.set_free_bytes(Some(3 * PREALLOCATED_BYTES as u64));
+    snapshot(&mut store, &tree);
     assert!(first_log_bytes(&disk) < 10_000);
+    let last = append(&mut store, &mut tree, 3).unwrap();
     assert_eq!(open(&disk.after_crash(Unsynced::Lost)).unwrap().1.last, last);
 }
 
@@ -145,19 +158,7 @@ fn unused_log_space_is_released_at_once_if_the_next_file_needs_it() {
 }
 
 #[test]
-fn unused_log_space_can_be_released_while_the_file_is_read() {
-    let disk = CrashDisk::default();
-    let (mut store, mut tree) = begin_preallocated(&disk, true);
-    let writer = store.begin_snapshot(tree.freeze()).unwrap();
-    let last = append(&mut store, &mut tree, 3).unwrap();
-    // The cursor of this read remembers the size of the file.
-    let second = store.read_after(Zxid::new(Epoch(1), 1), 1).unwrap()[0].0;
-    writer.write(&mut |_| {}).unwrap();
-    assert_eq!(store.read_after(second, 1).unwrap()[0].0, last);
-}
-
-#[test]
-fn unused_log_space_can_be_released_after_a_truncation() {
+fn log_that_spans_a_snapshot_can_be_truncated() {
     let disk = CrashDisk::default();
     let (mut store, tree) = begin_preallocated(&disk, true);
     let writer = store.begin_snapshot(tree.freeze()).unwrap();

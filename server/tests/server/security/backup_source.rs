@@ -102,7 +102,8 @@ async fn snapshot_during_writes_and_its_stream_reproduce_the_tree() {
 
 #[tokio::test]
 async fn stream_reports_another_history_and_a_purged_log() {
-    let [server, other] = [(); 2].map(|()| Server::start(""));
+    // Each write fills a log file.
+    let [server, other] = [(); 2].map(|()| Server::start("preAllocSize=1\n"));
     let (source, client) = (source_of([&server]), connect(&server).await);
     write(&client, 2, 1).await;
     let (_, position) = download(&source).await;

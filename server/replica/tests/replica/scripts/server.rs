@@ -92,7 +92,8 @@ impl Server {
         let history_bytes = self.config.zab.history_bytes_max;
         let wall_ms = now.wall_ms;
         let options =
-            Options { segment_bytes: 1 << 16, history_bytes, empty, wall_ms, hash_seed: 0 };
+            // Each sync fills a log file, so that a snapshot lets the log be purged.
+            Options { segment_bytes: 64, history_bytes, empty, wall_ms, hash_seed: 0 };
         let (store, recovered) = Store::open(Arc::new(self.disk.clone()), options).unwrap();
         let mut config = self.config.clone();
         if config.reconfig.is_some() {

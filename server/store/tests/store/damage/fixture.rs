@@ -45,7 +45,10 @@ pub(crate) fn append(
     }
 }
 
+/// Takes a snapshot and starts a new log file, as Apache ZooKeeper and a server on a small volume
+/// do.
 pub(crate) fn snapshot(store: &mut Store, tree: &DataTree) {
+    store.roll().unwrap();
     let writer = store.begin_snapshot(tree.freeze()).unwrap();
     assert_eq!(writer.write(&mut |_| {}).unwrap(), SnapshotOutcome::Durable);
 }

@@ -40,6 +40,7 @@ impl Writer {
     }
 
     fn snapshot(&mut self) {
+        self.store.roll().unwrap();
         self.store.begin_snapshot(self.tree.freeze()).unwrap().write(&mut |_| {}).unwrap();
     }
 
@@ -127,8 +128,7 @@ fn follower_never_skips_the_purged_or_damaged_end_of_an_epoch() {
         writer.snapshot();
         writer.append(1, 6..=10);
         let mut follower = writer.open_after(0).unwrap();
-        // This starts a new log file.
-        drop(writer.store.begin_snapshot(writer.tree.freeze()).unwrap());
+        writer.store.roll().unwrap();
         writer.append(2, 1..=3);
         if is_purged {
             writer.disk.remove(Dir::Log, "log.100000006").unwrap();
