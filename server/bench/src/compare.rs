@@ -73,11 +73,11 @@ impl Comparison {
             let options =
                 Options { transport, prefix: split.server_prefix(), ..Options::default() };
             let rows = plan::one_server(transport);
-            one.extend(self.table(&self.one, 1, &options, rows, &mut repeats_left));
+            one.extend(self.table(&self.one, Some(&split), &options, rows, &mut repeats_left));
             drop(split);
             let options = Options { transport, ..Options::default() };
             let rows = plan::three_servers(transport);
-            three.extend(self.table(&self.three, 3, &options, rows, &mut repeats_left));
+            three.extend(self.table(&self.three, None, &options, rows, &mut repeats_left));
         }
         Ok(Throughput {
             rounds: self.rounds,
@@ -88,10 +88,11 @@ impl Comparison {
         })
     }
 
+    /// Runs `rows` on one server with the CPUs of `split`, or without it on three servers.
     fn table(
         &self,
         kinds: &[Kind],
-        count: u8,
+        split: Option<&cpu::Split>,
         options: &Options,
         mut rows: Vec<Row>,
         repeats_left: &mut usize,
@@ -103,7 +104,7 @@ impl Comparison {
         if kinds.is_empty() || rows.is_empty() {
             return Vec::new();
         }
-        let title = if count == 1 { "one server" } else { "three servers" };
+        let (count, title) = if split.is_some() { (1, "one server") } else { (3, "three servers") };
         let mut contenders = Vec::new();
         let has_no_trial =
             kinds.iter().any(Kind::is_tuned) && rows.iter().all(|row| row.runs == Runs::Few);
@@ -130,7 +131,7 @@ impl Comparison {
                 .as_ref()
                 .map(|servers| cpu::with_compilers_here(&servers.target().processes, warm_up));
         }
-        rows.iter().map(|row| self.row(title, row, &contenders, repeats_left)).collect()
+        rows.iter().map(|row| self.row(title, row, &contenders, split, repeats_left)).collect()
     }
 
     /// Runs all rounds of one row, alternating between the contenders. The first round is the trial
@@ -141,6 +142,7 @@ impl Comparison {
         title: &str,
         row: &Row,
         contenders: &[Contender<'_>],
+        split: Option<&cpu::Split>,
         repeats_left: &mut usize,
     ) -> RowResult {
         let mut result = RowResult {
@@ -175,8 +177,8 @@ impl Comparison {
                 }
             }
             java = summary::best_java(&result).map(|(name, _)| name.to_owned());
-            if row.name == plan::OPEN_LOOP_ROW {
-                let sync = bare_sync::measure(&self.directory, self.measured);
+            if let Some(split) = split.filter(|_| row.name == plan::OPEN_LOOP_ROW) {
+                let sync = bare_sync::measure(&self.directory, self.measured, split.server_cpu());
                 eprintln!("{title}: bare sync: {sync:.0?}");
                 result.bare_syncs.extend(sync);
             }

@@ -95,15 +95,21 @@ fn tail(rows: &[RowResult]) -> String {
             summaries(rows, name).map(|it| or_absent(it.map(|it| show(it.p99_us, it.p99s_us))));
         format!("{name} | {}", cells.join(" | "))
     });
-    let [sync, writes] =
-        [each(&syncs, |it| it.each.p99_us), each(&syncs, |it| it.scheduled_writes.p99_us)]
-            .map(|p99s_us| show(median(&p99s_us), range(&p99s_us)));
+    let [sync, writes, beside_load] = [
+        each(&syncs, |it| it.each.p99_us),
+        each(&syncs, |it| it.scheduled_writes.p99_us),
+        each(&syncs, |it| it.scheduled_writes_beside_load.p99_us),
+    ]
+    .map(|p99s_us| show(median(&p99s_us), range(&p99s_us)));
     format!(
         "\n### Tail latency and the disk\n{}\n\
          After each round of the first row, a loop overwrites one page and syncs it, for as long \
          as a run. Such a bare sync has a p50 of {} and a p99 of {sync}. A slow sync counts once \
          there, but delays every write that arrives meanwhile. If 5,000 writes per second waited \
-         only for the next of these syncs, their p99 would be {writes}.\n",
+         only for the next of these syncs, their p99 would be {writes}.\n\n\
+         That loop runs on the load generator's CPU, while the other is idle. On the server's CPU, \
+         with the load generator's CPU as busy as in a run, the same p99 is {beside_load}. This is \
+         what the machine allows in the first row, because no server is involved.\n",
         cells::table("Load | zab p99 | Java p99", loads),
         duration(median(&each(&syncs, |it| it.each.p50_us))),
     )

@@ -36,9 +36,9 @@ const LONG_STALL: Duration = Duration::from_secs(12);
 
 /// Each disk stalls once in each round of this length.
 const ROUND_MS: u64 = 10_000;
-const ROUNDS: u64 = 2;
+const ROUNDS: u64 = 3;
 
-const FREEZES: usize = 3;
+const FREEZES: usize = 4;
 const FREEZE: Duration = Duration::from_millis(1500);
 const BETWEEN_FREEZES: Duration = Duration::from_millis(2500);
 
@@ -56,9 +56,9 @@ pub enum Fault {
     Hung,
     /// The leader's peer traffic is withheld without an error, in both directions.
     CutOff,
-    /// The leader is frozen three times for 1.5 s.
+    /// The leader is frozen four times for 1.5 s.
     Freezes,
-    /// The syncs of each server block for 1 to 3 s in every 10 s, for 20 s.
+    /// The syncs of each server block for 1 to 3 s in every 10 s, for 30 s.
     ShortStalls,
     /// The leader's syncs block for 12 s.
     #[value(alias = "own-disk-stalled")]
@@ -146,10 +146,11 @@ fn trial(
         writers.insert(library, Writers::start(library, &connect_string, ensemble.directory())?);
     }
     sleep(delay);
-    let before = epoch(members[0].client_address())?;
     // With short timers, the start of the clients can slow new JVMs enough for an election.
+    let (before, leader) = poll_for(TIMEOUT, "a leader", || {
+        Ok(Some((epoch(members[0].client_address())?, members[servers.leader()?])))
+    })?;
     ensure!(before == first || kind.is_tuned(), "the ensemble lost its leader before the fault");
-    let leader = members[servers.leader()?];
     let excluded = if fault.is_lasting() { sessions_of(leader)? } else { BTreeSet::new() };
     writers.values_mut().for_each(|it| it.begin(&excluded));
 
