@@ -69,7 +69,7 @@ extraArgs: []
 # Additional environment variables, as in a container's `env`. They replace the chart's variables of the same name.
 extraEnv: []
 
-# CPU and memory of the operator. It uses 16 MiB with one ensemble, and 225 MiB with a thousand.
+# CPU and memory of the operator. docs/sizing.md has its memory by number of ensembles.
 resources:
   requests:
     cpu: 20m
