@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn committed_page_and_plots_are_rendered_from_the_committed_results() {
         let read = |name: &str| std::fs::read_to_string(e2e::repository().join("docs").join(name));
-        let Ok(json) = read("benchmarks/results.json") else { return };
+        let json = read("benchmarks/results.json").unwrap();
         let page = render(&serde_json::from_str(&json).unwrap(), "benchmarks").unwrap();
         let fix = "run `zab-bench render --output docs/benchmarks.md`";
         // The section about backups follows.

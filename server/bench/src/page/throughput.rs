@@ -108,8 +108,9 @@ fn tail(rows: &[RowResult]) -> String {
          there, but delays every write that arrives meanwhile. If 5,000 writes per second waited \
          only for the next of these syncs, their p99 would be {writes}.\n\n\
          That loop runs on the load generator's CPU, while the other is idle. On the server's CPU, \
-         with the load generator's CPU as busy as in a run, the same p99 is {beside_load}. This is \
-         what the machine allows in the first row, because no server is involved.\n",
+         with the load generator's CPU as busy as in a run, the same p99 is {beside_load}. No server \
+         is involved in that figure. If it is as high as the p99 of both servers, these rows \
+         measure the pauses of the machine.\n",
         cells::table("Load | zab p99 | Java p99", loads),
         duration(median(&each(&syncs, |it| it.each.p50_us))),
     )
