@@ -108,8 +108,12 @@ fn latency(results: &Results) -> Vec<Option<String>> {
         (zab.is_some() || java.is_some())
             .then(|| format!("{name} | {} | {}", or_absent(zab), or_absent(java)))
     };
-    let syncs = each(&bare_syncs(one), |it| it.each.p99_us);
-    let sync = (!syncs.is_empty()).then(|| format!(" (a bare sync: {})", duration(median(&syncs))));
+    let syncs = bare_syncs(one);
+    let sync = (!syncs.is_empty()).then(|| {
+        let idle = duration(median(&each(&syncs, |it| it.each.p99_us)));
+        let busy = duration(median(&each(&syncs, |it| it.scheduled_writes_beside_load.p99_us)));
+        format!(" (a bare sync: {idle}; scheduled syncs beside a busy CPU: {busy})")
+    });
     let at_rate = "at 10,000 requests/s, half reads";
     let watchers = count(any(&results.fan_out).map_or(0, |it| it.watchers));
     vec![
