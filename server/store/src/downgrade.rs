@@ -13,10 +13,11 @@ use crate::compression::Compression;
 use crate::disk::{Dir, Disk};
 use crate::error::{Error, Result};
 use crate::files::Files;
+use crate::options::{EmptyDir, Options};
 use crate::reader::{Reader, Tail, logs};
 use crate::snapshot_file::{PacedFile, SnapshotName, SnapshotOrigin};
 use crate::snapshot_reader::{ReadError, SnapshotReader};
-use crate::store::{EmptyDir, Options, Store};
+use crate::store::Store;
 use crate::{ensemble_file, epoch_file, log_marker, segment, snapshot_file, txn_log};
 
 /// Converts the files on `disk` in place, and returns their last zxid.

@@ -55,6 +55,7 @@
 //! write before a power cut was durable, until the watermark after that write has reached the disk.
 
 mod error;
+mod options;
 
 mod disk;
 
@@ -128,6 +129,7 @@ pub use fingerprint::Fingerprint;
 pub use log_follower::{FollowError, LogFollower};
 pub use maintenance::{Maintenance, Removed, SnapshotOutcome, SnapshotProgress, SnapshotWriter};
 pub use members_file::SavedMembers;
+pub use options::{EmptyDir, Options};
 pub use os_disk::{OsDisk, volume_bytes};
 pub use quarantine::quarantine_history;
 pub use recovery::{LoadTimes, Report, TornTail};
@@ -135,4 +137,4 @@ pub use retention::SNAPSHOTS_MIN;
 pub use snapshot_export::{check_snapshot, newest_snapshot};
 pub use spool_file::SpoolFile;
 pub use standby_file::StandbyState;
-pub use store::{EmptyDir, Options, Recovered, Store};
+pub use store::{Recovered, Store};
