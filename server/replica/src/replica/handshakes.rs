@@ -194,6 +194,11 @@ impl Replica {
             return;
         }
         let mut waiting = leader.take_waiting_of(session);
+        let is_abandoned = |next: &QueuedRequest| {
+            let op = next.request.op;
+            next.request.session == session
+                && !matches!(op, OpCode::Sync | OpCode::CreateSession | OpCode::CloseSession)
+        };
         // Nothing can be proposed during a leadership transfer, and one of these requests may start
         // one.
         while self.zab.next_zxid().is_some()
@@ -204,15 +209,15 @@ impl Replica {
             // it if it needs either. Requests that an Apache ZooKeeper learner forwarded for other
             // sessions may exceed the window, because those sessions have not moved.
             let is_full = matches!(&self.role, Role::Leader(leader) if !leader.has_capacity());
-            let is_abandoned = next.request.session == session
-                && !matches!(
-                    next.request.op,
-                    OpCode::Sync | OpCode::CreateSession | OpCode::CloseSession
-                );
-            if is_full && is_abandoned || self.needs_liveness_probe(&next) {
+            if is_full && is_abandoned(&next) || self.needs_liveness_probe(&next) {
                 next.request.mark_session_moved();
             }
             self.process_as_leader(now, next, outputs);
+        }
+        // After a failed transfer, the owner check would pass if the session has come back.
+        if self.zab.next_zxid().is_none() {
+            let abandoned = waiting.iter_mut().filter(|next| is_abandoned(next));
+            abandoned.for_each(|next| next.request.mark_session_moved());
         }
         if let Role::Leader(leader) = &mut self.role {
             waiting.into_iter().rev().for_each(|next| leader.put_back(next));
