@@ -197,8 +197,6 @@ pub(crate) struct Check {
     pub(super) unknown_to_read_only: BTreeSet<(usize, i64)>,
     /// Whether a server that needs derived passwords has ever run.
     pub(crate) has_needed_derived: bool,
-    /// The sessions that were ever given a secret password.
-    pub(super) secret_sessions: BTreeSet<i64>,
     pub(super) audited: BTreeMap<AuditKey, AuditCounts>,
     pub(crate) coverage: Coverage,
     /// The maximum size of a client frame that servers accept.
@@ -231,7 +229,6 @@ impl Check {
             changes: BTreeMap::new(),
             unknown_to_read_only: BTreeSet::new(),
             has_needed_derived: false,
-            secret_sessions: BTreeSet::new(),
             audited: BTreeMap::new(),
             coverage: Coverage::default(),
             frame_bytes_max,

@@ -9,6 +9,9 @@ use super::ghosts::{Check, name};
 pub(crate) const WRONG_PASSWORD_CLIENT: Client =
     Client { shard: ShardId(0), connection: ConnectionId(u64::MAX) };
 
+/// The two bits after the server id in the id of a session with a secret password.
+const SECRET_MARK: i64 = 0b01;
+
 impl Check {
     /// Whether every server that has run so far uses secret passwords.
     pub(crate) fn expects_secret_passwords(&self) -> bool {
@@ -16,8 +19,11 @@ impl Check {
     }
 
     /// Whether a live session may be refused because the kind of password has changed.
+    ///
+    /// The id decides, as on the servers. A session that began during a change has the id of a
+    /// secret password but the derived one, which servers refuse once all have lost the key.
     pub(super) fn may_lose_to_password(&self, session: i64) -> bool {
-        self.has_needed_derived && self.secret_sessions.contains(&session)
+        self.has_needed_derived && (session >> 54) & 0b11 == SECRET_MARK
     }
 
     /// SecretPassword, WrongPassword: checks a handshake that a server accepts.
@@ -31,9 +37,10 @@ impl Check {
         if client == WRONG_PASSWORD_CLIENT {
             let message = format!("{} accepts a wrong password for session {session}", name(host));
             self.fail("WrongPassword", message);
-        } else if password != derived_password(session.0) {
-            self.secret_sessions.insert(session.0);
-        } else if self.expects_secret_passwords() && self.servers[host].is_serving() {
+        } else if password == derived_password(session.0)
+            && self.expects_secret_passwords()
+            && self.servers[host].is_serving()
+        {
             // A read-only server that has never had a leader has no key.
             let message = format!("{} gives session {session} the derived password", name(host));
             self.fail("SecretPassword", message);
