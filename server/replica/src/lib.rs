@@ -64,7 +64,7 @@ pub use io::{
     Changes, HoldFailure, Input, Lag, LogTask, Now, Outcome, Output, PeerMessage, PeerTask,
     Rebuild, Report, ShardOutput,
 };
-pub use password::{PasswordMode, PasswordState, SessionKey};
+pub use password::{PasswordMode, PasswordState, SessionKey, generation_of};
 pub use reads::{PipelinedReads, ReadResponses};
 pub use replica::{Recovered, Replica, SessionDeadlines};
 pub use request::{AuthIds, Client, Connect, ConnectionId, Order, Request, SessionId, ShardId};

@@ -35,7 +35,8 @@ const MARK_MASK: i64 = 0b11 << 54;
 const MARK: i64 = 0b01 << 54;
 
 /// Returns the generation of a session that was created with a secret password.
-pub(crate) fn generation_of(session: SessionId) -> Option<u64> {
+#[must_use]
+pub fn generation_of(session: SessionId) -> Option<u64> {
     let generation = (session.0.cast_unsigned() >> COUNTER_BITS) % GENERATIONS;
     (session.0 & MARK_MASK == MARK).then_some(generation)
 }

@@ -1,16 +1,13 @@
 //! Checks session passwords: they cannot be derived, and a wrong one has no effect.
 
 use jute::password::session_password as derived_password;
-use replica::{Client, ConnectionId, SessionId, ShardId};
+use replica::{Client, ConnectionId, SessionId, ShardId, generation_of};
 
 use super::ghosts::{Check, name};
 
 /// The connection of the handshakes that carry a password which the server never issued.
 pub(crate) const WRONG_PASSWORD_CLIENT: Client =
     Client { shard: ShardId(0), connection: ConnectionId(u64::MAX) };
-
-/// The two bits after the server id in the id of a session with a secret password.
-const SECRET_MARK: i64 = 0b01;
 
 impl Check {
     /// Whether every server that has run so far uses secret passwords.
@@ -23,7 +20,7 @@ impl Check {
     /// The id decides, as on the servers. A session that began during a change has the id of a
     /// secret password but the derived one, which servers refuse once all have lost the key.
     pub(super) fn may_lose_to_password(&self, session: i64) -> bool {
-        self.has_needed_derived && (session >> 54) & 0b11 == SECRET_MARK
+        self.has_needed_derived && generation_of(SessionId(session)).is_some()
     }
 
     /// SecretPassword, WrongPassword: checks a handshake that a server accepts.
