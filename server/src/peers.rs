@@ -90,6 +90,8 @@ pub struct Peers<S> {
 struct Ports {
     listen: QuorumListen,
     tries_max: u32,
+    /// The quorum and election ports to which a Service forwards those of the `server.N` line.
+    forwarded: Option<[u16; 2]>,
     election: RefCell<Vec<HostPort>>,
     quorum: RefCell<Vec<HostPort>>,
     /// The running rebind task of each port. A new task aborts the previous one, which could
@@ -111,15 +113,18 @@ impl<S: CoreSink> Peers<S> {
         sink: S,
     ) -> io::Result<Self> {
         let (ensemble, process, id) = (&config.ensemble, &config.process, known.id);
+        let forwarded = config.forwarded_peer_ports();
+        let [quorum, election] = bound_addresses(&known.own, forwarded);
         let ports = Rc::new(Ports {
             listen: process.quorum_listen,
             tries_max: process.bind_tries_max,
-            election: RefCell::new(known.own.election_addresses()),
-            quorum: RefCell::new(known.own.quorum_addresses()),
+            forwarded,
+            election: RefCell::new(election.clone()),
+            quorum: RefCell::new(quorum.clone()),
             rebind_tasks: RefCell::default(),
         });
-        let election_port = ports.bind(&known.own.election_addresses()).await?;
-        let quorum_port = ports.bind(&known.own.quorum_addresses()).await?;
+        let election_port = ports.bind(&election).await?;
+        let quorum_port = ports.bind(&quorum).await?;
         let connect_timeout = Duration::from_millis(process.connect_timeout_ms);
         let ticks = |ticks| Duration::from_millis(ensemble.tick_ms.saturating_mul(ticks));
         let joiners = config.joiners();
@@ -207,7 +212,7 @@ impl<S: CoreSink> Peers<S> {
         self.quorum.set_members(members);
         let Ok(current) = Members::read(&configurations.current.text) else { return };
         let Some(own) = current.servers().get(&self.id) else { return };
-        let (election, quorum) = (own.election_addresses(), own.quorum_addresses());
+        let [quorum, election] = bound_addresses(own, self.ports.forwarded);
         if *self.ports.election.borrow() != election {
             let (ports, links, sink) =
                 (self.ports.clone(), self.election.clone(), self.sink.clone());
@@ -370,6 +375,14 @@ impl Ports {
             close_old();
             sleep(Backoff::LAST).await;
         }
+    }
+}
+
+/// Returns the quorum and election addresses on which this server listens.
+fn bound_addresses(own: &Member, forwarded: Option<[u16; 2]>) -> [Vec<HostPort>; 2] {
+    match forwarded {
+        Some(ports) => ports.map(|port| vec![HostPort { host: "0.0.0.0".to_owned(), port }]),
+        None => [own.quorum_addresses(), own.election_addresses()],
     }
 }
 

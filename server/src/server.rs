@@ -13,7 +13,6 @@ pub(crate) mod standby;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -210,8 +209,8 @@ async fn run_member(
     if config.process.features.audit {
         log_server_event(ServerEvent::Started);
     }
-    let (ports, file) = (bound.open(&acceptor), config.rewritable_file().map(Path::to_owned));
-    let watch = reconfigured::watch_configurations(configured, id, file, acceptor, ports);
+    let ports = bound.open(&acceptor);
+    let watch = reconfigured::watch_configurations(configured, id, config.clone(), acceptor, ports);
     tokio::task::spawn_local(watch);
     if let Err(error) = sd_notify::notify(&[sd_notify::NotifyState::Ready]) {
         tracing::warn!(%error, "failed to notify systemd through NOTIFY_SOCKET");
@@ -304,8 +303,8 @@ fn log_memory_budget(config: &Config, replica_config: &replica::Config) {
 
 /// Returns the client address in this server's `server.N` line, or else the one from `clientPort`.
 fn client_address(config: &Config, members: Option<&StartupMembers>) -> HostPort {
-    let own = members.and_then(|members| members.own.client.as_ref());
-    own.unwrap_or(&config.process.client).clone()
+    let own = members.and_then(|members| config.bound_client_address(&members.own));
+    own.unwrap_or_else(|| config.process.client.clone())
 }
 
 /// Shuts down gracefully on the first signal, and immediately on the second. Restarts the process

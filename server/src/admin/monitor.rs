@@ -35,6 +35,12 @@ use crate::security::certificates::Certificates;
 use crate::storage::housekeeping::Housekeeping;
 use crate::storage::log_thread::{LogCounters, LogThread};
 
+/// The znode through which the operators of all sites coordinate. It is part of the status, because
+/// opening a session to read it would be a write.
+const SITES_PATH: &str = "/zookeeper/sites";
+/// The size above which that znode is reported as empty. Operators write a few hundred bytes each.
+const SITES_BYTES_MAX: usize = 16 << 10;
+
 /// Produces a [`ServerStatus`] on demand.
 pub struct Monitor {
     config: Rc<Config>,
@@ -420,7 +426,12 @@ impl Monitor {
 
     fn tree(replica: &Replica, watches: u64) -> TreeStatus {
         let tree = replica.tree().read();
+        let sites = tree.get(SITES_PATH).map(|znode| {
+            let data = znode.data().filter(|data| data.len() <= SITES_BYTES_MAX);
+            (znode.stat().version, String::from_utf8_lossy(data.unwrap_or_default()).into_owned())
+        });
         TreeStatus {
+            sites,
             znodes: tree.node_count() as u64,
             ephemerals: tree.ephemeral_count() as u64,
             data_bytes: tree.data_size(),

@@ -11,7 +11,6 @@ use store::EnsembleId;
 use zab::{Epoch, ServerId};
 
 use super::error::{Error, Location};
-use super::source::SourceSecurity;
 
 /// The prefix of the directive line.
 const LINE_PREFIX: &str = "# operator:";
@@ -96,9 +95,9 @@ impl StartupDirectives {
     }
 }
 
-/// Returns the credentials for a standby's source that the directive line in `content` names.
-pub(super) fn source_security(content: &[u8]) -> SourceSecurity {
-    directive_line(&String::from_utf8_lossy(content)).map(SourceSecurity::parse).unwrap_or_default()
+/// Returns the directives in `content` as text, which is empty if there are none.
+pub(super) fn line(content: &[u8]) -> String {
+    directive_line(&String::from_utf8_lossy(content)).unwrap_or_default().to_owned()
 }
 
 fn directive_line(text: &str) -> Option<&str> {

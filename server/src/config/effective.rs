@@ -32,6 +32,8 @@ pub(crate) fn effective_value(config: &Config, key: &Key) -> Option<String> {
         "reconfigEnabled" => ensemble.reconfig.is_some().to_string(),
         "peerType" => format!("{:?}", process.peer_type?).to_lowercase(),
         "quorumListenOnAllIPs" => (process.quorum_listen == QuorumListen::All).to_string(),
+        "zab.advertiseClientAddress" => process.advertises_client_address.to_string(),
+        "zab.alwaysEnableSrvr" => process.four_letter_words.allow("srvr").to_string(),
         "electionPortBindRetry" => process.bind_tries_max.to_string(),
         "cnxTimeout" => process.connect_timeout_ms.to_string(),
         "maxClientCnxns" => process.client_connections_per_address_max.to_string(),

@@ -203,8 +203,12 @@ fn id_from_environment(
     }
 }
 
-/// Returns the id of the only server whose host is `name` or starts with `name.`.
+/// Returns the id that the operator gives to the pod `name`, or else that of the only server whose
+/// host is `name` or starts with `name.`.
 fn id_of_host(config: &Config, name: &str) -> Option<ServerId> {
+    if let Some(id) = config.directive(&format!("id.{name}")) {
+        return parse_id(id);
+    }
     let members = config.ensemble.members.as_ref()?;
     // The servers of a standby's source may have the same names in another namespace.
     let has_source =

@@ -83,6 +83,10 @@ keys! {
     QUORUM_LISTEN = Key::new("quorumListenOnAllIPs", FLAG, Default::Flag(false),
         "Whether the quorum and election ports listen on all addresses instead of the host in \
          this server's `server.N` line.");
+    ADVERTISE_CLIENT = Key::new("zab.advertiseClientAddress", FLAG, Default::Flag(false),
+        "Whether the client address in this server's `server.N` line is only advertised, for \
+         example that of a load balancer. The server then listens on `clientPort` and \
+         `secureClientPort`.");
     BIND_RETRY = Key::number("electionPortBindRetry", (0, INT_MAX, "attempts, 0 = unlimited"),
         Default::Number(3),
         "The number of attempts to bind the quorum and election ports at startup. A negative \
@@ -144,9 +148,12 @@ keys! {
         .property("zookeeper.db.autocreate");
     FOUR_LETTER_WORDS = Key::new("4lw.commands.whitelist",
         ValueType::Text("comma-separated commands, or `*`"), Default::Text("srvr"),
-        "The enabled four-letter commands. `srvr` is always enabled, and `isro` is enabled by \
-         `readonlymode.enabled`.")
+        "The enabled four-letter commands. `zab.alwaysEnableSrvr` adds `srvr`, and \
+         `readonlymode.enabled` adds `isro`.")
         .property("zookeeper.4lw.commands.whitelist");
+    ALWAYS_SRVR = Key::new("zab.alwaysEnableSrvr", FLAG, Default::Flag(true),
+        "Whether `srvr` is enabled even if `4lw.commands.whitelist` does not list it. Apache \
+         ZooKeeper's scripts use it.");
     HTTP_PORT = Key::number("metricsProvider.httpPort", (0, 65_535, "port, 0 = disabled"),
         Default::Number(7000),
         "The port of the HTTP endpoints `/metrics`, `/livez`, `/readyz` and `/status`.");

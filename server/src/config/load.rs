@@ -6,11 +6,11 @@ use std::fs;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use membership::HostPort;
+use membership::{HostPort, Member};
 use shell::StandbyDirective;
 use zab::ServerId;
 
-use super::directives::{StartupDirectives, source_security};
+use super::directives::{self, StartupDirectives};
 use super::ensemble::EnsembleConfig;
 use super::error::{Error, Location};
 use super::host::Host;
@@ -35,6 +35,8 @@ pub struct Config {
     pub dynamic_file: Option<PathBuf>,
     /// The startup directives, if an operator manages this server.
     pub directives: Option<StartupDirectives>,
+    /// The text of those directives, for [`Self::directive`].
+    pub(super) directive_line: String,
     /// The credentials with which a standby connects to its source.
     pub source: SourceSecurity,
     /// The warnings to log, one message each.
@@ -148,7 +150,7 @@ impl Config {
         let legacy_directories = readings.legacy_directories();
         readings.overlay(environment)?;
         let (mut version, mut name_warning, mut directives) = (None, None, None);
-        let mut source = SourceSecurity::default();
+        let mut directive_line = String::new();
         if let Some(setting) = readings.dynamic_file() {
             let key = keys::DYNAMIC_CONFIG_FILE.name;
             let path = PathBuf::from(&setting.value);
@@ -164,7 +166,7 @@ impl Config {
             }
             readings.add_dynamic_file(&path, &content)?;
             directives = StartupDirectives::find(&path, &content)?;
-            source = source_security(&content);
+            directive_line = directives::line(&content);
             // The environment overrides the dynamic file too.
             readings.overlay(environment)?;
         }
@@ -192,7 +194,8 @@ impl Config {
                  deprecated. Remove myid from dataDir"
             ));
         }
-        Ok(Self { directives, source, legacy_directories, ..config })
+        let source = SourceSecurity::parse(&directive_line);
+        Ok(Self { directives, directive_line, source, legacy_directories, ..config })
     }
 
     /// Builds the configuration from raw settings. `version`, if given, overrides the `version`
@@ -236,6 +239,7 @@ impl Config {
             process,
             dynamic_file,
             directives: None,
+            directive_line: String::new(),
             source: SourceSecurity::default(),
             warnings,
             legacy_directories: BTreeMap::new(),
@@ -260,7 +264,7 @@ impl Config {
                 "peerType differs from the role in the server.N line; using the role in that line";
             tracing::warn!(server = %id, "{what}");
         }
-        if let Some(client) = &member.client {
+        if let Some(client) = self.bound_client_address(member) {
             let own = &self.process.client;
             if own.port != 0 && own.port != client.port {
                 let problem = format!(
@@ -271,7 +275,7 @@ impl Config {
                 );
                 return Err(Error::new(location, problem));
             }
-            if own.port != 0 && is_different_address(own, client) {
+            if own.port != 0 && is_different_address(own, &client) {
                 tracing::warn!(
                     "{location}: clientPortAddress={} is ignored, and this use of it is \
                      deprecated. The server listens on {}, the address in the server.{id} line. \
@@ -280,7 +284,7 @@ impl Config {
                     client.host
                 );
             }
-            self.process.client = client.clone();
+            self.process.client = client;
         }
         if !self.accepts_clients() {
             tracing::warn!(
@@ -289,6 +293,30 @@ impl Config {
             );
         }
         Ok(())
+    }
+
+    /// Returns the client address in `own`, this server's `server.N` line, unless it is only
+    /// advertised. An operator puts a host there only to advertise it.
+    #[must_use]
+    pub fn bound_client_address(&self, own: &Member) -> Option<HostPort> {
+        let is_advertised = |client: &HostPort| {
+            self.process.advertises_client_address
+                || self.directives.is_some() && !client.is_wildcard() && self.accepts_clients()
+        };
+        own.client.clone().filter(|client| !is_advertised(client))
+    }
+
+    /// Returns the quorum and election ports on which the operator tells this server to listen.
+    #[must_use]
+    pub fn forwarded_peer_ports(&self) -> Option<[u16; 2]> {
+        let (quorum, election) = self.directive("peer-ports")?.split_once(':')?;
+        Some([quorum.parse().ok()?, election.parse().ok()?])
+    }
+
+    /// Returns the value of the operator's directive `name`.
+    pub(super) fn directive(&self, name: &str) -> Option<&str> {
+        let mut words = self.directive_line.split_whitespace();
+        words.find_map(|word| word.strip_prefix(name)?.strip_prefix('='))
     }
 
     /// Returns the file that lists the members.

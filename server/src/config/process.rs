@@ -54,6 +54,9 @@ pub struct ProcessConfig {
     pub frame_bytes_max: usize,
     /// `quorumListenOnAllIPs`: the addresses on which the quorum and election ports listen.
     pub quorum_listen: QuorumListen,
+    /// `zab.advertiseClientAddress`: whether the server ignores the client address in its own
+    /// `server.N` line.
+    pub advertises_client_address: bool,
     /// `electionPortBindRetry`: the number of attempts to bind the quorum and election ports, or 0
     /// for no limit.
     pub bind_tries_max: u32,
@@ -216,6 +219,7 @@ impl ProcessConfig {
                 true => QuorumListen::All,
                 false => QuorumListen::OwnHost,
             },
+            advertises_client_address: settings.flag(&keys::ADVERTISE_CLIENT)?,
             bind_tries_max: settings.number(&keys::BIND_RETRY)? as u32,
             connect_timeout_ms: settings.number(&keys::CNX_TIMEOUT)?,
             snap_count: settings.number(&keys::SNAP_COUNT)?,
@@ -228,7 +232,11 @@ impl ProcessConfig {
             auth: AuthConfig::interpret(settings, tls.client.is_some(), warnings)?,
             tls,
             admin,
-            four_letter_words: four_letter_words(settings, features, warnings),
+            four_letter_words: four_letter_words(
+                settings,
+                (features, settings.flag(&keys::ALWAYS_SRVR)?),
+                warnings,
+            ),
             http: http_port(settings, warnings)?,
             superuser: superuser(settings, super_digest.clone(), warnings),
             super_digest,
@@ -326,11 +334,10 @@ const FOUR_LETTER_WORDS: [&str; 18] = [
 
 fn four_letter_words(
     settings: &Settings,
-    features: Features,
+    (features, has_srvr): (Features, bool),
     warnings: &mut Vec<String>,
 ) -> FourLetterWords {
-    // `srvr` is always enabled, because Apache ZooKeeper's own scripts use it.
-    let mut words = BTreeSet::from(["srvr".to_owned()]);
+    let mut words = BTreeSet::from_iter(has_srvr.then(|| "srvr".to_owned()));
     // A read-only client sends `isro` to find a server that accepts writes.
     words.extend(features.read_only_mode.then(|| "isro".to_owned()));
     let Some(setting) = settings.get(&keys::FOUR_LETTER_WORDS) else {

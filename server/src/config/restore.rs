@@ -37,6 +37,10 @@ pub(super) fn must_wait(
     };
     let (data_dir, log_dir) = (&config.process.data_dir, &config.process.data_log_dir);
     let namespace = environment.get(NAMESPACE).map(String::as_str).filter(|it| !it.is_empty());
+    // The hosts of a site do not show its namespace, so the operator names it.
+    if config.directive("namespace").zip(namespace).is_some_and(|(listed, own)| listed != own) {
+        return Ok(true);
+    }
     match decide(listed, namespace, &Provenance::read(data_dir), directives.restore) {
         Action::Start => Ok(false),
         Action::Wait => Ok(true),

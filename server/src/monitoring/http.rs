@@ -157,7 +157,7 @@ fn ready(status: &ServerStatus) -> (StatusCode, String) {
 }
 
 /// Returns the `/status` document. Numbers that may exceed 2^53 are strings.
-fn describe(status: &ServerStatus) -> Value {
+pub(crate) fn describe(status: &ServerStatus) -> Value {
     let zxid = |zxid: zab::Zxid| format!("{:#x}", zxid.0);
     let serving = match &status.serving {
         Serving::Yes => json!({ "serving": true }),
@@ -176,6 +176,7 @@ fn describe(status: &ServerStatus) -> Value {
         _ => status.voters().map(|id| json!({ "id": id.0 })).collect::<Vec<_>>(),
     };
     let needed_by: Vec<_> = status.session_passwords.needed_by().iter().map(|id| id.0).collect();
+    let sites = status.tree.sites.as_ref();
     json!({
         "version": build::VERSION,
         "revision": build::REVISION,
@@ -195,6 +196,8 @@ fn describe(status: &ServerStatus) -> Value {
         "last_logged": zxid(status.last_logged),
         "config_version": format!("{:x}", status.config_version().0),
         "voters": voters,
+        "members": status.members.as_ref().map(ToString::to_string),
+        "sites": sites.map(|(version, data)| json!({ "version": version, "data": data })),
         "elections": status.elections,
         "election_ms": status.election_ms,
         "uptime_ms": u64::try_from(status.uptime.as_millis()).unwrap_or(u64::MAX),

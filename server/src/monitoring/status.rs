@@ -225,6 +225,8 @@ pub enum Serving {
 /// The statistics of the data tree.
 #[derive(Clone, Debug, Default)]
 pub struct TreeStatus {
+    /// The version and the data of the znode through which the operators of all sites coordinate.
+    pub sites: Option<(i32, String)>,
     /// The number of znodes, including those under `/zookeeper`.
     pub znodes: u64,
     /// The number of ephemeral znodes.

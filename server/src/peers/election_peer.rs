@@ -211,8 +211,12 @@ async fn receive(
             Ok(trust) => trust,
             Err(error) => return error,
         };
-        let sender =
-            ElectionPeer { id: peer.id, is_address_verified: peer.is_address_verified.get() };
+        // A member behind a load balancer connects from another address than its own. A new server
+        // has no ensemble id to compare either, so the member's certificate must do.
+        let is_certified =
+            proof.is_certificate() && peer.is_member.get() && peer.identity.id().is_none();
+        let is_address_verified = peer.is_address_verified.get() || is_certified;
+        let sender = ElectionPeer { id: peer.id, is_address_verified };
         let end = if peer.is_member.get() || peer.joiners == Joiners::Accepted {
             sender.decode(peer.identity.check(), &mut buffer, &mut inputs).err()
         } else {

@@ -81,6 +81,13 @@ pub(super) struct Channel {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Proof(Option<Certificate>);
 
+impl Proof {
+    /// Whether the peer has shown a certificate that names a host.
+    pub(super) fn is_certificate(&self) -> bool {
+        self.0.is_some()
+    }
+}
+
 impl Channel {
     fn new(stream: PeerStream, certificate: Option<Certificate>) -> Self {
         Self { stream, proof: Proof(certificate), read: BytesMut::new() }

@@ -1,7 +1,7 @@
 //! Reacts to membership changes outside the protocol: moves the client port and rewrites the
 //! configuration files.
 
-use std::path::PathBuf;
+use std::rc::Rc;
 
 use membership::Members;
 use tokio::sync::watch;
@@ -10,15 +10,15 @@ use zab::{Configurations, ServerId};
 
 use crate::clients::listener::Acceptor;
 use crate::clients::ports::ClientPorts;
-use crate::config::dynamic_file;
+use crate::config::{Config, dynamic_file};
 use crate::runtime::core_sink::CoreSink;
 
 /// Applies each membership change to the client port and the configuration files, until the server
-/// stops. `file` is `zoo.cfg`, or `None` if the server must leave the files alone.
+/// stops.
 pub async fn watch_configurations<C: CoreSink>(
     mut configured: watch::Receiver<Option<Configurations>>,
     id: ServerId,
-    file: Option<PathBuf>,
+    config: Rc<Config>,
     acceptor: Acceptor<C>,
     mut ports: ClientPorts,
 ) {
@@ -32,11 +32,13 @@ pub async fn watch_configurations<C: CoreSink>(
             next = next.as_ref().map(|next| tracing::field::display(next.version())),
             "the ensemble membership changed"
         );
-        if let Some(client) = current.servers().get(&id).and_then(|own| own.client.as_ref()) {
-            ports.rebind(&acceptor, client).await;
+        if let Some(client) =
+            current.servers().get(&id).and_then(|it| config.bound_client_address(it))
+        {
+            ports.rebind(&acceptor, &client).await;
         }
-        let Some(file) = &file else { continue };
-        let path = file.clone();
+        let Some(file) = config.rewritable_file() else { continue };
+        let path = file.to_owned();
         let written =
             spawn_blocking(move || dynamic_file::write(&path, id, &current, next.as_ref())).await;
         if let Ok(Err(error)) = written {

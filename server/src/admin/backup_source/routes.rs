@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
+use serde_json::json;
 use store::formats::stream::{INFO_PATH, SNAPSHOT_PATH, TRANSACTIONS_PATH};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -19,9 +20,15 @@ use crate::admin::auth::Superusers;
 use crate::admin::sources::Sources;
 use crate::clients::listener::Word;
 use crate::clients::socket::Socket;
+use crate::monitoring::{http, metrics};
+use crate::runtime::process_stats::ProcessStats;
 
 /// The first bytes of a request. As a frame length they would mean more than 1 GB.
 pub(crate) const REQUEST_START: [u8; 4] = *b"GET ";
+
+/// The route with `/metrics` and `/status`, for the operators of other sites. They cannot use the
+/// HTTP port, which has no authentication.
+const REPORT_PATH: &str = "/operator/v1/report";
 
 /// The snapshots that are sent at the same time. Each keeps the znodes that change meanwhile.
 const SNAPSHOTS_MAX: usize = 2;
@@ -39,6 +46,7 @@ pub(crate) struct BackupSource {
 /// The response to an accepted request.
 enum Content {
     Info(Headers),
+    Report(String),
     Snapshot(Box<Snapshot>, OwnedSemaphorePermit),
     Transactions(Box<Transactions>, OwnedSemaphorePermit),
 }
@@ -79,7 +87,7 @@ impl BackupSource {
         subjects: &[String],
     ) -> Result<Content, Refusal> {
         let path = request.path.as_str();
-        if ![INFO_PATH, SNAPSHOT_PATH, TRANSACTIONS_PATH].contains(&path) {
+        if ![INFO_PATH, SNAPSHOT_PATH, TRANSACTIONS_PATH, REPORT_PATH].contains(&path) {
             let message = "this is a client port, which serves HTTP only for backups; /status and \
                            /metrics are on metricsProvider.httpPort";
             return Err(Refusal::new(StatusCode::NOT_FOUND, message));
@@ -89,6 +97,12 @@ impl BackupSource {
         let user = user.inspect_err(|refusal| {
             tracing::warn!(%address, path, why = refusal.message, "backup request refused");
         })?;
+        if path == REPORT_PATH {
+            let status = self.sources.monitor.status();
+            let metrics = metrics::render(&status, &ProcessStats::read());
+            let report = json!({ "metrics": metrics, "status": http::describe(&status) });
+            return Ok(Content::Report(report.to_string()));
+        }
         let history = History::new(&self.sources)?;
         if path == INFO_PATH {
             return Ok(Content::Info(history.headers));
@@ -115,6 +129,12 @@ async fn send(content: Content, socket: Socket, address: SocketAddr) -> io::Resu
         Content::Info(headers) => {
             let mut response = Response::new(socket);
             response.begin(headers).await?;
+            response.finish().await?;
+        }
+        Content::Report(report) => {
+            let mut response = Response::new(socket);
+            response.begin(Headers::default()).await?;
+            response.send(report.as_bytes()).await?;
             response.finish().await?;
         }
         Content::Snapshot(snapshot, permit) => match snapshot.send(socket, permit).await {

@@ -12,7 +12,12 @@ use super::backup_source::{download, settings};
 use super::server::{SUPERUSER, Server, dial, exchange};
 use super::session::{Session, all_for};
 
-const ROUTES: [&str; 3] = ["info", "snapshot", "transactions?after=0x0&fingerprint=t00000000"];
+const ROUTES: [&str; 4] = [
+    "/backup/v1/info",
+    "/backup/v1/snapshot",
+    "/backup/v1/transactions?after=0x0&fingerprint=t00000000",
+    "/operator/v1/report",
+];
 
 async fn denial(settings: Settings) -> String {
     match SourceServers::new(settings).snapshot().await {
@@ -30,7 +35,7 @@ async fn backup_routes_refuse_all_but_the_superuser() {
     for route in ROUTES {
         // The second header has the credentials of `root`.
         for header in ["", "Authorization: Basic cm9vdDpwYXNz\r\n", "Authorization: ip\r\n"] {
-            let request = format!("GET /backup/v1/{route} HTTP/1.1\r\n{header}\r\n");
+            let request = format!("GET {route} HTTP/1.1\r\n{header}\r\n");
             let response = exchange(server.client_port, request.as_bytes());
             assert!(response.starts_with("HTTP/1.1 401 "), "{response}");
             assert!(!response.contains("zab-role"), "{response}");

@@ -62,3 +62,21 @@ fn member_without_a_client_port_votes() {
         assert_eq!(client_of(1).await.set_data("/", b"", 0).await.unwrap().version, 1)
     });
 }
+
+#[test]
+fn advertised_client_address_is_published_and_not_bound() {
+    if !enter_network_namespace("") {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let _servers = start_three(home.path(), |id| {
+        let members = three_members_with_http(id).replace(";218", ";192.0.2.1:3018");
+        format!("{members}zab.advertiseClientAddress=true\nclientPort={}\n", 2180 + id)
+    });
+    block_on(async {
+        let client = client_of(2).await;
+        let members = client.get_data("/zookeeper/config", client::Watch::No).await.unwrap().0;
+        let members = String::from_utf8_lossy(&members.unwrap()).into_owned();
+        assert!(members.contains(":participant;192.0.2.1:30182\n"), "{members}");
+    });
+}
