@@ -120,6 +120,13 @@ spec:
                     maximum: 65535.0
                     minimum: 1.0
                     type: integer
+                  trafficDistribution:
+                    description: Which endpoints of a Service a client prefers.
+                    enum:
+                    - PreferClose
+                    - PreferSameZone
+                    - PreferSameNode
+                    type: string
                   type:
                     default: ClusterIP
                     description: "Type of the Service: `ClusterIP`, `NodePort` or `LoadBalancer`."

@@ -31,6 +31,7 @@ missing_for() { # STAGE: prints what the stage needs and does not have
     backup | backup_long) needs=(root curl javac mvn seaweedfs) ;;
     cluster) needs=(root python3 promtool curl) ;;
     installation) needs=(root go make skopeo docker-registry dpkg) ;;
+    sites) needs=(root javac mvn) ;;
     swap) needs=(root go javac mvn dpkg) ;;
     release_images) needs=(root go make skopeo docker-registry podman dpkg) ;;
     oldest_kubernetes) needs=(root micromamba) ;;
@@ -207,11 +208,11 @@ stage_simulator_long() { # 1000 simulated ensembles with new seeds
     expect_tests cargo test --workspace --test sim -- seeds::
 }
 stage_histories() { # 100 random operation sequences for each property of the planner, in a model of Kubernetes
-  PROPTEST_CASES=100 expect_tests cargo test --workspace --test planner -- properties disasters
+  PROPTEST_CASES=100 expect_tests cargo test --workspace --test planner -- properties disasters sites::
 }
 stage_histories_long() { # 2,000 sequences with new seeds for each property of the planner
   PROPTEST_RNG_SEED=$(draw_seed histories_long) PROPTEST_CASES=2000 \
-    expect_tests cargo test --workspace --test planner -- properties disasters stalls::
+    expect_tests cargo test --workspace --test planner -- properties disasters sites:: stalls::
 }
 stage_docs() { # build the manual
   e2e/tool mdbook build
@@ -331,8 +332,18 @@ stage_faults() { # the long operator tests, with faults between the operator and
   "$lab" policies build
   use_optimized_images
   # With two tests per CPU, requests to the API server time out.
-  test_in_lab operator --ignored --test-threads="$(nproc)" --skip backup:: --skip moving_in:: --skip whole_lab
+  test_in_lab operator --ignored --test-threads="$(nproc)" --skip backup:: --skip moving_in:: --skip sites:: --skip whole_lab
   test_in_lab operator --ignored --test-threads=1 --nocapture whole_lab
+}
+stage_sites() { # outside addresses, and an ensemble in two Kubernetes clusters; it removes a running lab
+  local status=0
+  run_test operator sites::curator_jars_are_downloaded --ignored
+  "$lab" down
+  ZAB_LAB_CLUSTERS=2 "$lab" up
+  use_optimized_images
+  test_in_lab operator sites:: --ignored --test-threads=1 --nocapture || status=$?
+  "$lab" down
+  return "$status"
 }
 stage_release_images() { # the Kubernetes quick start and the Dockerfiles, with the release profile
   download_debian_base

@@ -47,6 +47,9 @@ admissionWarnings: true
 # The deprecated `watchNamespace: team-a` names one namespace, and applies only while this list is empty.
 watchNamespaces: []
 
+# Name of this Kubernetes cluster in `spec.sites`, for ensembles that span several clusters.
+site: ""
+
 # Name of the release's objects. Defaults to a name derived from the release name.
 fullnameOverride: ""
 # Additional labels of all objects. The chart's own labels take precedence.

@@ -57,13 +57,28 @@ const TIMED_OUT: i32 = 124;
 #[derive(Clone, Debug)]
 pub struct Kubectl {
     namespace: String,
+    kubeconfig: Option<String>,
 }
 
 impl Kubectl {
     /// Creates a runner for `namespace`.
     #[must_use]
     pub fn new(namespace: &str) -> Self {
-        Self { namespace: namespace.to_owned() }
+        Self { namespace: namespace.to_owned(), kubeconfig: None }
+    }
+
+    /// Returns this runner for the cluster of another kubeconfig file.
+    #[must_use]
+    pub fn with_kubeconfig(self, path: String) -> Self {
+        Self { kubeconfig: Some(path), ..self }
+    }
+
+    /// Returns `arguments` after those that select the cluster and the namespace. Helm takes them
+    /// too.
+    #[must_use]
+    pub fn targeted<'a>(&'a self, arguments: &[&'a str]) -> Vec<&'a str> {
+        let cluster = self.kubeconfig.iter().flat_map(|path| ["--kubeconfig", path]);
+        cluster.chain(["--namespace", &self.namespace]).chain(arguments.iter().copied()).collect()
     }
 
     /// Returns the namespace.
@@ -85,9 +100,7 @@ impl Kubectl {
     /// # Errors
     /// As [`run`].
     pub fn run_for(&self, timeout: Duration, arguments: &[&str]) -> anyhow::Result<String> {
-        let all: Vec<_> =
-            ["--namespace", &self.namespace].iter().chain(arguments).copied().collect();
-        run(timeout, "kubectl", &all)
+        run(timeout, "kubectl", &self.targeted(arguments))
     }
 
     /// Applies a manifest.
@@ -95,7 +108,7 @@ impl Kubectl {
     /// # Errors
     /// As [`run`].
     pub fn apply(&self, manifest: &str) -> anyhow::Result<String> {
-        let arguments = ["--namespace", &self.namespace, "apply", "--filename", "-"];
+        let arguments = self.targeted(&["apply", "--filename", "-"]);
         run_with_input(Duration::from_secs(30), "kubectl", &arguments, manifest)
     }
 

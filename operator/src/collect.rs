@@ -6,6 +6,7 @@
 //! servers.
 
 mod from_backup;
+mod outside;
 mod volume_probe;
 
 use std::collections::BTreeMap;
@@ -23,8 +24,8 @@ use planner::model::pool::DesiredPool;
 use planner::names;
 use planner::objects;
 use planner::observed::inventory::{
-    Inventory, Kind, ObjectKey, Observed, ObservedServers, Pod, Pools, ReadError, StoredBootstrap,
-    StoredMemberTable, StoredRevision, Volume, ensemble, former, parse,
+    Inventory, Kind, ObjectKey, Observed, ObservedServers, Outside, Pod, Pools, ReadError,
+    StoredBootstrap, StoredMemberTable, StoredRevision, Volume, ensemble, former, parse,
 };
 use planner::observed::server_report::ServerReport;
 use planner::plan::bootstrap::from_backup::needs_job;
@@ -56,8 +57,10 @@ pub async fn collect(client: &Client, desired: &Desired, recorded: ZabClusterSta
     let ensemble = ensemble(&bootstrap, &table);
     let ensemble = ensemble.as_ref();
     let known = table.iter().flatten().next().map_or(&[][..], |stored| &stored.table.observers);
+    let mut keys = objects::keys(desired, ensemble, former(&table));
+    keys.extend(table.iter().flatten().flat_map(|it| objects::server_service_keys(&it.table)));
     let (objects, volumes, pools) = futures::join!(
-        read_objects(client, desired, objects::keys(desired, ensemble, former(&table))),
+        read_objects(client, desired, keys),
         volumes(&claims_api, &claims, objects::volume_claims(desired, ensemble)),
         collect_pools(client, desired, resources, observers, (known, &maps, &claims)),
     );
@@ -81,7 +84,9 @@ pub async fn collect(client: &Client, desired: &Desired, recorded: ZabClusterSta
         pools,
         certificates: None,
         restore: None,
+        outside: Outside::default(),
     };
+    inventory.outside = outside::read(client, desired, &inventory).await;
     if needs_job(desired, &inventory) {
         inventory.restore = Some(from_backup::read(client, desired).await);
     }

@@ -2,7 +2,6 @@
 //! module makes no decisions: each step carries its preconditions, and the API server enforces
 //! them.
 
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::Pod;
@@ -105,6 +104,10 @@ impl Writer<'_> {
                 let (address, credentials) = self.access(leader).await?;
                 members::write(address, &credentials).await
             }
+            Step::WriteShared(write) => {
+                let (address, credentials) = self.access(&write.leader).await?;
+                members::write_shared(address, &credentials, write).await
+            }
             Step::WriteCertificates(write) => {
                 let secrets = Api::namespaced(self.client.clone(), self.namespace);
                 let object = certificates::with_keys(&secrets, self.name, write).await?;
@@ -133,8 +136,14 @@ impl Writer<'_> {
     }
 
     /// Returns the address of `leader`, and the credentials for a superuser session with it.
-    async fn access(&self, leader: &Leader) -> Result<(SocketAddr, Credentials), LeaderError> {
-        let read = Credentials::read(self.client, self.namespace, self.name, leader.client_tls);
+    async fn access(&self, leader: &Leader) -> Result<(String, Credentials), LeaderError> {
+        let read = Credentials::read(
+            self.client,
+            self.namespace,
+            self.name,
+            leader.client_tls,
+            leader.is_remote,
+        );
         Ok((members::address(leader)?, read.await?))
     }
 
@@ -143,7 +152,8 @@ impl Writer<'_> {
             Step::Reconfigure(_)
             | Step::ChangeObservers(_)
             | Step::TransferLeadership(_)
-            | Step::QuorumWrite(_) => unreachable!("these steps are sent to the leader"),
+            | Step::QuorumWrite(_)
+            | Step::WriteShared(_) => unreachable!("these steps are sent to the leader"),
             Step::WriteCertificates(_) => unreachable!("this step needs its keys first"),
             Step::GeneratePassword(object) => {
                 let mut object = object.clone();

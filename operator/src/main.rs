@@ -74,6 +74,9 @@ struct RunArguments {
     /// Server version for new ensembles that do not set spec.version.
     #[arg(long, default_value = env!("CARGO_PKG_VERSION"))]
     server_version: String,
+    /// Name of this Kubernetes cluster in spec.sites of ensembles that span several.
+    #[arg(long)]
+    site: Option<String>,
     /// Log format.
     #[arg(long, default_value = "text")]
     log_format: LogFormat,
@@ -154,6 +157,7 @@ async fn run(arguments: RunArguments) -> anyhow::Result<()> {
         settings: Settings {
             server_image_repository: arguments.server_image_repository,
             server_version: arguments.server_version,
+            site: arguments.site.unwrap_or_default(),
         },
     })
     .await

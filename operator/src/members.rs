@@ -1,14 +1,16 @@
-//! Sends administrative requests to an ensemble's leader: membership changes, leadership transfers
-//! and quorum writes.
+//! Sends administrative requests to an ensemble's leader: membership changes, leadership transfers,
+//! quorum writes, and writes of the state that sites share.
 
+use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
 
-use client::Error;
+use client::{Acl, CreateMode, Error};
 use jute::Text;
 use jute::request::ReconfigRequest;
 use planner::names::ports;
 use planner::outcome::FailureKind;
-use planner::plan::step::{Leader, LeaderTransfer, ObserverChange, Reconfiguration};
+use planner::plan::step::{Leader, LeaderTransfer, ObserverChange, Reconfiguration, SharedWrite};
+use planner::stored::sites_json::SITES_PATH;
 
 pub use crate::session::LeaderError;
 use crate::session::{Credentials, classify, with_timeout};
@@ -17,12 +19,16 @@ use crate::session::{Credentials, classify, with_timeout};
 ///
 /// # Errors
 /// Fails if the pod IP cannot be parsed.
-pub fn address(leader: &Leader) -> Result<SocketAddr, LeaderError> {
+pub fn address(leader: &Leader) -> Result<String, LeaderError> {
     let Leader { pod, ip, .. } = leader;
+    if leader.is_remote {
+        return Ok(ip.clone());
+    }
     let ip: IpAddr = ip.parse().map_err(|_| {
         (format!("pod {pod} has the invalid IP address {ip:?}"), FailureKind::Transient)
     })?;
-    Ok(SocketAddr::new(ip, u16::try_from(ports::CLIENT).expect("the port fits into a u16")))
+    Ok(SocketAddr::new(ip, u16::try_from(ports::CLIENT).expect("the port fits into a u16"))
+        .to_string())
 }
 
 /// Asks the leader at `address` to change the membership.
@@ -31,7 +37,7 @@ pub fn address(leader: &Leader) -> Result<SocketAddr, LeaderError> {
 /// Fails if the leader rejects the change or does not respond. A leader that removes itself may
 /// disconnect before it responds; the next observation shows whether the change was committed.
 pub async fn reconfigure(
-    address: SocketAddr,
+    address: impl Display,
     credentials: &Credentials,
     change: &Reconfiguration,
 ) -> Result<(), LeaderError> {
@@ -50,7 +56,7 @@ pub async fn reconfigure(
 /// # Errors
 /// Fails if the leader rejects the change or does not respond.
 pub async fn change_observers(
-    address: SocketAddr,
+    address: impl Display,
     credentials: &Credentials,
     change: &ObserverChange,
 ) -> Result<(), LeaderError> {
@@ -73,7 +79,7 @@ pub async fn change_observers(
 /// a leader that steps down often disconnects its clients before it responds, and nothing depends
 /// on the response.
 pub async fn transfer_leadership(
-    address: SocketAddr,
+    address: impl Display,
     credentials: &Credentials,
     transfer: &LeaderTransfer,
 ) -> Result<(), LeaderError> {
@@ -91,7 +97,7 @@ pub async fn transfer_leadership(
 }
 
 async fn send_reconfig(
-    address: SocketAddr,
+    address: impl Display,
     credentials: &Credentials,
     request: &ReconfigRequest<'_>,
 ) -> Result<Result<(), Error>, LeaderError> {
@@ -103,12 +109,38 @@ async fn send_reconfig(
     response
 }
 
+/// Writes the state that the sites share.
+///
+/// # Errors
+/// Fails if another operator has written it since it was read, or the leader does not respond.
+pub async fn write_shared(
+    address: impl Display,
+    credentials: &Credentials,
+    write: &SharedWrite,
+) -> Result<(), LeaderError> {
+    let data = serde_json::to_vec(&write.state).expect("the state serializes to JSON");
+    let client = credentials.open(address).await?;
+    let exchange = async {
+        match write.version {
+            Some(version) => client.set_data(SITES_PATH, &data, version).await.map(drop),
+            None => {
+                // Only the superuser passes an ACL without permissions.
+                let acl = [Acl { perms: 0, ..Acl::OPEN }];
+                client.create(SITES_PATH, &data, &acl, CreateMode::Persistent).await.map(drop)
+            }
+        }
+    };
+    let response = with_timeout(exchange).await;
+    let _ = with_timeout(client.close()).await;
+    response?.map_err(classify)
+}
+
 /// Commits a write with the current voters by opening and closing a session. Opening a session is a
 /// transaction that needs a quorum like any other, and it leaves no data behind.
 ///
 /// # Errors
 /// Fails if the session cannot be opened or closed in time.
-pub async fn write(address: SocketAddr, credentials: &Credentials) -> Result<(), LeaderError> {
+pub async fn write(address: impl Display, credentials: &Credentials) -> Result<(), LeaderError> {
     let client = credentials.open(address).await?;
     with_timeout(client.close()).await?.map_err(classify)
 }

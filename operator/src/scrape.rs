@@ -3,12 +3,16 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::Bytes;
 use hyper_util::rt::TokioIo;
 use planner::names::ports;
 use planner::observed::server_report::ServerReport;
-use tokio::net::TcpStream;
+use secrecy::{ExposeSecret as _, SecretString};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpStream, ToSocketAddrs};
 use tokio::time::timeout;
 
 /// The timeout for connecting. A healthy server in the same cluster accepts immediately.
@@ -41,17 +45,39 @@ pub async fn scrape(ip: &str) -> Result<ServerReport, String> {
 /// # Errors
 /// Returns a message if the connection fails or the response is not a successful UTF-8 response.
 pub async fn get(address: SocketAddr, path: &str) -> Result<String, String> {
-    let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(address))
+    request(connect(address).await?, &address.to_string(), path, None).await
+}
+
+/// Opens a TCP connection.
+///
+/// # Errors
+/// Returns a message if that fails or takes too long.
+pub async fn connect(address: impl ToSocketAddrs) -> Result<TcpStream, String> {
+    timeout(CONNECT_TIMEOUT, TcpStream::connect(address))
         .await
         .map_err(|_| format!("failed to connect within {} s", CONNECT_TIMEOUT.as_secs()))?
-        .map_err(|error| format!("failed to connect: {error}"))?;
+        .map_err(|error| format!("failed to connect: {error}"))
+}
+
+/// Like [`get`], on an open `stream` to `host`. `login` is `user:password`.
+///
+/// # Errors
+/// Fails as [`get`] does.
+pub async fn request(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    host: &str,
+    path: &str,
+    login: Option<&SecretString>,
+) -> Result<String, String> {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
         .await
         .map_err(|error| format!("HTTP handshake failed: {error}"))?;
-    let request = hyper::Request::get(path)
-        .header(hyper::header::HOST, address.to_string())
-        .body(Empty::<Bytes>::new())
-        .expect("the request is well-formed");
+    let mut request = hyper::Request::get(path).header(hyper::header::HOST, host);
+    if let Some(login) = login {
+        let basic = format!("Basic {}", STANDARD.encode(login.expose_secret()));
+        request = request.header(hyper::header::AUTHORIZATION, basic);
+    }
+    let request = request.body(Empty::<Bytes>::new()).map_err(|error| error.to_string())?;
     let exchange = async {
         let response = sender.send_request(request).await.map_err(|error| error.to_string())?;
         let status = response.status();

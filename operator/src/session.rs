@@ -1,6 +1,7 @@
 //! Opens superuser sessions. With TLS, the server's certificate is verified before the password is
 //! sent, and a failed handshake never falls back to plaintext.
 
+use std::fmt::Display;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -9,12 +10,14 @@ use jute::ErrorCode;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 use planner::crd::spec::ClientTlsMode;
-use planner::names::{self, CA_KEY, KEY_STORE_KEY, PASSWORD_KEY, USERNAME_KEY};
+use planner::names::{
+    self, CA_KEY, KEY_STORE_KEY, PASSWORD_KEY, PREVIOUS_PASSWORD_KEY, USERNAME_KEY,
+};
 use planner::outcome::FailureKind;
 use secrecy::{ExposeSecret as _, SecretString};
 use tokio::time::timeout;
 
-use crate::api_server;
+use crate::{api_server, scrape};
 
 /// The timeout for connecting. A server that takes longer has probably lost its leadership.
 const CONNECT_TIMEOUT_MS: u64 = 3000;
@@ -29,36 +32,44 @@ pub type LeaderError = (String, FailureKind);
 /// What the operator needs to open a superuser session.
 #[derive(Clone, Debug)]
 pub struct Credentials {
-    login: SecretString,
-    options: Options,
+    /// The current login, and the previous one if the Secret has it.
+    logins: Vec<SecretString>,
+    /// The TLS settings. They verify the host of the address unless they have a server name.
+    tls: Option<Tls>,
 }
 
 impl Credentials {
     /// Returns credentials for a plaintext session. `login` is `user:password`.
     pub fn new(login: &str) -> Self {
-        Self { login: login.into(), options: Options::new() }
+        Self { logins: vec![login.into()], tls: None }
     }
 
-    /// Requires TLS, with a server certificate for `host` from one of the CAs in `trusted`. The
-    /// operator presents the certificate in `key_store` if the server asks for one, unless that
-    /// allows only `serverAuth`.
+    /// Requires TLS, with a server certificate from one of the CAs in `trusted`. It must name
+    /// `host`, or else the host of the address. The operator presents the certificate in
+    /// `key_store` if the server asks for one, unless that allows only `serverAuth`.
     ///
     /// # Errors
     /// Fails if the PEM text is unusable.
-    pub fn with_tls(self, host: &str, trusted: &[u8], key_store: &[u8]) -> Result<Self, String> {
+    pub fn with_tls(
+        self,
+        host: Option<&str>,
+        trusted: &[u8],
+        key_store: &[u8],
+    ) -> Result<Self, String> {
         let chain = tls::Certificate::all_from_pem(key_store).unwrap_or_default();
         let tls = Tls::trusting(trusted)
             .and_then(|tls| match chain.iter().any(tls::Certificate::excludes_clients) {
                 true => Ok(tls),
                 false => tls.with_certificate(key_store, key_store),
             })
-            .and_then(|tls| tls.with_server_name(host))
+            .and_then(|tls| host.into_iter().try_fold(tls, Tls::with_server_name))
             .map_err(|error| error.to_string())?;
-        Ok(Self { options: self.options.tls(tls), ..self })
+        Ok(Self { tls: Some(tls), ..self })
     }
 
     /// Reads the credentials from the Secrets of the ensemble `cluster`. They require TLS unless
-    /// `mode`, the mode of the server to connect to, is `Disabled`.
+    /// `mode`, the mode of the server to connect to, is `Disabled`. The certificate of a server
+    /// that `is_outside` must name the host of its address.
     ///
     /// # Errors
     /// Fails if a Secret cannot be read or lacks a key.
@@ -67,12 +78,16 @@ impl Credentials {
         namespace: &str,
         cluster: &str,
         mode: ClientTlsMode,
+        is_outside: bool,
     ) -> Result<Self, LeaderError> {
         let api: Api<Secret> = Api::namespaced(client.clone(), namespace);
         let secret = get(&api, &names::super_secret(cluster)).await?;
         let text = |key| value(&secret, key).map(String::from_utf8_lossy);
         let user = text(USERNAME_KEY).unwrap_or_else(|_| "super".into());
-        let credentials = Self::new(&format!("{user}:{}", text(PASSWORD_KEY)?));
+        let mut credentials = Self::new(&format!("{user}:{}", text(PASSWORD_KEY)?));
+        credentials
+            .logins
+            .extend(text(PREVIOUS_PASSWORD_KEY).map(|it| format!("{user}:{it}").into()));
         if mode == ClientTlsMode::Disabled {
             return Ok(credentials);
         }
@@ -80,7 +95,11 @@ impl Credentials {
         let secret = get(&api, &name).await?;
         let host = names::client_host(cluster, namespace);
         credentials
-            .with_tls(&host, value(&secret, CA_KEY)?, value(&secret, KEY_STORE_KEY)?)
+            .with_tls(
+                (!is_outside).then_some(&host),
+                value(&secret, CA_KEY)?,
+                value(&secret, KEY_STORE_KEY)?,
+            )
             .map_err(|error| (format!("Secret {name} is unusable: {error}"), FailureKind::Refused))
     }
 
@@ -88,17 +107,36 @@ impl Credentials {
     ///
     /// # Errors
     /// Fails if the server is unreachable, or its certificate or the password is rejected.
-    pub async fn open(&self, address: SocketAddr) -> Result<Client, LeaderError> {
+    pub async fn open(&self, address: impl Display) -> Result<Client, LeaderError> {
         let config = Config {
             session_timeout_ms: SESSION_TIMEOUT_MS,
             connect_timeout_ms: CONNECT_TIMEOUT_MS,
             ..Config::new(&address.to_string())
         };
-        let (client, _events) =
-            Client::connect_with(config, self.options.clone()).await.map_err(classify)?;
-        let login = self.login.expose_secret().as_bytes();
-        with_timeout(client.add_auth("digest", login)).await?.map_err(classify)?;
+        let options = self.tls.clone().into_iter().fold(Options::new(), Options::tls);
+        let (client, _events) = Client::connect_with(config, options).await.map_err(classify)?;
+        for login in &self.logins {
+            let login = login.expose_secret().as_bytes();
+            with_timeout(client.add_auth("digest", login)).await?.map_err(classify)?;
+        }
         Ok(client)
+    }
+
+    /// Requests `path` as the superuser from the client port at `address`, and returns the body.
+    ///
+    /// # Errors
+    /// Fails if the server is unreachable, or its certificate or the password is rejected.
+    pub async fn get(&self, address: &str, path: &str) -> Result<String, String> {
+        let mut response = Err(String::new());
+        for login in &self.logins {
+            let socket = client::open_socket(address, self.tls.as_ref()).await;
+            let socket = socket.map_err(|error| error.to_string())?;
+            response = scrape::request(socket, address, path, Some(login)).await;
+            if response.is_ok() {
+                break;
+            }
+        }
+        response
     }
 }
 
@@ -114,7 +152,7 @@ pub async fn superuser(
     mode: ClientTlsMode,
     address: SocketAddr,
 ) -> Result<Client, LeaderError> {
-    Credentials::read(client, namespace, cluster, mode).await?.open(address).await
+    Credentials::read(client, namespace, cluster, mode, false).await?.open(address).await
 }
 
 async fn get(api: &Api<Secret>, name: &str) -> Result<Secret, LeaderError> {

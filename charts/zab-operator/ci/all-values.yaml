@@ -1,4 +1,5 @@
 # Enables every optional feature, so that it is linted and rendered too.
+site: east
 registry: registry.example.com/team
 image:
   digest: sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef

@@ -286,7 +286,7 @@ groups:
             or zab_backup_ready{zab_component="archiver"} == 0
           )
           unless on (namespace, ensemble) zab_operator_cluster_condition{
-            condition="BackupReady", reason=~"Standby|Stopped|WaitingForEnsemble"
+            condition="BackupReady", reason=~"OtherSite|Standby|Stopped|WaitingForEnsemble"
           }
           unless on (namespace, ensemble) ensemble:zab_quorum_expected:last == 0
 

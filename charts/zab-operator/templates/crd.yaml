@@ -1066,7 +1066,7 @@ spec:
                   peersFrom:
                     description: |-
                       Who may connect to the quorum and election ports, besides the members. Without quorum TLS,
-                      these peers can read and change all data.
+                      these peers can read and change all data. With `spec.sites`, it defaults to everyone.
                     items:
                       description: A peer, as in the `from` list of a NetworkPolicy.
                       properties:
@@ -1274,9 +1274,9 @@ spec:
               preferredLeaderZones:
                 default: []
                 description: |-
-                  Names of the zones in which the leader should run, in no particular order. The operator
-                  transfers leadership to one of them when no other change is in progress. Transfers are
-                  rate-limited, because each one pauses all requests briefly.
+                  Names of the zones or sites in which the leader should run, in no particular order. The
+                  operator transfers leadership to one of them when no other change is in progress. Transfers
+                  are rate-limited, because each one pauses all requests briefly.
                 items:
                   maxLength: 11
                   minLength: 1
@@ -1284,6 +1284,13 @@ spec:
                 maxItems: 11
                 type: array
                 x-kubernetes-list-type: set
+              primarySite:
+                description: >-
+                  Name of the site that bootstraps the ensemble, and that manages its users and
+                  backups.
+                maxLength: 11
+                minLength: 1
+                type: string
               recovery:
                 default:
                   force: false
@@ -1400,6 +1407,13 @@ spec:
                         maximum: 65535.0
                         minimum: 1.0
                         type: integer
+                      trafficDistribution:
+                        description: Which endpoints of a Service a client prefers.
+                        enum:
+                        - PreferClose
+                        - PreferSameZone
+                        - PreferSameNode
+                        type: string
                       type:
                         default: ClusterIP
                         description: "Type of the Service: `ClusterIP`, `NodePort` or `LoadBalancer`."
@@ -1409,7 +1423,192 @@ spec:
                         - LoadBalancer
                         type: string
                     type: object
+                  perServer:
+                    description: |-
+                      Gives each voter a Service of its own, named like its pod, and advertises that address to
+                      clients. Changing it restarts no server.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: >-
+                          Annotations of each Service. In their values, `{host}`, `{pod}` and `{id}` are
+                          replaced.
+                        type: object
+                      externalTrafficPolicy:
+                        description: How a Service routes external traffic.
+                        enum:
+                        - Cluster
+                        - Local
+                        type: string
+                      firstNodePort:
+                        description: |-
+                          Client port of server 1 with the type `NodePort`. Server N has the three ports from
+                          `firstNodePort + 3 × (N − 1)`: for clients, the quorum and elections.
+                        format: int32
+                        maximum: 64000.0
+                        minimum: 3000.0
+                        type: integer
+                      hostPattern:
+                        description: |-
+                          Host name of each server, such as `{pod}.zk.example.com`. In its first label, `{pod}` stands
+                          for the pod's name and `{id}` for the server id. With node ports, it may be one name or IPv4
+                          address for all servers. The operator creates no DNS records.
+                        maxLength: 190
+                        minLength: 1
+                        pattern: ^([-a-z0-9]|\{pod\}|\{id\})+(\.[-a-z0-9]+)+$
+                        type: string
+                      loadBalancerClass:
+                        description: Load balancer class of the Services. The API server does not allow it to change.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      loadBalancerSourceRanges:
+                        description: Address ranges that the load balancers accept. Defaults to all addresses.
+                        items:
+                          type: string
+                        maxItems: 64
+                        type: array
+                      type:
+                        default: LoadBalancer
+                        description: |-
+                          Type of the Services: `LoadBalancer`, `NodePort`, or `ClusterIP` if the network routes
+                          Service addresses.
+                        enum:
+                        - ClusterIP
+                        - NodePort
+                        - LoadBalancer
+                        type: string
+                    required:
+                    - hostPattern
+                    type: object
+                    x-kubernetes-validations:
+                    - message: set firstNodePort if and only if the type is NodePort
+                      rule: (self.type == 'NodePort') == has(self.firstNodePort)
+                    - message: hostPattern must contain {pod} or {id}, so that each server has its own address
+                      rule: self.hostPattern.contains('{') || has(self.firstNodePort)
                 type: object
+              sites:
+                description: |-
+                  Kubernetes clusters that share the voters. Apply the same ZabCluster in each of them. The
+                  operator of each site runs that site's voters.
+                items:
+                  description: A Kubernetes cluster that runs some of the voters.
+                  properties:
+                    firstServerId:
+                      description: |-
+                        First of the 10 server ids that belong to this site. The pod with ordinal 0 has it. It
+                        cannot change while the site has servers.
+                      format: uint8
+                      maximum: 245.0
+                      minimum: 1.0
+                      type: integer
+                    name:
+                      description: |-
+                        Short name of the site, at most 11 characters. It must equal the `site` value of the
+                        operator in that cluster, and becomes part of pod names.
+                      maxLength: 11
+                      minLength: 1
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                    services:
+                      description: |-
+                        The Services through which other sites and outside clients reach the servers. Host names and
+                        ports cannot change while the site has servers.
+                      properties:
+                        annotations:
+                          additionalProperties:
+                            type: string
+                          description: >-
+                            Annotations of each Service. In their values, `{host}`, `{pod}` and `{id}` are
+                            replaced.
+                          type: object
+                        externalTrafficPolicy:
+                          description: How a Service routes external traffic.
+                          enum:
+                          - Cluster
+                          - Local
+                          type: string
+                        firstNodePort:
+                          description: |-
+                            Client port of server 1 with the type `NodePort`. Server N has the three ports from
+                            `firstNodePort + 3 × (N − 1)`: for clients, the quorum and elections.
+                          format: int32
+                          maximum: 64000.0
+                          minimum: 3000.0
+                          type: integer
+                        hostPattern:
+                          description: |-
+                            Host name of each server, such as `{pod}.zk.example.com`. In its first label, `{pod}` stands
+                            for the pod's name and `{id}` for the server id. With node ports, it may be one name or IPv4
+                            address for all servers. The operator creates no DNS records.
+                          maxLength: 190
+                          minLength: 1
+                          pattern: ^([-a-z0-9]|\{pod\}|\{id\})+(\.[-a-z0-9]+)+$
+                          type: string
+                        loadBalancerClass:
+                          description: Load balancer class of the Services. The API server does not allow it to change.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        loadBalancerSourceRanges:
+                          description: Address ranges that the load balancers accept. Defaults to all addresses.
+                          items:
+                            type: string
+                          maxItems: 64
+                          type: array
+                        type:
+                          default: LoadBalancer
+                          description: |-
+                            Type of the Services: `LoadBalancer`, `NodePort`, or `ClusterIP` if the network routes
+                            Service addresses.
+                          enum:
+                          - ClusterIP
+                          - NodePort
+                          - LoadBalancer
+                          type: string
+                      required:
+                      - hostPattern
+                      type: object
+                      x-kubernetes-validations:
+                      - message: set firstNodePort if and only if the type is NodePort
+                        rule: (self.type == 'NodePort') == has(self.firstNodePort)
+                      - message: hostPattern must contain {pod} or {id}, so that each server has its own address
+                        rule: self.hostPattern.contains('{') || has(self.firstNodePort)
+                    state:
+                      default: Active
+                      description: |-
+                        `Active` sites run voters. A `Draining` site removes its voters once the Active sites have
+                        theirs. The voters of a `Lost` site are removed by the other sites.
+                      enum:
+                      - Active
+                      - Draining
+                      - Lost
+                      type: string
+                    tieBreaker:
+                      default: false
+                      description: >-
+                        If true, the servers of this site vote, but take no clients and hand leadership
+                        on.
+                      type: boolean
+                    voters:
+                      description: Number of voters while the site is Active.
+                      format: uint8
+                      maximum: 9.0
+                      minimum: 1.0
+                      type: integer
+                  required:
+                  - firstServerId
+                  - name
+                  - services
+                  - voters
+                  type: object
+                maxItems: 11
+                minItems: 1
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
               storage:
                 default:
                   data:
@@ -1673,7 +1872,7 @@ spec:
               zoneFailurePolicy:
                 default: Required
                 description: |-
-                  How to treat a zone layout in which the loss of one zone breaks the quorum. `Required`
+                  How to treat a layout in which the loss of one zone or site breaks the quorum. `Required`
                   rejects it. `BestEffort` accepts it, and the ZoneFailureTolerant condition reports the risk.
                 enum:
                 - Required
@@ -1766,8 +1965,43 @@ spec:
               message: two zones have the same topologyValue; each zone must select different nodes
               rule: "self.zones.all(a, self.zones.exists_one(b, (has(a.topologyValue) ? a.topologyValue : a.name) == (has(b.topologyValue) ? b.topologyValue : b.name)))"
             - fieldPath: .preferredLeaderZones
-              message: every entry of preferredLeaderZones must match a zones[].name
-              rule: self.preferredLeaderZones.all(name, self.zones.exists(z, z.name == name))
+              message: >-
+                every entry of preferredLeaderZones must match a zones[].name, or the name of a
+                site that is not a tie-breaker
+              rule: >-
+                self.preferredLeaderZones.all(name, self.zones.exists(z, z.name == name) ||
+                has(self.sites) && self.sites.exists(s, s.name == name && !s.tieBreaker))
+            - fieldPath: .sites
+              message: >-
+                sites cannot be combined with zones or bootstrap; the voters of a site spread
+                over its zones by themselves, and an ensemble gets its data before it gets sites
+              rule: "!has(self.sites) || self.zones.size() == 0 && !has(self.bootstrap)"
+            - fieldPath: .sites
+              message: sites[].voters of the Active sites must add up to replicas
+              rule: "!has(self.sites) || self.sites.map(s, s.state == 'Active' ? s.voters : 0).sum() == self.replicas"
+            - fieldPath: .sites
+              message: >-
+                a site would have a majority of the voters, so its loss would break the quorum;
+                add a tie-breaker site, or set zoneFailurePolicy to BestEffort to accept the risk
+              rule: "!has(self.sites) || self.zoneFailurePolicy == 'BestEffort' || self.sites.all(s, s.state != 'Active' || s.voters <= (self.replicas - 1) / 2)"
+            - fieldPath: .sites
+              message: >-
+                each site has 10 server ids, so the values of firstServerId must be at least 10
+                apart
+              rule: "!has(self.sites) || self.sites.all(a, self.sites.exists_one(b, a.firstServerId < b.firstServerId + 10 && b.firstServerId < a.firstServerId + 10))"
+            - fieldPath: .primarySite
+              message: >-
+                primarySite must be set together with sites, and name a site that is not a
+                tie-breaker
+              rule: "has(self.sites) ? has(self.primarySite) && self.sites.exists(s, s.name == self.primarySite && !s.tieBreaker) : !has(self.primarySite)"
+            - fieldPath: .tls
+              message: traffic between sites needs tls, with neither of its modes Disabled
+              rule: "!has(self.sites) || has(self.tls) && self.tls.quorum.mode == 'Required' && self.tls.client.mode != 'Disabled'"
+            - fieldPath: .auth
+              message: >-
+                the client ports of a site are reachable from outside; set auth.required to
+                true, or to false to accept clients without credentials
+              rule: "!has(self.sites) || has(self.auth) && has(self.auth.required) || has(self.tls) && self.tls.client.mode == 'Required' && self.tls.client.clientAuth == 'Need'"
             - fieldPath: .maintenance.fenced
               message: >-
                 the only voter cannot be fenced, because no server would be left to serve
@@ -1969,7 +2203,7 @@ spec:
                 - version
                 type: object
               members:
-                description: The servers, ordered by id.
+                description: The servers in this Kubernetes cluster, ordered by id.
                 items:
                   description: The status of one server.
                   properties:
@@ -2050,6 +2284,11 @@ spec:
                   The operator that manages this resource, as the namespace and name of its Lease. Other
                   operators leave the resource alone.
                 type: string
+              outsideAddresses:
+                description: The host and port of each voter for clients outside the Kubernetes cluster.
+                items:
+                  type: string
+                type: array
               plan:
                 description: >-
                   Failed steps, restarts that were just started, and current waits, at most five
@@ -2214,6 +2453,57 @@ spec:
               selector:
                 description: Label selector of the voter pods, for the scale subresource.
                 type: string
+              sites:
+                description: The sites, with the voters of each. Unset without `spec.sites`.
+                items:
+                  description: The state of one site.
+                  properties:
+                    desiredVoters:
+                      description: Number of voters that the spec asks for.
+                      format: int32
+                      type: integer
+                    differences:
+                      description: The fields of the spec that have another value in that site than here.
+                      items:
+                        type: string
+                      type: array
+                    local:
+                      description: Whether this is the site of this Kubernetes cluster.
+                      type: boolean
+                    name:
+                      description: Name of the site. It is empty for voters that belong to no site in the spec.
+                      type: string
+                    primary:
+                      description: Whether this site is `spec.primarySite`.
+                      type: boolean
+                    voters:
+                      description: The site's voters in the committed configuration.
+                      items:
+                        description: A voter of a site.
+                        properties:
+                          id:
+                            description: Server id.
+                            format: int32
+                            type: integer
+                          pod:
+                            description: Name of the server's pod.
+                            type: string
+                          ready:
+                            description: Whether the server responds, and is in sync with the leader.
+                            type: boolean
+                        required:
+                        - id
+                        - pod
+                        - ready
+                        type: object
+                      type: array
+                  required:
+                  - desiredVoters
+                  - local
+                  - name
+                  - primary
+                  type: object
+                type: array
               standby:
                 description: The source and the promotion of an ensemble that started as a standby.
                 properties:
@@ -2507,6 +2797,13 @@ spec:
                     maximum: 65535.0
                     minimum: 1.0
                     type: integer
+                  trafficDistribution:
+                    description: Which endpoints of a Service a client prefers.
+                    enum:
+                    - PreferClose
+                    - PreferSameZone
+                    - PreferSameNode
+                    type: string
                   type:
                     default: ClusterIP
                     description: "Type of the Service: `ClusterIP`, `NodePort` or `LoadBalancer`."

@@ -58,6 +58,9 @@ spec:
             {{- with .Values.watchNamespaces }}
             - --watch-namespaces={{ join "," . }}
             {{- end }}
+            {{- with .Values.site }}
+            - {{ printf "--site=%s" (toString .) | quote }}
+            {{- end }}
             - {{ printf "--server-image-repository=%s" (include "zab-operator.serverRepository" .) | quote }}
             - {{ printf "--server-version=%s" (include "zab-operator.serverVersion" .) | quote }}
             - --log-format={{ .Values.logFormat | default "json" }}

@@ -82,18 +82,28 @@ make_state_folder() {
 }
 
 start_cluster() {
-  local machine pids=() log=$log_dir/addons.log
+  local machine pids=()
   for machine in "${machines[@]}"; do
     start_machine "$machine" &
     pids+=($!)
   done
   for machine in "${pids[@]}"; do wait "$machine"; done
   step "machines started"
+  if [[ -f $separate_kubeconfig ]]; then
+    kubeconfig=$separate_kubeconfig complete_cluster 1
+    complete_cluster $((${#zones[@]} - 1))
+  else
+    complete_cluster "${#zones[@]}"
+  fi
+}
+
+complete_cluster() { # NODES
+  local log=$log_dir/addons.log
   wait_until 60 "the API server" kubectl get --raw /readyz ||
     fail "see $(machine_dir "$control_plane")/log/kube-apiserver.log and etcd.log beside it"
   step "API server ready: Kubernetes $(running_kubernetes)"
   wait_until 30 "the API server to accept the add-ons" apply_addons || fail "$(tail -n 1 "$log") (see $log)"
-  wait_until 60 "${#zones[@]} nodes to register" nodes_registered || fail "$(node_logs)"
+  wait_until 60 "$1 nodes to register" nodes_registered "$1" || fail "$(node_logs)"
   kubectl wait --for=condition=Ready node --all --timeout="$((90 * patience))s" > "$log_dir/nodes.log" 2>&1 || fail "not all nodes became Ready: $(node_logs)"
   step "nodes Ready"
   kubectl -n kube-system rollout status daemonset/coredns --timeout="$((90 * patience))s" > "$log_dir/dns.log" 2>&1 ||
@@ -103,7 +113,7 @@ start_cluster() {
 apply_addons() {
   kubectl apply -f "$lab_dir/manifests" > "$log_dir/addons.log" 2>&1 && : > "$state_dir/addons-applied"
 }
-nodes_registered() { [[ $(kubectl get nodes --output name | wc -l) == "${#zones[@]}" ]]; }
+nodes_registered() { [[ $(kubectl get nodes --output name | wc -l) == "$1" ]]; }
 node_logs() { printf 'see %s/machines/zone-*/log: init.log, kubelet.log, containerd.log' "$state_dir"; }
 
 say_next() {

@@ -28,6 +28,10 @@ dns_service=10.96.0.10
 registry=${address[control-plane]}:5000
 api_server=https://${address[control-plane]}:6443
 
+# With ZAB_LAB_CLUSTERS=2, this zone is a Kubernetes cluster of its own, and has a kubeconfig of its own.
+separate_zone=zone-c
+separate_kubeconfig=$kubeconfig.$separate_zone
+
 say() { printf '%s\n' "$*"; }
 warn() { printf 'lab: %s\n' "$*" >&2; }
 fail() {

@@ -51,7 +51,7 @@ make_certificates() {
   make_authority front-proxy-ca
   make_key service-accounts
   openssl ec -in "$pki_dir/service-accounts.key" -pubout -out "$pki_dir/service-accounts.pub"
-  names="IP:${address[control-plane]},IP:$kubernetes_service,IP:127.0.0.1,DNS:localhost"
+  names="IP:${address[control-plane]},IP:${address[$separate_zone]},IP:$kubernetes_service,IP:127.0.0.1,DNS:localhost"
   names+=",DNS:kubernetes,DNS:kubernetes.default,DNS:kubernetes.default.svc,DNS:kubernetes.default.svc.cluster.local"
   make_certificate apiserver ca /CN=kube-apiserver serverAuth "$names"
   make_certificate apiserver-to-kubelet ca /O=system:masters/CN=kube-apiserver-kubelet-client clientAuth
@@ -67,4 +67,8 @@ make_certificates() {
   make_certificate admin ca /O=system:masters/CN=admin clientAuth
   make_kubeconfig admin
   install -m 600 "$pki_dir/admin.kubeconfig" "$kubeconfig"
+  [[ ${ZAB_LAB_CLUSTERS:-1} == 2 ]] || return 0
+  cp -a "$pki_dir" "$pki_dir.$separate_zone"
+  sed -i "s|$api_server|https://${address[$separate_zone]}:6443|" "$pki_dir.$separate_zone"/*.kubeconfig
+  install -m 600 "$pki_dir.$separate_zone/admin.kubeconfig" "$separate_kubeconfig"
 }

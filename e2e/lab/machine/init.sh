@@ -81,6 +81,11 @@ cd /
 if [[ $machine == "$control_plane" ]]; then
   . "$lab_dir/machine/control-plane.sh"
 else
+  if [[ $machine == "$separate_zone" && -f $separate_kubeconfig ]]; then
+    pki_dir+=.$machine
+    address["$control_plane"]=${address[$machine]}
+    . "$lab_dir/machine/control-plane.sh"
+  fi
   . "$lab_dir/machine/node.sh"
 fi
 printf '%s\n' "$identity" > "$directory/pid"

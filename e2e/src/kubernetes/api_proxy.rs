@@ -102,6 +102,8 @@ pub struct Upstream {
     pub operator_namespace: String,
     /// The name of the operator's Lease and service account.
     pub operator: String,
+    /// The operator's site, or an empty string.
+    pub site: String,
 }
 
 struct Inner {
@@ -410,6 +412,7 @@ mod tests {
             namespace: "a".to_owned(),
             operator_namespace: "a".to_owned(),
             operator: "operator".to_owned(),
+            site: String::new(),
         };
         std::thread::spawn(move || {
             let (mut connection, _) = server.accept().unwrap();

@@ -40,11 +40,29 @@ impl<'a> OperatorFixture<'a> {
     /// Fails if the installation fails or a process does not start.
     pub fn new(kubectl: &'a Kubectl, names: &[&str], clock: Clock) -> anyhow::Result<Self> {
         prepare_lab()?;
+        Self::start(kubectl, names, clock, "")
+    }
+
+    /// Starts the operator of `site`, in the cluster of `kubectl`.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub fn of_site(kubectl: &'a Kubectl, site: &str) -> anyhow::Result<Self> {
+        lab::apply_crds_with(kubectl)?;
+        Self::start(kubectl, &["operator"], Clock::Accurate, site)
+    }
+
+    fn start(
+        kubectl: &'a Kubectl,
+        names: &[&str],
+        clock: Clock,
+        site: &str,
+    ) -> anyhow::Result<Self> {
         let namespace = kubectl.namespace().to_owned();
         let scratch = Scratch::new(&namespace)?;
         let port = free_port();
         let mut proxy = command("kubectl");
-        proxy.args(["proxy", &format!("--port={port}")]);
+        proxy.args(kubectl.targeted(&["proxy", &format!("--port={port}")]));
         let mut proxy = Process::start(proxy, &scratch.path().join("proxy.log"))?;
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         proxy.wait_until("kubectl proxy responds", Duration::from_secs(120), || {
@@ -52,12 +70,13 @@ impl<'a> OperatorFixture<'a> {
         })?;
         let mut operators = Vec::new();
         for name in names {
-            install_rbac(&namespace, name)?;
+            install_rbac(kubectl, name)?;
             let upstream = Upstream {
                 address,
                 namespace: namespace.clone(),
                 operator_namespace: namespace.clone(),
                 operator: (*name).to_owned(),
+                site: site.to_owned(),
             };
             operators.push(Operator::start(upstream, clock, &scratch.path().join(name))?);
         }
@@ -154,12 +173,13 @@ fn prepare_lab() -> anyhow::Result<()> {
 
 /// Installs the chart with zero replicas, which creates the operator's service account and RBAC
 /// objects.
-fn install_rbac(namespace: &str, name: &str) -> anyhow::Result<()> {
+fn install_rbac(kubectl: &Kubectl, name: &str) -> anyhow::Result<()> {
+    let namespace = kubectl.namespace();
     let chart = crate::repository().join("charts/zab-operator");
     let chart = chart.to_str().context("the path of the chart is not UTF-8")?;
     let values = format!(
         "replicas=0,crds.install=false,fullnameOverride={name},watchNamespaces={{{namespace}}}"
     );
-    let install = ["install", name, chart, "--namespace", namespace, "--set", &values];
+    let install = kubectl.targeted(&["install", name, chart, "--set", &values]);
     run(Duration::from_secs(180), "helm", &install).map(drop)
 }

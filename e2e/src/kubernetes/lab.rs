@@ -79,12 +79,15 @@ pub fn install_operator() -> anyhow::Result<()> {
 /// # Errors
 /// Fails if the API server rejects the CRDs.
 pub fn apply_crds() -> anyhow::Result<()> {
+    apply_crds_with(&Kubectl::new("default"))
+}
+
+pub(crate) fn apply_crds_with(kubectl: &Kubectl) -> anyhow::Result<()> {
     let file = repository().join("crds");
     let file = file.to_str().context("the path of the CRDs is not UTF-8")?;
-    let arguments = ["apply", "--server-side", "--force-conflicts", "--filename", file];
-    run(Duration::from_secs(30), "kubectl", &arguments)?;
+    kubectl.run(&["apply", "--server-side", "--force-conflicts", "--filename", file])?;
     let arguments = ["wait", "--for=condition=Established", "--timeout=30s", "--filename", file];
-    run(Duration::from_secs(40), "kubectl", &arguments).map(drop)
+    kubectl.run_for(Duration::from_secs(40), &arguments).map(drop)
 }
 
 /// Uninstalls the lab's operator, so that a test can run its own. CRDs and ensembles are kept.
@@ -117,21 +120,28 @@ pub fn in_namespace<T>(
     name: &str,
     test: impl FnOnce(&Kubectl) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
-    let kubectl = Kubectl::new(name);
-    run(
-        Duration::from_secs(120),
-        "kubectl",
-        &["delete", "namespace", name, "--ignore-not-found", "--wait"],
-    )?;
-    run(Duration::from_secs(30), "kubectl", &["create", "namespace", name])?;
-    match test(&kubectl) {
+    in_namespace_of(&Kubectl::new(name), test)
+}
+
+/// Like [`in_namespace`], in the cluster and the namespace of `kubectl`.
+///
+/// # Errors
+/// As [`in_namespace`].
+pub fn in_namespace_of<T>(
+    kubectl: &Kubectl,
+    test: impl FnOnce(&Kubectl) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    let name = kubectl.namespace();
+    let delete = ["delete", "namespace", name, "--ignore-not-found", "--wait"];
+    kubectl.run_for(Duration::from_secs(120), &delete)?;
+    kubectl.run(&["create", "namespace", name])?;
+    match test(kubectl) {
         Ok(value) => {
-            let arguments = ["delete", "namespace", name, "--wait=false"];
-            run(Duration::from_secs(30), "kubectl", &arguments)?;
+            kubectl.run(&["delete", "namespace", name, "--wait=false"])?;
             Ok(value)
         }
         Err(error) => {
-            dump(&kubectl);
+            dump(kubectl);
             Err(error)
         }
     }

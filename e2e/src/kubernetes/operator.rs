@@ -156,13 +156,14 @@ fn faketime() -> Result<PathBuf> {
 }
 
 fn arguments(upstream: &Upstream) -> Vec<String> {
-    let Upstream { namespace, operator_namespace: home, operator, .. } = upstream;
+    let Upstream { namespace, operator_namespace: home, operator, site, .. } = upstream;
     vec![
         "run".to_owned(),
         format!("--watch-namespaces={namespace}"),
         format!("--namespace={home}"),
         format!("--lease-name={operator}"),
         format!("--identity={operator}"),
+        format!("--site={site}"),
         "--metrics-address=127.0.0.1:0".to_owned(),
         "--server-image-repository=lab.local/zab-server".to_owned(),
         "--server-version=dev".to_owned(),

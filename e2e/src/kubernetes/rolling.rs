@@ -103,7 +103,8 @@ pub fn is_done(zab: &Value) -> bool {
     });
     status["observedGeneration"] == zab["metadata"]["generation"]
         && status["rollout"]["phase"] == "Complete"
-        && status["rollout"]["updated"] == zab["spec"]["replicas"]
+        // A site updates only its own servers.
+        && (status["rollout"]["updated"] == zab["spec"]["replicas"] || status["sites"].is_array())
         && ready
 }
 

@@ -10,6 +10,7 @@
 
 pub mod backup_status;
 pub mod from_backup;
+pub mod site_status;
 pub mod standby;
 mod tls_mode;
 

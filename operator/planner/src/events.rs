@@ -65,7 +65,10 @@ pub fn events_for(
         && after.standby.is_none()
         && let Some(id) = &after.ensemble_id
     {
-        let note = format!("Bootstrapping ensemble {id} (voters: {}).", after.members.len());
+        let note = match after.sites.iter().find(|site| site.local) {
+            Some(site) => format!("Starting the servers of site {}.", site.name),
+            None => format!("Bootstrapping ensemble {id} (voters: {}).", after.members.len()),
+        };
         events.push(normal(EventReason::EnsembleFounding, "Found", note));
     }
     if after.bootstrapped && !before.bootstrapped && after.standby.is_none() {

@@ -6,13 +6,16 @@ pub mod quorum;
 pub mod reasons;
 pub mod server_keys;
 
+pub mod address;
 pub mod deadlines;
+
 pub mod ensemble;
 pub mod standby_json;
 pub mod timers;
 pub mod tls;
 
 pub mod revision;
+pub mod sites;
 pub mod standby_request;
 
 pub mod connection;

@@ -108,6 +108,9 @@ pub const REVISION_KEY: &str = "revision.json";
 
 /// The Secret key with the password of the superuser, which may change the membership.
 pub const PASSWORD_KEY: &str = "password";
+/// The optional Secret key with the superuser's password before a change. The operator of a site
+/// needs it for the servers that have not restarted yet.
+pub const PREVIOUS_PASSWORD_KEY: &str = "previous-password";
 /// The optional Secret key with the name of a superuser that `spec.config` sets instead of `super`.
 pub const USERNAME_KEY: &str = "username";
 /// The Secret key with the password digest that servers check logins against.
@@ -136,6 +139,8 @@ pub mod ports {
     pub const ELECTION: i32 = 3888;
     /// The HTTP port for `/metrics`, `/status`, `/livez` and `/readyz`.
     pub const METRICS: i32 = 7000;
+    /// The client port, the quorum port and the election port.
+    pub const USUAL: [i32; 3] = [CLIENT, QUORUM, ELECTION];
 }
 
 /// Returns the name of the headless Service through which servers find each other.

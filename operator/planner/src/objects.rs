@@ -29,6 +29,7 @@ use crate::model::ensemble::{Ensemble, Member, Observer, ZoneName, pod_slots};
 use crate::model::pool::DesiredPool;
 use crate::names;
 use crate::observed::inventory::{Kind, ObjectKey, ObjectVersion};
+use crate::stored::members_json::MemberTable;
 
 /// An object to create or update, with every field that the operator wants to own.
 #[derive(Clone, Debug, PartialEq)]
@@ -107,6 +108,12 @@ pub fn keys(desired: &Desired, ensemble: Option<&Ensemble>, former: &[Member]) -
     ];
     keys.extend(zones.iter().map(|zone| set_key(name, zone)));
     keys
+}
+
+/// Returns the keys of the Services that the members in `table`, or former ones, may have.
+pub fn server_service_keys(table: &MemberTable) -> impl Iterator<Item = ObjectKey> {
+    let members = table.members.iter().chain(&table.former).filter(|_| table.has_server_services);
+    members.map(|member| ObjectKey { kind: Kind::Service, name: member.pod.clone() })
 }
 
 /// Returns the key of the voter StatefulSet of `cluster` in `zone`.

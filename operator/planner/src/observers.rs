@@ -34,6 +34,7 @@ use crate::model::standby_json::Directive;
 use crate::objects;
 use crate::observed::inventory::{Inventory, Kind, ObjectKey};
 use crate::observed::server::Server;
+use crate::observed::sites;
 use crate::plan::Report;
 use crate::plan::step::{PlanBuilder, Step, Wait};
 use crate::plan::storage::volume_probe;
@@ -96,6 +97,11 @@ pub fn plan(voters: &Report, inventory: &Inventory) -> Plan {
             let message =
                 format!("ZabCluster {name} is a standby. The pool starts after its promotion.");
             pools.iter_mut().for_each(|it| it.wait(Reason::Standby, &message));
+        }
+        _ if observers.is_empty() && sites::are_used(&voters.desired, inventory) => {
+            let message =
+                format!("ZabCluster {name} has sites, and so cannot have observer pools.");
+            pools.iter_mut().for_each(|it| it.wait(Reason::InvalidSpec, &message));
         }
         (None, None) => {
             let message = format!("Waiting for all voters of ZabCluster {name} to come up.");

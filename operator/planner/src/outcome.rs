@@ -54,6 +54,7 @@ impl Outcome {
                     | Step::Reconfigure(_)
                     | Step::ChangeObservers(_)
                     | Step::QuorumWrite(_)
+                    | Step::WriteShared(_)
             );
             let answered = *kind != FailureKind::Unavailable;
             answered && !is_prerequisite && !(failed.blocks_restarts() && step.is_irreversible())

@@ -21,12 +21,14 @@ pub mod context;
 
 pub mod timing;
 
+pub mod sites;
 pub mod templates;
 
 pub mod recovery;
 
 pub mod rollout;
 
+pub mod site_lock;
 pub mod storage;
 
 pub mod members;
@@ -47,13 +49,17 @@ use crate::model::quorum::ServerId;
 use crate::model::reasons::Reason;
 use crate::model::standby_json::{Directive, Standby};
 use crate::objects::pods;
+use crate::observed;
 use crate::observed::inventory::Inventory;
-use crate::observed::memory::{Age, LeaderRefusal, Memory};
-use crate::observed::quorum_view::{self, LeaderView, QuorumView};
+use crate::observed::memory::{Age, History, LeaderRefusal, Memory};
+use crate::observed::quorum_view::{self, QuorumView};
 use crate::observed::server::Server;
-use bootstrap::{existing_volumes, standby_record};
+use crate::observed::sites::{OtherSites, are_used};
+use bootstrap::{existing_volumes, site, standby_record};
 use context::PlanContext;
-use members::{directives, leader_placement, persisted_state, promotion, scaling, standby};
+use members::{
+    addresses, directives, leader_placement, persisted_state, promotion, scaling, standby,
+};
 use membership::Membership;
 use provision::Provisioned;
 use recovery::restore;
@@ -137,6 +143,8 @@ pub struct Report {
     pub rollout: RolloutState,
     /// The voters and the servers that are joining or leaving, ordered by id.
     pub servers: Vec<Server>,
+    /// The other sites.
+    pub sites: OtherSites,
     /// The observers of all pools.
     pub observers: Vec<Server>,
     /// How the members compare with the spec.
@@ -152,6 +160,11 @@ pub struct Report {
 }
 
 impl Report {
+    /// Returns `servers`, and the voters of the other sites.
+    pub fn all_servers(&self) -> impl Iterator<Item = &Server> + Clone {
+        self.servers.iter().chain(&self.sites.voters)
+    }
+
     /// Returns the first wait that has one of `reasons`.
     pub fn wait(&self, reasons: &[Reason]) -> Option<&Wait> {
         self.waits.iter().find(|wait| reasons.contains(&wait.reason))
@@ -168,19 +181,18 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
     };
     let ensemble = &state.ensemble;
     let desired = &applied_to(desired, &state, inventory, &mut builder);
-    let (mut servers, observers, leader_view) = observe_servers(&state, inventory);
+    let (Observed { mut servers, observers, sites, view, past }, mut memory) =
+        observe(desired, &state, inventory, memory, clock);
     let all = [&servers[..], &observers].concat();
-    let (past, mut memory) = memory.observe(desired, &all, leader_view.as_ref(), clock.uptime);
-    let leader_view = past.steady.clone().or(leader_view);
-    let view = QuorumView::new(&servers, leader_view, past.agreed_for, desired.agreement());
-    let membership = membership::compare(desired, ensemble, &view.voters(&servers));
+    let membership = membership::of_site(desired, ensemble, view.voters(&servers), &sites.voters);
     report_problems(desired, &membership, &mut builder);
 
     let mut last_good = LastGood::find(desired, inventory, &servers);
     bootstrap::complete(desired, &state, view.leader_view(), &last_good, inventory, &mut builder);
     let desired = &last_good.with_defaults(desired, inventory);
     let inventory = &*revisions::with_asked(inventory, desired);
-    let tls = TlsState::assess(desired, inventory, (&servers, &all), &mut last_good, clock.now);
+    let tls =
+        TlsState::assess(desired, inventory, (&servers, &all, &sites), &mut last_good, clock.now);
     let target = last_good.target_revision(desired, ensemble, inventory, &servers, tls.stage);
     let Some(target) = &target else {
         return plan_without_ensemble(desired, inventory, builder, memory, clock);
@@ -195,6 +207,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
         standby: state.standby.as_ref(),
         inventory,
         servers: &servers,
+        sites: &sites,
         view: &view,
         target,
         target_name: target.name(),
@@ -222,6 +235,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
             view,
             rollout,
             servers,
+            sites,
             observers,
             membership,
             tls,
@@ -236,7 +250,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
 
 /// Returns `desired` with what only the inventory shows: further problems, and a class change.
 fn checked(desired: &Desired, inventory: &Inventory) -> Desired {
-    let desired = tls_stages::checked(pods::checked(desired), inventory);
+    let desired = site::checked(tls_stages::checked(pods::checked(desired), inventory), inventory);
     existing_volumes::with_class_change(spec_check::checked(desired, inventory), inventory)
 }
 
@@ -251,16 +265,45 @@ fn applied_to(
     standby_record::with_secrets(desired.applied_to(&state.ensemble), state.standby.as_ref())
 }
 
-/// Returns the servers, the observers and their leader, which for a standby is the source's.
-fn observe_servers(
+/// The servers, and what this and earlier samples say about them.
+struct Observed {
+    servers: Vec<Server>,
+    observers: Vec<Server>,
+    sites: OtherSites,
+    view: QuorumView,
+    past: History,
+}
+
+/// Evaluates the servers against their leader, which for a standby is the source's.
+fn observe(
+    desired: &Desired,
     state: &bootstrap::BootstrapState,
     inventory: &Inventory,
-) -> (Vec<Server>, Vec<Server>, Option<LeaderView>) {
-    let (servers, leader) = match state.standby.as_ref().is_some_and(Standby::belongs_to_source) {
-        true => quorum_view::standby_servers(&state.ensemble, inventory),
-        false => quorum_view::servers(&state.ensemble, inventory),
+    memory: &Memory,
+    clock: Clock,
+) -> (Observed, Memory) {
+    let ensemble = &state.ensemble;
+    let alone = |(servers, leader)| (servers, OtherSites::default(), leader);
+    let (servers, mut sites, leader) = match state.standby.as_ref() {
+        Some(it) if it.belongs_to_source() => {
+            alone(quorum_view::standby_servers(ensemble, inventory))
+        }
+        _ if are_used(desired, inventory) => observed::sites::observe(desired, ensemble, inventory),
+        _ => alone(quorum_view::servers(ensemble, inventory)),
     };
-    (servers, quorum_view::observers(inventory, leader.as_ref()), leader)
+    let observers = quorum_view::observers(inventory, leader.as_ref());
+    let all = [&servers[..], &sites.voters, &observers].concat();
+    let (past, mut memory) = memory.observe(desired, &all, leader.as_ref(), clock.uptime);
+    sites.shared.iter_mut().for_each(|shared| memory.observe_shared(shared, clock.uptime));
+    let leader = past.steady.clone().or(leader);
+    let view = match QuorumView::new(&all, leader, past.agreed_for, desired.agreement()) {
+        // A site that has not joined yet has no quorum to lose, so its servers may be replaced.
+        QuorumView::Unknown { seen } if !state.formed && !sites.voters.is_empty() => {
+            QuorumView::NoQuorum { answered: seen }
+        }
+        view => view,
+    };
+    (Observed { servers, observers, sites, view, past }, memory)
 }
 
 /// Plans the bootstrap, and returns its state. A paused operator starts no new ensemble.
@@ -299,6 +342,7 @@ fn next_steps(
 ) -> volumes::Resize {
     let PlanContext { desired, ensemble, inventory, .. } = *context;
     provision::adopt(desired, inventory, builder);
+    builder.wait_if_some(Reason::SecretMissing, password::missing_message(desired, inventory));
     context.tls.plan_writes(desired, builder);
     let volumes = match desired.mode {
         Mode::Paused => {
@@ -325,6 +369,10 @@ fn next_steps(
         }
     };
     standby::explain(context, builder);
+    if are_used(desired, inventory) {
+        site_lock::plan(context, rollout, builder);
+        sites::report(context, builder);
+    }
     context.tls.plan_rest(desired, rollout.phase == phase::Phase::Complete, builder);
     volumes
 }
@@ -363,6 +411,7 @@ fn change_servers(
     let (mut own, mut restart) = (PlanBuilder::default(), PlanBuilder::default());
     let mut updates = persisted_state::StateUpdates {
         members: scaling::MemberUpdates::default(),
+        addresses: addresses::plan(context, rollout, &mut own),
         recovery: recovery::plan(context, &rollout.templates, &mut own),
         restore: restore::plan(context, &mut own),
         directives: directives::plan(context, rollout, &mut own),
@@ -374,6 +423,7 @@ fn change_servers(
     let is_detaching = context.standby.is_some_and(|it| it.directive == Directive::Detach);
     let is_prepared = provisioned == Provisioned::Yes
         && updates.standby.is_none()
+        && updates.addresses.is_empty()
         && !is_detaching
         && context.tls.may_start_servers()
         && updates.directives == context.directives();
@@ -435,7 +485,9 @@ fn requeue_delay(context: &PlanContext<'_>, builder: &PlanBuilder) -> Duration {
     if desired.mode == Mode::Running && promotion::is_urgent(context) {
         return promotion::POLL;
     }
+    // No watch reports a voter of another site that goes down.
     let is_healthy = builder.waits.is_empty()
+        && !desired.sites.are_set()
         && builder.steps.is_empty()
         && matches!(view, QuorumView::Healthy(_))
         && servers.iter().all(Server::is_up);
@@ -455,6 +507,16 @@ fn plan_without_ensemble(
     memory: Memory,
     clock: Clock,
 ) -> Plan {
+    // A site needs its certificate to ask the other sites whether an ensemble exists.
+    if desired.sites.are_set() && desired.problem.is_none() && inventory.bootstrap == Ok(None) {
+        let none = (&[][..], &[][..], &OtherSites::default());
+        let tls = TlsState::assess(desired, inventory, none, &mut LastGood::default(), clock.now);
+        tls.plan_writes(desired, &mut builder);
+        let password = password::missing_message(desired, inventory);
+        let password = password.map(|message| Wait::new(Reason::SecretMissing, message));
+        let problems = tls.certificates.and_then(|it| it.problem).into_iter().chain(password);
+        builder.waits.splice(..0, problems);
+    }
     if desired.mode == Mode::Paused {
         maintenance::discard_steps(&mut builder);
     }
@@ -468,6 +530,7 @@ fn plan_without_ensemble(
             view: QuorumView::Unknown { seen: 0 },
             rollout: RolloutState::unknown(),
             servers: Vec::new(),
+            sites: OtherSites::default(),
             observers: quorum_view::observers(inventory, None),
             membership: Membership::InSync,
             tls: TlsState::default(),

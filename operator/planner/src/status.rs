@@ -6,6 +6,7 @@ mod conditions;
 
 mod from_backup;
 mod rollout;
+mod sites;
 mod standby;
 mod tls;
 
@@ -71,6 +72,8 @@ pub fn status(
         version: recorded.version.clone(),
         binding: recorded.binding.clone(),
         membership: None,
+        sites: recorded.sites.clone(),
+        outside_addresses: recorded.outside_addresses.clone(),
         members: recorded.members.clone(),
         rollout: recorded.rollout.clone(),
         tls: tls::status(report, inventory),
@@ -82,13 +85,15 @@ pub fn status(
     };
     // If the ensemble or its pods could not be read, these fields keep their recorded values.
     if let Some(ensemble) = report.ensemble.as_ref().filter(|_| inventory.group.pods.is_ok()) {
-        let voters = || report.servers.iter().filter(|server| server.has_vote);
+        let voters = || report.all_servers().filter(|server| server.has_vote);
         let up = voters().filter(|server| server.is_up()).count();
         status.replicas = i32::try_from(voters().count()).unwrap_or(i32::MAX);
         status.ready_replicas = i32::try_from(up).unwrap_or(i32::MAX);
         status.ensemble_id = Some(ensemble.id.clone());
         status.version = versions(report).or(status.version);
         status.membership = membership(report);
+        status.sites = sites::status(report, &recorded.sites);
+        status.outside_addresses = sites::outside_addresses(report);
         status.members = members(report, inventory);
         status.rollout = rollout::status(report, inventory, outcome, now);
     }
@@ -123,7 +128,7 @@ fn versions(report: &Report) -> Option<String> {
 
 fn membership(report: &Report) -> Option<LeaderStatus> {
     let leader_view = report.view.leader_view()?;
-    let leader = report.ensemble.as_ref()?.member(leader_view.leader)?;
+    let leader = &report.all_servers().find(|it| it.member.id == leader_view.leader)?.member;
     Some(LeaderStatus {
         leader: leader.pod.clone(),
         leader_id: i32::from(leader_view.leader.0),

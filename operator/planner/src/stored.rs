@@ -4,3 +4,4 @@
 pub mod format1;
 pub mod from_backup_json;
 pub mod members_json;
+pub mod sites_json;

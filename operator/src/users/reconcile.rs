@@ -84,7 +84,8 @@ fn inputs(cluster: &ZabCluster, changes: u64, users: &[User]) -> String {
     let status = cluster.status.clone().unwrap_or_default();
     let revisions: Vec<_> = status.members.iter().map(|member| &member.revision).collect();
     let versions: Vec<_> = users.iter().map(|user| &user.versions).collect();
-    let resource = (cluster.uid(), cluster.metadata.generation, Endpoint::new(cluster, &status));
+    let endpoint = (Endpoint::new(cluster, &status), status.other_manager());
+    let resource = (cluster.uid(), cluster.metadata.generation, endpoint);
     names::hash32(&(resource, &status.membership, revisions, changes, versions))
 }
 

@@ -55,8 +55,14 @@ pub(super) async fn connect(
             "it is a standby, and users are created after its promotion",
         ));
     }
+    if let Some(manager) = recorded.other_manager() {
+        return Err(Problem::new(UserReason::OtherSite, format!("ZabCluster {name} {manager}.")));
+    }
     let leader = recorded.membership.as_ref().filter(|_| recorded.bootstrapped);
     let leader = &leader.ok_or_else(|| unavailable(cluster, "it has no leader"))?.leader;
+    // If another site has the leader, a follower will do: opening a session brings it up to date.
+    let synced = recorded.members.iter().filter(|member| member.synced).map(|member| &member.pod);
+    let leader = synced.max_by_key(|pod| *pod == leader).unwrap_or(leader);
     let api: Api<Pod> = Api::namespaced(client.clone(), &namespace);
     let selector = ListParams::default().labels(&format!("{ENSEMBLE_LABEL}={name}"));
     let pods = with_timeout(api.list(&selector)).await;

@@ -172,7 +172,8 @@ async fn sends_request_to(identity: Option<Identity>, ca: &Authority) -> bool {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (own, trusted) = (ca.issue("CN=x", &NAMES).pem(), ca.pem());
     let credentials = Credentials::new("super:secret");
-    let credentials = credentials.with_tls(NAMES[1], trusted.as_bytes(), own.as_bytes()).unwrap();
+    let credentials =
+        credentials.with_tls(Some(NAMES[1]), trusted.as_bytes(), own.as_bytes()).unwrap();
     let context = identity.map(|identity| {
         let store = identity.pem();
         Context::from_pem(&Settings::default(), Some(store.as_bytes()), trusted.as_bytes()).unwrap()

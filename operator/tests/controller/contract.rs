@@ -52,6 +52,7 @@ fn rendered(voters: usize) -> Rendered {
     let settings = Settings {
         server_image_repository: "zab-server".to_owned(),
         server_version: "1.0".to_owned(),
+        site: String::new(),
     };
     let desired = Desired::read(&cluster, &settings);
     let placement = &desired.servers.placement;
@@ -560,5 +561,10 @@ fn credentials() -> Credentials {
 
 /// Returns a leader for a step whose address the test supplies.
 fn any_leader() -> Leader {
-    Leader { pod: String::new(), ip: String::new(), client_tls: ClientTlsMode::Disabled }
+    Leader {
+        pod: String::new(),
+        ip: String::new(),
+        is_remote: false,
+        client_tls: ClientTlsMode::Disabled,
+    }
 }

@@ -254,6 +254,7 @@ async fn unanswered_read_does_not_affect_other_observations() {
     let settings = planner::model::desired::Settings {
         server_image_repository: "r".to_owned(),
         server_version: "1".to_owned(),
+        site: String::new(),
     };
     let desired = planner::model::desired::Desired::read(&cluster, &settings);
     let inventory = collect(&client, &desired, Default::default()).await;

@@ -5,7 +5,8 @@
 //! inject lab-wide faults, so each must run alone. `make test-long` and `make e2e-faults` run them.
 //!
 //! The modules `backup` and `moving_in` also need SeaweedFS and Java, so they have stages of their
-//! own. `make e2e-backup` runs them.
+//! own. `make e2e-backup` runs them. The module `sites` needs a lab with two Kubernetes clusters,
+//! and runs in the stage `sites`.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
@@ -36,6 +37,7 @@ mod plugin_sessions;
 mod recovery;
 mod restored;
 mod scaling;
+mod sites;
 mod spread;
 mod stalled;
 mod storage;

@@ -158,7 +158,9 @@ pub(super) fn fence(ensemble: &Ensemble, pod: &str) -> Result<Change> {
     ensure_unfenced(ensemble)?;
     let voters = usize::try_from(ensemble.status.replicas).unwrap_or_default();
     let others = ensemble.status.members.iter().filter(|member| member.pod != pod);
-    let left = others.filter(|it| it.synced && it.role != Role::Observer).count();
+    let remote = ensemble.status.sites.iter().filter(|site| !site.local).flat_map(|it| &it.voters);
+    let left = others.filter(|it| it.synced && it.role != Role::Observer).count()
+        + remote.filter(|voter| voter.ready).count();
     let needed = planner::model::quorum::majority(voters);
     let effect = match left.checked_sub(needed) {
         Some(0) => "The ensemble then tolerates no further failure.",
@@ -182,8 +184,13 @@ pub(super) fn unfence(ensemble: &Ensemble) -> Result<Change> {
 
 pub(super) fn stop(ensemble: &Ensemble) -> Result<Change> {
     ensure_not_paused(ensemble)?;
-    let question = (!ensemble.spec.maintenance.stopped).then(|| {
-        format!("Stop all servers of {ensemble}? It serves no client until you start it again.")
+    let question = (!ensemble.spec.maintenance.stopped).then(|| match ensemble.spec.sites {
+        None => {
+            format!("Stop all servers of {ensemble}? It serves no client until you start it again.")
+        }
+        Some(_) => {
+            format!("Stop this site's servers of {ensemble}? The other sites may lose the quorum.")
+        }
     });
     Ok(Change::new(question, json!({ "maintenance": { "stopped": true } }), Goal::Stopped))
 }

@@ -97,7 +97,12 @@ pub(super) fn change(
     let question = format!("Recover {ensemble} from {survivor}? Acknowledged writes may be lost.");
     // With `force`, the operator would take an older server if it cannot reach the confirmed one.
     // Without `force` it checks all servers, and may take a newer one that appears meanwhile.
-    let survivor = if request.force { Some(survivor) } else { request.survivor.as_deref() };
+    // Of several sites, only that of the named survivor recovers.
+    let survivor = if request.force || ensemble.spec.sites.is_some() {
+        Some(survivor)
+    } else {
+        request.survivor.as_deref()
+    };
     let recovery = json!({ "nonce": nonce, "survivor": survivor, "force": request.force });
     let warning = "with --force, servers that still run behind a network partition continue as a \
                    second ensemble";

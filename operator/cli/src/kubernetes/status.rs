@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use planner::crd::backup_status::ArchiveStatus;
 use planner::crd::from_backup::RestoreStatus;
+use planner::crd::site_status::SiteStatus;
 use planner::crd::standby::StandbyStatus;
 use planner::crd::status::{Role, RolloutPhase};
 use planner::model::reasons::ConditionType;
@@ -38,6 +39,8 @@ pub(super) struct Status {
     standby: Option<StandbyStatus>,
     members: Vec<Member>,
     zones: Vec<Zone>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    sites: Vec<SiteStatus>,
     conditions: Vec<Condition>,
     plan: Vec<String>,
     /// What the command found itself. The conditions may not show it.
@@ -97,11 +100,15 @@ impl Status {
         now: Timestamp,
     ) -> Self {
         let live_leader = servers::leader(servers);
+        let sites = ensemble.status.sites.clone();
+        let recorded = ensemble.status.membership.as_ref().map(|it| (&it.leader, it.epoch));
+        // Only the operator reaches a leader in another site.
+        let remote = recorded.filter(|(pod, _)| !sites.is_empty() && ensemble.member(pod).is_err());
         let leader = match source {
-            RoleSource::Servers => live_leader.map(|(it, answer)| (&it.pod, answer.report.epoch)),
-            RoleSource::Operator => {
-                ensemble.status.membership.as_ref().map(|it| (&it.leader, it.epoch))
+            RoleSource::Servers => {
+                live_leader.map(|(it, answer)| (&it.pod, answer.report.epoch)).or(remote)
             }
+            RoleSource::Operator => recorded,
         };
         let member = |server| match source {
             RoleSource::Servers => live_member(server, live_leader.map(|(_, answer)| answer)),
@@ -125,7 +132,8 @@ impl Status {
             backup: ensemble.status.backup.clone(),
             restore: ensemble.status.restore.clone(),
             standby: ensemble.status.standby.clone(),
-            zones: zones(&members),
+            zones: if sites.is_empty() { zones(&members) } else { Vec::new() },
+            sites,
             members,
             conditions: ensemble.status.conditions.clone(),
             plan: ensemble.status.plan.clone(),
@@ -185,6 +193,26 @@ impl Status {
         table(header, self.members.iter().map(row))
     }
 
+    fn site_table(&self) -> String {
+        let row = |site: &SiteStatus| {
+            let notes = [(site.local, " (this one)"), (site.primary, " (primary)")];
+            let notes: String = notes.iter().filter(|(is, _)| *is).map(|(_, note)| *note).collect();
+            let down = site.voters.iter().filter(|voter| !voter.ready).map(|voter| &*voter.pod);
+            let down = Vec::from_iter(down);
+            let list = |items: String| cell((!items.is_empty()).then_some(items));
+            [
+                list(site.name.clone()) + &notes,
+                site.desired_voters.to_string(),
+                site.voters.len().to_string(),
+                (site.voters.len() - down.len()).to_string(),
+                list(down.join(", ")),
+                list(site.differences.join(", ")),
+            ]
+        };
+        let header = ["SITE", "VOTERS", "VOTING", "READY", "NOT READY", "DIFFERS IN"];
+        table(header, self.sites.iter().map(row))
+    }
+
     fn condition_table(&self) -> String {
         let row = |condition: &Condition| {
             // The heading has the message of `Ready`.
@@ -206,6 +234,9 @@ impl fmt::Display for Status {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (label, value) in self.heading() {
             writeln!(formatter, "{label:<10} {}", escape::line(&value))?;
+        }
+        if !self.sites.is_empty() {
+            writeln!(formatter, "\n{}", self.site_table())?;
         }
         if !self.members.is_empty() {
             writeln!(formatter, "\n{}", self.member_table())?;

@@ -57,9 +57,10 @@ pub fn plan(
     let source = match source {
         Ok(source) => source,
         Err(problem) => {
-            use BackupReason::{BackupNotConfigured, Standby, Stopped};
+            use BackupReason::{BackupNotConfigured, OtherSite, Standby, Stopped};
             // A running archiver outlasts other problems, such as a misspelled Secret.
-            let is_unwanted = matches!(problem.reason, BackupNotConfigured | Standby | Stopped);
+            let is_unwanted =
+                matches!(problem.reason, BackupNotConfigured | OtherSite | Standby | Stopped);
             let unwanted = own.filter(|_| is_unwanted && !is_paused);
             let write = unwanted.map(|it| Write::Delete(objects::version(it).uid));
             return Plan { write, ..keep(Some(problem.clone())) };

@@ -41,6 +41,8 @@ string_enum! {
         LastBackupFailed,
         /// A Deployment that belongs to something else has the archiver's name.
         NameTaken,
+        /// Another site of the ensemble takes the backups.
+        OtherSite,
         /// The `ZabCluster` is paused, and has no archiver.
         Paused,
         /// The API server refuses the pod of a backup, for example because of a quota.
@@ -95,7 +97,7 @@ impl BackupReason {
         use BackupReason::{Paused, Queued, Running, Standby, Starting, Stopped};
         self.is_ready()
             || matches!(self, Paused | Queued | Running | Standby | Starting | Stopped)
-            || self == Self::WaitingForEnsemble
+            || matches!(self, Self::OtherSite | Self::WaitingForEnsemble)
     }
 }
 

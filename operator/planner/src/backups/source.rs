@@ -68,12 +68,16 @@ impl<'a> BackupSource<'a> {
     /// Returns what its backups wait for.
     pub fn new(cluster: &'a ZabCluster, observed: &Observed) -> Result<Self, Finding> {
         let name = cluster.name_any();
-        let wait = |reason, detail| Finding::new(reason, format!("ZabCluster {name} {detail}."));
+        let wait =
+            |reason, detail: &str| Finding::new(reason, format!("ZabCluster {name} {detail}."));
         let settings = (cluster.spec.backup.as_ref())
             .ok_or_else(|| wait(BackupReason::BackupNotConfigured, "has no spec.backup"))?;
         let status = cluster.status.clone().unwrap_or_default();
         if status.is_standby() {
             return Err(wait(BackupReason::Standby, "is a standby. Backups start after promotion"));
+        }
+        if let Some(manager) = status.other_manager() {
+            return Err(wait(BackupReason::OtherSite, &manager));
         }
         // The archiver runs until the last server has stopped, so that it gets the last writes.
         if cluster.spec.maintenance.stopped && status.ready_replicas == 0 {

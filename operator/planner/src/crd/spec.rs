@@ -18,6 +18,7 @@ mod tls;
 mod zones;
 
 mod backup_store;
+mod sites;
 
 mod backup;
 
@@ -53,7 +54,11 @@ pub use network_policy::NetworkPolicySettings;
 pub use pods::{Pods, Resources};
 pub use recovery::Recovery;
 pub use rollout::Rollout;
-pub use services::{ClientService, ExternalTrafficPolicy, ServiceType, Services};
+pub use services::{
+    ClientService, ExternalTrafficPolicy, ServerServices, ServiceType, Services,
+    TrafficDistribution,
+};
+pub use sites::{Site, SiteState};
 pub use storage::{Claim, DataVolume, Storage, WhenScaled};
 pub use tls::{
     CertManager, ClientAuth, ClientTls, IssuerRef, KeyType, QuorumTls, TLS_CONFIG_KEYS, Tls,
@@ -188,9 +193,36 @@ pub use zones::{Zone, ZoneFailurePolicy, ZoneState};
     validation = Rule::new("self.zones.all(a, self.zones.exists_one(b, (has(a.topologyValue) ? a.topologyValue : a.name) == (has(b.topologyValue) ? b.topologyValue : b.name)))")
         .message("two zones have the same topologyValue; each zone must select different nodes")
         .field_path(".zones"),
-    validation = Rule::new("self.preferredLeaderZones.all(name, self.zones.exists(z, z.name == name))")
-        .message("every entry of preferredLeaderZones must match a zones[].name")
+    validation = Rule::new("self.preferredLeaderZones.all(name, self.zones.exists(z, z.name == name) || has(self.sites) && self.sites.exists(s, s.name == name && !s.tieBreaker))")
+        .message("every entry of preferredLeaderZones must match a zones[].name, or the name of a \
+                  site that is not a tie-breaker")
         .field_path(".preferredLeaderZones"),
+    validation = Rule::new("!has(self.sites) || self.zones.size() == 0 && !has(self.bootstrap)")
+        .message("sites cannot be combined with zones or bootstrap; the voters of a site spread \
+                  over its zones by themselves, and an ensemble gets its data before it gets sites")
+        .field_path(".sites"),
+    validation = Rule::new("!has(self.sites) || self.sites.map(s, s.state == 'Active' ? s.voters : 0).sum() == self.replicas")
+        .message("sites[].voters of the Active sites must add up to replicas")
+        .field_path(".sites"),
+    validation = Rule::new("!has(self.sites) || self.zoneFailurePolicy == 'BestEffort' || self.sites.all(s, s.state != 'Active' || s.voters <= (self.replicas - 1) / 2)")
+        .message("a site would have a majority of the voters, so its loss would break the quorum; \
+                  add a tie-breaker site, or set zoneFailurePolicy to BestEffort to accept that")
+        .field_path(".sites"),
+    validation = Rule::new("!has(self.sites) || self.sites.all(a, self.sites.exists_one(b, a.firstServerId < b.firstServerId + 10 && b.firstServerId < a.firstServerId + 10))")
+        .message("each site has 10 server ids, so the values of firstServerId must be at least 10 \
+                  apart")
+        .field_path(".sites"),
+    validation = Rule::new("has(self.sites) ? has(self.primarySite) && self.sites.exists(s, s.name == self.primarySite && !s.tieBreaker) : !has(self.primarySite)")
+        .message("primarySite must be set together with sites, and name a site that is not a \
+                  tie-breaker")
+        .field_path(".primarySite"),
+    validation = Rule::new("!has(self.sites) || has(self.tls) && self.tls.quorum.mode == 'Required' && self.tls.client.mode != 'Disabled'")
+        .message("traffic between sites needs tls, with neither of its modes Disabled")
+        .field_path(".tls"),
+    validation = Rule::new("!has(self.sites) || has(self.auth) && has(self.auth.required) || has(self.tls) && self.tls.client.mode == 'Required' && self.tls.client.clientAuth == 'Need'")
+        .message("the client ports of a site are reachable from outside; set auth.required to \
+                  true, or to false to accept clients without credentials")
+        .field_path(".auth"),
     validation = Rule::new("self.replicas > 1 || !has(self.maintenance.fenced) || self.maintenance.fenced == ''")
         .message("the only voter cannot be fenced, because no server would be left to serve \
                   clients; set maintenance.stopped instead")
@@ -227,19 +259,31 @@ pub struct ZabClusterSpec {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub zones: Vec<Zone>,
 
+    /// Kubernetes clusters that share the voters. Apply the same ZabCluster in each of them. The
+    /// operator of each site runs that site's voters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 11))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
+    pub sites: Option<Vec<Site>>,
+
+    /// Name of the site that bootstraps the ensemble, and that manages its users and backups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 11))]
+    pub primary_site: Option<String>,
+
     /// Node label that identifies a node's zone. Changing it triggers a rolling restart.
     #[serde(default = "default_topology_key")]
     #[schemars(length(min = 1, max = 317))]
     pub topology_key: String,
 
-    /// How to treat a zone layout in which the loss of one zone breaks the quorum. `Required`
+    /// How to treat a layout in which the loss of one zone or site breaks the quorum. `Required`
     /// rejects it. `BestEffort` accepts it, and the ZoneFailureTolerant condition reports the risk.
     #[serde(default)]
     pub zone_failure_policy: ZoneFailurePolicy,
 
-    /// Names of the zones in which the leader should run, in no particular order. The operator
-    /// transfers leadership to one of them when no other change is in progress. Transfers are
-    /// rate-limited, because each one pauses all requests briefly.
+    /// Names of the zones or sites in which the leader should run, in no particular order. The
+    /// operator transfers leadership to one of them when no other change is in progress. Transfers
+    /// are rate-limited, because each one pauses all requests briefly.
     #[serde(default)]
     #[schemars(length(max = 11), inner(length(min = 1, max = 11)))]
     #[x_kube(merge_strategy = ListMerge::Set)]

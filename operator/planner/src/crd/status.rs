@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backup_status::ArchiveStatus;
 use super::from_backup::RestoreStatus;
+use super::site_status::{PRIMARY_SITE, SiteStatus};
 use super::standby::{StandbyPhase, StandbyStatus};
 use super::tls_mode::{ClientTlsMode, QuorumTlsMode};
 
@@ -75,7 +76,13 @@ pub struct ZabClusterStatus {
     /// The current leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub membership: Option<LeaderStatus>,
-    /// The servers, ordered by id.
+    /// The sites, with the voters of each. Unset without `spec.sites`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sites: Vec<SiteStatus>,
+    /// The host and port of each voter for clients outside the Kubernetes cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outside_addresses: Vec<String>,
+    /// The servers in this Kubernetes cluster, ordered by id.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["id".into()]))]
     pub members: Vec<MemberStatus>,
@@ -112,6 +119,16 @@ impl ZabClusterStatus {
     /// Whether the ensemble follows a source, or is still being promoted.
     pub fn is_standby(&self) -> bool {
         self.standby.as_ref().is_some_and(|standby| standby.phase != StandbyPhase::Promoted)
+    }
+
+    /// Returns why this Kubernetes cluster does not manage the users and backups, as a clause.
+    pub fn other_manager(&self) -> Option<String> {
+        let disputes = |site: &&SiteStatus| site.differences.iter().any(|it| it == PRIMARY_SITE);
+        match (self.sites.iter().find(|site| site.primary), self.sites.iter().find(disputes)) {
+            (Some(site), _) if !site.local => Some(format!("is managed by site {}", site.name)),
+            (_, Some(site)) => Some(format!("has another {PRIMARY_SITE} in site {}", site.name)),
+            _ => None,
+        }
     }
 
     /// Returns the CAs that clients must trust, as PEM.

@@ -27,6 +27,8 @@ pub type Entries = BTreeMap<&'static str, Option<String>>;
 pub struct Endpoint {
     /// The host name of the client Service.
     pub host: String,
+    /// The addresses for applications outside the Kubernetes cluster.
+    pub outside: Vec<String>,
     /// Whether applications should use TLS.
     pub uses_tls: bool,
     /// The CA certificates that applications must trust, as PEM.
@@ -44,6 +46,7 @@ impl Endpoint {
         };
         Self {
             host: names::client_host(&cluster.name_any(), &cluster.namespace().unwrap_or_default()),
+            outside: status.outside_addresses.clone(),
             uses_tls,
             ca_bundle: status.ca_bundle().filter(|_| uses_tls).map(str::to_owned),
         }
@@ -52,6 +55,7 @@ impl Endpoint {
     /// Returns the entries that hold no credentials.
     pub fn entries(&self, chroot: Option<&str>) -> Entries {
         let connect_string = format!("{}:{}{}", self.host, ports::CLIENT, chroot.unwrap_or(""));
+        let outside = format!("{}{}", self.outside.join(","), chroot.unwrap_or(""));
         Entries::from([
             ("type", Some("zookeeper".to_owned())),
             ("provider", Some("zab".to_owned())),
@@ -59,6 +63,7 @@ impl Endpoint {
             ("port", Some(ports::CLIENT.to_string())),
             ("uri", Some(format!("zookeeper://{connect_string}"))),
             ("connect-string", Some(connect_string)),
+            ("outside-connect-string", (!self.outside.is_empty()).then_some(outside)),
             ("chroot", chroot.map(str::to_owned)),
             ("tls", Some(self.uses_tls.to_string())),
             ("certificates", self.ca_bundle.clone()),

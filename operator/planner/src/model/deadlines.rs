@@ -153,6 +153,16 @@ impl Reason {
                 "bring up the pod; if it is permanently lost, set \
                  spec.bootstrap.fromZooKeeper.force, or use spec.recovery if it is the first voter",
             ),
+            Self::AddressUnreachable => {
+                After(START, "check the server's Service, its DNS record and the firewalls")
+            }
+            Self::SecretMissing => After(SHORT, "give each site the same Secrets"),
+            Self::SitesDiffer => After(START, "apply the same ZabCluster in all sites"),
+            Self::WaitingForSite => AfterRestart(
+                START,
+                "check the status in the other sites, their Secrets, and the network between the \
+                 sites; if a site is permanently gone, set its state to Lost",
+            ),
             Self::Stopping => AfterRestart(SHORT, "check why the pods do not terminate"),
             Self::Confirming => AfterRestart(
                 SHORT,

@@ -13,9 +13,11 @@ use crate::crd::spec::{
     Rollout, Services, Storage, Tls, ZabClusterSpec, Zone, ZoneFailurePolicy, ZoneState,
 };
 use crate::crd::status::{ImageDefaults, StorageStatus};
+use crate::model::address;
 use crate::model::ensemble::{Ensemble, Placement, ZoneVoters};
 use crate::model::quorum::{spread, zone_max};
 use crate::model::revision::ServerSettings;
+use crate::model::sites::{IDS_PER_SITE, Sites};
 use crate::model::standby_json::SourceSecrets;
 use crate::model::standby_request::StandbyRequest;
 use crate::model::tls::Stage;
@@ -27,12 +29,14 @@ const AGREEMENT_MIN: Duration = Duration::from_secs(5);
 const TICK_DEFAULT_MS: u64 = 2000;
 
 /// Operator-wide settings.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Settings {
     /// The image repository for new ensembles whose spec does not set one.
     pub server_image_repository: String,
     /// The server version for new ensembles whose spec does not set one.
     pub server_version: String,
+    /// The name of this operator's site, or an empty string.
+    pub site: String,
 }
 
 /// Why a spec is invalid.
@@ -44,6 +48,9 @@ pub enum SpecError {
     /// The zone layout does not fit the number of voters.
     #[error("spec.zones: {0}")]
     Zones(String),
+    /// The sites are invalid, or do not fit the existing servers.
+    #[error("spec.sites: {0}")]
+    Sites(String),
     /// The pod template is malformed or overrides something that the server needs.
     #[error("spec.pods.template: {0}")]
     Template(String),
@@ -86,6 +93,8 @@ pub struct Desired {
     pub generation: i64,
     /// The desired number of voters in each zone. [`Ensemble::zones`] has the actual numbers.
     pub counts: Vec<ZoneVoters>,
+    /// The sites. With sites, `counts` has only the voters of this operator's site.
+    pub sites: Sites,
     /// The names of the preferred leader zones.
     pub leader_zones: BTreeSet<String>,
     /// The request for a one-time transfer of leadership.
@@ -139,11 +148,16 @@ impl Desired {
     /// because the resource may predate them.
     pub fn read(cluster: &ZabCluster, settings: &Settings) -> Self {
         let spec = &cluster.spec;
-        let counts = counts(spec);
+        let sites = Sites::read(spec, &settings.site);
+        let counts = counts(spec, &sites);
         let standby = standby_request(cluster);
         let mut config: BTreeMap<String, String> =
             spec.config.iter().map(|(key, value)| (key.clone(), value.0.clone())).collect();
         Auth::configure(spec.auth.as_ref(), &mut config);
+        if sites.are_set() {
+            // The client ports are reachable from outside, and `srvr` needs no credentials.
+            config.entry("zab.alwaysEnableSrvr".to_owned()).or_insert_with(|| "false".to_owned());
+        }
         let image_defaults = ImageDefaults {
             repository: settings.server_image_repository.clone(),
             version: settings.server_version.clone(),
@@ -160,7 +174,9 @@ impl Desired {
                 .cloned()
                 .or_else(|| tick_ms(&config).err())
                 .or_else(|| multiline_value(&config))
-                .or_else(|| standby.clone().err()),
+                .or_else(|| standby.clone().err())
+                .or_else(|| shared_address(spec)),
+            sites,
             warnings: Vec::new(),
             unchecked: names::unchecked(cluster.annotations()),
             counts: counts.unwrap_or_default(),
@@ -205,7 +221,17 @@ impl Desired {
     /// Returns the desired state for an existing `ensemble`. If the spec is invalid, the current
     /// voter counts are kept.
     pub fn applied_to(&self, ensemble: &Ensemble) -> Self {
-        let counts = if self.problem.is_some() { ensemble.zones() } else { self.counts.clone() };
+        let earlier = ensemble.members.iter().filter(|member| !member.is_of_site()).count();
+        let counts = match self.sites.local() {
+            _ if self.problem.is_some() => ensemble.zones(),
+            // The first site replaces each earlier server, so that the ensemble never shrinks
+            // before the other sites have joined.
+            Some(site) if earlier > 0 => {
+                let voters = earlier.min(IDS_PER_SITE.into()).max(site.voters.into());
+                vec![ZoneVoters { name: Some(site.name.clone()), voters }]
+            }
+            _ => self.counts.clone(),
+        };
         Self { counts, ..self.clone() }
     }
 
@@ -245,10 +271,18 @@ fn standby_request(cluster: &ZabCluster) -> Result<Option<StandbyRequest>, SpecE
     request.transpose().map_err(SpecError::Source)
 }
 
-fn counts(spec: &ZabClusterSpec) -> Result<Vec<ZoneVoters>, SpecError> {
+fn shared_address(spec: &ZabClusterSpec) -> Option<SpecError> {
+    let problem = address::problem(spec.services.per_server.as_ref()?)?;
+    Some(SpecError::Mistake(format!("spec.services.perServer: {problem}")))
+}
+
+fn counts(spec: &ZabClusterSpec, sites: &Sites) -> Result<Vec<ZoneVoters>, SpecError> {
     let voters = usize::try_from(spec.replicas).unwrap_or(0);
     if voters.is_multiple_of(2) || voters > 11 {
         return Err(SpecError::Voters(spec.replicas));
+    }
+    if sites.are_set() {
+        return sites.counts(spec).map_err(SpecError::Sites);
     }
     if spec.zones.is_empty() {
         return Ok(vec![ZoneVoters { name: None, voters }]);

@@ -12,8 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::address::{Address, Usage};
 use crate::model::quorum::ServerId;
-use crate::names;
+use crate::names::{self, ports};
 
 /// The name of a zone, or `None` in an ensemble without zones.
 pub type ZoneName = Option<String>;
@@ -99,6 +100,36 @@ pub struct Member {
     /// another UID counts as empty until the leader has synced the server.
     #[serde(default, rename = "volumeUID", skip_serializing_if = "Option::is_none")]
     pub volume_uid: Option<String>,
+    /// The address outside the Kubernetes cluster, if the server has one.
+    #[serde(rename = "address", default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<Address>,
+}
+
+impl Member {
+    /// Returns a member without a known volume or an outside address.
+    pub fn new(id: ServerId, pod: String, zone: ZoneName) -> Self {
+        Self { id, pod, zone, volume_uid: None, address: None }
+    }
+
+    /// Whether the member belongs to a site. Its zone is then the name of that site.
+    pub fn is_of_site(&self) -> bool {
+        self.address.as_ref().is_some_and(Address::is_of_site)
+    }
+
+    /// Whether the member takes no clients and hands leadership on.
+    pub fn is_tie_breaker(&self) -> bool {
+        self.address.as_ref().is_some_and(|address| address.usage == Usage::TieBreaker)
+    }
+
+    /// Returns the host, the quorum port and the election port, as in a `server.N` line.
+    pub fn peer_address(&self, cluster: &str, namespace: &str) -> String {
+        let (host, [_, quorum, election]) = match self.address.as_ref().filter(|it| it.is_of_site())
+        {
+            Some(address) => (address.host.clone(), address.ports()),
+            None => (names::peer_host(&self.pod, cluster, namespace), ports::USUAL),
+        };
+        format!("{host}:{quorum}:{election}:")
+    }
 }
 
 /// A non-voting member that belongs to an observer pool.
@@ -142,7 +173,7 @@ impl Ensemble {
         for PodSlot { pod, zone } in pod_slots(cluster, counts) {
             // Ids run out only if observers have taken them all. The ensemble then starts smaller.
             let Some(id) = taken.get(&pod).copied().or_else(|| free.next()) else { continue };
-            members.push(Member { id, pod, zone, volume_uid: None });
+            members.push(Member::new(id, pod, zone));
         }
         members.sort_by_key(|member| member.id);
         Self { id: id.to_owned(), placement: placement.clone(), members }

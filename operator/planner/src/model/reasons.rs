@@ -93,6 +93,8 @@ impl From<bool> for ConditionStatus {
 string_enum! {
     /// The reason of a condition or of a wait.
     Reason {
+        /// The operator has not reached the outside address of a server yet.
+        AddressUnreachable,
         /// All servers are up.
         AllUp,
         /// The ensemble or its PVCs existed before the spec named a source.
@@ -223,6 +225,8 @@ string_enum! {
         RolloutInProgress,
         /// The spec has paused restarts.
         RolloutPaused,
+        /// A Secret that all sites share does not exist yet.
+        SecretMissing,
         /// No two voters share a node.
         SeparateNodes,
         /// Clients are being served.
@@ -231,6 +235,8 @@ string_enum! {
         Settling,
         /// Voters share a node.
         SharedNode,
+        /// The spec of another site differs from this one.
+        SitesDiffer,
         /// The size in the spec is not a valid quantity.
         SizeUnknown,
         /// The source of a standby is running, but no leader accepts the standby.
@@ -279,6 +285,8 @@ string_enum! {
         Valid,
         /// The PVCs could not be listed.
         VolumesUnknown,
+        /// This site waits for the servers or the operator of another site.
+        WaitingForSite,
         /// A zone has too many voters.
         ZoneTooBig,
     }

@@ -124,6 +124,9 @@ fn dynamic_config(desired: &Desired, table: &MemberTable) -> String {
         let role = if has_vote { "participant" } else { "observer" };
         let _ = writeln!(text, "{}", line(desired, member, role));
     }
+    for line in table.site.iter().flat_map(|site| &site.remote) {
+        let _ = writeln!(text, "{line}");
+    }
     for observer in &table.observers {
         let _ = writeln!(text, "{}", self::observer(desired, &observer.member));
     }
@@ -139,6 +142,12 @@ fn dynamic_config(desired: &Desired, table: &MemberTable) -> String {
         format!(" restore={}:{to}:{epoch}", from.as_deref().unwrap_or_default())
     });
     let all = directives.chain(restore).chain(table.standby.iter().map(standby::directives));
+    // The line of a site's server shows neither its pod, its namespace nor the ports of its pod.
+    let namespace = table.site.iter().map(|site| {
+        format!(" namespace={} peer-ports={}:{}", site.namespace, ports::QUORUM, ports::ELECTION)
+    });
+    let of_site = table.members.iter().filter(|member| member.is_of_site());
+    let all = all.chain(namespace).chain(of_site.map(|it| format!(" id.{}={}", it.pod, it.id)));
     let _ = writeln!(text, "# operator:{}", all.collect::<String>());
     text
 }
@@ -154,14 +163,12 @@ pub fn observer(desired: &Desired, member: &Member) -> String {
 }
 
 fn line(desired: &Desired, member: &Member, role: &str) -> String {
-    format!(
-        "server.{}={}.{}.{}.svc:{}:{}:{role};{}",
-        member.id,
-        member.pod,
-        names::peers_service(&desired.name),
-        desired.namespace,
-        ports::QUORUM,
-        ports::ELECTION,
-        ports::CLIENT,
-    )
+    let client = match member.address.as_ref().filter(|address| address.is_advertised()) {
+        Some(address) => format!(";{}", address.client()),
+        // Clients that track `/zookeeper/config` skip a member without a client address.
+        None if member.is_tie_breaker() => String::new(),
+        None => format!(";{}", ports::CLIENT),
+    };
+    let address = member.peer_address(&desired.name, &desired.namespace);
+    format!("server.{}={address}{role}{client}", member.id)
 }

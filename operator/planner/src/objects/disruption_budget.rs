@@ -20,13 +20,23 @@ use crate::observed::inventory::Kind;
 /// The budget uses an absolute `minAvailable` instead of a percentage or `maxUnavailable`, so that
 /// Kubernetes does not have to add up the sizes of several StatefulSets.
 pub fn budget(desired: &Desired, servers: usize) -> Option<Object> {
-    build(desired, &desired.name, names::voter_selector(&desired.name), servers)
+    build(desired, &desired.name, names::voter_selector(&desired.name), all_but_one(servers)?)
+}
+
+/// Builds the budget of a site with this number of voters. Unless `is_open`, none may be evicted.
+pub fn of_site(desired: &Desired, servers: usize, is_open: bool) -> Option<Object> {
+    let keep = servers.checked_sub(1)? + usize::from(!is_open);
+    build(desired, &desired.name, names::voter_selector(&desired.name), keep)
+}
+
+fn all_but_one(servers: usize) -> Option<usize> {
+    servers.checked_sub(1).filter(|keep| *keep > 0)
 }
 
 /// Builds the budget for the observers of a pool, with the same exceptions as [`budget`].
 pub fn observers(desired: &Desired, pool: &DesiredPool, servers: usize) -> Option<Object> {
     let selector = names::pool_selector(&desired.name, &pool.name);
-    build(desired, &names::observer_set(&pool.name, None), selector, servers)
+    build(desired, &names::observer_set(&pool.name, None), selector, all_but_one(servers)?)
         .map(|budget| budget.owned_by_pool(pool))
 }
 
@@ -34,12 +44,12 @@ fn build(
     desired: &Desired,
     name: &str,
     selector: BTreeMap<String, String>,
-    servers: usize,
+    keep: usize,
 ) -> Option<Object> {
-    if desired.disruption.budget == Budget::None || servers < 2 {
+    if desired.disruption.budget == Budget::None {
         return None;
     }
-    let keep = i32::try_from(servers - 1).unwrap_or(i32::MAX);
+    let keep = i32::try_from(keep).unwrap_or(i32::MAX);
     let policy = match desired.disruption.unhealthy_pod_eviction_policy {
         UnhealthyPodEvictionPolicy::IfHealthyBudget => "IfHealthyBudget",
         UnhealthyPodEvictionPolicy::AlwaysAllow => "AlwaysAllow",

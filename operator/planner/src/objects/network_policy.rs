@@ -12,7 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use serde_json::{Value, json};
 
 use crate::crd::ZabCluster;
-use crate::crd::spec::{Mode, NetworkPolicySettings, ZabClusterSpec};
+use crate::crd::spec::{Mode, NetworkPolicySettings, QuorumTlsMode, ZabClusterSpec};
 use crate::model::desired::Desired;
 use crate::names::{self, ports};
 use crate::objects;
@@ -80,7 +80,14 @@ pub fn plan(
         return own.cloned().map(Change::Delete);
     }
     let mut settings = spec.network_policy.clone().unwrap_or_default();
+    // Servers of other sites connect from unknown addresses. Quorum TLS keeps everyone else out.
+    let status = cluster.status.clone().unwrap_or_default();
+    let is_protected = status.tls.map_or(!is_running, |tls| tls.quorum == QuorumTlsMode::Required);
+    if !is_protected || spec.sites.is_none() && status.sites.is_empty() {
+        settings.peers_from.get_or_insert_default();
+    }
     if is_narrowed {
+        settings.peers_from.get_or_insert_default();
         (settings.client_from, settings.metrics_from) = (Some(Vec::new()), Some(Vec::new()));
     }
     change(render(desired, &settings, spec.backup.is_some(), operator_namespace), own, live)
@@ -159,17 +166,17 @@ fn render(
         }
     };
     let peer_ports = vec![tcp(ports::QUORUM), tcp(ports::ELECTION)];
-    let peers = settings.peers_from.as_deref().unwrap_or_default();
     let backups = json!({ "podSelector": { "matchLabels": { BACKUP_LABEL: desired.name } } });
     let clients =
         Vec::from_iter([operator.clone()].into_iter().chain(has_backup.then_some(backups)));
+    let peers = [json!({ "podSelector": members })];
     parsed(json!({
         "metadata": metadata(desired, &name(&desired.name)),
         "spec": {
             "podSelector": members,
             "policyTypes": ["Ingress"],
             "ingress": [
-                rule(peer_ports, &[json!({ "podSelector": members })], Some(peers)),
+                rule(peer_ports, &peers, settings.peers_from.as_deref()),
                 rule(client_ports(), &clients, settings.client_from.as_deref()),
                 rule(vec![tcp(ports::METRICS)], &[operator], settings.metrics_from.as_deref()),
             ],

@@ -1,5 +1,5 @@
-//! Builds the Services: the headless peer Service, the client Service, and one client Service per
-//! observer pool.
+//! Builds the Services: the headless peer Service, the client Service, one client Service per
+//! observer pool, and one Service per server that has an outside address.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,9 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::Object;
 use crate::crd::spec::{ClientService, ExternalTrafficPolicy, ServiceType};
+use crate::model::address;
 use crate::model::desired::Desired;
+use crate::model::ensemble::Member;
 use crate::model::pool::DesiredPool;
 use crate::names::{self, ports};
 use crate::observed::inventory::Kind;
@@ -39,11 +41,12 @@ pub fn peers(desired: &Desired) -> Object {
 /// Builds the client Service, which selects voters only. Observers have their own Services.
 ///
 /// Until the ensemble is recorded as `formed`, the Service selects no pods. Before that, a server
-/// that lost its volume would start empty and vote, which could lose acknowledged writes.
+/// that lost its volume would start empty and vote, which could lose acknowledged writes. The
+/// Service of a tie-breaker site never selects any.
 pub fn client(desired: &Desired, formed: bool) -> Object {
     let name = names::client_service(&desired.name);
     let mut selector = names::voter_selector(&desired.name);
-    if !formed {
+    if !formed || desired.sites.local().is_some_and(|site| site.tie_breaker) {
         // No pod has this role. The value is part of released Services, so it must not change.
         selector.insert(names::ROLE_LABEL.to_owned(), "nobody-yet".to_owned());
     }
@@ -64,12 +67,57 @@ pub fn observers(desired: &Desired, pool: &DesiredPool) -> Object {
     clients(desired, pool.name.clone(), selector, &pool.service, None).owned_by_pool(pool)
 }
 
+/// Builds the Service of `member`, if it has an outside address and the spec has settings for it.
+/// It has no client port while servers `may_start_empty`, for the reason that [`client`] gives.
+pub fn of_server(desired: &Desired, member: &Member, may_start_empty: bool) -> Option<Object> {
+    let address = member.address.as_ref()?;
+    let requested = match address.is_of_site() {
+        true => &desired.sites.local()?.services,
+        false => desired.services.per_server.as_ref()?,
+    };
+    let expand = |(key, value): (&String, &String)| {
+        let value = value.replace("{host}", &address.host);
+        (key.clone(), address::expand(&value, &member.pod, member.id))
+    };
+    let settings = ClientService {
+        type_: requested.type_,
+        annotations: requested.annotations.iter().map(expand).collect(),
+        load_balancer_class: requested.load_balancer_class.clone(),
+        load_balancer_source_ranges: requested.load_balancer_source_ranges.clone(),
+        external_traffic_policy: requested.external_traffic_policy,
+        ..ClientService::default()
+    };
+    let ports = ["client", "quorum", "election"].into_iter().zip(ports::USUAL).zip(address.ports());
+    let ports = ports.map(|((name, number), outside)| ServicePort {
+        node_port: address.node_port.and(Some(outside)),
+        ..port(name, number)
+    });
+    let ports = ports.take(if address.is_of_site() { 3 } else { 1 }).skip(may_start_empty.into());
+    let mut selector = names::voter_selector(&desired.name);
+    selector.insert("statefulset.kubernetes.io/pod-name".to_owned(), member.pod.clone());
+    // Servers must reach each other before they can become ready.
+    let unready = address.is_of_site().then_some(true);
+    Some(exposed(desired, member.pod.clone(), selector, &settings, unready, ports.collect()))
+}
+
 fn clients(
     desired: &Desired,
     name: String,
     selector: BTreeMap<String, String>,
     settings: &ClientService,
     publish_not_ready_addresses: Option<bool>,
+) -> Object {
+    let port = ServicePort { node_port: settings.node_port, ..port("client", ports::CLIENT) };
+    exposed(desired, name, selector, settings, publish_not_ready_addresses, vec![port])
+}
+
+fn exposed(
+    desired: &Desired,
+    name: String,
+    selector: BTreeMap<String, String>,
+    settings: &ClientService,
+    publish_not_ready_addresses: Option<bool>,
+    ports: Vec<ServicePort>,
 ) -> Object {
     let type_ = match settings.type_ {
         ServiceType::ClusterIP => "ClusterIP",
@@ -83,10 +131,8 @@ fn clients(
             selector: Some(selector),
             publish_not_ready_addresses,
             type_: Some(type_.to_owned()),
-            ports: Some(vec![ServicePort {
-                node_port: settings.node_port,
-                ..port("client", ports::CLIENT)
-            }]),
+            ports: Some(ports),
+            traffic_distribution: settings.traffic_distribution.map(|it| format!("{it:?}")),
             load_balancer_class: settings.load_balancer_class.clone(),
             load_balancer_source_ranges: (!settings.load_balancer_source_ranges.is_empty())
                 .then(|| settings.load_balancer_source_ranges.clone()),

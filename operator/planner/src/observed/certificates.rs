@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use crate::crd::spec::{KeyType, Tls};
+use crate::model::address;
 use crate::model::desired::Desired;
 use crate::names;
 
@@ -212,6 +213,9 @@ pub fn requested_names(desired: &Desired, pools: &[String]) -> BTreeSet<String> 
     let canonical = |name: &String| {
         name.parse::<core::net::IpAddr>().map_or_else(|_| name.clone(), |ip| ip.to_string())
     };
+    // The members admit a joining server only if its certificate names one of their hosts.
+    let outside = desired.sites.all.iter().map(|site| &site.services);
+    all.extend(outside.chain(&desired.services.per_server).map(address::certificate_name));
     all.extend(desired.tls.iter().flat_map(|tls| &tls.additional_names).map(canonical));
     all
 }

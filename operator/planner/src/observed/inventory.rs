@@ -71,6 +71,17 @@ pub struct Inventory {
     pub certificates: Option<Observed<Certificates>>,
     /// The restore Job, or `None` if no restore can be in progress.
     pub restore: Option<Observed<from_backup::RestoreJob>>,
+    /// The results of requests to addresses outside the Kubernetes cluster.
+    pub outside: Outside,
+}
+
+/// The results of requests to outside client addresses, by `host:port`.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Outside {
+    /// The reports of the servers of sites.
+    pub reports: BTreeMap<String, Result<ServerReport, String>>,
+    /// Whether each address that is not advertised yet accepts a connection.
+    pub connections: BTreeMap<String, Result<(), String>>,
 }
 
 /// The observed state of an ensemble's observer pools. It is kept separate so that it cannot
@@ -176,6 +187,7 @@ impl Inventory {
             pools: Pools::default(),
             certificates: None,
             restore: None,
+            outside: Outside::default(),
         }
     }
 
@@ -192,11 +204,13 @@ impl Inventory {
 
     /// Whether watches report every change to this inventory of the ensemble `name`, which makes it
     /// safe to cache. Watches do not cover failed reads, objects without the ensemble label,
-    /// Jobs, or the reason why a pod is missing.
+    /// Jobs, outside addresses, or the reason why a pod is missing.
     pub fn is_watched(&self, name: &str) -> bool {
         let has_observers = self.pools != Pools::default();
         self.is_all_watched(name)
             && self.restore.is_none()
+            && self.outside == Outside::default()
+            && self.members().is_none_or(|stored| stored.table.site.is_none())
             && !matches!(self.certificates, Some(Err(_)))
             && (!has_observers
                 || self.pools.resources.is_ok() && self.for_observers().is_all_watched(name))

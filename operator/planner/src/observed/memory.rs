@@ -19,6 +19,7 @@ use crate::observed::inventory::Readiness;
 use crate::observed::pod_problems::PodProblems;
 use crate::observed::quorum_view::{self, LeaderView};
 use crate::observed::server::Server;
+use crate::observed::sites::Shared;
 
 /// How long quorum samples may keep changing before flapping servers are ignored.
 const FLAPPING_AFTER: Duration = Duration::from_mins(1);
@@ -38,6 +39,8 @@ pub struct Memory {
     committed: Option<Position>,
     /// The latest sample of each server's pod.
     samples: BTreeMap<ServerId, ServerSample>,
+    /// The latest version of the state that the sites share, and the time since which it is known.
+    shared: Option<(Option<i32>, Duration)>,
     /// The problems of all pods, including pods of non-members.
     pub(crate) pod_problems: PodProblems,
     /// Whether the leader refuses writes for lack of memory.
@@ -154,6 +157,13 @@ impl Memory {
             ..self.clone()
         };
         (history, next)
+    }
+
+    /// Notes the version of `shared`, and sets how long it has been unchanged.
+    pub fn observe_shared(&mut self, shared: &mut Shared, uptime: Duration) {
+        let known = self.shared.filter(|(version, _)| *version == shared.version);
+        let (_, since) = *self.shared.insert(known.unwrap_or((shared.version, uptime)));
+        shared.unchanged_for = uptime.saturating_sub(since);
     }
 
     /// Returns the time since which each synced voter has been in sync in its current pod.

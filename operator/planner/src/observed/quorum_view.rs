@@ -100,8 +100,17 @@ impl QuorumView {
 
 /// Returns the servers of `ensemble`, sorted by id, and the leader that a majority of them follows.
 pub fn servers(ensemble: &Ensemble, inventory: &Inventory) -> (Vec<Server>, Option<LeaderView>) {
-    let mut servers: Vec<Server> =
-        ensemble.members.iter().map(|member| Server::join(member, inventory)).collect();
+    with_remote(ensemble, Vec::new(), inventory)
+}
+
+/// Like [`servers`], for a site. The `remote` voters of the other sites follow its own servers.
+pub fn with_remote(
+    ensemble: &Ensemble,
+    remote: Vec<Server>,
+    inventory: &Inventory,
+) -> (Vec<Server>, Option<LeaderView>) {
+    let own = ensemble.members.iter().map(|member| Server::join(member, inventory));
+    let mut servers: Vec<Server> = own.chain(remote).collect();
     let leader_view = leader_view(&servers);
     let stored_configuration =
         inventory.members().and_then(|stored| stored.table.configuration.as_ref());
@@ -181,8 +190,11 @@ fn is_in_sync(server: &Server, leader_view: &LeaderView) -> bool {
 }
 
 /// Returns the leader's committed position.
-pub fn committed(servers: &[Server], leader_view: &LeaderView) -> Option<Position> {
-    let leader = servers.iter().find(|server| server.member.id == leader_view.leader)?;
+pub fn committed<'a>(
+    servers: impl IntoIterator<Item = &'a Server>,
+    leader_view: &LeaderView,
+) -> Option<Position> {
+    let leader = servers.into_iter().find(|server| server.member.id == leader_view.leader)?;
     Some(leader.report.as_ref()?.committed)
 }
 
@@ -216,11 +228,12 @@ fn leader_view(servers: &[Server]) -> Option<LeaderView> {
     if followers.count() < needed {
         return None;
     }
-    // The leader's report on a server whose pod has since been deleted does not count.
+    // The leader's report on a server whose pod has since been deleted does not count, and neither
+    // does that on a server of another site that the operator cannot reach.
     let synced: Vec<&Server> = servers
         .iter()
         .filter(|server| server.member.id == leader || claim.synced.contains(&server.member.id))
-        .filter(|server| server.live_pod().is_some())
+        .filter(|server| server.live_pod().is_some() || server.is_remote && server.report.is_some())
         .collect();
     if synced.len() < needed {
         return None;

@@ -3,6 +3,7 @@
 
 use crate::crd::standby::StandbyState;
 use crate::crd::status::{Position, Role};
+use crate::model::address::Address;
 use crate::model::drift;
 use crate::model::ensemble::{Member, ZoneName};
 use crate::model::quorum::{ServerId, majority};
@@ -41,6 +42,8 @@ const VOLUME_FULL: [&str; 3] = ["No space left on device", "Disk quota exceeded"
 pub struct Server {
     /// The id, pod name and zone.
     pub member: Member,
+    /// Whether the server belongs to another site. The operator then knows only its report.
+    pub is_remote: bool,
     /// Whether the server is a voter in the last known committed configuration.
     pub has_vote: bool,
     /// The server's pod, if one was observed.
@@ -108,6 +111,7 @@ impl Server {
         let state = ServerState::Unknown;
         Self {
             member,
+            is_remote: false,
             has_vote: true,
             pod,
             create_error,
@@ -116,6 +120,40 @@ impl Server {
             other_ensemble,
             hold,
             state,
+        }
+    }
+
+    /// Collects the observations for `member` of another site, as [`Self::join`] does.
+    pub(crate) fn remote(member: &Member, inventory: &Inventory) -> Self {
+        let own = inventory.members().and_then(|it| it.table.server_ensemble_id.as_ref());
+        let address = member.address.as_ref().map(Address::client);
+        let report = match address.as_ref().map(|it| (it, inventory.outside.reports.get(it))) {
+            None => Err("it has no outside address".to_owned()),
+            Some((address, None)) => Err(format!("{address} was not asked yet")),
+            Some((address, Some(Err(error)))) => {
+                Err(format!("not responding at {address}: {error}"))
+            }
+            Some((address, Some(Ok(report))))
+                if report.id != member.id
+                    || own
+                        .zip(report.ensemble_id.as_ref())
+                        .is_some_and(|(own, its)| own != its) =>
+            {
+                Err(format!("another server responds at {address}"))
+            }
+            Some((_, Some(Ok(report)))) => Ok(report.clone()),
+        };
+        Self {
+            member: member.clone(),
+            is_remote: true,
+            has_vote: true,
+            pod: None,
+            create_error: None,
+            pending_revision: None,
+            state: report.clone().err().map_or(ServerState::Unknown, ServerState::Down),
+            report: report.ok(),
+            other_ensemble: None,
+            hold: None,
         }
     }
 
@@ -134,6 +172,13 @@ impl Server {
         in_sync: Option<bool>,
         inventory: &Inventory,
     ) -> ServerState {
+        if self.is_remote {
+            return match in_sync {
+                _ if self.report.is_none() => self.state.clone(),
+                Some(true) if self.serves() => ServerState::Up,
+                _ => ServerState::Down("not in sync with a leader".to_owned()),
+            };
+        }
         if inventory.group.pods.is_err() {
             return ServerState::Unknown;
         }
@@ -399,7 +444,7 @@ impl Server {
     pub fn is_inactive(&self) -> bool {
         match (&self.state, &self.pod) {
             (ServerState::Unknown, _) => false,
-            (_, None) => true,
+            (_, None) => !self.is_remote,
             (_, Some(pod)) => pod.process != ContainerState::Running || self.hold.is_some(),
         }
     }

@@ -6,6 +6,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::crd::status::{Position, Role};
+use crate::model::address::MemberList;
 use crate::model::quorum::ServerId;
 use crate::observed::standby_report::StandbyReport;
 
@@ -52,6 +53,10 @@ pub struct ServerReport {
     pub standby: Option<StandbyReport>,
     /// The memory of the data tree, if the server reports it.
     pub tree: Option<TreeMemory>,
+    /// The voters in the server's configuration. Releases up to 0.2.0 do not report them.
+    pub members: Option<MemberList>,
+    /// The version and the data of the znode that the sites share, if it exists.
+    pub sites: Option<(i32, String)>,
 }
 
 /// The memory of a server's data tree.
@@ -127,7 +132,7 @@ impl ServerReport {
         self.epoch > 0 || self.committed.counter > 0
     }
 
-    /// Adds the ensemble id, incarnation, certificates, standby state and last zxid from `/status`.
+    /// Adds the fields that only `/status` has.
     pub fn with_status(mut self, body: &str) -> Self {
         let status: Value = serde_json::from_str(body).unwrap_or_default();
         self.ensemble_id = status["ensemble_id"].as_str().map(str::to_owned).or(self.ensemble_id);
@@ -135,6 +140,9 @@ impl ServerReport {
         self.client_tls = LoadedCertificates::deserialize(&status["tls"]["client"]).ok();
         self.quorum_tls = LoadedCertificates::deserialize(&status["tls"]["quorum"]).ok();
         self.standby = StandbyReport::read(&status["standby"]);
+        self.members = status["members"].as_str().map(|text| MemberList::parse(text.lines()));
+        let version = i32::deserialize(&status["sites"]["version"]).ok();
+        self.sites = version.zip(status["sites"]["data"].as_str().map(str::to_owned));
         let zxid = status["last_logged"].as_str().and_then(|zxid| zxid.strip_prefix("0x"));
         if let Some(zxid) = zxid.and_then(|zxid| i64::from_str_radix(zxid, 16).ok()) {
             self.logged = Position { epoch: zxid >> 32, counter: zxid & 0xffff_ffff };
@@ -205,6 +213,8 @@ impl ServerReport {
             quorum_tls: None,
             standby: None,
             tree: TreeMemory::read(&samples),
+            members: None,
+            sites: None,
         })
     }
 

@@ -145,7 +145,7 @@ fn assign_ids(
         let Some(id) = ids.for_observer(pod, inventory.pools.observers.ids_of(pod)) else {
             continue;
         };
-        let member = Member { id, pod: pod.clone(), zone: zone.clone(), volume_uid: None };
+        let member = Member::new(id, pod.clone(), zone.clone());
         entering.push(Observer { member, pool: pool.to_owned() });
     }
 }

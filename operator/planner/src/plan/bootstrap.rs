@@ -28,6 +28,7 @@ mod from_backup_objects;
 pub mod rebuild_members;
 
 pub mod from_backup;
+pub mod site;
 pub mod standby_record;
 
 use std::collections::BTreeMap;
@@ -94,6 +95,10 @@ pub fn plan(
             return None;
         }
     };
+    if let Some(message) = table.and_then(|table| site::copy_message(desired, table)) {
+        builder.wait(Reason::InvalidSpec, message);
+        return None;
+    }
     if let Some(bootstrap) =
         bootstrap.as_ref().filter(|it| must_restart_bootstrap(desired, it, inventory))
     {
@@ -131,6 +136,7 @@ fn with_members(
         Some(table) if table.ensemble_id == state.ensemble.id => {
             state.ensemble.members.clone_from(&table.members);
             state.standby.clone_from(&table.standby);
+            state.formed &= !site::is_waiting(table, inventory);
         }
         Some(table) => {
             builder.wait(
@@ -151,13 +157,17 @@ fn with_members(
             // describe an earlier bootstrap attempt.
             if state.formed || may_have_formed(inventory) {
                 let known = rebuild_members::members(desired, &state.ensemble, inventory);
-                state.ensemble.members =
+                let known =
                     known.map_err(|detail| report_unknown_members(&detail, builder)).ok()?;
+                state.ensemble.members = site::with_addresses(desired, inventory, known);
             }
             state.standby =
                 state.standby.map(|it| standby_record::rebuild(desired, it.source, inventory));
             let mut table = new_member_table(desired, &state.ensemble, inventory);
             table.standby.clone_from(&state.standby);
+            let completed = site::complete_table(desired, inventory, state.formed, &mut table);
+            completed.map_err(|detail| report_unknown_members(&detail, builder)).ok()?;
+            state.formed &= !site::is_waiting(&table, inventory);
             builder.step(Step::Create(config_map::members(desired, &table)));
         }
     }
@@ -215,7 +225,9 @@ fn must_restart_bootstrap(
     inventory: &Inventory,
 ) -> bool {
     let Ok(volumes) = &inventory.group.volumes else { return false };
-    if desired.problem.is_some() || inventory.has_formed() {
+    let table = inventory.members().map(|stored| &stored.table);
+    let is_waiting = table.is_some_and(|table| site::is_waiting(table, inventory));
+    if desired.problem.is_some() || inventory.has_formed() && !is_waiting {
         return false;
     }
     let (servers, _) = quorum_view::servers(&bootstrap.ensemble, inventory);
@@ -225,11 +237,12 @@ fn must_restart_bootstrap(
     let has_data = volumes.values().any(Volume::belongs_to_member)
         || existing_volumes::is_any_restored(desired, &bootstrap.ensemble, inventory);
     if has_data {
-        return formed < majority(servers.len());
+        return !is_waiting && formed < majority(servers.len());
     }
     formed == 0
         && (existing_volumes::storage_spec_changed(desired, bootstrap, inventory)
             || members_spec_changed(desired, &bootstrap.ensemble)
+            || table.is_some_and(|table| site::has_other_addresses(desired, table, is_waiting))
             || desired.from_backup.is_some()
             || desired.standby.is_some())
 }
@@ -368,7 +381,8 @@ fn create_bootstrap_config_map(
     let sets = delete_sets(desired, inventory);
     let mut reports = inventory.group.reports.values().flatten();
     let serves = !sets.is_empty() && reports.any(ServerReport::has_formed);
-    let formed = !is_new || serves;
+    let formed = site::joins(desired, inventory, !is_new || serves);
+    let formed = formed.map_err(|wait| builder.waits.push(wait)).ok()?;
     let id = recorded
         .ensemble_id
         .clone()
@@ -475,6 +489,7 @@ fn initial_members(
     if formed {
         ensemble.members = rebuild_members::members(desired, &ensemble, inventory)?;
     }
+    ensemble.members = site::with_addresses(desired, inventory, ensemble.members);
     Ok(ensemble)
 }
 
@@ -499,14 +514,15 @@ pub fn complete(
         || inventory.recorded.bootstrapped
         || pods.any(|(name, pod)| is_ready(pod) && ensemble.member_in(name).is_some());
     if !state.formed && !has_formed {
-        builder.wait(
-            Reason::Founding,
-            format!(
-                "Bootstrapping the ensemble: waiting for {} to start and elect the first leader.",
-                counted(ensemble.members.len(), "server")
-            ),
+        let (sites, servers) = (&desired.sites, counted(ensemble.members.len(), "server"));
+        if sites.are_set() && sites.own != sites.primary {
+            let message = format!("Waiting for site {} to bootstrap the ensemble.", sites.primary);
+            return builder.wait(Reason::WaitingForSite, message);
+        }
+        let message = format!(
+            "Bootstrapping the ensemble: waiting for {servers} to start and elect the first leader."
         );
-        return;
+        return builder.wait(Reason::Founding, message);
     }
     // This comes first: until the ConfigMap is closed, a server that lost its volume starts empty
     // and votes.

@@ -19,6 +19,7 @@ use crate::observed::inventory::Inventory;
 use crate::observed::memory::{Age, LeaderRefusal};
 use crate::observed::quorum_view::{LeaderView, QuorumView};
 use crate::observed::server::Server;
+use crate::observed::sites::OtherSites;
 use crate::stored::members_json::StartupDirectives;
 
 /// The desired state, the observed state and the time of one reconcile.
@@ -37,8 +38,10 @@ pub struct PlanContext<'a> {
     pub standby: Option<&'a Standby>,
     /// The observed state.
     pub inventory: &'a Inventory,
-    /// The ensemble's servers without observers, ordered by id.
+    /// The servers in this Kubernetes cluster without observers, ordered by id.
     pub servers: &'a [Server],
+    /// The other sites.
+    pub sites: &'a OtherSites,
     /// The state of the quorum.
     pub view: &'a QuorumView,
     /// The revision that the spec calls for.
@@ -80,6 +83,11 @@ impl<'a> PlanContext<'a> {
             "PVC {claim} is being deleted, so the data of {pod} is lost when that pod is deleted. \
              To keep it, first set the reclaim policy of the pod's PersistentVolumes to Retain"
         ))
+    }
+
+    /// Returns `servers`, and the voters of the other sites.
+    pub fn all_servers(&self) -> impl Iterator<Item = &'a Server> + Clone + use<'a> {
+        self.servers.iter().chain(&self.sites.voters)
     }
 
     /// Returns the servers whose pods run the revision `hash`.
@@ -135,6 +143,6 @@ impl<'a> PlanContext<'a> {
 
     /// Returns the leader, if its pod has an IP address.
     pub fn leader(&self, leader_view: &LeaderView) -> Option<Leader> {
-        Leader::find(self.servers, leader_view)
+        Leader::find(self.all_servers(), leader_view)
     }
 }

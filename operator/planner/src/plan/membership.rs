@@ -9,6 +9,7 @@ use crate::model::ensemble::{Ensemble, PodSlot, ZoneName, pod_slots};
 use crate::model::quorum::ServerId;
 use crate::model::reasons::Reason;
 use crate::names;
+use crate::observed::server::Server;
 
 /// How the members compare with the spec.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,6 +74,26 @@ impl Change {
             parts.push(format!("{} {what}", list_servers(servers)));
         }
         format!("Membership change pending: {}.", parts.join("; "))
+    }
+}
+
+/// Like [`compare`], without the `remote` voters of other sites. Those of a lost site are leaving.
+pub fn of_site(
+    desired: &Desired,
+    ensemble: &Ensemble,
+    mut voters: BTreeSet<ServerId>,
+    remote: &[Server],
+) -> Membership {
+    voters.retain(|id| remote.iter().all(|server| server.member.id != *id));
+    let is_lost = |it: &&Server| it.member.zone.iter().any(|site| desired.sites.is_lost(site));
+    let lost: BTreeSet<ServerId> = remote.iter().filter(is_lost).map(|it| it.member.id).collect();
+    match compare(desired, ensemble, &voters) {
+        membership if lost.is_empty() || desired.problem.is_some() => membership,
+        Membership::InSync => Membership::Changing(Change { leaving: lost, ..Change::default() }),
+        Membership::Changing(change) => {
+            Membership::Changing(Change { leaving: &change.leaving | &lost, ..change })
+        }
+        foreign @ Membership::Foreign(_) => foreign,
     }
 }
 

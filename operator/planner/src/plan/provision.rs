@@ -12,6 +12,7 @@ use super::members::promotion;
 use super::rollout::RolloutState;
 use super::rollout::password;
 use super::rollout::restart_requests;
+use super::sites;
 use super::step::{PlanBuilder, RESTORE_REPLICAS, Step};
 use super::storage::volume_replacement;
 use super::timing::{self, STUCK_SECONDS};
@@ -23,7 +24,7 @@ use crate::model::reasons::Reason;
 use crate::model::revision::{Revision, template_revision};
 use crate::names;
 use crate::objects::{self, Object, config_map, disruption_budget, secret, service, stateful_set};
-use crate::observed::inventory::{Inventory, Kind, ObjectKey, Pod};
+use crate::observed::inventory::{BootstrapPermission, Inventory, Kind, ObjectKey, Pod};
 use crate::observed::quorum_view::LeaderView;
 use crate::observed::server::Server;
 
@@ -64,16 +65,13 @@ pub fn plan(
     }
     let mut wanted =
         vec![service::peers(desired), client_service(context), secret::password(desired)];
-    let budget = disruption_budget::budget(desired, budget_pod_count(context));
-    if budget.is_none() {
-        let key = ObjectKey { kind: Kind::PodDisruptionBudget, name: desired.name.clone() };
-        if let Some(live) =
-            objects.get(&key).filter(|live| objects::is_owned_by_cluster(live, desired))
-        {
-            builder.step(Step::delete(key, &objects::version(live)));
+    wanted.extend(budget(context));
+    wanted.extend(server_services(context));
+    for (key, live) in objects.iter().filter(|(key, _)| is_unwanted(context, key, &wanted)) {
+        if objects::is_owned_by_cluster(live, desired) {
+            builder.step(Step::delete(key.clone(), &objects::version(live)));
         }
     }
-    wanted.extend(budget);
     wanted.extend(ensemble.zones().iter().filter_map(|zone| {
         let live = objects.get(&objects::set_key(&desired.name, &zone.name));
         desired_stateful_set(context, rollout, zone, live.map(AsRef::as_ref))
@@ -113,6 +111,41 @@ pub fn plan(
     }
 }
 
+/// Returns the PodDisruptionBudget. That of a site is closed while none of its voters may go down.
+fn budget(context: &PlanContext<'_>) -> Option<Object> {
+    let (desired, pods) = (context.desired, budget_pod_count(context));
+    if context.sites.voters.is_empty() {
+        return disruption_budget::budget(desired, pods);
+    }
+    let is_needed = context.servers.iter().any(|server| server.has_vote);
+    disruption_budget::of_site(
+        desired,
+        pods,
+        !is_needed || sites::restart_blocker(context).is_none(),
+    )
+}
+
+fn server_services(context: &PlanContext<'_>) -> Vec<Object> {
+    let PlanContext { desired, ensemble, inventory, .. } = *context;
+    let mut records = inventory.bootstrap.iter().flatten();
+    let may_start_empty = records.any(|record| record.permission == BootstrapPermission::Open);
+    // The first reconcile has not read them, and an invalid spec must not change them.
+    let is_known = inventory.members().is_some() && desired.problem.is_none();
+    let members = ensemble.members.iter().filter(|_| is_known);
+    members.filter_map(|member| service::of_server(desired, member, may_start_empty)).collect()
+}
+
+/// Whether `key` is a budget that is not `wanted`, or the Service of a server without an address.
+fn is_unwanted(context: &PlanContext<'_>, key: &ObjectKey, wanted: &[Object]) -> bool {
+    let is_surplus = match key.kind {
+        Kind::Service => {
+            context.ensemble.member_in(&key.name).is_none_or(|it| it.address.is_none())
+        }
+        kind => kind == Kind::PodDisruptionBudget,
+    };
+    is_surplus && wanted.iter().all(|object| object.key != *key)
+}
+
 fn client_service(context: &PlanContext<'_>) -> Object {
     match promotion::is_pending(context) {
         true => service::client_during_promotion(context.desired),
@@ -124,6 +157,7 @@ fn client_service(context: &PlanContext<'_>) -> Object {
 fn create(context: &PlanContext<'_>, object: Object) -> Vec<Step> {
     match volume_replacement::change(context.desired, context.inventory, context.servers) {
         _ if object.key.kind == Kind::Secret => Vec::from_iter(password::generate(context, None)),
+        _ if object.key.kind == Kind::StatefulSet && password::lacks_digest(context) => Vec::new(),
         Some(change) => change.create(object),
         None => vec![Step::Apply(object.if_absent())],
     }
@@ -281,7 +315,7 @@ fn replica_count(context: &PlanContext<'_>, zone: &ZoneVoters, live: Option<&Val
         in_zone.filter_map(|member| member.pod.rsplit_once('-')?.1.parse::<usize>().ok());
     let needed = ordinals.max().map_or(0, |last| last + 1);
     let are_known = |leader_view: &LeaderView| {
-        leader_view.voters.iter().all(|id| context.ensemble.member(*id).is_some())
+        leader_view.voters.iter().all(|id| context.all_servers().any(|it| it.member.id == *id))
     };
     if context.view.leader_view().is_some_and(are_known) {
         return needed;

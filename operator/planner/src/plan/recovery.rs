@@ -158,7 +158,7 @@ pub fn survivor_configuration(context: &PlanContext<'_>, survivor: ServerId) -> 
 /// Returns an epoch that no server can have used, not even an unreachable one. `others` are known
 /// epochs in addition to those in the servers' reports.
 pub fn unused_epoch(context: &PlanContext<'_>, others: impl IntoIterator<Item = i64>) -> i64 {
-    let reports = context.servers.iter().filter_map(|server| server.report.as_ref());
+    let reports = context.all_servers().filter_map(|server| server.report.as_ref());
     let known = context.inventory.members().and_then(|stored| stored.table.configuration.as_ref());
     let epochs = reports.map(|report| report.epoch.max(report.configuration >> 32));
     epochs.chain(known.map(Configuration::epoch)).chain(others).max().unwrap_or(0) + EPOCH_GAP
@@ -207,6 +207,13 @@ fn check_possible(context: &PlanContext<'_>) -> Result<(), String> {
             "{pod} is fenced and may have the latest data. Unset spec.maintenance.fenced"
         ));
     }
+    let is_own = |pod: &String| context.servers.iter().any(|server| server.member.pod == *pod);
+    // Each site would otherwise recover from a server of its own.
+    if !context.sites.voters.is_empty()
+        && !context.desired.recovery.survivor.as_ref().is_some_and(is_own)
+    {
+        return Err("only the site of the pod in spec.recovery.survivor recovers".to_owned());
+    }
     if context.has_fixed_members() {
         return Err("the pods were created by the first release, and their member list is fixed. \
                     Delete this ZabCluster, which keeps its PVCs, create it again with a current \
@@ -221,7 +228,7 @@ fn choose_survivor<'a>(context: &PlanContext<'a>) -> Result<(&'a Server, LogPosi
     check_possible(context)?;
     let request = &context.desired.recovery;
     let survivors =
-        || context.servers.iter().filter_map(|server| Some((server, log_position(server)?)));
+        || context.all_servers().filter_map(|server| Some((server, log_position(server)?)));
     let (best, best_position) = survivors()
         .max_by_key(|(_, position)| *position)
         .ok_or("no reachable server has data to recover from")?;
@@ -235,7 +242,7 @@ fn choose_survivor<'a>(context: &PlanContext<'a>) -> Result<(&'a Server, LogPosi
         })?,
     };
     let unknown = unknown_voters(context);
-    let voters = || context.servers.iter().filter(|server| server.has_vote);
+    let voters = || context.all_servers().filter(|server| server.has_vote);
     let seen = voters().filter(|server| self::log_position(server).is_some()).count();
     // `force` does not override this: the voters may be electing a leader right now.
     if seen >= majority(voters().count() + unknown.len()) {
@@ -293,7 +300,7 @@ fn check_all_data_seen(
             list_servers(&unchecked)
         ));
     }
-    match context.servers.iter().find(|server| server.report.is_none() && !server.is_inactive()) {
+    match context.all_servers().find(|server| server.report.is_none() && !server.is_inactive()) {
         None => Ok(()),
         Some(unreachable) => Err(format!(
             "server {} ({}) is unreachable but may be running. It may have newer data, or form a \
@@ -309,7 +316,7 @@ fn check_all_data_seen(
 fn unknown_voters(context: &PlanContext<'_>) -> BTreeSet<ServerId> {
     let table = context.inventory.members().map(|stored| &stored.table);
     let persisted = table.and_then(|table| table.configuration.as_ref());
-    let known: BTreeSet<ServerId> = context.servers.iter().map(|server| server.member.id).collect();
+    let known: BTreeSet<ServerId> = context.all_servers().map(|server| server.member.id).collect();
     let voters = persisted.into_iter().flat_map(|persisted| &persisted.voters).copied();
     voters.filter(|id| !known.contains(id)).collect()
 }
@@ -388,7 +395,7 @@ pub fn report_data_loss(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
             || timing::not_ready_seconds(context, server).is_some_and(|it| it >= EMPTY_SECONDS)
     };
     // A joining server is expected to be empty and has acknowledged no writes.
-    let voters = || context.servers.iter().filter(|server| server.has_vote);
+    let voters = || context.all_servers().filter(|server| server.has_vote);
     let empty = voters().filter(|it| it.is_empty()).filter(|server| has_lasted(server));
     let unknown = unknown_voters(context);
     let empty = empty.map(|server| server.member.id).chain(unknown.iter().copied());
@@ -399,7 +406,7 @@ pub fn report_data_loss(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
     }
     // A joining server may have synced fully before the voters lost their data.
     let positions =
-        context.servers.iter().filter_map(|server| Some((log_position(server)?, server)));
+        context.all_servers().filter_map(|server| Some((log_position(server)?, server)));
     let best_position = positions.max_by_key(|(position, _)| *position);
     let is_loading = |report: &ServerReport| report.loading().is_some();
     let unseen = voters().find(|server| server.report.as_ref().is_none_or(is_loading));

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 
 use super::claim_annotations;
 use crate::model::desired::Desired;
-use crate::model::ensemble::{Ensemble, Placement, ZoneName};
+use crate::model::ensemble::{Ensemble, Member, Placement, ZoneName};
 use crate::model::revision::{Revision, template_revision};
 use crate::model::tls::Stage;
 use crate::names;
@@ -74,8 +74,11 @@ impl LastGood {
         if let Some(revision) = self.revision.clone().or_else(other) {
             return revision.has_pod_defaults;
         }
-        // A standby counts as formed before it has any revision.
-        let is_standby = inventory.bootstrap.iter().flatten().any(|it| it.source.is_some());
+        // A standby and a joining site count as formed before they have any revision.
+        let is_standby =
+            inventory.bootstrap.iter().flatten().any(|it| {
+                it.source.is_some() || it.ensemble.members.iter().all(Member::is_of_site)
+            });
         let volumes = || voters.volumes.iter().flatten().filter(|(_, it)| it.belongs_to_member());
         volumes().any(|(_, it)| it.annotations.contains_key(names::POD_DEFAULTS_ANNOTATION))
             || ((is_standby || !inventory.has_formed()) && volumes().next().is_none())

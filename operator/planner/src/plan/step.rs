@@ -15,6 +15,7 @@ use crate::objects::{self, Object};
 use crate::observed::inventory::{Kind, ObjectKey, ObjectVersion, Pod, Readiness, Volume};
 use crate::observed::quorum_view::LeaderView;
 use crate::observed::server::Server;
+use crate::stored::sites_json::SharedState;
 
 /// The purpose of the patch that undoes `kubectl scale` on a StatefulSet.
 pub const RESTORE_REPLICAS: &str = "restore the replicas of";
@@ -22,6 +23,8 @@ pub const RESTORE_REPLICAS: &str = "restore the replicas of";
 pub const RECORD_PROMOTION: &str = "record the state of the promotion on";
 /// The cause of a leadership transfer that is retried on a schedule, and not by the next reconcile.
 pub const PREFERRED_ZONE: &str = "which is in one of spec.preferredLeaderZones";
+/// Like [`PREFERRED_ZONE`], for a transfer away from a tie-breaker.
+pub const TIE_BREAKER: &str = "because a tie-breaker hands leadership on";
 
 /// One write. Each step carries its own preconditions, which the API server or the leader checks.
 #[derive(Clone, Debug, PartialEq)]
@@ -76,6 +79,8 @@ pub enum Step {
     /// Commits a write, to prove that a majority of the current voters works. Later steps rely on
     /// that.
     QuorumWrite(Leader),
+    /// Writes the state that the sites share, if its version is unchanged.
+    WriteShared(SharedWrite),
     /// Evicts the pod of a running server, if its UID is unchanged.
     Evict(Restart),
     /// Deletes an unready or unneeded pod without eviction, if it is unchanged since it was read.
@@ -125,20 +130,40 @@ pub struct Issue {
 pub struct Leader {
     /// The name of the leader's pod.
     pub pod: String,
-    /// The IP address of that pod.
+    /// The IP address of that pod, or the host and the client port of a leader in another site.
     pub ip: String,
+    /// Whether the leader is in another site.
+    pub is_remote: bool,
     /// Which connections the leader's client port accepts.
     pub client_tls: ClientTlsMode,
 }
 
 impl Leader {
     /// Finds the leader among `servers`. Returns `None` if its pod has no IP address.
-    pub fn find(servers: &[Server], leader_view: &LeaderView) -> Option<Self> {
-        let server = servers.iter().find(|server| server.member.id == leader_view.leader)?;
-        let pod = server.pod.as_ref()?;
-        let client_tls = pod.tls_stage().client;
-        Some(Self { pod: server.member.pod.clone(), ip: pod.ip.clone()?, client_tls })
+    pub fn find<'a>(
+        servers: impl IntoIterator<Item = &'a Server>,
+        leader_view: &LeaderView,
+    ) -> Option<Self> {
+        let server = servers.into_iter().find(|server| server.member.id == leader_view.leader)?;
+        let (ip, client_tls) = match &server.pod {
+            Some(pod) => (pod.ip.clone()?, pod.tls_stage().client),
+            None => (server.member.address.as_ref()?.client(), ClientTlsMode::Required),
+        };
+        Some(Self { pod: server.member.pod.clone(), ip, is_remote: server.is_remote, client_tls })
     }
+}
+
+/// A write of the state that the sites share.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SharedWrite {
+    /// The leader that receives the request.
+    pub leader: Leader,
+    /// The expected version of the znode, or `None` if it must not exist.
+    pub version: Option<i32>,
+    /// The new content.
+    pub state: SharedState,
+    /// What the write does, for messages.
+    pub purpose: String,
 }
 
 /// A change of the voters.
@@ -269,7 +294,8 @@ impl Step {
             | Self::Reconfigure(_)
             | Self::ChangeObservers(_)
             | Self::TransferLeadership(_)
-            | Self::QuorumWrite(_) => None,
+            | Self::QuorumWrite(_)
+            | Self::WriteShared(_) => None,
         }
     }
 
@@ -290,7 +316,8 @@ impl Step {
             | Self::Replace { .. }
             | Self::Patch { .. }
             | Self::GeneratePassword(_)
-            | Self::WriteCertificates(_) => false,
+            | Self::WriteCertificates(_)
+            | Self::WriteShared(_) => false,
         }
     }
 
@@ -317,6 +344,7 @@ impl Step {
             | Self::ChangeObservers(_)
             | Self::TransferLeadership(_)
             | Self::QuorumWrite(_)
+            | Self::WriteShared(_)
             | Self::Evict(_)
             | Self::ReplaceIdle { .. } => false,
         }
@@ -330,12 +358,14 @@ impl Step {
                 | Self::ChangeObservers(_)
                 | Self::TransferLeadership(_)
                 | Self::QuorumWrite(_)
+                | Self::WriteShared(_)
         )
     }
 
-    /// Whether the step transfers leadership to a preferred zone.
+    /// Whether the step transfers leadership to a preferred zone, or away from a tie-breaker.
     pub fn is_for_preferred_zone(&self) -> bool {
-        matches!(self, Self::TransferLeadership(it) if it.cause == PREFERRED_ZONE)
+        let causes = [PREFERRED_ZONE, TIE_BREAKER];
+        matches!(self, Self::TransferLeadership(it) if causes.contains(&it.cause))
     }
 
     /// Whether the step writes certificates, or makes a kubelet fetch them.
@@ -372,6 +402,7 @@ impl Step {
             Self::ChangeObservers(_) => "change_observers",
             Self::TransferLeadership(_) => "hand_over",
             Self::QuorumWrite(_) => "write",
+            Self::WriteShared(_) => "write_shared",
             Self::Evict(_) => "evict",
             Self::ReplaceIdle { .. } => "replace_idle",
         }
@@ -401,6 +432,7 @@ impl fmt::Display for Step {
                 write!(f, "transfer leadership to server {next} ({pod})")
             }
             Self::QuorumWrite(_) => write!(f, "verify the quorum with a write"),
+            Self::WriteShared(write) => f.write_str(&write.purpose),
             Self::Evict(Restart { server, pod, cause, .. }) => {
                 write!(f, "restart server {server} ({pod}): {cause}")
             }

@@ -61,9 +61,11 @@ pub fn unproven(context: &PlanContext<'_>, next: &BTreeSet<ServerId>, halted: bo
     zones.filter_map(|zone| Some((zone.name.clone(), revision(&zone)?))).collect()
 }
 
-/// Whether the zone's placement is known. Without it, a pod could be scheduled into any zone.
+/// Whether the zone's placement is known. Without it, a pod could be scheduled into any zone. The
+/// pods of a site may be.
 fn has_placement(context: &PlanContext<'_>, zone: &ZoneVoters) -> bool {
     zone.name.as_ref().is_none_or(|name| context.target.placement.values.contains_key(name))
+        || context.ensemble.members.iter().any(|it| it.zone == zone.name && it.is_of_site())
 }
 
 fn should_use_target(

@@ -18,6 +18,7 @@ use crate::model::reasons::Reason;
 use crate::model::tls::{QuorumStage, Stage};
 use crate::observed::inventory::Inventory;
 use crate::observed::server::Server;
+use crate::observed::sites::OtherSites;
 use certificates::CertificatePlan;
 use tls_stages::StagesInUse;
 
@@ -40,7 +41,7 @@ impl TlsState {
     pub fn assess(
         desired: &Desired,
         inventory: &Inventory,
-        (voters, all): (&[Server], &[Server]),
+        (voters, all, sites): (&[Server], &[Server], &OtherSites),
         last_good: &mut LastGood,
         now: Timestamp,
     ) -> Self {
@@ -48,7 +49,8 @@ impl TlsState {
         // The certificates are planned first, so that a stopped ensemble that is about to get TLS
         // does not count as using it.
         let good = last_good.revision.as_ref().map(|good| good.tls);
-        let certificates = certificates::plan(desired, inventory, all, (&in_use, good), now);
+        let certificates =
+            certificates::plan(desired, inventory, (all, sites), (&in_use, good), now);
         *last_good = in_use.align(last_good.clone(), desired, voters);
         let is_ready = |it: &CertificatePlan| it.problem.is_none() && it.unusable.is_none();
         let may_add_tls = certificates.as_ref().is_some_and(is_ready);

@@ -116,6 +116,9 @@ fn ready(
     if let Some(wait) = report.wait(&[Reason::RolloutPaused]).filter(|_| is_changing_class) {
         return Finding::from_wait(ConditionType::Ready, ConditionStatus::False, wait);
     }
+    if let Some(wait) = report.wait(&[Reason::AddressUnreachable, Reason::SecretMissing]) {
+        return Finding::from_wait(ConditionType::Ready, ConditionStatus::False, wait);
+    }
     if let Some(not_yet) =
         [membership, storage].into_iter().find(|f| f.status == ConditionStatus::False)
     {
@@ -130,6 +133,9 @@ fn all_is_well(report: &Report, status: &ZabClusterStatus) -> Finding {
         ConditionType::Ready,
         ConditionStatus::True,
         Reason::Ready,
-        format!("{} up, and {leader} is the leader.", all_servers_are(report.servers.len())),
+        format!(
+            "{} up, and {leader} is the leader.",
+            all_servers_are(report.all_servers().count())
+        ),
     )
 }

@@ -39,7 +39,7 @@ pub(super) fn status(
     };
     let restarted = outcome.done.iter().rev().find_map(Step::restart);
     let committed = restarted
-        .and_then(|_| committed(&report.servers, report.view.leader_view()?))
+        .and_then(|_| committed(report.all_servers(), report.view.leader_view()?))
         .or_else(|| same?.committed);
     let restarting = restarted.map_or_else(
         || recorded?.restarting.clone().filter(|old| is_between_pods(report, old)),

@@ -9,6 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde::{Deserialize, Serialize};
 
 use crate::crd::status::{HaltCause, Position};
+use crate::model::desired::Desired;
 use crate::model::ensemble::{Configuration, Ensemble, Member, Observer};
 use crate::model::quorum::ServerId;
 use crate::model::standby_json::Standby;
@@ -53,9 +54,38 @@ pub struct MemberTable {
     /// The source and the promotion, if the ensemble started as a standby.
     #[serde(rename = "standby", default, skip_serializing_if = "Option::is_none")]
     pub standby: Option<Standby>,
+    /// The site of the members, and the voters of the other sites.
+    #[serde(rename = "site", default, skip_serializing_if = "Option::is_none")]
+    pub site: Option<SiteRecord>,
+    /// Whether any member has ever had a Service of its own.
+    #[serde(rename = "serverServices", default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_server_services: bool,
     /// The startup directives.
     #[serde(flatten)]
     pub directives: StartupDirectives,
+}
+
+/// The site that the members belong to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SiteRecord {
+    /// The name of the site.
+    #[serde(rename = "name")]
+    pub name: String,
+    /// The namespace of the members. It is stored because a backup may restore this ConfigMap into
+    /// another one.
+    #[serde(rename = "namespace")]
+    pub namespace: String,
+    /// The lines of the other sites' voters in [`MemberTable::configuration`].
+    #[serde(rename = "remote", default, skip_serializing_if = "Vec::is_empty")]
+    pub remote: Vec<String>,
+}
+
+impl SiteRecord {
+    /// Returns the record of this operator's site, without voters in other sites.
+    pub fn new(desired: &Desired) -> Self {
+        let (name, namespace) = (desired.sites.own.clone(), desired.namespace.clone());
+        Self { name, namespace, remote: Vec::new() }
+    }
 }
 
 /// Directives that individual servers read at startup. See `plan::directives`.
@@ -111,6 +141,8 @@ impl MemberTable {
             leader_moved: None,
             restored: None,
             standby: None,
+            site: None,
+            has_server_services: false,
             directives: StartupDirectives::default(),
         }
     }

@@ -20,6 +20,8 @@ string_enum! {
         EnsembleUnavailable,
         /// The username or the chroot is not allowed.
         InvalidSpec,
+        /// Another site of the ensemble manages the users.
+        OtherSite,
         /// `spec.passwordSecret` yields no usable password.
         PasswordSecretInvalid,
         /// The `ZabCluster` is paused.

@@ -90,6 +90,12 @@ pub(crate) struct Servers {
     pub(crate) isolated: BTreeMap<String, &'static str>,
     /// The source of a standby, and the servers that follow it.
     pub(crate) source: SimulatedSource,
+    /// The latest committed line of each voter.
+    pub(crate) lines: BTreeMap<ServerId, String>,
+    /// The voters' lines in the file with which each pod's server started.
+    pub(crate) first_lines: BTreeMap<String, BTreeMap<ServerId, String>>,
+    /// The version and the data of the znode that the sites share.
+    pub(crate) shared: Option<(i32, String)>,
     /// A description of a safety violation, if one occurred.
     pub(crate) violation: Option<String>,
 }
@@ -418,6 +424,8 @@ impl Servers {
             quorum_tls: None,
             standby: None,
             tree: None,
+            members: None,
+            sites: None,
         })
     }
 }
@@ -444,5 +452,7 @@ fn held((id, hold): &(ServerId, HoldReason)) -> ServerReport {
         quorum_tls: None,
         standby: None,
         tree: None,
+        members: None,
+        sites: None,
     }
 }

@@ -32,6 +32,7 @@ fn objects_without_the_ensemble_label_are_not_watched() {
         pools: Pools::default(),
         certificates: None,
         restore: None,
+        outside: Default::default(),
     };
     assert!(inventory(&labelled, &labelled).is_watched("x"));
     assert!(!inventory(&unlabelled, &labelled).is_watched("x"));

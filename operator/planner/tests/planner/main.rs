@@ -15,6 +15,7 @@ mod pki;
 mod world;
 
 mod actions;
+mod federation;
 mod standby;
 
 mod disasters;
@@ -22,6 +23,7 @@ mod properties;
 mod scripts;
 
 mod regressions;
+mod sites;
 mod stalls;
 mod tls;
 

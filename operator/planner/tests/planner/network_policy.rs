@@ -6,6 +6,8 @@ use planner::model::desired::{Desired, Settings};
 use planner::objects::network_policy::{Change, plan, plan_archiver};
 use serde_json::{Value, json};
 
+use crate::federation::{Federation, layout};
+
 fn change(spec: Value, policies: &[&NetworkPolicy]) -> Option<Change> {
     change_with_status(spec, None, policies)
 }
@@ -28,8 +30,11 @@ fn read(spec: Value, status: Option<ZabClusterStatus>) -> (Desired, ZabCluster) 
     }))
     .unwrap();
     cluster.status = status;
-    let settings =
-        Settings { server_image_repository: "example.org/s".into(), server_version: "1".into() };
+    let settings = Settings {
+        server_image_repository: "example.org/s".into(),
+        server_version: "1".into(),
+        site: "a".into(),
+    };
     (Desired::read(&cluster, &settings), cluster)
 }
 
@@ -68,6 +73,24 @@ fn default_policy_closes_only_the_peer_ports() {
         assert_eq!(admitted(&policy, port), Value::Null, "{port}");
     }
     assert_eq!(change(json!({}), &[&policy]), None);
+}
+
+#[test]
+fn peer_ports_open_for_other_sites_only_after_they_require_tls() {
+    let peers = |before: &Value, spec: &Value| {
+        let mut sites = Federation::new(if before["sites"].is_null() { 1 } else { 3 }, before);
+        sites.converge();
+        let change = change_with_status(spec.clone(), Some(sites.worlds[0].status()), &[]);
+        let Some(Change::Create(policy)) = change else { panic!("no policy is created") };
+        admitted(&policy, 2888)
+    };
+    let mut spec = layout(&[1, 1, 1], "a");
+    spec["networkPolicy"] = json!({});
+    assert_eq!(peers(&json!({}), &spec).as_array().unwrap().len(), 1);
+    assert_eq!(peers(&spec, &spec), Value::Null);
+    let others = json!({ "ipBlock": { "cidr": "192.0.2.0/24" } });
+    spec["networkPolicy"] = json!({ "peersFrom": [others] });
+    assert_eq!(peers(&spec, &spec)[1], others);
 }
 
 #[test]

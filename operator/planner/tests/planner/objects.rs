@@ -23,6 +23,7 @@ fn desired(spec: Value) -> Desired {
     let settings = Settings {
         server_image_repository: "example.org/zab-server".to_owned(),
         server_version: "1.0".to_owned(),
+        site: String::new(),
     };
     Desired::read(&cluster, &settings)
 }

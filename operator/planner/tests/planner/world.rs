@@ -5,6 +5,7 @@ mod password;
 mod restores;
 
 mod checks;
+mod sites;
 mod storage;
 
 mod api_server;
@@ -33,7 +34,7 @@ use planner::observed::inventory::{
     Volume,
 };
 use planner::observed::memory::Memory;
-use planner::observed::server_report::TreeMemory;
+use planner::observed::server_report::{ServerReport, TreeMemory};
 use planner::observers;
 use planner::outcome::Outcome;
 use planner::plan::step::Step;
@@ -159,6 +160,14 @@ pub(crate) struct World {
     pub(crate) tree: Option<TreeMemory>,
     /// Whether a server has received writes as part of a standby.
     pub(crate) has_followed: bool,
+    /// The site of the operator, or an empty string.
+    pub(crate) site: String,
+    /// The reports at the outside addresses of all sites.
+    pub(crate) outside: BTreeMap<String, ServerReport>,
+    /// Whether a firewall blocks the outside peer ports of this site.
+    pub(crate) has_closed_peer_ports: bool,
+    /// Whether the operator cannot reach outside addresses.
+    pub(crate) is_cut_off: bool,
     pub(crate) restores: restores::Restores,
     pub(crate) pki: Pki,
     pub(crate) parse_cache: ParseCache,
@@ -208,6 +217,10 @@ impl World {
             loaded: None,
             tree: None,
             has_followed: false,
+            site: String::new(),
+            outside: BTreeMap::new(),
+            has_closed_peer_ports: false,
+            is_cut_off: false,
             restores: Default::default(),
             pki: Pki::default(),
             parse_cache: ParseCache::default(),
@@ -261,6 +274,7 @@ impl World {
         let settings = Settings {
             server_image_repository: "zab-server".to_owned(),
             server_version: self.operator_version.clone(),
+            site: self.site.clone(),
         };
         Desired::read(&self.cluster, &settings)
     }
@@ -300,7 +314,7 @@ impl World {
         };
         let outcome = self.execute_steps(&plan.steps, limit);
         if self.is_traced {
-            outcome.done.iter().for_each(|step| println!("{}s {step}", self.now));
+            outcome.done.iter().for_each(|step| println!("{}s {}{step}", self.now, self.site));
             plan.report.waits.iter().for_each(|wait| println!("{}s   {:?}", self.now, wait.reason));
         }
         self.observed = Default::default();

@@ -30,6 +30,7 @@ pub(crate) fn operator(client: &Client, guard: &Guard) -> Context {
         settings: Settings {
             server_image_repository: "zab-server".to_owned(),
             server_version: "1.0".to_owned(),
+            site: String::new(),
         },
         metrics: Metrics::new(),
         guard: guard.clone(),

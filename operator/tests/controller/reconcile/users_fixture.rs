@@ -66,8 +66,11 @@ impl Fixture {
     }
 
     fn start_server(&mut self) {
-        let settings =
-            Settings { server_image_repository: "zab".to_owned(), server_version: "1".to_owned() };
+        let settings = Settings {
+            server_image_repository: "zab".to_owned(),
+            server_version: "1".to_owned(),
+            site: String::new(),
+        };
         let derived = Desired::read(&self.cluster(), &settings).servers.config;
         let mut lines = vec![format!(
             "dataDir={}\nclientPort=2181\nclientPortAddress={ip}\nadmin.enableServer=false\n\

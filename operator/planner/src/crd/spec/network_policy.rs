@@ -23,7 +23,7 @@ pub struct NetworkPolicySettings {
     #[schemars(schema_with = "peers")]
     pub metrics_from: Option<Vec<NetworkPolicyPeer>>,
     /// Who may connect to the quorum and election ports, besides the members. Without quorum TLS,
-    /// these peers can read and change all data.
+    /// these peers can read and change all data. With `spec.sites`, it defaults to everyone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "peers")]
     pub peers_from: Option<Vec<NetworkPolicyPeer>>,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kube_derive::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +13,58 @@ pub struct Services {
     /// Settings of the client Service, `<name>-client`.
     #[serde(default)]
     pub client: ClientService,
+    /// Gives each voter a Service of its own, named like its pod, and advertises that address to
+    /// clients. Changing it restarts no server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub per_server: Option<ServerServices>,
+}
+
+/// The Services that give each server an address outside the Kubernetes cluster.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(
+    crates(kube_core = "::kube_core"),
+    validation = Rule::new("(self.type == 'NodePort') == has(self.firstNodePort)")
+        .message("set firstNodePort if and only if the type is NodePort"),
+    validation = Rule::new("self.hostPattern.contains('{') || has(self.firstNodePort)")
+        .message("hostPattern must contain {pod} or {id}, so that each server has its own address"),
+)]
+pub struct ServerServices {
+    /// Host name of each server, such as `{pod}.zk.example.com`. In its first label, `{pod}` stands
+    /// for the pod's name and `{id}` for the server id. With node ports, it may be one name or IPv4
+    /// address for all servers. The operator creates no DNS records.
+    #[schemars(
+        length(min = 1, max = 190),
+        regex(pattern = r"^([-a-z0-9]|\{pod\}|\{id\})+(\.[-a-z0-9]+)+$")
+    )]
+    pub host_pattern: String,
+    /// Type of the Services: `LoadBalancer`, `NodePort`, or `ClusterIP` if the network routes
+    /// Service addresses.
+    #[serde(default = "load_balancer", rename = "type")]
+    pub type_: ServiceType,
+    /// Client port of server 1 with the type `NodePort`. Server N has the three ports from
+    /// `firstNodePort + 3 × (N − 1)`: for clients, the quorum and elections.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 3000, max = 64000))]
+    pub first_node_port: Option<i32>,
+    /// Annotations of each Service. In their values, `{host}`, `{pod}` and `{id}` are replaced.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub annotations: BTreeMap<String, String>,
+    /// Load balancer class of the Services. The API server does not allow it to change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub load_balancer_class: Option<String>,
+    /// Address ranges that the load balancers accept. Defaults to all addresses.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    pub load_balancer_source_ranges: Vec<String>,
+    /// External traffic policy of the Services. `Local` preserves client IP addresses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_traffic_policy: Option<ExternalTrafficPolicy>,
+}
+
+fn load_balancer() -> ServiceType {
+    ServiceType::LoadBalancer
 }
 
 /// Settings of a client Service.
@@ -44,6 +97,21 @@ pub struct ClientService {
     /// traffic only to servers on the node that received it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external_traffic_policy: Option<ExternalTrafficPolicy>,
+    /// Which servers a client prefers. `PreferClose` routes to a server in the client's zone, if
+    /// one is ready. `PreferSameZone` is its newer name, and needs Kubernetes 1.34.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub traffic_distribution: Option<TrafficDistribution>,
+}
+
+/// Which endpoints of a Service a client prefers.
+#[derive(JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TrafficDistribution {
+    /// Prefer the client's zone.
+    PreferClose,
+    /// Prefer the client's zone.
+    PreferSameZone,
+    /// Prefer the client's node, and then its zone.
+    PreferSameNode,
 }
 
 /// How a Service routes external traffic.

@@ -337,7 +337,7 @@ impl<'a> Restore<'a> {
         let ensemble = Ensemble {
             id: desired.uid.clone(),
             placement: desired.servers.placement.clone(),
-            members: vec![Member { id, pod, zone, volume_uid: None }],
+            members: vec![Member::new(id, pod, zone)],
         };
         let alone = Configuration { version: 0, voters: [id].into() };
         let annotations = EnsembleAnnotations {

@@ -37,6 +37,12 @@ pub fn members(
     if voters.is_empty() {
         voters = configuration(inventory).map(|it| it.voters).unwrap_or_default();
     }
+    // The id of a site's server follows from its pod, so it is never assigned to another one.
+    let of_sites = voters.extract_if(.., |id| desired.sites.member(&desired.name, *id).is_some());
+    let of_sites = of_sites.filter_map(|id| desired.sites.member(&desired.name, id));
+    let own: Vec<Member> =
+        of_sites.filter(|it| it.zone.as_ref() == Some(&desired.sites.own)).collect();
+    voters.extend(own.iter().map(|member| member.id));
     let set_pods: BTreeSet<String> = existing_volumes::owned_sets(desired, inventory)
         .flat_map(|(key, set)| {
             (0..drift::replicas(set)).map(|ordinal| format!("{}-{ordinal}", key.name))
@@ -44,6 +50,7 @@ pub fn members(
         .collect();
 
     let mut known = ids(inventory);
+    known.extend(own.into_iter().map(|member| (member.pod, member.id)));
     let slots = pod_slots(&desired.name, &desired.counts);
     let is_slot = |pod: &String| slots.iter().any(|slot| slot.pod == *pod);
     // An initial member may have been removed long ago. If no voters are known, the spec decides.
@@ -76,7 +83,7 @@ pub fn members(
     let members = known.into_iter().filter(|(pod, id)| !has_left(pod, *id));
     let members = members.filter_map(|(pod, id)| {
         let zone = names::zone(&desired.name, &pod)?;
-        Some(Member { id, pod, zone, volume_uid: None })
+        Some(Member::new(id, pod, zone))
     });
     let mut members: Vec<Member> = members.collect();
     members.sort_by_key(|member| member.id);
@@ -112,7 +119,7 @@ pub fn former(desired: &Desired, ensemble: &Ensemble, inventory: &Inventory) -> 
             return None;
         }
         let (id, zone) = (ServerId(volume.member_id?), names::zone(&desired.name, pod)?);
-        Some(Member { id, pod: pod.to_owned(), zone, volume_uid: None })
+        Some(Member::new(id, pod.to_owned(), zone))
     });
     left.collect()
 }

@@ -17,8 +17,8 @@ use crate::plan::context::PlanContext;
 use crate::plan::membership::Membership;
 use crate::plan::rollout::RolloutState;
 use crate::plan::step::{PlanBuilder, Step};
-use crate::plan::templates;
 use crate::plan::timing::{self, START_SECONDS_MAX, STUCK_SECONDS, display_name};
+use crate::plan::{sites, templates};
 use crate::stored::members_json::{Fence, StartupDirectives};
 
 /// Returns the directives that the members ConfigMap should contain.
@@ -62,6 +62,8 @@ pub fn restart(context: &PlanContext<'_>, rollout: &RolloutState) -> Option<Step
             "it must start fenced (spec.maintenance.fenced)"
         } else if is_healthy && directives.resync == id && server.is_misplaced() {
             "it must quarantine another server's data on its volume and resync"
+        } else if is_healthy && sites::is_left_behind(context, server) {
+            "it must read the current voters, because it does not find their leader"
         } else {
             return None;
         };
@@ -97,7 +99,8 @@ fn fence(context: &PlanContext<'_>, builder: &mut PlanBuilder) -> Option<Fence> 
             };
         builder.wait(reason, format!("{} {what}.", display_name(unfenced)));
     }
-    let pod = pod?;
+    // The operator of another site fences its own servers.
+    let pod = pod.filter(|pod| context.sites.voters.iter().all(|it| it.member.pod != **pod))?;
     let Some(server) = context.servers.iter().find(|server| server.member.pod == *pod) else {
         let pods: Vec<&str> = context.servers.iter().map(|it| it.member.pod.as_str()).collect();
         let pods = pods.join(", ");
@@ -177,6 +180,10 @@ fn fence_blocker(context: &PlanContext<'_>, server: &Server) -> Option<String> {
         return Some(format!(
             "only {left} of the {needed} voters needed for a majority would be in sync without it"
         ));
+    }
+    if !sites::has_turn(context) && leader_view.synced.contains(&id) {
+        let lock = "this site has yet to take the restart lock";
+        return Some(sites::restart_blocker(context).unwrap_or(lock.to_owned()));
     }
     let mut others = context.servers.iter().filter(|it| it.has_vote && it.member.id != id);
     let down = others.find(|other| !other.is_up()).filter(|_| leader_view.synced.contains(&id))?;

@@ -16,21 +16,50 @@ use crate::plan::context::PlanContext;
 use crate::plan::membership::Membership;
 use crate::plan::rollout::RolloutState;
 use crate::plan::rollout::phase::Phase;
-use crate::plan::step::{LeaderTransfer, PREFERRED_ZONE, PlanBuilder, Step};
+use crate::plan::sites;
+use crate::plan::step::{LeaderTransfer, PREFERRED_ZONE, PlanBuilder, Step, TIE_BREAKER};
 use crate::stored::members_json::LeaderMoved;
 
-/// How long the voters must be unchanged before a transfer. A restart is often followed by another
-/// one, or by more manual work.
-const STABLE_PERIOD: Duration = Duration::from_secs(60);
-/// The initial delay before another transfer, if leadership did not stay in a preferred zone.
-const BACKOFF_SECONDS_MIN: i64 = 600;
+/// Why leadership moves without a request, and how soon.
+#[derive(Clone, Copy)]
+struct Policy {
+    /// The field of the spec that asks for it.
+    field: &'static str,
+    cause: &'static str,
+    /// How long the voters must be unchanged before a transfer.
+    stable_period: Duration,
+    /// The initial delay before another transfer, if leadership did not stay.
+    backoff_seconds_min: i64,
+}
+
+/// A restart is often followed by another one, or by more manual work.
+const TO_PREFERRED: Policy = Policy {
+    field: "spec.preferredLeaderZones",
+    cause: PREFERRED_ZONE,
+    stable_period: Duration::from_secs(60),
+    backoff_seconds_min: 600,
+};
+/// Every write is slower while a tie-breaker leads, so it hands leadership on at once.
+const FROM_TIE_BREAKER: Policy = Policy {
+    field: "spec.sites[].tieBreaker",
+    cause: TIE_BREAKER,
+    stable_period: Duration::ZERO,
+    backoff_seconds_min: 15,
+};
 /// The limit of the delay, which doubles with each transfer. Older transfers are ignored.
 const BACKOFF_SECONDS_MAX: i64 = 86_400;
 
 /// Plans a leadership transfer, or adds a wait that explains the delay.
 pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut PlanBuilder) {
     let QuorumView::Healthy(leader_view) = context.view else { return };
-    let is_steady = builder.steps.iter().all(Step::is_for_volume)
+    let is_free =
+        builder.steps.iter().all(Step::is_for_volume) && sites::lock_blocker(context).is_none();
+    // A tie-breaker is often elected when a site is lost, so this does not wait for steady state.
+    if is_free && context.server(leader_view.leader).is_some_and(|it| it.member.is_tie_breaker()) {
+        return plan_preferred(context, leader_view, FROM_TIE_BREAKER, builder);
+    }
+    let is_steady = is_free
+        && sites::rolling_site(context).is_none()
         && builder.waits.is_empty()
         && rollout.phase == Phase::Complete
         && *context.membership == Membership::InSync
@@ -42,7 +71,7 @@ pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
     let request = context.desired.leader_transfer.as_ref();
     match request.filter(|request| request.epoch == leader_view.epoch) {
         Some(request) => plan_requested(context, leader_view, &request.to, builder),
-        None => plan_preferred(context, leader_view, builder),
+        None => plan_preferred(context, leader_view, TO_PREFERRED, builder),
     }
 }
 
@@ -53,8 +82,8 @@ fn plan_requested(
     pod: &str,
     builder: &mut PlanBuilder,
 ) {
-    let Some(next) = context.servers.iter().find(|server| server.member.pod == pod) else {
-        let pods: Vec<&str> = context.servers.iter().map(|it| it.member.pod.as_str()).collect();
+    let Some(next) = context.all_servers().find(|server| server.member.pod == pod) else {
+        let pods: Vec<&str> = context.all_servers().map(|it| it.member.pod.as_str()).collect();
         let message = format!(
             "Leadership is not transferred: spec.leaderTransfer.to is {pod:?}, but must be one of \
              {}.",
@@ -63,14 +92,20 @@ fn plan_requested(
         return builder.wait(Reason::LeaderElsewhere, message);
     };
     let Some(leader) = context.leader(leader_view).filter(|leader| leader.pod != pod) else {
-        return plan_preferred(context, leader_view, builder);
+        return plan_preferred(context, leader_view, TO_PREFERRED, builder);
     };
     let (version, next, pod) = (leader_view.version, next.member.id, pod.to_owned());
     let cause = "as spec.leaderTransfer requests";
     builder.step(Step::TransferLeadership(LeaderTransfer { leader, version, next, pod, cause }));
 }
 
-fn plan_preferred(context: &PlanContext<'_>, leader_view: &LeaderView, builder: &mut PlanBuilder) {
+fn plan_preferred(
+    context: &PlanContext<'_>,
+    leader_view: &LeaderView,
+    policy: Policy,
+    builder: &mut PlanBuilder,
+) {
+    let Policy { field, cause, stable_period, backoff_seconds_min } = policy;
     let (Some(stored), Some(leader), Some(next)) = (
         context.inventory.members(),
         context.leader(leader_view),
@@ -79,8 +114,7 @@ fn plan_preferred(context: &PlanContext<'_>, leader_view: &LeaderView, builder: 
         return;
     };
     let pod = &next.member.pod;
-    let transfer =
-        format!("Leadership transfer from {} to {pod} (spec.preferredLeaderZones)", leader.pod);
+    let transfer = format!("Leadership transfer from {} to {pod} ({field})", leader.pod);
     if context.desired.rollout.paused {
         let message = format!("{transfer} is postponed because spec.rollout.paused is true.");
         return builder.wait(Reason::LeaderElsewhere, message);
@@ -99,16 +133,16 @@ fn plan_preferred(context: &PlanContext<'_>, leader_view: &LeaderView, builder: 
         );
         return builder.wait_until(left, Reason::LeaderElsewhere, message);
     }
-    if let Some(left) = STABLE_PERIOD.checked_sub(context.agreed_for).filter(|left| !left.is_zero())
+    if let Some(left) = stable_period.checked_sub(context.agreed_for).filter(|left| !left.is_zero())
     {
         let message = format!(
             "{transfer} starts once the voters have been stable for {} s.",
-            STABLE_PERIOD.as_secs()
+            stable_period.as_secs()
         );
         return builder.wait_until(left, Reason::LeaderElsewhere, message);
     }
-    let pause_seconds = recent.map_or(BACKOFF_SECONDS_MIN, |(moved, _)| {
-        moved.pause_seconds.saturating_mul(2).clamp(BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX)
+    let pause_seconds = recent.map_or(backoff_seconds_min, |(moved, _)| {
+        moved.pause_seconds.saturating_mul(2).clamp(backoff_seconds_min, BACKOFF_SECONDS_MAX)
     });
     // Record the attempt first, so that an operator that crashes in between does not repeat the
     // transfer at once.
@@ -117,19 +151,17 @@ fn plan_preferred(context: &PlanContext<'_>, leader_view: &LeaderView, builder: 
     let purpose = format!("record the leadership transfer to server {}", next.member.id);
     builder.step(persisted_state::replace(context.desired, stored, &table, purpose));
     let (version, next, pod) = (leader_view.version, next.member.id, pod.clone());
-    let cause = PREFERRED_ZONE;
     builder.step(Step::TransferLeadership(LeaderTransfer { leader, version, next, pod, cause }));
 }
 
-/// Returns an in-sync voter in a preferred zone, unless the leader is already in one.
+/// Returns an in-sync voter that should lead instead. Only the leader's own site moves leadership.
 fn transfer_target<'a>(context: &PlanContext<'a>, leader_view: &LeaderView) -> Option<&'a Server> {
-    let is_preferred = |server: &&Server| {
+    let rank = |server: &Server| {
         let zone = server.member.zone.as_ref();
-        zone.is_some_and(|zone| context.desired.leader_zones.contains(zone))
+        let is_preferred = zone.is_some_and(|zone| context.desired.leader_zones.contains(zone));
+        (server.member.is_tie_breaker(), !is_preferred)
     };
-    let mut voters =
-        context.servers.iter().filter(|server| leader_view.synced.contains(&server.member.id));
-    let is_leader_preferred =
-        context.server(leader_view.leader).is_none_or(|leader| is_preferred(&leader));
-    voters.find(is_preferred).filter(|_| !is_leader_preferred)
+    let voters = context.all_servers().filter(|it| leader_view.synced.contains(&it.member.id));
+    let leader = context.server(leader_view.leader)?;
+    voters.min_by_key(|server| rank(server)).filter(|next| rank(next) < rank(leader))
 }

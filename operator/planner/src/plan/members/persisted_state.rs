@@ -1,12 +1,13 @@
 //! Updates the state that is persisted in the members ConfigMap. This state must outlive the
 //! status, which can be wiped at any time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
 use super::promotion::Transition;
 use super::scaling::MemberUpdates;
+use crate::model::address::Address;
 use crate::model::desired::Desired;
 use crate::model::ensemble::{Configuration, Member};
 use crate::model::quorum::ServerId;
@@ -22,13 +23,17 @@ use crate::plan::rollout::RolloutState;
 use crate::plan::rollout::halting::Halt;
 use crate::plan::rollout::phase::Phase;
 use crate::plan::step::{PlanBuilder, Step};
-use crate::stored::members_json::{Fence, Halted, MemberTable, Recovered, StartupDirectives};
+use crate::stored::members_json::{
+    Fence, Halted, MemberTable, Recovered, SiteRecord, StartupDirectives,
+};
 
 /// The decisions of one reconcile that servers read from the members ConfigMap.
 #[derive(Default)]
 pub struct StateUpdates {
     /// The members to add and remove.
     pub members: MemberUpdates,
+    /// The outside addresses that change.
+    pub addresses: BTreeMap<ServerId, Option<Address>>,
     /// The response to a requested recovery.
     pub recovery: Option<Recovery>,
     /// The new ensemble id for restored volumes.
@@ -50,12 +55,14 @@ pub fn plan(
     let Some(stored) = inventory.members() else { return };
     let mut table = stored.table.clone();
     let mut purposes = record_members(&mut table, &updates.members);
+    purposes.extend(record_addresses(context.desired, &mut table, updates.addresses));
     purposes.extend(record_directives(&mut table, updates.directives));
     match updates.recovery {
         Some(Recovery::From(survivor, recovered)) => {
             purposes.push(format!("start the recovery with server {survivor} as the only voter"));
             table.configuration = Some(recovery::survivor_configuration(context, survivor));
             table.recovered = Some(recovered);
+            table.site.iter_mut().for_each(|site| site.remote.clear());
         }
         Some(Recovery::Unnecessary { nonce }) => {
             purposes.push("record that no recovery was needed".to_owned());
@@ -130,6 +137,10 @@ fn record_quorum(
     if record_configuration(table, leader_view) {
         purposes.push("record the voters".to_owned());
     }
+    let is_current = table.configuration.iter().any(|it| it.version == leader_view.version);
+    if let Some(site) = table.site.as_mut().filter(|_| is_current) {
+        site.remote.clone_from(&context.sites.lines);
+    }
     let volumes = record_volumes(table, leader_view, context.inventory);
     if !volumes.is_empty() {
         purposes.push(format!("record the volume of {}", list_servers(&volumes)));
@@ -139,7 +150,7 @@ fn record_quorum(
         table.restored = None;
     }
     if table.server_ensemble_id.is_none() {
-        table.server_ensemble_id = agreed_id(context.servers, leader_view);
+        table.server_ensemble_id = agreed_id(context.all_servers(), leader_view);
     }
     purposes
 }
@@ -173,6 +184,27 @@ fn record_members(table: &mut MemberTable, changes: &MemberUpdates) -> Vec<Strin
         table.former.extend(left);
     }
     purposes
+}
+
+/// Records outside addresses, and whether the members belong to a site. Returns a description of
+/// the change.
+fn record_addresses(
+    desired: &Desired,
+    table: &mut MemberTable,
+    mut changes: BTreeMap<ServerId, Option<Address>>,
+) -> Option<String> {
+    let changed: BTreeSet<ServerId> = changes.keys().copied().collect();
+    for member in &mut table.members {
+        member.address = changes.remove(&member.id).unwrap_or(member.address.take());
+    }
+    table.has_server_services |= table.members.iter().any(|member| member.address.is_some());
+    if table.members.iter().any(Member::is_of_site) {
+        table.site.get_or_insert_with(|| SiteRecord::new(desired));
+    } else if !desired.sites.are_set() {
+        table.site.take_if(|site| site.remote.is_empty());
+    }
+    (!changed.is_empty())
+        .then(|| format!("record the outside address of {}", list_servers(&changed)))
 }
 
 /// Replaces the startup directives. Returns a description of each change.
@@ -241,8 +273,11 @@ fn record_volumes(
 }
 
 /// Returns the ensemble id if all in-sync servers report the same one.
-fn agreed_id(servers: &[Server], leader_view: &LeaderView) -> Option<String> {
-    let synced = servers.iter().filter(|server| leader_view.synced.contains(&server.member.id));
+fn agreed_id<'a>(
+    servers: impl Iterator<Item = &'a Server>,
+    leader_view: &LeaderView,
+) -> Option<String> {
+    let synced = servers.filter(|server| leader_view.synced.contains(&server.member.id));
     let mut ids = synced.map(|server| server.report.as_ref()?.ensemble_id.as_ref());
     let first = ids.next()??;
     ids.all(|id| id == Some(first)).then(|| first.clone())

@@ -13,10 +13,14 @@
 
 use std::collections::BTreeSet;
 
+use super::addresses;
 use crate::crd::status::Role;
+use crate::model;
+use crate::model::address::MemberList;
 use crate::model::ensemble::{Member, PodSlot};
-use crate::model::quorum::{ServerId, majority};
+use crate::model::quorum::{ServerId, majority, zone_max};
 use crate::model::reasons::Reason;
+use crate::model::sites::IDS_PER_SITE;
 use crate::objects::config_map;
 use crate::observed::ids::IdAllocator;
 use crate::observed::inventory::Inventory;
@@ -28,6 +32,7 @@ use crate::plan::membership::{Change, Membership};
 use crate::plan::rollout::RolloutState;
 use crate::plan::rollout::password;
 use crate::plan::rollout::phase::Phase;
+use crate::plan::sites;
 use crate::plan::step::{PlanBuilder, Reconfiguration, Step};
 use crate::plan::storage::volumes;
 use crate::plan::timing::{self, LOST_SECONDS};
@@ -64,6 +69,9 @@ pub fn plan(
     let (Membership::Changing(change), Some(stored)) =
         (context.membership, context.inventory.members())
     else {
+        builder.steps.extend(
+            addresses::advertise(context).filter(|_| *context.membership == Membership::InSync),
+        );
         return none;
     };
     let joining = change.joining.iter().filter_map(|id| context.server(*id));
@@ -121,6 +129,10 @@ pub fn plan(
         wait("Waiting for the leader to restart with the changed password.".to_owned());
         return none;
     }
+    if let Some(message) = sites::change_blocker(context, &change.leaving) {
+        wait(message);
+        return none;
+    }
     if let Some(reconfiguration) = remove_observer_entries(context, leader_view, change) {
         builder.step(Step::Reconfigure(reconfiguration));
         return none;
@@ -159,6 +171,16 @@ fn add_members(
              pool and its PVCs."
         ));
     }
+    let is_secured =
+        rollout.phase == Phase::Complete && context.tls.stage == context.desired.servers.tls;
+    if context.desired.sites.are_set()
+        && !table.members.iter().all(Member::is_of_site)
+        && !is_secured
+    {
+        return Err(
+            "Waiting for the rollout, before any server is reachable from outside.".to_owned()
+        );
+    }
     let mut vacant = change.vacant.clone();
     // Creating a second copy of the data takes priority over restarts.
     let is_urgent = leader_view.synced.len() == 1 || is_any_lost(context, rollout, change);
@@ -180,7 +202,13 @@ fn add_members(
             pod = slot.pod
         ));
     }
-    let added = new_members(table, context.inventory, &vacant);
+    let added = match context.desired.sites.local() {
+        Some(site) => {
+            let all = model::sites::members(&context.desired.name, site, IDS_PER_SITE);
+            all.filter(|member| vacant.iter().any(|slot| slot.pod == member.pod)).collect()
+        }
+        None => new_members(table, context.inventory, &vacant),
+    };
     if added.is_empty() {
         let message = "No server id is available: the PVCs of removed servers hold all of them. \
              Delete the PVCs whose data is no longer needed.";
@@ -212,7 +240,7 @@ fn new_members(table: &MemberTable, inventory: &Inventory, vacant: &[PodSlot]) -
     let new_member = |PodSlot { pod, zone }: &PodSlot| {
         let former = table.former.iter().find(|member| member.pod == *pod).map(|it| it.id);
         let id = ids.for_voter(pod, inventory.group.ids_of(pod).chain(former))?;
-        Some(Member { id, pod: pod.clone(), zone: zone.clone(), volume_uid: None })
+        Some(Member::new(id, pod.clone(), zone.clone()))
     };
     vacant.iter().filter_map(new_member).collect()
 }
@@ -258,15 +286,8 @@ fn remove_observer_entries(
             counted(leader_view.voters.len(), "voter"),
             list_servers(&observing)
         ),
-        members: voters.chain(observer_lines(context)).collect(),
+        members: voters.chain(addresses::other_lines(context)).collect(),
     })
-}
-
-/// Returns the configuration lines of the observers, which a change of the voters preserves.
-fn observer_lines(context: &PlanContext<'_>) -> impl Iterator<Item = String> {
-    let table = context.inventory.members().map(|stored| &stored.table);
-    let observers = table.into_iter().flat_map(|table| &table.observers);
-    observers.map(|it| config_map::observer(context.desired, &it.member))
 }
 
 /// Returns the reconfiguration of the voters, or a message that explains why it must wait.
@@ -277,7 +298,7 @@ fn reconfiguration(
 ) -> Result<Reconfiguration, String> {
     let is_leaving = |id: &ServerId| change.leaving.contains(id) || change.removable.contains(id);
     let next: Vec<&Server> =
-        context.servers.iter().filter(|server| !is_leaving(&server.member.id)).collect();
+        context.all_servers().filter(|server| !is_leaving(&server.member.id)).collect();
     let mut joining = next.iter().filter(|server| change.joining.contains(&server.member.id));
     // With only one voter in sync, do not wait forever for every joining server.
     let is_waited_for = |server: &&&Server| {
@@ -295,6 +316,12 @@ fn reconfiguration(
         };
         return Err(format!("Server {id} ({pod}) is not in sync yet: {detail}."));
     }
+    let joining = change.joining.iter().filter_map(|id| context.server(*id));
+    if let Some(message) =
+        joining.filter(|it| it.is_up()).find_map(|it| addresses::unreachable(context, it))
+    {
+        return Err(message);
+    }
     let in_sync = |server: &&&Server| match server.has_vote {
         true => leader_view.synced.contains(&server.member.id),
         false => server.is_up(),
@@ -303,14 +330,16 @@ fn reconfiguration(
     // If the ensemble can tolerate a failure now, it must still tolerate one afterwards, unless the
     // new size rules that out.
     let spare = leader_view.synced.len() - majority(leader_view.voters.len());
-    if in_sync < majority(voters) + spare.min(1).min(voters / 2) {
+    if in_sync < majority(voters) + spare.min(1).min(zone_max(voters)) {
         return Err(format!(
             "Only {in_sync} of the {voters} future voters are in sync, too few to tolerate \
              another failure."
         ));
     }
     let leader = context.leader(leader_view).ok_or("The leader's pod has no IP address.")?;
-    let line = |server: &&Server| config_map::voter(context.desired, &server.member);
+    let own = next.iter().filter(|server| !server.is_remote);
+    let own = own.map(|server| config_map::voter(context.desired, &server.member));
+    let stays = |line: &String| !MemberList::parse([line.as_str()]).ids().iter().any(is_leaving);
     let mut what = Vec::new();
     for (servers, verb) in [(&change.joining, "joins"), (&change.leaving, "leaves")] {
         if !servers.is_empty() {
@@ -321,7 +350,7 @@ fn reconfiguration(
     Ok(Reconfiguration {
         leader,
         version: leader_view.version,
-        members: next.iter().map(line).chain(observer_lines(context)).collect(),
+        members: own.chain(addresses::other_lines(context).filter(stays)).collect(),
         summary: format!("{}: {}", counted(voters, "voter"), what.join("; ")),
     })
 }

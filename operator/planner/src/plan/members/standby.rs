@@ -86,7 +86,7 @@ pub fn scale(
         let former = table.former.iter().find(|member| member.pod == *pod).map(|it| it.id);
         let previous = inventory.group.ids_of(pod).chain(former);
         let id = ids.for_standby(pod, previous, &standby.source)?;
-        Some(Member { id, pod: pod.clone(), zone: zone.clone(), volume_uid: None })
+        Some(Member::new(id, pod.clone(), zone.clone()))
     };
     // The PVCs show which ids are taken.
     let vacant = change.vacant.iter().filter(|_| inventory.group.volumes.is_ok());

@@ -151,7 +151,7 @@ fn committed_went_back(context: &PlanContext<'_>, rollout: Option<&RolloutStatus
     let recorded = rollout.and_then(|rollout| rollout.committed);
     let epoch = context.recovered_epoch();
     let before = context.committed_before.max(recorded).filter(|before| before.epoch >= epoch)?;
-    let now = committed(context.servers, leader_view)?;
+    let now = committed(context.all_servers(), leader_view)?;
     (now < before).then(|| Halt {
         cause: HaltCause::CommittedWentBack,
         detail: format!(

@@ -16,7 +16,7 @@ use crate::model::reasons::Reason;
 use crate::names::{self, DIGEST_KEY};
 use crate::objects::secret::{self, Digests, PasswordChange};
 use crate::objects::{self, Object};
-use crate::observed::inventory::{ContainerState, Kind, ObjectKey, Pod};
+use crate::observed::inventory::{ContainerState, Inventory, Kind, ObjectKey, Pod};
 use crate::observed::memory::LeaderRefusal;
 use crate::observed::server::Server;
 use crate::plan::context::PlanContext;
@@ -26,6 +26,9 @@ use crate::plan::timing::{self, LOST_SECONDS};
 
 /// Returns the step that generates a new password. `live` is the Secret, if it exists.
 pub fn generate(context: &PlanContext<'_>, live: Option<&Value>) -> Option<Step> {
+    if context.desired.sites.are_set() {
+        return None;
+    }
     let mut secret: Object = secret::password(context.desired);
     let change = PasswordChange { stale_pods: running_pods(context)?, ..PasswordChange::default() };
     change.write(&mut secret.value);
@@ -33,6 +36,27 @@ pub fn generate(context: &PlanContext<'_>, live: Option<&Value>) -> Option<Step>
         Some(live) => secret.updating(live),
         None => secret,
     }))
+}
+
+/// Returns a message if a site lacks the password that all sites share.
+pub fn missing_message(desired: &Desired, inventory: &Inventory) -> Option<String> {
+    let objects = inventory.group.objects.as_ref().ok().filter(|_| desired.sites.are_set())?;
+    let key = ObjectKey { kind: Kind::Secret, name: names::super_secret(&desired.name) };
+    let live = objects.get(&key).filter(|live| objects::is_owned_by_cluster(live, desired));
+    live.and_then(|live| Digests::read(live).expected).is_none().then(|| {
+        format!(
+            "All sites need the same superuser. Create {key} with the key {}, and the label {}={}.",
+            names::PASSWORD_KEY,
+            names::ENSEMBLE_LABEL,
+            desired.name
+        )
+    })
+}
+
+/// Whether a server of a site would start without a superuser. No other site could observe it.
+pub fn lacks_digest(context: &PlanContext<'_>) -> bool {
+    context.desired.sites.are_set()
+        && live(context).and_then(|it| Digests::read(it).stored).is_none()
 }
 
 /// Returns the step that repairs an existing Secret, if it needs repair.

@@ -11,7 +11,7 @@ use crate::observed::server::Server;
 use crate::observed::server_report::ServerReport;
 use crate::plan::context::PlanContext;
 use crate::plan::membership::Membership;
-use crate::plan::timing;
+use crate::plan::{sites, timing};
 
 /// How long a stopped server is left alone when there is no quorum. It may come back unchanged and
 /// restore the quorum.
@@ -83,7 +83,7 @@ fn next_to_try(
     if context.unpromoted().is_some() && context.servers_on(target).any(Server::is_up) {
         return stuck.first().copied();
     }
-    let voters = || context.servers.iter().filter(|server| server.has_vote);
+    let voters = || context.all_servers().filter(|server| server.has_vote);
     // An empty server cannot vote until it has synced from a leader.
     let running = voters().filter(|server| server.report.is_some() && !server.is_empty()).count();
     let mut others = context.servers.iter().filter(is_stuck).filter(|server| server.is_stuck());
@@ -135,7 +135,10 @@ fn next_with_quorum(
     });
     // No serving server is restarted while a voter is down. In the meantime, lost pods are
     // recreated on the last good revision.
-    next.filter(|server| !server.is_up() || !is_any_down).map(|server| server.member.id)
+    let may_restart = |it: &Server| {
+        !is_any_down && sites::has_turn(context) && !sites::restarts_last(context, it)
+    };
+    next.filter(|server| !server.is_up() || may_restart(server)).map(|server| server.member.id)
 }
 
 /// Returns the servers that have not served for a while and are on a revision other than `wanted`.
@@ -148,7 +151,7 @@ fn stuck(context: &PlanContext<'_>, wanted: &str, last_good: Option<&str>) -> BT
     let is_suspect = |server: &Server| {
         let is_loading = server.report.as_ref().is_some_and(|report| report.loading().is_some());
         // A single voter cannot be waiting for its peers.
-        let is_alone = context.servers.iter().all(|it| it.has_vote == (it.member == server.member));
+        let is_alone = context.all_servers().all(|it| it.has_vote == (it.member == server.member));
         // Neither can a server of a standby, and it may lack the credentials for its source.
         let is_alone = is_alone || context.unpromoted().is_some();
         !is_loading && (is_unproven(server, last_good) || last_good.is_none() || is_alone)

@@ -72,7 +72,7 @@ pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
 }
 
 fn quorum_wait(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
-    let voters = context.servers.iter().filter(|server| server.has_vote).count();
+    let voters = context.all_servers().filter(|server| server.has_vote).count();
     match context.view {
         QuorumView::Healthy(_) => {}
         QuorumView::Unknown { seen } => builder.wait(
@@ -259,7 +259,7 @@ fn down_reason(context: &PlanContext<'_>, server: &Server) -> Reason {
     // Without a leader no server can serve, so blame the missing servers rather than the running
     // ones.
     let has_others = || {
-        context.view.leader_view().is_some() || context.servers.iter().all(|it| it.report.is_some())
+        context.view.leader_view().is_some() || context.all_servers().all(|it| it.report.is_some())
     };
     let is_down = matches!(server.state, ServerState::Down(_))
         && !is_loading

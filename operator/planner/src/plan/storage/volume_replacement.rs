@@ -55,6 +55,7 @@ pub fn plan(
         return builder.wait(Reason::StorageClassChanging, message);
     }
     if let [only] = context.servers
+        && context.sites.voters.is_empty()
         && *context.membership == Membership::InSync
         && change.needs_new_volumes(only)
     {

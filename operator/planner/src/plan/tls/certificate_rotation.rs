@@ -20,6 +20,7 @@ use crate::observed::certificates::{Authority, CertificateSecret, Leaf, digests}
 use crate::observed::inventory::{Kind, ObjectKey};
 use crate::observed::server::Server;
 use crate::observed::server_report::LoadedCertificates;
+use crate::observed::sites::OtherSites;
 use crate::plan::step::{CertificateWrite, Keys, Step, Wait};
 
 /// The inputs of one step of a rotation.
@@ -32,6 +33,8 @@ pub struct Rotation<'a> {
     pub client_authorities: &'a [Authority],
     /// The voters and observers whose pods mount the Secret, or `None` if some may be unknown.
     pub members: Option<&'a [&'a Server]>,
+    /// The other sites, whose servers must trust the certificate too.
+    pub sites: &'a OtherSites,
     /// Whether any server uses the mounted Secret, or will when it starts.
     pub is_in_use: bool,
     /// Whether applications may rely on the mounted CAs.
@@ -71,6 +74,13 @@ impl Rotation<'_> {
         if trusted != wanted {
             let has_leaf = |it: &LoadedCertificates| it.certificate_sha256 == leaf.sha256;
             self.wait_for_members("load the new certificate, before the old CA goes", has_leaf)?;
+            let mut sites = self.sites.published(self.desired).into_iter();
+            if let Some((site, _)) =
+                sites.find(|(_, it)| it.is_none_or(|it| it.authorities != wanted))
+            {
+                let message = format!("Waiting for site {site} to use the new CA.");
+                return Err(Wait::new(Reason::CertificatesUpdating, message));
+            }
             return Ok(self.write(
                 &target.authorities,
                 None,
@@ -111,7 +121,10 @@ impl Rotation<'_> {
         if self.now.as_second() >= limit {
             return Ok(());
         }
-        self.wait_for_members("trust the new CA", |it| wanted.is_subset(&it.trusted_sha256))?;
+        let trusts = |it: &LoadedCertificates| wanted.is_subset(&it.trusted_sha256);
+        self.wait_for_members("trust the new CA", trusts)?;
+        let remote = self.sites.voters.iter().filter(|server| !has_loaded(server, trusts));
+        waiting_for(remote, "trust the new CA").map_or(Ok(()), Err)?;
         let seconds = self.desired.tls.as_ref().map_or(0, |tls| tls.ca_overlap_seconds);
         let end = Timestamp::from_second(since.as_second().saturating_add(seconds).min(limit));
         let end = end.unwrap_or(Timestamp::MAX);
@@ -135,11 +148,15 @@ impl Rotation<'_> {
             let message = format!("Waiting for all servers to {what}: failed to list them.");
             return Err(Wait::new(Reason::CertificatesUpdating, message));
         };
-        let is_late = |server: &&&Server| {
-            let mut loaded = loaded(server).peekable();
-            loaded.peek().is_none() || !loaded.all(&is_done)
-        };
-        waiting_for(members.iter().filter(is_late).copied(), what).map_or(Ok(()), Err)
+        let late = members.iter().copied().filter(|server| !has_loaded(server, &is_done));
+        waiting_for(late, what).map_or(Ok(()), Err)
+    }
+
+    /// Returns the digests of the CAs of `target`, if all members use its certificate.
+    pub fn issuers(&self, target: &CertificateSecret) -> Option<BTreeSet<String>> {
+        let leaf = target.leaf.as_ref()?;
+        self.wait_for_members("", |it| it.certificate_sha256 == leaf.sha256).ok()?;
+        Some(digests(&target.authorities))
     }
 
     /// Returns the members that report something other than the mounted Secret.
@@ -217,6 +234,11 @@ pub fn waiting_for<'a>(servers: impl Iterator<Item = &'a Server>, what: &str) ->
 /// Returns why `server` refused the files in its volume, if it did.
 pub fn reload_error(server: &Server) -> Option<&str> {
     loaded(server).find_map(|loaded| loaded.error.as_deref())
+}
+
+/// Whether `server` reports certificates, and `is_done` holds for all of them.
+fn has_loaded(server: &Server, is_done: impl Fn(&LoadedCertificates) -> bool) -> bool {
+    loaded(server).next().is_some() && loaded(server).all(is_done)
 }
 
 fn loaded(server: &Server) -> impl Iterator<Item = &LoadedCertificates> {

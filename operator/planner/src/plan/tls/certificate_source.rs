@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::crd::spec::{KeyType, Tls};
 use crate::model::desired::Desired;
 use crate::model::reasons::Reason;
-use crate::names;
+use crate::names::{self, CA_KEY, CA_PRIVATE_KEY, ENSEMBLE_LABEL};
 use crate::objects::{self, certificate};
 use crate::observed::certificates::{
     CertificateSecret, CertificateSource, Certificates, requested_names,
@@ -146,11 +146,24 @@ fn issue(
 ) -> Result<Option<Step>, Wait> {
     let tls = desired.tls.clone().unwrap_or_default();
     let object = certificate::authority(desired, &tls);
+    let is_shared = desired.sites.are_set();
+    let is_usable =
+        |it: &CertificateSecret| it.can_issue && objects::is_owned_by_cluster(&it.object, desired);
+    if is_shared && !secret.is_some_and(is_usable) {
+        let message = format!(
+            "All sites need the same CA. Create {} with the keys {CA_KEY} and {CA_PRIVATE_KEY}, and \
+             the label {ENSEMBLE_LABEL}={}.",
+            object.key, desired.name
+        );
+        return Err(Wait::new(Reason::SecretMissing, message));
+    }
     let (object, new_ca, renewal) = match secret {
         Some(secret) => {
             check_owner(desired, Kind::Secret, &secret.object)?;
             let renewal = renewal_cause(&tls, secret, &hosts, now);
-            (object.updating(&secret.object), rotation_cause(&tls, secret, now), renewal)
+            // Each site would make another CA.
+            let rotation = rotation_cause(&tls, secret, now).filter(|_| !is_shared);
+            (object.updating(&secret.object), rotation, renewal)
         }
         None => (object, Some("there is none"), None),
     };

@@ -1,5 +1,7 @@
 //! Plans an ensemble's certificates: updates the source, and moves the mounted Secret towards it.
 
+use std::collections::BTreeSet;
+
 use jiff::Timestamp;
 
 use super::certificate_rotation::{Rotation, reload_error, waiting_for};
@@ -13,6 +15,7 @@ use crate::names::{self, CA_KEY};
 use crate::observed::certificates::{Authority, Certificates, digests};
 use crate::observed::inventory::{Inventory, Kind};
 use crate::observed::server::Server;
+use crate::observed::sites::OtherSites;
 use crate::plan::step::{Step, Wait};
 
 /// The state of the certificates, and the steps that they need.
@@ -32,6 +35,8 @@ pub struct CertificatePlan {
     pub refusal: Option<String>,
     /// Whether the mounted certificate is about to expire.
     pub is_expiring: bool,
+    /// The digests of the source's CAs, once all servers use the source's certificate.
+    pub issuers: Option<BTreeSet<String>>,
 }
 
 /// Plans the certificates. `members` are the voters and observers, and `good` is the stage of the
@@ -39,7 +44,7 @@ pub struct CertificatePlan {
 pub fn plan(
     desired: &Desired,
     inventory: &Inventory,
-    members: &[Server],
+    (members, sites): (&[Server], &OtherSites),
     (in_use, good): (&StagesInUse, Option<Stage>),
     now: Timestamp,
 ) -> Option<CertificatePlan> {
@@ -67,6 +72,7 @@ pub fn plan(
         mounted,
         client_authorities: &client_authorities,
         members: in_use.is_complete.then_some(&members),
+        sites,
         is_in_use,
         has_tls_clients: stages.any(|stage| stage.client != ClientTlsMode::Disabled),
         now,
@@ -124,6 +130,7 @@ fn assess(rotation: &Rotation<'_>) -> CertificatePlan {
 fn follow_source(rotation: &Rotation<'_>, source: SourcePlan<'_>, plan: &mut CertificatePlan) {
     let is_issuing = matches!(source.step, Some(Step::WriteCertificates(_)));
     plan.writes.extend(source.step);
+    plan.issuers = source.target.as_ref().ok().and_then(|target| rotation.issuers(target));
     match source.target.map(|target| rotation.advance(target)) {
         Ok(Ok(step)) => plan.writes.extend(step),
         Ok(Err(wait)) => plan.progress = Some(wait),

@@ -10,7 +10,7 @@ const OLDER_VERSION: &str = "0.1.0";
 
 /// Evaluates `FastFailoverOff`.
 pub(super) fn off(report: &Report) -> Option<Finding> {
-    let voters = report.servers.iter().filter(|server| server.has_vote).map(|server| {
+    let voters = report.all_servers().filter(|server| server.has_vote).map(|server| {
         (server.member.pod.as_str(), server.report.as_ref().and_then(|it| it.version.as_deref()))
     });
     let timeout = report.desired.servers.config.get("zab.failureTimeoutMs");

@@ -12,7 +12,7 @@ const TYPE: ConditionType = ConditionType::VotersOnSeparateNodes;
 
 /// Evaluates `VotersOnSeparateNodes`.
 pub(super) fn separate(report: &Report) -> Finding {
-    let voters = report.servers.iter().filter(|server| server.has_vote).map(|server| {
+    let voters = report.all_servers().filter(|server| server.has_vote).map(|server| {
         (server.member.pod.as_str(), server.pod.as_ref().and_then(|pod| pod.node.as_deref()))
     });
     unknown_finding(TYPE, report).unwrap_or_else(|| evaluate(&voters.collect::<Vec<_>>()))

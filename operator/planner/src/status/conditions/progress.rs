@@ -43,6 +43,9 @@ fn current_activity(report: &Report, outcome: &Outcome, status: &ZabClusterStatu
         let message = wait.map_or_else(|| change.message(), |wait| wait.message.clone());
         return finding(ConditionStatus::True, Reason::MembersChange, message);
     }
+    if let Some(wait) = report.wait(&[Reason::WaitingForSite]).filter(|_| !report.formed) {
+        return Finding::from_wait(ConditionType::Progressing, ConditionStatus::True, wait);
+    }
     let next = status.plan.first().map(|line| format!(" Plan: {line}")).unwrap_or_default();
     // A failed transfer to a preferred zone has only recorded its attempt.
     let is_postponed = outcome.failed.iter().any(|it| it.step.is_for_preferred_zone());
@@ -150,7 +153,7 @@ pub(super) fn degraded(plan: &Plan, outcome: &Outcome, recorded: &ZabClusterStat
         );
     }
     let full_tree = full_tree_message(plan);
-    if let Some(message) = down(report.servers.iter()) {
+    if let Some(message) = down(report.all_servers()) {
         let full_tree = full_tree.map(|message| format!(" {message}")).unwrap_or_default();
         return finding(ConditionStatus::True, Reason::MembersDown, message + &full_tree);
     }
@@ -160,7 +163,7 @@ pub(super) fn degraded(plan: &Plan, outcome: &Outcome, recorded: &ZabClusterStat
     if let Some(wait) = report.wait(&[Reason::NameTaken]) {
         return finding(ConditionStatus::True, wait.reason, wait.message.clone());
     }
-    let voters = report.servers.iter().filter(|server| server.has_vote).count();
+    let voters = report.all_servers().filter(|server| server.has_vote).count();
     finding(ConditionStatus::False, Reason::AllUp, format!("{} up.", all_servers_are(voters)))
 }
 

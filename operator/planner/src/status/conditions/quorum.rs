@@ -17,7 +17,7 @@ pub(super) fn healthy(report: &Report) -> Finding {
     if let Some(wait) = report.wait(&Reason::STOP).filter(|_| report.view.leader_view().is_none()) {
         return Finding::from_wait(ConditionType::QuorumHealthy, ConditionStatus::False, wait);
     }
-    let voters = report.servers.iter().filter(|server| server.has_vote).count();
+    let voters = report.all_servers().filter(|server| server.has_vote).count();
     match &report.view {
         QuorumView::Healthy(leader_view) | QuorumView::Unsettled { leader_view, .. } => finding(
             ConditionStatus::True,
@@ -52,14 +52,14 @@ pub(super) fn healthy(report: &Report) -> Finding {
 }
 
 pub(super) fn available(report: &Report, quorum: &Finding) -> Finding {
-    let up = report.servers.iter().filter(|server| server.is_up()).count();
+    let up = report.all_servers().filter(|server| server.is_up()).count();
     let finding =
         |status, reason, message| Finding::new(ConditionType::Available, status, reason, message);
     match quorum.status {
         ConditionStatus::True if up > 0 => finding(
             ConditionStatus::True,
             Reason::Serving,
-            match report.servers.len() {
+            match report.all_servers().count() {
                 1 => "The only server is serving clients.".to_owned(),
                 all => format!("{up} of {all} servers are serving clients."),
             },
@@ -92,7 +92,7 @@ pub(super) fn recovery_required(report: &Report, quorum: &Finding) -> Finding {
     if report.wait(&Reason::STOP).is_some() || report.ensemble.is_none() {
         return finding(ConditionStatus::Unknown, quorum.reason, &quorum.message);
     }
-    let survivors = recovery::describe_survivors(report.servers.iter().chain(&report.observers));
+    let survivors = recovery::describe_survivors(report.all_servers().chain(&report.observers));
     if let Some(lost) = report.wait(&[Reason::DataLost]) {
         return finding(
             ConditionStatus::True,

@@ -27,11 +27,19 @@ pub(super) fn membership(report: &Report) -> Finding {
             Reason::NotFounded,
             "The ensemble has no members yet.".to_owned(),
         ),
-        (Some(ensemble), Membership::InSync) => finding(
+        // Another site has yet to change its voters.
+        (_, Membership::InSync)
+            if let Some(wait) = report
+                .wait(&[Reason::MembersChange])
+                .filter(|_| report.desired.sites.are_set()) =>
+        {
+            finding(ConditionStatus::False, wait.reason, wait.message.clone())
+        }
+        (_, Membership::InSync) => finding(
             ConditionStatus::True,
             Reason::AsSpecified,
             standby::describe_members(report).unwrap_or_else(|| {
-                let voters = counted(ensemble.members.len(), "voter");
+                let voters = counted(report.all_servers().count(), "voter");
                 format!("The ensemble has {voters}, as specified.")
             }),
         ),

@@ -1,21 +1,38 @@
 //! The `ZoneFailureTolerant` condition.
 
 use super::finding::Finding;
+use crate::crd::spec::Site;
 use crate::model::ensemble::{ZoneVoters, zones};
 use crate::model::quorum::majority;
 use crate::model::reasons::{ConditionStatus, ConditionType, Reason};
+use crate::model::sites::desired_voters;
 use crate::plan::Report;
 use crate::plan::rollout::phase::Phase;
 
 /// Evaluates whether a majority of in-sync voters would remain after the loss of any one zone.
 pub(super) fn tolerant(report: &Report) -> Finding {
-    let voting = report.servers.iter().filter(|server| server.has_vote);
+    let voting = report.all_servers().filter(|server| server.has_vote);
+    let desired = |site: &Site| ZoneVoters {
+        name: Some(site.name.clone()),
+        voters: desired_voters(site).into(),
+    };
+    let sites = &report.desired.sites;
     let zones = match &report.ensemble {
+        _ if sites.are_set() && !report.formed => sites.all.iter().map(desired).collect(),
         Some(_) => zones(voting.map(|server| &server.member)),
         None => report.desired.counts.clone(),
     };
     let voters: usize = zones.iter().map(|zone| zone.voters).sum();
-    zone_layout(&zones, voters).unwrap_or_else(|| zone_tolerant_now(&zones, voters, report))
+    let finding =
+        zone_layout(&zones, voters).unwrap_or_else(|| zone_tolerant_now(&zones, voters, report));
+    // Sites count as zones. Their names cannot contain a space.
+    match sites.are_set() && finding.reason != Reason::NoZones {
+        true => {
+            let message = finding.message.replace(" zones.", " sites.").replace(" zone ", " site ");
+            Finding { message: message.replace(" zone,", " site,"), ..finding }
+        }
+        false => finding,
+    }
 }
 
 /// Returns a `False` finding if the zone layout alone cannot tolerate the loss of a zone.
@@ -69,7 +86,7 @@ fn zone_tolerant_now(zones: &[ZoneVoters], voters: usize, report: &Report) -> Fi
         .iter()
         .filter_map(|zone| zone.name.as_deref())
         .filter(|zone| {
-            let left = report.servers.iter().map(|server| &server.member).filter(|member| {
+            let left = report.all_servers().map(|server| &server.member).filter(|member| {
                 leader_view.synced.contains(&member.id) && member.zone.as_deref() != Some(zone)
             });
             left.count() < majority(voters)

@@ -31,7 +31,11 @@ impl Ensemble {
             "status": status,
         }))
         .expect("the resource is valid");
-        let settings = Settings { server_image_repository: "s".into(), server_version: "1".into() };
+        let settings = Settings {
+            server_image_repository: "s".into(),
+            server_version: "1".into(),
+            site: String::new(),
+        };
         let observed = Observed {
             revision: Some(revision(&Desired::read(&cluster, &settings)).text().to_owned()),
             superuser: Some(Superuser::default()),

@@ -26,7 +26,11 @@ fn variable(ensemble: &Ensemble, name: &str) -> Value {
 fn backup_settings_are_no_part_of_the_servers_revision() {
     let mut ensemble = Ensemble::new(json!({}));
     ensemble.cluster.spec.backup = None;
-    let settings = Settings { server_image_repository: "s".into(), server_version: "1".into() };
+    let settings = Settings {
+        server_image_repository: "s".into(),
+        server_version: "1".into(),
+        site: String::new(),
+    };
     let without = revision(&Desired::read(&ensemble.cluster, &settings));
     assert_eq!(ensemble.observed.revision.as_deref(), Some(without.text()));
 }
@@ -236,7 +240,11 @@ fn variables_of_the_user_are_added_once_and_never_replace_the_operators() {
 
 #[test]
 fn restore_gets_the_variables_of_backups_unless_it_has_its_own() {
-    let settings = Settings { server_image_repository: "s".into(), server_version: "1".into() };
+    let settings = Settings {
+        server_image_repository: "s".into(),
+        server_version: "1".into(),
+        site: String::new(),
+    };
     let of_backups = json!([{ "name": "HTTPS_PROXY", "value": "proxy" }]);
     for (own, expected) in [(Value::Null, of_backups.clone()), (json!([]), json!([]))] {
         let source = json!({ "store": { "volume": { "claimName": "c" } }, "env": own });

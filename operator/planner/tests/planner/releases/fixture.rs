@@ -47,6 +47,7 @@ impl Fixture {
         let settings = Settings {
             server_image_repository: "elsewhere/zab-server".to_owned(),
             server_version: "later".to_owned(),
+            site: String::new(),
         };
         Desired::read(&self.cluster, &settings)
     }
@@ -103,6 +104,7 @@ impl Fixture {
             pools: Pools::default(),
             certificates: None,
             restore: None,
+            outside: Default::default(),
         }
     }
 

@@ -9,7 +9,7 @@ use planner::objects::{Object, controller, is_owned_by_cluster};
 use planner::observed::inventory::parse::RESIZE_PENDING;
 use planner::observed::inventory::{Kind, ObjectKey, ObjectVersion};
 use planner::outcome::{Failure, FailureKind, Outcome};
-use planner::plan::step::{Leader, Reconfiguration, Restart, Step};
+use planner::plan::step::{Leader, Reconfiguration, Restart, Step, TIE_BREAKER};
 use planner::stored::members_json::MemberTable;
 use serde_json::{Value, json};
 
@@ -25,7 +25,7 @@ fn id(line: &str) -> ServerId {
 
 impl World {
     /// Executes the first `limit` steps of a plan, as the operator does.
-    pub(super) fn execute_steps(&mut self, steps: &[Step], limit: usize) -> Outcome {
+    pub(crate) fn execute_steps(&mut self, steps: &[Step], limit: usize) -> Outcome {
         let mut outcome = Outcome::default();
         for step in steps.iter().take(limit) {
             if !outcome.allows(step) {
@@ -92,6 +92,7 @@ impl World {
             Step::Reconfigure(_)
             | Step::ChangeObservers(_)
             | Step::TransferLeadership(_)
+            | Step::WriteShared(_)
             | Step::QuorumWrite(_) => self.execute_on_leader(step),
             Step::Evict(restart) => {
                 self.same_pod(restart, None)?;
@@ -155,7 +156,9 @@ impl World {
             Step::TransferLeadership(transfer) => {
                 self.connect(&transfer.leader)?;
                 self.authenticate(&transfer.leader)?;
-                self.check_leader_transfer();
+                if transfer.cause != TIE_BREAKER {
+                    self.check_leader_transfer();
+                }
                 self.servers.transfer_leadership(self.now, transfer.version, transfer.next)
             }
             Step::QuorumWrite(leader) => {
@@ -163,6 +166,10 @@ impl World {
                 let synced = self.servers.synced(self.now).len();
                 let is_majority = synced >= majority(self.servers.voters());
                 is_majority.then_some(()).ok_or_else(|| "no majority".to_owned())
+            }
+            Step::WriteShared(write) => {
+                self.connect(&write.leader)?;
+                self.write_shared(write)
             }
             other => unreachable!("{other} is not a request to the leader"),
         }
@@ -210,13 +217,18 @@ impl World {
         }
         self.servers.reconfigure(self.now, change.version, ids(next))?;
         self.servers.observers = ids(observers);
+        self.servers.lines.extend(change.members.iter().map(|line| (id(line), line.clone())));
         Ok(())
     }
 
     /// Fails unless `leader` still leads and the operator can reach its client port.
     fn connect(&self, leader: &Leader) -> Result<(), String> {
         let leads = self.servers.leader.as_ref() == Some(&leader.pod);
-        if self.servers_unreachable || self.is_client_port_closed || !leads {
+        if self.servers_unreachable
+            || self.is_client_port_closed
+            || !leads
+            || self.is_cut_off && leader.is_remote
+        {
             return Err("no connection".to_owned());
         }
         Ok(())

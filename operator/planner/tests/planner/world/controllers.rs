@@ -54,19 +54,29 @@ impl World {
     /// Advances time by `seconds`.
     pub(crate) fn advance(&mut self, seconds: i64) {
         for _ in 0..seconds {
-            self.now += 1;
-            self.collect_garbage();
-            self.remove_deleted_volumes();
-            self.refresh_volumes();
-            self.kubelets();
-            self.stateful_sets();
-            self.run_restore_jobs();
-            self.has_clients |= self.client_service_selects_voters();
-            self.follow_source();
+            self.run_controllers();
             self.servers.tick(self.now, self.has_clients);
-            self.probes();
-            self.check_tls();
+            self.run_probes();
         }
+    }
+
+    /// Simulates the part of a second before the servers act.
+    pub(crate) fn run_controllers(&mut self) {
+        self.now += 1;
+        self.collect_garbage();
+        self.remove_deleted_volumes();
+        self.refresh_volumes();
+        self.kubelets();
+        self.stateful_sets();
+        self.run_restore_jobs();
+        self.has_clients |= self.client_service_selects_voters();
+        self.follow_source();
+    }
+
+    /// Simulates the part of a second after the servers have acted.
+    pub(crate) fn run_probes(&mut self) {
+        self.probes();
+        self.check_tls();
     }
 
     /// Creates the missing storage classes, which binds the PVCs that wait for them.
@@ -356,7 +366,9 @@ impl World {
         }
         let votes = !empty || record.permission == BootstrapPermission::Open;
         self.servers.ids.insert(name.to_owned(), id);
-        if self.servers.voting.0 == 0 {
+        self.read_lines(name);
+        // A server that waits for the primary site does not decide who the first voters are.
+        if self.servers.voting.0 == 0 && (self.site.is_empty() || config.voting.1.contains(&id)) {
             self.servers.voting = config.voting.clone();
         }
         // The newer configuration wins, whether it is on the volume or in the ConfigMap.
@@ -419,7 +431,7 @@ fn parse_dynamic_config(text: &str) -> DynamicConfig {
         };
         let id = ServerId(id.parse().unwrap());
         config.members.insert(value.split('.').next().unwrap().to_owned(), id);
-        if value.contains(":participant;") {
+        if value.contains(":participant") {
             config.voting.1.insert(id);
         }
     }

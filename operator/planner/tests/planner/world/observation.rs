@@ -8,7 +8,7 @@ use planner::names;
 use planner::objects;
 use planner::observed::inventory::{
     ContainerState, Inventory, Kind, ObservedServers, Pod, Pools, ReadError, Readiness,
-    StoredBootstrap, ensemble, former, parse,
+    StoredBootstrap, StoredMemberTable, ensemble, former, parse,
 };
 use planner::observed::server_report::ServerReport;
 use serde_json::Value;
@@ -21,11 +21,9 @@ impl World {
     pub(crate) fn inventory(&self) -> Inventory {
         let desired = self.desired();
         let record = self.record().transpose();
-        let table_key = key(Kind::ConfigMap, &names::members_config_map("x"));
-        let table = self.objects.get(&table_key);
-        let table = table.map(|map| read(self, &self.parse_cache.tables, map, parse::member_table));
-        let table = table.transpose();
-        let keys = objects::keys(&desired, ensemble(&record, &table).as_ref(), former(&table));
+        let table = self.table().transpose();
+        let mut keys = objects::keys(&desired, ensemble(&record, &table).as_ref(), former(&table));
+        keys.extend(table.iter().flatten().flat_map(|it| objects::server_service_keys(&it.table)));
         let objects = self.objects.iter().filter(|(key, _)| keys.contains(key));
         let revisions = self.objects.iter().filter(|(key, map)| {
             key.kind == Kind::ConfigMap && map["metadata"]["labels"][names::ENSEMBLE_LABEL] == "x"
@@ -53,6 +51,7 @@ impl World {
             pools: Pools::default(),
             certificates: None,
             restore: None,
+            outside: Default::default(),
         };
         if !self.pools.is_empty() || self.pods.keys().any(|pod| is_observer(pod)) {
             inventory.pools = self.observe_pools(&inventory);
@@ -60,6 +59,7 @@ impl World {
         self.fail_reads(&mut inventory);
         self.observe_certificates(&mut inventory);
         self.observe_restore(&mut inventory);
+        self.observe_outside(&mut inventory);
         inventory
     }
 
@@ -86,8 +86,14 @@ impl World {
         mixed
     }
 
+    /// Returns the parsed members ConfigMap, if it exists.
+    pub(super) fn table(&self) -> Option<Result<StoredMemberTable, ReadError>> {
+        let map = self.objects.get(&key(Kind::ConfigMap, &names::members_config_map("x")))?;
+        Some(read(self, &self.parse_cache.tables, map, parse::member_table))
+    }
+
     /// Returns the parsed bootstrap ConfigMap, if it exists.
-    pub(super) fn record(&self) -> Option<Result<StoredBootstrap, ReadError>> {
+    pub(crate) fn record(&self) -> Option<Result<StoredBootstrap, ReadError>> {
         let map = self.objects.get(&key(Kind::ConfigMap, &names::bootstrap_config_map("x")))?;
         Some(read(self, &self.parse_cache.records, map, parse::bootstrap))
     }
@@ -141,6 +147,9 @@ impl World {
             });
         report
             .map(|report| self.with_certificates(pod, ServerReport { tree: self.tree, ..report }))
+            .map(
+                |report| if self.site.is_empty() { report } else { self.with_members(pod, report) },
+            )
             .ok_or_else(|| "no connection".to_owned())
     }
 

@@ -1,0 +1,131 @@
+//! Gives each server the outside address that the spec asks for, without a restart.
+//!
+//! 1. The members ConfigMap records the address, and the server gets its Service.
+//! 2. When the operator has reached the address, it records that. Clients that track
+//!    `/zookeeper/config` would lose their sessions if they learned addresses that do not work yet.
+//! 3. A reconfiguration puts the address into the server's line.
+
+use std::collections::BTreeMap;
+
+use crate::model::address::{Address, Usage};
+use crate::model::ensemble::Member;
+use crate::model::quorum::ServerId;
+use crate::model::reasons::Reason;
+use crate::names::UNCHECKED_ANNOTATION;
+use crate::objects::config_map;
+use crate::observed::quorum_view::{LeaderView, QuorumView};
+use crate::observed::server::Server;
+use crate::plan::context::PlanContext;
+use crate::plan::rollout::RolloutState;
+use crate::plan::rollout::phase::Phase;
+use crate::plan::step::{PlanBuilder, Reconfiguration, Step};
+
+/// The word in [`UNCHECKED_ANNOTATION`] that advertises addresses which the operator cannot reach.
+const UNCHECKED: &str = "perServer";
+
+/// Returns the addresses that change in the members ConfigMap.
+pub fn plan(
+    context: &PlanContext<'_>,
+    rollout: &RolloutState,
+    builder: &mut PlanBuilder,
+) -> BTreeMap<ServerId, Option<Address>> {
+    if context.desired.problem.is_some() || !context.formed || context.unpromoted().is_some() {
+        return BTreeMap::new();
+    }
+    let mut reports = context.servers.iter().filter_map(|server| server.report.as_ref());
+    // An older server would try to listen on the advertised address.
+    let is_too_old = reports.any(|report| report.members.is_none());
+    let is_rolled_out = rollout.phase == Phase::Complete && context.view.leader_view().is_some();
+    if is_too_old && is_rolled_out && context.desired.services.per_server.is_some() {
+        let message =
+            "spec.services.perServer needs newer servers. Set spec.version or spec.image.";
+        builder.wait(Reason::OlderServer, message);
+    }
+    let mut changes = BTreeMap::new();
+    for server in context.servers {
+        let Member { id, address, .. } = &server.member;
+        let wanted = wanted(context, &server.member);
+        if wanted != *address && (address.is_some() || is_rolled_out && !is_too_old) {
+            changes.insert(*id, wanted);
+        } else if let Some(detail) = unreachable(context, server).filter(|_| server.has_vote) {
+            builder.wait(Reason::AddressUnreachable, detail);
+        }
+    }
+    changes
+}
+
+fn wanted(context: &PlanContext<'_>, member: &Member) -> Option<Address> {
+    let desired = context.desired;
+    if member.is_of_site() {
+        return desired.sites.member(&desired.name, member.id).unwrap_or(member.clone()).address;
+    }
+    let services = desired.services.per_server.as_ref()?;
+    let address = Address::new(services, &member.pod, member.id, Usage::Clients);
+    let is_verified = member.address.as_ref() == Some(&address)
+        || context.inventory.outside.connections.get(&address.client()) == Some(&Ok(()))
+        || desired.unchecked.contains(UNCHECKED) && member.address.is_some();
+    Some(if is_verified { address } else { Address { usage: Usage::Unverified, ..address } })
+}
+
+/// Returns a message if `server` has an outside address that the operator has yet to reach.
+pub fn unreachable(context: &PlanContext<'_>, server: &Server) -> Option<String> {
+    let (address, outside) = (server.member.address.as_ref()?, &context.inventory.outside);
+    let (id, mut at) = (server.member.id, address.client());
+    let (detail, advice) = match (address.usage, outside.reports.get(&at)) {
+        (Usage::Unverified, _) => (
+            outside.connections.get(&at).and_then(|result| result.clone().err()),
+            format!(
+                " To advertise it anyway, add {UNCHECKED} to the annotation {UNCHECKED_ANNOTATION}."
+            ),
+        ),
+        (Usage::Clients, _) => return None,
+        _ if server.has_vote => return None,
+        // A joining server only dials out. Closed peer ports would show in the next election.
+        (_, Some(Ok(report))) if report.id == id => {
+            let is_open = |at: &String| outside.connections.get(at) == Some(&Ok(()));
+            at = address.peers().into_iter().find(|at| !is_open(at))?;
+            (outside.connections.get(&at).and_then(|result| result.clone().err()), String::new())
+        }
+        (_, Some(Ok(report))) => (Some(format!("server {} responds", report.id)), String::new()),
+        (_, report) => (report.and_then(|result| result.clone().err()), String::new()),
+    };
+    let detail = detail.map(|detail| format!(": {detail}")).unwrap_or_default();
+    Some(format!("The operator has not reached server {id} at {at} yet{detail}.{advice}"))
+}
+
+/// Returns the lines of the other sites' voters and of the observers, which a change of this site's
+/// voters preserves.
+pub fn other_lines(context: &PlanContext<'_>) -> impl Iterator<Item = String> {
+    let table = context.inventory.members().map(|stored| &stored.table);
+    let observers = table.into_iter().flat_map(|table| &table.observers);
+    let observers = observers.map(|it| config_map::observer(context.desired, &it.member));
+    context.sites.lines.iter().cloned().chain(observers)
+}
+
+/// Returns the reconfiguration that updates the client addresses in the voters' lines, if any is
+/// outdated.
+pub fn advertise(context: &PlanContext<'_>) -> Option<Step> {
+    let QuorumView::Healthy(view @ LeaderView { leader, version, .. }) = context.view else {
+        return None;
+    };
+    context.inventory.members().filter(|stored| stored.table.has_server_services)?;
+    let report = context.all_servers().find(|it| it.member.id == *leader)?.report.as_ref()?;
+    let committed = report.members.as_ref().filter(|list| list.version == *version)?;
+    let voters = context.servers.iter().filter(|server| server.has_vote);
+    let is_unverified =
+        |it: &Server| it.member.address.iter().any(|it| it.usage == Usage::Unverified);
+    if voters.clone().any(is_unverified) {
+        return None;
+    }
+    let lines: Vec<String> =
+        voters.map(|it| config_map::voter(context.desired, &it.member)).collect();
+    if lines.iter().all(|line| committed.voters.values().any(|it| it == line)) {
+        return None;
+    }
+    Some(Step::Reconfigure(Reconfiguration {
+        leader: context.leader(view)?,
+        version: *version,
+        members: lines.into_iter().chain(other_lines(context)).collect(),
+        summary: "the same voters with other client addresses".to_owned(),
+    }))
+}

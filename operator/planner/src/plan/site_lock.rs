@@ -1,0 +1,151 @@
+//! Takes and releases the restart lock, and publishes this site's state to the other sites.
+//!
+//! This module sees the finished plan, so every kind of restart passes it. A step that takes a
+//! voter down or changes the voters follows a conditional write of the lock, or is dropped. A site
+//! releases the lock only when its voters are up again. A write that finds the lock unchanged
+//! therefore proves that no other site has a voter down on purpose.
+
+use std::time::Duration;
+
+use super::context::PlanContext;
+use super::rollout::RolloutState;
+use super::rollout::phase::Phase;
+use super::sites;
+use super::step::{PlanBuilder, SharedWrite, Step};
+use super::timing;
+use crate::crd::spec::Mode;
+use crate::model::reasons::Reason;
+use crate::names;
+use crate::observed::inventory::Kind;
+use crate::observed::quorum_view::QuorumView;
+use crate::observed::server::Server;
+use crate::observed::sites::Shared;
+use crate::stored::sites_json::{Lock, Published};
+
+/// The time after which a requested restart can no longer take effect. The executor cancels a
+/// request when its observations are 20 s old.
+const REQUEST_LIFETIME: Duration = Duration::from_secs(30);
+
+/// Adds the write of the shared state to the plan in `builder`, or drops the steps that need it.
+pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut PlanBuilder) {
+    let own = &context.desired.sites.own;
+    let is_shared = !context.sites.voters.is_empty();
+    let needs_lock = |step: &Step| {
+        is_shared && (matches!(step, Step::Reconfigure(_)) || taken_down(context, step).is_some())
+    };
+    let mut position = builder.steps.iter().position(needs_lock);
+    let target = builder.steps.iter().find_map(|step| taken_down(context, step));
+    let is_wanted = is_shared && wants_turn(context, rollout, builder);
+    let blocker = match (target, position) {
+        (None, Some(_)) => sites::lock_blocker(context),
+        _ => sites::restart_blocker(context),
+    };
+    let leader = context.view.leader_view().and_then(|view| context.leader(view));
+    if blocker.is_some() || leader.is_none() {
+        builder.steps.retain(|step| !needs_lock(step));
+    }
+    if let Some(detail) = blocker.as_ref().filter(|_| position.take().is_some() || is_wanted) {
+        builder.wait(Reason::WaitingForSite, format!("The next change waits, because {detail}."));
+    }
+    let (Some(shared), Some(leader)) = (&context.sites.shared, leader) else { return };
+    let mut state = shared.state.clone();
+    let held = sites::own_lock(context);
+    let purpose = if position.is_some() {
+        let pod_uid = target.and_then(|server| Some(server.pod.as_ref()?.uid.clone()));
+        let pod_uid = pod_uid.or_else(|| held?.pod_uid.clone());
+        state.lock = Some(Lock { site: own.clone(), pod_uid });
+        let pod = target.map_or("the membership change", |server| &server.member.pod);
+        format!("take the restart lock for {pod}")
+    } else if is_wanted && blocker.is_none() && held.is_none() && are_all_up(context) {
+        state.lock = Some(Lock { site: own.clone(), pod_uid: None });
+        "take the restart lock".to_owned()
+    } else if held.is_some_and(|lock| is_done(context, lock, shared))
+        && (!is_wanted || blocker.is_some())
+    {
+        state.lock = None;
+        "release the restart lock".to_owned()
+    } else {
+        "publish the state of this site".to_owned()
+    };
+    state.sites.insert(own.clone(), published(context, rollout, shared.state.sites.get(own)));
+    if (state != shared.state || position.is_some()) && context.desired.mode != Mode::Paused {
+        let write = SharedWrite { leader, version: shared.version, state, purpose };
+        builder.steps.insert(position.unwrap_or(builder.steps.len()), Step::WriteShared(write));
+    }
+}
+
+/// Returns the voter that `step` takes down, or whose volume it deletes.
+fn taken_down<'a>(context: &PlanContext<'a>, step: &Step) -> Option<&'a Server> {
+    let synced = context.view.leader_view().map(|view| &view.synced);
+    let is_target = |server: &&Server| match step {
+        Step::Delete { key, .. } if key.kind == Kind::PersistentVolumeClaim => {
+            let claim = context.inventory.group.volumes.iter().find_map(|it| it.get(&key.name));
+            names::pod(&key.name) == Some(&server.member.pod)
+                && claim.is_some_and(|it| it.may_hold_data)
+        }
+        _ => {
+            step.restart().is_some_and(|restart| restart.pod == server.member.pod)
+                && (server.serves() || synced.is_some_and(|it| it.contains(&server.member.id)))
+        }
+    };
+    context.servers.iter().filter(|server| server.has_vote).find(is_target)
+}
+
+/// Whether a rollout or a fence waits for the lock. Both change what a lost pod starts with, so
+/// they need the lock before their restart is planned.
+fn wants_turn(
+    context: &PlanContext<'_>,
+    rollout: &RolloutState,
+    builder: &mut PlanBuilder,
+) -> bool {
+    let desired = context.desired;
+    let is_rolling = rollout.phase == Phase::Rolling && desired.problem.is_none();
+    let stale =
+        context.servers.iter().filter(|it| is_rolling && rollout.stale.contains(&it.member.id));
+    let (last, next): (Vec<&Server>, Vec<&Server>) =
+        stale.partition(|server| sites::restarts_last(context, server));
+    if let Some(site) = sites::rolling_site(context).filter(|_| !last.is_empty() && next.is_empty())
+    {
+        let message = format!("The leader restarts after the servers of site {site}.");
+        builder.wait(Reason::WaitingForSite, message);
+    }
+    let is_fence_due =
+        |it: &Server| desired.fenced.as_ref() == Some(&it.member.pod) && !it.is_fenced();
+    desired.mode == Mode::Running && (!next.is_empty() || context.servers.iter().any(is_fence_due))
+}
+
+fn are_all_up(context: &PlanContext<'_>) -> bool {
+    matches!(context.view, QuorumView::Healthy(_))
+        && context.servers.iter().all(|server| !server.has_vote || server.is_up())
+}
+
+/// Whether everything that this site did under `lock` is over.
+fn is_done(context: &PlanContext<'_>, lock: &Lock, shared: &Shared) -> bool {
+    let is_settled = |server: &Server| {
+        timing::has_been_up(context.desired, server, context.ages)
+            && context.deleted_volume_warning(server).is_none()
+    };
+    let mut pods = context.servers.iter().filter_map(|server| server.pod.as_ref());
+    let may_restart = pods.any(|pod| lock.pod_uid.as_ref() == Some(&pod.uid));
+    context.servers.iter().filter(|server| server.has_vote).all(is_settled)
+        && context.directives().fence.is_none()
+        && (!may_restart || shared.unchanged_for >= REQUEST_LIFETIME)
+}
+
+/// Returns what this site publishes. What it cannot determine now stays as it was `before`.
+fn published(
+    context: &PlanContext<'_>,
+    rollout: &RolloutState,
+    before: Option<&Published>,
+) -> Published {
+    let (desired, before) = (context.desired, before.cloned().unwrap_or_default());
+    let authorities = context.tls.certificates.as_ref().and_then(|it| it.issuers.clone());
+    Published {
+        digests: match desired.problem {
+            None => desired.sites.digests.clone(),
+            Some(_) => before.digests,
+        },
+        is_rolling: rollout.phase == Phase::Rolling && desired.problem.is_none(),
+        authorities: authorities.unwrap_or(before.authorities),
+    }
+}

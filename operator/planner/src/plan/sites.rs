@@ -1,0 +1,148 @@
+//! The conditions that the other sites put on restarts and on changes of the voters.
+//!
+//! The health gate protects the majority: no voter is taken down while one of another site is not
+//! up. The lock closes the gap between that observation and the restart.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::context::PlanContext;
+use super::format::counted;
+use super::step::PlanBuilder;
+use super::timing::{self, LOST_SECONDS};
+use crate::model::quorum::ServerId;
+use crate::model::reasons::Reason;
+use crate::model::sites::{LAYOUT, desired_voters};
+use crate::observed::server::Server;
+use crate::stored::sites_json::Lock;
+
+/// The time after which a silent operator no longer delays the others. An operator writes the lock
+/// before each restart, and sends no request that is planned from observations this old.
+const ABANDONED: Duration = Duration::from_secs(LOST_SECONDS.unsigned_abs());
+/// The time within which a server finds a leader, if it knows any of the current voters.
+const OUTDATED: Duration = Duration::from_secs(30);
+
+/// Returns the lock, if this site holds it.
+pub fn own_lock<'a>(context: &PlanContext<'a>) -> Option<&'a Lock> {
+    let lock = context.sites.shared.as_ref()?.state.lock.as_ref()?;
+    (lock.site == context.desired.sites.own).then_some(lock)
+}
+
+/// Returns why this site cannot take the lock now, as a clause.
+pub fn lock_blocker(context: &PlanContext<'_>) -> Option<String> {
+    let sites = &context.desired.sites;
+    let Some(shared) = &context.sites.shared else {
+        return (!context.sites.voters.is_empty()).then(|| "no leader is known".to_owned());
+    };
+    let Lock { site, .. } = shared.state.lock.as_ref()?;
+    let is_void = *site == sites.own || sites.is_lost(site) || shared.unchanged_for >= ABANDONED;
+    (!is_void).then(|| format!("site {site} holds the restart lock"))
+}
+
+/// Returns why no voter of this site may go down now, as a clause.
+pub fn restart_blocker(context: &PlanContext<'_>) -> Option<String> {
+    let down = context.sites.voters.iter().find(|server| !server.is_up());
+    let down = down.map(|it| format!("server {} ({}) is not up", it.member.id, it.member.pod));
+    down.or_else(|| lock_blocker(context).filter(|_| !context.sites.voters.is_empty()))
+}
+
+/// Whether this site may prepare to take a voter down: it is the only site, or it holds the lock
+/// and the other sites are up.
+pub fn has_turn(context: &PlanContext<'_>) -> bool {
+    context.sites.voters.is_empty()
+        || own_lock(context).is_some() && restart_blocker(context).is_none()
+}
+
+/// Returns another site whose rollout has servers left to restart.
+pub fn rolling_site<'a>(context: &PlanContext<'a>) -> Option<&'a str> {
+    let mut published = context.sites.published(context.desired).into_iter();
+    let (site, _) = published.find(|(_, it)| it.is_some_and(|it| it.is_rolling))?;
+    (context.agreed_for < ABANDONED).then_some(site)
+}
+
+/// Whether `server` is the leader, and waits for the rollouts of the other sites. A rollout in all
+/// sites then causes one election.
+pub fn restarts_last(context: &PlanContext<'_>, server: &Server) -> bool {
+    context.view.leader_view().is_some_and(|view| view.leader == server.member.id)
+        && rolling_site(context).is_some()
+}
+
+/// Whether `server` keeps looking for a leader with an outdated list of voters. The sites in that
+/// list may be gone, and a server reads the members ConfigMap only at startup.
+pub fn is_left_behind(context: &PlanContext<'_>, server: &Server) -> bool {
+    let recorded = context.inventory.members().and_then(|it| it.table.configuration.as_ref());
+    // Servers are given the version minus one: see `config_map::dynamic_config`.
+    let is_outdated = server.report.as_ref().zip(recorded).is_some_and(|(report, recorded)| {
+        report.leader.is_none()
+            && report.loading().is_none()
+            && report.configuration < recorded.version - 1
+    });
+    is_outdated
+        && !context.sites.voters.is_empty()
+        && context.agreed_for >= OUTDATED
+        && timing::not_ready_seconds(context, server) >= Some(timing::STUCK_SECONDS)
+}
+
+/// Returns why this site may not change the voters now. `leaving` are the voters to remove.
+pub fn change_blocker(context: &PlanContext<'_>, leaving: &BTreeSet<ServerId>) -> Option<String> {
+    let PlanContext { desired, sites, .. } = *context;
+    let synced = context.view.leader_view().map(|view| view.synced.clone()).unwrap_or_default();
+    let is_alive = |it: &&Server| leaving.contains(&it.member.id) && synced.contains(&it.member.id);
+    if let Some(server) = sites.voters.iter().find(is_alive) {
+        let name = timing::display_name(server);
+        return Some(format!("{name} is in sync although its site is Lost. Use Draining instead."));
+    }
+    for (site, published) in sites.published(desired) {
+        if site.is_empty() {
+            let message = "Some voters belong to no site in this spec. Wait until the first site \
+                 has replaced its earlier servers, or list their site again.";
+            return Some(message.to_owned());
+        }
+        if published.is_none_or(|it| it.digests.get(LAYOUT) != desired.sites.digests.get(LAYOUT)) {
+            return Some(format!(
+                "Waiting until the operator of site {site} has the same {LAYOUT}."
+            ));
+        }
+    }
+    let is_own = |id: &ServerId| context.server(*id).is_some_and(|it| it.member.is_of_site());
+    let (site, _, _) = voter_counts(context).find(|(_, has, wanted)| has < wanted)?;
+    leaving.iter().any(is_own).then(|| format!("Waiting until site {site} has all its voters."))
+}
+
+/// Returns the name of each other site, with the voters that it has and that it should have.
+fn voter_counts<'a>(
+    context: &PlanContext<'a>,
+) -> impl Iterator<Item = (&'a str, usize, usize)> + use<'a> {
+    let PlanContext { desired, sites, .. } = *context;
+    let others = desired.sites.all.iter().filter(|site| site.name != desired.sites.own);
+    others.map(|site| {
+        let has = sites.voters.iter().filter(|it| it.member.zone.as_ref() == Some(&site.name));
+        (site.name.as_str(), has.count(), usize::from(desired_voters(site)))
+    })
+}
+
+/// Reports the other sites' voters that are down, missing or surplus, and the specs that differ.
+pub fn report(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
+    let PlanContext { desired, sites, .. } = *context;
+    for server in sites.voters.iter().filter(|_| context.formed) {
+        if let Some(problem) = server.problem() {
+            builder.wait_for_server(server, Reason::WaitingForSite, format!("Server {problem}."));
+        }
+    }
+    if sites.shared.is_none() || desired.problem.is_some() {
+        return;
+    }
+    for site in sites.published(desired).into_keys() {
+        let fields = sites.differences(desired, site).join(", ");
+        let message = match site {
+            "" => Some("Some voters belong to no site in spec.sites.".to_owned()),
+            _ => (!fields.is_empty()).then(|| format!("Site {site} has other values in {fields}.")),
+        };
+        builder.wait_if_some(Reason::SitesDiffer, message);
+    }
+    for (site, has, wanted) in voter_counts(context).filter(|(_, has, wanted)| has != wanted) {
+        let message =
+            format!("Site {site} has {}, and should have {wanted}.", counted(has, "voter"));
+        builder.wait(Reason::MembersChange, message);
+    }
+}
