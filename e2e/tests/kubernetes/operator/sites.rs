@@ -163,10 +163,9 @@ fn ensemble_moves_to_another_kubernetes_cluster() {
         with_site(EAST, "move", |new| {
             let mut fields = json!({
                 "tls": {}, "auth": { "required": false }, "zoneFailurePolicy": "BestEffort",
+                "services": { "perServer": WEST.services(PORT) },
             });
-            let mut before = spec(3, fields.clone());
-            before["services"] = json!({ "perServer": WEST.services(PORT) });
-            apply_everywhere(&[old], &before)?;
+            apply_everywhere(&[old], &spec(3, fields.clone()))?;
             let id = old.ensemble_id(NAME)?;
             copy_secrets(old, new)?;
             fields["sites"] = json!([WEST.listed(3, PORT), EAST.listed(2, PORT)]);

@@ -71,6 +71,8 @@ impl Outsider {
         let outcome = background.runtime().block_on(writer)??;
         eprintln!("{root}: {outcome:?}");
         ensure!(outcome.lost == 0 && outcome.sessions_lost == 0 && outcome.acknowledged > 20);
+        // A write fails with each connection attempt, so an outage shows as many of them.
+        ensure!(outcome.unknown < 50, "no server accepted the client for a while");
         Ok(())
     }
 
