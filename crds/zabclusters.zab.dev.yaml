@@ -1587,8 +1587,8 @@ spec:
                     tieBreaker:
                       default: false
                       description: >-
-                        If true, the servers of this site vote, but take no clients and hand leadership
-                        on.
+                        If true, the servers of this site vote, but take no clients and do not stay
+                        leader.
                       type: boolean
                     voters:
                       description: Number of voters while the site is Active.
@@ -1981,7 +1981,7 @@ spec:
             - fieldPath: .sites
               message: >-
                 a site would have a majority of the voters, so its loss would break the quorum;
-                add a tie-breaker site, or set zoneFailurePolicy to BestEffort to accept the risk
+                add a tie-breaker site, or set zoneFailurePolicy to BestEffort to accept that
               rule: "!has(self.sites) || self.zoneFailurePolicy == 'BestEffort' || self.sites.all(s, s.state != 'Active' || s.voters <= (self.replicas - 1) / 2)"
             - fieldPath: .sites
               message: >-

@@ -17,12 +17,14 @@ spec:
       firstServerId: 11
       services:
         hostPattern: "{pod}.east.zk.example.com"
+        externalTrafficPolicy: Local
         annotations: { external-dns.alpha.kubernetes.io/hostname: "{host}" }
     - name: west
       voters: 2
       firstServerId: 21
       services:
         hostPattern: "{pod}.west.zk.example.com"
+        externalTrafficPolicy: Local
         annotations: { external-dns.alpha.kubernetes.io/hostname: "{host}" }
     - name: tie
       voters: 1
@@ -30,4 +32,5 @@ spec:
       tieBreaker: true
       services:
         hostPattern: "{pod}.tie.zk.example.com"
+        externalTrafficPolicy: Local
         annotations: { external-dns.alpha.kubernetes.io/hostname: "{host}" }

@@ -103,7 +103,7 @@ impl<S: CoreSink> Peers<S> {
     /// Binds both ports and starts connecting to the other members. Must run on a `LocalSet`.
     ///
     /// # Errors
-    /// If a port cannot be bound. The error names the address.
+    /// If a port cannot be bound, or another server has this one's address. The error names it.
     pub async fn start(
         config: &Config,
         known: &StartupMembers,
@@ -113,18 +113,8 @@ impl<S: CoreSink> Peers<S> {
         sink: S,
     ) -> io::Result<Self> {
         let (ensemble, process, id) = (&config.ensemble, &config.process, known.id);
-        let forwarded = config.forwarded_peer_ports();
-        let [quorum, election] = bound_addresses(&known.own, forwarded);
-        let ports = Rc::new(Ports {
-            listen: process.quorum_listen,
-            tries_max: process.bind_tries_max,
-            forwarded,
-            election: RefCell::new(election.clone()),
-            quorum: RefCell::new(quorum.clone()),
-            rebind_tasks: RefCell::default(),
-        });
-        let election_port = ports.bind(&election).await?;
-        let quorum_port = ports.bind(&quorum).await?;
+        let (ports, quorum_port, election_port) =
+            Ports::open(config, &known.own, &security).await?;
         let connect_timeout = Duration::from_millis(process.connect_timeout_ms);
         let ticks = |ticks| Duration::from_millis(ensemble.tick_ms.saturating_mul(ticks));
         let joiners = config.joiners();
@@ -345,6 +335,30 @@ impl<S: CoreSink> Peers<S> {
 }
 
 impl Ports {
+    /// Binds the quorum port and the election port.
+    async fn open(
+        config: &Config,
+        own: &Member,
+        security: &PeerSecurity,
+    ) -> io::Result<(Rc<Self>, Listener, Listener)> {
+        let forwarded = config.forwarded_peer_ports();
+        if forwarded.is_some() {
+            security.expect_forwarding(&own.election_addresses()).await?;
+        }
+        let [quorum, election] = bound_addresses(own, forwarded);
+        let ports = Rc::new(Self {
+            listen: config.process.quorum_listen,
+            tries_max: config.process.bind_tries_max,
+            forwarded,
+            election: RefCell::new(election.clone()),
+            quorum: RefCell::new(quorum.clone()),
+            rebind_tasks: RefCell::default(),
+        });
+        let election = ports.bind(&election).await?;
+        let quorum = ports.bind(&quorum).await?;
+        Ok((ports, quorum, election))
+    }
+
     async fn bind(&self, own: &[HostPort]) -> io::Result<Listener> {
         net::listen(own, self.listen, self.tries_max).await
     }

@@ -72,11 +72,11 @@ pub fn events_for(
         events.push(normal(EventReason::EnsembleFounding, "Found", note));
     }
     if after.bootstrapped && !before.bootstrapped && after.standby.is_none() {
-        events.push(normal(
-            EventReason::EnsembleFormed,
-            "Found",
-            "The ensemble has bootstrapped.".to_owned(),
-        ));
+        let note = match after.sites.is_empty() {
+            true => "The ensemble has bootstrapped.",
+            false => "This site is connected to the ensemble.",
+        };
+        events.push(normal(EventReason::EnsembleFormed, "Found", note.to_owned()));
     }
     events.extend(members(before, after));
     events.extend(recovery(before, after, outcome));

@@ -27,6 +27,7 @@ use crate::crd::ZabObserverPool;
 use crate::crd::pool::PoolZone;
 use crate::crd::spec::Mode;
 use crate::model::desired::Desired;
+use crate::model::ensemble::Observer;
 use crate::model::pool::DesiredPool;
 use crate::model::reasons::Reason;
 use crate::model::revision::{Revision, template_content, template_revision};
@@ -59,25 +60,7 @@ pub fn plan(voters: &Report, inventory: &Inventory) -> Plan {
         return Plan::default();
     }
     let observed = &inventory.for_observers();
-    let state = resources.iter().map(|resource| {
-        let mut pool = DesiredPool::read(resource, &voters.desired);
-        keep_zone_placement(&mut pool, resource, &voters.desired, observed);
-        let is_in_pool = |server: &&Server| {
-            observers.iter().any(|it| it.pool == pool.name && it.member == server.member)
-        };
-        let servers = voters.observers.iter().filter(is_in_pool).cloned().collect();
-        let recorded = status::recorded_status(resource);
-        PoolState {
-            may_have_probe: volume_probe::may_exist(&observed.group, &pool.uid),
-            pool,
-            recorded,
-            servers,
-            steps: Vec::new(),
-            waits: Vec::new(),
-            warnings: Vec::new(),
-        }
-    });
-    let mut pools: Vec<PoolState> = state.collect();
+    let mut pools = pool_states(voters, resources, observers, observed);
     let mut builder = PlanBuilder::default();
     let name = &voters.desired.name;
     match (read_error(observed), last_good_revision(voters, inventory).filter(|_| voters.formed)) {
@@ -126,6 +109,33 @@ pub fn plan(voters: &Report, inventory: &Inventory) -> Plan {
         }
     }
     Plan { steps: builder.steps, pools }
+}
+
+fn pool_states(
+    voters: &Report,
+    resources: &[ZabObserverPool],
+    observers: &[Observer],
+    observed: &Inventory,
+) -> Vec<PoolState> {
+    let state = resources.iter().map(|resource| {
+        let mut pool = DesiredPool::read(resource, &voters.desired);
+        keep_zone_placement(&mut pool, resource, &voters.desired, observed);
+        let is_in_pool = |server: &&Server| {
+            observers.iter().any(|it| it.pool == pool.name && it.member == server.member)
+        };
+        let servers = voters.observers.iter().filter(is_in_pool).cloned().collect();
+        let recorded = status::recorded_status(resource);
+        PoolState {
+            may_have_probe: volume_probe::may_exist(&observed.group, &pool.uid),
+            pool,
+            recorded,
+            servers,
+            steps: Vec::new(),
+            waits: Vec::new(),
+            warnings: Vec::new(),
+        }
+    });
+    state.collect()
 }
 
 /// Keeps the topology value that a zone's StatefulSet already uses, if neither the pool nor the

@@ -173,8 +173,7 @@ impl Report {
 
 /// Plans one reconcile of the voters.
 pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Clock) -> Plan {
-    let mut builder = PlanBuilder::default();
-    let desired = &checked(desired, inventory);
+    let (desired, mut builder) = (&checked(desired, inventory), PlanBuilder::default());
     let Some(state) = plan_bootstrap(desired, inventory, &mut builder) else {
         let (_, memory) = memory.observe(desired, &[], None, clock.uptime);
         return plan_without_ensemble(desired, inventory, builder, memory, clock);

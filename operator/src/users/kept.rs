@@ -99,6 +99,14 @@ impl<'a> KeptPasswords<'a> {
         Ok(Self { client, cluster, copies: copies.collect(), secret })
     }
 
+    /// Whether the `ZabUser` with the UID `owner` belongs to another site, or to a lost namespace.
+    /// Its absence here does not mean that it was deleted.
+    pub(super) fn is_foreign(&self, owner: &str) -> bool {
+        self.cluster.spec.sites.is_some()
+            && self.secret.is_ok()
+            && self.copies.values().all(|copy| copy.user != owner)
+    }
+
     /// Returns the copy of a `ZabUser` that had the username of `account`, and that was deleted
     /// with an earlier `ZabCluster`.
     pub(super) fn predecessor(&self, account: &Account) -> Option<&KeptPassword> {

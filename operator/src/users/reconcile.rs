@@ -236,7 +236,9 @@ impl Pass<'_> {
                 report(self.context, self.window, &user.resource, credentials, problem.as_ref())
                     .await;
         }
-        if may_revoke && !self.cluster.spec.maintenance.paused {
+        // A site revokes only users of which it has a copy, so the copy must outlast the user.
+        let may_drop = ensemble.is_ok() || self.cluster.spec.sites.is_none();
+        if may_revoke && may_drop && !self.cluster.spec.maintenance.paused {
             self.keep_passwords(users).await;
         }
         if let Ok(Some((session, _))) = &connected {
@@ -307,6 +309,7 @@ impl Pass<'_> {
                 it.uid == *owner || self.kept.predecessor(it).is_some_and(|it| it.user == *owner)
             };
             !accounts.iter().any(|it| it.username == **name && is_owner(it))
+                && !self.kept.is_foreign(owner)
         });
         for name in Vec::from_iter(unexplained.map(|(name, _)| name.clone())) {
             self.check_window()?;
@@ -384,15 +387,23 @@ impl Pass<'_> {
                 if is_known && problem.reason != UserReason::Paused {
                     passwords.refresh(self.window, &api, &endpoint).await?;
                 }
-                let stays_ready = problem.reason != UserReason::ServerTooOld
-                    && passwords.current.as_ref() == Some(&chosen)
-                    && status::is_up_to_date(&user.resource, self.now);
+                let stays_ready =
+                    !matches!(problem.reason, UserReason::ServerTooOld | UserReason::OtherSite)
+                        && passwords.current.as_ref() == Some(&chosen)
+                        && status::is_up_to_date(&user.resource, self.now);
                 return if stays_ready { Ok(None) } else { Err(problem.clone().into()) };
             }
         };
         if let Some(problem) = tree::refusal(account, &ensemble.znodes.tree) {
             passwords.refresh(self.window, &api, &endpoint).await?;
             return Err(Interruption::Blocked(problem));
+        }
+        let owner = ensemble.znodes.users.get(&account.username).and_then(|it| it.owner.as_ref());
+        let is_foreign = owner.is_some_and(|it| *it != account.uid && self.kept.is_foreign(it));
+        if is_foreign && user.given.is_none() {
+            let message = "This user has a password from another site or an earlier namespace. Set \
+                           spec.passwordSecret to keep or to replace that password.";
+            return Err(Interruption::Blocked(Problem::new(UserReason::OtherSite, message)));
         }
         if let Some(message) = ensemble.failures.get(&account.uid) {
             let message = format!("The chroot is missing: {message}.");

@@ -213,8 +213,9 @@ async fn receive(
         };
         // A member behind a load balancer connects from another address than its own. A new server
         // has no ensemble id to compare either, so the member's certificate must do.
-        let is_certified =
-            proof.is_certificate() && peer.is_member.get() && peer.identity.id().is_none();
+        let is_certified = peer.security.replaces_address(proof)
+            && peer.is_member.get()
+            && peer.identity.id().is_none();
         let is_address_verified = peer.is_address_verified.get() || is_certified;
         let sender = ElectionPeer { id: peer.id, is_address_verified };
         let end = if peer.is_member.get() || peer.joiners == Joiners::Accepted {

@@ -4,7 +4,7 @@
 //! checked as soon as the peer has said which server it is. None of these steps has a timeout of
 //! its own.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut as _, BytesMut};
+use membership::{HostPort, format_address_list};
 use tls::{Certificate, ClientAuth};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
@@ -22,6 +23,7 @@ use crate::config::{Member, ProcessConfig, SourceCredentials, SourceSecurity};
 use crate::network::handshake_thread::HandshakeThread;
 use crate::peers::allowed_hosts::{AllowedHosts, Trust};
 use crate::peers::logins::Logins;
+use crate::peers::net;
 use crate::peers::sasl_exchange::{self, MAGIC};
 use crate::peers::stream::PeerStream;
 use crate::peers::tickets::Tickets;
@@ -32,6 +34,10 @@ const TLS_HANDSHAKE: u8 = 0x16;
 
 /// How often a standby reads the stores for its source.
 const SOURCE_RELOAD_EVERY: Duration = Duration::from_secs(1);
+
+/// How long a starting server waits for an answer at its own address. A load balancer without a
+/// backend may drop the connection, so this can delay each start.
+const OWN_ADDRESS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The TLS and SASL settings of the peer ports. The default has neither. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -46,6 +52,8 @@ struct Inner {
     tickets: Tickets,
     hosts: RefCell<AllowedHosts>,
     failure: RefCell<Option<String>>,
+    /// Whether members connect through load balancers or node ports, which hide their addresses.
+    is_forwarded: Cell<bool>,
 }
 
 #[derive(Debug)]
@@ -80,13 +88,6 @@ pub(super) struct Channel {
 /// peer under any id.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Proof(Option<Certificate>);
-
-impl Proof {
-    /// Whether the peer has shown a certificate that names a host.
-    pub(super) fn is_certificate(&self) -> bool {
-        self.0.is_some()
-    }
-}
 
 impl Channel {
     fn new(stream: PeerStream, certificate: Option<Certificate>) -> Self {
@@ -139,6 +140,35 @@ impl PeerSecurity {
             tracing::warn!("{warning}");
         }
         Ok(Self(Rc::new(security)))
+    }
+
+    /// Prepares for a server whose `own` election address is that of a Service. Call this before
+    /// the port is bound.
+    ///
+    /// # Errors
+    /// Fails if a server answers there. This process then belongs to a copy of its site, and its
+    /// acknowledgements must not count. A load balancer may accept a connection by itself, so only
+    /// a TLS handshake proves that.
+    pub(super) async fn expect_forwarding(&self, own: &[HostPort]) -> io::Result<()> {
+        self.0.is_forwarded.set(true);
+        let hosts = own.iter().map(|address| address.host.clone()).collect();
+        let handshake =
+            async { self.connect(net::dial(own, OWN_ADDRESS_TIMEOUT).await?, hosts).await };
+        match net::finish_handshake(OWN_ADDRESS_TIMEOUT, handshake).await {
+            Ok(channel) if !matches!(channel.stream, PeerStream::Plain(_)) => {
+                Err(io::Error::other(format!(
+                    "another server answers at this server's address {}; delete this pod's site if \
+                     it is a restored copy, or else correct the DNS record",
+                    format_address_list(own)
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether `proof` must stand in for the address of a member.
+    pub(super) fn replaces_address(&self, proof: &Proof) -> bool {
+        self.0.is_forwarded.get() && proof.0.is_some()
     }
 
     /// Records why this server and a peer did not accept each other.

@@ -4,8 +4,9 @@
 //! namespace. The site `east` is in the second Kubernetes cluster. The outside addresses are node
 //! ports.
 
-mod clients;
 mod site;
+
+mod clients;
 
 use std::fs;
 use std::thread::sleep;
@@ -14,7 +15,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use e2e::kubernetes::api_proxy::Fault;
 use e2e::kubernetes::fixture::TIMEOUT;
-use e2e::kubernetes::lab::{lab_command, lab_fault, pods};
+use e2e::kubernetes::lab::{archive_to_volume, lab_command, lab_fault, pods};
 use e2e::local::java;
 use e2e::local::process::{Process, command};
 use e2e::scratch::Scratch;
@@ -24,7 +25,9 @@ use serde_json::{Value, json};
 use self::clients::{Outsider, most_down_during};
 use self::site::{EAST, Site, TIE, WEST, address, copy_secrets, create_secrets, with_site};
 use crate::common::{NAME, entry, spec, wait_for_reason, wait_for_status};
+use crate::examples::example_spec;
 use crate::plugin::Plugin;
+use crate::users::{apply_secret, apply_spec, apply_user};
 
 /// The node port of the server with id 1.
 const FIRST_PORT: u16 = 30_000;
@@ -190,6 +193,59 @@ fn ensemble_moves_to_another_kubernetes_cluster() {
         })
     });
     moved.unwrap();
+}
+
+#[test]
+#[ignore = "needs two Kubernetes clusters; run by the stage `sites`"]
+fn users_outlast_a_change_of_the_primary_site() {
+    let result = with_site(EAST, "users", |east| {
+        with_site(WEST, "users", |west| {
+            with_site(TIE, "users", |tie| change_the_primary_site([east, west, tie]))
+        })
+    });
+    result.unwrap();
+}
+
+fn change_the_primary_site(sites: [&Site<'_>; 3]) -> Result<()> {
+    let [east, west] = [0, 1].map(|index| sites[index].fixture.kubectl);
+    let mut spec = example_spec(east, "sites.yaml")?;
+    for (index, place) in [EAST, WEST, TIE].into_iter().enumerate() {
+        spec["sites"][index]["services"] = place.services(FIRST_PORT + 1000);
+    }
+    // The primary site must manage users and backups while another site has the leader.
+    spec["preferredLeaderZones"] = json!(["west"]);
+    create_secrets(&sites, NAME)?;
+    apply_everywhere(&sites, &spec)?;
+    sites[0].wait_for_leader_in(WEST)?;
+    let given = json!({ "passwordSecret": { "name": "given" } });
+    for kubectl in [east, west] {
+        apply_secret(kubectl, "given", json!({ "password": "chosen-by-a-user" }))?;
+        apply_spec(kubectl, "given", given.clone())?;
+    }
+    let generated = apply_user(east, "generated", json!({}))?;
+    wait_for_reason(east, "zabuser/given", "Ready", &["Provisioned"])?;
+    wait_for_reason(west, "zabuser/given", "Ready", &["OtherSite"])?;
+    archive_to_volume(east, NAME)?;
+
+    spec["primarySite"] = json!("west");
+    apply_everywhere(&sites, &spec)?;
+    wait_for_reason(west, "zabuser/given", "Ready", &["Provisioned"])?;
+    wait_for_reason(east, "zabuser/given", "Ready", &["OtherSite"])?;
+    wait_for_reason(east, "zab/example", "BackupReady", &["OtherSite"])?;
+    apply_spec(west, "generated", json!({}))?;
+    let message = wait_for_reason(west, "zabuser/generated", "Ready", &["OtherSite"])?;
+    ensure!(message.contains("passwordSecret"), "{message}");
+    let plugin = Plugin::install(west)?;
+    let logs_in = |user: &str, password: &str| -> Result<bool> {
+        fs::write(plugin.directory().join("password"), password)?;
+        let line = format!("--user {user} --password-file password ls /apps/{user}");
+        Ok(plugin.command(&line)?.output()?.status.success())
+    };
+    ensure!(logs_in("given", "chosen-by-a-user")? && logs_in("generated", &generated)?);
+    west.run(&["delete", "zabuser", "given"])?;
+    wait_for(TIMEOUT, "the user to be revoked", || {
+        Ok((!logs_in("given", "chosen-by-a-user")?).then_some(()))
+    })
 }
 
 fn curator_class_path() -> Result<String> {

@@ -19,7 +19,7 @@ use testkit::pki::Authority;
 use crate::common::{NAME, entry, servers, spec, wait_for_events, wait_for_reason, with_operator};
 use crate::plugin::{DENIED, Plugin};
 
-fn apply_spec(kubectl: &Kubectl, name: &str, mut spec: Value) -> Result<()> {
+pub(crate) fn apply_spec(kubectl: &Kubectl, name: &str, mut spec: Value) -> Result<()> {
     spec["cluster"] = json!(NAME);
     let user = json!({
         "apiVersion": "zab.dev/v1", "kind": "ZabUser", "metadata": { "name": name }, "spec": spec,
@@ -27,7 +27,7 @@ fn apply_spec(kubectl: &Kubectl, name: &str, mut spec: Value) -> Result<()> {
     kubectl.apply(&user.to_string()).map(drop)
 }
 
-fn apply_secret(kubectl: &Kubectl, name: &str, data: Value) -> Result<()> {
+pub(crate) fn apply_secret(kubectl: &Kubectl, name: &str, data: Value) -> Result<()> {
     let secret = json!({
         "apiVersion": "v1", "kind": "Secret", "metadata": { "name": name }, "stringData": data,
     });

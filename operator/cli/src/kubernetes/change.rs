@@ -98,6 +98,7 @@ pub(super) fn restart(ensemble: &Ensemble, nonce: &str) -> Result<Change> {
         return Err(refusal(ensemble, "has spec.rollout.paused set. Set it to false first"));
     }
     let effect = match ensemble.spec.replicas {
+        _ if ensemble.spec.sites.is_some() => "Only those of this site restart, one at a time.",
         1 => "It has only one voter, so it is unavailable meanwhile.",
         _ => "They restart one at a time, and clients reconnect.",
     };
@@ -257,8 +258,12 @@ impl Goal {
             Self::Restarted { previous } => {
                 let rollout = status.rollout.as_ref()?;
                 let is_new = previous.as_ref() != Some(&rollout.target);
-                (is_new && rollout.phase == RolloutPhase::Complete && ensemble.is_settled())
-                    .then(|| format!("All voters of {name} have restarted."))
+                (is_new && rollout.phase == RolloutPhase::Complete && ensemble.is_settled()).then(
+                    || match ensemble.spec.sites {
+                        Some(_) => format!("This site's voters of {name} have restarted."),
+                        None => format!("All voters of {name} have restarted."),
+                    },
+                )
             }
             Self::Transferred { pod, .. } | Self::Leads { pod } => (ensemble.leader()? == pod
                 && ensemble.is_settled())

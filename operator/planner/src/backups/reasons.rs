@@ -59,6 +59,8 @@ string_enum! {
         ServerTooOld,
         /// The archiver cannot read from the servers.
         SourceFailed,
+        /// The sites disagree on which of them takes the backups.
+        SitesDiffer,
         /// The ensemble follows another one.
         Standby,
         /// The archiver starts, or takes the backup that the archive begins with.

@@ -77,7 +77,11 @@ impl<'a> BackupSource<'a> {
             return Err(wait(BackupReason::Standby, "is a standby. Backups start after promotion"));
         }
         if let Some(manager) = status.other_manager() {
-            return Err(wait(BackupReason::OtherSite, &manager));
+            // While the sites disagree, a running archiver stays, and the alert fires.
+            let is_elsewhere = status.sites.iter().any(|site| site.primary && !site.local);
+            let reason =
+                if is_elsewhere { BackupReason::OtherSite } else { BackupReason::SitesDiffer };
+            return Err(wait(reason, &manager));
         }
         // The archiver runs until the last server has stopped, so that it gets the last writes.
         if cluster.spec.maintenance.stopped && status.ready_replicas == 0 {

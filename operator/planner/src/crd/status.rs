@@ -127,6 +127,7 @@ impl ZabClusterStatus {
         match (self.sites.iter().find(|site| site.primary), self.sites.iter().find(disputes)) {
             (Some(site), _) if !site.local => Some(format!("is managed by site {}", site.name)),
             (_, Some(site)) => Some(format!("has another {PRIMARY_SITE} in site {}", site.name)),
+            (None, _) if !self.sites.is_empty() => Some(format!("has sites but no {PRIMARY_SITE}")),
             _ => None,
         }
     }

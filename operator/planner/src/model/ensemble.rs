@@ -116,7 +116,7 @@ impl Member {
         self.address.as_ref().is_some_and(Address::is_of_site)
     }
 
-    /// Whether the member takes no clients and hands leadership on.
+    /// Whether the member takes no clients and does not stay leader.
     pub fn is_tie_breaker(&self) -> bool {
         self.address.as_ref().is_some_and(|address| address.usage == Usage::TieBreaker)
     }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::claim_annotations;
 use super::context::PlanContext;
-use super::members::promotion;
+use super::members::{addresses, promotion};
 use super::rollout::RolloutState;
 use super::rollout::password;
 use super::rollout::restart_requests;
@@ -139,7 +139,8 @@ fn server_services(context: &PlanContext<'_>) -> Vec<Object> {
 fn is_unwanted(context: &PlanContext<'_>, key: &ObjectKey, wanted: &[Object]) -> bool {
     let is_surplus = match key.kind {
         Kind::Service => {
-            context.ensemble.member_in(&key.name).is_none_or(|it| it.address.is_none())
+            let member = context.ensemble.member_in(&key.name);
+            member.is_none_or(|it| it.address.is_none() && addresses::is_withdrawn(context, it.id))
         }
         kind => kind == Kind::PodDisruptionBudget,
     };

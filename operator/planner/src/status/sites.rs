@@ -24,7 +24,11 @@ pub(super) fn status(report: &Report, recorded: &[SiteStatus]) -> Vec<SiteStatus
     };
     let site = |name: String| SiteStatus {
         local: name == sites.own,
-        primary: if sites.are_set() { name == sites.primary } else { name == sites.own },
+        // A spec that has lost its sites must not make this one the manager of the users.
+        primary: match sites.are_set() {
+            true => name == sites.primary,
+            false => name == sites.own && report.sites.voters.is_empty(),
+        },
         desired_voters: sites.named(&name).map_or(0, desired_voters).into(),
         voters: voters().filter(|server| site_of(server) == name).map(voter).collect(),
         differences: match (&report.sites.shared, recorded.iter().find(|it| it.name == name)) {

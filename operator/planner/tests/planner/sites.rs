@@ -362,6 +362,10 @@ fn site_keeps_its_servers_if_the_spec_drops_tls_or_moves_them() {
         all.edit(0, &fields);
         all.run_for(60);
         assert_says(&all, 0, message);
+        assert_eq!(
+            all.worlds[0].status().other_manager().is_some(),
+            fields.get("sites") == Some(&Value::Null)
+        );
         assert_eq!(Vec::from_iter(all.worlds[0].pods.values().map(|pod| &pod.uid)), [&uid]);
     }
 }
@@ -417,7 +421,8 @@ fn outside_addresses_are_advertised_once_they_work_and_without_a_restart() {
     one.run_until(|one| one.servers.voters() > 3);
     assert!(line(&one, 5).ends_with(";zk.example.com:30012"));
     one.edit(0, &json!({ "replicas": 3, "services": {} }));
-    one.converge();
+    one.run_until(|one| !one.worlds[0].objects.contains_key(&key(Kind::Service, "x-1")));
     assert!(line(&one, 2).ends_with(":participant;2181"));
+    one.converge();
     assert_eq!(one.worlds[0].objects.keys().filter(|key| key.kind == Kind::Service).count(), 2);
 }

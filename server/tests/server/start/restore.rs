@@ -12,6 +12,7 @@ use super::harness::{
     Server, block_on, client_of, enter_network_namespace, http_get, status, wait_for,
     wait_for_ensemble_id,
 };
+use super::tls_fixture::Fixture;
 
 const NEW_ID: &str = "000000000000000000000000000000b2";
 /// The names of both ensembles resolve to the loopback address.
@@ -120,4 +121,34 @@ fn restored_copy_waits_for_a_new_id_and_then_runs_apart_from_the_original() {
     let _copy = start(home, "new", 10);
     assert_eq!(existing(12, &paths), ["/backed-up", "/only-copy"]);
     assert_eq!(status(12).unwrap()["ensemble_id"], NEW_ID);
+}
+
+#[test]
+fn copy_of_a_site_does_not_start_while_its_address_leads_to_the_original() {
+    if !enter_network_namespace("") {
+        return;
+    }
+    let fixture = Fixture::new();
+    let start = |name: &str, offset: u16| {
+        let members = fixture.path(&format!("{name}.members"));
+        let lines = "server.1=127.0.0.1:2281:2381\nserver.2=127.0.0.1:2282:2382\n";
+        let ports = format!("{}:{}", 2281 + offset, 2381 + offset);
+        fs::write(&members, format!("{lines}# operator: peer-ports={ports}\n")).unwrap();
+        let settings = format!(
+            "dynamicConfigFile={}\nclientPort={}\nmetricsProvider.httpPort={}\nsslQuorum=true\n\
+             initLimit=10\nsyncLimit=5\nssl.quorum.keyStore.location={}\n\
+             ssl.quorum.trustStore.location={}\n",
+            members.display(),
+            2181 + offset,
+            7001 + offset,
+            fixture.path("key.pem").display(),
+            fixture.path("trust.pem").display()
+        );
+        Server::start(fixture.home.path(), name, Some(1), &settings)
+    };
+    let original = start("original", 0);
+    original.wait_for_line(&["started", "server=1"]);
+    let mut copy = start("copy", 10);
+    assert!(!copy.wait_for_exit().success());
+    assert!(copy.log().contains("another server answers at this server's address 127.0.0.1:2381"));
 }

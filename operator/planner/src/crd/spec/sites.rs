@@ -23,7 +23,7 @@ pub struct Site {
     /// The Services through which other sites and outside clients reach the servers. Host names and
     /// ports cannot change while the site has servers.
     pub services: ServerServices,
-    /// If true, the servers of this site vote, but take no clients and hand leadership on.
+    /// If true, the servers of this site vote, but take no clients and do not stay leader.
     #[serde(default)]
     pub tie_breaker: bool,
     /// `Active` sites run voters. A `Draining` site removes its voters once the Active sites have

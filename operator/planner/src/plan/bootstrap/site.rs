@@ -67,8 +67,8 @@ pub fn joins(desired: &Desired, inventory: &Inventory, has_data: bool) -> Result
         };
         let (site, address) = (member.zone.unwrap_or_default(), member.address);
         return Err(waiting(format!(
-            "This site bootstraps once all servers of the other sites report that they are empty. \
-             Waiting for server {} of site {site} at {}: {detail}.",
+            "This site starts when it finds the ensemble, or only empty servers in all other \
+             sites. Waiting for server {} of site {site} at {}: {detail}.",
             member.id,
             address.map(|it| it.client()).unwrap_or_default(),
         )));

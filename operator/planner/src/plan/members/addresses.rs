@@ -16,6 +16,7 @@ use crate::objects::config_map;
 use crate::observed::quorum_view::{LeaderView, QuorumView};
 use crate::observed::server::Server;
 use crate::plan::context::PlanContext;
+use crate::plan::membership::Membership;
 use crate::plan::rollout::RolloutState;
 use crate::plan::rollout::phase::Phase;
 use crate::plan::step::{PlanBuilder, Reconfiguration, Step};
@@ -93,6 +94,15 @@ pub fn unreachable(context: &PlanContext<'_>, server: &Server) -> Option<String>
     Some(format!("The operator has not reached server {id} at {at} yet{detail}.{advice}"))
 }
 
+/// Whether the leader's configuration has no outside client address for the server `id`.
+pub fn is_withdrawn(context: &PlanContext<'_>, id: ServerId) -> bool {
+    let leader = context.view.leader_view().map(|view| view.leader);
+    let leader = context.all_servers().find(|it| Some(it.member.id) == leader);
+    let Some(report) = leader.and_then(|it| it.report.as_ref()) else { return false };
+    let line = report.members.as_ref().and_then(|list| list.voters.get(&id));
+    line.and_then(|line| line.split_once(';')).is_none_or(|(_, client)| !client.contains(':'))
+}
+
 /// Returns the lines of the other sites' voters and of the observers, which a change of this site's
 /// voters preserves.
 pub fn other_lines(context: &PlanContext<'_>) -> impl Iterator<Item = String> {
@@ -114,7 +124,7 @@ pub fn advertise(context: &PlanContext<'_>) -> Option<Step> {
     let voters = context.servers.iter().filter(|server| server.has_vote);
     let is_unverified =
         |it: &Server| it.member.address.iter().any(|it| it.usage == Usage::Unverified);
-    if voters.clone().any(is_unverified) {
+    if voters.clone().any(is_unverified) || *context.membership != Membership::InSync {
         return None;
     }
     let lines: Vec<String> =

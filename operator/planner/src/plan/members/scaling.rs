@@ -69,9 +69,7 @@ pub fn plan(
     let (Membership::Changing(change), Some(stored)) =
         (context.membership, context.inventory.members())
     else {
-        builder.steps.extend(
-            addresses::advertise(context).filter(|_| *context.membership == Membership::InSync),
-        );
+        builder.steps.extend(addresses::advertise(context));
         return none;
     };
     let joining = change.joining.iter().filter_map(|id| context.server(*id));
@@ -125,23 +123,26 @@ pub fn plan(
         }
         return none;
     }
-    if password::leader_restart_pending(context) {
-        wait("Waiting for the leader to restart with the changed password.".to_owned());
-        return none;
-    }
-    if let Some(message) = sites::change_blocker(context, &change.leaving) {
-        wait(message);
-        return none;
-    }
-    if let Some(reconfiguration) = remove_observer_entries(context, leader_view, change) {
-        builder.step(Step::Reconfigure(reconfiguration));
-        return none;
-    }
-    match reconfiguration(context, leader_view, change) {
+    match next_reconfiguration(context, leader_view, change) {
         Ok(reconfiguration) => builder.step(Step::Reconfigure(reconfiguration)),
         Err(message) => wait(message),
     }
     none
+}
+
+fn next_reconfiguration(
+    context: &PlanContext<'_>,
+    leader_view: &LeaderView,
+    change: &Change,
+) -> Result<Reconfiguration, String> {
+    if password::leader_restart_pending(context) {
+        return Err("Waiting for the leader to restart with the changed password.".to_owned());
+    }
+    if let Some(message) = sites::change_blocker(context, &change.leaving) {
+        return Err(message);
+    }
+    remove_observer_entries(context, leader_view, change)
+        .map_or_else(|| reconfiguration(context, leader_view, change), Ok)
 }
 
 /// Whether an observer, or a PVC that it left behind, uses the pod name that a voter needs. A zone

@@ -29,6 +29,12 @@ pub(super) fn progressing(plan: &Plan, outcome: &Outcome, status: &ZabClusterSta
     }
     unknown_finding(type_, report)
         .or_else(|| standby::progressing(report))
+        .or_else(|| {
+            let wait = report.wait(&[Reason::SecretMissing]);
+            let wait =
+                wait.or(report.wait(&[Reason::WaitingForSite])).filter(|_| !report.formed)?;
+            Some(Finding::from_wait(type_, ConditionStatus::True, wait))
+        })
         .unwrap_or_else(|| current_activity(report, outcome, status))
 }
 
@@ -42,9 +48,6 @@ fn current_activity(report: &Report, outcome: &Outcome, status: &ZabClusterStatu
         let wait = report.wait(&[Reason::MembersChange]);
         let message = wait.map_or_else(|| change.message(), |wait| wait.message.clone());
         return finding(ConditionStatus::True, Reason::MembersChange, message);
-    }
-    if let Some(wait) = report.wait(&[Reason::WaitingForSite]).filter(|_| !report.formed) {
-        return Finding::from_wait(ConditionType::Progressing, ConditionStatus::True, wait);
     }
     let next = status.plan.first().map(|line| format!(" Plan: {line}")).unwrap_or_default();
     // A failed transfer to a preferred zone has only recorded its attempt.
