@@ -381,7 +381,8 @@ fn create_bootstrap_config_map(
     let sets = delete_sets(desired, inventory);
     let mut reports = inventory.group.reports.values().flatten();
     let serves = !sets.is_empty() && reports.any(ServerReport::has_formed);
-    let formed = site::joins(desired, inventory, !is_new || serves);
+    let has_data = !is_new || serves;
+    let formed = site::joins(desired, inventory, has_data);
     let formed = formed.map_err(|wait| builder.waits.push(wait)).ok()?;
     let id = recorded
         .ensemble_id
@@ -399,7 +400,7 @@ fn create_bootstrap_config_map(
         return None;
     }
     let source = standby_record::initial_source(desired, inventory, formed);
-    let ensemble = initial_members(desired, inventory, &id, formed, source.as_ref());
+    let ensemble = initial_members(desired, inventory, &id, has_data, source.as_ref());
     let ensemble = ensemble.map_err(|detail| report_unknown_members(&detail, builder)).ok()?;
     let unannotated = existing_volumes::unannotated_volumes_message(desired, volumes, &ensemble);
     if let Some(message) = unannotated.filter(|_| !formed) {

@@ -211,6 +211,19 @@ fn server_with_closed_peer_ports_does_not_vote() {
 }
 
 #[test]
+fn waiting_site_keeps_its_pods_after_it_has_shrunk() {
+    let mut all = Federation::new(3, &layout(&[2, 2, 1], "a"));
+    all.idle.push(0);
+    all.run_for(30);
+    all.edit_all(&layout(&[1, 1, 1], "a"));
+    all.run_for(60);
+    let uid = all.worlds[1].pods["x-b-0"].uid.clone();
+    all.idle.clear();
+    all.converge();
+    assert_eq!(Vec::from_iter(all.worlds[1].pods.values().map(|pod| &pod.uid)), [&uid]);
+}
+
+#[test]
 fn second_cluster_with_the_same_site_name_starts_no_server() {
     let mut all = Federation::new(4, &layout(&[2, 2, 1], "a"));
     all.idle.push(3);

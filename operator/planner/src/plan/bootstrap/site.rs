@@ -151,11 +151,13 @@ pub fn is_waiting(table: &MemberTable, inventory: &Inventory) -> bool {
         && !inventory.recorded.bootstrapped
 }
 
-/// Whether the spec has changed the addresses that the servers of a new site start with.
+/// Whether the spec has changed the addresses that the servers of a new site start with, or has
+/// made a waiting site the primary site.
 pub fn has_other_addresses(desired: &Desired, table: &MemberTable, is_waiting: bool) -> bool {
     let primary = remote_lines(desired, &table.members, &primary_voters(desired));
     let mut sites = table.site.iter().filter(|_| is_waiting);
     moved_member(desired, table).is_some()
+        || is_waiting && desired.sites.own == desired.sites.primary
         || sites.any(|site| !site.remote.iter().eq(primary.voters.values()))
 }
 

@@ -60,7 +60,9 @@ impl World {
         let is_bad = self.comes_back_bad(&restart.pod);
         let others = self.pods.iter().filter(|(pod, _)| **pod != restart.pod);
         let others = others.filter(|(pod, _)| self.servers.is_voter(pod));
-        let bad = others.filter(|(_, pod)| pod.is_bad()).count() + 1;
+        // A site may restart a server that has yet to join the primary site's one or two voters.
+        let counts = self.site.is_empty() || self.servers.is_voter(&restart.pod);
+        let bad = others.filter(|(_, pod)| pod.is_bad()).count() + usize::from(counts);
         let voters = self.servers.voters();
         let most = voters > 1 && voters - bad < majority(voters);
         if most && is_bad && self.proven.is_some() {
