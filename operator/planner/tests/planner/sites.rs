@@ -3,6 +3,7 @@
 
 use planner::model::quorum::ServerId;
 use planner::observed::inventory::Kind;
+use planner::stored::sites_json::SharedState;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -438,4 +439,25 @@ fn outside_addresses_are_advertised_once_they_work_and_without_a_restart() {
     assert!(line(&one, 2).ends_with(":participant;2181"));
     one.converge();
     assert_eq!(one.worlds[0].objects.keys().filter(|key| key.kind == Kind::Service).count(), 2);
+}
+
+/// Operators of different releases read these texts, so no name in them may change.
+#[test]
+fn stored_formats_of_a_site_keep_their_names() {
+    let shared = json!({
+        "lock": { "site": "a", "podUID": "u" },
+        "sites": { "a": { "spec": { "spec.sites": "0" }, "rolling": true, "authorities": ["1"] } },
+    });
+    assert_eq!(json!(serde_json::from_value::<SharedState>(shared.clone()).unwrap()), shared);
+    let all = running(&[1, 1, 1]);
+    let map = &all.worlds[2].objects[&key(Kind::ConfigMap, "x-members")];
+    let table: Value = serde_json::from_str(map["data"]["members.json"].as_str().unwrap()).unwrap();
+    let address = json!({ "host": "x-c-0.example.com", "usage": "TieBreaker" });
+    assert_eq!(table["members"][0]["address"], address);
+    let remote = [(11, "a"), (21, "b")].map(|(id, site)| {
+        let host = format!("x-{site}-0.example.com");
+        format!("server.{id}={host}:2888:3888:participant;{host}:2181")
+    });
+    assert_eq!(table["site"], json!({ "name": "c", "namespace": "ns", "remote": remote }));
+    assert_eq!(table["serverServices"], true);
 }
