@@ -100,7 +100,7 @@ impl<'a> UserPasswords<'a> {
         now_s: i64,
     ) -> Result<Credentials, Interruption> {
         let Account { username, uid, .. } = self.account;
-        // A stored user that was not revoked belongs to this resource, its predecessor or another site.
+        // A stored user that was not revoked is of this resource, its predecessor or another site.
         let stored = znodes.users.get(username);
         let is_own = stored.is_some_and(|it| it.owner.as_ref() == Some(uid));
         let stored = stored.iter().flat_map(|stored| &stored.verifiers);
