@@ -67,6 +67,16 @@ package_with() { # FILE
   [[ $directory = . ]] || sed -n '0,/^name = /s/^name = "\(.*\)"/\1/p' "$directory/Cargo.toml"
 }
 
+# Prints a nextest filter for the tests of a Rust file and of its submodules.
+tests_in() { # FILE
+  local module
+  module=$(basename "$1" .rs)
+  printf '(package(%s)' "$(package_with "$1")"
+  # The root of a crate has no name in the paths of its tests.
+  [[ $module =~ ^(main|lib)$ || $(dirname "$1") = */tests ]] || printf ' & test(/(^|::)%s::/)' "$module"
+  printf ')'
+}
+
 # Prints a nextest filter for the changed crates, their dependents and the repository rules.
 affected_tests() {
   local changed file package reader filter="package(zab-tidy)"
@@ -77,7 +87,7 @@ affected_tests() {
       filter+=" | rdeps($package)"
     elif [[ $file = *.md ]]; then
       # A test that reads a page has its name at the end of a string.
-      for reader in $(git grep -lF "${file##*/}\"" -- '*.rs'); do filter+=" | package($(package_with "$reader"))"; done
+      for reader in $(git grep -lF "${file##*/}\"" -- '*.rs'); do filter+=" | $(tests_in "$reader")"; done
     else
       # Tests of several crates read the examples, the CRDs and the chart.
       echo "all()" && return

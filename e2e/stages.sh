@@ -160,7 +160,14 @@ stage_tools() { # install the Debian packages that the tests need
   done
 }
 stage_format() { # rustfmt
-  cargo fmt --all --check
+  local files=()
+  # All files take seconds, so `make check` takes the changed ones, unless one was deleted or the settings changed.
+  if [[ ${only_affected:-} = yes ]] && mapfile -t files < <(changed_files format '*.rs' rustfmt.toml) &&
+    ((${#files[@]} > 0)) && [[ ${files[*]} != *rustfmt.toml* ]] && ls "${files[@]}" > /dev/null 2>&1; then
+    rustfmt --check --edition 2024 "${files[@]}"
+  else
+    cargo fmt --all --check
+  fi
 }
 stage_scripts() { # lint the shell, Python and Go code and the GitHub workflow
   local scripts

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 use client::{Acl, Client, Config, CreateMode, Error, ErrorCode, Options, Tls, Watch};
+use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, watch};
 
@@ -69,6 +70,9 @@ struct Record {
 
 /// The maximum number of attempts for a request that fails with a connection loss.
 const ATTEMPTS: u32 = 10;
+
+/// The number of writes that are read back at once.
+const READS_IN_FLIGHT: usize = 200;
 
 /// Tracks the longest gap between acknowledgements over all sessions.
 #[derive(Debug)]
@@ -246,15 +250,17 @@ async fn check(
         .iter()
         .filter_map(|name| name.parse().ok())
         .collect();
-    for number in &record.acknowledged {
+    let is_lost = async |number: &u64| {
         let path = znode_path(plan, session, *number);
-        let value = match retry_on_connection_loss(|| reader.get_data(&path, Watch::No)).await {
-            Ok((value, _)) => value,
-            Err(Error::Zookeeper(ErrorCode::NoNode)) => None,
-            Err(error) => return Err(error).context("failed to read back an acknowledged write"),
-        };
-        let intact = value.is_some_and(|value| value == number.to_string().as_bytes());
-        outcome.lost += u64::from(!intact);
+        match retry_on_connection_loss(|| reader.get_data(&path, Watch::No)).await {
+            Ok((value, _)) => Ok(value.is_none_or(|value| value != number.to_string().as_bytes())),
+            Err(Error::Zookeeper(ErrorCode::NoNode)) => Ok(true),
+            Err(error) => Err(error).context("failed to read back an acknowledged write"),
+        }
+    };
+    for numbers in record.acknowledged.chunks(READS_IN_FLIGHT) {
+        let lost = try_join_all(numbers.iter().map(&is_lost)).await?;
+        outcome.lost += lost.into_iter().map(u64::from).sum::<u64>();
     }
     let unknown: BTreeSet<u64> = record.unknown.iter().copied().collect();
     let acknowledged: BTreeSet<u64> = record.acknowledged.iter().copied().collect();

@@ -3,6 +3,8 @@
 image_tag=dev
 # Each binary gets an image of the same name.
 product_images=(zab-server zab-operator zab-workload)
+# The number of crates that compile in about the time that the lab needs to start.
+last_crates=8
 product_dir=${CARGO_TARGET_DIR:-$repository_dir/target}/debug
 
 run_cargo() { # ARGUMENT...
@@ -29,13 +31,25 @@ print_static_binaries_dir() {
   printf '%s' "$target/$triple/lab"
 }
 
+# An idle lab takes a good part of a CPU from the compiler. The last crates depend on each other, and leave a CPU free.
+wait_for_last_crates() { # PID of the build
+  local left
+  build_all
+  while kill -0 "$1" 2> /dev/null; do
+    left=$(progress_in "$cache_dir/log/cargo.log" | sed -n 's/.* \([0-9]*\) left$/\1/p')
+    ((${left:-1000} > last_crates)) || break
+    sleep 1
+  done
+}
+
 # Starts the lab while the product compiles, then imports the product's images.
 up_with_images() {
   require_root up
   install_packages
+  mkdir -p "$cache_dir/log" && : > "$cache_dir/log/cargo.log"
   build_product &
   local build=$! status=0
-  up &
+  { wait_for_last_crates "$build" && up; } &
   wait $! || status=$?
   wait "$build" || status=$?
   ((status == 0)) || exit "$status"

@@ -18,11 +18,15 @@ pub(super) fn check(workspace: &Workspace, policy: &Policy, findings: &mut BTree
         if policy.unchecked_text.iter().any(|it| file.path.contains(it)) {
             continue;
         }
+        // Searching each line for every word would take most of the linter's time.
+        let whole = file.text.to_lowercase();
+        let applies = |under: &[&str]| under.iter().any(|under| file.path.starts_with(under));
+        let present = policy.words.iter().filter(|it| applies(it.under) && whole.contains(it.word));
+        let present = Vec::from_iter(present);
         for (line, text) in prose(file) {
             let text = text.to_lowercase();
-            for word in policy.words {
-                let is_here = word.under.iter().any(|under| file.path.starts_with(under));
-                if is_here && contains(&text, word.word) {
+            for word in &present {
+                if contains(&text, word.word) {
                     let message = format!("says {:?}: write {}", word.word, word.instead);
                     let file = file.path.clone();
                     findings.insert(Finding { file, line, rule: Rule::Words, message });
