@@ -72,11 +72,10 @@ fn introduction(results: &Results, directory: &str) -> String {
          This page compares zab-server {} (*zab* in the tables) with Apache ZooKeeper {} \
          (*Java*). zab-server is no better in [tail latency](#one-server), or \
          when the [leader freezes](#failover).\n\n\
-         `make bench` generates the page and its [raw results]({directory}/results.json), and \
-         `make bench PARTS=memory` repeats one part. Slower parts are measured only on request: \
-         `join`, `large-tree`, `stability`, `load-gen` and `etcd`, and the other faults with \
-         `PARTS=failover BENCH_OPTIONS=\"--faults cut-off,short-stalls,disk-stalled\"`. `make bench-backup` \
-         measures backups, and `make profile` counts the instructions of a write.\n",
+         `make bench` generates the page and its [raw results]({directory}/results.json). \
+         Other parts are too slow to repeat, so their figures are not published: \
+         `zab-bench compare --help` lists them, and `make bench-backup` measures backups. \
+         `make profile` counts the instructions of a write.\n",
         results.machine.zab_server, results.machine.zookeeper,
     )
 }
@@ -109,10 +108,10 @@ fn method(results: &Results) -> String {
          - **Settings:** both servers have `tickTime=2000`, `initLimit=10`, `syncLimit=5` and no \
          connection limit. Both sync every write to the same disk before they acknowledge it.\n\
          - **Tuned:** Apache ZooKeeper has `{}` where a table says *tuned*, and with the Java \
-         client workloads and `load_gen`. The commit processor exists only in an ensemble.\n\
+         client workloads. The commit processor exists only in an ensemble.\n\
          - **Data:** znodes have one parent, paths of 16 bytes and values of 100 bytes.\n\
-         - **Figures:** a repeated measurement shows the median, with its range in parentheses. A \
-         pause, restart, join or throughput without a range ran once. A dash means not measured. A kB is 1,000 bytes.\n\
+         - **Figures:** each is the median of repeated runs, three by default, with the range in \
+         parentheses. A dash means not measured. A kB is 1,000 bytes.\n\
          - **Duration:** the measurements took {minutes:.0} min.{older}\n",
         machine.hardware(),
         machine.java,
@@ -148,7 +147,7 @@ mod tests {
         for expected in [
             "| Leader hung | zab | 520 ms (500 ms–700 ms) | 520 ms (500 ms–700 ms) | 1 | 0 | 0 |\n",
             "| Leader hung | Java | 20.0 s | 20.0 s | 1 | 8 | 0 |\n",
-            "A fault has up to 3 trials",
+            "A fault has 3 trials",
             "\n**etcd: not measured.** it needs Go\n\n",
             "![Pause of Java clients, median (log scale)](plots/failover.svg)",
         ] {

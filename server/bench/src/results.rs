@@ -54,11 +54,12 @@ pub enum Part {
 
 impl Part {
     /// The parts that run by default. The others are too slow to be repeated three times.
-    pub const DEFAULT: [Self; 7] = [
+    pub const DEFAULT: [Self; 8] = [
         Self::Throughput,
         Self::Limit,
         Self::JavaClient,
         Self::Restart,
+        Self::Join,
         Self::Failover,
         Self::Memory,
         Self::FanOut,

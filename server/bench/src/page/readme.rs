@@ -8,6 +8,7 @@ use super::units::{bytes, duration, milliseconds, thousands};
 use crate::compare::plan::OPEN_LOOP_ROW;
 use crate::compare::summary::Summary;
 use crate::parts::failover::Fault;
+use crate::parts::java_client::ClientRun;
 use crate::parts::memory::Item;
 use crate::parts::real_clients::Library;
 use crate::results::Results;
@@ -31,9 +32,12 @@ pub fn readme_with_figures(readme: &str, results: &Results) -> Result<String> {
         ("Memory per znode with 100 B of data", znode_memory(results)),
         ("Pipelined reads, one CPU", load("read 64×16", |it| rate(it.rate))),
         ("Pipelined durable writes, one CPU", load("set 64×16", |it| rate(it.rate))),
-        ("Requests of 16 synchronous Java clients, half reads", synchronous_clients(results)),
+        (
+            "Requests of 16 synchronous Java clients, half reads",
+            synchronous_clients(results, |it| it.rate, rate),
+        ),
+        ("p99 of those requests", synchronous_clients(results, |it| it.p99_us, duration)),
         ("p99 at 2,000 requests/s, half reads", load(OPEN_LOOP_ROW, |it| duration(it.p99_us))),
-        ("p99.9 of writes, one at a time", load("set 1×1", |it| duration(it.p999_us))),
         ("Pause of Java clients when the leader freezes for 1.5 s", pause(results, Fault::Freezes)),
     ];
     let rows = rows.map(|(name, cells)| format!("{name} | {}", cells.map(or_absent).join(" | ")));
@@ -64,12 +68,16 @@ fn znode_memory(results: &Results) -> Cells {
     ]
 }
 
-fn synchronous_clients(results: &Results) -> Cells {
+fn synchronous_clients(
+    results: &Results,
+    figure: fn(&&ClientRun) -> f64,
+    show: fn(f64) -> String,
+) -> Cells {
     let mut workloads = client_runs(&results.java_client).into_iter();
     let Some((_, runs)) = workloads.find(|(name, _)| name.starts_with("synchronous")) else {
         return [None, None];
     };
-    runs.map(|runs| Some(rate(median(&each(&runs?, |it| it.rate)))))
+    runs.map(|runs| Some(show(median(&each(&runs?, figure)))))
 }
 
 #[cfg(test)]

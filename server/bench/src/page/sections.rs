@@ -30,7 +30,8 @@ pub(super) fn limit(results: &Results) -> String {
         "\n## Hardware limit\n\n\
          The stub is a server on one CPU that does the least work. It answers a read with a fixed \
          response. It puts a write into a hash map, and appends and syncs each batch before it \
-         responds. It has no TLS and no replicas, and runs after the servers.\n{}\n\
+         responds. It has no TLS and no replicas. It runs after the servers, and the machine's speed \
+         varies, so a share can exceed 100 %.\n{}\n\
          A loop that only sends one watch event to each of {} sockets takes {}.\n",
         table("Load | Stub ops/s | zab's share of that", rows),
         count(limit.sockets),
@@ -65,7 +66,7 @@ pub(super) fn failover(results: &Results, plot: &str) -> String {
          Apache ZooKeeper's Java client and kazoo each run {} sessions with default settings, a \
          timeout of 30 s and all three servers in the connect string. A session writes every {} \
          ms and repeats a failed write. The pause is the longest write of any session.\n\n\
-         A fault has up to {most_trials} trials, each with a new ensemble. The counts are the highest of \
+         A fault has {most_trials} trials, each with a new ensemble. The counts are the highest of \
          any trial. Disconnects and failed writes are the Java client's. If the leader does not \
          return, only the clients of the other servers count.\n{plot}{}\n{faults}\
          - **Tuned:** where timers matter, Apache ZooKeeper also runs with {}. It then detects a \
