@@ -6,8 +6,8 @@ import org.apache.zookeeper.ZooKeeper;
 import org.apache.zookeeper.client.ZKClientConfig;
 
 /**
- * Logs in once for each argument SECTION@ADDRESS, where SECTION is in the JAAS file. Prints the
- * identities that the server reports, or the state in which the login ended.
+ * Logs in once for each argument SECTION@ADDRESS, where SECTION is in the JAAS file, or empty for no
+ * SASL. Prints the identities that the server reports, or the state in which the login ended.
  */
 public class Identities {
     public static void main(String[] arguments) throws Exception {
@@ -19,15 +19,18 @@ public class Identities {
 
     static String identities(String section, String address) throws Exception {
         ZKClientConfig config = new ZKClientConfig();
-        config.setProperty(ZKClientConfig.LOGIN_CONTEXT_NAME_KEY, section);
+        boolean usesSasl = !section.isEmpty();
+        if (usesSasl) {
+            config.setProperty(ZKClientConfig.LOGIN_CONTEXT_NAME_KEY, section);
+        }
         CompletableFuture<KeeperState> outcome = new CompletableFuture<>();
         try (ZooKeeper client = new ZooKeeper(address, 20_000, event -> {
-            if (event.getState() != KeeperState.SyncConnected) {
+            if (!usesSasl || event.getState() != KeeperState.SyncConnected) {
                 outcome.complete(event.getState());
             }
         }, config)) {
             KeeperState state = outcome.get(60, TimeUnit.SECONDS);
-            if (state != KeeperState.SaslAuthenticated) {
+            if (state != (usesSasl ? KeeperState.SaslAuthenticated : KeeperState.SyncConnected)) {
                 return state.toString();
             }
             return client.whoAmI().stream()

@@ -61,6 +61,25 @@ pub fn issue(
     Ok(KeyAndCertificate { key: key.serialize_pem().into(), certificate })
 }
 
+/// Issues the client certificate of the stored user `username`, signed with its own new key.
+///
+/// # Errors
+/// Fails if the system has no random bytes, or the dates are out of range.
+pub fn issue_for_user(
+    username: &str,
+    days: i64,
+    now: Timestamp,
+) -> Result<KeyAndCertificate, rcgen::Error> {
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+    let issuer = Issuer::new(parameters(tls::USER_ISSUER, Vec::new(), days, now)?, &key);
+    let mut parameters = parameters(username, Vec::new(), days, now)?;
+    parameters.is_ca = IsCa::ExplicitNoCa;
+    parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    let certificate = parameters.signed_by(&key, &issuer)?.pem();
+    Ok(KeyAndCertificate { key: key.serialize_pem().into(), certificate })
+}
+
 /// Whether the PEM text `key` has the private key of the certificate `der`.
 pub fn is_key_of(key: &str, der: &[u8]) -> bool {
     KeyPair::from_pem(key).is_ok_and(|key| {

@@ -127,7 +127,7 @@ fn leaf(own: &Certificate, chain: &[Certificate], trusted: &[Certificate]) -> Le
     }
 }
 
-fn validity(certificate: &Certificate) -> Validity {
+pub(crate) fn validity(certificate: &Certificate) -> Validity {
     // "No expiry" is the last second of the year 9999, which is just beyond a timestamp's range.
     let time = |seconds| Timestamp::from_second(seconds).unwrap_or(Timestamp::MAX);
     Validity {

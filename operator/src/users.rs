@@ -7,6 +7,7 @@
 //! when no resource has that UID. A deletion therefore never waits for the ensemble or the
 //! operator.
 
+mod certificate;
 mod passwords;
 mod primary;
 mod servers;

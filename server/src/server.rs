@@ -163,9 +163,8 @@ async fn run_member(
     monitor.set_standby(standby::initial_status(&config));
     tokio::task::spawn_local(run_heartbeat(monitor.heartbeat(), core.clone()));
     let commands = Commands::new(&config, &monitor, &core);
-    let http = commands.serve_http();
-    let Some(http) = unless_stopped(&mut shutdown, BINDING, http).await else { return Ok(()) };
-    http?;
+    let http = unless_stopped(&mut shutdown, BINDING, commands.serve_http()).await;
+    let Some(()) = http.transpose()? else { return Ok(()) };
     let loading = load(config, &environment, id, &monitor);
     let loaded = unless_stopped(&mut shutdown, "loading data", loading).await;
     let Some((config, store, recovered)) = loaded.transpose()? else { return Ok(()) };
@@ -194,7 +193,8 @@ async fn run_member(
     let peers = unless_stopped(&mut shutdown, BINDING, start).await;
     let Some(peers) = peers.transpose()? else { return Ok(()) };
     let client = client_address(&config, members.as_ref());
-    let bind = BoundPorts::bind(&config.process, &client, certificates.client.as_ref());
+    let tls = client_tls(&certificates, &recovered.tree);
+    let bind = BoundPorts::bind(&config.process, &client, tls);
     let Some(bound) = unless_stopped(&mut shutdown, BINDING, bind).await else { return Ok(()) };
     let bound = bound?;
 
@@ -225,6 +225,16 @@ async fn run_member(
     tokio::task::spawn_local(watch);
     notify_systemd();
     serve_until_stopped(shutdown, supervised, &commands, &core, &gate, &slots).await
+}
+
+/// Returns the TLS context of the client port, which also accepts the certificates that the stored
+/// users in `tree` list.
+fn client_tls<'a>(certificates: &'a Certificates, tree: &SharedTree) -> Option<&'a tls::Context> {
+    let (context, tree) = (certificates.client.as_ref()?, tree.clone());
+    context.accept_users(move |user| {
+        replica::shard::lists_certificate(&tree.read(), &user.username, &user.sha256)
+    });
+    Some(context)
 }
 
 fn notify_systemd() {

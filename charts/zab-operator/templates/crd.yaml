@@ -3095,6 +3095,24 @@ spec:
                   If true, the user takes over a chroot that already exists. The operator replaces the ACL of
                   every znode at and below the chroot, so other clients lose their access.
                 type: boolean
+              certificate:
+                description: |-
+                  If set, the connection Secret also has a client certificate, which logs in as the user
+                  without a password. The ZabCluster needs `spec.tls`.
+                properties:
+                  lifetimeDays:
+                    description: |-
+                      Lifetime of the certificate. Defaults to `spec.tls.certificateLifetimeDays` of the
+                      ZabCluster.
+                    format: int64
+                    maximum: 3650.0
+                    minimum: 1.0
+                    type: integer
+                  renewalNonce:
+                    description: An arbitrary value. Setting a new one renews the certificate.
+                    maxLength: 128
+                    type: string
+                type: object
               chroot:
                 description: |-
                   Znode that belongs to the user. Defaults to `/apps/<username>`. A chroot directly below `/`
@@ -3215,6 +3233,10 @@ spec:
                 required:
                 - name
                 type: object
+              certificateExpiryTime:
+                description: When the certificate in the connection Secret expires.
+                format: date-time
+                type: string
               chroot:
                 description: Znode that belongs to the user.
                 type: string

@@ -1,7 +1,7 @@
 //! The decisions about an ensemble's users, their chroots and the ACLs that protect them.
 //!
 //! [`account`] decides which `ZabUser` resources may exist together. [`tree`] plans the znodes,
-//! [`password`] plans the credentials, and [`status`] reports the result.
+//! [`password`] and [`certificate`] plan the credentials, and [`status`] reports the result.
 
 pub mod acl;
 pub mod reasons;
@@ -9,6 +9,7 @@ pub mod reasons;
 pub mod account;
 pub mod record;
 
+pub mod certificate;
 pub mod password;
 pub mod tree;
 

@@ -1,17 +1,20 @@
-//! Brings one user's stored passwords and connection Secret up to date, in that order.
+//! Brings one user's stored credentials and connection Secret up to date, in that order.
 
 use std::fmt::Display;
 
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt};
 use planner::model::connection::{self, Endpoint, SecretOwner};
 use planner::names::PASSWORD_KEY;
 use planner::users::account::Account;
+use planner::users::certificate::CertificateRequest;
 use planner::users::password::{self, CHANGE_ANNOTATION, Change, PasswordSource, Published};
 use planner::users::reasons::{Problem, UserReason};
 use planner::users::status::Credentials;
 use secrecy::ExposeSecret as _;
 
+use super::certificate::Issued;
 use super::kept::KeptPassword;
 use super::observe::{User, usable_password, value};
 use super::passwords::Passwords;
@@ -40,8 +43,8 @@ fn failed(action: &str, detail: impl Display) -> Interruption {
     Problem::new(UserReason::StepFailed, format!("Failed to {action}: {detail:#}.")).into()
 }
 
-/// The passwords of one user during one reconcile.
-pub(super) struct UserPasswords<'a> {
+/// The passwords and certificates of one user during one reconcile.
+pub(super) struct UserCredentials<'a> {
     user: &'a User,
     account: &'a Account,
     secret: Option<&'a Secret>,
@@ -50,9 +53,14 @@ pub(super) struct UserPasswords<'a> {
     pub current: Option<Published>,
     /// The password that the connection Secret should have.
     pub chosen: Option<Published>,
+    /// The certificate that the connection Secret has.
+    current_certificate: Option<Issued>,
+    /// The certificate that it should have. It equals the current one until the servers accept a
+    /// new one.
+    certificate: Option<Issued>,
 }
 
-impl<'a> UserPasswords<'a> {
+impl<'a> UserCredentials<'a> {
     /// Reads the current password of `user`, and chooses the next one.
     pub(super) fn choose(
         user: &'a User,
@@ -89,10 +97,39 @@ impl<'a> UserPasswords<'a> {
             ),
         };
         let chosen = password::choose(account, current.as_ref(), source, now_s);
-        Ok(Self { user, account, secret, passwords, current, chosen })
+        let current_certificate = secret.and_then(|it| Issued::read(it, &account.username));
+        let certificate = current_certificate.clone();
+        Ok(Self {
+            user,
+            account,
+            secret,
+            passwords,
+            current,
+            chosen,
+            current_certificate,
+            certificate,
+        })
     }
 
-    /// Makes every server accept `chosen`, and drops the passwords that have expired.
+    /// Returns the time at which the certificate is renewed, if there is one.
+    pub(super) fn renewal_time_s(&self, request: Option<&CertificateRequest>) -> Option<i64> {
+        Some(self.certificate.as_ref()?.validity.renewal_time_s(request?.days))
+    }
+
+    /// Chooses the certificate that [`Self::store`] stores.
+    pub(super) fn choose_certificate(
+        &mut self,
+        request: Option<&CertificateRequest>,
+        now: Timestamp,
+    ) -> Result<(), Interruption> {
+        let current = self.current_certificate.as_ref();
+        let chosen = request.map(|it| Issued::choose(current, it, &self.account.username, now));
+        self.certificate = chosen.transpose().map_err(|it| failed("issue a certificate", it))?;
+        Ok(())
+    }
+
+    /// Makes every server accept `chosen` and the chosen certificate, and drops the passwords that
+    /// have expired.
     pub(super) async fn store(
         &mut self,
         window: WriteWindow<'_>,
@@ -104,25 +141,36 @@ impl<'a> UserPasswords<'a> {
         // A stored user that was not revoked is of this resource, its predecessor or another site.
         let stored = znodes.users.get(username);
         let is_own = stored.is_some_and(|it| it.owner.as_ref() == Some(uid));
+        let listed = stored.map(|it| it.certificates.as_slice()).unwrap_or_default();
+        let [old, new] = [&self.current_certificate, &self.certificate]
+            .map(|it| it.as_ref().map(|it| &it.sha256));
+        let certificates =
+            new.map(|new| password::accepted_with_previous(listed, old, new)).unwrap_or_default();
         let stored = stored.iter().flat_map(|stored| &stored.verifiers);
         let stored: Vec<_> = stored.map(|it| self.passwords.add_verifier(it)).collect();
         let current = self.current.as_ref();
         let accepted = password::accepted(self.account, &stored, current, chosen, now_s);
-        if accepted != stored || !is_own {
+        if accepted != stored || certificates != listed || !is_own {
             if !window.is_open() {
                 return Err(Interruption::Retry);
             }
-            let data = self.passwords.stored_user(uid, &accepted);
+            let data = self.passwords.stored_user(uid, &accepted, &certificates);
             let written = znodes.store_user(username, &data).await;
             written.map_err(|error| failed("store the password", describe(error)))?;
         }
-        if current != Some(chosen) || self.secret.is_none() {
+        if current != Some(chosen) || old != new || self.secret.is_none() {
             let applied = servers.wait_until_applied(znodes.last_zxid()).await;
-            applied.map_err(|error| failed("publish the new password", error))?;
+            applied.map_err(|error| failed("publish the new credentials", error))?;
         }
         let previous_expiry_time_s =
             (accepted.len() > 1).then(|| chosen.overlap_end_s(self.account));
-        Ok(Credentials { change_time_s: chosen.change.time_s, previous_expiry_time_s })
+        let certificate_expiry_time_s =
+            self.certificate.as_ref().map(|it| it.validity.not_after.as_second());
+        Ok(Credentials {
+            change_time_s: chosen.change.time_s,
+            previous_expiry_time_s,
+            certificate_expiry_time_s,
+        })
     }
 
     /// Returns the copy of `published` to keep for the `ZabCluster` with the UID `cluster`.
@@ -131,7 +179,7 @@ impl<'a> UserPasswords<'a> {
         KeptPassword { cluster, user: self.account.uid.clone(), password, change: published.change }
     }
 
-    /// Updates everything but the password in the connection Secret, if that exists.
+    /// Updates everything but the credentials in the connection Secret, if that exists.
     pub(super) async fn refresh(
         &self,
         window: WriteWindow<'_>,
@@ -154,11 +202,17 @@ impl<'a> UserPasswords<'a> {
         let name = metadata.name.clone().unwrap_or_default();
         let change = serde_json::to_string(&published.change).expect("a change serializes to JSON");
         metadata.annotations.get_or_insert_default().insert(CHANGE_ANNOTATION.to_owned(), change);
-        let wanted = Wanted {
+        let mut wanted = Wanted {
             metadata,
             entries: endpoint.entries(Some(&self.account.chroot)),
             credentials: self.passwords.secret_entries(published.password),
         };
+        match (&self.certificate, &self.current_certificate) {
+            (Some(certificate), _) => certificate.add_to(&mut wanted),
+            (None, Some(_)) => Issued::remove_from(&mut wanted),
+            // The keys may hold a certificate that the user has added.
+            (None, None) => {}
+        }
         if self.secret.is_some_and(|live| wanted.is_covered_by(live)) {
             return Ok(());
         }

@@ -11,6 +11,9 @@ use crate::password;
 /// The start of the line of a stored user that has the UID of its `ZabUser`. Servers skip it.
 const OWNER_PREFIX: &str = "owner ";
 
+/// The start of a line that has the SHA-256 digest of an accepted certificate.
+const CERTIFICATE_PREFIX: &str = "certificate-sha256 ";
+
 /// The data of a znode below `/zookeeper/users`.
 #[derive(Debug, Default)]
 pub(super) struct StoredUser {
@@ -18,15 +21,22 @@ pub(super) struct StoredUser {
     pub owner: Option<String>,
     /// The verifiers of the accepted passwords, oldest first.
     pub verifiers: Vec<Verifier>,
+    /// The digests of the accepted certificates, oldest first.
+    pub certificates: Vec<String>,
     /// The version of the znode's data.
     pub version: i32,
 }
 
 impl StoredUser {
     pub(super) fn parse(data: &[u8], version: i32) -> Self {
-        let mut lines = str::from_utf8(data).unwrap_or_default().lines();
-        let owner = lines.find_map(|line| line.strip_prefix(OWNER_PREFIX)).map(str::to_owned);
-        Self { owner, verifiers: Verifier::parse_lines(data), version }
+        let lines = str::from_utf8(data).unwrap_or_default().lines();
+        let after = |prefix| lines.clone().filter_map(move |line| line.strip_prefix(prefix));
+        Self {
+            owner: after(OWNER_PREFIX).next().map(str::to_owned),
+            verifiers: Verifier::parse_lines(data),
+            certificates: after(CERTIFICATE_PREFIX).map(str::to_owned).collect(),
+            version,
+        }
     }
 }
 
@@ -61,9 +71,16 @@ impl Passwords {
         Ok(self.add(password::random()?.into()))
     }
 
-    /// Returns the data of a stored user that accepts these passwords.
-    pub(super) fn stored_user(&self, owner: &str, accepted: &[PasswordId]) -> SecretString {
+    /// Returns the data of a stored user that accepts these passwords and certificates.
+    pub(super) fn stored_user(
+        &self,
+        owner: &str,
+        accepted: &[PasswordId],
+        certificates: &[String],
+    ) -> SecretString {
         let lines = accepted.iter().map(|id| self.known[id.0].0.to_line() + "\n");
+        let lines =
+            lines.chain(certificates.iter().map(|it| format!("{CERTIFICATE_PREFIX}{it}\n")));
         format!("{OWNER_PREFIX}{owner}\n{}", lines.collect::<String>()).into()
     }
 

@@ -14,13 +14,14 @@ use planner::model::connection::Endpoint;
 use planner::names::{self, FIELD_MANAGER};
 use planner::users::account::Account;
 use planner::users::acl::{self, is_within};
+use planner::users::certificate::{self, CertificateRequest};
 use planner::users::reasons::{AccessEvent, Problem, UserReason};
 use planner::users::status::{self, Credentials};
 use planner::users::tree::{self, Step};
 use serde_json::json;
 use tracing::{info, warn};
 
-use super::credentials::{Interruption, UserPasswords};
+use super::credentials::{Interruption, UserCredentials};
 use super::kept::{Failure, KeptPasswords};
 use super::observe::{self, User};
 use super::primary::Writer;
@@ -61,7 +62,7 @@ pub struct Memory {
 #[derive(Clone)]
 struct Settled {
     inputs: String,
-    /// The time at which a password changes or expires.
+    /// The time at which a credential changes or expires.
     until_s: Option<i64>,
 }
 
@@ -219,7 +220,13 @@ impl Pass<'_> {
             let until_s = self.until_s;
             let (credentials, problem) = match self.update_user(user, ensemble.as_ref()).await {
                 // Each poll reads `spec.passwordSecret`, so its problems need no retry.
-                Ok(credentials) => (credentials, user.given.clone().and_then(Result::err)),
+                Ok(credentials) => {
+                    let problem = user.given.clone().and_then(Result::err);
+                    (
+                        credentials,
+                        problem.or_else(|| self.certificate_problem(user, ensemble.as_ref().ok())),
+                    )
+                }
                 Err(Interruption::Problem(problem)) => {
                     self.is_finished &= problem.reason != UserReason::StepFailed;
                     (None, Some(problem))
@@ -248,6 +255,12 @@ impl Pass<'_> {
             // The session expires if this fails.
             let _ = session::with_timeout(session.close()).await;
         }
+    }
+
+    /// Returns why the certificate of `user` does not work, if it has one.
+    fn certificate_problem(&self, user: &User, ensemble: Option<&Ensemble<'_>>) -> Option<Problem> {
+        user.resource.spec.certificate.as_ref()?;
+        certificate::refusal(self.cluster).or_else(|| ensemble?.servers.certificate_refusal())
     }
 
     async fn keep_passwords(&mut self, users: &[User]) {
@@ -370,13 +383,16 @@ impl Pass<'_> {
         ensemble: Result<&Ensemble<'_>, &Problem>,
     ) -> Result<Option<Credentials>, Interruption> {
         let (account, now_s) = (user.account.as_ref().map_err(Clone::clone)?, self.now.as_second());
-        let mut passwords = UserPasswords::choose(user, self.kept.predecessor(account), now_s)?;
-        let Some(chosen) = passwords.chosen.clone() else { return Ok(None) };
+        let mut credentials = UserCredentials::choose(user, self.kept.predecessor(account), now_s)?;
+        let Some(chosen) = credentials.chosen.clone() else { return Ok(None) };
         let namespace = self.cluster.namespace().unwrap_or_default();
         let api = Api::namespaced(self.context.client().clone(), &namespace);
         let endpoint =
             Endpoint::new(self.cluster, &self.cluster.status.clone().unwrap_or_default());
-        let deadlines = [chosen.rotation_time_s(account), Some(chosen.overlap_end_s(account))];
+        let request = CertificateRequest::read(&user.resource, self.cluster);
+        let renewal_s = credentials.renewal_time_s(request.as_ref());
+        let deadlines =
+            [chosen.rotation_time_s(account), Some(chosen.overlap_end_s(account)), renewal_s];
         let future = deadlines.into_iter().flatten().filter(|time_s| *time_s > now_s);
         self.until_s = future.chain(self.until_s).min();
         let ensemble = match ensemble {
@@ -387,17 +403,18 @@ impl Pass<'_> {
                 let is_known = endpoint.ca_bundle.is_some()
                     || self.cluster.spec.client_tls() == ClientTlsMode::Disabled;
                 if is_known && problem.reason != UserReason::Paused {
-                    passwords.refresh(self.window, &api, &endpoint).await?;
+                    credentials.refresh(self.window, &api, &endpoint).await?;
                 }
                 let stays_ready =
                     !matches!(problem.reason, UserReason::ServerTooOld | UserReason::OtherSite)
-                        && passwords.current.as_ref() == Some(&chosen)
+                        && credentials.current.as_ref() == Some(&chosen)
+                        && renewal_s.is_none_or(|time_s| now_s < time_s)
                         && status::is_up_to_date(&user.resource, self.now);
                 return if stays_ready { Ok(None) } else { Err(problem.clone().into()) };
             }
         };
         if let Some(problem) = tree::refusal(account, &ensemble.znodes.tree) {
-            passwords.refresh(self.window, &api, &endpoint).await?;
+            credentials.refresh(self.window, &api, &endpoint).await?;
             return Err(Interruption::Blocked(problem));
         }
         let owner = ensemble.znodes.users.get(&account.username).and_then(|it| it.owner.as_ref());
@@ -411,13 +428,19 @@ impl Pass<'_> {
             let message = format!("The chroot is missing: {message}.");
             return Err(Problem::new(UserReason::StepFailed, message).into());
         }
+        // A client that presents a certificate to an older server cannot use its password either.
+        if request.is_none() || ensemble.servers.certificate_refusal().is_none() {
+            credentials.choose_certificate(request.as_ref(), self.now)?;
+            let renewal_s = credentials.renewal_time_s(request.as_ref());
+            self.until_s = renewal_s.into_iter().chain(self.until_s).min();
+        }
         let servers = (&ensemble.znodes, ensemble.servers);
-        let credentials = passwords.store(self.window, servers, &chosen, now_s).await?;
-        passwords.publish(self.window, &api, &endpoint, &chosen).await?;
-        let copy = passwords.copy(self.cluster.uid().unwrap_or_default(), chosen);
+        let stored = credentials.store(self.window, servers, &chosen, now_s).await?;
+        credentials.publish(self.window, &api, &endpoint, &chosen).await?;
+        let copy = credentials.copy(self.cluster.uid().unwrap_or_default(), chosen);
         self.kept.copies.insert(account.username.clone(), copy);
-        self.until_s = credentials.previous_expiry_time_s.into_iter().chain(self.until_s).min();
-        Ok(Some(credentials))
+        self.until_s = stored.previous_expiry_time_s.into_iter().chain(self.until_s).min();
+        Ok(Some(stored))
     }
 }
 

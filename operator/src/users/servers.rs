@@ -29,8 +29,13 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often to ask a server that lags.
 const CATCH_UP_POLL: Duration = Duration::from_millis(50);
 
-/// The voters and observers of an ensemble that responded, as pod names and addresses.
-pub(super) struct Servers(Vec<(String, IpAddr)>);
+/// The voters and observers of an ensemble that responded.
+pub(super) struct Servers {
+    /// Their pod names and addresses.
+    pods: Vec<(String, IpAddr)>,
+    /// A pod whose server accepts no certificate of a stored user.
+    without_certificates: Option<String>,
+}
 
 /// Returns the problem of users whose ensemble cannot be reached.
 pub(super) fn unavailable(cluster: &ZabCluster, detail: &str) -> Problem {
@@ -73,7 +78,7 @@ pub(super) async fn connect(
         let ip: IpAddr = pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?;
         Some((pod.name_any(), ip, status(ip).await?))
     }));
-    let mut servers = Vec::new();
+    let mut servers = Servers { pods: Vec::new(), without_certificates: None };
     for (pod, ip, status) in responses.await.into_iter().flatten() {
         if status["stored_users"] != true {
             let message = format!(
@@ -82,9 +87,12 @@ pub(super) async fn connect(
             );
             return Err(Problem::new(UserReason::ServerTooOld, message));
         }
-        servers.push((pod, ip));
+        if status["user_certificates"] != true {
+            servers.without_certificates = Some(pod.clone());
+        }
+        servers.pods.push((pod, ip));
     }
-    let (_, ip) = (servers.iter().find(|(pod, _)| pod == leader))
+    let (_, ip) = (servers.pods.iter().find(|(pod, _)| pod == leader))
         .ok_or_else(|| unavailable(cluster, "its leader does not respond"))?;
     let pod = pods.into_iter().find(|pod| pod.name_any() == *leader).unwrap_or_default();
     let (mode, address) = (parse::pod(pod).1.tls_stage().client, address(*ip, ports::CLIENT));
@@ -95,7 +103,7 @@ pub(super) async fn connect(
         return Ok(None);
     }
     let session = session::superuser(client, &namespace, &name, mode, address).await;
-    Ok(Some((session.map_err(failed)?, Servers(servers))))
+    Ok(Some((session.map_err(failed)?, servers)))
 }
 
 /// Returns the writer for `session`, unless the ensemble records another primary site.
@@ -132,6 +140,16 @@ async fn may_have_users(address: SocketAddr) -> Result<bool, session::LeaderErro
 }
 
 impl Servers {
+    /// Returns the problem of a user with a certificate, if a server is too old for that.
+    pub(super) fn certificate_refusal(&self) -> Option<Problem> {
+        let pod = self.without_certificates.as_ref()?;
+        let message = format!(
+            "The server in pod {pod} does not accept the certificates of users. Set a newer \
+             spec.version in the ZabCluster. The password works."
+        );
+        Some(Problem::new(UserReason::CertificateUnusable, message))
+    }
+
     /// Waits until every server that serves clients has applied `zxid`. A server that does not
     /// serve syncs with the leader before it does.
     pub(super) async fn wait_until_applied(&self, zxid: i64) -> anyhow::Result<()> {
@@ -141,7 +159,7 @@ impl Servers {
             let applied = applied.and_then(|it| i64::from_str_radix(it, 16).ok());
             status["clients"]["serving"] == true && applied.is_none_or(|applied| applied < zxid)
         };
-        let waits = self.0.iter().map(|(pod, ip)| async move {
+        let waits = self.pods.iter().map(|(pod, ip)| async move {
             while status(*ip).await.is_some_and(lags) {
                 if start.elapsed() > CATCH_UP_TIMEOUT {
                     return Err(anyhow!("the server in pod {pod} lags behind the leader"));

@@ -7,6 +7,7 @@ mod ensemble_fixture;
 mod users_fixture;
 
 mod backups;
+mod user_certificates;
 mod users;
 
 use std::collections::BTreeMap;

@@ -20,6 +20,7 @@ mod auth_settings;
 mod io;
 mod latency;
 mod long_xids;
+mod stored_users;
 mod tally;
 
 mod stats;
@@ -101,6 +102,7 @@ pub use self::stats::{
     ClosedForMemory, ConnectionCounters, ConnectionMemory, ConnectionTraffic, Counters,
     WatchCursor, WatchPage,
 };
+pub use self::stored_users::lists_certificate;
 pub use self::survey_cursor::SurveyCursor;
 pub use self::tally::{Activity, NamespaceTallies, Tally};
 pub use crate::io::DRAIN_STEPS;

@@ -97,6 +97,11 @@ impl ShardDriver {
         self.shard.add_certificate(connection, subject);
     }
 
+    /// Calls [`Shard::add_user_certificate`]. Call it before the connection's first input.
+    pub fn add_user_certificate(&mut self, connection: ConnectionId, name: &str, sha256: &str) {
+        self.shard.add_user_certificate(&self.tree.read(), connection, name, sha256);
+    }
+
     /// Calls [`Shard::set_transport_bytes`].
     pub fn set_transport_bytes(&mut self, connection: ConnectionId, bytes: usize) {
         self.shard.set_transport_bytes(connection, bytes);

@@ -194,7 +194,7 @@ impl<C: CoreSink> Acceptor<C> {
         number: usize,
     ) {
         if arrival.first.first_chunk().is_some_and(|word| (self.four_letter.recognises)(*word)) {
-            let NewConnection { address, first, handshake_slot, subjects, is_secure_port } =
+            let NewConnection { address, first, handshake_slot, subjects, is_secure_port, .. } =
                 arrival;
             let (received, gate) = (first, self.gate.clone());
             let word = Word { received, is_secure_port, address, subjects, handshake_slot, gate };

@@ -159,13 +159,21 @@ impl<C: CoreSink> ShardLoop<C> {
         details.collect()
     }
 
-    /// Registers a connection. `subjects` are the ids of the client's verified certificate.
+    /// Registers a connection. `subjects` and `user` are from the client's verified certificate.
     #[must_use]
-    pub fn open(&self, address: IpAddr, subjects: &[String]) -> ConnectionId {
+    pub fn open(
+        &self,
+        address: IpAddr,
+        subjects: &[String],
+        user: Option<&tls::UserCertificate>,
+    ) -> ConnectionId {
         let mut driver = self.0.driver.borrow_mut();
         let connection = driver.open(address);
         for subject in subjects {
             driver.add_certificate(connection, subject);
+        }
+        if let Some(user) = user {
+            driver.add_user_certificate(connection, &user.username, &user.sha256);
         }
         connection
     }

@@ -191,8 +191,9 @@ impl<C: CoreSink> Sockets<C> {
     }
 
     fn open(&mut self, Handover { stream, tls, arrival, slot }: Handover) {
-        let NewConnection { address, first, handshake_slot, subjects, is_secure_port } = arrival;
-        let connection = self.shard.open(address.ip(), &subjects);
+        let NewConnection { address, first, handshake_slot, subjects, user, is_secure_port } =
+            arrival;
+        let connection = self.shard.open(address.ip(), &subjects, user.as_ref());
         let mut socket = PolledSocket::new(stream, tls);
         let registered = socket.register(self.poller.registry(), Token(connection.0 as usize));
         let stream = Stream::new(connection, first);

@@ -55,6 +55,8 @@ pub struct NewConnection {
     pub handshake_slot: HandshakeSlot,
     /// The `x509` ids of the client's verified certificate.
     pub subjects: Vec<String>,
+    /// The stored user that the certificate belongs to. It then has no `x509` id.
+    pub user: Option<tls::UserCertificate>,
     /// Whether the client connected to `secureClientPort`.
     pub is_secure_port: bool,
 }

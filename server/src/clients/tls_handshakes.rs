@@ -34,8 +34,8 @@ pub(super) struct Secured {
     pub(super) socket: Socket,
     /// The plaintext that arrived with the end of the handshake.
     pub(super) first: BytesMut,
-    /// The `x509` ids of the client's verified certificate, if it sent one.
-    pub(super) subjects: Vec<String>,
+    /// The client's verified certificate, if it sent one.
+    pub(super) certificate: Option<tls::Certificate>,
 }
 
 impl TlsHandshakes {
@@ -65,12 +65,12 @@ impl TlsHandshakes {
             let mut tls = Box::new(TlsRecords::new(context.server_config())?);
             let result = exchange(&mut tcp, &mut tls, &hello).await;
             let result =
-                result.and_then(|first| Ok((first, client_subjects(&context, &tls, address)?)));
+                result.and_then(|first| Ok((first, client_certificate(&context, &tls, address)?)));
             Ok((tcp, tls, result))
         });
         match handshake.await? {
-            (tcp, tls, Ok((first, subjects))) => {
-                Ok(Secured { socket: Socket { tcp, tls: Some(tls) }, first, subjects })
+            (tcp, tls, Ok((first, certificate))) => {
+                Ok(Secured { socket: Socket { tcp, tls: Some(tls) }, first, certificate })
             }
             (tcp, mut tls, Err(error)) => {
                 let _ = tokio::time::timeout(ALERT_TIMEOUT, refuse(tcp, &tls.take_unsent())).await;
@@ -109,14 +109,13 @@ async fn refuse(mut tcp: TcpStream, alert: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the ids of the client's certificate. Fails if the certificate must name the client's
-/// address and does not.
-fn client_subjects(
+/// Returns the client's certificate. Fails if it must name the client's address and does not.
+fn client_certificate(
     context: &tls::Context,
     tls: &TlsRecords,
     address: IpAddr,
-) -> io::Result<Vec<String>> {
-    let Some([der, ..]) = tls.state().peer_certificates() else { return Ok(Vec::new()) };
+) -> io::Result<Option<tls::Certificate>> {
+    let Some([der, ..]) = tls.state().peer_certificates() else { return Ok(None) };
     let certificate = tls::Certificate::from_der(der).map_err(io::Error::other)?;
     let settings = context.settings();
     let checks_host = settings.hostname_verification && settings.client_hostname_verification;
@@ -127,7 +126,7 @@ fn client_subjects(
             certificate.names()
         )));
     }
-    Ok(certificate.ids())
+    Ok(Some(certificate))
 }
 
 /// Returns the reason why a handshake or a TLS connection failed, for the log.

@@ -57,10 +57,10 @@ impl Transport {
             () = handshake_slot.evicted() => return None,
         };
         tcp.set_nodelay(true).ok()?;
-        let (socket, subjects) = match (self, first.starts_with(&TLS_START)) {
+        let (socket, certificate) = match (self, first.starts_with(&TLS_START)) {
             (Self::Plaintext | Self::Unified(_), false) => {
                 accept_counters::count_plaintext(address.ip());
-                (tcp.into(), Vec::new())
+                (tcp.into(), None)
             }
             (Self::Unified(handshakes) | Self::Secure(handshakes), true) => {
                 let handshake = handshakes.accept(tcp, address.ip(), first);
@@ -71,7 +71,7 @@ impl Transport {
                     () = handshake_slot.evicted() => return None,
                 }
                 first = secured.first;
-                (secured.socket, secured.subjects)
+                (secured.socket, secured.certificate)
             }
             (Self::Plaintext, true) => {
                 tracing::warn!(
@@ -92,7 +92,14 @@ impl Transport {
             }
         };
         let is_secure_port = matches!(self, Self::Secure(_));
-        Some((socket, NewConnection { address, first, handshake_slot, subjects, is_secure_port }))
+        let user = certificate.as_ref().and_then(tls::UserCertificate::of);
+        // No CA has vouched for the subject of a stored user's certificate.
+        let subjects =
+            certificate.filter(|_| user.is_none()).map(|it| it.ids()).unwrap_or_default();
+        Some((
+            socket,
+            NewConnection { address, first, handshake_slot, subjects, user, is_secure_port },
+        ))
     }
 }
 

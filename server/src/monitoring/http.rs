@@ -225,6 +225,7 @@ pub(crate) fn describe(status: &ServerStatus) -> Value {
         "session_passwords": { "mode": status.session_passwords.name(), "needed_by": needed_by },
         // The operator creates no `ZabUser` on a server that lacks this field.
         "stored_users": true,
+        "user_certificates": true,
     })
 }
 

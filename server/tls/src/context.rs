@@ -10,6 +10,7 @@ use crate::settings::{ClientAuth, Settings};
 use crate::stream::Stream;
 use crate::suites;
 use crate::trust::Usage;
+use crate::user_certificate::{StoredUsers, UserCertificate};
 use crate::verifiers::{Expected, ServerVerifier};
 use parking_lot::RwLock;
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -27,6 +28,7 @@ pub struct Context(Arc<Shared>);
 
 struct Shared {
     settings: Settings,
+    users: StoredUsers,
     current: RwLock<Arc<Material>>,
 }
 
@@ -84,13 +86,14 @@ impl Context {
     }
 
     fn new(settings: Settings, raw: &RawStores, dates: Dates) -> Result<Self, Error> {
-        let material = Material::new(&settings, raw, dates)?;
+        let users = StoredUsers::default();
+        let material = Material::new(&settings, raw, dates, &users)?;
         let skipped = suites::unsupported(&settings);
         if !skipped.is_empty() {
             let keys = settings.prefix.as_str();
             tracing::warn!(keys, ?skipped, "skipped unsupported TLS protocols or cipher suites");
         }
-        Ok(Self(Arc::new(Shared { settings, current: RwLock::new(Arc::new(material)) })))
+        Ok(Self(Arc::new(Shared { settings, users, current: RwLock::new(Arc::new(material)) })))
     }
 
     /// Reads the stores again, and returns whether they changed. It blocks.
@@ -130,7 +133,7 @@ impl Context {
         if raw.digest() == current.digest {
             return Ok(false);
         }
-        let new = Material::new(settings, &raw, Dates::Checked)?;
+        let new = Material::new(settings, &raw, Dates::Checked, &self.0.users)?;
         check(&current, &new)?;
         *self.0.current.write() = Arc::new(new);
         Ok(true)
@@ -175,10 +178,19 @@ impl Context {
         self.current().trust.certificates.clone()
     }
 
-    /// Returns the configuration for one accepted connection.
+    /// Makes [`Self::server_config`] accept each certificate of a stored user for which `is_listed`
+    /// holds. Only the first call has an effect.
+    pub fn accept_users(
+        &self,
+        is_listed: impl Fn(&UserCertificate) -> bool + Send + Sync + 'static,
+    ) {
+        self.0.users.set_lookup(Box::new(is_listed));
+    }
+
+    /// Returns the configuration for one connection to the client port.
     #[must_use]
     pub fn server_config(&self) -> Arc<ServerConfig> {
-        self.0.current.read().server(self.settings().client_auth)
+        self.0.current.read().for_client_port.clone()
     }
 
     /// Returns the configuration for one outgoing connection.

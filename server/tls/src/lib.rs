@@ -31,6 +31,8 @@ mod chain;
 
 mod trust;
 
+mod user_certificate;
+
 mod verifiers;
 
 mod suites;
@@ -51,3 +53,4 @@ pub use material::check_store;
 pub use rustls;
 pub use settings::{ClientAuth, Password, Prefix, Settings, Store};
 pub use stream::{Stream, Transport, detect, peek_transport};
+pub use user_certificate::{USER_ISSUER, UserCertificate};

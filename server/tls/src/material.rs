@@ -8,6 +8,7 @@ use crate::settings::{ClientAuth, Settings};
 use crate::stores::Role;
 use crate::suites::{self, Enabled};
 use crate::trust::{Trust, Usage};
+use crate::user_certificate::StoredUsers;
 use crate::verifiers::{ClientVerifier, Expected, ServerVerifier};
 use rustls::client::Resumption;
 use rustls::pki_types::UnixTime;
@@ -28,11 +29,18 @@ pub(crate) struct Material {
     servers: [Arc<ServerConfig>; 3],
     /// Requires a certificate, which may be one for servers only.
     pub(crate) for_servers: Arc<ServerConfig>,
+    /// Also accepts the certificates of stored users.
+    pub(crate) for_client_port: Arc<ServerConfig>,
     pub(crate) client: Arc<ClientConfig>,
 }
 
 impl Material {
-    pub(crate) fn new(settings: &Settings, raw: &RawStores, dates: Dates) -> Result<Self, Error> {
+    pub(crate) fn new(
+        settings: &Settings,
+        raw: &RawStores,
+        dates: Dates,
+        users: &StoredUsers,
+    ) -> Result<Self, Error> {
         let prefix = settings.prefix.as_str();
         let Enabled { provider, versions } = suites::enabled(settings)?;
         let identity = raw.keys.as_ref().map(|it| identity(it, dates)).transpose()?;
@@ -53,17 +61,26 @@ impl Material {
         let trust = Arc::new(Trust::new(trusted, Arc::new(provider)));
         let key = identity.as_ref().map(|identity| identity.key.clone());
         let invalid = |error: rustls::Error| Error::new(error.to_string());
-        let server = |client_auth, usages| {
-            server_config(client_auth, usages, &trust, key.clone(), &versions)
+        let server = |client_auth, usages, users| {
+            server_config(client_auth, usages, users, &trust, key.clone(), &versions)
                 .map(Arc::new)
                 .map_err(invalid)
         };
-        let for_servers = server(ClientAuth::Need, &[Usage::Client, Usage::Server])?;
-        let server = |client_auth| server(client_auth, &[Usage::Client]);
+        let for_servers = server(ClientAuth::Need, &[Usage::Client, Usage::Server], None)?;
+        let for_client_port = server(settings.client_auth, &[Usage::Client], Some(users))?;
+        let server = |client_auth| server(client_auth, &[Usage::Client], None);
         let servers =
             [server(ClientAuth::Need)?, server(ClientAuth::Want)?, server(ClientAuth::None)?];
         let client = Arc::new(client_config(settings, &trust, key, &versions).map_err(invalid)?);
-        Ok(Self { digest: raw.digest(), identity, trust, servers, for_servers, client })
+        Ok(Self {
+            digest: raw.digest(),
+            identity,
+            trust,
+            servers,
+            for_servers,
+            for_client_port,
+            client,
+        })
     }
 
     pub(crate) fn server(&self, client_auth: ClientAuth) -> Arc<ServerConfig> {
@@ -130,14 +147,16 @@ impl ResolvesServerCert for NoKey {
 fn server_config(
     client_auth: ClientAuth,
     usages: &'static [Usage],
+    users: Option<&StoredUsers>,
     trust: &Arc<Trust>,
     key: Option<Arc<CertifiedKey>>,
     versions: &[&'static SupportedProtocolVersion],
 ) -> Result<ServerConfig, rustls::Error> {
     let builder = ServerConfig::builder_with_provider(trust.provider.clone())
         .with_protocol_versions(versions)?;
-    let verifier =
-        |is_mandatory| Arc::new(ClientVerifier::new(trust.clone(), is_mandatory, usages));
+    let verifier = |is_mandatory| {
+        Arc::new(ClientVerifier::new(trust.clone(), is_mandatory, usages).with_users(users))
+    };
     let builder = match client_auth {
         ClientAuth::Need => builder.with_client_cert_verifier(verifier(true)),
         ClientAuth::Want if !trust.certificates.is_empty() => {

@@ -4,6 +4,7 @@ use crate::certificate::{Certificate, quoted};
 use crate::der;
 use crate::settings::Prefix;
 use crate::trust::{Trust, Usage};
+use crate::user_certificate::{self, StoredUsers, UserCertificate};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::verify_tls13_signature_with_raw_key;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -92,6 +93,8 @@ pub(crate) struct ClientVerifier {
     usages: &'static [Usage],
     /// The issuers that a client chooses its certificate by.
     hints: Vec<DistinguishedName>,
+    /// Set for the client port.
+    users: Option<StoredUsers>,
 }
 
 impl ClientVerifier {
@@ -107,7 +110,16 @@ impl ClientVerifier {
         if names.iter().map(Vec::len).sum::<usize>() > HINT_BYTES_MAX {
             names.clear();
         }
-        Self { trust, is_mandatory, usages, hints: names.into_iter().map(Into::into).collect() }
+        let hints = names.into_iter().map(Into::into).collect();
+        Self { trust, is_mandatory, usages, hints, users: None }
+    }
+
+    /// Also accepts the certificates that `users` list.
+    pub(crate) fn with_users(mut self, users: Option<&StoredUsers>) -> Self {
+        if users.is_some() && !self.hints.is_empty() {
+            self.hints.extend(user_certificate::issuer_name());
+        }
+        Self { users: users.cloned(), ..self }
     }
 }
 
@@ -126,6 +138,13 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        if let Some(users) = &self.users
+            && let certificate = Certificate::from_der(leaf)?
+            && let Some(user) = UserCertificate::of(&certificate)
+        {
+            users.verify(&certificate, &user, now)?;
+            return Ok(ClientCertVerified::assertion());
+        }
         let verify = |usage: &Usage| self.trust.verify(leaf, intermediates, *usage, now);
         let (first, others) = self.usages.split_first().expect("a verifier has a usage");
         verify(first).or_else(|error| others.iter().find_map(|it| verify(it).ok()).ok_or(error))?;

@@ -141,32 +141,34 @@ fn users_are_isolated_and_their_passwords_rotate_and_are_revoked() {
     });
 }
 
-/// Logs the Java client in with the connection Secret of the user `a` and the manual's options.
-fn check_java_login(kubectl: &Kubectl) -> Result<()> {
+/// Logs the Java client in with the connection Secret of the user `a` and the manual's options:
+/// once with the password, and once with the certificate.
+fn check_java_logins(kubectl: &Kubectl) -> Result<()> {
     let scratch = Scratch::new("users-java")?;
-    let keys = ["jaas.conf", "truststore.p12", "truststore.password"];
+    let keys = ["jaas.conf", "keystore.pem", "truststore.p12", "truststore.password"];
     mount(kubectl, "a-credentials", &keys, scratch.path())?;
     let (address, host) = (servers(kubectl)?, entry(kubectl, "a-credentials", "host")?);
     fs::write(scratch.path().join("hosts"), address.replace(":2181", &format!(" {host}\n")))?;
     let directory = scratch.path().display();
-    let arguments = [
-        "-XX:TieredStopAtLevel=1",
-        &format!("--class-path={}/*", java::jars()?.display()),
-        &format!("-Djdk.net.hosts.file={directory}/hosts"),
-        &format!("-Djava.security.auth.login.config={directory}/jaas.conf"),
-        "-Dzookeeper.fips-mode=false",
-        "-Dzookeeper.client.secure=true",
-        "-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty",
-        &format!("-Dzookeeper.ssl.trustStore.location={directory}/truststore.p12"),
-        &format!("-Dzookeeper.ssl.trustStore.passwordPath={directory}/truststore.password"),
-        &repository().join("e2e/java/Identities.java").display().to_string(),
-        &format!("Client@{}", entry(kubectl, "a-credentials", "connect-string")?),
-    ];
-    let output = run(TIMEOUT, "java", &arguments)?;
-    ensure!(
-        output.lines().any(|it| it.starts_with("result ") && it.contains("user:a")),
-        "{output}"
-    );
+    let password = format!("-Djava.security.auth.login.config={directory}/jaas.conf");
+    let certificate = format!("-Dzookeeper.ssl.keyStore.location={directory}/keystore.pem");
+    let logins: [(&str, &[&str]); 2] =
+        [("Client", &[&password, "-Dzookeeper.fips-mode=false"]), ("", &[&certificate])];
+    for (section, login) in logins {
+        let arguments = [
+            "-XX:TieredStopAtLevel=1",
+            &format!("--class-path={}/*", java::jars()?.display()),
+            &format!("-Djdk.net.hosts.file={directory}/hosts"),
+            "-Dzookeeper.client.secure=true",
+            "-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty",
+            &format!("-Dzookeeper.ssl.trustStore.location={directory}/truststore.p12"),
+            &format!("-Dzookeeper.ssl.trustStore.passwordPath={directory}/truststore.password"),
+            &repository().join("e2e/java/Identities.java").display().to_string(),
+            &format!("{section}@{}", entry(kubectl, "a-credentials", "connect-string")?),
+        ];
+        let output = run(TIMEOUT, "java", &[login, &arguments].concat())?;
+        ensure!(output.lines().any(|it| it == "result user:a"), "{output}");
+    }
     Ok(())
 }
 
@@ -187,13 +189,17 @@ fn java_client_uses_the_connection_secret_while_a_ca_is_renewed_under_its_name()
         };
         let use_password = |secret: &str, password: &str, reason| {
             apply_secret(kubectl, secret, json!({ "password": password }))?;
-            apply_spec(kubectl, "a", json!({ "passwordSecret": { "name": secret } }))?;
+            apply_spec(
+                kubectl,
+                "a",
+                json!({ "passwordSecret": { "name": secret }, "certificate": {} }),
+            )?;
             wait_for_reason(kubectl, "zabuser/a", "Ready", &[reason])
         };
         use_new_ca("old-ca")?;
         let printable = String::from_iter(' '..='~');
         use_password("odd", &format!("{printable}\\n\\101/*${{{{e}}}}//${{e\\"), "Provisioned")?;
-        check_java_login(kubectl)?;
+        check_java_logins(kubectl)?;
 
         use_password("expanded", "a${e}", "PasswordSecretInvalid")?;
         use_new_ca("new-ca")?;
@@ -201,7 +207,7 @@ fn java_client_uses_the_connection_secret_while_a_ca_is_renewed_under_its_name()
             let bundle = entry(kubectl, "a-credentials", "ca.crt")?;
             Ok((bundle.matches("BEGIN CERTIFICATE").count() == 2).then_some(()))
         })?;
-        check_java_login(kubectl)
+        check_java_logins(kubectl)
     });
 }
 

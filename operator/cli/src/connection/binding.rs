@@ -27,6 +27,10 @@ pub(super) fn read(directory: &Path) -> Result<Endpoint> {
         if let Some(host) = entry(directory, "host")? {
             tls = tls.with_server_name(&host).with_context(unusable)?;
         }
+        if let Some(store) = entry(directory, "keystore.pem")? {
+            tls =
+                tls.with_certificate(store.as_bytes(), store.as_bytes()).with_context(unusable)?;
+        }
         endpoint.tls = Some(tls);
     }
     if let Some(user) = entry(directory, "username")? {

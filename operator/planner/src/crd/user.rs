@@ -125,10 +125,30 @@ pub struct ZabUserSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rotation: Option<Rotation>,
 
+    /// If set, the connection Secret also has a client certificate, which logs in as the user
+    /// without a password. The ZabCluster needs `spec.tls`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<UserCertificate>,
+
     /// Additional metadata of the connection Secret, for example for a tool that copies the Secret
     /// to other namespaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_template: Option<SecretTemplate>,
+}
+
+/// A client certificate. It is renewed when a third of its lifetime is left.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct UserCertificate {
+    /// Lifetime of the certificate. Defaults to `spec.tls.certificateLifetimeDays` of the
+    /// ZabCluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 3650))]
+    pub lifetime_days: Option<i64>,
+    /// An arbitrary value. Setting a new one renews the certificate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 128))]
+    pub renewal_nonce: Option<String>,
 }
 
 /// Additional metadata of a Secret. The operator's own labels take precedence, and keys that start
@@ -199,6 +219,9 @@ pub struct ZabUserStatus {
     /// When the previous password stops working. Unset if only the current password works.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_password_expiry_time: Option<Time>,
+    /// When the certificate in the connection Secret expires.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate_expiry_time: Option<Time>,
     /// Conditions of the user.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]

@@ -142,8 +142,13 @@ impl Validity {
 
     /// Whether two thirds of the period have passed, or two thirds of `days` if that is shorter.
     pub fn needs_renewal(self, days: i64, now: Timestamp) -> bool {
+        now.as_second() >= self.renewal_time_s(days)
+    }
+
+    /// Returns the Unix time from which [`Self::needs_renewal`] holds.
+    pub fn renewal_time_s(self, days: i64) -> i64 {
         let lifetime = self.seconds().min(days.saturating_mul(86_400));
-        (now.as_second() - self.not_before.as_second()) * 3 >= lifetime * 2
+        self.not_before.as_second() + lifetime - lifetime / 3
     }
 }
 

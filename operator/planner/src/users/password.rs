@@ -94,23 +94,35 @@ pub fn accepted(
     chosen: &Published,
     now_s: i64,
 ) -> Vec<PasswordId> {
-    let mut accepted = match current.map(|it| it.password) {
-        Some(current) if current != chosen.password => {
-            // The passwords after the current one were meant for the Secret, and a delayed write
+    let current = current.map(|it| it.password);
+    if current == Some(chosen.password) && chosen.overlap_end_s(account) <= now_s {
+        return vec![chosen.password];
+    }
+    accepted_with_previous(stored, current.as_ref(), &chosen.password)
+}
+
+/// Like [`accepted`], while the previous credential stays valid. It serves certificates too.
+pub fn accepted_with_previous<T: Clone + PartialEq>(
+    stored: &[T],
+    current: Option<&T>,
+    chosen: &T,
+) -> Vec<T> {
+    let mut accepted = match current {
+        Some(current) if current != chosen => {
+            // The credentials after the current one were meant for the Secret, and a delayed write
             // may still put one there.
-            let later = stored.iter().skip_while(|it| **it != current).skip(1);
-            [current].into_iter().chain(later.copied()).collect()
+            let later = stored.iter().skip_while(|it| *it != current).skip(1);
+            [current].into_iter().chain(later).cloned().collect()
         }
-        Some(_) if chosen.overlap_end_s(account) <= now_s => Vec::new(),
-        // If the Secret was deleted, applications still use one of the stored passwords.
+        // If the Secret was deleted, applications still use one of the stored credentials.
         Some(_) | None => stored.to_vec(),
     };
-    if !accepted.contains(&chosen.password) {
+    if !accepted.contains(chosen) {
         // The first two can be in use. The third is the oldest that never reached the Secret.
         while accepted.len() >= ACCEPTED_MAX {
             accepted.remove(2);
         }
-        accepted.push(chosen.password);
+        accepted.push(chosen.clone());
     }
     accepted
 }

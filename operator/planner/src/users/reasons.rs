@@ -10,6 +10,8 @@ string_enum! {
     UserReason {
         /// The servers accept the password in the connection Secret, and the chroot exists.
         Provisioned,
+        /// The servers do not accept the user's certificate, but they accept its password.
+        CertificateUnusable,
         /// The chroot is equal to, above or below that of another user.
         ChrootConflict,
         /// The chroot, or a znode above it, belongs to others.
@@ -44,6 +46,8 @@ string_enum! {
         AclChanged,
         /// The operator failed to protect the tree or to revoke credentials.
         AccessControlFailed,
+        /// The connection Secret has a new client certificate.
+        CertificateRenewed,
         /// The ensemble's connection Secret could not be written.
         ConnectionSecretFailed,
         /// The connection Secret has a new password.

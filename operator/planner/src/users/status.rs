@@ -20,6 +20,8 @@ pub struct Credentials {
     pub change_time_s: i64,
     /// When the previous password stops working, if the servers still accept it.
     pub previous_expiry_time_s: Option<i64>,
+    /// When the certificate expires, if the Secret has one.
+    pub certificate_expiry_time_s: Option<i64>,
 }
 
 /// Returns the status of `user` without the conditions that other controllers have added.
@@ -70,6 +72,7 @@ pub fn status(
         status.binding = Some(Binding { name: secret });
         status.password_change_time = time(credentials.change_time_s);
         status.previous_password_expiry_time = credentials.previous_expiry_time_s.and_then(time);
+        status.certificate_expiry_time = credentials.certificate_expiry_time_s.and_then(time);
     }
     // A binding must never lead an application to a Secret that belongs to something else.
     status.binding.take_if(|_| reason == UserReason::SecretTaken);
@@ -96,6 +99,13 @@ pub fn events(before: &ZabUserStatus, after: &ZabUserStatus) -> Vec<Event<String
     } else if before.previous_password_expiry_time.is_some() && expiry.is_none() {
         let note = "The previous password no longer works.".to_owned();
         events.push(event(EventType::Normal, AccessEvent::PreviousPasswordExpired, note));
+    }
+    if let (Some(old), Some(new)) =
+        (&before.certificate_expiry_time, &after.certificate_expiry_time)
+        && old != new
+    {
+        let note = format!("The certificate was renewed. The previous one works until {}.", old.0);
+        events.push(event(EventType::Normal, AccessEvent::CertificateRenewed, note));
     }
     events
 }

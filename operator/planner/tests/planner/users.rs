@@ -2,8 +2,10 @@
 
 use kube_cel::Validator;
 use planner::crd::{ZabUser, user_definition};
+use planner::observed::certificates::Validity;
 use planner::users::account::{Account, admit};
 use planner::users::acl::{self, AclEntry};
+use planner::users::certificate::CertificateRequest;
 use planner::users::password::{
     ACCEPTED_MAX, PasswordId, PasswordSource, accepted, choose, has_property_reference,
 };
@@ -67,6 +69,20 @@ fn password_changes_for_a_new_nonce_or_after_the_interval() {
         let chosen = choose(&account(rotation), Some(&current), new(1), now_s).unwrap();
         assert_eq!(chosen.password, PasswordId(expected));
     }
+}
+
+#[test]
+fn certificate_is_due_for_a_new_nonce_or_after_two_thirds_of_the_shorter_lifetime() {
+    let day = |days: i64| jiff::Timestamp::from_second(days * 86_400).unwrap();
+    let validity = Validity { not_before: day(0), not_after: day(90) };
+    let is_due = |days, nonce: &str, at: i64| {
+        CertificateRequest { days, nonce: nonce.to_owned() }.is_due(validity, "1", at * 86_400)
+    };
+    assert!(is_due(90, "1", -1), "a wrong clock has dated it in the future");
+    assert!(!is_due(90, "1", 59) && !is_due(90, "", 59) && !is_due(30, "1", 19));
+    assert!(
+        is_due(90, "1", 60) && is_due(365, "1", 60) && is_due(30, "1", 20) && is_due(90, "2", 0)
+    );
 }
 
 #[test]

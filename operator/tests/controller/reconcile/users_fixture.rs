@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use client::{Client, Config, Options};
+use client::{Client, Config, Options, Tls};
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::DeleteParams;
 use kube::{Api, ResourceExt};
@@ -12,6 +12,7 @@ use planner::crd::{ZabCluster, ZabUser};
 use planner::model::desired::{Desired, Settings};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use testkit::pki::Authority;
 use zab_operator::events::EventRecorder;
 use zab_operator::lease::Guard;
 use zab_operator::users::reconcile::{Context, reconcile};
@@ -33,6 +34,7 @@ pub(crate) struct Fixture {
     ip: IpAddr,
     running: Option<ServerThread>,
     directory: TempDir,
+    authority: Authority,
 }
 
 impl Fixture {
@@ -54,7 +56,9 @@ impl Fixture {
             json!({ "metadata": { "labels": labels }, "stringData": { "password": "secret" } });
         api_server.create(&format!("{SECRETS}/x-super"), secret);
         let directory = tempfile::tempdir().unwrap();
-        let mut fixture = Self { api_server, client, guard, ip, running: None, directory };
+        let authority = Authority::new("Ensemble");
+        let mut fixture =
+            Self { api_server, client, guard, ip, running: None, directory, authority };
         fixture.start_server();
         for _ in 0..1200 {
             if scrape::get((ip, 7000).into(), "/readyz").await.is_ok() {
@@ -81,6 +85,17 @@ impl Fixture {
             ip = self.ip,
         )];
         lines.extend(derived.iter().map(|(key, value)| format!("{key}={value}")));
+        if self.cluster().spec.tls.is_some() {
+            let [keys, trust] = ["keys.pem", "trust.pem"].map(|it| self.directory.path().join(it));
+            self.authority.issue("CN=server", &[&self.ip.to_string()]).write_key_store(&keys);
+            self.authority.write_trust_store(&trust);
+            lines.push(format!(
+                "client.portUnification=true\nssl.keyStore.location={}\nssl.trustStore.location={}\n\
+                 X509AuthenticationProvider.superUser=CN=a",
+                keys.display(),
+                trust.display()
+            ));
+        }
         let file = self.directory.path().join("zoo.cfg");
         std::fs::write(&file, lines.join("\n")).unwrap();
         self.running = Some(ServerThread::start(&file, BTreeMap::new()));
@@ -166,6 +181,14 @@ impl Fixture {
             Err(client::Error::Zookeeper(_)) => false,
             Err(error) => panic!("{error}"),
         }
+    }
+
+    /// Opens a session with the key and the certificate in `key_store`, and with no password.
+    pub(crate) async fn present(&self, key_store: &str) -> Option<Client> {
+        let tls = Tls::trusting(self.authority.pem().as_bytes()).unwrap();
+        let tls = tls.with_certificate(key_store.as_bytes(), key_store.as_bytes()).unwrap();
+        let config = Config::new(&format!("{}:2181", self.ip));
+        Some(Client::connect_with(config, Options::new().tls(tls)).await.ok()?.0)
     }
 
     /// Opens a session with the password in a user's Secret.

@@ -16,6 +16,7 @@ use super::io::{ProtocolError, REQUEST_HEADER_BYTES};
 use super::limits::IDENTITY_BYTES_MAX;
 use super::pending::{Pending, Responder};
 use super::state::ShardState;
+use super::stored_users::{lists_certificate, stored_verifiers};
 use crate::cost::{BYTES_PER_COST_UNIT, COST_UNITS_PER_MS};
 use crate::request::ConnectionId;
 
@@ -49,6 +50,28 @@ impl Shard {
         }
         ids.push(identity("x509", subject));
         if let Err(Refusal(reason)) = self.state.grant(connection, ids) {
+            self.state.record_failure(connection, reason);
+            self.state.close(connection);
+        }
+    }
+
+    /// Gives a new connection the identity of the stored user `name`, whose certificate has the
+    /// digest `sha256`. The user may have been deleted since the handshake, so this checks again.
+    pub fn add_user_certificate(
+        &mut self,
+        tree: &DataTree,
+        id: ConnectionId,
+        name: &str,
+        sha256: &str,
+    ) {
+        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let granted = match lists_certificate(tree, name, sha256) {
+            true => self.state.grant(connection, vec![identity("user", name)]),
+            false => {
+                Err(Refusal(format!("the stored user {name:?} no longer lists the certificate")))
+            }
+        };
+        if let Err(Refusal(reason)) = granted {
             self.state.record_failure(connection, reason);
             self.state.close(connection);
         }
@@ -296,12 +319,6 @@ impl ShardState {
 
 fn identity(scheme: &str, id: &str) -> OwnedId {
     OwnedId { scheme: scheme.to_owned(), id: id.to_owned() }
-}
-
-/// Returns the verifiers of the stored user `name`, or `None` if there is no such user.
-fn stored_verifiers(tree: &DataTree, name: &str) -> Option<Vec<Verifier>> {
-    let node = tree.get(&users::path_of(name)?)?;
-    Some(Verifier::parse_lines(node.data().unwrap_or_default()))
 }
 
 /// Returns the token in the frame of a `sasl` request.

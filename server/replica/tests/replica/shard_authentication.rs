@@ -398,3 +398,20 @@ fn failures_are_all_counted_and_only_some_are_kept_for_the_log() {
     assert_eq!(server.shard.counters().auth_failed, 1000);
     assert_eq!(server.shard.take_auth_failures().len(), 64);
 }
+
+#[test]
+fn certificate_logs_in_only_if_its_user_still_lists_it() {
+    let mut server = Server::new(AuthSettings::default());
+    server.store("alice", &[]);
+    let data = Some(&b"owner x\ncertificate-sha256 AB12\r\n"[..]);
+    let set = SetDataTxn { path: "/zookeeper/users/alice", data, version: 2 };
+    server.apply(OpCode::SetData, &Txn::SetData(set));
+    for (name, digest, failures) in [("alice", "ab12", 0), ("alice", "ab", 1), ("bob", "ab12", 1)] {
+        let connection = server.connect();
+        server.shard.add_user_certificate(&server.tree, connection, name, digest);
+        assert_eq!(server.shard.take_auth_failures().len(), failures, "{name} {digest}");
+        if failures == 0 {
+            assert_eq!(server.who_am_i(connection), "user:alice");
+        }
+    }
+}

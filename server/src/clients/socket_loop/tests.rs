@@ -85,6 +85,7 @@ async fn connected(shard: &Shard, slots: &HandshakeSlots) -> (TcpStream, Serving
         first,
         handshake_slot,
         subjects: Vec::new(),
+        user: None,
         is_secure_port: false,
     };
     let serving = Serving(ConnectionSlots::new(0, 0));

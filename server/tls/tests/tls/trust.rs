@@ -10,7 +10,9 @@ use tls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tls::{Certificate, Context, Settings};
 
-use crate::fixture::{PROTOCOLS, assert_error, connect, handshake, issued, load, path, settings};
+use crate::fixture::{
+    PROTOCOLS, assert_error, block_on, connect, handshake, issued, load, path, settings,
+};
 
 fn text(name: &str) -> String {
     fs::read_to_string(path(name)).unwrap()
@@ -223,4 +225,49 @@ fn refusal_reaches_the_client_and_keeps_its_subject_on_one_short_line() {
 fn digest_is_that_of_the_encoded_certificate() {
     let certificate = &Certificate::all_from_pem(text("ca.crt").as_bytes()).unwrap()[0];
     assert_eq!(certificate.sha256(), text("ca.sha256").trim());
+}
+
+#[test]
+fn certificate_of_a_stored_user_opens_only_the_client_port_and_only_while_it_is_listed() {
+    let (authority, issuer) = (Authority::new("Ensemble"), Authority::new(tls::USER_ISSUER));
+    let own = authority.issue("CN=localhost", &["localhost"]);
+    let server = issued(&Settings::default(), Some(&own), &authority);
+    let listed = issuer.issue("CN=alice", &["localhost"]);
+    let client = |own| issued(&Settings::default(), Some(own), &authority);
+    let open =
+        |own| handshake((*client(own).client_config()).clone(), (*server.server_config()).clone());
+    assert_error(&open(&listed), "is not listed by the stored user \"alice\"");
+
+    let sha256 = Certificate::from_der(&listed.certificate_der).unwrap().sha256();
+    server.accept_users(move |user| user.username == "alice" && user.sha256 == sha256);
+    assert_eq!((open(&listed), open(&own)), (Ok(()), Ok(())));
+    let other = issuer.issue("CN=alice", &[]);
+    assert_error(&open(&other), "is not listed");
+
+    // The peer ports and the HTTP ports use these.
+    assert!(connect(&client(&listed), &server).server.is_err());
+    assert!(server.verify_client(&[listed.certificate_der.clone().into()]).is_err());
+    let ((near, far), peer) = (tokio::io::duplex(1 << 16), client(&listed));
+    let both = async { tokio::join!(peer.connect(near, "localhost"), server.accept_server(far)) };
+    assert!(block_on(both).1.is_err());
+}
+
+#[test]
+fn listed_certificate_of_a_stored_user_needs_its_key_and_valid_dates() {
+    let (authority, issuer) = (Authority::new("Ensemble"), Authority::new(tls::USER_ISSUER));
+    let own = authority.issue("CN=localhost", &["localhost"]);
+    let server = issued(&Settings::default(), Some(&own), &authority);
+    server.accept_users(|_| true);
+    let open = |certificate: &Identity, key: &Identity| {
+        let key = PrivateKeyDer::from_pem_slice(key.key_pem.as_bytes()).unwrap();
+        let chain = vec![certificate.certificate_der.clone().into()];
+        let presented = CertifiedKey::new(chain, any_supported_type(&key).unwrap());
+        let mut client = (*server.client_config()).clone();
+        client.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(presented));
+        handshake(client, (*server.server_config()).clone())
+    };
+    let (valid, expired) = (issuer.issue("CN=a", &[]), issuer.issue_valid("CN=a", &[], -20, -10));
+    assert_eq!(open(&valid, &valid), Ok(()));
+    assert!(open(&valid, &expired).is_err());
+    assert_error(&open(&expired, &expired), "expired");
 }
