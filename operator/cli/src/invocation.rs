@@ -1,7 +1,9 @@
 //! What a command gets from the global options: the console, and a way to find the ensemble.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result};
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::connection::{self, SessionSettings};
 use crate::console::Console;
@@ -18,12 +20,20 @@ pub(crate) struct Invocation<'a> {
     pub(crate) is_plugin: bool,
 }
 
+/// How long a thread for file operations waits for more work. Tokio gives work to its idle threads
+/// in turn, so with its default of 10 s a busy archiver would keep every thread of every burst, and
+/// the memory that each has allocated.
+const IDLE_THREAD_TIME: Duration = Duration::from_millis(100);
+
+fn new_runtime() -> std::io::Result<Runtime> {
+    Builder::new_current_thread().thread_keep_alive(IDLE_THREAD_TIME).enable_all().build()
+}
+
 impl Invocation<'_> {
     /// Starts a runtime on a thread of its own. Its tasks keep sessions and forwarded ports alive
     /// while the command blocks on a prompt or a full pipe.
     pub(crate) fn runtime(&self) -> Result<Handle> {
-        let runtime = Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.context("cannot start the runtime")?;
+        let runtime = new_runtime().context("cannot start the runtime")?;
         let handle = runtime.handle().clone();
         std::thread::spawn(move || runtime.block_on(std::future::pending::<()>()));
         Ok(handle)
@@ -62,5 +72,36 @@ impl Invocation<'_> {
             "this command connects to no server, so the connection and Kubernetes options do not \
              apply. To choose an archive in the store, pass --ensemble-id",
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+    use std::sync::{Arc, Barrier};
+    use std::thread;
+
+    use super::*;
+
+    #[test]
+    fn threads_of_a_burst_end_although_occasional_work_continues() {
+        let runtime = new_runtime().unwrap();
+        let run_at_once = |count: usize| -> HashSet<_> {
+            let barrier = Arc::new(Barrier::new(count));
+            let start = |barrier: Arc<Barrier>| {
+                runtime.spawn_blocking(move || {
+                    barrier.wait();
+                    thread::current().id()
+                })
+            };
+            let tasks = Vec::from_iter(vec![barrier; count].into_iter().map(start));
+            tasks.into_iter().map(|task| runtime.block_on(task).unwrap()).collect()
+        };
+        let burst = run_at_once(16);
+        for _ in 0..10 {
+            thread::sleep(Duration::from_millis(100));
+            run_at_once(1);
+        }
+        assert!(run_at_once(16).intersection(&burst).count() < 8);
     }
 }
