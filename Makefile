@@ -39,6 +39,12 @@ test-all: ## run `make test`, the linters, and the full simulator, interoperabil
 test-long: ## run the tests that take hours, with new random seeds; SEED=n repeats a run (root)
 	@e2e/check --long
 
+MINUTES ?= 90
+
+.PHONY: soak
+soak: ## run the servers under faults and then the operator, MINUTES=90 each, and fail if they leak (root)
+	@SOAK_MINUTES=$(MINUTES) e2e/check tools soak_servers lab soak_operator
+
 .PHONY: docs
 docs: ## build the manual into target/book
 	@e2e/tool mdbook build

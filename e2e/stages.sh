@@ -19,7 +19,7 @@ PATH=$PATH:/usr/sbin
 declare -A package_of=(
   [javac]=openjdk-17-jdk-headless [mvn]=maven [python3]=python3 [promtool]=prometheus [jq]=jq [curl]=curl
   [podman]=podman [docker-registry]=docker-registry [faketime]=faketime [ss]=iproute2 [shellcheck]=shellcheck [g++]=g++
-  [skopeo]=skopeo [make]=make [lua5.1]=lua5.1 [chromium]=chromium
+  [skopeo]=skopeo [make]=make [lua5.1]=lua5.1 [chromium]=chromium [iptables]=iptables
   [krb5kdc]=krb5-kdc [kadmin.local]=krb5-admin-server [kinit]=krb5-user [krb5-config]=libkrb5-dev
 )
 
@@ -31,6 +31,8 @@ missing_for() { # STAGE: prints what the stage needs and does not have
     backup | backup_long) needs=(root curl javac mvn seaweedfs) ;;
     cluster) needs=(root python3 promtool curl) ;;
     installation) needs=(root go make skopeo docker-registry dpkg) ;;
+    soak_operator) needs=(root) ;;
+    soak_servers | soak_leak) needs=(root go ss iptables) ;;
     sites) needs=(root javac mvn) ;;
     zone_loss) needs=(root javac mvn python3 g++ krb5-config) ;;
     swap) needs=(root go javac mvn dpkg) ;;
@@ -118,8 +120,22 @@ test_backups_in_lab() { # ARGUMENT...
   test_in_lab operator backup:: moving_in:: --nocapture "$@"
 }
 
-# The tests cannot download the packages of the compatible images in the lab's network.
-download_debian_base() {
+# Runs a command with only the loopback network, and with mounts of its own.
+isolated=(unshare --net --mount sh -c 'ip link set lo up && exec "$@"' sh)
+
+export SOAK_MINUTES=${SOAK_MINUTES:-90}
+soak_servers() { # STAGE TEST...
+  cargo build --release -p zab-server
+  # The test has no network, so Go must have Porcupine's source already.
+  go -C e2e/porcupine mod download
+  SOAK_SEED=$(draw_seed "$1") expect_tests env ZAB_SERVER="$target/release/zab-server" ZAB_CLI="$("$lab" binaries)/zab" \
+    "${isolated[@]}" "$(test_binary soak)" "${@:2}" --nocapture
+}
+
+# The tests cannot download the packages of the compatible images or the release's tools in the lab's network.
+download_for_packages() {
+  e2e/tool syft --version
+  e2e/tool cosign version > /dev/null
   local base=(e2e/release/debian-base "$(dpkg --print-architecture)")
   CARGO_NET_OFFLINE=true "${base[@]}" 2> /dev/null || "${base[@]}"
 }
@@ -339,6 +355,16 @@ stage_recipes() { # Curator's own recipes tests against zab-server; CURATOR_CLAS
 stage_elections() { # 100 elections under Curator and kazoo, and Porcupine's check of a history under faults
   use_optimized_server
   passes=3 run_test interop curator::elections:: linearizability:: --ignored --test-threads=1 --nocapture
+}
+stage_soak_servers() { # five servers and an archiver under faults, for SOAK_MINUTES; no resource may grow
+  soak_servers soak_servers servers::servers_ trend::
+}
+stage_soak_leak() { # the soak test of the servers finds an injected leak
+  soak_servers soak_leak servers::injected_leak
+}
+stage_soak_operator() { # one operator creates, edits and deletes ensembles for SOAK_MINUTES; no resource may grow
+  use_optimized_images
+  SOAK_SEED=$(draw_seed soak_operator) test_in_lab soak operator:: --nocapture
 }
 stage_faults() { # the long operator tests, with faults between the operator and the API server
   "$lab" policies build

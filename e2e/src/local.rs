@@ -8,6 +8,7 @@ pub mod links;
 pub mod python;
 pub mod writers;
 
+pub mod history;
 pub mod server;
 pub mod stall;
 pub mod tree_dump;

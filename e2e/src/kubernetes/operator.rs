@@ -2,7 +2,7 @@
 //! restarts the process whenever it exits.
 
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
@@ -15,6 +15,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::background::Background;
 use crate::kubernetes::api_proxy::{ApiProxy, Upstream};
 use crate::local::process::{Process, command};
+use crate::scratch::free_port;
 
 /// The delay before an operator that exited is restarted.
 const RESTART_DELAY: Duration = Duration::from_millis(100);
@@ -35,6 +36,8 @@ pub enum Clock {
 pub struct Operator {
     /// The proxy between this operator and the API server.
     pub proxy: ApiProxy,
+    /// The address of its `/metrics`.
+    pub metrics: SocketAddr,
     starts: Arc<AtomicUsize>,
     is_stopping: Arc<AtomicBool>,
     process: Arc<AtomicU32>,
@@ -62,6 +65,7 @@ impl Operator {
         fs::create_dir_all(directory)?;
         let kubeconfig = directory.join("kubeconfig");
         fs::write(&kubeconfig, kubeconfig_for(proxy.address()))?;
+        let metrics = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
         let starts = Arc::new(AtomicUsize::new(0));
         let is_stopping = Arc::new(AtomicBool::new(false));
         let thread = std::thread::spawn({
@@ -72,7 +76,7 @@ impl Operator {
                 while !is_stopping.load(Ordering::Acquire) {
                     starts.fetch_add(1, Ordering::AcqRel);
                     let mut command = command(&program);
-                    command.env("KUBECONFIG", &kubeconfig).args(arguments(&upstream));
+                    command.env("KUBECONFIG", &kubeconfig).args(arguments(&upstream, metrics));
                     if let Some(library) = &faketime {
                         command.env("LD_PRELOAD", library).env("FAKETIME", "+7m");
                         // Timers use the monotonic clock, which clock skew does not affect.
@@ -89,6 +93,7 @@ impl Operator {
         });
         Ok(Self {
             proxy,
+            metrics,
             starts,
             is_stopping,
             process,
@@ -100,6 +105,12 @@ impl Operator {
     /// Kills the process with SIGKILL. It is then started again.
     pub fn kill(&self) {
         kill(&self.process);
+    }
+
+    /// Returns the id of the current process.
+    #[must_use]
+    pub fn process_id(&self) -> u32 {
+        self.process.load(Ordering::Acquire)
     }
 
     /// Returns the number of times that the process was started.
@@ -155,7 +166,7 @@ fn faketime() -> Result<PathBuf> {
         .context("libfaketime is missing: apt-get install libfaketime")
 }
 
-fn arguments(upstream: &Upstream) -> Vec<String> {
+fn arguments(upstream: &Upstream, metrics: SocketAddr) -> Vec<String> {
     let Upstream { namespace, operator_namespace: home, operator, site, .. } = upstream;
     vec![
         "run".to_owned(),
@@ -164,7 +175,7 @@ fn arguments(upstream: &Upstream) -> Vec<String> {
         format!("--lease-name={operator}"),
         format!("--identity={operator}"),
         format!("--site={site}"),
-        "--metrics-address=127.0.0.1:0".to_owned(),
+        format!("--metrics-address={metrics}"),
         "--server-image-repository=lab.local/zab-server".to_owned(),
         "--server-version=dev".to_owned(),
     ]

@@ -323,7 +323,8 @@ impl Ensemble {
     /// Fails if the binary or the configuration file is missing.
     pub fn restart(&mut self, id: u8) -> Result<()> {
         let (program, port) = (Program::of(self.kind(id))?, self.port(id, Port::Client));
-        let server = Server::restart(&program, self.directory_of(id), port, &[])?;
+        let prefix = Vec::from_iter(self.prefix.iter().map(String::as_str));
+        let server = Server::restart(&program, self.directory_of(id), port, &prefix)?;
         self.member_mut(id).running = Some(server);
         Ok(())
     }

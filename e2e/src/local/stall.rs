@@ -14,14 +14,23 @@ use crate::commands::run;
 /// # Errors
 /// Fails without a C compiler.
 pub fn prefix(directory: &Path) -> Result<Vec<String>> {
-    let source = write_file(directory, "stall_sync.c", include_str!("stall_sync.c"))?;
-    let library = source.with_extension("so").display().to_string();
-    run(TIMEOUT, "cc", &["-shared", "-fPIC", "-o", &library, &source.display().to_string()])?;
+    let library = build_library(directory, "stall_sync.c", include_str!("stall_sync.c"))?;
     Ok(vec![
         "env".to_owned(),
         format!("LD_PRELOAD={library}"),
         format!("STALL_DIRECTORY={}", directory.canonicalize()?.display()),
     ])
+}
+
+/// Compiles the C code `source` into a library for `LD_PRELOAD`, and returns its path.
+///
+/// # Errors
+/// Fails without a C compiler.
+pub fn build_library(directory: &Path, name: &str, source: &str) -> Result<String> {
+    let source = write_file(directory, name, source)?;
+    let library = source.with_extension("so").display().to_string();
+    run(TIMEOUT, "cc", &["-shared", "-fPIC", "-o", &library, &source.display().to_string()])?;
+    Ok(library)
 }
 
 /// A stall of one server's disk.

@@ -27,11 +27,19 @@ const CONFIG_PATH: &str = "/zookeeper/config";
 /// # Errors
 /// Returns the server's error.
 pub fn read(clients: &Clients, address: &str) -> Result<TreeDump> {
+    read_subtree(clients, address, "/")
+}
+
+/// Like [`read`], for `root` and the znodes below it.
+///
+/// # Errors
+/// Returns the server's error.
+pub fn read_subtree(clients: &Clients, address: &str, root: &str) -> Result<TreeDump> {
     let (client, _events) = clients.connect(address)?;
     clients.wait(client.add_auth("digest", OWNER.as_bytes()))?;
     clients.wait(client.sync("/"))?;
     let mut tree = TreeDump::new();
-    let mut open = vec!["/".to_owned()];
+    let mut open = vec![root.to_owned()];
     while let Some(path) = open.pop() {
         let mut names = clients.wait(client.get_children(&path, Watch::No))?;
         names.sort();
