@@ -14,6 +14,7 @@ declare -A paths_of=(
   [format]="*.rs rustfmt.toml"
   [lints]="*.rs *Cargo.toml clippy.toml"
   [scripts]=". :!*.rs :!*.md :!*/testdata/*"
+  [dependencies]="deny.toml *Cargo.toml"
   [examples]="server/client server/jute server/zab"
   [simulator]="$server_core server/sim server/testkit"
   [histories]="operator/planner"

@@ -203,6 +203,9 @@ stage_lints() { # clippy, with warnings as errors
   cargo clippy --workspace --all-targets --features zab-fuzz/libfuzzer -- -D warnings
   cargo clippy --workspace "${named_tests[@]/#/--test=}" --features zab-fuzz/libfuzzer -- -D warnings
 }
+stage_dependencies() { # the licenses and sources of the Rust dependencies; the advisories need a download, so a workflow checks them
+  e2e/tool cargo-deny --locked check bans licenses sources
+}
 stage_components() { # download or compile the programs of the lab
   "$lab" provisioner
 }
@@ -317,12 +320,12 @@ stage_cluster() { # rolling restart, zone loss, a bad image and a DNS outage, wi
   test_in_lab cluster --test-threads=1 --nocapture --skip main_job::
 }
 stage_installation() { # the packages and the Kubernetes quick start, the chart's values, and several Helm releases
-  download_debian_base
+  download_for_packages
   ZAB_IMAGE_PROFILE=lab ZAB_IMAGE_TARGET=$target test_in_lab installation --test-threads=1 --nocapture --skip swap::
 }
 stage_swap() { # the compatible images replace Apache ZooKeeper in the shapes of three charts, and are swapped back
   use_optimized_server
-  download_debian_base
+  download_for_packages
   run_test operator moving_in::zookeeper_jars_are_downloaded
   test_in_lab installation swap:: --test-threads=3 --nocapture
 }
@@ -393,7 +396,7 @@ stage_zone_loss() { # sessions of Java and kazoo survive a lost zone, with defau
   return "$status"
 }
 stage_release_images() { # the Kubernetes quick start and the Dockerfiles, with the release profile
-  download_debian_base
+  download_for_packages
   ZAB_IMAGE_PROFILE=release ZAB_IMAGE_TARGET=$target \
     test_in_lab installation quick_start:: --include-ignored --test-threads=1 --nocapture
 }

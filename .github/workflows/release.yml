@@ -20,6 +20,11 @@ jobs:
     permissions:
       contents: read
 
+  advisories:
+    uses: ./.github/workflows/advisories.yml
+    permissions:
+      contents: read
+
   # This job runs the build scripts of all dependencies, so it may not write anything.
   build:
     runs-on: ubuntu-24.04
@@ -53,13 +58,13 @@ jobs:
           retention-days: 7
 
   publish:
-    needs: [check, build]
+    needs: [check, advisories, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
       contents: write # the release
       packages: write # the images and the chart
-      id-token: write # the signature of the provenance
+      id-token: write # the signatures
       attestations: write # the provenance
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
@@ -75,12 +80,16 @@ jobs:
         run: |
           skopeo login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$TOKEN"
           helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$TOKEN"
+          e2e/tool cosign login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$TOKEN"
           e2e/release/publish dist
+      # The signer is this workflow, and the signatures go into Sigstore's public log.
+      - name: Sign the images, the chart and the checksums
+        run: e2e/release/sign dist > "$RUNNER_TEMP/subjects"
       # Most of GitHub's plans offer attestations only to public repositories.
       - if: ${{ !github.event.repository.private }}
         uses: actions/attest-build-provenance@977bb373ede98d70efdf65b84cb5f73e068dcc2a # v3.0.0
         with:
-          subject-checksums: dist/SHA256SUMS
+          subject-checksums: ${{ runner.temp }}/subjects
       - name: Create the release
         env:
           GH_TOKEN: ${{ github.token }}

@@ -6,6 +6,9 @@ repository=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 # The supported architectures: the name in images and archives, and the name of the compilers.
 declare -A machine_of=([amd64]=x86_64 [arm64]=aarch64)
 
+# The file with the signature of SHA256SUMS.
+signature=SHA256SUMS.sigstore.json
+
 fail() {
   printf '%s: %s\n' "$0" "$*" >&2
   exit 1
@@ -34,4 +37,11 @@ open_packages() { # DIRECTORY
   packages=$(realpath -- "$1")
   env -C "$packages" sha256sum --check --quiet SHA256SUMS ||
     fail "the files in $1 do not match SHA256SUMS; build or download them again"
+}
+
+# Sets `chart` to the file of the chart in `packages`, and `registry` to the registry that it names.
+open_chart() {
+  chart=$(printf '%s' "$packages"/zab-operator-*.tgz)
+  registry=$(run_helm show chart "$chart" | sed -n 's|^  zab.dev/registry: ||p')
+  [[ $registry != localhost ]] || fail "the packages name no registry; build them with 'make dist REGISTRY=...'"
 }

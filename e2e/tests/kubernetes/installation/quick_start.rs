@@ -119,6 +119,8 @@ fn quick_start_leads_from_the_packages_to_a_znode() {
         ensure!(crd["metadata"]["deletionTimestamp"].is_null(), "uninstalling deletes the CRDs");
         check_repeated_deletion(&user, kubectl)?;
         check_publishing(&user)?;
+        check_signatures(&user)?;
+        check_sboms(&user.home.join("dist"))?;
         check_chart(&user, kubectl)
     })
     .unwrap();
@@ -182,6 +184,64 @@ fn check_publishing(user: &User) -> Result<()> {
     );
     let printed = bash(&repository(), &script)?;
     ensure!(printed.contains(&format!("appVersion: {VERSION}")), "{printed}");
+    Ok(())
+}
+
+/// Signs the published packages with a new key, and verifies them with the manual's commands. The
+/// lab's network reaches no transparency log.
+fn check_signatures(user: &User) -> Result<()> {
+    let (home, tool) = (user.home.display(), repository().join("e2e/tool"));
+    let start = format!(
+        "cosign() {{ '{}' cosign \"$@\"; }}\nexport COSIGN_PASSWORD=\ncd '{home}'\n",
+        tool.display()
+    );
+    let sign = format!(
+        "{start}cosign generate-key-pair\ncosign generate-key-pair --output-key-prefix other\n\
+         '{}' dist --key cosign.key --plain-http",
+        repository().join("e2e/release/sign").display()
+    );
+    let subjects = bash(&repository(), &sign)?;
+    for name in ["zab-server", "zab-operator", "zab-compatible", "charts/zab-operator"] {
+        ensure!(subjects.contains(&format!("  {}/{name}\n", user.registry)), "{subjects}");
+    }
+    let commands = commands_under("docs/releases.md", "Verify a release");
+    let commands = &commands[commands.find("cosign verify").unwrap()..];
+    let verify = |key: &str, commands: &str| {
+        let (signer, registry) =
+            (format!("--key '{home}/{key}.pub' --private-infrastructure"), &user.registry);
+        bash(
+            &repository(),
+            &format!(
+                "{start}cd dist\nsigner=({signer}) registry={registry} version={VERSION}\n{commands}"
+            ),
+        )
+    };
+    verify("cosign", commands)?;
+    // The first command checks the files, and the last one the registry.
+    for commands in [commands, &commands[commands.find("cosign verify ").unwrap()..]] {
+        ensure!(verify("other", commands).is_err(), "another key was accepted: {commands}");
+    }
+    Ok(())
+}
+
+/// Each archive and image has an SBOM, which lists what it contains and no library of the tests.
+fn check_sboms(dist: &Path) -> Result<()> {
+    for (package, listed, absent) in [
+        (format!("zab-cli-{VERSION}"), "pkg:cargo/clap@", "pkg:cargo/zab-replica@"),
+        (format!("zab-server-{VERSION}"), "pkg:cargo/mimalloc@", "pkg:cargo/proptest@"),
+        (format!("zab-server-image-{VERSION}"), "/libc6-dev@", "/bash@"),
+        (format!("zab-operator-image-{VERSION}"), "pkg:cargo/kube@", "pkg:cargo/zab-replica@"),
+        (format!("zab-compatible-image-{VERSION}"), "pkg:deb/debian/bash@", "pkg:cargo/proptest@"),
+        (
+            format!("zab-compatible-image-{VERSION}-bitnami"),
+            "pkg:cargo/ring@",
+            "pkg:cargo/proptest@",
+        ),
+    ] {
+        let sbom =
+            fs::read_to_string(dist.join(format!("{package}-linux-{ARCHITECTURE}.spdx.json")))?;
+        ensure!(sbom.contains(listed) && !sbom.contains(absent), "{package}: {listed}, {absent}");
+    }
     Ok(())
 }
 
