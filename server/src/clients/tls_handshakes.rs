@@ -34,8 +34,16 @@ pub(super) struct Secured {
     pub(super) socket: Socket,
     /// The plaintext that arrived with the end of the handshake.
     pub(super) first: BytesMut,
-    /// The client's verified certificate, if it sent one.
-    pub(super) certificate: Option<tls::Certificate>,
+    pub(super) ids: CertificateIds,
+}
+
+/// Who a client is by its verified certificate. It is empty if the client sent none.
+#[derive(Default)]
+pub(super) struct CertificateIds {
+    /// The `x509` ids.
+    pub(super) subjects: Vec<String>,
+    /// The stored user that the certificate belongs to.
+    pub(super) user: Option<tls::UserCertificate>,
 }
 
 impl TlsHandshakes {
@@ -64,13 +72,12 @@ impl TlsHandshakes {
         let handshake = self.thread.run(async move {
             let mut tls = Box::new(TlsRecords::new(context.server_config())?);
             let result = exchange(&mut tcp, &mut tls, &hello).await;
-            let result =
-                result.and_then(|first| Ok((first, client_certificate(&context, &tls, address)?)));
+            let result = result.and_then(|first| Ok((first, client_ids(&context, &tls, address)?)));
             Ok((tcp, tls, result))
         });
         match handshake.await? {
-            (tcp, tls, Ok((first, certificate))) => {
-                Ok(Secured { socket: Socket { tcp, tls: Some(tls) }, first, certificate })
+            (tcp, tls, Ok((first, ids))) => {
+                Ok(Secured { socket: Socket { tcp, tls: Some(tls) }, first, ids })
             }
             (tcp, mut tls, Err(error)) => {
                 let _ = tokio::time::timeout(ALERT_TIMEOUT, refuse(tcp, &tls.take_unsent())).await;
@@ -109,13 +116,16 @@ async fn refuse(mut tcp: TcpStream, alert: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the client's certificate. Fails if it must name the client's address and does not.
-fn client_certificate(
+/// Returns the ids of the client's certificate. Fails if the certificate must name the client's
+/// address and does not.
+fn client_ids(
     context: &tls::Context,
     tls: &TlsRecords,
     address: IpAddr,
-) -> io::Result<Option<tls::Certificate>> {
-    let Some([der, ..]) = tls.state().peer_certificates() else { return Ok(None) };
+) -> io::Result<CertificateIds> {
+    let Some([der, ..]) = tls.state().peer_certificates() else {
+        return Ok(CertificateIds::default());
+    };
     let certificate = tls::Certificate::from_der(der).map_err(io::Error::other)?;
     let settings = context.settings();
     let checks_host = settings.hostname_verification && settings.client_hostname_verification;
@@ -126,7 +136,10 @@ fn client_certificate(
             certificate.names()
         )));
     }
-    Ok(Some(certificate))
+    let user = tls::UserCertificate::of(&certificate);
+    // No CA has vouched for the subject of a stored user's certificate.
+    let subjects = if user.is_some() { Vec::new() } else { certificate.ids() };
+    Ok(CertificateIds { subjects, user })
 }
 
 /// Returns the reason why a handshake or a TLS connection failed, for the log.

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use super::accept_counters;
 use super::socket::Socket;
 use super::stream::NewConnection;
-use super::tls_handshakes::{self, Secured, TlsHandshakes};
+use super::tls_handshakes::{self, CertificateIds, Secured, TlsHandshakes};
 use crate::network::handshake_slots::HandshakeSlot;
 
 /// The time within which a new connection must complete TLS and send its first four bytes.
@@ -57,10 +57,10 @@ impl Transport {
             () = handshake_slot.evicted() => return None,
         };
         tcp.set_nodelay(true).ok()?;
-        let (socket, certificate) = match (self, first.starts_with(&TLS_START)) {
+        let (socket, ids) = match (self, first.starts_with(&TLS_START)) {
             (Self::Plaintext | Self::Unified(_), false) => {
                 accept_counters::count_plaintext(address.ip());
-                (tcp.into(), None)
+                (tcp.into(), CertificateIds::default())
             }
             (Self::Unified(handshakes) | Self::Secure(handshakes), true) => {
                 let handshake = handshakes.accept(tcp, address.ip(), first);
@@ -71,7 +71,7 @@ impl Transport {
                     () = handshake_slot.evicted() => return None,
                 }
                 first = secured.first;
-                (secured.socket, secured.certificate)
+                (secured.socket, secured.ids)
             }
             (Self::Plaintext, true) => {
                 tracing::warn!(
@@ -92,10 +92,7 @@ impl Transport {
             }
         };
         let is_secure_port = matches!(self, Self::Secure(_));
-        let user = certificate.as_ref().and_then(tls::UserCertificate::of);
-        // No CA has vouched for the subject of a stored user's certificate.
-        let subjects =
-            certificate.filter(|_| user.is_none()).map(|it| it.ids()).unwrap_or_default();
+        let CertificateIds { subjects, user } = ids;
         Some((
             socket,
             NewConnection { address, first, handshake_slot, subjects, user, is_secure_port },
