@@ -132,12 +132,17 @@ soak_servers() { # STAGE TEST...
     "${isolated[@]}" "$(test_binary soak)" "${@:2}" --nocapture
 }
 
-# The tests cannot download the packages of the compatible images or the release's tools in the lab's network.
+# The tests cannot download the packages of the compatible images in the lab's network.
+download_debian_base() {
+  local base=(e2e/release/debian-base "$(dpkg --print-architecture)")
+  CARGO_NET_OFFLINE=true "${base[@]}" 2> /dev/null || "${base[@]}"
+}
+
+# Nor can they download the tools of a release.
 download_for_packages() {
   e2e/tool syft --version
   e2e/tool cosign version > /dev/null
-  local base=(e2e/release/debian-base "$(dpkg --print-architecture)")
-  CARGO_NET_OFFLINE=true "${base[@]}" 2> /dev/null || "${base[@]}"
+  download_debian_base
 }
 
 nextest() { e2e/tool cargo-nextest nextest run --workspace "$@"; }
@@ -325,7 +330,7 @@ stage_installation() { # the packages and the Kubernetes quick start, the chart'
 }
 stage_swap() { # the compatible images replace Apache ZooKeeper in the shapes of three charts, and are swapped back
   use_optimized_server
-  download_for_packages
+  download_debian_base
   run_test operator moving_in::zookeeper_jars_are_downloaded
   test_in_lab installation swap:: --test-threads=3 --nocapture
 }
