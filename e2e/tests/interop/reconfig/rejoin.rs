@@ -43,6 +43,10 @@ fn running_observer_with_newer_data_follows_the_survivor_of_a_forced_recovery() 
         fixture.servers.start_among(4, THREE)?;
         fixture.servers.wait_for_mode(4, "observer")?;
         let kept = fixture.write(&fixture.anonymous(1)?)?;
+        // The other two voters can commit a write before server 1 has logged it.
+        poll_for(TIMEOUT, "the write in the log of server 1", || {
+            Ok(fixture.servers.log_files_contain(1, kept.as_bytes())?.then_some(()))
+        })?;
         fixture.servers.kill(1)?;
         let (old_client, mut events) = fixture.clients.connect(&fixture.servers.address(4))?;
         let lost = (0..100).map(|_| fixture.write(&old_client)).collect::<Result<Vec<_>>>()?;
