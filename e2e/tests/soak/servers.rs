@@ -16,7 +16,7 @@ use crate::archive::Archive;
 use crate::churn::Churn;
 use crate::faults::Fault;
 use crate::testbed::{MEMBERS, NEVER_RESTARTED, Testbed};
-use crate::trend::{self, ROUNDS_MIN, Resource, Trends};
+use crate::trend::{self, Growth, ROUNDS_MIN, Resource, Trends};
 
 /// The parent of the znodes that only the recorded clients change.
 const RECORDED: &str = "/recorded";
@@ -38,13 +38,15 @@ fn servers_keep_their_promises_and_do_not_leak() {
 fn injected_leak_is_found() {
     let mut testbed = Testbed::start(true).unwrap();
     let growing = soak(&mut testbed, Duration::from_secs(120), Random::new(1)).unwrap();
+    let grows = |resource, name: &str| growing.contains(&(resource, name.to_owned()));
     for leaked in [Resource::Memory, Resource::Descriptors, Resource::Threads] {
-        assert!(growing.contains(&leaked), "the leak of {} was missed", leaked.name());
+        assert!(grows(leaked, "server 1"), "the leak of {} was missed", leaked.name());
     }
+    assert!(!grows(Resource::Memory, "server 5"), "the warm-up was taken for a leak");
 }
 
 /// Returns the resources whose use grew.
-fn soak(testbed: &mut Testbed, duration: Duration, mut random: Random) -> Result<Vec<Resource>> {
+fn soak(testbed: &mut Testbed, duration: Duration, mut random: Random) -> Result<Vec<Growth>> {
     let (mut archive, mut churn) = (Archive::start(testbed)?, Churn::start(testbed)?);
     let client = testbed.session(1)?;
     testbed.clients.wait(client.create(RECORDED, b"", &[Acl::OPEN], CreateMode::Persistent))?;

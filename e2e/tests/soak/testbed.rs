@@ -83,7 +83,7 @@ pub(crate) struct Testbed {
 }
 
 impl Testbed {
-    /// Starts the servers, and waits until they serve. With `leaks`, they get `leak.c`.
+    /// Starts the servers, and waits until they serve. With `leaks`, server 1 gets `leak.c`.
     pub(crate) fn start(leaks: bool) -> Result<Self> {
         let interfaces = fs::read_to_string("/proc/self/net/route")?;
         ensure!(
@@ -93,11 +93,10 @@ impl Testbed {
         let mut ensemble = Ensemble::reconfigurable("soak", &[Kind::Zab; 5])?;
         SETTINGS.iter().for_each(|(key, value)| ensemble.set(&MEMBERS, key, value));
         let mut preload = stall::prefix(ensemble.directory())?;
-        if leaks {
-            let library =
-                stall::build_library(ensemble.directory(), "leak.c", include_str!("leak.c"))?;
-            preload[1] += &format!(":{library}");
-        }
+        // With huge pages, the resident memory changes in steps of 2 MiB, which exceed the margin.
+        preload.push("MIMALLOC_ALLOW_THP=0".to_owned());
+        let build = || stall::build_library(ensemble.directory(), "leak.c", include_str!("leak.c"));
+        let leak = leaks.then(build).transpose()?;
         let authority = Authority::new("Soak");
         let own = authority.issue("CN=client", &[]).pem();
         let tls = Tls::trusting(authority.pem().as_bytes())?
@@ -111,6 +110,9 @@ impl Testbed {
         for id in MEMBERS {
             testbed.prepare(id)?;
             testbed.set_prefix(id);
+            if let (1, Some(library)) = (id, &leak) {
+                testbed.ensemble.prefix.push(format!("{}:{library}", testbed.preload[1]));
+            }
             testbed.ensemble.start_among(id, &MEMBERS)?;
         }
         testbed.ensemble.wait_until_new_leader(&MEMBERS)?;

@@ -23,7 +23,9 @@ pub(crate) fn settings() -> Result<(Duration, Random)> {
 /// Something that a process can use more and more of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Resource {
+    /// The resident memory without [`Self::LargeBuffers`].
     Memory,
+    LargeBuffers,
     Descriptors,
     Threads,
     Disk,
@@ -36,6 +38,7 @@ impl Resource {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Memory => "memory (MiB)",
+            Self::LargeBuffers => "large buffers (MiB)",
             Self::Descriptors => "file descriptors",
             Self::Threads => "threads",
             Self::Disk => "disk use (MiB)",
@@ -50,11 +53,14 @@ impl Resource {
         match self {
             // The allocator keeps free pages for some seconds.
             Self::Memory => before * 1.1 + 1.0,
+            // The allocator keeps more or fewer free blocks, depending on the recent faults.
+            Self::LargeBuffers => before * 1.5 + 1.0,
             // The number of connections depends on a server's role.
             Self::Descriptors => before + 6.0,
             Self::Threads => before + 1.0,
-            // The log grows and is purged in steps.
-            Self::Disk => before * 1.25,
+            // The log grows and is purged in steps. The archive has about 1 MiB, the writes of the
+            // last minutes, so its size follows the throughput.
+            Self::Disk => before * 1.25 + 1.0,
             // Other work on the machine changes it.
             Self::Latency => before * 1.5,
             // A label value of the operator's own counters can appear late, such as a rare result.
@@ -63,6 +69,9 @@ impl Resource {
         }
     }
 }
+
+/// A resource that grew, and the name of its user.
+pub(crate) type Growth = (Resource, String);
 
 /// The measurements, by resource and by the name of its user.
 #[derive(Debug, Default)]
@@ -81,8 +90,9 @@ impl Trends {
             let number = line.and_then(|line| line.split_whitespace().next());
             Ok(number.with_context(|| format!("{name} has exited"))?.parse()?)
         };
-        // The kernel may drop and reload the pages of files at any time, so they do not count.
-        self.add(Resource::Memory, name, (field("RssAnon:")? + field("VmSwap:")?) / 1024.0);
+        let (large, other) = crate::memory::resident_mib(id)?;
+        self.add(Resource::Memory, name, other + field("VmSwap:")? / 1024.0);
+        self.add(Resource::LargeBuffers, name, large);
         self.add(Resource::Threads, name, field("Threads:")?);
         self.add(
             Resource::Descriptors,
@@ -97,7 +107,7 @@ impl Trends {
     /// The first third of a run is the warm-up, in which caches and logs fill. The last third is
     /// compared with the second. A leak raises even the low values, while faults and other work
     /// raise only some, so each third is represented by its lower quartile.
-    pub(crate) fn judge(&self) -> Result<(String, Vec<Resource>)> {
+    pub(crate) fn judge(&self) -> Result<(String, Vec<Growth>)> {
         let mut table =
             format!("{:<34}{:>10}{:>10}{:>10}{:>10}\n", "", "1st third", "2nd", "3rd", "limit");
         let mut growing = Vec::new();
@@ -115,13 +125,13 @@ impl Trends {
                 table,
                 "{label:<34}{first:>10.1}{second:>10.1}{third:>10.1}{limit:>10.1}{mark}"
             )?;
-            growing.extend((third > limit).then_some(*resource));
+            growing.extend((third > limit).then(|| (*resource, name.clone())));
         }
         Ok((table, growing))
     }
 
     /// Prints the table, and returns the resources that grew.
-    pub(crate) fn report(&self) -> Result<Vec<Resource>> {
+    pub(crate) fn report(&self) -> Result<Vec<Growth>> {
         let (table, growing) = self.judge()?;
         println!("\n{table}");
         Ok(growing)
@@ -133,7 +143,7 @@ fn steady_growth_is_found_but_neither_a_warm_up_nor_spikes() {
     let grows = |resource, value: fn(f64) -> f64| {
         let mut trends = Trends::default();
         (0..90).for_each(|round| trends.add(resource, "x", value(f64::from(round))));
-        trends.judge().unwrap().1 == [resource]
+        trends.judge().unwrap().1 == [(resource, "x".to_owned())]
     };
     for resource in [Resource::Memory, Resource::Descriptors, Resource::Disk, Resource::Latency] {
         assert!(grows(resource, |round| 10.0 + round), "{resource:?}");
