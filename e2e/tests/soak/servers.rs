@@ -37,7 +37,8 @@ fn servers_keep_their_promises_and_do_not_leak() {
 #[test]
 fn injected_leak_is_found() {
     let mut testbed = Testbed::start(true).unwrap();
-    let growing = soak(&mut testbed, Duration::from_secs(120), Random::new(1)).unwrap();
+    // The memory of every server rises quickly in the first two minutes.
+    let growing = soak(&mut testbed, Duration::from_secs(420), Random::new(1)).unwrap();
     let grows = |resource, name: &str| growing.contains(&(resource, name.to_owned()));
     for leaked in [Resource::Memory, Resource::Descriptors, Resource::Threads] {
         assert!(grows(leaked, "server 1"), "the leak of {} was missed", leaked.name());
