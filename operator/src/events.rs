@@ -32,6 +32,12 @@ impl EventTarget {
         let resource_version = resource.meta().resource_version.clone();
         Self(ObjectReference { resource_version, ..resource.object_ref(kind) })
     }
+
+    /// Refers to `resource` for an event about a write outside Kubernetes. Such a write leaves the
+    /// version as it is, so the event is recorded even if it equals an earlier one.
+    pub fn without_version<K: Resource<DynamicType = ()>>(resource: &K) -> Self {
+        Self(resource.object_ref(&()))
+    }
 }
 
 /// Records events in the name of this process.
@@ -69,7 +75,9 @@ impl EventRecorder {
 
     fn to_kube_event(&self, about: &ObjectReference, event: &Event<impl Display>) -> KubeEvent {
         let reason = event.reason.to_string();
-        let hash = names::hash8(&(&about.uid, &about.resource_version, &reason, &event.note));
+        let now = Timestamp::now();
+        let occasion = about.resource_version.clone().unwrap_or_else(|| now.to_string());
+        let hash = names::hash8(&(&about.uid, occasion, &reason, &event.note));
         let name = about.name.as_deref().unwrap_or_default();
         let type_ = match event.type_ {
             EventType::Normal => "Normal",
@@ -85,7 +93,7 @@ impl EventRecorder {
             reason: Some(reason),
             note: Some(truncated(&event.note)),
             action: Some(event.action.to_owned()),
-            event_time: Some(MicroTime(Timestamp::now())),
+            event_time: Some(MicroTime(now)),
             reporting_controller: Some(names::FIELD_MANAGER.to_owned()),
             reporting_instance: Some(self.identity.clone()),
             regarding: Some(about.clone()),

@@ -372,7 +372,11 @@ impl Pass<'_> {
     }
 
     async fn record(&self, type_: EventType, reason: AccessEvent, note: String) {
-        let target = EventTarget::new(self.cluster, &());
+        // A warning recurs in every reconcile, but a write to the tree is reported only once.
+        let target = match type_ {
+            EventType::Warning => EventTarget::new(self.cluster, &()),
+            EventType::Normal => EventTarget::without_version(self.cluster),
+        };
         self.context.recorder.record(&target, &status::event(type_, reason, note)).await;
     }
 

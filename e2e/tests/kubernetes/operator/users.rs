@@ -135,6 +135,8 @@ fn users_are_isolated_and_their_passwords_rotate_and_are_revoked() {
         wait_for_events(kubectl, "UserRevoked", 1)?;
         refusal(login("a", &second))?;
         read(&login("a", &apply_user(kubectl, "a", json!({}))?)?)?;
+        kubectl.run(&["delete", "zabuser", "a"])?;
+        wait_for_events(kubectl, "UserRevoked", 2)?;
         let after = kubectl.get(&["zab", NAME])?;
         ensure!(after["status"]["members"] == before["members"], "a server was restarted");
         Ok(())
