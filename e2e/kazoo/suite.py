@@ -147,8 +147,9 @@ if __name__ == "__main__":
     os.environ["CI"] = "true"
     os.environ.pop("ZOOKEEPER_VERSION", None)
     importlib.import_module("kazoo.tests.util")
-    # The tests have now read the environment. The harness needs a version to choose its settings.
-    os.environ["ZOOKEEPER_VERSION"] = "3.9.6"
+    # The tests have now read the environment. The harness needs a version to choose its settings, and one test
+    # expects the server to report it. So this is the version in zab-server's `srvr`, not that of the Java tests.
+    os.environ["ZOOKEEPER_VERSION"] = "3.9.5"
     arguments = ["-p", "no:cacheprovider", "--rootdir", str(tests), str(tests), *sys.argv[3:]]
     # The harness terminates the servers at exit.
     sys.exit(pytest.main(arguments, plugins=[OnlyServerTests()]))
