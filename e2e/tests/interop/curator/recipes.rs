@@ -33,14 +33,15 @@ const FLAKY_UPSTREAM: [&str; 3] = [
     "TestLeaderLatch#testNoServerAtStart",
 ];
 
-/// The class and name of a test that needs a slow server, and its failure on a fast one.
+/// The class and name of a test that needs a slow server, and its failures on a fast one.
 ///
 /// It deletes a znode and then starts a thread, which must run before the watch event arrives.
 /// zab-server wins that race in about half of the runs. The test is never counted.
-const NEEDS_SLOW_SERVER: (&str, &str, &str) = (
+/// A late thread makes the new leader resign, and either of the next two checks can notice that.
+const NEEDS_SLOW_SERVER: (&str, &str, [&str; 2]) = (
     "TestLeaderLatch",
     "testResettingOfLeadershipAfterConcurrentLeadershipChange",
-    "but was: <TestEvent{eventType=LOST_LEADERSHIP, id='id1'}>",
+    ["(TestLeaderLatch.java:388)", "but was: <TestEvent{eventType=LOST_LEADERSHIP, id='id1'}>"],
 );
 
 /// The classes that are named like tests, but are base classes or helpers.
@@ -137,9 +138,9 @@ fn run_with_retry(suite: &Suite, kind: Kind, class: &str) -> Result<Report> {
     let name = short_name(class);
     let mut report =
         suite.run(&format!("{kind:?}/{name}"), &[format!("--select-class={class}")])?;
-    let (racing_class, racing, message) = NEEDS_SLOW_SERVER;
+    let (racing_class, racing, messages) = NEEDS_SLOW_SERVER;
     let has_failed = report.failed.iter().any(|it| it == racing);
-    if has_failed && report.summary().contains(message) {
+    if has_failed && messages.iter().any(|it| report.summary().contains(it)) {
         println!("{name}#{racing} lost its race with the server");
         report.failed.retain(|it| it != racing);
     } else if name == racing_class && !has_failed {
