@@ -171,6 +171,8 @@ impl Federation {
         let old = &self.worlds[site];
         let mut fresh = Self::world(&old.site, json!(old.cluster.spec));
         (fresh.now, fresh.cluster.metadata.uid) = (old.now, Some(old.next_uid()));
+        // Kubernetes repeats no resourceVersion or UID, and a restore brings the old ones back.
+        fresh.next += old.next;
         old.pods.keys().for_each(|pod| self.servers.stop(pod));
         for claim in old.volumes.keys() {
             self.servers.lose_volume(claim, planner::names::pod(claim).unwrap());

@@ -133,6 +133,11 @@ fn converges_after(mut all: Federation, actions: &[Action]) {
                 assert_eq!(all.servers.acknowledged, 0);
                 all.wipe(site);
             }
+            // A backup can be older than a voter of its site. The status then asks for this step.
+            let ready = all.worlds[site].condition("Ready");
+            if backups.contains_key(&site) && ready.is_some_and(|it| it.reason == "ForeignVoters") {
+                apply(&mut all, &mut backups, &Action::DeleteObject(site, "x-members"));
+            }
         }
     }
     all.converge();
@@ -483,4 +488,23 @@ fn stored_formats_of_a_site_keep_their_names() {
     });
     assert_eq!(table["site"], json!({ "name": "c", "namespace": "ns", "remote": remote }));
     assert_eq!(table["serverServices"], true);
+}
+
+#[test]
+fn site_is_restored_over_its_empty_replacement() {
+    use Action::{BackUp, Edit, Restore, Run, Wipe};
+    let actions = [BackUp(1), Edit(15, layout(&LAYOUTS[0], "a")), Wipe(1), Run(20), Restore(1)];
+    converges_after(running(&LAYOUTS[0]), &actions);
+}
+
+#[test]
+fn site_that_is_restored_without_its_newest_voter_names_the_repair() {
+    let mut all = running(&LAYOUTS[0]);
+    let backup = all.back_up(1);
+    all.edit_all(&layout(&LAYOUTS[1], "a"));
+    all.converge();
+    all.restore(1, &backup);
+    all.run_for(60);
+    assert_says(&all, 1, "delete ConfigMap x-members");
+    converges_after(all, &[Action::DeleteObject(1, "x-members")]);
 }

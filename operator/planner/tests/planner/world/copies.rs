@@ -62,6 +62,7 @@ impl World {
             self.lose_volume(&pod);
         }
         (self.cluster, self.objects) = (old.cluster.clone(), old.objects.clone());
+        self.pki.secrets.clone_from(&old.pki.secrets);
         (self.memory, self.proven) = (Memory::default(), old.proven.clone());
     }
 
