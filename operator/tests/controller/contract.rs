@@ -351,20 +351,23 @@ fn server_in_a_new_pod_votes_only_as_the_operator_answers() {
     formed(&mut original);
     [1, 2, 3].into_iter().for_each(|id| original.kill(id));
     let state = |report: &ServerReport| report.volume.as_ref().map(|volume| volume.state);
-    for (answer, is_file_copy, expected) in [
-        (VolumeKind::Original, false, None),
-        (VolumeKind::Copy, false, Some(VolumeState::Copy)),
-        (VolumeKind::Original, true, Some(VolumeState::Copy)),
-        (VolumeKind::Restored, true, None),
+    // The markers of another pod: with their own creation time, with none, and with a wrong one.
+    for (answer, marker, expected) in [
+        (VolumeKind::Original, "earlier CREATED", None),
+        (VolumeKind::Copy, "", Some(VolumeState::Copy)),
+        (VolumeKind::Original, "earlier 1", Some(VolumeState::Copy)),
+        (VolumeKind::Restored, "earlier 1", None),
     ] {
         let mut servers = Servers::new(&rendered, &[]);
         servers.is_bootstrapping = false;
         for id in [1, 2] {
             let data = servers.local(id).directory.join("data");
             copy_all(&original.local(id).directory.join("data"), &data);
-            // The marker of another pod, with a time that no file has.
-            let marker = if is_file_copy { "earlier 1" } else { "" };
-            std::fs::write(data.join("version-2/zab-checked"), marker).unwrap();
+            let path = data.join("version-2/zab-checked");
+            let created = std::fs::File::create(&path).unwrap().metadata().unwrap().created();
+            let created = created.unwrap().duration_since(std::time::UNIX_EPOCH).unwrap();
+            std::fs::write(path, marker.replace("CREATED", &created.as_nanos().to_string()))
+                .unwrap();
         }
         // The new addresses override those on the volumes.
         let voting = Configuration { version: 2 << 32, voters: ids(&[1, 2, 3]) };
@@ -377,7 +380,9 @@ fn server_in_a_new_pod_votes_only_as_the_operator_answers() {
         write(&servers, &table);
         [1, 2].into_iter().for_each(|id| servers.start(id));
         for report in servers.reports(&[1, 2], |all| all.iter().all(|it| it.volume.is_some())) {
-            let (server, pod_uid) = (report.id, report.volume.unwrap().pod_uid);
+            let (server, volume) = (report.id, report.volume.unwrap());
+            assert_eq!(volume.has_own_files, marker.ends_with("CREATED"));
+            let pod_uid = volume.pod_uid;
             table.volume_answers.push(VolumeAnswer { server, pod_uid, kind: answer });
         }
         write(&servers, &table);

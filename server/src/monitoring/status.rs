@@ -120,6 +120,8 @@ pub struct VolumeStatus {
     pub pod_uid: String,
     /// What the server knows.
     pub state: VolumeState,
+    /// Whether the server can prove that its files were not copied.
+    pub has_own_files: bool,
 }
 
 /// What a server knows about a volume that may be an old copy.

@@ -43,6 +43,8 @@ pub(crate) struct VolumeCheck {
     marker: PathBuf,
     /// `None` if nothing is in doubt.
     state: Option<VolumeState>,
+    /// Whether the marker proves that the files were not copied.
+    has_own_files: bool,
     /// Whether the server must not name itself to its peers until one of them has reached it.
     awaits_contact: bool,
 }
@@ -64,7 +66,8 @@ impl VolumeCheck {
             && has_peers
             && listed.voters().any(|voter| voter == id)
             && (state.is_some() || !data.trusted && listed.version().0 > 0);
-        Some(Self { id, pod_uid, marker, state, awaits_contact })
+        let has_own_files = has_own_creation_time(&marker);
+        Some(Self { id, pod_uid, marker, state, has_own_files, awaits_contact })
     }
 
     /// Whether the server must start without a vote.
@@ -79,7 +82,8 @@ impl VolumeCheck {
     }
 
     fn publish(&self, monitor: &Monitor) {
-        let status = |state| VolumeStatus { pod_uid: self.pod_uid.clone(), state };
+        let has_own_files = self.has_own_files;
+        let status = |state| VolumeStatus { pod_uid: self.pod_uid.clone(), state, has_own_files };
         monitor.set_volume(self.state.map(status));
     }
 
@@ -216,6 +220,12 @@ fn read_marker(marker: &Path, pod_uid: &str) -> Option<VolumeState> {
     }
 }
 
+/// Whether `marker` exists and has the creation time that it records.
+fn has_own_creation_time(marker: &Path) -> bool {
+    let (text, created) = (fs::read_to_string(marker).unwrap_or_default(), creation_time(marker));
+    created != "0" && text.split_whitespace().nth(1) == Some(&created)
+}
+
 /// Records the pod in which the volume has passed the check, or else that it is a copy. The file
 /// has its own creation time, which no tool that copies files can preserve.
 fn write_marker(marker: &Path, pod_uid: Option<&str>) -> io::Result<()> {
@@ -260,6 +270,8 @@ mod tests {
         std::thread::sleep(Duration::from_millis(20));
         fs::copy(&marker, &copied).unwrap();
         assert_eq!(read_marker(&copied, "a"), (creation_time(&copied) != "0").then_some(Copy));
+        assert_eq!(has_own_creation_time(&marker), creation_time(&marker) != "0");
+        assert!(!has_own_creation_time(&copied));
         write_marker(&marker, None).unwrap();
         assert_eq!(read_marker(&marker, "a"), Some(Copy));
     }

@@ -427,6 +427,8 @@ pub struct Volume {
     /// Whether the claim may hold data: it names a volume, or is cloned from a volume or a
     /// snapshot.
     pub may_have_data: bool,
+    /// Whether the volume was provisioned for this very claim, and began empty.
+    pub is_provisioned_empty: bool,
     /// The storage class.
     pub storage_class: Option<String>,
     /// The requested size.

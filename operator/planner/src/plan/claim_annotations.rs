@@ -43,8 +43,19 @@ pub fn originality<'a>(
     inventory: &'a Inventory,
     pod: &'a str,
 ) -> impl Iterator<Item = Option<bool>> + 'a {
+    claims_of(inventory, pod).map(is_original)
+}
+
+fn claims_of<'a>(inventory: &'a Inventory, pod: &'a str) -> impl Iterator<Item = &'a Volume> {
     let claims = inventory.group.volumes.iter().flatten();
-    claims.filter(move |(name, _)| names::pod(name) == Some(pod)).map(|(_, it)| is_original(it))
+    claims.filter(move |(name, _)| names::pod(name) == Some(pod)).map(|(_, volume)| volume)
+}
+
+/// Whether `pod` has PVCs that began empty, and the operator has not seen its server in sync on
+/// them yet. The server may have acknowledged writes on them nevertheless.
+pub fn has_new_claims(inventory: &Inventory, pod: &str) -> bool {
+    inventory.group.volume_of(pod).is_some()
+        && claims_of(inventory, pod).all(|it| it.is_provisioned_empty && is_original(it).is_none())
 }
 
 /// Whether `member` has PVCs, and has been in sync on all of them. An older or a paused operator

@@ -93,6 +93,55 @@ fn original_is_known_without_its_annotation() {
     assert_eq!(scenario.world.servers.leader, None);
 }
 
+/// Replaces the volumes of two servers, which sync while the operator is down.
+fn replace_two_volumes_unseen(world: &mut World) {
+    for pod in &PODS[..2] {
+        world.lose_volume(pod);
+        world.advance(15);
+    }
+    assert_eq!(world.servers.synced(world.now).len(), 3);
+}
+
+#[test]
+fn volumes_that_were_replaced_without_an_operator_are_no_copies() {
+    let (mut scenario, _) = backed_up();
+    replace_two_volumes_unseen(&mut scenario.world);
+    PODS.iter().for_each(|pod| scenario.world.terminate(pod));
+    scenario.world.advance(5);
+    assert_ready(&mut scenario);
+}
+
+#[test]
+fn copies_wait_for_a_volume_that_was_replaced_without_an_operator() {
+    let (mut scenario, backups) = backed_up();
+    replace_two_volumes_unseen(&mut scenario.world);
+    scenario.world.crash_for(PODS[0], FOREVER);
+    backups[1..].iter().for_each(|backup| scenario.world.restore(backup));
+    scenario.run_for(300);
+    assert_eq!(scenario.world.servers.leader, None);
+}
+
+#[test]
+fn files_that_were_copied_into_a_new_volume_are_a_copy() {
+    let (mut scenario, backups) = backed_up();
+    scenario.world.crash_for(PODS[2], FOREVER);
+    scenario.world.restore(&backups[0]);
+    let volume = scenario.world.volumes.get_mut("data-x-a-0").unwrap();
+    volume.annotations.clear();
+    volume.is_provisioned_empty = true;
+    scenario.run_for(300);
+    assert_eq!(scenario.world.servers.leader, None);
+}
+
+#[test]
+fn copies_do_not_wait_for_an_empty_volume() {
+    let (mut scenario, backups) = backed_up();
+    scenario.world.lose_volume(PODS[0]);
+    backups[1..].iter().for_each(|backup| scenario.world.restore(backup));
+    scenario.world.servers.acknowledged = scenario.world.servers.data[PODS[1]];
+    assert_ready(&mut scenario);
+}
+
 #[test]
 fn new_pods_on_their_originals_start_with_and_without_an_operator() {
     let (mut scenario, _) = backed_up();

@@ -55,6 +55,7 @@ pub(crate) struct Doubt {
     pub(crate) pod_uid: String,
     pub(crate) state: VolumeState,
     pub(crate) since: i64,
+    pub(crate) has_own_files: bool,
 }
 
 /// A server at its outside address.
@@ -447,11 +448,13 @@ impl Servers {
             version: Some("1.0".to_owned()),
             ensemble_id: Some(isolated.unwrap_or("e1").to_owned()),
             incarnation: Some(format!("i{}", self.losses.get(pod).unwrap_or(&0))),
-            volume: self
-                .doubts
-                .get(pod)
-                .filter(|_| !self.serves(pod, now))
-                .map(|doubt| VolumeReport { pod_uid: doubt.pod_uid.clone(), state: doubt.state }),
+            volume: self.doubts.get(pod).filter(|_| !self.serves(pod, now)).map(|doubt| {
+                VolumeReport {
+                    pod_uid: doubt.pod_uid.clone(),
+                    state: doubt.state,
+                    has_own_files: doubt.has_own_files,
+                }
+            }),
             wait_reason: None,
             client_tls: None,
             quorum_tls: None,

@@ -106,6 +106,22 @@ fn claim_reports_a_pending_file_system_resize() {
 }
 
 #[test]
+fn only_a_volume_that_was_provisioned_for_its_claim_without_a_source_began_empty() {
+    let source = json!({ "kind": "VolumeSnapshot", "name": "nightly" });
+    for (spec, expected) in [
+        (json!({ "volumeName": "pvc-6f-1c" }), true),
+        (json!({}), false),
+        (json!({ "volumeName": "pvc-07-2d" }), false),
+        (json!({ "volumeName": "pvc-6f-1c", "dataSource": source }), false),
+        (json!({ "volumeName": "pvc-6f-1c", "dataSourceRef": source }), false),
+    ] {
+        let claim = json!({ "metadata": { "uid": "6f-1c" }, "spec": spec });
+        let (_, parsed) = volume(serde_json::from_value(claim).unwrap());
+        assert_eq!(parsed.is_provisioned_empty, expected, "{spec}");
+    }
+}
+
+#[test]
 fn readiness_counts_from_its_last_change_and_from_creation_before_the_first() {
     let at = |text: &str| text.parse::<Timestamp>().unwrap();
     let ready = |status: &str| {

@@ -198,3 +198,9 @@ fn members_config_map_is_lost_while_observer_leaves_and_voters_join() {
         [Pool(0, &[]), Advance(3), Voters(3), DeleteObject(0), DeleteObject(0), DeleteObject(5)];
     replay(1, &[&pooled[..], &restarted, &lost].concat());
 }
+
+#[test]
+fn ensemble_is_stopped_before_the_operator_has_seen_it_form() {
+    let slow_read = ActOnSlowObservation(3, vec![ApiRead::Revisions]);
+    replay(3, &[PLAN, Image(0), Reconcile(2), Maintain(Mode::Stopped), slow_read, Advance(4)]);
+}

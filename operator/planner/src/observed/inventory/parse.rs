@@ -177,16 +177,21 @@ pub fn volume(claim: PersistentVolumeClaim) -> (String, Volume) {
         let pending = conditions.iter().find(|c| c.type_ == RESIZE_PENDING);
         error.and_then(|error| error.message.clone()).or_else(|| Some(pending?.type_.clone()))
     });
-    let may_have_data = claim.spec.as_ref().is_some_and(|spec| {
-        spec.volume_name.is_some() || spec.data_source.is_some() || spec.data_source_ref.is_some()
-    });
+    let (spec, uid) = (claim.spec.as_ref(), claim.uid().unwrap_or_default());
+    let has_source =
+        spec.is_some_and(|it| it.data_source.is_some() || it.data_source_ref.is_some());
+    let bound = spec.and_then(|it| it.volume_name.as_ref());
+    // Provisioners name a volume after the UID of its claim. Their annotations are no proof: a
+    // backup restores them, and a claim can bind to another volume while it waits for its own.
+    let is_provisioned = bound.is_some_and(|name| name.ends_with(&format!("-{uid}")));
     let volume = Volume {
         labels: claim.labels().clone(),
         annotations: claim.annotations().clone(),
         terminating: claim.metadata.deletion_timestamp.is_some(),
-        may_have_data,
+        may_have_data: has_source || bound.is_some(),
+        is_provisioned_empty: is_provisioned && !has_source,
         storage_class: claim.spec.as_ref().and_then(|spec| spec.storage_class_name.clone()),
-        uid: claim.uid().unwrap_or_default(),
+        uid,
         resource_version: claim.resource_version().unwrap_or_default(),
         ensemble_id: annotation(names::ENSEMBLE_ID_ANNOTATION),
         member_id: annotation(names::MEMBER_ID_ANNOTATION).and_then(|id| id.parse().ok()),

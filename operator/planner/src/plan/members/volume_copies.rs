@@ -4,6 +4,7 @@
 //! synchronized with a leader. The exception is an ensemble that has only copies.
 //!
 //! A PVC is annotated with its own UID while its server is in sync. A copy has another UID.
+//! Until then, a volume that began empty is an original, unless files were copied into it.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use crate::names;
 use crate::observed::inventory::{Kind, ObjectKey};
 use crate::observed::server::Server;
 use crate::observed::server_report::VolumeState;
-use crate::plan::claim_annotations::has_original_claims;
+use crate::plan::claim_annotations::{has_new_claims, has_original_claims};
 use crate::plan::context::PlanContext;
 use crate::plan::step::{PlanBuilder, Step};
 use crate::stored::members_json::{VolumeAnswer, VolumeKind};
@@ -66,11 +67,19 @@ fn may_be_original(context: &PlanContext<'_>, server: &Server) -> bool {
         Some(VolumeState::Copy | VolumeState::Restored) => false,
         _ if server.is_remote => !server.is_empty(),
         None if has_data => true,
+        _ if server.other_ensemble.is_some() => false,
         _ => {
-            server.other_ensemble.is_none()
-                && has_original_claims(context.inventory, &server.member)
+            has_original_claims(context.inventory, &server.member)
+                || has_new_claims(context.inventory, &server.member.pod)
+                    && may_have_own_files(server)
         }
     }
+}
+
+/// Whether `server` may have data that it wrote itself, as opposed to files that were copied in.
+fn may_have_own_files(server: &Server) -> bool {
+    let volume = server.report.as_ref().and_then(|report| report.volume.as_ref());
+    !server.is_empty() && volume.is_none_or(|it| it.has_own_files)
 }
 
 /// Adds the steps that bring the answers to the servers. They follow the write of the ConfigMap.

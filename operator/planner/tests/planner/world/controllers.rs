@@ -84,6 +84,7 @@ impl World {
     pub(crate) fn create_classes(&mut self) {
         self.has_all_classes = true;
         for volume in self.volumes.values_mut().filter(|volume| volume.storage_class.is_some()) {
+            volume.is_provisioned_empty |= !volume.may_have_data;
             volume.may_have_data = true;
             volume.capacity.get_or_insert_with(|| volume.requested.clone());
         }
@@ -243,6 +244,7 @@ impl World {
         let volume = self.volumes.get_mut(&name).unwrap();
         volume.labels = serde_json::from_value(template["metadata"]["labels"].clone()).unwrap();
         volume.storage_class = spec["storageClassName"].as_str().map(str::to_owned);
+        volume.is_provisioned_empty = has_class;
         if !has_class {
             volume.may_have_data = false;
             volume.capacity = None;
@@ -271,6 +273,7 @@ impl World {
             annotations: BTreeMap::new(),
             terminating: false,
             may_have_data: true,
+            is_provisioned_empty: false,
             storage_class: None,
             requested: size.to_owned(),
             capacity: Some(size.to_owned()),

@@ -42,7 +42,8 @@ impl World {
         for (claim, volume) in &backup.claims {
             let version = self.unique().to_string();
             let (uid, resource_version) = (format!("volume-{version}"), version);
-            self.volumes.insert(claim.clone(), Volume { uid, resource_version, ..volume.clone() });
+            let copy = Volume { uid, resource_version, ..volume.clone() };
+            self.volumes.insert(claim.clone(), Volume { is_provisioned_empty: false, ..copy });
             self.servers.written.insert(claim.clone());
         }
         self.servers.data.insert(backup.pod.clone(), backup.writes);
@@ -74,7 +75,11 @@ impl World {
             servers.checked.insert(pod.to_owned(), pod_uid);
             return false;
         }
-        let doubt = Doubt { pod_uid, state: VolumeState::Unchecked, since: self.now };
+        // A backup can reach a volume that began empty only as a copy of its files.
+        let is_new = self.volumes[&names::volume_claim(pod)].is_provisioned_empty;
+        let has_own_files = !(is_new && servers.restored.contains(pod));
+        let doubt =
+            Doubt { pod_uid, state: VolumeState::Unchecked, since: self.now, has_own_files };
         servers.doubts.insert(pod.to_owned(), doubt);
         true
     }
