@@ -26,14 +26,14 @@ declare -A package_of=(
 missing_for() { # STAGE: prints what the stage needs and does not have
   local needs=() need missing=()
   case $1 in
-    tools | lab | main_job | operator | stories | fleet | faults | upgrade | fixtures) needs=(root) ;;
+    tools | lab | main_job | operator | stories | fleet | upgrade | fixtures) needs=(root) ;;
     s3) needs=(curl seaweedfs) ;;
     backup | backup_long) needs=(root curl javac mvn seaweedfs) ;;
     cluster) needs=(root python3 promtool curl) ;;
     installation) needs=(root go make skopeo docker-registry dpkg) ;;
     soak_operator) needs=(root) ;;
     soak_servers | soak_leak) needs=(root go ss iptables) ;;
-    sites) needs=(root javac mvn) ;;
+    faults | sites) needs=(root javac mvn) ;;
     zone_loss) needs=(root javac mvn python3 g++ krb5-config) ;;
     swap) needs=(root go javac mvn dpkg) ;;
     release_images) needs=(root go make skopeo docker-registry podman dpkg) ;;
@@ -377,6 +377,7 @@ stage_soak_operator() { # one operator creates, edits and deletes ensembles for 
 stage_faults() { # the long operator tests, with faults between the operator and the API server
   "$lab" policies build
   use_optimized_images
+  run_test operator moving_in::zookeeper_jars_are_downloaded
   # With two tests per CPU, requests to the API server time out.
   test_in_lab operator --ignored --test-threads="$(nproc)" --skip backup:: --skip moving_in:: --skip sites:: --skip whole_lab::
   test_in_lab operator --ignored --test-threads=1 --nocapture whole_lab:: --skip backup::
