@@ -354,6 +354,7 @@ fn server_in_a_new_pod_votes_only_as_the_operator_answers() {
     // The markers of another pod: with their own creation time, with none, and with a wrong one.
     for (answer, marker, expected) in [
         (VolumeKind::Original, "earlier CREATED", None),
+        (VolumeKind::Original, "", None),
         (VolumeKind::Copy, "", Some(VolumeState::Copy)),
         (VolumeKind::Original, "earlier 1", Some(VolumeState::Copy)),
         (VolumeKind::Restored, "earlier 1", None),
