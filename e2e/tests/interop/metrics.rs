@@ -185,8 +185,7 @@ fn compare(format: Format, deploy: fn(Kind, &str) -> Result<Deployment>) {
     let clients = Clients::new().unwrap();
     let [(java, _java_client), (zab, _zab_client)] = [Java, Zab].map(|kind| {
         let deployment = deploy(kind, &format!("{SETTINGS}{provider}")).unwrap();
-        let address = deployment.servers()[0].client_address().to_string();
-        let client = run_workload(&clients, &address).unwrap();
+        let client = run_workload(&clients, &deployment).unwrap();
         (deployment, client)
     });
     for (java, zab) in java.servers().into_iter().zip(zab.servers()) {
@@ -212,7 +211,8 @@ fn compare(format: Format, deploy: fn(Kind, &str) -> Result<Deployment>) {
 
 /// Reads, writes, fires each kind of watch and exceeds a quota. Returns a client that has an
 /// ephemeral znode and a watch.
-fn run_workload(clients: &Clients, address: &str) -> Result<Client> {
+fn run_workload(clients: &Clients, deployment: &Deployment) -> Result<Client> {
+    let address = &deployment.servers()[0].client_address().to_string();
     let (client, _events) = clients.connect(address)?;
     let create = |client: &Client, path: &str, data: &str, mode| {
         clients.wait(client.create(path, data.as_bytes(), &[Acl::OPEN], mode))
@@ -225,6 +225,11 @@ fn run_workload(clients: &Clients, address: &str) -> Result<Client> {
         ("/small/first", "12345"),
     ] {
         create(&client, path, data, CreateMode::Persistent)?;
+    }
+    // The leader checks a quota against the writes that it has applied, and a follower can respond
+    // before that.
+    if let Deployment::Ensemble(ensemble) = deployment {
+        ensemble.wait_until_in_sync(&[1, 2])?;
     }
     ensure!(create(&client, "/small/second", "", CreateMode::Persistent).is_err());
 
