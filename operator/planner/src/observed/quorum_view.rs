@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::crd::standby::StandbyState;
 use crate::crd::status::{Position, Role};
-use crate::model::ensemble::{Ensemble, Observer};
+use crate::model::ensemble::{Ensemble, Member, Observer};
 use crate::model::quorum::{ServerId, majority};
 use crate::observed::inventory::Inventory;
 use crate::observed::server::Server;
@@ -174,6 +174,23 @@ pub fn observers(inventory: &Inventory, leader_view: Option<&LeaderView>) -> Vec
         server
     };
     known.iter().map(to_server).collect()
+}
+
+/// Returns the observers that have a pod but are not in the member table, as after the loss of the
+/// members ConfigMap. Their state is not evaluated.
+pub fn unlisted_observers(inventory: &Inventory) -> Vec<Server> {
+    let known = inventory.members().map_or(&[][..], |stored| &stored.table.observers);
+    let group = &inventory.pools.observers;
+    let pods = group.pods.iter().flatten();
+    let pods = pods.filter(|(name, pod)| {
+        !pod.terminating && known.iter().all(|observer| observer.member.pod != **name)
+    });
+    let to_server = |(name, _): (&String, _)| {
+        let report = group.reports.get(name).and_then(|report| report.as_ref().ok());
+        let member = Member::new(report.map_or(ServerId(0), |it| it.id), name.clone(), None);
+        Server { has_vote: false, ..Server::join(&member, &inventory.for_observers()) }
+    };
+    pods.map(to_server).collect()
 }
 
 /// Whether `server` is in sync. The leader reports only on voters, so a non-voter's own report is

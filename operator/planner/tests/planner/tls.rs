@@ -97,6 +97,22 @@ fn certificate_request_asks_for_rsa_unless_another_key_was_issued_or_chosen() {
     assert_eq!(algorithm(&mut scenario, None), "ECDSA");
 }
 
+#[test]
+fn ca_rotation_waits_for_an_observer_that_a_rebuilt_members_config_map_lacks() {
+    let mut scenario = Scenario::new(1);
+    scenario.apply(&Action::Pool(1, &[]));
+    // Without TLS clients, the rotation does not wait for applications.
+    apply(&mut scenario, &TlsAction::Modes(ClientTlsMode::Disabled, QuorumTlsMode::Required));
+    scenario.converge();
+    let before = scenario.world.status().tls;
+
+    scenario.world.objects.remove(&key(Kind::ConfigMap, "x-members"));
+    apply(&mut scenario, &TlsAction::RotateCa);
+    scenario.converge();
+    assert_converged(&mut scenario).unwrap();
+    assert_ne!(scenario.world.status().tls, before);
+}
+
 mod properties {
     use super::*;
 

@@ -16,6 +16,7 @@ use crate::names::{self, CA_KEY};
 use crate::observed::certificates::{Authority, Certificates, digests};
 use crate::observed::inventory::{Inventory, Kind};
 use crate::observed::other_sites::OtherSites;
+use crate::observed::quorum_view;
 use crate::observed::server::Server;
 use crate::plan::bootstrap::site;
 use crate::plan::step::{Step, Wait};
@@ -67,7 +68,9 @@ pub fn plan(
     if let Some(Err(taken)) = mounted.map(|it| check_owner(desired, Kind::Secret, &it.object)) {
         return Some(blocked(taken));
     }
-    let members: Vec<&Server> = members.iter().filter(|it| mounts_certificates(it)).collect();
+    let unlisted = quorum_view::unlisted_observers(inventory);
+    let members = members.iter().chain(&unlisted);
+    let members: Vec<&Server> = members.filter(|it| mounts_certificates(it)).collect();
     let (client_authorities, client_problem) = client_authorities(desired, certificates);
     let rotation = Rotation {
         desired,
