@@ -7,7 +7,7 @@ use crate::actions::Action::{
     DeleteBootstrapConfigMap, DeleteObject, DeletePod, FailRead, Image, Log, Maintain, Nonce,
     Observe, Pool, Reconcile, Voters, WipeStatus, Zones,
 };
-use crate::properties::{replay, try_bad_image};
+use crate::properties::{Scenario, replay, try_bad_image};
 use crate::world::ApiRead;
 
 const PLAN: Action = Reconcile(usize::MAX);
@@ -16,6 +16,25 @@ const PLAN: Action = Reconcile(usize::MAX);
 fn bad_image_and_crash_during_bootstrap() {
     let slow_read = ActOnSlowObservation(3, vec![ApiRead::Volumes]);
     replay(3, &[PLAN, DeleteObject(5), Image(0), slow_read, Advance(1), Crash(1, 5), PLAN]);
+}
+
+#[test]
+fn bad_image_interrupts_a_rollout_and_other_servers_crash() {
+    for crashed in [&["x-b-0"][..], &["x-c-0"], &["x-b-0", "x-c-0"]] {
+        let mut scenario = Scenario::new(3);
+        scenario.converge();
+        for (image, pod, tag) in [(2, "x-b-0", ":v2"), (1, "x-a-0", ":nosync")] {
+            scenario.apply(&Image(image));
+            let has_arrived = (0..20).any(|_| {
+                scenario.run_for(5);
+                scenario.world.pods.get(pod).is_some_and(|pod| pod.image.ends_with(tag))
+            });
+            assert!(has_arrived, "{pod} did not get {tag}");
+        }
+        crashed.iter().for_each(|pod| scenario.world.crash_for(pod, 90));
+        scenario.run_for(120);
+        assert!(scenario.world.pods["x-b-0"].image.ends_with(":v2"), "{crashed:?}");
+    }
 }
 
 #[test]

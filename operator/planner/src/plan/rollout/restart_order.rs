@@ -76,7 +76,9 @@ fn next_to_try(
         let first = stuck.min_by_key(|server| (server.has_no_node(), !server.is_stopped()));
         return first.map(|server| server.member.id);
     }
-    if let Some(server) = tried.find(is_stuck) {
+    let is_tried = context.unpromoted().is_none() && context.servers_on(target).next().is_some();
+    let must_wait = is_tried && may_form_quorum(context, target, last_good);
+    if let Some(server) = tried.find(is_stuck).filter(|_| !must_wait) {
         return Some(server.member.id);
     }
     // The servers of a standby do not need each other, so one that is up proves the revision.
@@ -88,6 +90,21 @@ fn next_to_try(
     let running = voters().filter(|server| server.report.is_some() && !server.is_empty()).count();
     let mut others = context.servers.iter().filter(is_stuck).filter(|server| server.is_stuck());
     others.next().filter(|_| running < majority(voters().count())).map(|it| it.member.id)
+}
+
+/// Whether a majority of the voters run `target` or the last good revision, or may come back on
+/// their own. Another restart would then only spread a revision that may be bad.
+fn may_form_quorum(context: &PlanContext<'_>, target: &str, last_good: Option<&str>) -> bool {
+    let may_vote = |server: &&Server| match server.report {
+        Some(_) => !server.is_empty() && (server.runs(target) || !is_unproven(server, last_good)),
+        None => {
+            let timeout = context.desired.rollout.member_timeout_seconds;
+            let down = timing::not_ready_seconds(context, server);
+            !server.is_stuck() && down.is_some_and(|down| down < timeout)
+        }
+    };
+    let voters = || context.all_servers().filter(|server| server.has_vote);
+    voters().filter(may_vote).count() >= majority(voters().count())
 }
 
 /// Whether the ensemble has formed. Also checks the servers' reports, because the bootstrap
