@@ -498,6 +498,13 @@ fn site_is_restored_over_its_empty_replacement() {
 }
 
 #[test]
+fn site_that_is_created_again_with_fewer_voters_finds_its_other_voter() {
+    use Action::{CutOff, Edit, Race, Run, Wipe};
+    let fewer = Edit(15, layout(&LAYOUTS[1], "b"));
+    converges_after(running(&LAYOUTS[0]), &[Wipe(0), CutOff(0, true), fewer, Race(0, 0), Run(10)]);
+}
+
+#[test]
 fn site_that_is_restored_without_its_newest_voter_names_the_repair() {
     let mut all = running(&LAYOUTS[0]);
     let backup = all.back_up(1);

@@ -115,6 +115,24 @@ pub fn with_addresses(desired: &Desired, inventory: &Inventory, known: Vec<Membe
     members
 }
 
+/// Returns the voters of this site that `table` lacks, if it was created before this site saw the
+/// ensemble. A site that was deleted and created again may have had more voters than its spec has.
+///
+/// A later table gets no voters this way. It may be a copy that was restored for a drill, and a
+/// server with a new volume would then take the place of the original.
+pub fn earlier_voters(
+    desired: &Desired,
+    inventory: &Inventory,
+    table: &MemberTable,
+) -> Vec<Member> {
+    if table.site.is_none() || table.configuration.iter().any(|it| it.version > 0) {
+        return Vec::new();
+    }
+    let mut voters = with_addresses(desired, inventory, Vec::new());
+    voters.retain(|voter| table.members.iter().all(|it| it.id != voter.id && it.pod != voter.pod));
+    voters
+}
+
 /// Adds the site and the voters of the other sites to a new `table`. `joins` is false while this
 /// site bootstraps.
 ///

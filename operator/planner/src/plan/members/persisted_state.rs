@@ -16,6 +16,7 @@ use crate::objects::config_map;
 use crate::observed::inventory::{Inventory, StoredMemberTable};
 use crate::observed::quorum_view::LeaderView;
 use crate::observed::server::Server;
+use crate::plan::bootstrap::site;
 use crate::plan::context::PlanContext;
 use crate::plan::format::list_servers;
 use crate::plan::recovery::restore::{self, Restore};
@@ -155,6 +156,8 @@ fn record_quorum(
     if withdraw_recovery(table, leader_view) {
         purposes.push("cancel the recovery because the quorum is back".to_owned());
     }
+    let added = site::earlier_voters(context.desired, context.inventory, table);
+    purposes.extend(record_members(table, &MemberUpdates { added, ..MemberUpdates::default() }));
     if record_configuration(table, leader_view) {
         purposes.push("record the voters".to_owned());
     }
