@@ -113,6 +113,19 @@ fn ca_rotation_waits_for_an_observer_that_a_rebuilt_members_config_map_lacks() {
     assert_ne!(scenario.world.status().tls, before);
 }
 
+#[test]
+fn tls_that_is_added_as_the_ensemble_forms_passes_through_all_stages() {
+    let mut scenario = Scenario::new(1);
+    scenario.apply(&Action::Reconcile(usize::MAX));
+    scenario.apply(&Action::Advance(4));
+    apply(&mut scenario, &TlsAction::Renew);
+    // The crash keeps the operator from recording a last good revision.
+    scenario.apply(&Action::Crash(0, 6));
+    scenario.converge();
+    assert_converged(&mut scenario).unwrap();
+    assert!(scenario.world.status().tls.is_some());
+}
+
 mod properties {
     use super::*;
 

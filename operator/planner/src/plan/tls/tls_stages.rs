@@ -25,6 +25,9 @@ use crate::plan::revisions::LastGood;
 pub struct StagesInUse {
     /// The name and the stage of each pod, and of each StatefulSet that may create one.
     pub users: Vec<(String, Stage)>,
+    /// The stage of most pods, or of most templates if there is no pod. Pods come first, because
+    /// they may have formed the ensemble just after the templates changed.
+    usual: Option<Stage>,
     /// Whether all reads succeeded, so that no user is missing.
     pub is_complete: bool,
 }
@@ -50,7 +53,10 @@ impl StagesInUse {
         let is_complete = groups.iter().all(is_read)
             && inventory.pools.resources.is_ok()
             && inventory.table.is_ok();
-        Self { users: pods.chain(sets).collect(), is_complete }
+        let usual = most_frequent(pods.clone().map(|(_, stage)| stage));
+        let users: Vec<(String, Stage)> = pods.chain(sets).collect();
+        let usual = usual.or_else(|| most_frequent(users.iter().map(|(_, stage)| *stage)));
+        Self { users, usual, is_complete }
     }
 
     /// Returns the stage of each user.
@@ -79,7 +85,7 @@ impl StagesInUse {
         }
         let serving = servers.iter().filter(|server| server.serves_in_known_pod());
         let serving = serving.filter_map(|server| Some(server.pod.as_ref()?.tls_stage()));
-        let usual = most_frequent(serving).or_else(|| most_frequent(self.stages()));
+        let usual = most_frequent(serving).or(self.usual);
         let fits = |usual: &Stage| {
             let mut near = self.stages().filter(|stage| stage.is_next_to(*usual));
             near.all(|stage| stage.is_next_to(good.tls))
@@ -104,7 +110,7 @@ impl StagesInUse {
         let requested = desired.servers.tls;
         // Until a server has served, there is no quorum to keep.
         let is_new = last_good.name.is_none() && !inventory.has_formed();
-        let Some(usual) = good.or_else(|| most_frequent(self.stages())).filter(|_| !is_new) else {
+        let Some(usual) = good.or(self.usual).filter(|_| !is_new) else {
             return requested;
         };
         if !all.iter().all(|one| all.iter().all(|other| one.is_next_to(*other))) {
