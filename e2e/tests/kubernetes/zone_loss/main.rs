@@ -108,6 +108,12 @@ fn lost_server_leaves_the_service_and_returns_even_without_an_operator() {
         sleep(REMOVAL_MAX);
         ensure!(is_endpoint(kubectl, other)? && is_endpoint(kubectl, lost)?, "a server has left");
         heal(kubectl, of_operator)?;
+        // The cut server never left the Service. Until it is back, the next cut ends the quorum.
+        let pod = format!("pod/three-zones-{}-0", other.trim_start_matches("zone-"));
+        let leader = kubectl.run(&["get", &pod, "--output=jsonpath={.status.podIP}"])?;
+        wait_for(TIMEOUT, "the leader to have all servers again", || {
+            Ok((lab::http_get(&leader, "/lost-servers")?.trim() == "none").then_some(()))
+        })?;
 
         eprintln!("Removing the operator while a zone is lost");
         lab_fault(&["cut", lost])?;
