@@ -109,8 +109,8 @@ fn lost_server_leaves_the_service_and_returns_even_without_an_operator() {
         ensure!(is_endpoint(kubectl, other)? && is_endpoint(kubectl, lost)?, "a server has left");
         heal(kubectl, of_operator)?;
         // The cut server never left the Service. Until it is back, the next cut ends the quorum.
-        let pod = format!("pod/three-zones-{}-0", other.trim_start_matches("zone-"));
-        let leader = kubectl.run(&["get", &pod, "--output=jsonpath={.status.podIP}"])?;
+        let leader = lab::pods(kubectl)?.into_iter().find(|it| it.node.as_deref() == Some(other));
+        let leader = leader.and_then(|pod| pod.address).context("the leader has no address")?;
         wait_for(TIMEOUT, "the leader to have all servers again", || {
             Ok((lab::http_get(&leader, "/lost-servers")?.trim() == "none").then_some(()))
         })?;
