@@ -97,7 +97,7 @@ fn measure(
 ) -> Result<()> {
     let operator = &fixture.operators[0];
     ensure!(operator.starts() == 1, "the operator has exited");
-    trends.add_process("operator", operator.process_id())?;
+    trends.add_process("operator", operator.process_id(), 0)?;
     let (_, metrics) = e2e::http::get(operator.metrics, "/metrics")?;
     let series = metrics.lines().filter(|line| !line.starts_with('#'));
     trends.add(Resource::MetricSeries, "operator", series.clone().count() as f64);

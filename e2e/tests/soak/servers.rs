@@ -7,8 +7,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use client::{Acl, CreateMode};
+use e2e::commands::run;
 use e2e::kubernetes::lab::series;
+use e2e::local::ensemble::Port;
 use e2e::local::history::{History, NAMES};
+use e2e::local::server::TIMEOUT;
 use e2e::local::tree_dump;
 use testkit::Random;
 
@@ -140,12 +143,21 @@ fn measure(testbed: &mut Testbed, archive: &Archive, trends: &mut Trends) -> Res
             ((disk.f_blocks - disk.f_bfree) * disk.f_frsize) as f64 / 1_048_576.0,
         );
         if NEVER_RESTARTED.contains(&id) {
-            trends.add_process(&name, testbed.ensemble.running(id)?.process_id())?;
+            let process = testbed.ensemble.running(id)?.process_id();
+            trends.add_process(&name, process, connected_clients(testbed, id)?)?;
             trends.add(Resource::Latency, &name, median_write_ms(testbed, id)?);
         }
     }
     trends.add(Resource::Disk, "archive", archive.size_mib()?);
-    trends.add_process("archiver", archive.archiver.id())
+    trends.add_process("archiver", archive.archiver.id(), 0)
+}
+
+/// Counts the connections to a server that their clients still hold open. Faults move clients, and
+/// one server can keep most of them for many rounds. A connection that a server fails to close is
+/// no longer in the state `established`, so it remains visible as a leak.
+fn connected_clients(testbed: &Testbed, id: u8) -> Result<usize> {
+    let filter = format!("sport = :{}", testbed.ensemble.port(id, Port::Client));
+    Ok(run(TIMEOUT, "ss", &["-Htn", "state", "established", &filter])?.lines().count())
 }
 
 fn median_write_ms(testbed: &Testbed, id: u8) -> Result<f64> {

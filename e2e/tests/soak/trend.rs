@@ -82,23 +82,21 @@ impl Trends {
         self.0.entry((resource, name.to_owned())).or_default().push(value);
     }
 
-    /// Measures the memory, the file descriptors and the threads of a process.
-    pub(crate) fn add_process(&mut self, name: &str, id: u32) -> Result<()> {
+    /// Measures the memory, the file descriptors and the threads of a process. The descriptors of
+    /// its `clients` do not count.
+    pub(crate) fn add_process(&mut self, name: &str, id: u32, clients: usize) -> Result<()> {
         let status = fs::read_to_string(format!("/proc/{id}/status"))?;
         let field = |key: &str| -> Result<f64> {
             let line = status.lines().find_map(|line| line.strip_prefix(key));
             let number = line.and_then(|line| line.split_whitespace().next());
             Ok(number.with_context(|| format!("{name} has exited"))?.parse()?)
         };
+        let descriptors = fs::read_dir(format!("/proc/{id}/fd"))?.count();
+        self.add(Resource::Descriptors, name, descriptors.saturating_sub(clients) as f64);
         let (large, other) = crate::memory::resident_mib(id)?;
         self.add(Resource::Memory, name, other + field("VmSwap:")? / 1024.0);
         self.add(Resource::LargeBuffers, name, large);
         self.add(Resource::Threads, name, field("Threads:")?);
-        self.add(
-            Resource::Descriptors,
-            name,
-            fs::read_dir(format!("/proc/{id}/fd"))?.count() as f64,
-        );
         Ok(())
     }
 
