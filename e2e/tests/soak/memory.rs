@@ -1,7 +1,7 @@
 //! Divides the resident memory of a process into large buffers and the rest.
 //!
 //! The test's large values repeat one byte, and an unused buffer has only zeros. In a server, such
-//! pages take 25 to 80 MiB, mostly in free blocks that the allocator keeps. The rest has 6 to 11.
+//! pages take 25 to 80 MiB, mostly in free blocks that the allocator keeps. The rest has 6 to 14.
 //! In one sum, the variation of the first part would hide a leak of small objects.
 
 use std::fs::{self, File};
