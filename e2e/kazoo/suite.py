@@ -12,6 +12,8 @@ import subprocess
 import sys
 import time
 
+import kazoo.client
+import kazoo.protocol.connection
 import kazoo.testing.common
 import kazoo.testing.harness
 import pytest
@@ -139,6 +141,20 @@ class OnlyServerTests:
         items[:] = [it for it in items if it.cls and issubclass(it.cls, kazoo.testing.harness.KazooTestHarness)]
 
 
+class Connection(kazoo.protocol.connection.ConnectionHandler):
+    """Starts a SASL login only after `KazooClient.start` has queued its request for the chroot.
+
+    Three tests expect `start` to raise `AuthFailedError`, which it gets as the result of that request. If the login
+    fails before the request is queued, `start` raises another error. This also happens with Apache ZooKeeper.
+    """
+
+    def _authenticate_with_sasl(self, host, timeout):
+        while not self.client._queue and not self.client._stopped.is_set():
+            time.sleep(0.001)
+        super()._authenticate_with_sasl(host, timeout)
+
+
+kazoo.client.ConnectionHandler = Connection
 kazoo.testing.harness.ZookeeperCluster = Cluster
 
 if __name__ == "__main__":
