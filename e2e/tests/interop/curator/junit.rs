@@ -79,8 +79,8 @@ pub(super) struct Suite {
 
 impl Suite {
     /// Prepares runs against `kind`. Apache ZooKeeper runs inside the JVM of the tests, as it does
-    /// in Curator's own build. `replaced` names further sources, which may replace Curator's
-    /// classes.
+    /// in Curator's own build. `replaced` names further sources, which may replace classes of
+    /// Curator or of the Java client.
     pub(super) fn new(kind: Kind, replaced: &[&str]) -> Result<Self> {
         let scratch = Scratch::new("curator")?;
         let directory = repository().join("e2e/curator");

@@ -64,7 +64,7 @@ fn upstream_recipes_tests_pass() {
     };
     let jvms = env::var("CURATOR_JVMS").map_or(JVMS, |it| it.parse().expect("CURATOR_JVMS"));
     let wanted = env::var("CURATOR_CLASSES").ok();
-    let suite = Suite::new(kind, &[]).expect("failed to prepare the suite");
+    let suite = Suite::new(kind, &["ZooKeeperTestable.java"]).expect("failed to prepare the suite");
     let classes = select(suite.classes_in(JAR).unwrap(), wanted.as_deref());
 
     let (waiting, total) = (Mutex::new(classes.iter()), Mutex::new(Report::default()));
