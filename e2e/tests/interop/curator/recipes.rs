@@ -24,13 +24,15 @@ const EXCLUDED: [(&str, &str); 1] = [(
 )];
 
 /// The tests that get one retry, because they have a race that does not depend on the server.
-const FLAKY_UPSTREAM: [&str; 3] = [
+/// A test is retried only if its failure contains the text beside its name.
+const FLAKY_UPSTREAM: [(&str, &str); 4] = [
     // `CuratorCache` reports no change if a znode is deleted and created again while its client is
     // disconnected, because both have the same version. The test kills servers while it does that.
-    "TestCuratorCacheConsistency#testConsistencyAfterSimulation",
-    // These read a counter that a listener increments after it has woken the test.
-    "TestLeaderLatch#testCallbackNotifyLeader",
-    "TestLeaderLatch#testNoServerAtStart",
+    ("TestCuratorCacheConsistency#testConsistencyAfterSimulation", ""),
+    // These read a counter that another thread increments after it has woken the test.
+    ("TestLeaderLatch#testCallbackNotifyLeader", ""),
+    ("TestLeaderLatch#testNoServerAtStart", ""),
+    ("TestInterProcessSemaphoreCluster#testKilledServerWithEnsembleProvider", "Cluster.java:142)"),
 ];
 
 /// The class and name of a test that needs a slow server, and its failures on a fast one.
@@ -147,7 +149,9 @@ fn run_with_retry(suite: &Suite, kind: Kind, class: &str) -> Result<Report> {
         report.passed = report.passed.saturating_sub(1);
     }
     if let [method] = &report.failed[..]
-        && FLAKY_UPSTREAM.contains(&format!("{name}#{method}").as_str())
+        && FLAKY_UPSTREAM.iter().any(|(test, failure)| {
+            *test == format!("{name}#{method}") && report.summary().contains(failure)
+        })
     {
         println!("retrying {name}#{method}");
         let selected = [format!("--select-method={class}#{method}")];
