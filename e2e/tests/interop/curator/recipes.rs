@@ -25,7 +25,7 @@ const EXCLUDED: [(&str, &str); 1] = [(
 
 /// The tests that get one retry, because they have a race that does not depend on the server.
 /// A test is retried only if its failure contains the text beside its name.
-const FLAKY_UPSTREAM: [(&str, &str); 4] = [
+const FLAKY_UPSTREAM: [(&str, &str); 6] = [
     // `CuratorCache` reports no change if a znode is deleted and created again while its client is
     // disconnected, because both have the same version. The test kills servers while it does that.
     ("TestCuratorCacheConsistency#testConsistencyAfterSimulation", ""),
@@ -33,6 +33,10 @@ const FLAKY_UPSTREAM: [(&str, &str); 4] = [
     ("TestLeaderLatch#testCallbackNotifyLeader", ""),
     ("TestLeaderLatch#testNoServerAtStart", ""),
     ("TestInterProcessSemaphoreCluster#testKilledServerWithEnsembleProvider", "Cluster.java:142)"),
+    // This test counts the callbacks of background reads that it does not wait for. One read can
+    // finish before the first check, and another after the second.
+    ("TestSharedCount#testDisconnectReconnectEventDoesNotFireValueWatcher", "Count.java:375)"),
+    ("TestSharedCount#testDisconnectReconnectEventDoesNotFireValueWatcher", "Count.java:395)"),
 ];
 
 /// The class and name of a test that needs a slow server, and its failures on a fast one.
