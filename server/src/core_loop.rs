@@ -278,9 +278,9 @@ impl CoreHandle {
         done.await;
     }
 
-    /// Lets a server vote that has started with untrusted data.
-    pub fn trust(&self) {
-        self.inputs(&mut vec![Input::Trust]);
+    /// Sets when a server may vote that has started with untrusted data.
+    pub fn set_vote_right(&self, right: zab::VoteRight) {
+        self.inputs(&mut vec![Input::SetVoteRight(right)]);
     }
 
     /// Waits until the tree has every transaction that was committed before the first poll. The

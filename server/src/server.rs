@@ -57,7 +57,7 @@ use crate::storage::log_thread::LogThread;
 use recovery::{incarnation, recover, startup};
 use replica_setup::replica_config;
 use shards::start_shards;
-use volume_check::VolumeCheck;
+use volume_check::VolumeTask;
 
 /// The pause between closing two groups of connections during shutdown.
 const DRAIN_STEP: Duration = Duration::from_millis(20);
@@ -174,7 +174,7 @@ async fn run_member(
         volume::own_log(&config.process.data_log_dir, id)?;
     }
     let passwords = shell::saved_passwords(&recovered);
-    let check = VolumeCheck::begin(&config, id, &recovered);
+    let check = VolumeTask::begin(&config, id, &recovered, &core);
     let recovered = replica_state(recovered, check.as_ref());
     let (reports, reported) = unbounded_channel();
     let identity = EnsembleIdentity::find(store.maintenance());
@@ -208,10 +208,9 @@ async fn run_member(
     core.start(sinks, |now| CoreDriver::start(replica_config, recovered, now));
     let _log = FinishLog(core.clone());
     spawn_core_tasks(&core, reported, peers.clone(), identity);
-    if let Some((check, peers)) = check.zip(peers.as_ref()) {
-        let parts = (core.clone(), peers.security().clone(), monitor.clone());
-        tokio::task::spawn_local(check.run(config.clone(), environment.clone(), parts));
-    }
+    let record_stop = check.zip(peers.as_ref()).map(|(check, peers)| {
+        check.spawn(environment.clone(), peers.security().clone(), monitor.clone())
+    });
     let supervised = standby::supervise(&config, &environment, &core, peers.clone(), &monitor);
     let four_letter = commands.start(Components { shards: shards.inspectors, peers, housekeeping });
     let acceptor = acceptor(&config, shards.inboxes, four_letter, &monitor);
@@ -224,7 +223,7 @@ async fn run_member(
     let watch = reconfigured::watch_configurations(configured, id, config.clone(), acceptor, ports);
     tokio::task::spawn_local(watch);
     notify_systemd();
-    serve_until_stopped(shutdown, supervised, &commands, &core, &gate, &slots).await
+    serve_until_stopped(shutdown, supervised, record_stop, &commands, &core, &gate, &slots).await
 }
 
 /// Returns the TLS context of the client port, which also accepts the certificates that the stored
@@ -273,7 +272,7 @@ fn peer_security(
     config: &Config,
     certificates: &Certificates,
     authentication: &Arc<Authentication>,
-    check: Option<&VolumeCheck>,
+    check: Option<&VolumeTask>,
     monitor: &Monitor,
 ) -> io::Result<PeerSecurity> {
     let source = if config.follows_source() { &config.source } else { &SourceSecurity::default() };
@@ -312,12 +311,12 @@ fn adopt_server_id(
     Ok(id)
 }
 
-fn replica_state(recovered: store::Recovered, check: Option<&VolumeCheck>) -> replica::Recovered {
+fn replica_state(recovered: store::Recovered, check: Option<&VolumeTask>) -> replica::Recovered {
     let history = zab::Recovered {
         epochs: recovered.epochs,
         last: recovered.last,
         recent: recovered.recent,
-        trusted: recovered.trusted && !check.is_some_and(VolumeCheck::blocks_vote),
+        trusted: recovered.trusted && !check.is_some_and(VolumeTask::blocks_vote),
     };
     let (report, started_ms) = (recovered.report, recovered.started_ms);
     let (replayed_txns, replayed_bytes) = (report.transactions_replayed, report.bytes_replayed);
@@ -337,10 +336,11 @@ fn client_address(config: &Config, members: Option<&StartupMembers>) -> HostPort
 }
 
 /// Shuts down gracefully on the first signal, and immediately on the second. Restarts the process
-/// after a restore. Stops at once if `failure` completes.
+/// after a restore. Stops at once if `failure` completes. `record_stop` runs after a clean stop.
 async fn serve_until_stopped(
     mut shutdown: Shutdown,
     failure: impl Future<Output = anyhow::Error>,
+    record_stop: Option<impl Future<Output = ()>>,
     commands: &Commands,
     core: &CoreHandle,
     gate: &AcceptGate,
@@ -368,6 +368,9 @@ async fn serve_until_stopped(
         }
     }
     core.finish();
+    if let Some(record_stop) = record_stop {
+        record_stop.await;
+    }
     tracing::info!("stopped");
     Ok(())
 }

@@ -212,8 +212,8 @@ pub enum Input {
     /// The server is about to stop, so it transfers leadership if it leads. `Report::HandedOff`
     /// signals completion.
     HandOff,
-    /// The data that was untrusted at startup is confirmed, so the server may vote.
-    Trust,
+    /// Sets when the server may vote on data that was untrusted at startup.
+    SetVoteRight(zab::VoteRight),
     /// The server is about to stop, so it closes a few more client connections, each after its last
     /// response. Send this [`DRAIN_STEPS`] times, after `HandOff`.
     Drain,

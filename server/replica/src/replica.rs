@@ -344,7 +344,7 @@ impl Replica {
             Input::TakeSnapshot => self.request_snapshot(now, outputs),
             Input::Sync { id } => self.sync_for_server(now, id, outputs),
             Input::HandOff => self.step_zab(now, zab::Input::HandOff, outputs),
-            Input::Trust => self.step_zab(now, zab::Input::Trust, outputs),
+            Input::SetVoteRight(it) => self.step_zab(now, zab::Input::SetVoteRight(it), outputs),
         }
     }
 

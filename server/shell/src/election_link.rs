@@ -30,12 +30,16 @@ impl ElectionQueue {
 
     /// Queues the last sent notification again for a new connection, unless a newer one is waiting.
     /// Either loses its suspicion of the leader, which may be over. One that lasts is repeated.
+    /// It also loses its history, which may be older than the receiver's process.
     pub fn resend_last(&mut self) {
         if self.next.is_none() {
             self.next.clone_from(&self.last);
         }
         if let Some(pre_vote) = self.next.as_mut().and_then(|next| next.pre_vote.as_mut()) {
             pre_vote.suspects = false;
+        }
+        if let Some(history) = self.next.as_mut().and_then(|next| next.history.as_mut()) {
+            history.summary = None;
         }
     }
 
@@ -145,7 +149,7 @@ impl ElectionPeer {
 
 #[cfg(test)]
 mod tests {
-    use zab::{Epoch, PreVote, ServerState, Vote, Zxid};
+    use zab::{Epoch, HistoryReport, PreVote, ServerState, StateSummary, Vote, Zxid};
 
     use super::*;
 
@@ -162,6 +166,7 @@ mod tests {
             configuration: "version=7".into(),
             leader_address: None,
             pre_vote: None,
+            history: None,
             // The sender's own claim must not reach the receiver.
             affiliation: Affiliation::SameEnsemble,
         });
@@ -174,7 +179,8 @@ mod tests {
     }
 
     #[test]
-    fn suspicion_is_not_repeated_on_a_new_connection() {
+    fn suspicion_and_history_are_not_repeated_on_a_new_connection() {
+        let summary = Some(StateSummary { current: Epoch(1), last: Zxid(7) });
         let mut queue = ElectionQueue::default();
         queue.push(Notification {
             state: ServerState::Following,
@@ -183,11 +189,13 @@ mod tests {
             configuration: Bytes::new(),
             leader_address: None,
             pre_vote: Some(PreVote { suspects: true, wants_response: false }),
+            history: Some(HistoryReport { summary, wants_response: true }),
             affiliation: Affiliation::Unknown,
         });
-        for suspects in [true, false] {
+        for (suspects, summary) in [(true, summary), (false, None)] {
             let sent = wire::decode_notification(&queue.take_next(None).unwrap()[4..]).unwrap();
             assert_eq!(sent.pre_vote, Some(PreVote { suspects, wants_response: false }));
+            assert_eq!(sent.history, Some(HistoryReport { summary, wants_response: true }));
             queue.resend_last();
         }
     }

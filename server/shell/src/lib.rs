@@ -34,6 +34,10 @@ mod log_worker;
 mod standby;
 mod startup_recovery;
 
+mod volume_marker;
+
+mod volume_check;
+
 mod core_backpressure;
 mod core_driver;
 
@@ -55,3 +59,5 @@ pub use standby::{
 };
 pub use startup_recovery::{open_store, saved_passwords};
 pub use stream::{Stream, Wait};
+pub use volume_check::{VolumeAnswer, VolumeCheck, VolumeStart, VolumeState};
+pub use volume_marker::{MarkerFile, VolumeMarker};

@@ -246,6 +246,7 @@ fn notification_matches_zookeeper_bytes_and_round_trips() {
         configuration: Bytes::from_static(b"version=0"),
         leader_address: None,
         pre_vote: None,
+        history: None,
         affiliation: zab::Affiliation::Unknown,
     };
     let framed = encode_notification(&notification, "version=0");
@@ -407,6 +408,7 @@ fn notification_carries_the_pre_vote_in_a_comment_after_the_ensemble_line() {
             round: 4,
             configuration: Bytes::from_static(b"version=0"),
             pre_vote: Some(PreVote { suspects, wants_response }),
+            history: None,
             affiliation: zab::Affiliation::Unknown,
             leader_address: None,
         };
@@ -429,6 +431,7 @@ fn notification_carries_the_ensemble_id_in_a_comment() {
         configuration,
         leader_address: None,
         pre_vote: None,
+        history: None,
         affiliation: zab::Affiliation::Unknown,
     };
     let text = config_text_of(Some(EnsembleId(0xe5)), "version=0");

@@ -118,22 +118,14 @@ pub struct ServerStatus {
 pub struct VolumeStatus {
     /// The pod to which the operator's answer must apply.
     pub pod_uid: String,
-    /// What the server knows.
-    pub state: VolumeState,
+    /// What the server knows: `unchecked`, `copy` or `restored`.
+    pub state: &'static str,
     /// Whether the server can prove that its files were not copied.
     pub has_own_files: bool,
-}
-
-/// What a server knows about a volume that may be an old copy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum VolumeState {
-    /// The pod is new, and the server has no vote yet.
-    Unchecked,
-    /// The volume is a copy, and the server has no vote.
-    Copy,
-    /// The volumes of all voters are copies, so the server votes.
-    Restored,
+    /// When the volume last passed the check, in milliseconds since 1970.
+    pub checked_ms: Option<i64>,
+    /// What the server waits for before it votes, or `None` if it votes.
+    pub waits_for: Option<&'static str>,
 }
 
 /// Replaces the entries of all namespaces with one that has their sum.

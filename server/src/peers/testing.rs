@@ -130,6 +130,7 @@ pub(super) fn notification(round: u64) -> Notification {
         configuration,
         leader_address: None,
         pre_vote: None,
+        history: None,
         affiliation: zab::Affiliation::Unknown,
     }
 }

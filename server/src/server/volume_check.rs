@@ -1,78 +1,76 @@
-//! Keeps a server from voting on a volume that may be an old copy.
-//!
-//! A copy lacks the writes that its original acknowledged later, so a majority that includes it
-//! could elect a leader without them. A server sees that its files were copied, but not that its
-//! whole disk was. In a new pod it therefore votes only after it has synchronized with a leader, or
-//! after the operator has recognized the PVC.
+//! Connects [`VolumeCheck`] to the marker file, the operator's directives, the core and the status.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::time::{Duration, Instant, UNIX_EPOCH};
-use std::{fs, io};
+use std::time::{Duration, UNIX_EPOCH};
 
+use shell::{MarkerFile, VolumeAnswer, VolumeCheck, VolumeMarker, VolumeStart, VolumeState};
 use store::placement::{CHECKED, VERSION_DIR};
-use tokio::time::sleep;
-use zab::{MemberStatus, ServerId};
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+use zab::{MemberStatus, ServerId, VoteRight};
 
 use super::members_file;
 use crate::admin::monitor::Monitor;
 use crate::admin::sources::blocking;
 use crate::admin::staged_restore::restart_process;
 use crate::config::Config;
-use crate::core_loop::CoreHandle;
-use crate::monitoring::status::{VolumeState, VolumeStatus};
+use crate::core_loop::{CoreHandle, wall_ms};
+use crate::monitoring::status::VolumeStatus;
 use crate::peers::security::PeerSecurity;
 
-/// How long a server in a new pod waits for the operator before it votes. An ensemble must be able
-/// to start without one. The time covers an operator that moves to another node, and a kubelet's
-/// periodic refresh. A later answer still applies until the server has a leader.
-const OPERATOR_WAIT: Duration = Duration::from_mins(2);
-/// How often the server looks for a leader and for the operator's answer.
-const POLL_EVERY: Duration = Duration::from_millis(100);
+/// How often the server looks for a leader and for the operator's answer. It is short compared to
+/// the start of a pod.
+const POLL_EVERY: Duration = Duration::from_millis(50);
 /// The pod UID of a server whose container runtime does not show it.
 const UNKNOWN_POD: &str = "unknown";
-/// The content of the marker file on a volume that the operator has recognized as a copy.
-const COPY: &str = "copy";
 
-/// The check of one server's volume, from its start until it has a leader.
-pub(crate) struct VolumeCheck {
+/// The task that executes the decisions of a [`VolumeCheck`].
+pub(crate) struct VolumeTask {
+    check: VolumeCheck,
     id: ServerId,
-    pod_uid: String,
-    /// The file that names the last pod in which the volume passed the check.
-    marker: PathBuf,
-    /// `None` if nothing is in doubt.
-    state: Option<VolumeState>,
-    /// Whether the marker proves that the files were not copied.
-    has_own_files: bool,
+    config: Rc<Config>,
+    core: CoreHandle,
     /// Whether the server must not name itself to its peers until one of them has reached it.
     awaits_contact: bool,
 }
 
-impl VolumeCheck {
+impl VolumeTask {
     /// Begins the check for the loaded data. Returns `None` without an operator that answers it.
-    pub(crate) fn begin(config: &Config, id: ServerId, data: &store::Recovered) -> Option<Self> {
+    pub(crate) fn begin(
+        config: &Rc<Config>,
+        id: ServerId,
+        data: &store::Recovered,
+        core: &CoreHandle,
+    ) -> Option<Self> {
         config.directive("check-volumes")?;
         let listed = config.ensemble.members.as_ref().filter(|_| !config.follows_source())?;
         let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-        let pod_uid = pod_uid(&mounts).unwrap_or(UNKNOWN_POD).to_owned();
-        let marker = config.process.data_dir.join(VERSION_DIR).join(CHECKED);
-        // The only voter has no other to wait for. That includes the survivor of a recovery.
-        let has_peers = listed.voters().any(|voter| voter != id);
-        let has_history = data.trusted && data.epochs.current.0 > 0;
-        let state = read_marker(&marker, &pod_uid).filter(|_| has_peers && has_history);
+        let pod_uid = pod_uid(&mounts).unwrap_or(UNKNOWN_POD);
+        let path = marker_path(config);
+        let text = fs::read_to_string(&path).unwrap_or_default();
+        let start = VolumeStart {
+            pod_uid,
+            marker: &MarkerFile { text, created_ns: created_ns(&path) },
+            last: (data.trusted && data.epochs.current.0 > 0).then_some(data.last),
+            has_peers: listed.voters().any(|voter| voter != id),
+            answer: answer(config, id, pod_uid),
+        };
+        let check = VolumeCheck::begin(core.now(), start);
         // A copy of a site has the ids of the original, but the other sites dial the original.
         let awaits_contact = config.forwarded_peer_ports().is_some()
-            && has_peers
+            && start.has_peers
             && listed.voters().any(|voter| voter == id)
-            && (state.is_some() || !data.trusted && listed.version().0 > 0);
-        let has_own_files = has_own_creation_time(&marker);
-        Some(Self { id, pod_uid, marker, state, has_own_files, awaits_contact })
+            && (!is_confirmed(&check) || !data.trusted && listed.version().0 > 0);
+        Some(Self { check, id, config: config.clone(), core: core.clone(), awaits_contact })
     }
 
-    /// Whether the server must start without a vote.
+    /// Whether the server must start with untrusted data.
     pub(crate) fn blocks_vote(&self) -> bool {
-        self.state.is_some()
+        self.check.vote_right() != VoteRight::Full
     }
 
     /// Applies the check to the peer connections and the status, before they start.
@@ -81,124 +79,137 @@ impl VolumeCheck {
         self.publish(monitor);
     }
 
-    fn publish(&self, monitor: &Monitor) {
-        let has_own_files = self.has_own_files;
-        let status = |state| VolumeStatus { pod_uid: self.pod_uid.clone(), state, has_own_files };
-        monitor.set_volume(self.state.map(status));
-    }
-
-    /// Runs until the server has a leader, or its volume is known to be the original.
-    pub(crate) async fn run(
+    /// Starts the task. The returned future records a clean stop. Await it after the log is closed.
+    pub(crate) fn spawn(
         mut self,
-        mut config: Rc<Config>,
         environment: BTreeMap<String, String>,
-        (core, security, monitor): (CoreHandle, PeerSecurity, Rc<Monitor>),
-    ) {
-        let (started, mut votes) = (Instant::now(), !self.blocks_vote());
-        self.log_state();
-        let has_leader =
-            || core.inspect(|it| it.status().member_status != MemberStatus::Looking) == Some(true);
-        while self.state.is_some() && !has_leader() {
-            let answer = self.answer(&config);
-            let next = next_state(self.state, answer);
-            let is_overdue = || {
-                !votes && next == Some(VolumeState::Unchecked) && started.elapsed() >= OPERATOR_WAIT
+        security: PeerSecurity,
+        monitor: Rc<Monitor>,
+    ) -> impl Future<Output = ()> {
+        if self.check.vote_right() == VoteRight::WithAllVoters {
+            self.core.set_vote_right(VoteRight::WithAllVoters);
+        }
+        let core = self.core.clone();
+        let (stop, mut stopped) = oneshot::channel::<()>();
+        let task = tokio::task::spawn_local(async move {
+            let config = self.config.clone();
+            let pod_uid = self.check.pod_uid().to_owned();
+            let id = self.id;
+            let latest = Cell::new(answer(&config, id, &pod_uid));
+            let answers = members_file::wait_for(&config, &environment, |new| {
+                latest.set(answer(new, id, &pod_uid));
+                false
+            });
+            let polls = async {
+                self.poll(latest.get(), &security, &monitor).await;
+                let mut is_stopped = false;
+                while self.check.state().is_some() && !is_stopped {
+                    is_stopped = timeout(POLL_EVERY, &mut stopped).await.is_ok();
+                    // An answer must not restart a process that is about to exit.
+                    self.poll(latest.get().filter(|_| !is_stopped), &security, &monitor).await;
+                }
             };
-            if next == self.state && !is_overdue() {
-                let is_new = |new: &Config| self.answer(new) != answer;
-                let polls = async {
-                    while !has_leader() && !is_overdue() {
-                        sleep(POLL_EVERY).await;
-                    }
-                };
-                let new = tokio::select! {
-                    new = members_file::wait_for(&config, &environment, is_new) => Some(new),
-                    () = polls => None,
-                };
-                config = new.map_or(config, Rc::new);
-                continue;
+            tokio::select! {
+                _ = answers => unreachable!("no configuration ends the wait"),
+                () = polls => {}
             }
-            self.state = next;
-            match next {
-                Some(VolumeState::Unchecked) => tracing::warn!(
-                    "the operator has not said whether the volume is a restored copy; voting anyway"
-                ),
-                Some(VolumeState::Copy) => self.write_marker(None).await,
-                Some(VolumeState::Restored) | None => security.set_awaits_contact(false),
-            }
-            if next != Some(VolumeState::Copy) {
-                votes = true;
-                core.trust();
-            } else if votes {
-                tracing::error!("the volume is a restored copy; restarting without a vote");
-                tracing::error!("{:#}", restart_process());
-                std::process::exit(1);
-            }
-            if next != Some(VolumeState::Unchecked) {
-                self.log_state();
-            }
-            self.publish(&monitor);
-        }
-        self.write_marker(Some(self.pod_uid.clone())).await;
-        monitor.set_volume(None);
-    }
-
-    /// Returns the operator's answer for this pod.
-    fn answer(&self, config: &Config) -> Option<Answer> {
-        let (answer, pod_uid) =
-            config.directive(&format!("volume.{}", self.id))?.split_once(':')?;
-        match answer {
-            _ if pod_uid != self.pod_uid => None,
-            "original" => Some(Answer::Original),
-            "copy" => Some(Answer::Copy),
-            "restored" => Some(Answer::Restored),
-            _ => None,
+            self
+        });
+        async move {
+            // During the wait, the core may receive transactions that the closed log drops.
+            let last = core.inspect(|it| it.status().last_logged);
+            drop(stop);
+            let Ok(task) = task.await else { return };
+            task.write(last.and_then(|last| task.check.stop(wall_ms(), last))).await;
         }
     }
 
-    fn log_state(&self) {
-        match self.state {
-            Some(VolumeState::Unchecked) => tracing::info!(
-                "this server is in a new pod; it votes when it has synchronized with a leader, or \
-                 when the operator has recognized its volume"
+    async fn poll(
+        &mut self,
+        answer: Option<VolumeAnswer>,
+        security: &PeerSecurity,
+        monitor: &Monitor,
+    ) {
+        let before = self.check.clone();
+        let has_leader = self.core.inspect(|it| it.status().member_status != MemberStatus::Looking);
+        let marker = self.check.poll(self.core.now(), has_leader == Some(true), answer);
+        let right = self.check.vote_right();
+        if right != before.vote_right() {
+            self.core.set_vote_right(right);
+        }
+        if is_confirmed(&self.check) && !is_confirmed(&before) {
+            security.set_awaits_contact(false);
+        }
+        self.write(marker).await;
+        if self.check.must_restart() {
+            tracing::error!("the volume is a restored copy; restarting without a vote");
+            tracing::error!("{:#}", restart_process());
+            std::process::exit(1);
+        }
+        if right != before.vote_right() || self.check.state() != before.state() {
+            self.publish(monitor);
+        }
+    }
+
+    /// Shows the state in the status and the log.
+    fn publish(&self, monitor: &Monitor) {
+        let check = &self.check;
+        let Some(state) = check.state() else { return monitor.set_volume(None) };
+        let waits_for = check.waits_for();
+        monitor.set_volume(Some(VolumeStatus {
+            pod_uid: check.pod_uid().to_owned(),
+            state: state.as_str(),
+            has_own_files: check.has_own_files(),
+            checked_ms: check.checked_ms(),
+            waits_for,
+        }));
+        match (state, waits_for) {
+            (VolumeState::Unchecked, Some(awaited)) => tracing::info!(
+                "this server is in a new pod, and its volume shows no recent clean stop; before it \
+                 votes, it waits for {awaited}"
             ),
-            Some(VolumeState::Copy) => tracing::warn!(
+            (VolumeState::Unchecked, None) if check.votes_after_clean_stop() => tracing::info!(
+                "this server is in a new pod, and votes because its volume shows a recent clean stop"
+            ),
+            (VolumeState::Unchecked, None) => tracing::warn!(
+                "the operator has not said whether the volume is a restored copy; voting anyway"
+            ),
+            (VolumeState::Copy, _) => tracing::warn!(
                 "the volume is a restored copy; this server has no vote until it has synchronized \
                  with a leader"
             ),
-            Some(VolumeState::Restored) => tracing::warn!(
-                "the volume is a restored copy, and this server votes because no original is left"
+            (VolumeState::Restored, _) => tracing::warn!(
+                "the volume may be a restored copy, and this server votes because no better \
+                 original is left"
             ),
-            None => {}
         }
     }
 
-    /// A failure is safe: the next start repeats the check.
-    async fn write_marker(&self, pod_uid: Option<String>) {
-        let marker = self.marker.clone();
-        if let Err(error) = blocking(move || write_marker(&marker, pod_uid.as_deref())).await {
-            tracing::warn!(%error, path = %self.marker.display(), "failed to write a file");
+    async fn write(&self, marker: Option<VolumeMarker>) {
+        let Some(marker) = marker else { return };
+        let path = marker_path(&self.config);
+        let content = move |new: &Path| marker.to_file(created_ns(new)).text;
+        if let Err(error) =
+            blocking(move || store::volume::replace_with(&path, None, content)).await
+        {
+            let path = marker_path(&self.config);
+            tracing::warn!(%error, path = %path.display(), "failed to write a file");
         }
     }
 }
 
-/// What the operator has found out about the PVCs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Answer {
-    Original,
-    Copy,
-    /// The volume is a copy, and so are those of all other voters.
-    Restored,
+/// Whether a leader or the operator has accepted the volume in this pod.
+fn is_confirmed(check: &VolumeCheck) -> bool {
+    matches!(check.state(), None | Some(VolumeState::Restored))
 }
 
-fn next_state(state: Option<VolumeState>, answer: Option<Answer>) -> Option<VolumeState> {
-    match (state?, answer) {
-        (_, Some(Answer::Restored)) => Some(VolumeState::Restored),
-        (VolumeState::Unchecked, Some(Answer::Copy)) => Some(VolumeState::Copy),
-        (VolumeState::Unchecked, Some(Answer::Original)) => None,
-        // Files that were restored into the original PVC are still a copy.
-        _ => state,
-    }
+/// Returns the operator's answer for this pod.
+fn answer(config: &Config, id: ServerId, pod_uid: &str) -> Option<VolumeAnswer> {
+    VolumeAnswer::parse(config.directive(&format!("volume.{id}"))?, pod_uid)
+}
+
+fn marker_path(config: &Config) -> PathBuf {
+    config.process.data_dir.join(VERSION_DIR).join(CHECKED)
 }
 
 /// Finds the pod's UID in the paths that the kubelet mounts. A variable for it would change the pod
@@ -209,46 +220,14 @@ fn pod_uid(mountinfo: &str) -> Option<&str> {
     parent.ends_with("/pods").then_some(uid)
 }
 
-/// Returns the doubt about the volume that has `marker`, if there is one.
-fn read_marker(marker: &Path, pod_uid: &str) -> Option<VolumeState> {
-    let text = fs::read_to_string(marker).unwrap_or_default();
-    match text.trim().split_once(' ') {
-        _ if text.trim() == COPY => Some(VolumeState::Copy),
-        Some((_, created)) if created != creation_time(marker) => Some(VolumeState::Copy),
-        Some((pod, _)) if pod == pod_uid => None,
-        _ => Some(VolumeState::Unchecked),
-    }
-}
-
-/// Whether `marker` exists and has the creation time that it records.
-fn has_own_creation_time(marker: &Path) -> bool {
-    let (text, created) = (fs::read_to_string(marker).unwrap_or_default(), creation_time(marker));
-    created != "0" && text.split_whitespace().nth(1) == Some(&created)
-}
-
-/// Records the pod in which the volume has passed the check, or else that it is a copy. The file
-/// has its own creation time, which no tool that copies files can preserve.
-fn write_marker(marker: &Path, pod_uid: Option<&str>) -> io::Result<()> {
-    store::volume::replace_with(marker, None, |new| match pod_uid {
-        Some(pod_uid) => format!("{pod_uid} {}\n", creation_time(new)),
-        None => format!("{COPY}\n"),
-    })
-}
-
 /// Returns 0 on a file system without creation times.
-fn creation_time(path: &Path) -> String {
+fn created_ns(path: &Path) -> u128 {
     let created = fs::metadata(path).and_then(|metadata| metadata.created()).ok();
-    created
-        .and_then(|it| it.duration_since(UNIX_EPOCH).ok())
-        .unwrap_or_default()
-        .as_nanos()
-        .to_string()
+    created.and_then(|it| it.duration_since(UNIX_EPOCH).ok()).unwrap_or_default().as_nanos()
 }
 
 #[cfg(test)]
 mod tests {
-    use VolumeState::{Copy, Restored, Unchecked};
-
     use super::*;
 
     #[test]
@@ -257,31 +236,5 @@ mod tests {
                       8 1 8:1 /var/lib/kubelet/pods/6f-1c/etc-hosts /etc/hosts rw - ext4 /dev/a rw";
         assert_eq!(pod_uid(mounts), Some("6f-1c"));
         assert_eq!(pod_uid("8 1 8:1 /containers/6f/hosts /etc/hosts rw - ext4 /dev/a rw"), None);
-    }
-
-    #[test]
-    fn marker_counts_only_in_its_pod_and_on_its_volume() {
-        let directory = tempfile::tempdir().unwrap();
-        let [marker, copied] = ["marker", "copied"].map(|name| directory.path().join(name));
-        assert_eq!(read_marker(&marker, "a"), Some(Unchecked));
-        write_marker(&marker, Some("a")).unwrap();
-        assert_eq!([read_marker(&marker, "a"), read_marker(&marker, "b")], [None, Some(Unchecked)]);
-        // File times have the resolution of the kernel's tick.
-        std::thread::sleep(Duration::from_millis(20));
-        fs::copy(&marker, &copied).unwrap();
-        assert_eq!(read_marker(&copied, "a"), (creation_time(&copied) != "0").then_some(Copy));
-        assert_eq!(has_own_creation_time(&marker), creation_time(&marker) != "0");
-        assert!(!has_own_creation_time(&copied));
-        write_marker(&marker, None).unwrap();
-        assert_eq!(read_marker(&marker, "a"), Some(Copy));
-    }
-
-    #[test]
-    fn copy_stays_one_unless_no_original_is_left() {
-        let next = |state, answer| next_state(Some(state), Some(answer));
-        assert_eq!(next(Unchecked, Answer::Original), None);
-        assert_eq!(next(Unchecked, Answer::Copy), Some(Copy));
-        assert_eq!(next(Copy, Answer::Original), Some(Copy));
-        assert_eq!(next(Copy, Answer::Restored), Some(Restored));
     }
 }

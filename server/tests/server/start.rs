@@ -11,6 +11,7 @@ mod dns;
 mod joining;
 mod legacy_config;
 mod limits;
+mod new_pods;
 mod ports;
 mod regenerated_config;
 mod released_data;

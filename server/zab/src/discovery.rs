@@ -8,29 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::configuration::Configurations;
 use crate::ensemble::ServerId;
-use crate::zxid::{EPOCHS_AHEAD_MAX, Epoch, Zxid};
-
-/// A summary of a history: the last adopted epoch and the last zxid. A greater summary is a better
-/// history.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct StateSummary {
-    pub(crate) current: Epoch,
-    pub(crate) last: Zxid,
-}
-
-impl StateSummary {
-    /// Whether a learner with this summary has history that a leader with the summary `leader`
-    /// lacks.
-    ///
-    /// An Apache ZooKeeper server that led an epoch without any writes reports `epoch:0` as its
-    /// last zxid. Every server that adopted that epoch has the same history, so it is not ahead.
-    pub(crate) fn is_ahead_of(self, leader: Self) -> bool {
-        if self.last.counter() == 0 && self.last.epoch() <= leader.current {
-            return self.current > leader.current;
-        }
-        self > leader
-    }
-}
+use crate::zxid::{EPOCHS_AHEAD_MAX, Epoch};
 
 /// The promises that a prospective leader has collected.
 #[derive(Debug, Default)]

@@ -24,8 +24,11 @@
 //!   looking Apache ZooKeeper server resends its vote only after a period without any message, up
 //!   to a minute. A repeated vote would keep it silent, whereas a new round makes it broadcast.
 //! - A server that was elected but failed to lead backs off (see `election_backoff`).
+//! - A database that may be an old copy votes if all voters are present (see `history_comparison`).
 
 mod invariants;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 
@@ -288,11 +291,17 @@ impl Looking {
         outputs: &mut Vec<Output>,
     ) -> Option<Transition> {
         self.settled.remove(&from);
+        if notification.history.is_some_and(|report| server.on_history_report(from, report)) {
+            return Some(Transition::Look);
+        }
+        if server.should_send_history(from, notification.history) {
+            self.respond(server, from, outputs);
+        }
         let vote = notification.vote;
         if vote.zxid < Zxid::ZERO {
             return None;
         }
-        if !server.trusted || server.is_outdated || server.abstains() {
+        if !server.may_support_any() || server.is_outdated || server.abstains() {
             return None;
         }
         if notification.round < server.round {
@@ -308,7 +317,7 @@ impl Looking {
             self.begin_round(server, now, notification.round);
             changed = true;
         }
-        if vote > self.proposal && is_eligible(server, vote) {
+        if vote > self.proposal && server.may_support(vote) && is_eligible(server, vote) {
             self.proposal = vote;
             changed = true;
         }
@@ -443,8 +452,9 @@ impl Looking {
         self.proposal.zxid >= Zxid::ZERO
     }
 
-    fn notification(&self, server: &Server) -> Notification {
-        server.notification(ServerState::Looking, self.proposal, server.round)
+    fn notification(&self, server: &Server, asks_history: bool) -> Box<Notification> {
+        let notification = server.notification(ServerState::Looking, self.proposal, server.round);
+        Box::new(Notification { history: server.history_report(asks_history), ..notification })
     }
 
     /// Sends the current vote to one server. A server that does not send votes stays silent: voters
@@ -456,7 +466,7 @@ impl Looking {
     }
 
     pub(crate) fn notify(&self, server: &Server, to: ServerId, outputs: &mut Vec<Output>) {
-        let notification = Box::new(self.notification(server));
+        let notification = self.notification(server, server.lacks_history_of(to));
         outputs.push(Output::Notify { to, notification });
     }
 
@@ -464,7 +474,10 @@ impl Looking {
         self.broadcast_at = now;
         for voter in server.configurations.voters() {
             if voter != server.id() {
-                self.notify(server, voter, outputs);
+                // A known history is requested again, because a crash may have shortened it. The
+                // response also brings a vote that this server had to ignore earlier.
+                let notification = self.notification(server, true);
+                outputs.push(Output::Notify { to: voter, notification });
             }
         }
     }
@@ -475,7 +488,9 @@ impl Looking {
         link: LinkId,
         outputs: &mut Vec<Output>,
     ) {
-        if server.abstains() || server.declines_leadership() {
+        if server.lacks_required_history() {
+            close(link, "another voter has a better history than this server", outputs);
+        } else if server.abstains() || server.declines_leadership() {
             close(
                 link,
                 "this server failed to establish leadership and is backing off from elections",
@@ -539,50 +554,4 @@ fn is_eligible(server: &Server, vote: Vote) -> bool {
     }
     !server.declines_leadership()
         || (vote.epoch, vote.zxid) >= (server.epochs.current, server.log.last())
-}
-
-#[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-
-    use super::*;
-    use crate::config::Config;
-    use crate::ensemble::Ensemble;
-    use crate::io::Recovered;
-    use crate::message::Affiliation;
-    use crate::zxid::Epoch;
-
-    /// Unknown peers can connect one after another, each with a different id.
-    #[test]
-    fn non_voter_keeps_no_state_for_unknown_peers() {
-        let members = [(1, Membership::Observer), (2, Membership::Voter)];
-        let ensemble = Ensemble::new(members.map(|(id, part)| (ServerId(id), part)));
-        let config = Config { joiners: Joiners::Accepted, ..Config::for_test(ensemble) };
-        let recovered = Recovered { trusted: true, ..Recovered::default() };
-        let outputs = &mut Vec::new();
-        let mut server = Server::new(config, recovered, outputs);
-        let (mut looking, _) = Looking::start(&mut server, None, Millis(0), outputs);
-        for id in 2..1000 {
-            for state in [ServerState::Looking, ServerState::Following] {
-                let vote = Vote { epoch: Epoch(0), zxid: Zxid::ZERO, leader: ServerId(id) };
-                let notification = Notification {
-                    state,
-                    vote,
-                    round: 1,
-                    configuration: Bytes::new(),
-                    leader_address: None,
-                    affiliation: Affiliation::Unknown,
-                    pre_vote: None,
-                };
-                looking.on_notification(
-                    &mut server,
-                    Millis(id),
-                    ServerId(id),
-                    notification,
-                    outputs,
-                );
-            }
-        }
-        assert_eq!((looking.received.len(), looking.settled.len()), (1, 1));
-    }
 }

@@ -415,8 +415,11 @@ impl Following {
         self.epoch = epoch;
         let (save, promise_counts) = if epoch > accepted {
             let epochs = Epochs { accepted: epoch, ..server.epochs };
-            let promise_counts =
-                if server.trusted { PromiseCounts::Yes } else { PromiseCounts::No };
+            let promise_counts = if server.may_support(server.vote) {
+                PromiseCounts::Yes
+            } else {
+                PromiseCounts::No
+            };
             (server.save_epochs(epochs, outputs), promise_counts)
         } else {
             (server.last_save(), PromiseCounts::No)
@@ -490,9 +493,10 @@ impl Following {
                 assert_eq!(epochs.get().accepted, self.epoch, "ACKEPOCH follows a durable promise");
                 let current =
                     (*promise_counts == PromiseCounts::Yes).then_some(epochs.get().current);
+                let is_checked = server.trusted || !server.comparison.reported.is_empty();
                 assert!(
-                    current.is_none_or(|current| server.trusted && current < self.epoch),
-                    "a promise counts only for a new epoch and from a trusted database"
+                    current.is_none_or(|current| is_checked && current < self.epoch),
+                    "a promise counts only for a new epoch and from a trusted or compared database"
                 );
                 // A promise that counts must report the true last zxid. Only one that does not
                 // count may report `NO_HISTORY` to request a snapshot.

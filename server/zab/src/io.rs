@@ -18,6 +18,7 @@ use bytes::Bytes;
 use crate::configuration::Configurations;
 use crate::ensemble::{Membership, ServerId};
 use crate::message::{Message, Notification};
+use crate::vote::VoteRight;
 use crate::zxid::{Epoch, Epochs, Zxid};
 
 /// The id of one dialed or accepted connection of the quorum port. It is never reused within a
@@ -57,7 +58,7 @@ pub struct Recovered {
     pub recent: Vec<(Zxid, Bytes)>,
     /// Whether the database can be trusted to hold everything that this server acknowledged. A
     /// server whose disk is unexpectedly empty, or may be an old copy, has vote weight 0 until it
-    /// has been synchronized or gets `Input::Trust`.
+    /// has been synchronized or gets `Input::SetVoteRight`.
     pub trusted: bool,
 }
 
@@ -161,8 +162,8 @@ pub enum Input {
     /// The server is about to stop and should transfer leadership if it leads. The peer responds
     /// with `Output::HandedOff`.
     HandOff,
-    /// The caller has confirmed the database that it reported as untrusted at startup.
-    Trust,
+    /// The caller knows more about the database that it reported as untrusted at startup.
+    SetVoteRight(VoteRight),
 }
 
 /// An action that a [`QuorumPeer`](crate::QuorumPeer) asks its caller to perform.

@@ -18,7 +18,7 @@ use crate::capabilities::Capabilities;
 use crate::config::Joiners;
 use crate::configuration::{Configuration, Configurations};
 use crate::confirmation::Rounds;
-use crate::discovery::{Discovery, StateSummary};
+use crate::discovery::Discovery;
 use crate::ensemble::ServerId;
 use crate::failure_timeout::HeartbeatTimer;
 use crate::io::{LearnerStatus, LinkId, MemberStatus, Output, Phase};
@@ -26,7 +26,7 @@ use crate::learners::Learners;
 use crate::message::{Message, Notification, ServerState};
 use crate::progress::{self, Progress};
 use crate::server::{SaveId, Server, TransferTrigger, Transition, close, next_round, send};
-use crate::vote::Vote;
+use crate::vote::{StateSummary, Vote};
 use crate::zxid::{EPOCH_MAX, Epoch, Epochs, Millis, Zxid};
 
 /// The stage of a leader in establishing its epoch.
@@ -104,7 +104,7 @@ impl Leading {
             stage: Stage::Gathering,
             stage_since: now,
             epoch: Epoch(0),
-            summary: StateSummary { current: server.epochs.current, last: server.log.last() },
+            summary: server.summary(),
             ping_at: now.plus(half_tick_ms(server)),
             ping_rounds: 0,
             log_ends: VecDeque::new(),

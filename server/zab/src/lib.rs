@@ -134,6 +134,8 @@ mod failover;
 
 mod leader_monitor;
 
+mod history_comparison;
+
 mod server;
 
 mod election;
@@ -161,8 +163,8 @@ pub use io::{
     AppendId, FailoverCounts, FailoverEvent, Input, LearnerStatus, LinkId, LogReadError,
     MemberStatus, Output, Phase, Recovered, Status,
 };
-pub use message::{Affiliation, Message, Notification, PreVote, ServerState};
+pub use message::{Affiliation, HistoryReport, Message, Notification, PreVote, ServerState};
 pub use quorum_peer::QuorumPeer;
 pub use run::{Run, RunKind};
-pub use vote::Vote;
+pub use vote::{StateSummary, Vote, VoteRight};
 pub use zxid::{Epoch, Epochs, Millis, Zxid};

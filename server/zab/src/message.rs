@@ -10,7 +10,7 @@ use bytes::Bytes;
 use crate::capabilities::{Capabilities, Extensions};
 use crate::ensemble::{Membership, ServerId};
 use crate::run::{Run, RunKind};
-use crate::vote::Vote;
+use crate::vote::{StateSummary, Vote};
 use crate::zxid::{Epoch, Millis, Zxid};
 
 /// The state of the sender of an election notification (`state` on the wire).
@@ -46,6 +46,16 @@ pub struct PreVote {
     pub wants_response: bool,
 }
 
+/// A looking server's own history, for a voter whose database may be an old copy. It travels in
+/// election messages, where other implementations ignore it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HistoryReport {
+    /// The sender's history. The shell removes it from a message that is older than its connection.
+    pub summary: Option<StateSummary>,
+    /// Whether the sender asks for the receiver's history.
+    pub wants_response: bool,
+}
+
 /// One election message. Only the newest one to each peer matters, so links may drop older ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notification {
@@ -66,6 +76,8 @@ pub struct Notification {
     pub affiliation: Affiliation,
     /// The sender's pre-vote, or `None` if it does not take part in pre-votes.
     pub pre_vote: Option<PreVote>,
+    /// The sender's history, if the sender or one of its peers compares histories.
+    pub history: Option<HistoryReport>,
 }
 
 /// A packet between a leader and a learner.

@@ -120,9 +120,10 @@ impl QuorumPeer {
                 self.server.on_epochs_saved(epochs);
                 self.vote_if_trusted_now(was_trusted).or_else(|| self.advance(now, outputs))
             }
-            Input::Trust => {
-                let was_trusted = std::mem::replace(&mut self.server.trusted, true);
-                self.vote_if_trusted_now(was_trusted)
+            Input::SetVoteRight(right) => {
+                let restarts = !self.server.trusted && matches!(self.role, Role::Looking(_));
+                self.server.set_vote_right(right);
+                restarts.then_some(Transition::Look)
             }
             Input::Truncated { after } => {
                 self.server.log.on_restored(Restore::Truncation { after });

@@ -1,6 +1,7 @@
 //! The state that a peer keeps across roles: its settings, epochs, log and election round.
 
 mod invariants;
+mod vote_right;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,6 +13,7 @@ use crate::durable::Durable;
 use crate::election_backoff::ElectionBackoff;
 use crate::ensemble::{Membership, ServerId};
 use crate::failover::Failover;
+use crate::history_comparison::HistoryComparison;
 use crate::io::{LinkId, MemberStatus, Output, Recovered};
 use crate::log_view::LogView;
 use crate::message::{Affiliation, Message, Notification, PreVote, ServerState};
@@ -66,8 +68,9 @@ pub(crate) struct Server {
     /// The epochs on stable storage.
     saved: Durable<Epochs>,
     /// Whether the database can be trusted. An untrusted server has no weight in elections until it
-    /// has adopted a leader's history.
+    /// has adopted a leader's history, or has compared the histories of all voters.
     pub(crate) trusted: bool,
+    pub(crate) comparison: HistoryComparison,
     /// The election round (logical clock).
     pub(crate) round: u64,
     /// The vote that this server reports while it follows or leads.
@@ -123,6 +126,7 @@ impl Server {
             epochs,
             saved: Durable::reported(epochs),
             trusted,
+            comparison: HistoryComparison::default(),
             round: 0,
             vote,
             elections: 0,
@@ -323,7 +327,7 @@ impl Server {
     /// Whether this server's vote has weight. A server that accepted the highest possible epoch has
     /// none: it can neither lead nor follow until its `acceptedEpoch` is repaired.
     pub(crate) fn may_vote(&self) -> bool {
-        self.trusted
+        self.may_support_any()
             && !self.is_outdated
             && !self.abstains()
             && self.sends_votes()
@@ -342,14 +346,14 @@ impl Server {
         self.backoff.until().is_some() && !self.declines_leadership()
     }
 
-    /// Whether this server is in an election backoff in which it still votes, but not for itself.
-    /// This applies in two cases:
+    /// Whether this server votes, but not for itself. It does if its database may be an old copy
+    /// and another voter has a better history. In an election backoff, it does in two cases:
     /// - It knows of a pending reconfiguration. Candidates then need more votes, and servers that
     ///   abstain alternately would never elect a leader.
     /// - The others have repeatedly failed to elect a leader without its vote.
     pub(crate) fn declines_leadership(&self) -> bool {
         let may_be_needed = self.configurations.next.is_some() || self.backoff.vote_may_be_needed();
-        self.backoff.until().is_some() && may_be_needed
+        self.backoff.until().is_some() && may_be_needed || self.lacks_required_history()
     }
 
     pub(crate) fn backoff_deadline(&self) -> Option<Millis> {
@@ -406,7 +410,16 @@ impl Server {
         let suspects = self.failover.suspects_leader && self.may_vote();
         let pre_vote = PreVote { suspects, wants_response: false };
         let pre_vote = self.failover.timeout.is_enabled().then_some(pre_vote);
-        Notification { state, vote, round, configuration, leader_address, affiliation, pre_vote }
+        Notification {
+            state,
+            vote,
+            round,
+            configuration,
+            leader_address,
+            affiliation,
+            pre_vote,
+            history: None,
+        }
     }
 
     /// Returns the quorum address of `id` from the next configuration or from another server's

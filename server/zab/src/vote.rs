@@ -15,3 +15,39 @@ pub struct Vote {
     /// The proposed leader.
     pub leader: ServerId,
 }
+
+/// When the vote of a server counts, if that server started with an untrusted database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VoteRight {
+    /// The database may lack acknowledged writes. The server votes after it has synchronized.
+    AfterSync,
+    /// The database is intact, but may be an old copy. The server also votes after all other voters
+    /// have reported their histories, and then only for the best one.
+    WithAllVoters,
+    /// The database is confirmed. A running server cannot lose this right.
+    Full,
+}
+
+/// A summary of a history: the last adopted epoch and the last zxid. A greater summary is a better
+/// history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct StateSummary {
+    /// The `currentEpoch`.
+    pub current: Epoch,
+    /// The last zxid in the log.
+    pub last: Zxid,
+}
+
+impl StateSummary {
+    /// Whether a learner with this summary has history that a leader with the summary `leader`
+    /// lacks.
+    ///
+    /// An Apache ZooKeeper server that led an epoch without any writes reports `epoch:0` as its
+    /// last zxid. Every server that adopted that epoch has the same history, so it is not ahead.
+    pub(crate) fn is_ahead_of(self, leader: Self) -> bool {
+        if self.last.counter() == 0 && self.last.epoch() <= leader.current {
+            return self.current > leader.current;
+        }
+        self > leader
+    }
+}

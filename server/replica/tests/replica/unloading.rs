@@ -33,6 +33,7 @@ impl Learner {
             configuration: "".into(),
             leader_address: None,
             pre_vote: None,
+            history: None,
             affiliation: Affiliation::Unknown,
         };
         learner.handle(0, Input::Notification { from: LEADER, notification });

@@ -7,7 +7,9 @@ use bytes::{Bytes, BytesMut};
 use jute::codec::DecodeError;
 use jute::{Decode, Encode, election, frame};
 use store::EnsembleId;
-use zab::{Epoch, Notification, PreVote, ServerId, ServerState, Vote, Zxid};
+use zab::{
+    Epoch, HistoryReport, Notification, PreVote, ServerId, ServerState, StateSummary, Vote, Zxid,
+};
 
 /// Encodes a notification as an election frame. `config_text` is the sender's configuration.
 #[must_use]
@@ -26,6 +28,9 @@ pub fn encode_notification(notification: &Notification, config_text: &str) -> By
     }
     if let Some(pre_vote) = notification.pre_vote {
         append_pre_vote(pre_vote, config_text.to_mut());
+    }
+    if let Some(history) = notification.history {
+        append_history(history, config_text.to_mut());
     }
     let mut out = BytesMut::with_capacity(64 + config_text.len());
     frame::write(&mut out, |out| {
@@ -57,15 +62,37 @@ const PRE_VOTE_LINE: &str = "#pre-vote=";
 const SUSPECTS: &str = "suspects";
 const WANTS_RESPONSE: &str = "wants-response";
 
-fn append_pre_vote(pre_vote: PreVote, text: &mut String) {
+/// The prefix of the configuration line that carries the sender's [`HistoryReport`], as
+/// `EPOCH:ZXID,wants-response`. Each of the two parts may be empty.
+const HISTORY_LINE: &str = "#history=";
+
+fn append_line(prefix: &str, value: &str, text: &mut String) {
     // Earlier releases cut the configuration at the ensemble line, and would store any other
     // comment as part of it. An empty id counts as none.
     if !text.contains(ENSEMBLE_LINE) {
         text.extend(["\n", ENSEMBLE_LINE]);
     }
+    text.extend(["\n", prefix, value]);
+}
+
+fn append_history(history: HistoryReport, text: &mut String) {
+    let summary = history.summary.map(|it| format!("{}:{}", it.current.0, it.last.0));
+    let flag = if history.wants_response { WANTS_RESPONSE } else { "" };
+    append_line(HISTORY_LINE, &format!("{},{flag}", summary.unwrap_or_default()), text);
+}
+
+fn history_of(text: &str) -> Option<HistoryReport> {
+    let mut parts = text.lines().find_map(|line| line.strip_prefix(HISTORY_LINE))?.split(',');
+    let summary = parts.next()?.split_once(':').and_then(|(current, last)| {
+        Some(StateSummary { current: Epoch(current.parse().ok()?), last: Zxid(last.parse().ok()?) })
+    });
+    Some(HistoryReport { summary, wants_response: parts.any(|it| it == WANTS_RESPONSE) })
+}
+
+fn append_pre_vote(pre_vote: PreVote, text: &mut String) {
     let flags = [(pre_vote.suspects, SUSPECTS), (pre_vote.wants_response, WANTS_RESPONSE)];
     let set: Vec<_> = flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| *flag).collect();
-    text.extend(["\n", PRE_VOTE_LINE, &set.join(",")]);
+    append_line(PRE_VOTE_LINE, &set.join(","), text);
 }
 
 fn pre_vote_of(text: &str) -> Option<PreVote> {
@@ -133,5 +160,6 @@ pub fn decode_notification(body: &[u8]) -> Result<Notification, DecodeError> {
         leader_address: address.map(|address| Bytes::copy_from_slice(address.as_bytes())),
         affiliation: zab::Affiliation::Unknown,
         pre_vote: pre_vote_of(text),
+        history: history_of(text),
     })
 }

@@ -141,6 +141,7 @@ impl Server {
                 configuration: Bytes::new(),
                 leader_address: None,
                 pre_vote: None,
+                history: None,
                 affiliation: zab::Affiliation::Unknown,
             };
             server.handle(Input::Notification { from: id, notification });
@@ -197,6 +198,7 @@ impl Server {
                     configuration,
                     leader_address: None,
                     pre_vote: None,
+                    history: None,
                     affiliation: zab::Affiliation::Unknown,
                 };
                 self.handle(Input::Notification { from: ServerId(id), notification });

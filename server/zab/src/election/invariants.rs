@@ -30,7 +30,7 @@ impl Looking {
         for other in self.received.values().filter(|it| it.state == ServerState::Looking) {
             debug_assert_eq!(other.round, server.round, "a looking vote counts only in its round");
             debug_assert!(other.vote.zxid >= Zxid::ZERO, "a vote without weight is not counted");
-            debug_assert!(server.trusted, "an untrusted server only joins a settled ensemble");
+            debug_assert!(server.may_support_any(), "a server without a vote counts no votes");
         }
         debug_assert!(
             self.settled.values().all(|other| other.state != ServerState::Looking),

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 
 use super::{Leading, Stage};
-use crate::discovery::StateSummary;
 use crate::ensemble::ServerId;
 use crate::io::{LinkId, Output};
 use crate::learners::counts_toward_quorum;
@@ -12,6 +11,7 @@ use crate::progress::{self, AckVerdict, Progress};
 use crate::run::RunKind;
 use crate::server::{Server, Transition, close, send};
 use crate::violation::LearnerViolation;
+use crate::vote::StateSummary;
 use crate::zxid::{EPOCHS_AHEAD_MAX, Epoch, Millis, Zxid};
 
 /// The result of handling a packet. An error is the reason for closing the link.

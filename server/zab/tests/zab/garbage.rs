@@ -80,6 +80,9 @@ fn any_notification(random: &mut Random) -> Notification {
         leader_address: None,
         pre_vote: (!random.one_in(3))
             .then(|| PreVote { suspects: random.one_in(2), wants_response: random.one_in(2) }),
+        history: random
+            .one_in(4)
+            .then_some(zab::HistoryReport { summary: None, wants_response: true }),
         affiliation: zab::Affiliation::Unknown,
     }
 }
@@ -147,6 +150,7 @@ fn run(seed: u64) -> usize {
                     configuration: Bytes::new(),
                     leader_address: None,
                     pre_vote: Some(PreVote::default()),
+                    history: None,
                     affiliation: zab::Affiliation::Unknown,
                 };
                 for from in [ServerId(2), ServerId(3)] {

@@ -165,7 +165,7 @@ impl Runner {
             "heal" => cluster.heal(),
             "reset" => cluster.reset(arguments.id(0)?, arguments.id(1)?),
             "hand-off" => cluster.handle(arguments.id(0)?, Input::HandOff),
-            "trust" => cluster.handle(arguments.id(0)?, Input::Trust),
+            "trust" => cluster.handle(arguments.id(0)?, Input::SetVoteRight(zab::VoteRight::Full)),
             "status" => self.status(arguments)?,
             "disk" => self.disk(arguments)?,
             "dial" => cluster.fake_dial(arguments.id(0)?, arguments.id(1)?),
@@ -385,6 +385,7 @@ fn notification(arguments: &Arguments) -> Result<Notification, Box<dyn Error>> {
         leader_address: None,
         affiliation,
         pre_vote: None,
+        history: None,
     })
 }
 

@@ -58,6 +58,7 @@ impl LookingZooKeeper {
             configuration: Bytes::new(),
             leader_address: None,
             pre_vote: None,
+            history: None,
             affiliation: zab::Affiliation::Unknown,
         };
         self.last_sent = Some(notification.clone());
