@@ -137,8 +137,9 @@ async fn collect_pools(
     let pools: Vec<DesiredPool> =
         resources.iter().flatten().map(|pool| DesiredPool::read(pool, desired)).collect();
     let pods = || observers.pods.iter().flat_map(BTreeMap::keys);
-    let keys = pools.iter().flat_map(|pool| objects::pool_keys(pool, known, pods())).collect();
-    let objects = read_objects(client, desired, keys).await;
+    let keys = pools.iter().flat_map(|pool| objects::pool_keys(pool, known, pods()));
+    let numbered = pools.iter().flat_map(|it| objects::numbered_service_keys(desired, Some(it)));
+    let objects = read_objects(client, desired, keys.chain(numbered).collect()).await;
     let create_errors = create_errors(client, desired, &observers.pods, &objects).await;
     let mut all = Ok(BTreeMap::new());
     for pool in &pools {

@@ -1,4 +1,5 @@
-//! Writes connection Secrets, and maintains those of every ensemble and observer pool.
+//! Writes connection Secrets, and maintains those of every ensemble and observer pool with their
+//! addresses.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +11,9 @@ use planner::crd::status::Binding;
 use planner::crd::{ZabCluster, ZabClusterStatus};
 use planner::events::EventType;
 use planner::model::connection::{self, Endpoint, Entries, SECRET_TYPE, SecretOwner, secret_owner};
-use planner::model::desired::{Desired, Settings};
-use planner::model::pool::DesiredPool;
-use planner::names::{CA_KEY, FIELD_MANAGER};
+use planner::names::{CA_KEY, FIELD_MANAGER, POOL_LABEL};
 use planner::observed::inventory::Inventory;
+use planner::plan::step::Step;
 use planner::users::reasons::AccessEvent;
 use planner::users::status::event;
 use secrecy::{ExposeSecret as _, SecretString};
@@ -22,6 +22,7 @@ use serde_json::{Value, json};
 use crate::api_server::with_timeout;
 use crate::certificate_check::value;
 use crate::events::{EventRecorder, EventTarget};
+use crate::execute::{Writer, execute};
 use crate::trust_store;
 use crate::write_window::WriteWindow;
 
@@ -39,23 +40,26 @@ pub(crate) struct Wanted {
 }
 
 impl Wanted {
-    /// Returns the Secret of `cluster`, followed by those of its pools.
+    /// Returns the Secret of `cluster`, followed by those of its pools. Each comes with whether it
+    /// is time to create it: an application reads it once, so it waits for its addresses.
     fn all(
         cluster: &ZabCluster,
         status: &ZabClusterStatus,
-        (settings, inventory): (&Settings, &Inventory),
-    ) -> Vec<Self> {
-        let own = (connection::cluster_secret(cluster), Endpoint::new(cluster, status));
-        let pools = inventory.pools.resources.iter().flatten().map(|pool| {
-            let desired = DesiredPool::read(pool, &Desired::read(cluster, settings));
-            (connection::pool_secret(pool), Endpoint::of_pool(cluster, status, &desired))
-        });
-        let wanted = |(metadata, endpoint): (ObjectMeta, Endpoint)| Self {
+        inventory: &Inventory,
+    ) -> Vec<(Self, bool)> {
+        let wanted = |metadata, endpoint: Endpoint| Self {
             metadata,
             entries: endpoint.entries(None),
             credentials: Vec::new(),
         };
-        [own].into_iter().chain(pools).map(wanted).collect()
+        let own = wanted(connection::cluster_secret(cluster), Endpoint::new(cluster, status));
+        let pools = inventory.pools.resources.iter().flatten().map(|pool| {
+            let endpoint = Endpoint::of_pool(cluster, status, &pool.name_any());
+            let is_serving = pool.status.as_ref().is_some_and(|it| it.ready_replicas > 0);
+            let is_due = is_serving || pool.spec.replicas <= 1 || !endpoint.hosts.is_empty();
+            (wanted(connection::pool_secret(pool), endpoint), status.bootstrapped && is_due)
+        });
+        [(own, status.bootstrapped)].into_iter().chain(pools).collect()
     }
 
     fn name(&self) -> &str {
@@ -140,19 +144,15 @@ fn secrets(client: &Client, cluster: &ZabCluster) -> Api<Secret> {
 }
 
 /// Whether [`reconcile`] would change nothing. No watch reports the changes of a Secret.
-pub async fn are_current(
-    client: &Client,
-    cluster: &ZabCluster,
-    pools: (&Settings, &Inventory),
-) -> bool {
+pub async fn are_current(client: &Client, cluster: &ZabCluster, inventory: &Inventory) -> bool {
     let status = cluster.status.clone().unwrap_or_default();
-    for wanted in Wanted::all(cluster, &status, pools) {
+    for (wanted, is_due) in Wanted::all(cluster, &status, inventory) {
         let is_current = match with_timeout(secrets(client, cluster).get_opt(wanted.name())).await {
             Ok(Some(live)) if owner(&wanted.metadata, &live) == SecretOwner::Other => {
                 status.binding.as_ref().is_none_or(|binding| binding.name != wanted.name())
             }
             Ok(Some(live)) => wanted.is_covered_by(&live),
-            Ok(None) => !status.bootstrapped,
+            Ok(None) => !is_due,
             Err(_) => false,
         };
         if !is_current {
@@ -162,6 +162,28 @@ pub async fn are_current(
     true
 }
 
+/// Executes the `steps` of [`planner::connect`], and reports a failure only as an event. Returns the
+/// steps for the voters that succeeded, so that the ensemble is Ready only after the last of them.
+pub async fn write_addresses(
+    writer: &Writer<'_>,
+    recorder: &EventRecorder,
+    cluster: &ZabCluster,
+    steps: Vec<Step>,
+) -> Vec<Step> {
+    let mut outcome = execute(writer, steps).await;
+    let failure = outcome.failed.iter().find(|failure| failure.kind.is_error());
+    if let Some((failure, status)) = failure.zip(cluster.status.as_ref()) {
+        let window = WriteWindow { guard: writer.guard, observed_at: writer.observed_at };
+        let note = format!("An update of the addresses for clients {failure}.");
+        record_failure(window, recorder, cluster, status, note).await;
+    }
+    outcome.done.retain(|step| match step {
+        Step::Apply(object) => object.value["metadata"]["labels"][POOL_LABEL].is_null(),
+        _ => true,
+    });
+    outcome.done
+}
+
 /// Writes the connection Secrets of `cluster` and its pools for its new `status`, and sets
 /// `status.binding`. Returns false if the next reconcile should try again. A failure never stops
 /// the ensemble.
@@ -169,12 +191,12 @@ pub async fn reconcile(
     window: WriteWindow<'_>,
     recorder: &EventRecorder,
     cluster: &ZabCluster,
-    pools: (&Settings, &Inventory),
+    inventory: &Inventory,
     status: &mut ZabClusterStatus,
 ) -> bool {
     let mut is_done = true;
-    for wanted in Wanted::all(cluster, status, pools) {
-        is_done &= reconcile_secret(window, recorder, cluster, &wanted, status).await;
+    for (wanted, is_due) in Wanted::all(cluster, status, inventory) {
+        is_done &= reconcile_secret(window, recorder, cluster, &wanted, is_due, status).await;
     }
     is_done
 }
@@ -184,6 +206,7 @@ async fn reconcile_secret(
     recorder: &EventRecorder,
     cluster: &ZabCluster,
     wanted: &Wanted,
+    is_due: bool,
     status: &mut ZabClusterStatus,
 ) -> bool {
     let api = secrets(&recorder.client, cluster);
@@ -207,8 +230,7 @@ async fn reconcile_secret(
     let problem = match owner {
         Some(SecretOwner::Predecessor) => return false,
         Some(SecretOwner::Other) => "it belongs to something else; delete or rename it".to_owned(),
-        // An application reads the Secret once, and the servers are named only after the bootstrap.
-        None if !status.bootstrapped => return true,
+        None if !is_due => return true,
         _ if cluster.spec.maintenance.paused => return true,
         _ if live.as_ref().is_some_and(|live| wanted.is_covered_by(live)) => return true,
         _ => match window.write(wanted.write(&api, live.as_ref())).await {

@@ -39,8 +39,9 @@ pub mod lease;
 pub mod watches;
 pub mod write_window;
 
-pub mod connection;
 pub mod execute;
+
+pub mod connection;
 pub mod lost_servers;
 pub mod network_policies;
 pub mod secondary;

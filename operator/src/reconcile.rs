@@ -10,6 +10,7 @@ use kube::api::{ApiResource, Patch, PatchParams};
 use kube::core::Status;
 use kube::runtime::controller::Action;
 use kube::{Api, Client, ResourceExt};
+use planner::connect;
 use planner::crd::{ZabCluster, ZabClusterStatus};
 use planner::events::{Event, events_for, other_operator};
 use planner::model::desired::{Desired, Settings};
@@ -182,8 +183,7 @@ async fn reconcile_from_cache(
     if context.cache.is_secret_check_due(key, context.start.elapsed(), interval)
         && !(is_secret_unchanged(context, key, &inventory).await
             && are_certificates_unchanged(context, cluster, &inventory).await
-            && connection::are_current(&context.client, cluster, (&context.settings, &inventory))
-                .await)
+            && connection::are_current(&context.client, cluster, &inventory).await)
     {
         context.cache.invalidate(key);
         return None;
@@ -197,7 +197,10 @@ async fn reconcile_from_cache(
     let plan = observation.plan(context, &memory);
     let status = status(&observation.inventory, &plan, &Outcome::default(), Timestamp::now());
     let pools = observers::plan(&plan.report, &observation.inventory);
+    let addresses = connect::plan(&plan, &observation.inventory);
     if !plan.steps.is_empty()
+        || !addresses.steps.is_empty()
+        || addresses.connections != status.connections
         || status != observation.inventory.recorded
         || !pools::are_steady(&pools, &observation.inventory, &key.1)
     {
@@ -296,16 +299,12 @@ async fn reconcile_once(context: &Context, watched: &ZabCluster) -> Result<Actio
         name,
         observed_at,
     };
-    let steps =
-        [plan.steps.clone(), secret_owners::plan(&plan.report.desired, &inventory)].concat();
-    let has_steps = !steps.is_empty();
-    let outcome = execute(&writer, steps).await;
-    let mut status = status(&inventory, &plan, &outcome, Timestamp::now());
+    let (outcome, mut status, has_steps) =
+        carry_out(context, &writer, &cluster, &inventory, &plan).await;
     let window = WriteWindow { guard: &context.guard, observed_at };
     context.lost_servers.reconcile(&context.client, window, &key, (&plan.report, &inventory)).await;
-    let pools = (&context.settings, &inventory);
     let is_connection_done =
-        connection::reconcile(window, &context.recorder, &cluster, pools, &mut status).await;
+        connection::reconcile(window, &context.recorder, &cluster, &inventory, &mut status).await;
     let before = &inventory.recorded;
     publish(context, &api, &cluster, before, &status, &outcome).await?;
     context.failing_since.lock().expect("the mutex is not poisoned").remove(&key);
@@ -313,7 +312,7 @@ async fn reconcile_once(context: &Context, watched: &ZabCluster) -> Result<Actio
     let mut wake = plan.requeue_after;
     let mut is_steady = is_connection_done && !has_steps && status == *before;
     // A volume expansion may be rejected indefinitely, and must not block the pools.
-    if plan.steps.iter().all(Step::is_for_volume) {
+    if plan.steps.iter().all(Step::is_for_volume) && !outcome.done.iter().any(Step::is_for_leader) {
         let pools = observers::plan(&plan.report, &inventory);
         if !pools::are_steady(&pools, &inventory, name) {
             let outcome = pools::reconcile(&writer, &context.recorder, &pools, &inventory).await;
@@ -329,6 +328,26 @@ async fn reconcile_once(context: &Context, watched: &ZabCluster) -> Result<Actio
     // reconcile detect the same changes again.
     context.memories.lock().expect("the mutex is not poisoned").insert(key, memory);
     next_action(outcome, wake)
+}
+
+/// Executes `plan`, and the steps for the Secrets' owners and the clients' addresses. Returns the
+/// outcome, the new status, and whether there were any steps.
+async fn carry_out(
+    context: &Context,
+    writer: &Writer<'_>,
+    cluster: &ZabCluster,
+    inventory: &Inventory,
+    plan: &Plan,
+) -> (Outcome, ZabClusterStatus, bool) {
+    let steps = [plan.steps.clone(), secret_owners::plan(&plan.report.desired, inventory)].concat();
+    let connect::Plan { steps: mut optional, connections } = connect::plan(plan, inventory);
+    let has_steps = !steps.is_empty() || !optional.is_empty();
+    let mut outcome = execute(writer, steps).await;
+    optional.retain(|step| outcome.allows(step));
+    let written = connection::write_addresses(writer, &context.recorder, cluster, optional).await;
+    outcome.done.extend(written);
+    let status = status(inventory, plan, &outcome, Timestamp::now());
+    (outcome, ZabClusterStatus { connections, ..status }, has_steps)
 }
 
 /// Returns the worst error in `outcome`, or else when to reconcile again.

@@ -1372,6 +1372,11 @@ spec:
                     type: ClusterIP
                 description: Settings of the ensemble's Services.
                 properties:
+                  advertisePods:
+                    description: |-
+                      Whether `/zookeeper/config` gives clients the names of the voters' pods instead of the
+                      Services in the connect string. Changing it restarts no server.
+                    type: boolean
                   client:
                     default:
                       type: ClusterIP
@@ -2189,6 +2194,26 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              connections:
+                description: "The addresses in the connection Secrets: those of the voters, and those of each pool."
+                items:
+                  description: The addresses in a connect string.
+                  properties:
+                    hosts:
+                      description: |-
+                        Host names of Services that fail independently. Unset if the connect string names the client
+                        Service instead.
+                      items:
+                        type: string
+                      type: array
+                    message:
+                      description: Why the connect string lacks a Service, and what to do about it.
+                      type: string
+                    pool:
+                      description: Name of the observer pool. Unset for the voters.
+                      type: string
+                  type: object
+                type: array
               contender:
                 description: |-
                   Another operator that watches this resource. It takes over unless the managing operator

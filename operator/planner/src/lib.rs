@@ -29,6 +29,7 @@ pub mod status;
 pub mod events;
 
 pub mod backups;
+pub mod connect;
 pub mod lost_servers;
 pub mod observers;
 pub mod unreadable;

@@ -19,6 +19,8 @@ pub const ROLE_LABEL: &str = "zab.dev/role";
 /// The label with the pool name, on all objects of an observer pool. It is part of their selectors
 /// and must never change.
 pub const POOL_LABEL: &str = "zab.dev/pool";
+/// The label with the pod's name, which the StatefulSet controller sets.
+pub const POD_NAME_LABEL: &str = "statefulset.kubernetes.io/pod-name";
 /// The label with the name of the `ZabCluster`, on its restore Job and that Job's pods.
 pub const RESTORE_LABEL: &str = "zab.dev/restore";
 /// The pod annotation with the name of the pod's revision.
@@ -161,6 +163,22 @@ pub fn client_service(cluster: &str) -> String {
     format!("{cluster}-client")
 }
 
+/// Returns the name of a Service in the connect string. A hyphen before the number would allow the
+/// name of a pod, which a server's own Service has.
+pub fn numbered_service(prefix: &str, number: usize) -> String {
+    format!("{}{number}", client_service(prefix))
+}
+
+/// Whether `name` is a [`numbered_service`] of `cluster`.
+pub fn is_numbered_service(cluster: &str, name: &str) -> bool {
+    name.strip_prefix(&client_service(cluster)).is_some_and(|rest| rest.parse::<usize>().is_ok())
+}
+
+/// Returns the host name of a Service.
+pub fn service_host(service: &str, namespace: &str) -> String {
+    format!("{service}.{namespace}.svc")
+}
+
 /// Returns the name of the bootstrap ConfigMap, which identifies the ensemble and permits its first
 /// start.
 pub fn bootstrap_config_map(cluster: &str) -> String {
@@ -209,7 +227,7 @@ pub fn issued_certificate(cluster: &str) -> String {
 
 /// Returns the host name of the client Service. The servers' certificate always has it.
 pub fn client_host(cluster: &str, namespace: &str) -> String {
-    format!("{}.{namespace}.svc", client_service(cluster))
+    service_host(&client_service(cluster), namespace)
 }
 
 /// Returns the host name of `pod`, under which the other servers know it.

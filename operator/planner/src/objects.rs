@@ -23,6 +23,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::model::connection::numbered_services;
 use crate::model::desired::Desired;
 use crate::model::drift;
 use crate::model::ensemble::{Ensemble, Member, Observer, ZoneName, pod_slots};
@@ -107,7 +108,14 @@ pub fn keys(desired: &Desired, ensemble: Option<&Ensemble>, former: &[Member]) -
         ObjectKey { kind: Kind::Secret, name: names::super_secret(name) },
     ];
     keys.extend(zones.iter().map(|zone| set_key(name, zone)));
+    keys.extend(numbered_service_keys(desired, None));
     keys
+}
+
+/// Returns the keys of the numbered Services of `pool`, or else of the voters.
+pub fn numbered_service_keys(desired: &Desired, pool: Option<&DesiredPool>) -> Vec<ObjectKey> {
+    let names = numbered_services(desired, pool).into_iter();
+    names.map(|name| ObjectKey { kind: Kind::Service, name }).collect()
 }
 
 /// Returns the keys of the Services that the members in `table`, or former ones, may have.
@@ -126,7 +134,7 @@ pub fn observer_set_key(pool: &str, zone: &ZoneName) -> ObjectKey {
     ObjectKey { kind: Kind::StatefulSet, name: names::observer_set(pool, zone.as_deref()) }
 }
 
-/// Returns the keys of all objects that a pool may have, except its revisions. This includes
+/// Returns the keys of all objects that a pool depends on, except its revisions. This includes
 /// removed zones that still have an entry in `observers` or a pod in `pods`.
 pub fn pool_keys<'a>(
     pool: &DesiredPool,

@@ -71,6 +71,7 @@ pub fn status(
             .or_else(|| Some(desired.image_defaults.clone())),
         version: recorded.version.clone(),
         binding: recorded.binding.clone(),
+        connections: recorded.connections.clone(),
         membership: None,
         sites: recorded.sites.clone(),
         outside_addresses: recorded.outside_addresses.clone(),

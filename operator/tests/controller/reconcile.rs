@@ -254,14 +254,14 @@ async fn connection_secret_is_written_unless_its_name_is_taken() {
 
 /// An application that starts together with its ensemble reads only the first version.
 #[tokio::test]
-async fn first_connection_secret_names_the_servers() {
+async fn first_connection_secret_names_the_numbered_services() {
     let (api_server, client, guard) = setup(json!({ "replicas": 3 })).await;
     let mut operator = operator(&client, &guard);
     for _ in 0..RECONCILES_MAX {
         reconcile_once(&mut operator, &api_server).await;
         let secret = api_server.get("/api/v1/namespaces/ns/secrets/x-connection");
         if let Some(encoded) = secret["data"]["connect-string"].as_str() {
-            let expected = [0, 1, 2].map(|ordinal| format!("x-{ordinal}.x-peers.ns.svc:2181"));
+            let expected = [1, 2, 3].map(|number| format!("x-client{number}.ns.svc:2181"));
             return assert_eq!(STANDARD.decode(encoded).unwrap(), expected.join(",").as_bytes());
         }
     }

@@ -73,6 +73,9 @@ pub struct ZabClusterStatus {
     /// operator cannot write it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub binding: Option<Binding>,
+    /// The addresses in the connection Secrets: those of the voters, and those of each pool.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub connections: Vec<ConnectionStatus>,
     /// The current leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub membership: Option<LeaderStatus>,
@@ -214,6 +217,21 @@ pub struct ImageDefaults {
 pub struct Binding {
     /// Name of the Secret, in the same namespace.
     pub name: String,
+}
+
+/// The addresses in a connect string.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConnectionStatus {
+    /// Name of the observer pool. Unset for the voters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pool: Option<String>,
+    /// Host names of Services that fail independently. Unset if the connect string names the client
+    /// Service instead.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hosts: Vec<String>,
+    /// Why the connect string lacks a Service, and what to do about it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
 }
 
 /// The current leader of the ensemble.

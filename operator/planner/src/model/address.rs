@@ -118,6 +118,16 @@ pub fn problem(services: &ServerServices) -> Option<&'static str> {
     )
 }
 
+/// Returns the client host in the `value` of a `server.N` line, if it is a numbered Service of the
+/// server's ensemble.
+fn advertised_service(value: &str) -> Option<&str> {
+    let (peer, client) = value.split_once(';')?;
+    let cluster = peer.split('.').nth(1)?.strip_suffix(&names::peers_service(""))?;
+    let (host, _) = client.split_once(':')?;
+    let (service, _) = host.strip_suffix(".svc")?.split_once('.')?;
+    names::is_numbered_service(cluster, service).then_some(host)
+}
+
 /// The voters in a server's configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberList {
@@ -125,6 +135,8 @@ pub struct MemberList {
     pub version: i64,
     /// The `server.N` line of each voter, in the form that the operator writes.
     pub voters: BTreeMap<ServerId, String>,
+    /// The hosts of the numbered Services that voters advertise. The lines in `voters` lack them.
+    pub services: BTreeMap<ServerId, String>,
 }
 
 impl MemberList {
@@ -135,7 +147,10 @@ impl MemberList {
             let Some((key, value)) = line.split_once('=') else { continue };
             match key.strip_prefix("server.").and_then(|id| id.parse().ok()) {
                 Some(id) if value.contains(":participant") => {
-                    list.voters.insert(ServerId(id), line.replace(";0.0.0.0:", ";"));
+                    let service = advertised_service(value);
+                    let host = format!(";{}:", service.unwrap_or("0.0.0.0"));
+                    list.voters.insert(ServerId(id), line.replace(&host, ";"));
+                    list.services.extend(service.map(|host| (ServerId(id), host.to_owned())));
                 }
                 _ if key == "version" => list.version = i64::from_str_radix(value, 16).unwrap_or(0),
                 _ => {}

@@ -1,7 +1,6 @@
 //! The names, public entries and ownership of connection Secrets. Their keys follow the Service
 //! Binding specification. Credentials never pass through this crate.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -10,7 +9,7 @@ use serde::Serialize;
 
 use crate::crd::spec::ClientTlsMode;
 use crate::crd::{ZabCluster, ZabClusterStatus, ZabObserverPool, ZabUser};
-use crate::model::ensemble::PodSlot;
+use crate::model::desired::Desired;
 use crate::model::pool::DesiredPool;
 use crate::names::{self, ENSEMBLE_LABEL, POOL_LABEL, ports};
 
@@ -22,9 +21,9 @@ pub const USER_LABEL: &str = "zab.dev/user";
 /// other tools. Its value has the form `labels/KEY,annotations/KEY`.
 const TEMPLATE_ANNOTATION: &str = "zab.dev/template";
 
-/// The number of servers that a connect string names if there are fewer zones. Two then remain
-/// while one restarts.
-const HOSTS_MIN: usize = 3;
+/// The number of addresses in a connect string if there are fewer zones. Two then remain while one
+/// server restarts.
+pub const ADDRESSES_MIN: usize = 3;
 
 /// The entries of a Secret. An entry without a value must not exist.
 pub type Entries = BTreeMap<&'static str, Option<String>>;
@@ -34,8 +33,8 @@ pub type Entries = BTreeMap<&'static str, Option<String>>;
 pub struct Endpoint {
     /// The host name of the client Service.
     pub host: String,
-    /// The host names of servers that fail independently. If empty, `host` stands in for them.
-    pub servers: Vec<String>,
+    /// The host names of Services that fail independently. If empty, `host` stands in for them.
+    pub hosts: Vec<String>,
     /// The addresses for applications outside the Kubernetes cluster.
     pub outside: Vec<String>,
     /// Whether applications should use TLS.
@@ -53,15 +52,9 @@ impl Endpoint {
             ClientTlsMode::Permissive => cluster.spec.client_tls() != ClientTlsMode::Disabled,
             ClientTlsMode::Required => true,
         };
-        let site = status.local_site();
-        let mut sites = cluster.spec.sites.iter().flatten();
-        let is_tie_breaker = sites.any(|it| it.tie_breaker && Some(it.name.as_str()) == site);
-        // The client Service selects no pods in these cases, and the names must not bypass that.
-        let members = status.members.iter().filter(|_| status.bootstrapped && !is_tie_breaker);
-        let slots = members.map(|it| PodSlot { pod: it.pod.clone(), zone: it.zone.clone() });
         Self {
             host: names::client_host(&cluster.name_any(), &cluster.namespace().unwrap_or_default()),
-            servers: independent_hosts(cluster, slots.collect()),
+            hosts: hosts(status, None),
             outside: status.outside_addresses.clone(),
             uses_tls,
             ca_bundle: status.ca_bundle().filter(|_| uses_tls).map(str::to_owned),
@@ -69,10 +62,10 @@ impl Endpoint {
     }
 
     /// Returns the endpoint of the observers of `pool`.
-    pub fn of_pool(cluster: &ZabCluster, status: &ZabClusterStatus, pool: &DesiredPool) -> Self {
+    pub fn of_pool(cluster: &ZabCluster, status: &ZabClusterStatus, pool: &str) -> Self {
         Self {
-            host: format!("{}.{}.svc", pool.name, cluster.namespace().unwrap_or_default()),
-            servers: independent_hosts(cluster, pool.slots.clone()),
+            host: names::service_host(pool, &cluster.namespace().unwrap_or_default()),
+            hosts: hosts(status, Some(pool)),
             outside: Vec::new(),
             ..Self::new(cluster, status)
         }
@@ -80,7 +73,7 @@ impl Endpoint {
 
     /// Returns the entries that hold no credentials.
     pub fn entries(&self, chroot: Option<&str>) -> Entries {
-        let hosts = self.servers.iter().chain(self.servers.is_empty().then_some(&self.host));
+        let hosts = self.hosts.iter().chain(self.hosts.is_empty().then_some(&self.host));
         let addresses = Vec::from_iter(hosts.map(|host| format!("{host}:{}", ports::CLIENT)));
         let connect_string = format!("{}{}", addresses.join(","), chroot.unwrap_or(""));
         let outside = format!("{}{}", self.outside.join(","), chroot.unwrap_or(""));
@@ -100,21 +93,19 @@ impl Endpoint {
     }
 }
 
-/// Returns the host names of the first pod of each zone, which scaling removes last. A client whose
-/// zone is lost then reaches another zone on its first try. Every certificate has these names.
-///
-/// With too few zones, the largest zone adds pods, because no quorum survives its loss anyway. A
-/// single pod gives no names: its Service serves as well, and also reaches servers that join later.
-fn independent_hosts(cluster: &ZabCluster, mut slots: Vec<PodSlot>) -> Vec<String> {
-    // The names in a zone differ only in their ordinals.
-    slots.sort_by_key(|slot| (slot.zone.clone(), slot.pod.len(), slot.pod.clone()));
-    let zones: Vec<&[PodSlot]> = slots.chunk_by(|a, b| a.zone == b.zone).collect();
-    let largest = zones.iter().copied().min_by_key(|zone| Reverse(zone.len())).unwrap_or_default();
-    let further = largest.iter().skip(1).take(HOSTS_MIN.saturating_sub(zones.len()));
-    let chosen = zones.iter().filter_map(|zone| zone.first()).chain(further);
-    let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
-    let hosts = chosen.map(|slot| names::peer_host(&slot.pod, &name, &namespace));
-    hosts.filter(|_| slots.len() > 1).collect()
+fn hosts(status: &ZabClusterStatus, pool: Option<&str>) -> Vec<String> {
+    let own = status.connections.iter().find(|it| it.pool.as_deref() == pool);
+    own.map(|it| it.hosts.clone()).unwrap_or_default()
+}
+
+/// Returns the names of the Services for the connect string of `pool`, or else of the voters. They
+/// have numbers instead of zone names, so that the string and the certificates outlast a zone.
+pub fn numbered_services(desired: &Desired, pool: Option<&DesiredPool>) -> Vec<String> {
+    let prefix =
+        pool.map_or_else(|| desired.name.clone(), |it| names::observer_set(&it.name, None));
+    let of_voters = desired.counts.iter().filter(|zone| zone.voters > 0).count();
+    let zones = pool.map_or(of_voters, |pool| pool.zones.len());
+    (1..=zones.max(ADDRESSES_MIN)).map(|number| names::numbered_service(&prefix, number)).collect()
 }
 
 /// Returns the metadata of an ensemble's connection Secret.

@@ -161,6 +161,15 @@ pub fn voter(desired: &Desired, member: &Member) -> String {
     line(desired, member, "participant")
 }
 
+/// Returns the line of a voter that advertises the host `service`, unless it has an outside address.
+pub fn voter_behind(desired: &Desired, member: &Member, service: Option<&String>) -> String {
+    let line = voter(desired, member);
+    match service.filter(|_| member.address.is_none()) {
+        Some(host) => line.replace(';', &format!(";{host}:")),
+        None => line,
+    }
+}
+
 /// Returns the configuration line of an observer.
 pub fn observer(desired: &Desired, member: &Member) -> String {
     line(desired, member, "observer")

@@ -1,11 +1,14 @@
 //! Builds the Services: the headless peer Service, the client Service, one client Service per
-//! observer pool, and one Service per server that has an outside address.
+//! observer pool, the numbered Services of connect strings, and one Service per server that has an
+//! outside address.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use serde::Deserialize;
+use serde_json::Value;
 
 use super::Object;
 use crate::crd::spec::{ClientService, ExternalTrafficPolicy, ServiceType};
@@ -67,6 +70,20 @@ pub fn observers(desired: &Desired, pool: &DesiredPool) -> Object {
     clients(desired, pool.name.clone(), selector, &pool.service, None).owned_by_pool(pool)
 }
 
+/// Builds a Service for those pods of the live client Service `whole` that have `label`. It thereby
+/// follows the rules of [`client`]. Returns `None` if `whole` has no selector.
+pub fn numbered(
+    desired: &Desired,
+    name: &str,
+    whole: &Value,
+    label: Option<(&str, &str)>,
+) -> Option<Object> {
+    let mut selector = BTreeMap::<String, String>::deserialize(&whole["spec"]["selector"]).ok()?;
+    selector.extend(label.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    let unready = whole["spec"]["publishNotReadyAddresses"].as_bool();
+    Some(clients(desired, name.to_owned(), selector, &ClientService::default(), unready))
+}
+
 /// Builds the Service of `member`, if it has an outside address and the spec has settings for it.
 /// It has no client port while servers `may_start_empty`, for the reason that [`client`] gives.
 pub fn of_server(desired: &Desired, member: &Member, may_start_empty: bool) -> Option<Object> {
@@ -92,7 +109,7 @@ pub fn of_server(desired: &Desired, member: &Member, may_start_empty: bool) -> O
     });
     let ports = ports.take(if address.is_of_site() { 3 } else { 1 }).skip(may_start_empty.into());
     let mut selector = names::voter_selector(&desired.name);
-    selector.insert("statefulset.kubernetes.io/pod-name".to_owned(), member.pod.clone());
+    selector.insert(names::POD_NAME_LABEL.to_owned(), member.pod.clone());
     // Servers must reach each other before they can become ready.
     let unready = address.is_of_site().then_some(true);
     Some(exposed(desired, member.pod.clone(), selector, &settings, unready, ports.collect()))

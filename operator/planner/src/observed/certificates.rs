@@ -9,7 +9,9 @@ use serde_json::Value;
 use crate::crd::spec::{KeyType, Tls};
 use crate::error::Refusal;
 use crate::model::address;
+use crate::model::connection::numbered_services;
 use crate::model::desired::Desired;
+use crate::model::pool::DesiredPool;
 use crate::names;
 
 /// The DNS suffix of most clusters. Others add their names to `spec.tls.additionalNames`.
@@ -110,6 +112,13 @@ impl Leaf {
         [("the certificate", self.validity)].into_iter().chain(issuer)
     }
 
+    /// Whether the certificate names `host`, itself or by a wildcard for its first label.
+    pub fn covers(&self, host: &str) -> bool {
+        let wildcard = host.split_once('.').map(|(_, domain)| format!("*.{domain}"));
+        let has = |wanted: &str| self.names.iter().any(|name| name.eq_ignore_ascii_case(wanted));
+        has(host) || wildcard.as_deref().is_some_and(has)
+    }
+
     /// Returns the time at which the certificate or its CA expires.
     pub fn end(&self) -> Timestamp {
         self.issuer.map_or(self.validity.not_after, |it| it.not_after.min(self.validity.not_after))
@@ -204,15 +213,21 @@ pub fn required_names(desired: &Desired) -> [String; 2] {
     [names::peer_host("*", name, namespace), names::client_host(name, namespace)]
 }
 
-/// Returns the names that the operator requests for a certificate. `pools` are the names of the
-/// observer pools, which are also the names of their Services.
-pub fn requested_names(desired: &Desired, pools: &[String]) -> BTreeSet<String> {
+/// Returns the names that the operator requests for a certificate.
+pub fn requested_names(desired: &Desired, pools: &[DesiredPool]) -> BTreeSet<String> {
     let namespace = &desired.namespace;
     let [pods, _] = required_names(desired);
     let mut all = BTreeSet::from([format!("{pods}.{CLUSTER_DOMAIN}"), pods]);
-    for service in pools.iter().chain([&names::client_service(&desired.name)]) {
-        let host = format!("{service}.{namespace}.svc");
+    for service in
+        pools.iter().map(|pool| &pool.name).chain([&names::client_service(&desired.name)])
+    {
+        let host = names::service_host(service, namespace);
         all.extend([service.clone(), format!("{service}.{namespace}")]);
+        all.extend([format!("{host}.{CLUSTER_DOMAIN}"), host]);
+    }
+    let owners = pools.iter().map(Some).chain([None]);
+    for service in owners.flat_map(|pool| numbered_services(desired, pool)) {
+        let host = names::service_host(&service, namespace);
         all.extend([format!("{host}.{CLUSTER_DOMAIN}"), host]);
     }
     // A certificate reports an IP address in its canonical form.

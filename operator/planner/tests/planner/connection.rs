@@ -1,94 +1,207 @@
-//! Tests the addresses in connection Secrets.
+//! Tests the addresses in connection Secrets, and their Services.
 
-use planner::crd::{ZabCluster, ZabObserverPool};
+use std::sync::Arc;
+
+use planner::connect;
+use planner::model::address::MemberList;
 use planner::model::connection::Endpoint;
-use planner::model::desired::{Desired, Settings};
-use planner::model::pool::DesiredPool;
-use planner::names;
+use planner::names::{POD_NAME_LABEL, ROLE_LABEL, ZONE_LABEL};
+use planner::observed::inventory::Kind;
 use serde_json::{Value, json};
 
-const SERVICE: &str = "x-client.ns.svc";
+use crate::world::{ApiRead, World, key};
 
-/// Returns a bootstrapped ensemble with these pods, which are separated by spaces.
-fn cluster(spec: &Value, pods: &str) -> ZabCluster {
-    let member = |(id, pod)| {
-        let zone = names::zone("x", pod).flatten();
-        json!({ "id": id, "pod": pod, "zone": zone, "role": "Follower", "synced": true })
-    };
-    let members: Vec<Value> = (1..).zip(pods.split(' ')).map(member).collect();
-    let status = json!({ "bootstrapped": true, "members": members });
-    let metadata = json!({ "name": "x", "namespace": "ns" });
-    serde_json::from_value(json!({ "metadata": metadata, "spec": spec, "status": status })).unwrap()
+const NUMBERED: &str = "x-client1 x-client2 x-client3";
+
+/// Runs the operator for `rounds` reconciles, and calls `check` after each.
+fn run(world: &mut World, rounds: usize, check: impl Fn(&World)) {
+    for _ in 0..rounds {
+        let mut inventory = world.inventory();
+        for (pod, report) in &mut inventory.group.reports {
+            *report = report.clone().map(|report| world.with_members(pod, report));
+        }
+        let (plan, _) = world.reconcile_with(&inventory, &world.memory.clone(), usize::MAX);
+        let addresses = connect::plan(&plan, &inventory);
+        world.execute_steps(&addresses.steps, usize::MAX);
+        world.cluster.status.as_mut().unwrap().connections = addresses.connections;
+        assert_eq!(world.violation, None);
+        check(world);
+        world.advance(5);
+    }
 }
 
-fn endpoint(cluster: &ZabCluster) -> Endpoint {
-    Endpoint::new(cluster, cluster.status.as_ref().unwrap())
+fn settle(world: &mut World) {
+    run(world, 40, |_| {});
+    assert_eq!(world.condition("Ready").unwrap().status, "True");
 }
 
-/// Returns the hosts in the connect string, with only the first label of a pod's name.
-fn hosts(endpoint: &Endpoint) -> String {
+fn running(replicas: i32, zones: &[&str]) -> World {
+    let mut world = World::new(json!({ "replicas": replicas, "zoneFailurePolicy": "BestEffort" }));
+    world.set_zones(zones);
+    settle(&mut world);
+    world
+}
+
+/// Returns the Services in the connect string.
+fn services(endpoint: &Endpoint) -> String {
     let text = endpoint.entries(None)["connect-string"].clone().unwrap();
-    text.replace(".x-peers.ns.svc", "").replace(":2181", "").replace(',', " ")
+    text.replace(".ns.svc:2181", "").replace(',', " ")
+}
+
+fn handed_out(world: &World) -> String {
+    services(&Endpoint::new(&world.cluster, &world.status()))
+}
+
+fn selector<'a>(world: &'a World, service: &str) -> &'a Value {
+    &world.objects[&key(Kind::Service, service)]["spec"]["selector"]
+}
+
+/// Returns the pod or the zone that each of `services` selects.
+fn groups(world: &World, services: &str) -> String {
+    let selectors = services.split(' ').map(|service| selector(world, service));
+    let groups = selectors.map(|it| it[POD_NAME_LABEL].as_str().or(it[ZONE_LABEL].as_str()));
+    Vec::from_iter(groups.map(|group| group.unwrap_or("all"))).join(" ")
+}
+
+/// Returns the Services in `/zookeeper/config`.
+fn advertised(world: &World) -> String {
+    let list = MemberList::parse(world.servers.lines.values().map(String::as_str));
+    Vec::from_iter(list.services.into_values()).join(" ").replace(".ns.svc", "")
+}
+
+fn message(world: &World) -> String {
+    world.status().connections[0].message.clone().unwrap_or_default()
 }
 
 #[test]
-fn connect_string_names_servers_that_fail_independently_and_outlast_scaling() {
-    for (pods, expected) in [
-        ("x-a-0 x-b-0 x-c-0", "x-a-0 x-b-0 x-c-0"),
-        ("x-c-1 x-c-0 x-b-0 x-a-1 x-a-0", "x-a-0 x-b-0 x-c-0"),
-        ("x-a-0 x-b-0 x-c-0 x-d-0 x-e-0", "x-a-0 x-b-0 x-c-0 x-d-0 x-e-0"),
-        ("x-a-0 x-a-1 x-b-0 x-b-1 x-b-2", "x-a-0 x-b-0 x-b-1"),
-        ("x-0 x-1 x-10 x-2 x-3", "x-0 x-1 x-2"),
-        ("x-0 x-1", "x-0 x-1"),
-        ("x-a-0", SERVICE),
+fn services_fail_independently_in_every_layout() {
+    for (replicas, zones, expected) in [
+        (5, &["a", "b", "c"][..], "a b c"),
+        (5, &["a", "b", "c", "d", "e"], "a b c d e"),
+        (5, &["a", "b"], "x-a-0 x-a-1 b"),
+        (5, &[], "x-0 x-1 x-2"),
+        (1, &[], "all"),
     ] {
-        assert_eq!(hosts(&endpoint(&cluster(&json!({}), pods))), expected, "{pods}");
+        let world = running(replicas, zones);
+        assert_eq!(groups(&world, &handed_out(&world)), expected);
     }
 }
 
 #[test]
-fn chroot_follows_the_last_address_and_host_stays_the_service() {
-    let entries = endpoint(&cluster(&json!({}), "x-0 x-1")).entries(Some("/app"));
-    let expected = "x-0.x-peers.ns.svc:2181,x-1.x-peers.ns.svc:2181/app";
+fn chroot_follows_the_last_address_and_host_stays_the_client_service() {
+    let world = running(3, &[]);
+    let entries = Endpoint::new(&world.cluster, &world.status()).entries(Some("/app"));
+    let expected = "x-client1.ns.svc:2181,x-client2.ns.svc:2181,x-client3.ns.svc:2181/app";
     assert_eq!(entries["connect-string"].as_deref(), Some(expected));
-    assert_eq!(entries["host"].as_deref(), Some(SERVICE));
+    assert_eq!(entries["host"].as_deref(), Some("x-client.ns.svc"));
 }
 
 #[test]
-fn servers_are_not_named_before_the_bootstrap_or_in_a_tie_breaker_site() {
-    let mut forming = cluster(&json!({}), "x-0 x-1 x-2");
-    forming.status.as_mut().unwrap().bootstrapped = false;
-    assert_eq!(hosts(&endpoint(&forming)), SERVICE);
-
-    for (is_tie_breaker, expected) in [(false, "x-s-0 x-s-1"), (true, SERVICE)] {
-        let site = json!({
-            "name": "s", "voters": 2, "firstServerId": 1, "tieBreaker": is_tie_breaker,
-            "services": { "hostPattern": "{pod}.example.com" },
-        });
-        let mut cluster = cluster(&json!({ "sites": [site] }), "x-s-0 x-s-1");
-        let site = json!({ "name": "s", "local": true, "primary": false, "desiredVoters": 2 });
-        cluster.status.as_mut().unwrap().sites.push(serde_json::from_value(site).unwrap());
-        assert_eq!(hosts(&endpoint(&cluster)), expected);
+fn connect_string_outlasts_scaling_other_zones_and_failed_reads() {
+    let mut world = running(3, &["a", "b", "c"]);
+    for (replicas, zones, expected) in [
+        (5, &["a", "b", "c"][..], "a b c"),
+        (3, &["b", "c", "d"], "d b c"),
+        (3, &[], "x-0 x-1 x-2"),
+        (1, &[], "x-0 all all"),
+    ] {
+        world.edit(|spec| spec.replicas = replicas);
+        world.set_zones(zones);
+        run(&mut world, 80, |world| assert_eq!(handed_out(world), NUMBERED));
+        assert_eq!(groups(&world, NUMBERED), expected);
     }
+    world.failing_reads = [ApiRead::Objects].into();
+    run(&mut world, 2, |world| assert_eq!(handed_out(world), NUMBERED));
 }
 
 #[test]
-fn connect_string_of_a_pool_names_its_observers() {
-    let cluster = cluster(&json!({}), "x-0 x-1 x-2");
-    let settings = Settings {
-        server_image_repository: "zab-server".to_owned(),
-        server_version: "1".to_owned(),
-        site: String::new(),
-    };
-    for (replicas, expected) in
-        [(0, "r.ns.svc"), (1, "r.ns.svc"), (4, "r-observer-a-0 r-observer-b-0 r-observer-a-1")]
-    {
-        let zones = json!([{ "name": "a" }, { "name": "b" }]);
-        let spec = json!({ "cluster": "x", "replicas": replicas, "zones": zones });
-        let pool = json!({ "metadata": { "name": "r" }, "spec": spec });
-        let pool: ZabObserverPool = serde_json::from_value(pool).unwrap();
-        let pool = DesiredPool::read(&pool, &Desired::read(&cluster, &settings));
-        let endpoint = Endpoint::of_pool(&cluster, cluster.status.as_ref().unwrap(), &pool);
-        assert_eq!(hosts(&endpoint), expected);
-    }
+fn services_select_no_pod_before_the_bootstrap() {
+    let mut world = World::new(json!({ "replicas": 3 }));
+    world.edit(|spec| spec.maintenance.stopped = true);
+    run(&mut world, 10, |_| {});
+    assert_eq!(selector(&world, "x-client1")[ROLE_LABEL], "nobody-yet");
+    world.edit(|spec| spec.maintenance.stopped = false);
+    settle(&mut world);
+    assert_eq!(selector(&world, "x-client1")[ROLE_LABEL], "voter");
+}
+
+#[test]
+fn taken_or_refused_service_leaves_the_ensemble_ready_with_its_client_service() {
+    let mut world = World::new(json!({ "replicas": 3 }));
+    let taken = key(Kind::Service, "x-client2");
+    let foreign = Arc::new(json!({ "metadata": { "name": taken.name } }));
+    world.objects.insert(taken.clone(), foreign.clone());
+    settle(&mut world);
+    assert_eq!((handed_out(&world).as_str(), &world.objects[&taken]), ("x-client", &foreign));
+    assert!(message(&world).contains("Service x-client2 (no owner)"));
+
+    world.objects.remove(&taken);
+    world.conflicting = Some(taken.to_string());
+    settle(&mut world);
+    assert_eq!([handed_out(&world), advertised(&world)], ["x-client", ""]);
+
+    world.conflicting = None;
+    settle(&mut world);
+    assert_eq!([handed_out(&world), message(&world)], [NUMBERED, ""]);
+}
+
+#[test]
+fn names_are_handed_out_only_while_the_served_certificate_covers_them() {
+    let mut world = World::new(json!({ "replicas": 3, "tls": { "secretName": "own" } }));
+    world.put_certificate("own", "one", 90);
+    settle(&mut world);
+    assert_eq!([handed_out(&world), advertised(&world)], ["x-client", ""]);
+    assert!(message(&world).contains("Secret own lacks x-client1.ns.svc"));
+
+    world.put_certificate("own", "one", 90);
+    let leaf = world.pki.secrets.get_mut("own").unwrap().leaf.as_mut().unwrap();
+    leaf.names.insert("*.ns.svc".to_owned());
+    let digest = leaf.sha256.clone();
+    run(&mut world, 40, |world| {
+        let mut reports = world.inventory().group.reports.into_values().flatten();
+        let is_served = reports.all(|it| it.client_tls.unwrap().certificate_sha256 == digest);
+        assert!(is_served || handed_out(world) == "x-client");
+    });
+    assert_eq!([handed_out(&world), advertised(&world)], [NUMBERED; 2]);
+
+    // The servers get this certificate only after the overlap of the two CAs.
+    world.put_certificate("own", "two", 90);
+    run(&mut world, 10, |_| {});
+    assert_eq!([handed_out(&world), advertised(&world)], ["x-client", ""]);
+}
+
+#[test]
+fn renewal_keeps_the_connect_strings_of_the_voters_and_of_a_pool() {
+    let mut world = World::new(json!({ "replicas": 3, "tls": {} }));
+    world.set_pool("r", 4, &["a", "b"]);
+    settle(&mut world);
+    world.edit(|spec| "again".clone_into(&mut spec.tls.as_mut().unwrap().renewal_nonce));
+    run(&mut world, 20, |world| {
+        assert_eq!(handed_out(world), NUMBERED);
+        let of_pool = services(&Endpoint::of_pool(&world.cluster, &world.status(), "r"));
+        assert_eq!(groups(world, &of_pool), "r-observer-a-0 r-observer-a-1 b");
+    });
+}
+
+#[test]
+fn voters_advertise_the_services_unless_the_spec_asks_for_pods() {
+    let mut world = running(5, &["a", "b", "c"]);
+    assert_eq!(advertised(&world), NUMBERED);
+    world.edit(|spec| spec.services.advertise_pods = true);
+    settle(&mut world);
+    assert_eq!([handed_out(&world), advertised(&world)], [NUMBERED, ""]);
+}
+
+#[test]
+fn servers_that_report_no_members_get_no_advertised_service() {
+    let mut world = running(3, &[]);
+    world.edit(|spec| spec.services.advertise_pods = true);
+    settle(&mut world);
+    world.edit(|spec| spec.services.advertise_pods = false);
+    let mut inventory = world.inventory();
+    let leader = world.status().membership.unwrap().leader;
+    let report = inventory.group.reports.get_mut(&leader).unwrap();
+    *report = report.clone().map(|report| world.with_members(&leader, report));
+    let (plan, _) = world.reconcile_with(&inventory, &world.memory.clone(), usize::MAX);
+    assert_eq!(connect::plan(&plan, &inventory).steps, []);
 }

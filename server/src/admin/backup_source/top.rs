@@ -35,7 +35,9 @@ pub(super) async fn report(sources: &Sources, detail: &str) -> String {
     let members = status.members.iter().flat_map(|members| members.servers());
     let members = members.filter_map(|(id, member)| {
         let client = member.client.as_ref();
-        let host = client.filter(|it| !it.is_wildcard()).map(|it| &it.host);
+        // The Service that the operator advertises for a voter leads to its whole zone.
+        let is_shared = |host: &str| sources.config.directives.is_some() && host.ends_with(".svc");
+        let host = client.filter(|it| !it.is_wildcard() && !is_shared(&it.host)).map(|it| &it.host);
         let host = host.or(member.addresses.first().map(|it| &it.host))?;
         Some(json!({ "id": id.0, "host": host, "port": client.map(|it| it.port) }))
     });

@@ -17,6 +17,10 @@ pub struct Services {
     /// clients. Changing it restarts no server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub per_server: Option<ServerServices>,
+    /// Whether `/zookeeper/config` gives clients the names of the voters' pods instead of the
+    /// Services in the connect string. Changing it restarts no server.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub advertise_pods: bool,
 }
 
 /// The Services that give each server an address outside the Kubernetes cluster.

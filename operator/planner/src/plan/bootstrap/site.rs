@@ -96,7 +96,7 @@ fn primary_voters(desired: &Desired) -> MemberList {
     let members =
         primary.flat_map(|site| site_layout::members(&desired.name, site, desired_voters(site)));
     let voters = members.map(|member| (member.id, config_map::voter(desired, &member)));
-    MemberList { version: 0, voters: voters.collect() }
+    MemberList { voters: voters.collect(), ..MemberList::default() }
 }
 
 /// Gives the members of this site their ids and addresses, and adds those that still vote.
@@ -161,7 +161,7 @@ pub fn complete_table(
                 Ok((*id, config_map::voter(desired, &member.ok_or_else(unknown)?)))
             };
             let voters = voters.iter().map(line).collect::<Result<_, Refusal>>()?;
-            MemberList { version: *version, voters }
+            MemberList { version: *version, voters, ..MemberList::default() }
         }
         (None, None) => primary_voters(desired),
     };

@@ -108,6 +108,13 @@ pub fn is_withdrawn(context: &PlanContext<'_>, id: ServerId) -> bool {
     line.and_then(|line| line.split_once(';')).is_none_or(|(_, client)| !client.contains(':'))
 }
 
+/// Returns the line of a voter for a change of the members. It keeps the Service that it advertises.
+pub fn voter_line(context: &PlanContext<'_>, view: &LeaderView, member: &Member) -> String {
+    let committed = context.server(view.leader).and_then(|it| it.report.as_ref()?.members.as_ref());
+    let service = committed.and_then(|list| list.services.get(&member.id));
+    config_map::voter_behind(context.desired, member, service)
+}
+
 /// Returns the lines of the other sites' voters and of the observers, which a change of this site's
 /// voters preserves.
 pub fn other_lines(context: &PlanContext<'_>) -> impl Iterator<Item = String> {

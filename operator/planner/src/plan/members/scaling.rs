@@ -22,7 +22,6 @@ use crate::model::ensemble::{Member, PodSlot};
 use crate::model::quorum::{ServerId, majority, zone_max};
 use crate::model::reasons::Reason;
 use crate::model::site_layout::IDS_PER_SITE;
-use crate::objects::config_map;
 use crate::observed::ids::IdAllocator;
 use crate::observed::inventory::Inventory;
 use crate::observed::quorum_view::{LeaderView, QuorumView};
@@ -277,7 +276,7 @@ fn remove_observer_entries(
     };
     let observing: BTreeSet<ServerId> = change.joining.iter().filter(observes).copied().collect();
     let voters = context.servers.iter().filter(|server| server.has_vote);
-    let voters = voters.map(|server| config_map::voter(context.desired, &server.member));
+    let voters = voters.map(|server| addresses::voter_line(context, leader_view, &server.member));
     (!observing.is_empty()).then_some(Reconfiguration {
         leader: context.leader(leader_view)?,
         version: leader_view.version,
@@ -340,7 +339,7 @@ fn reconfiguration(
     }
     let leader = context.leader(leader_view).ok_or("The leader's pod has no IP address.")?;
     let own = next.iter().filter(|server| !server.is_remote);
-    let own = own.map(|server| config_map::voter(context.desired, &server.member));
+    let own = own.map(|server| addresses::voter_line(context, leader_view, &server.member));
     let stays = |line: &String| !MemberList::parse([line.as_str()]).ids().iter().any(is_leaving);
     let mut what = Vec::new();
     for (servers, verb) in [(&change.joining, "join"), (&change.leaving, "leave")] {

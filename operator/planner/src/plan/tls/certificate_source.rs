@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
-use kube_core::ResourceExt;
 use serde_json::Value;
 
 use crate::crd::spec::{KeyType, Tls};
 use crate::model::desired::Desired;
+use crate::model::pool::DesiredPool;
 use crate::model::reasons::Reason;
 use crate::names::{self, CA_KEY, CA_PRIVATE_KEY, ENSEMBLE_LABEL};
 use crate::objects::{self, certificate};
@@ -34,7 +34,7 @@ pub fn plan<'a>(
     now: Timestamp,
 ) -> SourcePlan<'a> {
     let (source, name) = CertificateSource::of(desired);
-    let pools = inventory.pools.resources.iter().flatten().map(ResourceExt::name_any);
+    let pools = inventory.pools.resources.iter().flatten().map(|it| DesiredPool::read(it, desired));
     let hosts = requested_names(desired, &pools.collect::<Vec<_>>());
     let secret = certificates.source.as_ref();
     let invalid = |message: String| Wait::new(Reason::CertificateInvalid, message);

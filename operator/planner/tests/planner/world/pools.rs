@@ -99,6 +99,8 @@ impl World {
         let pools: Vec<DesiredPool> = pools.collect();
         let pods = || self.pods.keys().filter(|name| is_observer(name));
         let keys = pools.iter().flat_map(|pool| objects::pool_keys(pool, observers, pods()));
+        let numbered = |pool| objects::numbered_service_keys(&desired, Some(pool));
+        let keys = keys.chain(pools.iter().flat_map(numbered));
         let live = |key: ObjectKey| self.objects.get(&key).map(|live| (key.clone(), live.clone()));
         let mut revisions = BTreeMap::new();
         for pool in &pools {

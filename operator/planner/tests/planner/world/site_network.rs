@@ -49,14 +49,14 @@ impl World {
     }
 
     /// Adds the member list and the znode to the report of the server in `pod`.
-    pub(super) fn with_members(&self, pod: &str, report: ServerReport) -> ServerReport {
+    pub(crate) fn with_members(&self, pod: &str, report: ServerReport) -> ServerReport {
         let (version, voters) = self.servers.known.get(pod).cloned().unwrap_or_default();
         let lines = match version {
             0 => self.servers.first_lines.get(pod).cloned().unwrap_or_default(),
             _ => self.servers.lines.clone(),
         };
-        let voters = lines.into_iter().filter(|(id, _)| voters.contains(id)).collect();
-        let members = Some(MemberList { version, voters });
+        let lines = lines.iter().filter(|(id, _)| voters.contains(id)).map(|(_, it)| it.as_str());
+        let members = Some(MemberList { version, ..MemberList::parse(lines) });
         ServerReport { members, sites: self.servers.shared.clone(), ..report }
     }
 

@@ -1,0 +1,56 @@
+//! Plans the addresses in connect strings. Each is a ClusterIP Service for one group of pods, so it
+//! always resolves to the same IP, and fails independently of the others.
+//!
+//! Clients can use the client Service instead, so a failure of these steps must neither degrade the
+//! ensemble nor delay other steps. That is why they are not part of the voters' plan.
+
+mod groups;
+
+mod advertise;
+mod services;
+
+use crate::crd::spec::Mode;
+use crate::crd::status::ConnectionStatus;
+use crate::model::pool::DesiredPool;
+use crate::observed::inventory::Inventory;
+use crate::plan::Report;
+use crate::plan::step::Step;
+
+/// The plan for the addresses of an ensemble and its pools.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Plan {
+    /// The steps to execute, in order.
+    pub steps: Vec<Step>,
+    /// The new `status.connections`.
+    pub connections: Vec<ConnectionStatus>,
+}
+
+/// Plans one reconcile of the addresses. `voters` is the plan of the voters.
+pub fn plan(voters: &crate::plan::Plan, inventory: &Inventory) -> Plan {
+    let report = &voters.report;
+    if !is_observed(report, inventory) {
+        return Plan { steps: Vec::new(), connections: inventory.recorded.connections.clone() };
+    }
+    let own = services::plan(report, inventory, None);
+    let mut plan = Plan { steps: own.steps, connections: vec![own.status] };
+    let reconfiguration =
+        advertise::plan(report, inventory, &own.handed_out, plan.steps.is_empty());
+    for pool in inventory.pools.resources.iter().flatten() {
+        let pool = DesiredPool::read(pool, &report.desired);
+        let of_pool = services::plan(report, inventory, Some(&pool));
+        plan.steps.extend(of_pool.steps);
+        plan.connections.push(of_pool.status);
+    }
+    plan.steps.extend(reconfiguration.filter(|_| voters.steps.iter().all(Step::is_for_volume)));
+    plan.steps.retain(|_| report.desired.mode != Mode::Paused);
+    plan
+}
+
+/// Whether every read has succeeded. A failed one must not change a connect string.
+fn is_observed(report: &Report, inventory: &Inventory) -> bool {
+    report.ensemble.is_some()
+        && inventory.group.objects.is_ok()
+        && inventory.pools.resources.is_ok()
+        && inventory.pools.observers.objects.is_ok()
+        && !matches!(inventory.certificates, Some(Err(_)))
+}
