@@ -2,6 +2,7 @@
 
 pub mod handshake_slots;
 pub mod handshake_thread;
+pub mod pod_addresses;
 pub mod resolver;
 pub(crate) mod tcp_timeout;
 

@@ -41,7 +41,7 @@ use zab::{Configurations, LinkId, MemberStatus, Phase, ServerId, Status};
 use crate::config::{Config, ProcessConfig, QuorumListen, StartupMembers};
 use crate::monitoring::status;
 use crate::network::listening::Listener;
-use crate::network::resolver;
+use crate::network::{pod_addresses, resolver};
 pub use crate::peers::quorum_links::LearnerLink;
 use crate::runtime::core_sink::CoreSink;
 use election_links::ElectionLinks;
@@ -114,6 +114,9 @@ impl<S: CoreSink> Peers<S> {
         sink: S,
     ) -> io::Result<Self> {
         let (ensemble, process, id) = (&config.ensemble, &config.process, known.id);
+        if config.directives.is_some() {
+            pod_addresses::enable(&process.data_dir);
+        }
         let (ports, quorum_port, election_port) =
             Ports::open(config, &known.own, &security).await?;
         let connect_timeout = Duration::from_millis(process.connect_timeout_ms);

@@ -123,6 +123,13 @@ impl Resolver {
         self.names.lock().get(&name.host).is_some_and(|it| it.state.borrow().error.is_some())
     }
 
+    /// Whether `ip` is one of the last good addresses of a name.
+    #[must_use]
+    pub fn has_address(&self, name: &HostPort, ip: IpAddr) -> bool {
+        let has = |it: &Name| it.state.borrow().addresses.iter().any(|it| it.ip() == ip);
+        self.names.lock().get(&name.host).is_some_and(has)
+    }
+
     /// Whether the last lookup found that a name does not exist, as opposed to getting no answer.
     #[must_use]
     pub fn is_missing(&self, name: &HostPort) -> bool {

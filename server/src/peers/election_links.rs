@@ -33,7 +33,7 @@ use zab::{Joiners, Notification, ServerId};
 use crate::config::{HostPort, Member};
 use crate::network::handshake_slots::HandshakeSlots;
 use crate::network::listening::Listener;
-use crate::network::resolver;
+use crate::network::{pod_addresses, resolver};
 use crate::peers::election_peer::{
     Connection, FIRST_VERIFY_TIMEOUT, Origin, Peer, connect, invalid,
 };
@@ -292,6 +292,12 @@ async fn accept_handshake(
         Some(peer) => (peer, false),
         None => (shared.admit_non_member(&hello, from)?, true),
     };
+    // A server of another ensemble can have the same id, but it announces another name.
+    for name in peer.addresses.borrow().iter() {
+        if hello.addresses.contains(&name.to_string().as_str()) {
+            pod_addresses::record(&name.host, from);
+        }
+    }
     if id > shared.settings.me {
         let existing = peer.connection.borrow().as_ref().and_then(|it| it.address);
         if let Some(existing) = existing
@@ -414,7 +420,8 @@ async fn dial_peer(shared: &Shared, peer: &Rc<Peer>, sink: &impl CoreSink) -> io
     let socket = net::dial(&addresses, limit).await?;
     net::configure_socket(&socket, limit)?;
     // The last good address of a name that no longer resolves may belong to another server by now.
-    let is_address_verified = !addresses.iter().any(|it| resolver::system().is_failing(it));
+    let is_unconfirmed = |it| resolver::system().is_failing(it) || net::moved_pod(it).is_some();
+    let is_address_verified = !addresses.iter().any(is_unconfirmed);
     let origin =
         Origin { from: socket.peer_addr()?.ip(), expected: addresses, is_address_verified };
     let security = &shared.settings.security;

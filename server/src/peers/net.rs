@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::config::{HostPort, QuorumListen};
 use crate::network::listening::Listener;
+use crate::network::pod_addresses;
 use crate::network::resolver;
 use crate::network::tcp_timeout;
 
@@ -53,6 +54,36 @@ pub async fn dial(names: &[HostPort], limit: Duration) -> io::Result<TcpStream> 
 
 /// Connects to one of the addresses of `name`. The error does not contain the name.
 pub(super) async fn dial_name(name: &HostPort, deadline: Instant) -> io::Result<TcpStream> {
+    // The pod may first connect while an attempt waits for its old address.
+    let moved = async {
+        loop {
+            sleep(PROBE_PAUSE).await;
+            if let Some(stream) = dial_moved_pod(name, deadline).await {
+                return stream;
+            }
+        }
+    };
+    let error = tokio::select! {
+        outcome = dial_resolved(name, deadline) => match outcome {
+            Ok(stream) => return Ok(stream),
+            Err(error) => error,
+        },
+        stream = moved => return Ok(stream),
+    };
+    dial_moved_pod(name, deadline).await.ok_or(error)
+}
+
+/// Returns the address from which the pod `name` has recently connected, unless DNS has it too.
+pub(super) fn moved_pod(name: &HostPort) -> Option<IpAddr> {
+    pod_addresses::recent(&name.host).filter(|ip| !resolver::system().has_address(name, *ip))
+}
+
+async fn dial_moved_pod(name: &HostPort, deadline: Instant) -> Option<TcpStream> {
+    let address = SocketAddr::new(moved_pod(name)?, name.port);
+    connect(&[address], deadline.min(Instant::now() + PROBE_TIMEOUT)).await.ok()
+}
+
+async fn dial_resolved(name: &HostPort, deadline: Instant) -> io::Result<TcpStream> {
     let resolver = resolver::system();
     loop {
         let late = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out resolving the name");
