@@ -29,6 +29,7 @@ declare -A paths_of=(
   [installation]="$operator Makefile e2e/release *Dockerfile docs/quickstart-kubernetes.md docs/releases.md README.md e2e/tests/kubernetes/installation"
   [swap]="server/src/config server/src/server server/src/main.rs e2e/release e2e/lab $harness docs/examples/compose.yaml e2e/tests/kubernetes/installation/swap.rs"
   [operator]="$operator operator/cli/src server/client server/src server/tls e2e/tests/kubernetes/operator"
+  [ordinary_day]="$operator $server_core server/src e2e/sessions e2e/curator/pom.xml e2e/tests/kubernetes/clients"
   [backup]="$operator operator/cli/src server/backup server/src server/store e2e/tests/kubernetes/operator"
 )
 

@@ -23,6 +23,8 @@ declare -A package_of=(
   [krb5kdc]=krb5-kdc [kadmin.local]=krb5-admin-server [kinit]=krb5-user [krb5-config]=libkrb5-dev
 )
 
+has_c_client() { gcc -E -include zookeeper/zookeeper.h -x c /dev/null > /dev/null 2>&1; }
+
 missing_for() { # STAGE: prints what the stage needs and does not have
   local needs=() need missing=()
   case $1 in
@@ -34,7 +36,7 @@ missing_for() { # STAGE: prints what the stage needs and does not have
     soak_operator) needs=(root) ;;
     soak_servers | soak_leak) needs=(root go ss iptables) ;;
     faults | sites) needs=(root javac mvn) ;;
-    zone_loss) needs=(root javac mvn python3 g++ krb5-config) ;;
+    ordinary_day | zone_loss) needs=(root go javac mvn python3 g++ krb5-config libzookeeper) ;;
     swap) needs=(root go javac mvn dpkg) ;;
     release_images) needs=(root go make skopeo docker-registry podman dpkg) ;;
     oldest_kubernetes) needs=(root micromamba) ;;
@@ -56,6 +58,7 @@ missing_for() { # STAGE: prints what the stage needs and does not have
       root) ((EUID == 0)) ;;
       # e2e/tool installs the S3 server with micromamba, or takes it from the PATH.
       seaweedfs) command -v micromamba > /dev/null || command -v weed > /dev/null ;;
+      libzookeeper) has_c_client ;;
       *) command -v "$need" > /dev/null ;;
     esac || missing+=("$need")
   done
@@ -120,6 +123,17 @@ test_backups_in_lab() { # ARGUMENT...
   test_in_lab operator backup:: moving_in:: --nocapture "$@"
 }
 
+# Runs tests of real clients on a new lab that has the default timers.
+test_clients() { # FILTER
+  local status=0
+  "$lab" down
+  run_test clients programs_are_built
+  ZAB_LAB_NODE_TIMERS=default "$lab" up --images
+  test_in_lab clients "$1" --test-threads=1 --nocapture || status=$?
+  "$lab" down
+  return "$status"
+}
+
 # Runs a command with only the loopback network, and with mounts of its own.
 isolated=(unshare --net --mount sh -c 'ip link set lo up && exec "$@"' sh)
 
@@ -169,6 +183,7 @@ stage_tools() { # install the Debian packages that the tests need
     missing+=(python3-dev)
   # Chromium needs a font to draw the status page.
   [[ ${plan:-} = plan_test || -n $(find /usr/share/fonts -name 'DejaVuSans.ttf' 2> /dev/null) ]] || missing+=(fonts-dejavu-core)
+  [[ ${plan:-} = plan_test ]] || has_c_client || missing+=(libzookeeper-mt-dev)
   ((${#missing[@]} > 0)) || return 0
   command -v apt-get > /dev/null || { echo "install the equivalents of these Debian packages: ${missing[*]}"; return 1; }
   DEBIAN_FRONTEND=noninteractive apt-get update -qq
@@ -200,6 +215,7 @@ stage_scripts() { # lint the shell, Python and Go code and the GitHub workflow
   go -C e2e/lab/tools vet ./...
   go -C e2e/lab/policies vet ./...
   go -C e2e/porcupine vet ./...
+  go -C e2e/sessions/go vet ./...
 }
 stage_lints() { # clippy, with warnings as errors
   # With this variable, the build script of libFuzzer compiles no C++.
@@ -393,13 +409,10 @@ stage_sites() { # outside addresses, and an ensemble in two Kubernetes clusters;
   return "$status"
 }
 stage_zone_loss() { # sessions of Java and kazoo survive a lost zone, with default timers; it removes a running lab
-  local status=0
-  run_test zone_loss clients_are_downloaded
-  "$lab" down
-  ZAB_LAB_NODE_TIMERS=default "$lab" up --images
-  test_in_lab zone_loss --test-threads=1 --nocapture || status=$?
-  "$lab" down
-  return "$status"
+  test_clients zone_loss::
+}
+stage_ordinary_day() { # five client libraries keep their sessions in ordinary events; EVENTS selects some; it removes a running lab
+  test_clients ordinary_day::
 }
 stage_release_images() { # the Kubernetes quick start and the Dockerfiles, with the release profile
   download_for_packages

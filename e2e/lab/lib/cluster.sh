@@ -117,7 +117,13 @@ complete_cluster() { # NODES
   step "DNS ready"
 }
 apply_addons() {
-  kubectl apply -f "$lab_dir/manifests" > "$log_dir/addons.log" 2>&1
+  local edits=(-e '1i ---')
+  # As in a real cluster, CoreDNS then has a cache, and a CPU request so that busy pods do not starve it.
+  [[ ! -f $default_node_timers ]] || edits+=(
+    -e 's/ttl 2$/ttl 30/' -e 's/^\( *\)loadbalance$/&\n\1cache 30/'
+    -e 's/^\( *\)image: .*coredns.*/&\n\1resources: {requests: {cpu: 100m}}/'
+  )
+  sed --separate "${edits[@]}" "$lab_dir"/manifests/*.yaml | kubectl apply -f - > "$log_dir/addons.log" 2>&1
 }
 nodes_registered() { [[ $(kubectl get nodes --output name | wc -l) == "$1" ]]; }
 node_logs() { printf 'see %s/machines/zone-*/log: init.log, kubelet.log, containerd.log' "$state_dir"; }

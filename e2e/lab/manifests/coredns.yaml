@@ -37,6 +37,7 @@ metadata:
   namespace: kube-system
 data:
   # Nothing is cached, so a new pod's name resolves at once. conda-forge's CoreDNS cannot cache without caching NXDOMAIN.
+  # With ZAB_LAB_NODE_TIMERS=default, lib/cluster.sh adds the usual cache of 30 s.
   Corefile: |
     .:53 {
         errors

@@ -1,28 +1,18 @@
-//! Sessions survive the loss of a zone, with the default timers of Kubernetes, the operator and the
-//! servers. The lab must have been started with `ZAB_LAB_NODE_TIMERS=default`.
-//!
-//! The tests share the operator and inject lab-wide faults, so they run one at a time.
-
-#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
-
-mod sessions;
+//! Sessions survive the loss of a zone, and a lost server leaves its Service.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use e2e::commands::Kubectl;
-use e2e::kubernetes::lab::{self, in_namespace, lab_command, lab_fault};
-use e2e::kubernetes::rolling::is_done;
-use e2e::local::{java, python};
+use e2e::kubernetes::lab::{self, lab_command, lab_fault};
 use e2e::wait::{poll_for, wait_for};
-use serde_json::json;
 
-use crate::sessions::Transport;
+use crate::ensemble::{SERVICE, TIMEOUT, ZONES, connect_string, move_leader, with_ensemble};
+use crate::libraries::Library;
+use crate::sessions::{Activity, Group, Sessions, now_ms};
+use crate::table::Table;
 
-const ZONES: [&str; 3] = ["zone-a", "zone-b", "zone-c"];
-const SERVICE: &str = "three-zones-client";
-const TIMEOUT: Duration = Duration::from_secs(240);
 /// The time within which a lost server must leave its Service.
 const REMOVAL_MAX: Duration = Duration::from_secs(3);
 /// How long a zone stays lost. It outlasts the longest session timeout, and the `syncLimit` by
@@ -38,42 +28,40 @@ metadata: {name: reads}
 spec: {cluster: three-zones, replicas: 3, zones: [{name: a}, {name: b}, {name: c}]}
 ";
 
-/// The lab's network reaches no package registry, so the stage runs this test outside it first.
-#[test]
-fn clients_are_downloaded() {
-    java::jars().unwrap();
-    python::with_kazoo().unwrap();
-}
-
 #[test]
 fn sessions_survive_the_loss_of_each_zone() {
     with_ensemble("zone-sessions", |kubectl, [of_operator, first, second]| {
         kubectl.apply(POOL)?;
         let ready = ["wait", "zabop/reads", "--for=condition=Ready", "--timeout=200s"];
         kubectl.run_for(TIMEOUT, &ready)?;
-        let entry = |secret| {
-            let template =
-                r#"--output=go-template={{index .data "connect-string" | base64decode}}"#;
-            kubectl.run(&["get", "secret", secret, template])
-        };
-        let (voters, pool) =
-            (entry("three-zones-connection")?, entry("reads-observer-connection")?);
-        let group = |name, seconds, address: &str| format!("{name}-{seconds}s={seconds}={address}");
-        let mut from_secrets = Vec::from([6, 10, 30].map(|it| group("secret", it, &voters)));
-        from_secrets.push(group("pool-secret", 6, &pool));
+        let voters = connect_string(kubectl, "three-zones-connection")?;
+        let pool = connect_string(kubectl, "reads-observer-connection")?;
+        let mut from_secrets = Group::all("secret", &voters, &[6, 10, 30]);
+        from_secrets.extend(Group::all("pool-secret", &pool, &[6]));
         let mut all = from_secrets.clone();
-        all.extend([10, 30].map(|it| group("service", it, &format!("{SERVICE}:2181"))));
-        all.push(group("pool-service", 10, "reads:2181"));
+        all.extend(Group::all("service", &format!("{SERVICE}:2181"), &[10, 30]));
+        all.extend(Group::all("pool-service", "reads:2181", &[10]));
 
-        for (title, lost, of_leader, groups, transport) in [
-            ("a follower's zone", first, second, &all, Transport::Plain),
-            ("the leader's zone", second, second, &all, Transport::Tls),
-            ("the operator's zone", of_operator, second, &from_secrets, Transport::Plain),
+        let mut table = Table::default();
+        for (title, lost, of_leader, groups, java) in [
+            ("a follower's zone", first, second, &all, Library::Java),
+            ("the leader's zone", second, second, &all, Library::JavaTls),
+            ("the operator's zone", of_operator, second, &from_secrets, Library::Java),
         ] {
             eprintln!("Losing {title}");
             move_leader(kubectl, of_leader)?;
-            let of_clients = if lost == of_operator { first } else { of_operator };
-            sessions::open(kubectl, of_clients, groups, transport)?;
+            let sessions = Sessions {
+                kubectl,
+                name: "idle",
+                zone: if lost == of_operator { first } else { of_operator },
+                libraries: &[java, Library::Kazoo],
+                groups,
+                // A third of them lose their server.
+                count: 12,
+                activity: Activity::Idle,
+            };
+            ensure!(sessions.open()?.iter().all(|it| !it.is_stuck), "a session did not open");
+            let start_ms = now_ms();
             lab_fault(&["cut", lost])?;
             let start = Instant::now();
             if lost != of_operator {
@@ -85,10 +73,16 @@ fn sessions_survive_the_loss_of_each_zone() {
                 .run(&node_is_ready)
                 .context("start the lab with ZAB_LAB_NODE_TIMERS=default")?;
             sleep(OUTAGE.saturating_sub(start.elapsed()));
-            sessions::close(kubectl)?;
+            let outcomes = sessions.outcomes(start_ms)?;
+            table.add(title, &outcomes, |_| false);
+            for library in sessions.libraries {
+                let mut own = outcomes.iter().filter(|it| it.library == *library);
+                ensure!(own.any(|it| it.was_disconnected), "{library:?} was never disconnected");
+            }
+            sessions.close()?;
             heal(kubectl, lost)?;
         }
-        Ok(())
+        table.finish()
     });
 }
 
@@ -122,41 +116,6 @@ fn lost_server_leaves_the_service_and_returns_even_without_an_operator() {
         operator.run(&["delete", "deployment/zab-operator", "--cascade=foreground"])?;
         heal(kubectl, lost)
     });
-}
-
-/// Runs `test` with the three-zone example, and with the zones. The operator runs in the first.
-fn with_ensemble(namespace: &str, test: impl FnOnce(&Kubectl, [&str; 3]) -> Result<()>) {
-    lab::uninstall_operator().unwrap();
-    lab::install_operator().unwrap();
-    let nodes = ["get", "pods", "--output=jsonpath={.items[*].spec.nodeName}"];
-    let of_operator = wait_for(TIMEOUT, "a single operator", || {
-        let nodes = Kubectl::new("zab-system").run(&nodes)?;
-        Ok(ZONES.iter().position(|zone| *zone == nodes))
-    });
-    let mut zones = ZONES;
-    zones.swap(0, of_operator.unwrap());
-    let result = in_namespace(namespace, |kubectl| {
-        lab::deploy_three_zones(kubectl)?;
-        test(kubectl, zones)
-    });
-    // Heal the fault even after a failure, so that the next test has all zones.
-    lab_fault(&["heal"]).unwrap();
-    result.unwrap();
-}
-
-/// Makes the voter in `zone` the leader, and waits until all voters are in sync with it.
-fn move_leader(kubectl: &Kubectl, zone: &str) -> Result<()> {
-    let name = zone.trim_start_matches("zone-");
-    wait_for(TIMEOUT, &format!("a leader in {zone}"), || {
-        let zab = kubectl.get(&["zab", "three-zones"])?;
-        let (status, to) = (&zab["status"], format!("three-zones-{name}-0"));
-        ensure!(is_done(&zab) && status["readyReplicas"] == 3, "{status}");
-        if status["membership"]["leader"] == to {
-            return Ok(Some(()));
-        }
-        let transfer = json!({ "to": to, "epoch": status["membership"]["epoch"] });
-        lab::patch(kubectl, &json!({ "spec": { "leaderTransfer": transfer } })).map(|()| None)
-    })
 }
 
 /// Whether the client Service routes to the voter in `zone`.

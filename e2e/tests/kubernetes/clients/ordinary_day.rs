@@ -1,0 +1,209 @@
+//! No client library loses a session in the events of an ordinary day.
+//!
+//! `EVENTS=restarts,burst` selects events.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use client::{Acl, CreateMode};
+use e2e::commands::Kubectl;
+use e2e::kubernetes::lab::{self, Pod, lab_fault};
+use e2e::kubernetes::rolling::{is_done, restart_servers};
+use e2e::local::clients::Clients;
+use e2e::wait::wait_for;
+use futures::future::try_join_all;
+
+use crate::ensemble::{
+    SERVICE, TIMEOUT, ZONES, connect_string, move_leader, operator_zone, with_ensemble,
+};
+use crate::libraries::Library;
+use crate::sessions::{Activity, Group, Outcome, Sessions, now_ms};
+use crate::table::Table;
+
+const TIMEOUTS_S: [u64; 3] = [6, 10, 30];
+const BURST_WRITERS: usize = 20;
+const BURST_VALUE_BYTES: usize = 900_000;
+const BURST_TIME: Duration = Duration::from_secs(15);
+/// The time from the start of the servers in new pods until a quorum serves.
+const QUORUM_MAX: Duration = Duration::from_secs(10);
+
+struct Event {
+    name: &'static str,
+    run: fn(&Sessions<'_>, &mut Table) -> Result<()>,
+    /// Selects the sessions that need not survive. `docs/clients.md` gives the reasons.
+    may_expire: fn(&Outcome) -> bool,
+}
+
+const EVENTS: [Event; 7] = [
+    Event { name: "restarts", run: restart_twice, may_expire: |_| false },
+    Event { name: "drain", run: drain_and_start_clients, may_expire: |_| false },
+    Event { name: "scaling", run: scale_to_five_and_back, may_expire: |_| false },
+    Event { name: "burst", run: write_over_slow_links, may_expire: |_| false },
+    Event { name: "no-operator", run: recreate_pods_in_turn, may_expire: |_| false },
+    Event { name: "no-quorum", run: recreate_two_pods, may_expire: may_expire_without_quorum },
+    Event { name: "lost-zone", run: lose_a_zone, may_expire: |it| it.group.timeout_s < 10 },
+];
+
+#[test]
+fn sessions_of_all_libraries_survive_ordinary_events() {
+    let names = EVENTS.map(|event| event.name).join(",");
+    let selected = std::env::var("EVENTS").unwrap_or_else(|_| names.clone());
+    let find = |name| {
+        let event = EVENTS.iter().find(|event| event.name == name);
+        event.unwrap_or_else(|| panic!("EVENTS has {name:?}; expected some of {names}"))
+    };
+    let events: Vec<&Event> = selected.split(',').map(find).collect();
+    with_ensemble("ordinary-day", |kubectl, [zone, ..]| {
+        let secret = connect_string(kubectl, "three-zones-connection")?;
+        let mut groups = Group::all("secret", &secret, &TIMEOUTS_S);
+        groups.extend(Group::all("service", &format!("{SERVICE}:2181"), &TIMEOUTS_S));
+        let sessions = Sessions {
+            kubectl,
+            name: "day",
+            zone,
+            libraries: &[Library::Java, Library::Curator, Library::Kazoo, Library::Go, Library::C],
+            groups: &groups,
+            count: 3,
+            activity: Activity::Writing,
+        };
+        let mut table = Table::default();
+        table.add("start", &sessions.open()?, |_| false);
+        for event in events {
+            let start_ms = now_ms();
+            (event.run)(&sessions, &mut table).context(event.name)?;
+            table.add(event.name, &sessions.outcomes(start_ms)?, event.may_expire);
+            eprintln!("{} took {} s", event.name, (now_ms() - start_ms) / 1000);
+        }
+        table.finish()?;
+        let last = connect_string(kubectl, "three-zones-connection")?;
+        ensure!(last == secret, "the connect string changed from {secret} to {last}");
+        Ok(())
+    });
+}
+
+fn restart_twice(sessions: &Sessions<'_>, _: &mut Table) -> Result<()> {
+    (0..2).try_for_each(|_| restart_servers(sessions.kubectl, &now_ms().to_string(), &mut |_| {}))
+}
+
+/// Drains the leader's node. Its zone has no other node, so its pod is missing when more clients
+/// start.
+fn drain_and_start_clients(sessions: &Sessions<'_>, table: &mut Table) -> Result<()> {
+    let kubectl = sessions.kubectl;
+    let zone = other_zone(sessions)?;
+    move_leader(kubectl, zone)?;
+    kubectl.run_for(TIMEOUT, &["drain", zone, "--ignore-daemonsets", "--delete-emptydir-data"])?;
+    let late = Sessions { name: "late", count: 1, ..*sessions };
+    table.add("start without a pod", &late.open()?, |_| false);
+    late.close()?;
+    kubectl.run(&["uncordon", zone])?;
+    wait_for_voters(kubectl, 3)
+}
+
+fn scale_to_five_and_back(sessions: &Sessions<'_>, _: &mut Table) -> Result<()> {
+    [5, 3].into_iter().try_for_each(|voters| {
+        sessions.kubectl.run(&["scale", "zab/three-zones", &format!("--replicas={voters}")])?;
+        wait_for_voters(sessions.kubectl, voters)
+    })
+}
+
+/// Only the followers' links are slow, so the writes arrive faster than the leader can send them.
+fn write_over_slow_links(sessions: &Sessions<'_>, _: &mut Table) -> Result<()> {
+    move_leader(sessions.kubectl, sessions.zone)?;
+    let mut pods = lab::pods(sessions.kubectl)?.into_iter();
+    let leader = pods.find(|pod| pod.node.as_deref() == Some(sessions.zone));
+    let leader = leader.and_then(|pod| pod.address).context("the leader has no address")?;
+    let clients = Clients::new()?;
+    let writers = (0..BURST_WRITERS).map(|_| clients.connect(&format!("{leader}:2181")));
+    let writers = writers.collect::<Result<Vec<_>>>()?;
+    for zone in ZONES.into_iter().filter(|zone| *zone != sessions.zone) {
+        lab_fault(&["rate", zone, "100mbit"])?;
+    }
+    let value = vec![b'x'; BURST_VALUE_BYTES];
+    let end = Instant::now() + BURST_TIME;
+    let writes = clients.wait(try_join_all(writers.iter().map(async |(writer, _)| {
+        let mode = CreateMode::EphemeralSequential;
+        let path = writer.create("/burst-", b"", &[Acl::OPEN], mode).await?;
+        let mut writes = 0;
+        while Instant::now() < end {
+            writes = writer.set_data(&path, &value, -1).await?.version;
+        }
+        writer.close().await.map(|()| writes)
+    })))?;
+    eprintln!("  the burst had {} writes", writes.iter().sum::<i32>());
+    lab_fault(&["heal"])
+}
+
+fn recreate_pods_in_turn(sessions: &Sessions<'_>, _: &mut Table) -> Result<()> {
+    let pods = lab::pods(sessions.kubectl)?;
+    without_operator(|| pods.chunks(1).try_for_each(|pod| recreate(sessions.kubectl, pod)))
+}
+
+fn recreate_two_pods(sessions: &Sessions<'_>, _: &mut Table) -> Result<()> {
+    without_operator(|| recreate(sessions.kubectl, &lab::pods(sessions.kubectl)?[1..]))
+}
+
+/// The outage outlasts the short sessions. Java and Curator then end a session themselves, and
+/// kazoo backs off for a random time that can exceed any of the timeouts.
+fn may_expire_without_quorum(outcome: &Outcome) -> bool {
+    outcome.group.timeout_s < 30 || ![Library::Go, Library::C].contains(&outcome.library)
+}
+
+/// Cuts off the leader's zone until all clients write again.
+fn lose_a_zone(sessions: &Sessions<'_>, _: &mut Table) -> Result<()> {
+    let zone = other_zone(sessions)?;
+    move_leader(sessions.kubectl, zone)?;
+    lab_fault(&["cut", zone])?;
+    let mut outcomes = sessions.outcomes(now_ms())?;
+    outcomes.retain(|it| it.is_stuck);
+    ensure!(outcomes.is_empty(), "these clients never reconnected: {outcomes:?}");
+    lab_fault(&["heal"])
+}
+
+/// Returns a zone that has neither the clients nor the operator.
+fn other_zone(sessions: &Sessions<'_>) -> Result<&'static str> {
+    let used = [sessions.zone, operator_zone()?];
+    ZONES.into_iter().find(|zone| !used.contains(zone)).context("all zones are in use")
+}
+
+fn without_operator(action: impl FnOnce() -> Result<()>) -> Result<()> {
+    let operator = Kubectl::new("zab-system");
+    operator.run(&["scale", "deployment/zab-operator", "--replicas=0"])?;
+    wait_for(TIMEOUT, "the operator to stop", || {
+        Ok(operator.run(&["get", "pods", "--output=name"])?.is_empty().then_some(()))
+    })?;
+    action()?;
+    operator.run(&["scale", "deployment/zab-operator", "--replicas=1"])?;
+    operator.run_for(TIMEOUT, &["rollout", "status", "deployment/zab-operator"]).map(drop)
+}
+
+/// Deletes `pods` at once, and waits until their successors are ready.
+fn recreate(kubectl: &Kubectl, pods: &[Pod]) -> Result<()> {
+    let names = pods.iter().map(|pod| pod.name.as_str());
+    kubectl.run_for(TIMEOUT, &Vec::from_iter(["delete", "pod"].into_iter().chain(names)))?;
+    let answer = |count, path| {
+        let addresses = lab::pods(kubectl)?.into_iter().filter_map(|pod| pod.address);
+        Ok((addresses.filter(|it| lab::http_get(it, path).is_ok()).count() >= count).then_some(()))
+    };
+    wait_for(TIMEOUT, "the servers to start", || answer(3, "/livez"))?;
+    let start = Instant::now();
+    wait_for(QUORUM_MAX, "a quorum", || answer(2, "/readyz"))?;
+    eprintln!("  a quorum served {:.1?} after the servers had started", start.elapsed());
+    wait_for_pods(kubectl, 3)
+}
+
+fn wait_for_pods(kubectl: &Kubectl, count: usize) -> Result<()> {
+    wait_for(TIMEOUT, &format!("{count} ready pods"), || {
+        let pods = lab::pods(kubectl)?;
+        ensure!(pods.len() == count && pods.iter().all(|pod| pod.is_ready), "{pods:?}");
+        Ok(Some(()))
+    })
+}
+
+fn wait_for_voters(kubectl: &Kubectl, count: usize) -> Result<()> {
+    wait_for_pods(kubectl, count)?;
+    wait_for(TIMEOUT, &format!("{count} voters"), || {
+        let zab = kubectl.get(&["zab", "three-zones"])?;
+        ensure!(is_done(&zab) && zab["status"]["readyReplicas"] == count, "{}", zab["status"]);
+        Ok(Some(()))
+    })
+}
