@@ -162,8 +162,8 @@ pub async fn are_current(client: &Client, cluster: &ZabCluster, inventory: &Inve
     true
 }
 
-/// Executes the `steps` of [`planner::connect`], and reports a failure only as an event. Returns the
-/// steps for the voters that succeeded, so that the ensemble is Ready only after the last of them.
+/// Executes the `steps` of [`planner::connect`], and reports a failure only as an event. Returns
+/// the voters' steps that succeeded, so that the ensemble is Ready only after the last of them.
 pub async fn write_addresses(
     writer: &Writer<'_>,
     recorder: &EventRecorder,

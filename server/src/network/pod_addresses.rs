@@ -1,6 +1,6 @@
 //! The addresses from which the pods of other members have recently connected.
 //!
-//! A new pod has a new address, and cluster DNS can return the old one for another 30 s. A new pod
+//! A new pod has a new address, and a DNS cache can return the old one for another 30 s. A new pod
 //! connects to the others at once, so they know better. They keep the address in a file, because
 //! their own pods may be replaced next, and two new pods could not find each other otherwise.
 
@@ -79,7 +79,7 @@ impl PodAddresses {
         (now_s.abs_diff(seen_s) <= LIFETIME_S).then_some(ip)
     }
 
-    /// Returns whether the address is new. Only pods of one cluster see each other's real
+    /// Returns whether the address is new. Only pods in one network see each other's real
     /// addresses, and not through the proxy of a service mesh.
     fn insert(&self, host: &str, ip: IpAddr, now_s: u64) -> bool {
         let ip = ip.to_canonical();

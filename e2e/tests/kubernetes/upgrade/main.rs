@@ -28,6 +28,7 @@ fn upgrade_from_eb5989e_restarts_no_server_and_loses_no_write() {
         change(kubectl, &ENSEMBLES, &json!({ "config": { "snapCount": "50000" } }))?;
         ensure_version(kubectl, "eb5989e")?;
         upgrade_servers(kubectl, CURRENT)?;
+        advertise_pods(kubectl)?;
         downgrade_by_resync(kubectl)?;
         upgrade_servers(kubectl, CURRENT)?;
         // The first release could not change its members.
@@ -91,10 +92,18 @@ fn upgrade_and_roll_back(commit: &str) {
         lost_pod_comes_back_unchanged(kubectl, commit)?;
         upgrade_servers(kubectl, CURRENT)?;
         change(kubectl, &[ZONED], &json!({ "replicas": 5 }))?;
+        if ["5455eba", "f96aa6b"].contains(&commit) {
+            advertise_pods(kubectl)?;
+        }
         without_restarts(kubectl, || helm(&["rollback", "zab-operator"]))?;
         upgrade_servers(kubectl, commit)?;
         change(kubectl, &[ZONED], &json!({ "replicas": 3 }))
     });
+}
+
+/// Prepares for servers of 0.2.0 or earlier, which would try to listen on an advertised Service.
+fn advertise_pods(kubectl: &Kubectl) -> Result<()> {
+    change(kubectl, &ENSEMBLES, &json!({ "services": { "advertisePods": true } }))
 }
 
 /// Installs `commit` with its ensembles, and runs `steps` while a client writes.

@@ -161,7 +161,7 @@ pub fn voter(desired: &Desired, member: &Member) -> String {
     line(desired, member, "participant")
 }
 
-/// Returns the line of a voter that advertises the host `service`, unless it has an outside address.
+/// Returns the line of a voter that advertises `service`, unless it has an outside address.
 pub fn voter_behind(desired: &Desired, member: &Member, service: Option<&String>) -> String {
     let line = voter(desired, member);
     match service.filter(|_| member.address.is_none()) {

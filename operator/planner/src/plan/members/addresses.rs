@@ -108,7 +108,7 @@ pub fn is_withdrawn(context: &PlanContext<'_>, id: ServerId) -> bool {
     line.and_then(|line| line.split_once(';')).is_none_or(|(_, client)| !client.contains(':'))
 }
 
-/// Returns the line of a voter for a change of the members. It keeps the Service that it advertises.
+/// Returns the line of a voter for a change of the members. It keeps its advertised Service.
 pub fn voter_line(context: &PlanContext<'_>, view: &LeaderView, member: &Member) -> String {
     let committed = context.server(view.leader).and_then(|it| it.report.as_ref()?.members.as_ref());
     let service = committed.and_then(|list| list.services.get(&member.id));
