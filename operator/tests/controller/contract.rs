@@ -354,6 +354,7 @@ fn server_in_a_new_pod_votes_only_as_the_operator_answers() {
     // The markers of another pod: with their own creation time, with none, and with a wrong one.
     for (answer, marker, expected) in [
         (VolumeKind::Original, "earlier CREATED", None),
+        (VolumeKind::Original, "earlier,checked=5 0", None),
         (VolumeKind::Original, "", None),
         (VolumeKind::Copy, "", Some(VolumeState::Copy)),
         (VolumeKind::Original, "earlier 1", Some(VolumeState::Copy)),
@@ -383,6 +384,8 @@ fn server_in_a_new_pod_votes_only_as_the_operator_answers() {
         for report in servers.reports(&[1, 2], |all| all.iter().all(|it| it.volume.is_some())) {
             let (server, volume) = (report.id, report.volume.unwrap());
             assert_eq!(volume.has_own_files, marker.ends_with("CREATED"));
+            assert!(volume.waits_for.is_some());
+            assert_eq!(volume.checked_ms, marker.contains("checked").then_some(5));
             let pod_uid = volume.pod_uid;
             table.volume_answers.push(VolumeAnswer { server, pod_uid, kind: answer });
         }

@@ -429,6 +429,8 @@ pub struct Volume {
     pub may_have_data: bool,
     /// Whether the volume was provisioned for this very claim, and began empty.
     pub is_provisioned_empty: bool,
+    /// The creation time of the PVC.
+    pub created: Option<Timestamp>,
     /// The storage class.
     pub storage_class: Option<String>,
     /// The requested size.

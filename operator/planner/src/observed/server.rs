@@ -201,6 +201,7 @@ impl Server {
             (_, None, _) => self.missing_report_reason(inventory),
             _ if let Some(doubt) = self.volume_doubt() => doubt,
             _ if let Some(problem) = self.address_problem(inventory) => problem,
+            (_, _, None) if let Some(wait) = self.volume_wait() => wait,
             (_, Some(report), Some(false)) => {
                 report.loading().unwrap_or_else(|| "not in sync with the leader".to_owned())
             }
@@ -227,6 +228,12 @@ impl Server {
     /// Whether the server has no vote until it has synchronized, because its volume is a copy.
     pub fn is_copy(&self) -> bool {
         self.volume_state() == Some(VolumeState::Copy)
+    }
+
+    fn volume_wait(&self) -> Option<String> {
+        let report = self.report.as_ref().filter(|it| self.has_vote && it.leader.is_none())?;
+        let awaited = report.volume.as_ref()?.waits_for.as_ref()?;
+        Some(format!("its volume is not checked yet, so it waits for {awaited} before it votes"))
     }
 
     fn volume_doubt(&self) -> Option<String> {

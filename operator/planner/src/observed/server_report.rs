@@ -72,17 +72,21 @@ pub struct VolumeReport {
     /// Whether the server can prove that its files were not copied.
     #[serde(default)]
     pub has_own_files: bool,
+    /// When the volume last passed the check, in milliseconds since 1970. Release 0.4.0 omits it.
+    pub checked_ms: Option<i64>,
+    /// What the server waits for before it votes. Release 0.4.0 omits it.
+    pub waits_for: Option<String>,
 }
 
 /// What a server knows about a volume that may be an old copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum VolumeState {
-    /// The pod is new, and the server has no vote yet.
+    /// The pod is new.
     Unchecked,
     /// The volume is a copy, and the server has no vote.
     Copy,
-    /// The volumes of all voters are copies, so the server votes.
+    /// No voter has a better original, so the server votes.
     Restored,
 }
 

@@ -58,6 +58,12 @@ pub fn has_new_claims(inventory: &Inventory, pod: &str) -> bool {
         && claims_of(inventory, pod).all(|it| it.is_provisioned_empty && is_original(it).is_none())
 }
 
+/// Whether `pod` has PVCs, and all of them existed at `at_ms`.
+pub fn has_claims_since(inventory: &Inventory, pod: &str, at_ms: i64) -> bool {
+    let existed = |volume: &Volume| volume.created.is_some_and(|it| it.as_millisecond() < at_ms);
+    inventory.group.volume_of(pod).is_some() && claims_of(inventory, pod).all(existed)
+}
+
 /// Whether `member` has PVCs, and has been in sync on all of them. An older or a paused operator
 /// annotates no PVC, but records that of the data in the member table.
 pub fn has_original_claims(inventory: &Inventory, member: &Member) -> bool {

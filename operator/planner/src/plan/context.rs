@@ -1,6 +1,6 @@
 //! The inputs that all planning modules share during one reconcile.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -88,6 +88,16 @@ impl<'a> PlanContext<'a> {
     /// Returns `servers`, and the voters of the other sites.
     pub fn all_servers(&self) -> impl Iterator<Item = &'a Server> + Clone + use<'a> {
         self.sites.after(self.servers)
+    }
+
+    /// Returns the recorded voters that are not known members. Either the ZabCluster was recreated
+    /// without their PVCs, or they were added externally.
+    pub fn unknown_voters(&self) -> BTreeSet<ServerId> {
+        let table = self.inventory.members().map(|stored| &stored.table);
+        let persisted = table.and_then(|table| table.configuration.as_ref());
+        let known: BTreeSet<ServerId> = self.all_servers().map(|server| server.member.id).collect();
+        let voters = persisted.into_iter().flat_map(|persisted| &persisted.voters).copied();
+        voters.filter(|id| !known.contains(id)).collect()
     }
 
     /// Returns the servers whose pods run the revision `hash`.

@@ -244,7 +244,7 @@ fn choose_survivor<'a>(context: &PlanContext<'a>) -> Result<(&'a Server, LogPosi
             ))
         })?,
     };
-    let unknown = unknown_voters(context);
+    let unknown = context.unknown_voters();
     let voters = || context.all_servers().filter(|server| server.has_vote);
     let seen = voters().filter(|it| self::log_position(it).is_some() && !it.is_copy()).count();
     // `force` does not override this: the voters may be electing a leader right now.
@@ -314,16 +314,6 @@ fn check_all_data_seen(
             unreachable.member.id, unreachable.member.pod
         ))),
     }
-}
-
-/// Returns the recorded voters that are not known members. Either the ZabCluster was recreated
-/// without their PVCs, or they were added externally.
-fn unknown_voters(context: &PlanContext<'_>) -> BTreeSet<ServerId> {
-    let table = context.inventory.members().map(|stored| &stored.table);
-    let persisted = table.and_then(|table| table.configuration.as_ref());
-    let known: BTreeSet<ServerId> = context.all_servers().map(|server| server.member.id).collect();
-    let voters = persisted.into_iter().flat_map(|persisted| &persisted.voters).copied();
-    voters.filter(|id| !known.contains(id)).collect()
 }
 
 /// Whether a server that reports no log position may have the latest data: it is still loading its
@@ -404,7 +394,7 @@ pub fn report_data_loss(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
     let voters = || context.all_servers().filter(|server| server.has_vote);
     let empty =
         voters().filter(|it| it.is_empty() || it.is_copy()).filter(|server| has_lasted(server));
-    let unknown = unknown_voters(context);
+    let unknown = context.unknown_voters();
     let empty = empty.map(|server| server.member.id).chain(unknown.iter().copied());
     let empty: BTreeSet<ServerId> = empty.collect();
     let all = voters().count() + unknown.len();

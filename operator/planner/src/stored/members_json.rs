@@ -117,7 +117,7 @@ pub enum VolumeKind {
     /// The volumes are copies, and the server may not vote.
     #[serde(rename = "copy")]
     Copy,
-    /// No voter has an original, so the server may vote on its copies.
+    /// No voter has a better original, so the server may vote on its copies.
     #[serde(rename = "restored")]
     Restored,
 }

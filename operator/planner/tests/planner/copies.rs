@@ -59,6 +59,8 @@ fn ensemble_starts_if_all_its_volumes_are_copies() {
 #[test]
 fn majority_of_copies_needs_a_recovery_from_the_original() {
     let (mut scenario, backups) = backed_up();
+    // The operator answers before all voters are present.
+    scenario.world.crash_for(PODS[2], 30);
     backups[..2].iter().for_each(|backup| scenario.world.restore(backup));
     scenario.run_for(120);
     let ready = scenario.world.condition("Ready").unwrap();
@@ -69,13 +71,27 @@ fn majority_of_copies_needs_a_recovery_from_the_original() {
 }
 
 #[test]
+fn original_wins_if_all_voters_are_present_before_the_operator_answers() {
+    let (mut scenario, backups) = backed_up();
+    backups[1..].iter().for_each(|backup| scenario.world.restore(backup));
+    scenario.world.advance(10);
+    assert_eq!(scenario.world.servers.leader.as_deref(), Some(PODS[0]));
+    assert_ready(&mut scenario);
+}
+
+#[test]
 fn restored_log_volume_makes_a_server_a_copy() {
     let mut world = World::new(json!({ "storage": { "log": { "size": "2Gi" } } }));
     for round in 0..40 {
         if round == 20 {
-            world.volumes.get_mut("log-x-0").unwrap().uid = "restored".to_owned();
             world.crash_for("x-1", FOREVER);
             world.terminate("x-0");
+            world.advance(2);
+            let created = Some(world.timestamp(world.now));
+            let log = world.volumes.get_mut("log-x-0").unwrap();
+            log.uid = "restored".to_owned();
+            log.created = created;
+            *world.servers.data.get_mut("x-0").unwrap() -= 1;
         }
         world.reconcile(usize::MAX);
         world.advance(5);
@@ -102,13 +118,47 @@ fn replace_two_volumes_unseen(world: &mut World) {
     assert_eq!(world.servers.synced(world.now).len(), 3);
 }
 
+/// Replaces the pods of servers that get no time to stop.
+fn kill_pods(world: &mut World, pods: &[&str]) {
+    for pod in pods {
+        world.crash_for(pod, FOREVER);
+        world.terminate(pod);
+    }
+}
+
 #[test]
 fn volumes_that_were_replaced_without_an_operator_are_no_copies() {
-    let (mut scenario, _) = backed_up();
-    replace_two_volumes_unseen(&mut scenario.world);
-    PODS.iter().for_each(|pod| scenario.world.terminate(pod));
-    scenario.world.advance(5);
-    assert_ready(&mut scenario);
+    for (is_provisioned, has_creation_times) in [(true, true), (true, false), (false, true)] {
+        let (mut scenario, _) = backed_up();
+        let world = &mut scenario.world;
+        replace_two_volumes_unseen(world);
+        world.volumes.values_mut().for_each(|it| it.is_provisioned_empty = is_provisioned);
+        if !has_creation_times {
+            world.servers.markers.values_mut().for_each(|it| it.created_ns = 0);
+        }
+        // Without the third voter, only the operator's answer ends the wait.
+        world.crash_for(PODS[2], FOREVER);
+        kill_pods(world, &PODS[..2]);
+        scenario.run_for(30);
+        assert!(scenario.world.servers.leader.is_some());
+        resume(&mut scenario.world, PODS[2]);
+        assert_ready(&mut scenario);
+    }
+}
+
+#[test]
+fn hand_made_volumes_with_equal_histories_need_no_recovery() {
+    for has_markers in [true, false] {
+        let (mut scenario, _) = backed_up();
+        let world = &mut scenario.world;
+        replace_two_volumes_unseen(world);
+        world.volumes.values_mut().for_each(|it| it.is_provisioned_empty = false);
+        kill_pods(world, &PODS);
+        world.advance(1);
+        world.servers.markers.retain(|_, _| has_markers);
+        world.crash_for(PODS[2], 20);
+        assert_ready(&mut scenario);
+    }
 }
 
 #[test]
@@ -129,6 +179,7 @@ fn files_that_were_copied_into_a_new_volume_are_a_copy() {
     let volume = scenario.world.volumes.get_mut("data-x-a-0").unwrap();
     volume.annotations.clear();
     volume.is_provisioned_empty = true;
+    scenario.world.servers.markers.get_mut(PODS[0]).unwrap().created_ns = 0;
     scenario.run_for(300);
     assert_eq!(scenario.world.servers.leader, None);
 }
@@ -143,14 +194,35 @@ fn copies_do_not_wait_for_an_empty_volume() {
 }
 
 #[test]
-fn new_pods_on_their_originals_start_with_and_without_an_operator() {
+fn new_pods_form_a_quorum_without_an_operator() {
+    // The numbers of stopped and of killed pods, and whether the last voter is lost.
+    for (stopped, killed, is_lost) in
+        [(2, 0, false), (3, 0, false), (0, 2, false), (0, 3, false), (1, 0, true)]
+    {
+        let (mut scenario, _) = backed_up();
+        let world = &mut scenario.world;
+        let epoch = world.servers.epoch;
+        PODS[..stopped].iter().for_each(|pod| world.terminate(pod));
+        kill_pods(world, &PODS[..killed]);
+        if is_lost {
+            world.cut_off(PODS[2]);
+        }
+        world.advance(10);
+        assert!(world.servers.epoch > epoch && world.servers.serves(PODS[0], world.now));
+    }
+}
+
+#[test]
+fn killed_pod_says_what_it_waits_for_while_a_voter_is_down() {
     let (mut scenario, _) = backed_up();
-    PODS.iter().for_each(|pod| scenario.world.terminate(pod));
-    scenario.run_for(20);
-    assert!(scenario.world.servers.leader.is_some());
-    assert_ready(&mut scenario);
-    PODS.iter().for_each(|pod| scenario.world.terminate(pod));
-    scenario.world.advance(130);
+    let world = &mut scenario.world;
+    world.crash_for(PODS[2], FOREVER);
+    kill_pods(world, &PODS[..1]);
+    world.advance(10);
+    world.reconcile(usize::MAX);
+    let status = format!("{:?}", world.status());
+    assert!(status.contains("waits for a leader, all other voters, or the operator"), "{status}");
+    scenario.run_for(15);
     assert!(scenario.world.servers.leader.is_some());
 }
 
@@ -195,7 +267,13 @@ mod properties {
                     Action::Reconcile(limit) => drop(world.reconcile(limit)),
                     Action::Crash(pod, seconds) => world.crash_for(PODS[pod], seconds),
                     Action::DeletePod(pod) => world.terminate(PODS[pod]),
-                    Action::BackUp(pod) => backups[pod] = world.back_up(PODS[pod]).unwrap(),
+                    Action::BackUp(pod) => {
+                        // The manual excludes a recent snapshot of a stopped server.
+                        let backup = world.back_up(PODS[pod]).unwrap();
+                        if !backup.marker.text.contains("stopped=") {
+                            backups[pod] = backup;
+                        }
+                    }
                     Action::Restore(pod) if world.has_only_originals() => {
                         world.restore(&backups[pod]);
                     }

@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use planner::crd::standby::StandbyState;
 use planner::crd::status::{Position, Role};
 use planner::model::quorum::{ServerId, majority};
-use planner::observed::server_report::{ServerReport, VolumeReport, VolumeState, WaitReason};
+use planner::observed::server_report::{ServerReport, VolumeReport, WaitReason};
+use shell::{MarkerFile, VolumeCheck};
+use zab::VoteRight;
 
 use crate::source::{SOURCE_EPOCH, SimulatedSource};
 
@@ -47,15 +49,6 @@ pub(crate) struct AcceptedLoss {
     /// Whether writes may be lost even if a remaining volume holds them. Otherwise only writes that
     /// no volume holds may be lost.
     pub(crate) is_forced: bool,
-}
-
-/// The doubt of a running server about its volume.
-#[derive(Clone, Debug)]
-pub(crate) struct Doubt {
-    pub(crate) pod_uid: String,
-    pub(crate) state: VolumeState,
-    pub(crate) since: i64,
-    pub(crate) has_own_files: bool,
 }
 
 /// A server at its outside address.
@@ -116,9 +109,10 @@ pub(crate) struct Servers {
     pub(crate) first_lines: BTreeMap<String, BTreeMap<ServerId, String>>,
     /// The version and the data of the znode that the sites share.
     pub(crate) shared: Option<(i32, String)>,
-    /// The UID of the last pod in which each volume has passed the server's check.
-    pub(crate) checked: BTreeMap<String, String>,
-    pub(crate) doubts: BTreeMap<String, Doubt>,
+    /// The marker file on each pod's volume.
+    pub(crate) markers: BTreeMap<String, MarkerFile>,
+    /// The volume check of each running server.
+    pub(crate) checks: BTreeMap<String, VolumeCheck>,
     /// The pods whose volumes were restored, until their servers have synced.
     pub(crate) restored: BTreeSet<String>,
     /// A description of a safety violation, if one occurred.
@@ -143,6 +137,7 @@ impl Servers {
         self.known.remove(pod);
         self.owners.remove(pod);
         self.restored.remove(pod);
+        self.markers.remove(pod);
         self.source.detached.remove(pod);
         *self.losses.entry(pod.to_owned()).or_default() += 1;
     }
@@ -208,15 +203,20 @@ impl Servers {
     /// are clients.
     pub(crate) fn tick(&mut self, now: i64, has_clients: bool) {
         self.check_split_brain();
-        let candidates: Vec<String> = self
+        let mut candidates: Vec<String> = self
             .running
             .iter()
             .filter(|(pod, server)| {
                 let participates = !server.never_syncs && !self.isolated.contains_key(*pod);
-                server.votes && participates && self.voting.1.contains(&server.id)
+                let right = self.checks.get(*pod).map(VolumeCheck::vote_right);
+                let has_history = server.votes || right == Some(VoteRight::WithAllVoters);
+                has_history && participates && self.voting.1.contains(&server.id)
             })
             .map(|(pod, _)| pod.clone())
             .collect();
+        if candidates.len() < self.voters() {
+            candidates.retain(|pod| self.running[pod].votes);
+        }
         if candidates.len() < majority(self.voters()) {
             self.leader = None;
             self.running.values_mut().for_each(|server| server.joined = None);
@@ -368,7 +368,7 @@ impl Servers {
     pub(crate) fn stop(&mut self, pod: &str) {
         self.running.remove(pod);
         self.waiting.remove(pod);
-        self.doubts.remove(pod);
+        self.checks.remove(pod);
         self.source.followers.remove(pod);
     }
 
@@ -448,13 +448,7 @@ impl Servers {
             version: Some("1.0".to_owned()),
             ensemble_id: Some(isolated.unwrap_or("e1").to_owned()),
             incarnation: Some(format!("i{}", self.losses.get(pod).unwrap_or(&0))),
-            volume: self.doubts.get(pod).filter(|_| !self.serves(pod, now)).map(|doubt| {
-                VolumeReport {
-                    pod_uid: doubt.pod_uid.clone(),
-                    state: doubt.state,
-                    has_own_files: doubt.has_own_files,
-                }
-            }),
+            volume: self.checks.get(pod).filter(|_| !self.serves(pod, now)).and_then(volume_report),
             wait_reason: None,
             client_tls: None,
             quorum_tls: None,
@@ -464,6 +458,16 @@ impl Servers {
             sites: None,
         })
     }
+}
+
+fn volume_report(check: &VolumeCheck) -> Option<VolumeReport> {
+    Some(VolumeReport {
+        pod_uid: check.pod_uid().to_owned(),
+        state: serde_json::from_value(check.state()?.as_str().into()).unwrap(),
+        has_own_files: check.has_own_files(),
+        checked_ms: check.checked_ms(),
+        waits_for: check.waits_for().map(str::to_owned),
+    })
 }
 
 /// Returns the report of a waiting server, which has not loaded its data.

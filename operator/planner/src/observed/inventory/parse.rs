@@ -190,6 +190,7 @@ pub fn volume(claim: PersistentVolumeClaim) -> (String, Volume) {
         terminating: claim.metadata.deletion_timestamp.is_some(),
         may_have_data: has_source || bound.is_some(),
         is_provisioned_empty: is_provisioned && !has_source,
+        created: claim.creation_timestamp().map(|time| time.0),
         storage_class: claim.spec.as_ref().and_then(|spec| spec.storage_class_name.clone()),
         uid,
         resource_version: claim.resource_version().unwrap_or_default(),

@@ -4,7 +4,9 @@
 //! synchronized with a leader. The exception is an ensemble that has only copies.
 //!
 //! A PVC is annotated with its own UID while its server is in sync. A copy has another UID.
-//! Until then, a volume that began empty is an original, unless files were copied into it.
+//! Until then, a volume that began empty is an original, unless files were copied into it. So is
+//! a volume that passed its server's check after the PVC was created, because the content of a copy
+//! is older than its PVC.
 
 use std::time::Duration;
 
@@ -14,7 +16,9 @@ use crate::names;
 use crate::observed::inventory::{Kind, ObjectKey};
 use crate::observed::server::Server;
 use crate::observed::server_report::VolumeState;
-use crate::plan::claim_annotations::{has_new_claims, has_original_claims};
+use crate::plan::claim_annotations::{
+    has_claims_since, has_new_claims, has_original_claims, originality,
+};
 use crate::plan::context::PlanContext;
 use crate::plan::step::{PlanBuilder, Step};
 use crate::stored::members_json::{VolumeAnswer, VolumeKind};
@@ -55,6 +59,9 @@ fn kind(context: &PlanContext<'_>, server: &Server) -> Option<VolumeKind> {
         _ if !has_leader && !voters.any(|it| may_be_original(context, it)) => {
             Some(VolumeKind::Restored)
         }
+        _ if !has_leader && is_unmarked_and_up_to_date(context, server) => {
+            Some(VolumeKind::Restored)
+        }
         VolumeState::Unchecked => Some(VolumeKind::Copy),
         VolumeState::Copy => None,
     }
@@ -70,10 +77,31 @@ fn may_be_original(context: &PlanContext<'_>, server: &Server) -> bool {
         _ if server.other_ensemble.is_some() => false,
         _ => {
             has_original_claims(context.inventory, &server.member)
+                || was_checked_on_its_claims(context, server)
                 || has_new_claims(context.inventory, &server.member.pod)
                     && may_have_own_files(server)
         }
     }
+}
+
+fn was_checked_on_its_claims(context: &PlanContext<'_>, server: &Server) -> bool {
+    let checked_ms = server.report.as_ref().and_then(|report| report.volume.as_ref()?.checked_ms);
+    checked_ms.is_some_and(|at_ms| has_claims_since(context.inventory, &server.member.pod, at_ms))
+}
+
+/// Whether no PVC of `server` is marked as a copy, and all voters report the same history. A
+/// recovery would then keep no more data than an election. This covers a server of release 0.4.0,
+/// which does not report the time of its check.
+fn is_unmarked_and_up_to_date(context: &PlanContext<'_>, server: &Server) -> bool {
+    let history = |it: &Server| {
+        it.report.as_ref().filter(|it| it.loading().is_none()).map(|it| (it.epoch, it.logged))
+    };
+    let mut voters = context.all_servers().filter(|it| it.has_vote);
+    context.unknown_voters().is_empty()
+        && originality(context.inventory, &server.member.pod).all(|it| it.is_none())
+        && voters.all(|it| {
+            it.other_ensemble.is_none() && history(it).is_some() && history(it) == history(server)
+        })
 }
 
 /// Whether `server` may have data that it wrote itself, as opposed to files that were copied in.

@@ -274,6 +274,7 @@ impl World {
             terminating: false,
             may_have_data: true,
             is_provisioned_empty: false,
+            created: Some(self.timestamp(self.now)),
             storage_class: None,
             requested: size.to_owned(),
             capacity: Some(size.to_owned()),
@@ -318,6 +319,7 @@ impl World {
         let now = self.now;
         let gone = self.pods.iter().filter(|(_, pod)| pod.gone_at.is_some_and(|at| at <= now));
         for name in gone.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+            self.record_clean_stop(&name);
             self.servers.stop(&name);
             self.pods.remove(&name);
         }
@@ -368,9 +370,9 @@ impl World {
         if empty && record.permission == BootstrapPermission::Open {
             self.servers.data.insert(name.to_owned(), 0);
         }
-        let is_asked = config.directives.iter().any(|it| it == "check-volumes=true")
-            && config.voting.1.iter().any(|voter| *voter != id);
-        let withholds_vote = self.begin_volume_check(name, is_asked && !empty);
+        let has_peers = config.voting.1.iter().any(|voter| *voter != id);
+        let withholds_vote = config.directives.iter().any(|it| it == "check-volumes=true")
+            && self.begin_volume_check(name, id, has_peers);
         let votes = !withholds_vote && (!empty || record.permission == BootstrapPermission::Open);
         self.servers.ids.insert(name.to_owned(), id);
         self.read_lines(name);

@@ -4,16 +4,16 @@
 
 use std::collections::BTreeMap;
 
+use planner::model::quorum::ServerId;
 use planner::names::{self, DYNAMIC_CFG_KEY};
 use planner::observed::inventory::{Kind, Volume};
 use planner::observed::memory::Memory;
-use planner::observed::server_report::VolumeState;
+use replica::Now;
+use shell::{MarkerFile, VolumeAnswer, VolumeCheck, VolumeMarker, VolumeStart};
+use zab::{Millis, VoteRight, Zxid};
 
 use super::{World, key};
-use crate::ensemble::{Doubt, Voting};
-
-/// The seconds after which a server in a new pod votes without an answer from the operator.
-const OPERATOR_WAIT_SECONDS: i64 = 120;
+use crate::ensemble::Voting;
 
 /// The volumes of one server at some time.
 #[derive(Clone, Debug)]
@@ -22,6 +22,7 @@ pub(crate) struct VolumeBackup {
     claims: BTreeMap<String, Volume>,
     writes: u64,
     known: Voting,
+    pub(crate) marker: MarkerFile,
 }
 
 impl World {
@@ -33,6 +34,7 @@ impl World {
             claims: claims.map(|(claim, volume)| (claim.clone(), volume.clone())).collect(),
             writes: *self.servers.data.get(pod)?,
             known: self.servers.known.get(pod).filter(|known| known.0 > 0)?.clone(),
+            marker: self.servers.markers.get(pod).cloned().unwrap_or_default(),
         })
     }
 
@@ -42,12 +44,14 @@ impl World {
         for (claim, volume) in &backup.claims {
             let version = self.unique().to_string();
             let (uid, resource_version) = (format!("volume-{version}"), version);
-            let copy = Volume { uid, resource_version, ..volume.clone() };
+            let created = Some(self.timestamp(self.now));
+            let copy = Volume { uid, created, resource_version, ..volume.clone() };
             self.volumes.insert(claim.clone(), Volume { is_provisioned_empty: false, ..copy });
             self.servers.written.insert(claim.clone());
         }
         self.servers.data.insert(backup.pod.clone(), backup.writes);
         self.servers.known.insert(backup.pod.clone(), backup.known.clone());
+        self.servers.markers.insert(backup.pod.clone(), backup.marker.clone());
         self.servers.restored.insert(backup.pod.clone());
     }
 
@@ -68,50 +72,78 @@ impl World {
     }
 
     /// Begins the check of the server that starts in `pod`. Returns whether it withholds its vote.
-    pub(super) fn begin_volume_check(&mut self, pod: &str, is_asked: bool) -> bool {
-        let (pod_uid, servers) = (self.pods[pod].uid.clone(), &mut self.servers);
-        let has_history = servers.known.get(pod).is_some_and(|known| known.0 > 0);
-        if !is_asked || !has_history || servers.checked.get(pod) == Some(&pod_uid) {
-            servers.checked.insert(pod.to_owned(), pod_uid);
-            return false;
-        }
-        // A backup can reach a volume that began empty only as a copy of its files.
-        let is_new = self.volumes[&names::volume_claim(pod)].is_provisioned_empty;
-        let has_own_files = !(is_new && servers.restored.contains(pod));
-        let doubt =
-            Doubt { pod_uid, state: VolumeState::Unchecked, since: self.now, has_own_files };
-        servers.doubts.insert(pod.to_owned(), doubt);
-        true
+    pub(super) fn begin_volume_check(&mut self, pod: &str, id: ServerId, has_peers: bool) -> bool {
+        let has_history = self.servers.known.get(pod).is_some_and(|known| known.0 > 0);
+        let start = VolumeStart {
+            pod_uid: &self.pods[pod].uid,
+            marker: &self.servers.markers.get(pod).cloned().unwrap_or_default(),
+            last: self.last_zxid(pod).filter(|_| has_history),
+            has_peers,
+            answer: self.volume_answer(pod, id),
+        };
+        let check = VolumeCheck::begin(self.clock_of(pod), start);
+        self.servers.checks.insert(pod.to_owned(), check);
+        self.poll_volume_check(pod, id);
+        self.servers.checks[pod].vote_right() != VoteRight::Full
     }
 
     /// Lets the servers that doubt their volumes read the operator's answers.
     pub(super) fn continue_volume_checks(&mut self) {
-        let map = self.objects.get(&key(Kind::ConfigMap, "x-members"));
-        let file = map.and_then(|it| it["data"][DYNAMIC_CFG_KEY].as_str()).unwrap_or_default();
-        let servers = &mut self.servers;
-        for pod in self.pods.keys() {
-            let has_leader = servers.serves(pod, self.now);
-            let (Some(doubt), Some(server)) =
-                (servers.doubts.get_mut(pod), servers.running.get_mut(pod))
-            else {
-                continue;
-            };
-            let says =
-                |kind| file.contains(&format!(" volume.{}={kind}:{} ", server.id, doubt.pod_uid));
-            let is_unchecked = doubt.state == VolumeState::Unchecked;
-            // The manual requires a running operator during a restore.
-            let is_overdue =
-                self.now >= doubt.since + OPERATOR_WAIT_SECONDS && !servers.restored.contains(pod);
-            if has_leader || is_unchecked && !says("copy") && (says("original") || is_overdue) {
-                server.votes = true;
-                servers.checked.insert(pod.clone(), doubt.pod_uid.clone());
-                servers.doubts.remove(pod);
-                servers.restored.remove(pod);
-            } else if says("restored") {
-                (doubt.state, server.votes) = (VolumeState::Restored, true);
-            } else if is_unchecked && says("copy") {
-                doubt.state = VolumeState::Copy;
+        let is_open =
+            |pod: &&String| self.servers.checks.get(*pod).is_some_and(|it| it.state().is_some());
+        for pod in Vec::from_iter(self.pods.keys().filter(is_open).cloned()) {
+            self.poll_volume_check(&pod, self.servers.ids[&pod]);
+            let check = &self.servers.checks[&pod];
+            if check.state().is_none() {
+                self.servers.restored.remove(&pod);
             }
+            if check.must_restart() {
+                self.servers.stop(&pod);
+            } else if let Some(server) = self.servers.running.get_mut(&pod) {
+                server.votes |= check.vote_right() == VoteRight::Full;
+            }
+        }
+    }
+
+    /// Lets the server in `pod` close its volume, if it runs.
+    pub(super) fn record_clean_stop(&mut self, pod: &str) {
+        let running = self.servers.checks.get(pod).zip(self.last_zxid(pod));
+        let marker = running.and_then(|(check, last)| check.stop(self.clock_of(pod).wall_ms, last));
+        self.write_marker(pod, marker);
+    }
+
+    fn poll_volume_check(&mut self, pod: &str, id: ServerId) {
+        let now = self.clock_of(pod);
+        let has_leader = self.servers.serves(pod, self.now);
+        let answer = self.volume_answer(pod, id);
+        let marker = self.servers.checks.get_mut(pod).unwrap().poll(now, has_leader, answer);
+        self.write_marker(pod, marker);
+    }
+
+    fn write_marker(&mut self, pod: &str, marker: Option<VolumeMarker>) {
+        let created_ns = self.timestamp(self.now).as_nanosecond().cast_unsigned();
+        self.servers.markers.extend(marker.map(|it| (pod.to_owned(), it.to_file(created_ns))));
+    }
+
+    fn volume_answer(&self, pod: &str, id: ServerId) -> Option<VolumeAnswer> {
+        let map = self.objects.get(&key(Kind::ConfigMap, "x-members"))?;
+        let (_, rest) =
+            map["data"][DYNAMIC_CFG_KEY].as_str()?.split_once(&format!(" volume.{id}="))?;
+        VolumeAnswer::parse(rest.split_whitespace().next()?, &self.pods[pod].uid)
+    }
+
+    fn last_zxid(&self, pod: &str) -> Option<Zxid> {
+        self.servers.data.get(pod).map(|writes| Zxid(writes.cast_signed()))
+    }
+
+    /// The manual requires a running operator during a restore, so the wait for it never expires on
+    /// a restored volume.
+    fn clock_of(&self, pod: &str) -> Now {
+        let seconds =
+            if self.servers.restored.contains(pod) { 0 } else { self.now.cast_unsigned() };
+        Now {
+            monotonic: Millis(seconds * 1000),
+            wall_ms: self.timestamp(self.now).as_millisecond(),
         }
     }
 }
