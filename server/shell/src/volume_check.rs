@@ -93,8 +93,8 @@ pub struct VolumeStart<'a> {
 
 /// The check of one server's volume, from the start of its process to its stop.
 ///
-/// The caller polls at least once, and until [`Self::state`] is `None`. After each poll it writes the
-/// returned marker, and obeys [`Self::must_restart`] and [`Self::vote_right`].
+/// The caller polls at least once, and until [`Self::state`] is `None`. After each poll it writes
+/// the returned marker, and obeys [`Self::must_restart`] and [`Self::vote_right`].
 #[derive(Clone, Debug)]
 pub struct VolumeCheck {
     pod_uid: String,

@@ -1,8 +1,8 @@
 //! The format of the file in which a server records the last check of its volume.
 //!
-//! The file has `copy`, or `POD[,checked=MS][,stopped=MS,last=ZXID] CREATED`. `CREATED` is the file's
-//! own creation time, which no tool that copies files can preserve. Release 0.4.0 reads the whole
-//! first word as a pod's UID, and so only repeats its check.
+//! The file has `copy`, or `POD[,checked=MS][,stopped=MS,last=ZXID] CREATED`. `CREATED` is the
+//! file's own creation time, which no tool that copies files can preserve. Release 0.4.0 reads the
+//! whole first word as a pod's UID, and so only repeats its check.
 
 use zab::Zxid;
 

@@ -17,7 +17,7 @@ mod read_only;
 mod responses;
 mod sessions;
 
-pub(crate) use ghosts::{Check, name};
+pub(crate) use ghosts::{Check, DiskGhost, name};
 pub(crate) use members::Side;
 pub(crate) use passwords::WRONG_PASSWORD_CLIENT;
 pub(crate) use responses::ResponseEffect;

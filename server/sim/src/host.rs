@@ -6,11 +6,15 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use replica::shard::Micros;
 use replica::{ConnectionId, Input, ShardOutput};
-use shell::{CoreDriver, Housekeeper, RoutedOutputs, ShardDriver, SnapshotJob, Stream};
+use shell::{
+    CoreDriver, Housekeeper, MarkerFile, RoutedOutputs, ShardDriver, SnapshotJob, Stream,
+    VolumeCheck,
+};
 use testkit::CrashDisk;
 use tree::SharedTree;
 use zab::{LinkId, MemberStatus, Millis, ServerId};
 
+use crate::check::DiskGhost;
 use crate::history::NodeId;
 use crate::injected_bugs::BugState;
 use crate::log::Log;
@@ -21,6 +25,8 @@ use crate::trace::Time;
 #[derive(Debug)]
 pub(crate) enum HostEvent {
     Input(Input),
+    /// The next poll of the volume check is due.
+    PollVolume,
     /// A complete snapshot has arrived.
     Snapshot {
         input: Input,
@@ -184,6 +190,19 @@ pub(crate) struct Host {
     /// The time until which the disk completes no write.
     pub(crate) stalled_until: Time,
     pub(crate) clock: Clock,
+    pub(crate) pod: Pod,
+}
+
+/// The state of a host in a run whose servers check their volumes.
+#[derive(Debug, Default)]
+pub(crate) struct Pod {
+    pub(crate) uid: u32,
+    /// The marker file on the host's disk.
+    pub(crate) marker: MarkerFile,
+    /// The volume check of the latest process.
+    pub(crate) check: Option<VolumeCheck>,
+    /// An earlier state of the disk.
+    pub(crate) snapshot: Option<(CrashDisk, DiskGhost, MarkerFile)>,
 }
 
 /// Returns a disk that holds only the files that name its owner.

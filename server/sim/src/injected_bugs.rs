@@ -86,6 +86,8 @@ injected_bugs! {
         ["Assertion", "HistoryBeforeEpoch", "AckConsistent", "AppliedIsDurable", "LogWithoutGaps"];
     TreeNotRebuilt: "The tree is not rebuilt after a truncation (ZOOKEEPER-2845, 5094).",
         ["HistoryConsistency", "TotalOrder", "EqualDigests"];
+    CopyVotes: "A server votes on an old copy of its disk as on the original.",
+        ["Leadership2", "LeaderLogCompleteness"];
     WipedVotes: "A server that lost its disk votes like a new server.",
         ["VoteWithoutDisk"];
     SessionsUnheard: "The leader receives no session activity.",

@@ -30,6 +30,9 @@ struct Arguments {
     /// Serve the clients from a standby of the ensemble, and promote it.
     #[arg(long)]
     standby: bool,
+    /// Run every ensemble in pods, and often restore a disk from a snapshot.
+    #[arg(long)]
+    pods: bool,
     /// Inject the bug with this name, to find the seeds that expose it.
     #[arg(long, value_parser = parse_bug)]
     planted: Option<InjectedBug>,
@@ -49,8 +52,14 @@ fn main() -> ExitCode {
     let without = arguments.fixed_members.then_some(Feature::Reconfigure);
     let (injected_bug, mixes_reconfig) = (arguments.planted, arguments.mixed_reconfig);
     let has_standby = arguments.standby;
-    let options =
-        Options { injected_bug, without, mixes_reconfig, has_standby, ..Options::default() };
+    let options = Options {
+        injected_bug,
+        without,
+        mixes_reconfig,
+        has_standby,
+        has_pods: arguments.pods,
+        ..Options::default()
+    };
     match arguments.seed {
         Some(seed) => run_one(seed, options),
         None if arguments.refresh => refresh(arguments.planted),

@@ -20,11 +20,17 @@ pub struct Options {
     pub mixes_reconfig: bool,
     /// Whether the clients use a standby of the ensemble, which is promoted during the run.
     pub has_standby: bool,
+    /// Whether every ensemble runs in pods, with frequent restores of disks.
+    pub has_pods: bool,
 }
 
 impl Options {
     pub(crate) fn runs_standby(&self) -> bool {
         self.has_standby || self.injected_bug == Some(InjectedBug::LaggingServerPromoted)
+    }
+
+    pub(crate) fn runs_pods(&self) -> bool {
+        self.has_pods || self.injected_bug == Some(InjectedBug::CopyVotes)
     }
 
     /// Returns the command that replays `seed` with its trace.
@@ -34,8 +40,9 @@ impl Options {
         let fixed = if is_fixed { " --fixed-members" } else { "" };
         let mixed = if self.mixes_reconfig { " --mixed-reconfig" } else { "" };
         let standby = if self.has_standby { " --standby" } else { "" };
+        let pods = if self.has_pods { " --pods" } else { "" };
         let bug_flag = self.injected_bug.map(|it| format!(" --planted {it:?}")).unwrap_or_default();
-        format!("make sim SEED='{seed}{fixed}{mixed}{standby}{bug_flag}'")
+        format!("make sim SEED='{seed}{fixed}{mixed}{standby}{pods}{bug_flag}'")
     }
 }
 
@@ -48,6 +55,7 @@ impl Default for Options {
             without_faults: &[],
             mixes_reconfig: false,
             has_standby: false,
+            has_pods: false,
         }
     }
 }

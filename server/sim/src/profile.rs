@@ -41,7 +41,7 @@ pub enum Fault {
     ResetClient,
     /// A server is asked to hand off leadership and stop.
     HandOff,
-    /// A disk is replaced with an empty one.
+    /// A disk is replaced with an empty one. In a pod, it may also be replaced with an old copy.
     Wipe,
     /// Two servers restart with each other's data volumes, log volumes, or both.
     SwappedVolumes,

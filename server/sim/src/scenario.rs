@@ -161,6 +161,34 @@ impl Scenario {
     }
 }
 
+/// Pods, without an operator.
+impl Scenario {
+    /// Makes the servers check their volumes. Call it before [`Self::start`].
+    pub fn use_pods(&mut self) {
+        self.world.has_pods = true;
+    }
+
+    /// Stops a server cleanly. It starts in a new pod a second later.
+    pub fn evict_pod(&mut self, server: usize) {
+        self.world.recreate_pod(server, true);
+    }
+
+    /// Kills a server. It starts in a new pod a second later.
+    pub fn kill_pod(&mut self, server: usize) {
+        self.world.recreate_pod(server, false);
+    }
+
+    /// Takes a snapshot of every disk.
+    pub fn snapshot_disks(&mut self) {
+        self.world.snapshot_disks();
+    }
+
+    /// Restarts a server on the snapshot of its disk. Returns whether that was possible.
+    pub fn restore_disk(&mut self, server: usize) -> bool {
+        self.world.restore_disk(server)
+    }
+}
+
 /// Observations.
 impl Scenario {
     /// Returns the server that leads the newest epoch, with that epoch.

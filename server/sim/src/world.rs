@@ -23,6 +23,8 @@ mod links;
 mod shards;
 mod volumes;
 
+mod pods;
+
 mod faults;
 mod minority_faults;
 mod scripted;
@@ -42,7 +44,7 @@ use crate::check::Check;
 use crate::client::{Client, ClientEvent};
 use crate::coverage::RunProperty;
 use crate::feature::Feature;
-use crate::host::{Clock, Host, HostEvent, empty_disk};
+use crate::host::{Clock, Host, HostEvent, Pod, empty_disk};
 use crate::injected_bugs::InjectedBug;
 use crate::members::{ModelMember, ModelMembers, QUORUM_PORT};
 use crate::network::Network;
@@ -179,6 +181,10 @@ pub(crate) struct World {
     mixes_passwords: bool,
     /// Whether some servers start with another failure timeout than the others.
     mixes_failure_timeouts: bool,
+    /// Whether the servers run in pods, and check their volumes.
+    pub(crate) has_pods: bool,
+    /// Whether an operator answers those checks after the safety phase.
+    answers_volume_checks: bool,
     standby: Option<Standby>,
     pub(crate) trace: Trace,
     network: Network,
@@ -262,6 +268,8 @@ impl World {
             mixes_reconfig,
             mixes_passwords: false,
             mixes_failure_timeouts: false,
+            has_pods: options.runs_pods(),
+            answers_volume_checks: false,
             standby,
             trace: Trace::new(show),
             hosts,
@@ -295,6 +303,7 @@ impl World {
         if self.injected_bug.is_none() {
             self.draw_failure_timeouts(random);
         }
+        self.draw_pods(random);
         self.check.model.features = features;
     }
 
@@ -396,6 +405,17 @@ fn draw_profile(random: &mut Random, options: Options, features: &replica::Featu
         && !random.clone().one_in(3)
     {
         injected_bug.favor(&mut profile);
+    }
+    if options.runs_pods() && !profile.is_standalone {
+        profile.faults = vec![
+            Fault::Wipe,
+            Fault::Wipe,
+            Fault::Kill,
+            Fault::PowerCutMany,
+            Fault::HandOff,
+            Fault::Cut,
+            Fault::Isolate,
+        ];
     }
     profile.faults.retain(|fault| !without_faults.contains(fault));
     if without == Some(Feature::Bandwidth) {
@@ -500,6 +520,7 @@ fn new_host(
         },
         disk: empty_disk(id),
         misplaced: None,
+        pod: Pod::default(),
         process: None,
         incarnation: 0,
         is_paused: false,

@@ -79,8 +79,9 @@ impl Check {
         }
         let server = &mut self.servers[host];
         server.adopted = server.adopted.max(epochs.current);
-        if epochs.current > Epoch(0) {
+        if epochs.current > Epoch(0) && (!server.is_copy || epochs.current == epochs.accepted) {
             server.is_untrusted = false;
+            server.is_copy = false;
         }
     }
 
@@ -148,7 +149,14 @@ impl Check {
     pub(crate) fn on_wiped(&mut self, host: usize) {
         let server = &mut self.servers[host];
         server.is_untrusted = true;
+        server.is_copy = false;
         server.disk = DiskGhost::default();
+    }
+
+    /// Records that the empty disk was filled from a snapshot.
+    pub(crate) fn on_disk_restored(&mut self, host: usize, disk: DiskGhost) {
+        self.servers[host].is_copy = true;
+        self.servers[host].disk = disk;
     }
 
     /// Checks the history and the epochs that a store recovered.

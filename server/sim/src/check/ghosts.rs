@@ -41,7 +41,7 @@ pub(super) struct LinkGhost {
 }
 
 /// The ghost state of one server's disk.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct DiskGhost {
     /// The history that was submitted to the store.
     pub(crate) written: NodeId,
@@ -76,6 +76,8 @@ pub(crate) struct ServerGhost {
     /// Whether the server has an empty or replaced disk and has not adopted a leader's history
     /// since.
     pub(crate) is_untrusted: bool,
+    /// Whether that replaced disk is an old copy.
+    pub(crate) is_copy: bool,
     /// The highest epoch that the server ever saved as current.
     pub(super) adopted: Epoch,
     /// The version of the server's current configuration.
@@ -114,6 +116,7 @@ impl ServerGhost {
             installing: VecDeque::new(),
             disk: DiskGhost::default(),
             is_untrusted,
+            is_copy: false,
             adopted: Epoch(0),
             configured: Zxid::ZERO,
             member_status: MemberStatus::Looking,

@@ -90,9 +90,10 @@ impl Check {
     }
 
     /// VoteWithoutDisk: a promise may count only if the server remembers its earlier promises and
-    /// log.
+    /// log. A copy may support the best history of all voters, which the checks of a new leader
+    /// verify.
     pub(super) fn check_vote(&mut self, host: usize) {
-        if self.servers[host].is_untrusted {
+        if self.servers[host].is_untrusted && !self.servers[host].is_copy {
             let message = format!(
                 "{} sends a promise that counts, but has not been synchronized yet",
                 name(host)

@@ -115,6 +115,9 @@ impl World {
                 }
             }
             Fault::HandOff => return self.hand_off(host),
+            Fault::Wipe if self.has_pods && !self.random.one_in(4) => {
+                return self.restore_disk(host);
+            }
             Fault::Wipe => return self.wipe(host),
             Fault::SwappedVolumes => return self.swap_volumes(host),
             Fault::FullDisk => self.fill_disk(host),
@@ -188,7 +191,7 @@ impl World {
         self.trace.line(self.now, || format!("{}: {:?}", name(host), self.hosts[host].clock));
     }
 
-    fn hand_off(&mut self, host: usize) -> bool {
+    pub(super) fn hand_off(&mut self, host: usize) -> bool {
         let process = self.hosts[host].process.as_mut();
         if process.is_none_or(|it| std::mem::replace(&mut it.is_leaving, true)) {
             return false;

@@ -12,7 +12,7 @@ use store::{EmptyDir, Options, Recovered, Store};
 use testkit::disk::{Stop, Unsynced};
 use tree::SharedTree;
 use tree::acl::Superuser;
-use zab::{Configuration, Configurations, Joiners, MemberStatus, Millis};
+use zab::{Configuration, Configurations, Joiners, MemberStatus, Millis, VoteRight};
 
 use super::{
     Event, HASH_SEED, Phase, SLOW_DISK_FACTOR, World, bug_injection, static_configuration,
@@ -77,11 +77,12 @@ impl World {
         self.check.on_password_state(host, config.features.passwords.as_ref().map(|it| &it.saved));
         bug_injection::recovered(self.injected_bug, &mut recovered);
         self.check.on_tree_found(host, &recovered.tree);
+        let right = self.begin_volume_check(host, &recovered);
         let history = zab::Recovered {
             epochs: recovered.epochs,
             last: recovered.last,
             recent: recovered.recent,
-            trusted: recovered.trusted,
+            trusted: recovered.trusted && right == VoteRight::Full,
         };
         let tree = SharedTree::new(recovered.tree);
         let wall_ms = self.hosts[host].clock.wall_ms(self.now);
@@ -130,7 +131,8 @@ impl World {
         }
         self.schedule_host(self.now, host, HostEvent::ReportTouched);
         self.check_decisions(host, 0);
-        self.inputs(host, Vec::new());
+        let waits = (right != VoteRight::Full).then_some(Input::SetVoteRight(right));
+        self.inputs(host, waits.into_iter().collect());
     }
 
     fn trace_start(&mut self, host: usize, recovered: &Recovered) {
@@ -337,6 +339,7 @@ impl World {
             HostEvent::Writable { shard, connection } => {
                 self.on_client_writable(host, shard, connection)
             }
+            HostEvent::PollVolume => self.poll_volume_check(host),
             HostEvent::Leave => self.leave(host),
             HostEvent::PowerCut if self.phase == Phase::Safety => {
                 self.stop(host, StopKind::PowerCut)
@@ -511,10 +514,11 @@ impl World {
                 return self.storage_failed(host, &error);
             }
         }
-        if let Some(process) = self.hosts[host].process.take()
-            && let Err(error) = process.log.close()
-        {
-            return self.storage_failed(host, &error);
+        if let Some(process) = self.hosts[host].process.take() {
+            if let Err(error) = process.log.close() {
+                return self.storage_failed(host, &error);
+            }
+            self.record_clean_stop(host, process.core.replica().status().last_logged);
         }
         self.stop(host, StopKind::Killed);
     }

@@ -18,7 +18,7 @@ const CLIENT_PAUSE_MAX: Duration = Duration::from_millis(300);
 const LONG: Duration = Duration::from_secs(13);
 
 /// A fault of this length lasts until the scenario finishes.
-const PERMANENT: Duration = Duration::from_secs(3_600);
+pub(crate) const PERMANENT: Duration = Duration::from_secs(3_600);
 
 /// The six directed links of three servers. Bit *i* of a link matrix says whether link *i* works.
 const LINKS: [(usize, usize); 6] = [(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)];
@@ -27,11 +27,11 @@ fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
-fn seeds(default: u64) -> Range<u64> {
+pub(crate) fn seeds(default: u64) -> Range<u64> {
     0..std::env::var("SIM_SEEDS").map_or(default, |text| text.parse().unwrap())
 }
 
-fn scenario(voters: usize, seed: u64, adjust: impl FnOnce(&mut Profile)) -> Scenario {
+pub(crate) fn scenario(voters: usize, seed: u64, adjust: impl FnOnce(&mut Profile)) -> Scenario {
     println!("seed {seed} with {voters} voters");
     let show = if std::env::var_os("SIM_TRACE").is_some() { Show::Lines } else { Show::Nothing };
     Scenario::new(voters, seed, show, adjust)

@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod failover;
+
+mod new_pods;
 mod one_replica;
 mod planted;
 mod seeds;
