@@ -147,7 +147,8 @@ fn restored_volume_loses_no_write_and_a_copy_of_a_site_stays_out() {
         let [from, to] = [&data, &backup].map(|it| it.display().to_string());
         stop(east, &spec)?;
         run(TIMEOUT, "cp", &["--archive", &from, &to])?;
-        // In a snapshot of the whole disk, this file would not show that it is a copy.
+        // In an old snapshot of the whole disk, this file would show neither a copy nor a recent
+        // clean stop.
         fs::remove_file(backup.join("zab-checked"))?;
         apply_everywhere(&sites, &spec)?;
 
