@@ -111,6 +111,15 @@ fn promoted_standbys_keep_every_write_that_they_acknowledged() {
 }
 
 #[test]
+fn restored_disks_lose_no_write() {
+    let options = Options { has_pods: true, ..Options::default() };
+    let (failures, _) = run_all(number("SIM_FROM", 0), number("SIM_SEEDS", SEEDS) / 20, options);
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    // Regression: a leader on an unchecked volume served before it had saved its epoch.
+    sim::run(1093, options).unwrap();
+}
+
+#[test]
 fn seed_runs_are_deterministic() {
     for seed in 0..10 {
         let first = sim::run(seed, Options::default());
