@@ -6,7 +6,7 @@
 
 use replica::{Input, Now};
 use shell::{VolumeAnswer, VolumeCheck, VolumeMarker, VolumeStart};
-use store::Recovered;
+use store::{Dir, Disk as _, Recovered};
 use testkit::Random;
 use testkit::disk::Unsynced;
 use zab::{Epoch, MemberStatus, Millis, VoteRight, Zxid};
@@ -109,6 +109,10 @@ impl World {
             if serves && is_checked && it.media_fault.is_none() {
                 let disk = it.disk.after_crash(Unsynced::Lost);
                 disk.set_free_bytes(None);
+                // Quick restarts put the start timestamp ahead of the clock. A restore only seconds
+                // later would repeat a timestamp, and with it the session ids.
+                disk.remove(Dir::Data, "zab-started").expect("a started server has a timestamp");
+                let disk = disk.after_crash(Unsynced::Kept);
                 it.pod.snapshot = Some((disk, ghost.disk.clone(), it.pod.marker.clone()));
             }
         }

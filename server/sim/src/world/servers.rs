@@ -78,12 +78,9 @@ impl World {
         bug_injection::recovered(self.injected_bug, &mut recovered);
         self.check.on_tree_found(host, &recovered.tree);
         let right = self.begin_volume_check(host, &recovered);
-        let history = zab::Recovered {
-            epochs: recovered.epochs,
-            last: recovered.last,
-            recent: recovered.recent,
-            trusted: recovered.trusted && right == VoteRight::Full,
-        };
+        let Recovered { epochs, last, recent, trusted, .. } = recovered;
+        let trusted = trusted && right == VoteRight::Full;
+        let history = zab::Recovered { epochs, last, recent, trusted };
         let tree = SharedTree::new(recovered.tree);
         let wall_ms = self.hosts[host].clock.wall_ms(self.now);
         let now = Now { monotonic: Millis(0), wall_ms };
