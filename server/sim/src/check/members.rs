@@ -89,6 +89,13 @@ impl Check {
         (!(0..self.servers.len()).any(knows)).then_some(&newest.before)
     }
 
+    /// Returns the version of the newest committed change, or zero.
+    pub(crate) fn committed_version(&self) -> Zxid {
+        let mut changes = self.changes.iter().rev();
+        let newest = changes.find(|(_, it)| self.histories.contains(self.committed(), it.node));
+        newest.map_or(Zxid::ZERO, |(version, _)| *version)
+    }
+
     /// VoteWithoutDisk: a promise may count only if the server remembers its earlier promises and
     /// log. A copy may support the best history of all voters, which the checks of a new leader
     /// verify.

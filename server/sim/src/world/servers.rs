@@ -147,6 +147,11 @@ impl World {
     fn files(&self, host: usize) -> Configuration {
         let zab = &self.hosts[host].config.zab;
         match zab.joiners == Joiners::Accepted && self.check.servers[host].is_untrusted {
+            // The operator's file has a version, so that it overrides the members on an old copy.
+            true if self.check.servers[host].is_copy => {
+                let text = self.check.members.text(self.check.committed_version().0);
+                zab.codec.decode_text(&text.into()).expect("the model's configuration is valid")
+            }
             true => static_configuration(&self.check.members),
             false => zab.configurations.current.clone(),
         }
