@@ -2,6 +2,7 @@
 //!
 //! `EVENTS=restarts,burst` selects events.
 
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -21,6 +22,7 @@ use crate::sessions::{Activity, Group, Outcome, Sessions, now_ms};
 use crate::table::Table;
 
 const TIMEOUTS_S: [u64; 3] = [6, 10, 30];
+const DNS_CACHE: Duration = Duration::from_secs(30);
 const BURST_WRITERS: usize = 20;
 const BURST_VALUE_BYTES: usize = 900_000;
 const BURST_TIME: Duration = Duration::from_secs(15);
@@ -41,7 +43,7 @@ const EVENTS: [Event; 7] = [
     Event { name: "burst", run: write_over_slow_links, may_expire: |_| false },
     Event { name: "no-operator", run: recreate_pods_in_turn, may_expire: |_| false },
     Event { name: "no-quorum", run: recreate_two_pods, may_expire: may_expire_without_quorum },
-    Event { name: "lost-zone", run: lose_a_zone, may_expire: |it| it.group.timeout_s < 10 },
+    Event { name: "lost-zone", run: lose_a_zone, may_expire: may_expire_with_a_zone },
 ];
 
 #[test]
@@ -139,7 +141,10 @@ fn recreate_pods_in_turn(sessions: &Sessions<'_>, _: &mut Table) -> Result<()> {
 }
 
 fn recreate_two_pods(sessions: &Sessions<'_>, _: &mut Table) -> Result<()> {
-    without_operator(|| recreate(sessions.kubectl, &lab::pods(sessions.kubectl)?[1..]))
+    without_operator(|| recreate(sessions.kubectl, &lab::pods(sessions.kubectl)?[1..]))?;
+    // Pods that start together find each other only through DNS, and the next event may need that.
+    sleep(DNS_CACHE);
+    Ok(())
 }
 
 /// The outage outlasts the short sessions. Java and Curator then end a session themselves, and
@@ -148,12 +153,26 @@ fn may_expire_without_quorum(outcome: &Outcome) -> bool {
     outcome.group.timeout_s < 30 || ![Library::Go, Library::C].contains(&outcome.library)
 }
 
+/// With less than 10 s, a session of the client Service races the removal of the lost server. The
+/// stage `zone_loss` tests 6 s with the connect string.
+fn may_expire_with_a_zone(outcome: &Outcome) -> bool {
+    outcome.group.timeout_s < 10
+}
+
 /// Cuts off the leader's zone until all clients write again.
-fn lose_a_zone(sessions: &Sessions<'_>, _: &mut Table) -> Result<()> {
+fn lose_a_zone(sessions: &Sessions<'_>, table: &mut Table) -> Result<()> {
     let zone = other_zone(sessions)?;
     move_leader(sessions.kubectl, zone)?;
+    // Earlier events may have moved all clients away from that zone.
+    let new = Sessions { name: "new", count: 1, ..*sessions };
+    new.open()?;
+    let start_ms = now_ms();
     lab_fault(&["cut", zone])?;
-    let mut outcomes = sessions.outcomes(now_ms())?;
+    let of_new = new.outcomes(start_ms)?;
+    ensure!(of_new.iter().any(|it| it.was_disconnected), "no client lost its server");
+    table.add("lost-zone, new pods", &of_new, may_expire_with_a_zone);
+    new.close()?;
+    let mut outcomes = sessions.outcomes(start_ms)?;
     outcomes.retain(|it| it.is_stuck);
     ensure!(outcomes.is_empty(), "these clients never reconnected: {outcomes:?}");
     lab_fault(&["heal"])
