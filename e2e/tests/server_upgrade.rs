@@ -17,9 +17,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 const FIRST: &str = "eb5989e";
-const SECOND: &str = "5455eba";
-const THIRD: &str = "f96aa6b";
-const PREVIOUS: &str = "ee01cbe";
+const LATER: [&str; 4] = ["5455eba", "f96aa6b", "ee01cbe", "c668243"];
 
 /// Short log files and frequent snapshots, so that every release writes and purges both.
 const COMMON_CONFIG: &str =
@@ -28,7 +26,7 @@ const ALL: [u8; 3] = [1, 2, 3];
 
 #[test]
 fn ensemble_upgrades_from_the_later_releases_and_rolls_back() -> Result<()> {
-    [SECOND, THIRD, PREVIOUS].into_iter().try_for_each(upgrade_and_roll_back_ensemble)
+    LATER.into_iter().try_for_each(upgrade_and_roll_back_ensemble)
 }
 
 #[test]
@@ -38,7 +36,7 @@ fn ensemble_upgrades_from_the_first_release_and_is_downgraded() -> Result<()> {
 
 #[test]
 fn standalone_server_upgrades_from_the_later_releases_and_rolls_back() -> Result<()> {
-    [SECOND, THIRD, PREVIOUS].into_iter().try_for_each(upgrade_and_roll_back_standalone)
+    LATER.into_iter().try_for_each(upgrade_and_roll_back_standalone)
 }
 
 #[test]
@@ -67,7 +65,7 @@ fn first_release_can_lead_again_halfway_through_an_upgrade() -> Result<()> {
 
 #[test]
 fn secret_sessions_survive_a_rolling_rollback_to_the_later_releases() -> Result<()> {
-    [SECOND, THIRD, PREVIOUS].into_iter().try_for_each(roll_back_secret_sessions)
+    LATER.into_iter().try_for_each(roll_back_secret_sessions)
 }
 
 #[test]

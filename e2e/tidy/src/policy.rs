@@ -82,6 +82,7 @@ impl Policy {
             unchecked_text: &[
                 "e2e/tidy/",
                 "tests/released/5455eba/",
+                "tests/released/c668243/",
                 "tests/released/eb5989e/",
                 "tests/released/ee01cbe/",
                 "tests/released/f96aa6b/",

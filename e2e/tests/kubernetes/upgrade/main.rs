@@ -53,6 +53,11 @@ fn upgrade_from_ee01cbe_and_rollback_restart_no_server_and_lose_no_write() {
 }
 
 #[test]
+fn upgrade_from_c668243_and_rollback_restart_no_server_and_lose_no_write() {
+    upgrade_and_roll_back("c668243");
+}
+
+#[test]
 fn operator_is_upgraded_and_replaced_while_its_zone_is_lost() {
     let in_lost_zone = |action: &dyn Fn() -> Result<()>| {
         let (lost, zone) = active_operator()?;

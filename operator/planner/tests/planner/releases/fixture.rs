@@ -22,7 +22,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 /// The releases that have fixtures.
-pub(crate) const RELEASES: [&str; 4] = ["eb5989e", "5455eba", "f96aa6b", "ee01cbe"];
+pub(crate) const RELEASES: [&str; 5] = ["eb5989e", "5455eba", "f96aa6b", "ee01cbe", "c668243"];
 
 #[derive(Deserialize)]
 pub(crate) struct Fixture {
