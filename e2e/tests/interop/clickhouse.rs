@@ -121,6 +121,26 @@ fn tables_counters_and_transactions_work_with_64_bit_xids() -> Result<()> {
 }
 
 #[test]
+fn read_of_100_000_keys_succeeds_and_a_write_of_that_size_fails() -> Result<()> {
+    let ensemble = serve("clickhouse-large")?;
+    let mut clickhouse = ClickHouse::start(&ensemble, "<use_xid_64>true</use_xid_64>")?;
+    clickhouse
+        .query("CREATE TABLE map (k UUID, v UInt8) ENGINE = KeeperMap('/m') PRIMARY KEY k")?;
+    let insert = |rows| format!("INSERT INTO map SELECT generateUUIDv4(), 1 FROM numbers({rows})");
+    for _ in 0..20 {
+        clickhouse.query(&insert(5_000))?;
+    }
+    let sessions = "zab_operation_duration_seconds_count{operation=\"create_session\"}";
+    let sum = "SELECT sum(v) FROM map SETTINGS max_threads = 1, max_block_size = 100000";
+    assert_eq!(clickhouse.query(sum)?, "100000");
+    let sessions_before = metric(&ensemble, sessions)?;
+    clickhouse.query(&insert(30_000)).unwrap_err();
+    assert_eq!(clickhouse.query(sum)?, "100000");
+    assert_eq!(metric(&ensemble, sessions)?, sessions_before);
+    Ok(())
+}
+
+#[test]
 fn session_lasts_through_20_elections() -> Result<()> {
     let mut ensemble = serve("clickhouse-elections")?;
     let mut clickhouse = ClickHouse::start(&ensemble, "")?;

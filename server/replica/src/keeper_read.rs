@@ -19,8 +19,8 @@ use crate::read_budget::{ChunkBudget, Progress, ReadError, malformed};
 use crate::reads::{STAT_BYTES, children_bytes, data_bytes, path_of};
 use crate::request::AuthIds;
 
-/// The most watches in one request. They are set in one step, which takes a few milliseconds.
-const WATCHES_MAX: usize = 10_000;
+/// The most watches in one request. They are set in one step, which takes tens of milliseconds.
+const WATCHES_MAX: usize = 100_000;
 
 /// An upper bound for the header, the lengths and the Stat of one result.
 const RESULT_BYTES: usize = 32 + STAT_BYTES;

@@ -210,7 +210,8 @@ impl Shard {
     /// Whether [`receive`](Self::receive) would need to read the tree.
     #[must_use]
     pub fn has_work(&self, id: ConnectionId, input: &[u8]) -> bool {
-        let frame = jute::frame::peek(input, self.state.limits.frame_bytes_max);
+        let Some(connection) = self.connections.get(&id) else { return false };
+        let frame = jute::frame::peek(input, self.state.frame_bytes_max(connection));
         let ConnectionStatus { has_runnable_reads, may_receive, timeout_ms, .. } = self.status(id);
         // A handshake is refused during a hold, whatever the tree contains.
         let may_receive = may_receive && (timeout_ms.is_some() || !self.state.core.is_holding());
@@ -405,7 +406,8 @@ impl ShardState {
                 self.counters.throttled += u64::from(!input.is_empty());
                 return Ok(Received::Blocked);
             }
-            let Some(mut bytes) = jute::frame::length(input, self.limits.frame_bytes_max)? else {
+            let Some(mut bytes) = jute::frame::length(input, self.frame_bytes_max(connection))?
+            else {
                 return Ok(Received::All);
             };
             let is_large = bytes.min(input.len()) > self.limits.small_frame_bytes_max;
@@ -428,7 +430,11 @@ impl ShardState {
             self.counters.received += 1;
             connection.traffic.received += 1;
             taken.add(bytes);
-            if self.answer_in_place(tree, connection, frame) {
+            if bytes > self.limits.frame_bytes_max {
+                input.advance(PREFIX_BYTES);
+                let frame = self.check_oversized(input.split_to(bytes).freeze())?;
+                self.handle_frame(tree, connection, frame)?;
+            } else if self.answer_in_place(tree, connection, frame) {
                 input.advance(PREFIX_BYTES + bytes);
             } else {
                 input.advance(PREFIX_BYTES);

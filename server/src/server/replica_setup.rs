@@ -2,7 +2,7 @@
 
 use replica::{Features, LocalSessions, Mode, PasswordConfig, PasswordState, ReaperConfig};
 use tree::acl::Providers;
-use tree::keeper::KeeperInfo;
+use tree::keeper::{KeeperInfo, MULTI_READ_BYTES_MAX};
 use zab::{Configuration, Configurations, Ensemble, Membership, ServerId};
 
 use crate::config::{Config, StartupMembers};
@@ -66,7 +66,7 @@ fn features(config: &Config, zab: &zab::Config, mode: Mode, saved: PasswordState
         },
         keeper: process.keeper_extensions.then(|| KeeperInfo {
             zone: process.availability_zone.clone().filter(|zone| !zone.is_empty()),
-            request_bytes_max: process.frame_bytes_max,
+            request_bytes_max: process.frame_bytes_max.max(MULTI_READ_BYTES_MAX),
             is_advertised: false,
         }),
         enforce_quota: given.enforce_quota,

@@ -61,7 +61,7 @@ fn server_describes_itself_below_keeper_and_lists_nothing_new() {
     let mut session = Session::anonymous(&server);
     let names = ["feature_flags", "api_version", "max_request_size", "availability_zone"];
     let found = names.map(|name| data(&mut session, &format!("/keeper/{name}")).unwrap());
-    assert_eq!(found, [&b"\xff\xf2"[..], b"2", b"5000", b"eu-1a"]);
+    assert_eq!(found, [&b"\xff\xf2"[..], b"2", b"33554432", b"eu-1a"]);
     assert_eq!(session.create("/keeper", &[Acl::OPEN]), Err(ErrorCode::BadArguments));
     let list = KeeperRead::new(OpCode::GetChildren, "/".into());
     let body = session.call(list.op, &list).unwrap();
@@ -95,6 +95,27 @@ fn only_a_client_that_has_read_the_flags_gets_keepers_multi_read() {
     assert_eq!(MultiHeader::decode_all(reader.rest()), Ok(END));
     session.create("/4999", &[Acl::OPEN]).unwrap();
     assert_eq!(session.take_events(), ["/4999", "/"]);
+}
+
+#[test]
+fn multi_read_may_exceed_the_limit_for_writes() {
+    let server = Server::start(ENABLED);
+    let mut session = Session::anonymous(&server);
+    data(&mut session, "/keeper/feature_flags").unwrap();
+    let paths = Vec::from_iter((0..100_000).map(|it| format!("/{it:0150}")));
+    let read = |path| KeeperRead { watch: true, ..KeeperRead::new(OpCode::GetData, path) };
+    let reads = Vec::from_iter(paths.iter().map(|it| read(it.into())));
+    let body = session.call(OpCode::MultiRead, &KeeperReads(&reads)).unwrap();
+    let reader = &mut Reader::new(&body);
+    for _ in &paths {
+        assert_eq!(MultiHeader::decode(reader).unwrap().err, ErrorCode::NoNode.code());
+    }
+    assert_eq!(MultiHeader::decode_all(reader.rest()), Ok(END));
+
+    let large = vec![7; 1 << 20];
+    let set = SetDataRequest { path: "/".into(), data: Some(&large), version: -1 };
+    assert_eq!(session.call(OpCode::SetData, &set), Err(ErrorCode::BadArguments));
+    assert_eq!(data(&mut session, "/"), Ok(Vec::new()));
 }
 
 #[test]

@@ -12,6 +12,10 @@ pub const FEATURE_FLAGS: &str = "/keeper/feature_flags";
 /// The znode from which a client that finds no flags derives some.
 pub const API_VERSION: &str = "/keeper/api_version";
 
+/// The size up to which ClickHouse may send a multi read, even if `jute.maxbuffer` is lower. It
+/// sends all reads of a query in one request. This fits 100,000 paths of 300 bytes.
+pub const MULTI_READ_BYTES_MAX: usize = 32 << 20;
+
 /// Keeper's flags 0 to 11, and 14 for `max_request_size`. Flag 0 is the highest bit.
 const FLAGS: [u8; 2] = [0xff, 0xf2];
 

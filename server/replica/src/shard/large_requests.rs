@@ -3,6 +3,11 @@
 //! A permit is never taken away. A client that stops in the middle of a request loses its permit
 //! with its connection, when its session times out.
 
+use bytes::Bytes;
+use jute::request::{RequestHeader, SetDataRequest};
+use jute::{Decode as _, Encode as _, OpCode, OpKind, Reader};
+use tree::keeper::MULTI_READ_BYTES_MAX;
+
 use super::Shard;
 use super::connection::{Connection, ConnectionState};
 use super::io::{PREFIX_BYTES, ProtocolError};
@@ -36,6 +41,38 @@ impl Shard {
 }
 
 impl ShardState {
+    /// Returns the size of the largest frame that is read from a connection.
+    #[inline]
+    pub(super) fn frame_bytes_max(&self, connection: &Connection) -> usize {
+        let read_bytes_max = if connection.is_clickhouse { MULTI_READ_BYTES_MAX } else { 0 };
+        self.limits.frame_bytes_max.max(read_bytes_max)
+    }
+
+    /// Returns what to handle of a ClickHouse request that exceeds `jute.maxbuffer`.
+    ///
+    /// A write becomes a `setData` without a path, which fails in its turn with `BadArguments`.
+    /// After a closed connection or a `MarshallingError`, ClickHouse would give up its session and
+    /// retry for minutes.
+    ///
+    /// # Errors
+    /// Fails unless the request is a multi read or a write.
+    pub(super) fn check_oversized(&self, frame: Bytes) -> Result<Bytes, ProtocolError> {
+        let header = RequestHeader::decode(&mut Reader::new(&frame))?;
+        match OpCode::from_code(header.op) {
+            Some(OpCode::MultiRead) => Ok(frame),
+            Some(op) if op.kind() == OpKind::Write => {
+                let header = RequestHeader { op: OpCode::SetData.code(), ..header };
+                let body = SetDataRequest { path: "".into(), data: None, version: -1 };
+                Ok([header.to_bytes(), body.to_bytes()].concat().into())
+            }
+            _ => Err(ProtocolError(format!(
+                "frame length {}: expected 0 to {} bytes",
+                frame.len(),
+                self.limits.frame_bytes_max
+            ))),
+        }
+    }
+
     /// Returns whether the connection may go on with a large frame, of which `arrived_bytes` are in
     /// its buffer. If not, the connection is queued for a permit. If the frame is complete, the
     /// caller must consume it.
