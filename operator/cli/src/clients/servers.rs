@@ -103,7 +103,13 @@ impl Servers {
             Vec::from_iter(named.into_iter().map(|(name, address)| Server { name, address }));
         let answers = join_all(servers.iter().map(|it| self.report(it, "none"))).await;
         let mut errors = Vec::new();
-        for (server, answer) in servers.into_iter().zip(answers) {
+        for (mut server, answer) in servers.into_iter().zip(answers) {
+            if let Ok(report) = &answer
+                && let Some(own) = report.members.iter().find(|member| member.id == report.id)
+                && let Some(address) = pod_behind(&server.address, &own.host)
+            {
+                server = Server { name: address.clone(), address };
+            }
             match answer.map(|report| reports.insert(report.id, report)) {
                 Ok(None) => self.all.push(server),
                 Ok(Some(_)) => {}
@@ -144,5 +150,24 @@ impl Servers {
     /// Returns the pod that had `address` at that time, if the ensemble is on Kubernetes.
     pub(super) async fn pod(&self, address: IpAddr, time_ms: i64) -> Option<ClientPod> {
         self.cluster.as_ref()?.client_pod(address, time_ms).await
+    }
+}
+
+/// Returns the address of the pod `host`, if it was reached through the Service at `address`. The
+/// next request to that Service may reach another server.
+fn pod_behind(address: &str, host: &str) -> Option<String> {
+    let (_, port) = address.rsplit_once(".svc:")?;
+    host.ends_with(".svc").then(|| format!("{host}:{port}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn service_is_replaced_by_the_pod_that_answered() {
+        let pod = "zk-a-1.zk.shop.svc";
+        assert_eq!(pod_behind("zk-client1.shop.svc:2281", pod), Some(format!("{pod}:2281")));
+        assert_eq!(pod_behind("127.0.0.1:2181", pod), None);
     }
 }
