@@ -6,7 +6,7 @@
 lab=e2e/lab/lab
 cache=${ZAB_LAB_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/zab-lab}
 target=${CARGO_TARGET_DIR:-$PWD/target}
-releases=(eb5989e 5455eba f96aa6b ee01cbe)
+releases=(eb5989e 5455eba f96aa6b ee01cbe c668243)
 # Property tests use the same cases in every run, so a failure points at the change. The long stages draw new ones.
 export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED-1}
 # The directory of the server and the command that the tests start.
@@ -292,7 +292,7 @@ stage_interop() { # zab-server with Apache ZooKeeper, kazoo, ClickHouse and prom
   # These tests preload a library, which the statically linked optimized server would ignore.
   run_test interop --test-threads=2 stalled_disk::
   use_optimized_server
-  run_test interop --test-threads=2 --skip abuse:: --skip curator:: --skip stalled_disk::
+  run_test interop --test-threads=2 --skip abuse:: --skip curator:: --skip stalled_disk:: --skip leases::
   run_test properties
 }
 stage_s3() { # backups and restores with a real S3 server, without Kubernetes
@@ -304,8 +304,9 @@ stage_curator() { # Curator's own reconfiguration tests against zab-server
   use_optimized_server
   run_test interop curator:: --nocapture
 }
-stage_abuse() { # the short abuse scenarios
+stage_abuse() { # the short abuse scenarios, and leases on full links
   use_optimized_server
+  run_test interop leases:: --test-threads=1 --nocapture
   run_test interop abuse:: --nocapture
 }
 stage_abuse_long() { # the other abuse scenarios

@@ -328,6 +328,7 @@ impl<S: CoreSink> Peers<S> {
         match task {
             PeerTask::SetMembers { configurations } => self.set_members(&configurations),
             PeerTask::Notify { to, notification } => self.election.notify(to, &notification),
+            PeerTask::UpdateLease { to, update } => self.election.update_lease(to, update),
             PeerTask::Dial { link, leader, address } => {
                 let address =
                     address.and_then(|it| parse_address_list(std::str::from_utf8(&it).ok()?));

@@ -25,6 +25,9 @@ use crate::scratch::free_port;
 /// The delay between two attempts to bind or connect.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
+/// How late the timer of a limited link may fire without lowering its bandwidth.
+const TIMER_SLACK: Duration = Duration::from_millis(5);
+
 /// The state of the link from a source member to a destination member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Link {
@@ -34,8 +37,8 @@ pub enum Link {
     Refusing,
     /// Data from the source is withheld without an error, whichever member opened the connection.
     Silent,
-    /// Data from the source is forwarded at about 1 MB per second.
-    Slow,
+    /// Data from the source is forwarded at this many Mbit/s on each connection.
+    Limited(u32),
 }
 
 /// The destination port of a relay.
@@ -242,6 +245,7 @@ async fn copy(
     mut link: watch::Receiver<Link>,
 ) -> io::Result<()> {
     let mut buffer = vec![0; 64 * 1024];
+    let mut free_at = Instant::now();
     loop {
         wait_while_silent(&mut link).await?;
         let length = from.read(&mut buffer).await?;
@@ -250,8 +254,12 @@ async fn copy(
         }
         wait_while_silent(&mut link).await?;
         to.write_all(&buffer[..length]).await?;
-        if *link.borrow() == Link::Slow {
-            tokio::time::sleep(Duration::from_micros(length as u64)).await;
+        let state = *link.borrow();
+        if let Link::Limited(mbit) = state {
+            // The timer rounds up, so the next pause makes up for the excess.
+            free_at = free_at.max(Instant::now() - TIMER_SLACK);
+            free_at += Duration::from_micros(8 * length as u64) / mbit;
+            tokio::time::sleep_until(free_at.into()).await;
         }
     }
 }

@@ -8,13 +8,13 @@ use client::{Acl, CreateMode, EventType, Watch};
 use e2e::local::clients::Clients;
 use e2e::local::ensemble::Ensemble;
 use e2e::local::links::Link;
-use e2e::local::server::Kind::{Java, Zab};
+use e2e::local::server::Kind::{self, Java, Zab};
 use e2e::local::server::TIMEOUT;
 use e2e::wait::poll_for;
 use jute::OpCode;
 use jute::event::AddWatchMode;
 use jute::request::{AddWatchRequest, CreateRequest, GivenAcl, PathRequest};
-use testkit::raw_client::{Encoded, RawClient};
+use testkit::raw_client::{Encoded, RawClient, SessionState};
 
 const LOCK: &str = "/lock";
 
@@ -121,4 +121,52 @@ fn create_that_its_client_has_abandoned_does_not_take_effect_later() -> Result<(
     clients.catch_up(&client)?;
     ensure!(clients.wait(client.exists(LOCK, Watch::No))?.is_none(), "the lock is an orphan");
     Ok(())
+}
+
+#[test]
+fn lock_keeps_a_raised_timeout_under_the_next_leader() -> Result<()> {
+    check_raised_timeout("locks-raised", [Zab; 3])
+}
+
+#[test]
+fn lock_keeps_a_raised_timeout_when_java_takes_over() -> Result<()> {
+    check_raised_timeout("locks-raised-new-java", [Zab, Java, Zab])
+}
+
+#[test]
+fn lock_keeps_a_timeout_that_was_raised_under_java() -> Result<()> {
+    check_raised_timeout("locks-raised-old-java", [Zab, Zab, Java])
+}
+
+/// A session on member 1 gets a longer timeout when it is resumed, as after a change of
+/// `maxSessionTimeout`. It is then idle for longer than its first timeout, under each leader.
+fn check_raised_timeout(name: &str, kinds: [Kind; 3]) -> Result<()> {
+    const FIRST: Duration = Duration::from_secs(4);
+    let lines = "maxSessionTimeout=120000\nzab.holdConnectionsMs=30000\nzab.failureTimeoutMs=0\n";
+    let mut ensemble = Ensemble::with_lines(name, &kinds, lines)?;
+    ensemble.serve(&[1, 3])?;
+    ensemble.start(2)?;
+    ensure!(ensemble.wait_until_healthy(&[1, 2, 3], TIMEOUT)? == 3, "member 3 does not lead");
+    let mut first = connect(&ensemble, 1, FIRST)?;
+    first.call(OpCode::Create, &create_lock())?.expect_ok(|| "create".into())?;
+    let session = SessionState { timeout_ms: 120_000, ..*first.session() };
+    let address = ensemble.running(1)?.client_address();
+    let mut holder = RawClient::resume(address, &session)?;
+    let read_lock = |holder: &mut RawClient| {
+        holder.call(OpCode::GetAcl, &PathRequest { path: LOCK.into() })?.expect_ok(|| LOCK.into())
+    };
+    sleep(FIRST * 3 / 2);
+    read_lock(&mut holder)?;
+
+    ensemble.kill(3)?;
+    if kinds[2] == Java {
+        // That leader has not logged the timeout, so the client must repeat it.
+        holder.wait_until_closed()?;
+        holder = poll_for(TIMEOUT, "the session to resume", || {
+            Ok(RawClient::resume(address, &session).ok())
+        })?;
+    }
+    ensemble.wait_until_healthy(&[1, 2], TIMEOUT)?;
+    sleep(FIRST * 3 / 2);
+    read_lock(&mut holder).map(drop)
 }

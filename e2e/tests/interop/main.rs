@@ -22,6 +22,7 @@ mod held_connections;
 mod http_endpoints;
 mod java_ensemble;
 mod kazoo;
+mod leases;
 mod limits;
 mod linearizability;
 mod locks;

@@ -191,6 +191,13 @@ impl ForwardedWrites {
         lost.map(|(session, _)| session).collect()
     }
 
+    /// Returns the sessions whose `createSession` is unanswered.
+    pub fn sessions_being_created(&self) -> impl Iterator<Item = SessionId> {
+        self.writes.iter().filter_map(|(session, writes)| {
+            (writes.front()?.op == OpCode::CreateSession).then_some(*session)
+        })
+    }
+
     /// Returns the number of unanswered writes.
     #[must_use]
     pub fn unanswered(&self) -> usize {

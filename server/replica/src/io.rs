@@ -9,6 +9,7 @@
 //! `zab` input therefore needs a variant here too.
 
 mod changes;
+mod lease;
 mod report;
 
 use bytes::Bytes;
@@ -19,6 +20,7 @@ use zab::{
 };
 
 pub use self::changes::Changes;
+pub use self::lease::{Lease, LeaseId, LeaseUpdate};
 pub use self::report::{HoldFailure, KeeperStatus, Report};
 use crate::password::PasswordState;
 use crate::reads::{PipelinedReads, ReadResponses};
@@ -83,6 +85,8 @@ pub enum PeerMessage {
     /// A learner's request for a lease, or the leader's grant of it. It needs
     /// [`zab::Capabilities::LEASES`].
     Lease {
+        /// The id, with [`zab::Capabilities::LEASE_UPDATES`]. An update may overtake this message.
+        id: Option<LeaseId>,
         /// The sessions that were active on the learner, as in its PING. In a grant, the ids of
         /// the servers that have Keeper's extensions.
         sessions: Bytes,
@@ -125,6 +129,8 @@ pub enum Input {
         /// The sender's vote and state.
         notification: Notification,
     },
+    /// A lease update arrived on an election connection.
+    LeaseUpdate(LeaseUpdate),
     /// A peer connected to the quorum port.
     LinkAccepted {
         /// The new link.
@@ -312,6 +318,13 @@ pub enum PeerTask {
         /// This server's vote and state.
         notification: Box<Notification>,
     },
+    /// Sends a lease update on the election connection, if there is one.
+    UpdateLease {
+        /// The recipient.
+        to: ServerId,
+        /// The update.
+        update: LeaseUpdate,
+    },
     /// Connects to the quorum port of `leader`. The result is `Input::LinkDialed` or
     /// `Input::LinkDown`.
     Dial {
@@ -494,11 +507,8 @@ pub enum ShardOutput {
     Draining,
     /// The disk responds again. The shard keeps the remaining connections, and accepts new ones.
     DrainEnded,
-    /// The server has a new lease. This output may overtake earlier ones.
-    Lease {
-        /// The start of the lease, or `None` if the server answers without one.
-        since: Option<Millis>,
-    },
+    /// The server has a new lease, or answers without one. This output may overtake earlier ones.
+    Lease(Option<Lease>),
 }
 
 /// Each write response is moved through several vectors. Values up to this size are copied inline,
@@ -527,7 +537,7 @@ impl ShardOutput {
             | Self::Halted
             | Self::Draining
             | Self::DrainEnded
-            | Self::Lease { .. } => None,
+            | Self::Lease(_) => None,
         }
     }
 }

@@ -3,9 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use zab::{LinkId, Millis, Zxid};
+use bytes::{Bytes, BytesMut};
+use jute::Encode as _;
+use jute::quorum::SessionTouch;
+use tree::DataTree;
+use zab::{LinkId, Zxid};
 
 use crate::forwarded::ForwardedWrites;
+use crate::lease::LeaseRequest;
 use crate::request::{Client, Connect, SessionId};
 
 /// A learner's state under one leader. It is dropped with the link to that leader.
@@ -15,19 +20,19 @@ pub struct LearnerState {
     pub link: LinkId,
     /// The forwarded writes, and the connection of each session.
     pub writes: ForwardedWrites,
-    /// When the pending request for a lease was sent.
-    pub lease_requested_at: Option<Millis>,
+    /// The pending request for a lease. There is always one if the leader grants leases.
+    pub(crate) lease_request: Option<LeaseRequest>,
     /// The forwarded `sync`s. The leader answers them in order.
     syncs: VecDeque<(Client, i32)>,
     /// The `sync`s that the leader has answered, each with the zxid that must be applied before the
     /// client gets its response.
     syncs_due: VecDeque<(Zxid, Client, i32)>,
     /// The pending revalidations. The leader answers them in order.
-    revalidations: VecDeque<(Client, Connect)>,
-    /// The sessions that were active since the last PING.
+    pub(crate) revalidations: VecDeque<(Client, Connect)>,
+    /// The sessions that were active since the last report.
     touched: BTreeSet<SessionId>,
-    /// The timeouts, in milliseconds, of sessions that were resumed here before the transaction
-    /// that created them was applied.
+    /// The timeouts, in milliseconds, that this server has negotiated and that the tree lacks. An
+    /// Apache ZooKeeper leader adopts the timeout of every report.
     granted: BTreeMap<SessionId, i32>,
 }
 
@@ -38,7 +43,7 @@ impl LearnerState {
         Self {
             link,
             writes: ForwardedWrites::default(),
-            lease_requested_at: None,
+            lease_request: None,
             syncs: VecDeque::new(),
             syncs_due: VecDeque::new(),
             revalidations: VecDeque::new(),
@@ -93,33 +98,57 @@ impl LearnerState {
         self.revalidations.remove(oldest)
     }
 
-    /// Marks a session as active for the next PING.
+    /// Marks a session as active for the next report.
     pub fn touch(&mut self, session: SessionId) {
         self.touched.insert(session);
     }
 
-    /// Records the timeout of a session that is served here but is not in the tree yet.
+    /// Records the timeout of a session that is served here, if the tree lacks that timeout.
     pub fn grant(&mut self, session: SessionId, timeout_ms: i32) {
         self.granted.insert(session, timeout_ms);
     }
 
-    /// Drops the recorded timeout of a session that is now in the tree.
+    /// Drops the recorded timeout of a session.
     pub fn forget_grant(&mut self, session: SessionId) {
         self.granted.remove(&session);
     }
 
-    /// Removes and returns the sessions that were active since the last call, with their timeouts
-    /// in milliseconds. `timeout_ms` looks a session up in the tree. Sessions that are not there
-    /// yet use the timeout recorded by [`Self::grant`].
-    pub fn take_touched(
-        &mut self,
-        timeout_ms: impl Fn(SessionId) -> Option<i32>,
-    ) -> Vec<(SessionId, i32)> {
-        let touched = std::mem::take(&mut self.touched);
-        let with_timeout = |session| match timeout_ms(session) {
-            Some(known) => Some((session, known)),
-            None => self.granted.get(&session).map(|granted| (session, *granted)),
-        };
-        touched.into_iter().filter_map(with_timeout).collect()
+    /// Returns the payload of a PING: the sessions that were active since the last report.
+    ///
+    /// A request for a lease may overtake a PING, so it must not rely on that PING's sessions. With
+    /// leases, a PING therefore only repeats the sessions that wait for a request.
+    pub(crate) fn sessions_for_ping(&mut self, tree: &DataTree, has_lease: bool) -> Bytes {
+        let mut sessions = BytesMut::new();
+        if self.lease_request.is_none() || !has_lease {
+            self.encode_touched(tree, &mut sessions);
+        }
+        if self.lease_request.is_none() {
+            self.touched.clear();
+        }
+        sessions.freeze()
+    }
+
+    /// Returns the payload of a request for a lease: the sessions that were active since the last
+    /// one, and those of unanswered handshakes. The leader's answer to a handshake waits behind
+    /// data, and the session must not expire before that answer arrives.
+    pub(crate) fn sessions_for_lease(&mut self, tree: &DataTree) -> Bytes {
+        let mut sessions = BytesMut::new();
+        self.encode_touched(tree, &mut sessions);
+        self.touched.clear();
+        let resuming = self.revalidations.iter().map(|(_, connect)| connect.session);
+        for session in resuming.chain(self.writes.sessions_being_created()) {
+            // A leader that grants leases does not read the timeout.
+            SessionTouch { session_id: session.0, timeout_ms: 0 }.encode(&mut sessions);
+        }
+        sessions.freeze()
+    }
+
+    fn encode_touched(&self, tree: &DataTree, out: &mut BytesMut) {
+        for session in &self.touched {
+            let granted = self.granted.get(session).copied();
+            if let Some(timeout_ms) = granted.or_else(|| tree.session_timeout_ms(session.0)) {
+                SessionTouch { session_id: session.0, timeout_ms }.encode(out);
+            }
+        }
     }
 }

@@ -71,8 +71,8 @@ pub use audit::AuditEvent;
 pub use config::{Config, Features, LocalSessions, Mode, PasswordConfig, ReaperConfig};
 pub use deferred_drop::DeferredDrop;
 pub use io::{
-    Changes, HoldFailure, Input, KeeperStatus, Lag, LogTask, Now, Outcome, Output, PeerMessage,
-    PeerTask, Rebuild, Report, ShardOutput,
+    Changes, HoldFailure, Input, KeeperStatus, Lag, Lease, LeaseId, LeaseUpdate, LogTask, Now,
+    Outcome, Output, PeerMessage, PeerTask, Rebuild, Report, ShardOutput,
 };
 pub use password::{PasswordMode, PasswordState, SessionKey, generation_of};
 pub use reads::{PipelinedReads, ReadResponses};

@@ -69,6 +69,7 @@ use crate::io::{HoldFailure, Input, Now, Output, ShardOutput};
 use crate::keeper_support::KeeperSupport;
 use crate::leader_state::LeaderState;
 use crate::learner_state::LearnerState;
+use crate::lease::OwnLease;
 use crate::password_rechecks::PasswordRechecks;
 use crate::peer_passwords::Passwords;
 use crate::request::{Origin, Request, SessionId};
@@ -115,6 +116,8 @@ pub struct Counters {
     pub diffs_sent: u64,
     /// The number of sessions that this server expired.
     pub sessions_expired: u64,
+    /// The number of times that this server's lease expired.
+    pub leases_expired: u64,
     /// The number of new sessions refused because of `sessions_max`.
     pub sessions_refused: u64,
     /// The number of empty containers whose deletion this leader requested.
@@ -163,8 +166,7 @@ pub struct Replica {
     /// How far Zab may currently deliver ahead of the disk.
     delivery_limit_bytes: u64,
     disk_wait: DiskWait,
-    /// The start of the newest lease. The process has served no client before time 0.
-    lease_since: zab::Millis,
+    lease: OwnLease,
     role: Role,
     holding: HoldRecord,
     read_only: ReadOnly,
@@ -231,7 +233,7 @@ impl Replica {
             backlog: ApplyBacklog::default(),
             delivery_limit_bytes: 0,
             disk_wait: DiskWait::default(),
-            lease_since: zab::Millis(0),
+            lease: OwnLease::default(),
             read_only: ReadOnly::Off,
             local_sessions: SessionTracker::new(config.zab.tick_ms),
             passwords: Passwords::new(config.features.passwords.as_ref()),
@@ -269,7 +271,7 @@ impl Replica {
         self.report_durable(now, outputs);
         self.limit_delivery(now, outputs);
         self.check_disk(now, outputs);
-        self.grant_leases(now, outputs);
+        self.advance_leases(now, outputs);
         self.release_confirmed(outputs);
         if matches!(&self.role, Role::Leader(leader) if leader.has_waiting()) {
             self.process_queue(now, outputs);
@@ -315,6 +317,7 @@ impl Replica {
             Input::Notification { from, notification } => {
                 self.on_notification(now, from, notification, outputs);
             }
+            Input::LeaseUpdate(update) => self.on_lease_update(now, update, outputs),
             Input::LinkAccepted { link } => {
                 self.step_zab(now, zab::Input::LinkAccepted { link }, outputs);
             }

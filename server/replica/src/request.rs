@@ -74,7 +74,7 @@ pub enum Origin {
 /// The authenticated identities of a connection, as (scheme, id) pairs. Shared by all its requests.
 pub type AuthIds = Arc<[jute::OwnedId]>;
 
-/// The xid of the `SessionMoved` transaction that records a move. Clients reserve it for events.
+/// The xid of a transaction that records a move or a new timeout. Clients reserve it for events.
 pub const MOVE_XID: i32 = jute::request::xid::NOTIFICATION;
 
 /// A write or a `sync`.

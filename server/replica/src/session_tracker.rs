@@ -66,6 +66,8 @@ struct TrackedSession {
     owner: Option<Owner>,
     /// Whether the session may have come from another server, and no transaction says so yet.
     has_unlogged_move: bool,
+    /// Whether the session was resumed with another timeout, and no transaction says so yet.
+    has_unlogged_timeout: bool,
 }
 
 /// The deadlines and owners of all live sessions.
@@ -144,6 +146,7 @@ impl SessionTracker {
             shared_until: 0,
             owner: None,
             has_unlogged_move: false,
+            has_unlogged_timeout: false,
         };
         self.sessions.insert(session, Box::new(entry));
         self.touch(now, session);
@@ -178,6 +181,7 @@ impl SessionTracker {
         // because the client may still return to the old leader.
         let bucket_start = entry.bucket.saturating_sub(1) * self.bucket_ms;
         let start = now.max(Millis(bucket_start.saturating_sub(entry.timeout_ms)));
+        entry.has_unlogged_timeout |= timeout_ms.is_some_and(|new| new != entry.timeout_ms);
         (entry.timeout_ms, entry.postponed) = (timeout_ms.unwrap_or(entry.timeout_ms), 0);
         self.longest_timeout_ms = self.longest_timeout_ms.max(entry.timeout_ms);
         // Round up to the end of a bucket, so that the session never expires early.
@@ -211,16 +215,24 @@ impl SessionTracker {
     }
 
     /// Whether [`Self::move_to`] may have changed the session's server since
-    /// [`Self::on_move_logged`].
+    /// [`Self::on_resumption_logged`].
     #[must_use]
     pub fn has_unlogged_move(&self, session: SessionId) -> bool {
         self.sessions.get(&session).is_some_and(|entry| entry.has_unlogged_move)
     }
 
-    /// Records that a transaction shows the session's latest move.
-    pub fn on_move_logged(&mut self, session: SessionId) {
+    /// Returns the session's timeout in milliseconds, if [`Self::resume`] has changed it since
+    /// [`Self::on_resumption_logged`].
+    #[must_use]
+    pub fn unlogged_timeout_ms(&self, session: SessionId) -> Option<i32> {
+        self.timeout_ms(session).filter(|_| self.sessions[&session].has_unlogged_timeout)
+    }
+
+    /// Records that a transaction shows the session's latest move and timeout.
+    pub fn on_resumption_logged(&mut self, session: SessionId) {
         if let Some(entry) = self.sessions.get_mut(&session) {
             entry.has_unlogged_move = false;
+            entry.has_unlogged_timeout = false;
         }
     }
 

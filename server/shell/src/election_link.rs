@@ -1,4 +1,4 @@
-//! Queues, encodes and decodes the notifications on an election connection.
+//! Queues, encodes and decodes the notifications and lease updates on an election connection.
 //!
 //! Only the newest notification matters. It replaces an unsent one, and the last one sent is
 //! repeated on a new connection. Receiving a notification twice is harmless.
@@ -7,19 +7,20 @@ use bytes::{Bytes, BytesMut};
 use jute::codec::DecodeError;
 use jute::frame::{self, ELECTION_FRAME_LIMIT, FrameError};
 use membership::Members;
-use replica::Input;
+use replica::{Input, LeaseUpdate};
 use store::EnsembleId;
 use zab::{Affiliation, Membership, Notification, ServerId};
 
 use crate::EnsembleIdCheck;
 use crate::wire;
 
-/// The outgoing notification for one peer.
+/// The outgoing notification and lease update for one peer.
 #[derive(Debug, Default)]
 pub struct ElectionQueue {
     next: Option<Notification>,
     /// The last notification that was sent.
     last: Option<Notification>,
+    lease: Option<LeaseUpdate>,
 }
 
 impl ElectionQueue {
@@ -28,10 +29,17 @@ impl ElectionQueue {
         self.next = Some(notification);
     }
 
+    /// Queues a lease update, replacing any unsent one.
+    pub fn push_lease(&mut self, update: LeaseUpdate) {
+        self.lease = Some(update);
+    }
+
     /// Queues the last sent notification again for a new connection, unless a newer one is waiting.
     /// Either loses its suspicion of the leader, which may be over. One that lasts is repeated.
     /// It also loses its history, which may be older than the receiver's process.
     pub fn resend_last(&mut self) {
+        // The peer may have restarted with a release that knows no lease updates.
+        self.lease = None;
         if self.next.is_none() {
             self.next.clone_from(&self.last);
         }
@@ -43,10 +51,12 @@ impl ElectionQueue {
         }
     }
 
-    /// Removes and encodes the queued notification. The `ensemble` id is added only now, because it
+    /// Removes and encodes the next queued message. The `ensemble` id is added only now, because it
     /// may have become known since the notification was queued.
     pub fn take_next(&mut self, ensemble: Option<EnsembleId>) -> Option<Bytes> {
-        let next = self.next.take()?;
+        let Some(next) = self.next.take() else {
+            return wire::encode_lease_update(&self.lease.take()?);
+        };
         let configuration = String::from_utf8_lossy(&next.configuration);
         let text = wire::config_text_of(ensemble, &configuration);
         let message = wire::encode_notification(&next, &text);
@@ -78,6 +88,9 @@ pub enum ElectionLinkError {
     /// The peer belongs to another ensemble.
     #[error("{0}")]
     OtherEnsemble(String),
+    /// The connection leads to another member than expected, whose history must not count twice.
+    #[error("server {0} answers instead; the address may be outdated")]
+    OtherServer(ServerId),
     /// The peer is not a member, and its own configuration does not list it as an observer.
     #[error(
         "server {0} is not in the configuration; without reconfigEnabled, only an observer may \
@@ -129,10 +142,17 @@ impl ElectionPeer {
         check_configuration: impl Fn(&[u8]) -> Result<(), ElectionLinkError>,
     ) -> Result<(), ElectionLinkError> {
         while let Some(body) = frame::take(buffer, ELECTION_FRAME_LIMIT)? {
+            if let Some(update) = wire::decode_lease_update(&body) {
+                inputs.push(Input::LeaseUpdate(update));
+                continue;
+            }
             let mut notification = wire::decode_notification(&body)?;
             let theirs = wire::ensemble_of_notification(&body);
             if let Some(reason) = ours.refusal(theirs) {
                 return Err(ElectionLinkError::OtherEnsemble(reason));
+            }
+            if let Some(history) = notification.history.filter(|it| it.sender != self.id) {
+                return Err(ElectionLinkError::OtherServer(history.sender));
             }
             check_configuration(&notification.configuration)?;
             if theirs.is_some() && theirs == ours.id() {
@@ -180,6 +200,7 @@ mod tests {
 
     #[test]
     fn suspicion_and_history_are_not_repeated_on_a_new_connection() {
+        let sender = ServerId(4);
         let summary = Some(StateSummary { current: Epoch(1), last: Zxid(7) });
         let mut queue = ElectionQueue::default();
         queue.push(Notification {
@@ -189,15 +210,39 @@ mod tests {
             configuration: Bytes::new(),
             leader_address: None,
             pre_vote: Some(PreVote { suspects: true, wants_response: false }),
-            history: Some(HistoryReport { summary, wants_response: true }),
+            history: Some(HistoryReport { sender, summary, wants_response: true }),
             affiliation: Affiliation::Unknown,
         });
         for (suspects, summary) in [(true, summary), (false, None)] {
             let sent = wire::decode_notification(&queue.take_next(None).unwrap()[4..]).unwrap();
             assert_eq!(sent.pre_vote, Some(PreVote { suspects, wants_response: false }));
-            assert_eq!(sent.history, Some(HistoryReport { summary, wants_response: true }));
+            assert_eq!(sent.history, Some(HistoryReport { sender, summary, wants_response: true }));
             queue.resend_last();
         }
+    }
+
+    #[test]
+    fn history_of_another_server_closes_the_connection() {
+        let sent = wire::encode_notification(
+            &Notification {
+                state: ServerState::Looking,
+                vote: Vote { epoch: Epoch(1), zxid: Zxid(7), leader: ServerId(1) },
+                round: 1,
+                configuration: Bytes::new(),
+                leader_address: None,
+                pre_vote: None,
+                history: Some(HistoryReport {
+                    sender: ServerId(1),
+                    summary: None,
+                    wants_response: true,
+                }),
+                affiliation: Affiliation::Unknown,
+            },
+            "",
+        );
+        let peer = ElectionPeer { id: ServerId(2), is_address_verified: true };
+        let outcome = peer.decode(EnsembleIdCheck::default(), &mut sent.into(), &mut Vec::new());
+        assert_eq!(outcome, Err(ElectionLinkError::OtherServer(ServerId(1))));
     }
 
     #[test]

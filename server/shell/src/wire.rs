@@ -3,6 +3,7 @@
 //! The meaning of REVALIDATE and PING depends on the sender, so encoding and decoding both take the
 //! role of the remote end.
 
+mod lease_updates;
 mod notifications;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -13,11 +14,12 @@ use jute::quorum::{
     RevalidateAnswer, SessionTouch,
 };
 use jute::{Decode, Encode, OpCode, Reader, Trailing};
-use replica::{AuthIds, Order, PasswordState, PeerMessage, Request, SessionId};
+use replica::{AuthIds, LeaseId, Order, PasswordState, PeerMessage, Request, SessionId};
 use secrecy::ExposeSecret as _;
 use store::EnsembleId;
 use zab::{Capabilities, Epoch, Extensions, Membership, Message, Millis, RunKind, ServerId, Zxid};
 
+pub use self::lease_updates::{decode_lease_update, encode_lease_update};
 pub use self::notifications::{
     config_text_of, decode_notification, encode_notification, ensemble_of_notification,
 };
@@ -110,14 +112,16 @@ pub fn encode(message: &PeerMessage, to: RemoteRole, out: &mut BytesMut) {
             bare(PacketType::Ping, 0).encode(out);
             add_identity(PASSWORDS_SCHEME, passwords.to_line().expose_secret(), out);
         }
-        PeerMessage::Lease { sessions } => {
-            QuorumPacket::with_data(PacketType::Ping, 0, sessions).encode(out);
-            add_identity(LEASE_SCHEME, "", out);
+        PeerMessage::Lease { id, sessions } => {
+            let link_name = id.map_or(0, |id| id.link_name);
+            QuorumPacket::with_data(PacketType::Ping, link_name, sessions).encode(out);
+            add_identity(LEASE_SCHEME, &id.map_or(String::new(), |id| id.number.to_string()), out);
         }
     }
 }
 
-/// The auth scheme that makes a PING the request or the grant of a lease.
+/// The auth scheme that makes a PING the request or the grant of a lease. The identity is
+/// the number of the [`LeaseId`], and the zxid field is its link name.
 const LEASE_SCHEME: &str = "lease";
 
 /// The auth scheme under which ACKEPOCH and a leader's PING carry a [`PasswordState`].
@@ -368,13 +372,7 @@ pub fn decode(packet: &Bytes, from: RemoteRole) -> Result<Received, Error> {
         PacketType::Inform => Message::Inform { zxid, payload: payload() },
         PacketType::NewLeader => Message::NewLeader { epoch: zxid.epoch(), config: payload() },
         PacketType::UpToDate => Message::UpToDate,
-        PacketType::Ping if authinfo.iter().flatten().any(|it| it.scheme == LEASE_SCHEME) => {
-            return Ok(Received::Message(PeerMessage::Lease { sessions: payload() }));
-        }
-        PacketType::Ping => match decode_passwords(packet_type, authinfo)? {
-            Some(passwords) => return Ok(Received::Message(PeerMessage::Passwords(passwords))),
-            None => Message::Ping { zxid, sessions: payload() },
-        },
+        PacketType::Ping => return decode_ping(zxid, payload(), authinfo).map(Received::Message),
         PacketType::CommitAndActivate => {
             let leader = i64::decode_all(bytes).map_err(malformed)?;
             Message::CommitAndActivate { zxid, leader: ServerId(leader.cast_unsigned()) }
@@ -396,6 +394,21 @@ pub fn decode(packet: &Bytes, from: RemoteRole) -> Result<Received, Error> {
         PacketType::Sync => return Ok(Received::Message(PeerMessage::Sync)),
     };
     Ok(Received::Message(PeerMessage::Zab(message)))
+}
+
+fn decode_ping(
+    zxid: Zxid,
+    sessions: Bytes,
+    identities: Option<Vec<Id<'_>>>,
+) -> Result<PeerMessage, Error> {
+    if let Some(lease) = identities.iter().flatten().find(|it| it.scheme == LEASE_SCHEME) {
+        let id = lease.id.parse().ok().map(|number| LeaseId { link_name: zxid.0, number });
+        return Ok(PeerMessage::Lease { id, sessions });
+    }
+    Ok(match decode_passwords(PacketType::Ping, identities)? {
+        Some(passwords) => PeerMessage::Passwords(passwords),
+        None => PeerMessage::Zab(Message::Ping { zxid, sessions }),
+    })
 }
 
 fn decode_learner_info(

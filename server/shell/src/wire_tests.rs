@@ -451,14 +451,36 @@ fn notification_carries_the_ensemble_id_in_a_comment() {
 
 #[test]
 fn lease_is_a_ping_with_the_scheme_lease() {
-    let message = PeerMessage::Lease { sessions: Bytes::from_static(b"s") };
-    let bytes =
-        bytes_of("00000005 0000000000000000 00000001 73 00000001 00000005 6c65617365 00000000");
-    for to in [RemoteRole::Leader, RemoteRole::Learner] {
-        assert_eq!(encoded(&message, to), bytes);
-        let read = decode(&bytes, sender(to)).unwrap();
-        assert!(
-            matches!(read, Received::Message(PeerMessage::Lease { sessions }) if sessions == "s")
-        );
+    let id = LeaseId { link_name: 7, number: 2 };
+    for (sent, hex) in [
+        (None, "00000005 0000000000000000 00000001 73 00000001 00000005 6c65617365 00000000"),
+        (
+            Some(id),
+            "00000005 0000000000000007 00000001 73 00000001 00000005 6c65617365 00000001 32",
+        ),
+    ] {
+        let message = PeerMessage::Lease { id: sent, sessions: Bytes::from_static(b"s") };
+        for to in [RemoteRole::Leader, RemoteRole::Learner] {
+            assert_eq!(encoded(&message, to), bytes_of(hex));
+            let read = decode(&bytes_of(hex), sender(to)).unwrap();
+            let Received::Message(PeerMessage::Lease { id, sessions }) = read else { panic!() };
+            assert_eq!((id, &sessions[..]), (sent, &b"s"[..]));
+        }
     }
+}
+
+#[test]
+fn lease_update_has_the_layout_of_a_notification() {
+    let id = LeaseId { link_name: 7, number: 2 };
+    let mut update =
+        replica::LeaseUpdate { epoch: Epoch(4), id, sent_at: Millis(3), payload: "s".into() };
+    let frame = bytes_of(
+        "00000029 6c656173 0000000000000007 0000000000000002 0000000000000003 0000000000000004 \
+         00000001 73",
+    );
+    assert_eq!(encode_lease_update(&update).as_ref(), Some(&frame));
+    assert_eq!(decode_lease_update(&frame.slice(4..)).as_ref(), Some(&update));
+    assert_eq!(decode_lease_update(&frame.slice(4..43)), None);
+    update.payload = vec![0; jute::frame::ELECTION_FRAME_LIMIT].into();
+    assert_eq!(encode_lease_update(&update), None);
 }

@@ -131,6 +131,8 @@ pub(crate) struct ClientProfile {
     /// Whether the client sends mostly reads and `sync`s. It rarely waits for a write, so it still
     /// sends to a leader that was cut off.
     pub(crate) mostly_syncs: bool,
+    /// Whether the client sends only `exists`, so that it never waits for a commit.
+    pub(crate) only_reads: bool,
     /// Whether the client accepts a server in read-only mode.
     pub(crate) allows_read_only: bool,
     /// The only host to which the client connects. Such a client sends only `setData`, so that its
@@ -173,6 +175,7 @@ impl ClientProfile {
             sets_quotas: false,
             uses_keeper: false,
             mostly_syncs: false,
+            only_reads: false,
             allows_read_only: false,
             pinned_to: None,
         }

@@ -25,6 +25,15 @@ pub struct Options {
 }
 
 impl Options {
+    /// Whether the seed alone determines the run.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.injected_bug.is_none()
+            && self.without.is_none()
+            && !self.mixes_reconfig
+            && !self.has_standby
+            && !self.has_pods
+    }
+
     pub(crate) fn runs_standby(&self) -> bool {
         self.has_standby || self.injected_bug == Some(InjectedBug::LaggingServerPromoted)
     }

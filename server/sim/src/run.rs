@@ -30,6 +30,9 @@ const SETTLING_US_MAX: Time = 20 * SECOND;
 /// but different random events.
 pub(crate) const SIBLING_SEED_STRIDE: u64 = 1_000_000_000_000;
 
+/// One seed in this many has a burst of writes instead of faults.
+const BURST_EVERY: u64 = 12;
+
 /// The statistics of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
@@ -62,8 +65,14 @@ pub struct Summary {
 pub fn run(seed: u64, options: Options) -> Result<Summary, Violation> {
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         let random = |seed: u64| Random::new(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5eed);
-        let mut world = World::new(random(seed % SIBLING_SEED_STRIDE), random(!seed), options);
-        let recovery_us = run_phases(&mut world);
+        let (recovery_us, world) = if seed % BURST_EVERY == 1 && options.is_plain() {
+            let mut world = World::without_faults(random(seed), options);
+            world.run_burst();
+            (heal_and_verify(&mut world), world)
+        } else {
+            let mut world = World::new(random(seed % SIBLING_SEED_STRIDE), random(!seed), options);
+            (run_phases(&mut world), world)
+        };
         match world.check.violation() {
             Some(violation) => Err(violation.clone()),
             None => Ok(summary(&world, recovery_us)),

@@ -16,6 +16,7 @@ mod standby;
 
 mod reconfiguration;
 
+mod bursts;
 mod clients;
 mod core;
 mod damage;
@@ -185,6 +186,8 @@ pub(crate) struct World {
     pub(crate) has_pods: bool,
     /// Whether an operator answers those checks after the safety phase.
     answers_volume_checks: bool,
+    /// Whether no connection may be closed, because the run has no fault.
+    is_without_faults: bool,
     standby: Option<Standby>,
     pub(crate) trace: Trace,
     network: Network,
@@ -268,6 +271,7 @@ impl World {
             mixes_reconfig,
             mixes_passwords: false,
             mixes_failure_timeouts: false,
+            is_without_faults: false,
             has_pods: options.runs_pods(),
             answers_volume_checks: false,
             standby,
@@ -497,7 +501,7 @@ fn new_host(
         sync_limit_ticks: profile.sync_limit_ticks,
         finalize_wait_ms: profile.finalize_wait_ms,
         failure_timeout_ms: profile.failure_timeout_ms,
-        capabilities: zab::Capabilities::LEASES,
+        capabilities: zab::Capabilities::LEASES.union(zab::Capabilities::LEASE_UPDATES),
         history_bytes_max: profile.history_bytes_max,
         epoch_length_max: profile.epoch_length_max,
     };

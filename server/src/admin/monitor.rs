@@ -320,6 +320,8 @@ impl Monitor {
             election_ms: 0,
             failure_timeout_ms: 0,
             failovers: FailoverCounts::default(),
+            lease_age: Duration::ZERO,
+            leases_expired: 0,
             uptime: self.started.elapsed(),
             recovery_progress: self.recovery.ratio(),
             longest_stall: self.longest_stall(),
@@ -344,6 +346,7 @@ impl Monitor {
         replication: Replication,
     ) -> ServerStatus {
         let zab = replica.status();
+        let now = self.core.now().monotonic;
         let standalone = self.config.ensemble.is_standalone();
         let traffic = Traffic {
             sessions_expired: replica.counters().sessions_expired,
@@ -379,7 +382,7 @@ impl Monitor {
             epochs: zab.epochs,
             last_logged: zab.last_logged,
             last_durable: zab.last_durable,
-            is_disk_behind: replica.is_disk_behind(self.core.now().monotonic),
+            is_disk_behind: replica.is_disk_behind(now),
             last_applied: zab.last_delivered,
             members,
             learners: zab.learners,
@@ -388,6 +391,8 @@ impl Monitor {
             election_ms: zab.election_ms,
             failure_timeout_ms: zab.failure_timeout_ms,
             failovers: zab.failovers,
+            lease_age: Duration::from_millis(replica.lease_age_ms(now).unwrap_or(0)),
+            leases_expired: replica.counters().leases_expired,
             uptime: self.started.elapsed(),
             recovery_progress: 1.0,
             longest_stall: self.longest_stall(),

@@ -279,7 +279,7 @@ impl Config {
             sync_limit_ticks: self.ensemble.sync_limit_ticks,
             finalize_wait_ms: self.process.finalize_wait_ms,
             failure_timeout_ms: self.process.failure_timeout_ms,
-            capabilities: zab::Capabilities::LEASES,
+            capabilities: zab::Capabilities::LEASES.union(zab::Capabilities::LEASE_UPDATES),
             history_bytes_max: shell::history_bytes_max(
                 self.process.history_bytes_max,
                 self.process.link_queue_bytes_max,

@@ -62,6 +62,11 @@ pub(crate) fn log_report(report: Report) {
             log_password_mode(&mode, derived_sessions)
         }
         Report::HoldFailed(failure) => log_hold_failure(failure),
+        Report::LeaseExpired => tracing::warn!(
+            "the lease has expired, so responses to clients wait; check the leader, and the \
+             network between the servers"
+        ),
+        Report::LeaseRenewed => tracing::info!("the lease is renewed"),
         Report::DiskStalled { for_ms } => tracing::warn!(
             for_ms,
             "the disk has stalled while a quorum keeps up; closing the client connections. Check \

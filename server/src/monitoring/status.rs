@@ -82,6 +82,10 @@ pub struct ServerStatus {
     pub failure_timeout_ms: u64,
     /// The decisions of the failure detection.
     pub failovers: FailoverCounts,
+    /// The age of the lease, or 0 if the server needs none.
+    pub lease_age: Duration,
+    /// The number of times that the lease has expired.
+    pub leases_expired: u64,
     /// The time since the process started.
     pub uptime: Duration,
     /// The estimated fraction of the snapshot and log that is loaded. It is 1 only when loading is
@@ -506,6 +510,8 @@ pub(crate) mod tests {
             election_ms: 212,
             failure_timeout_ms: 500,
             failovers: FAILOVERS,
+            lease_age: Duration::from_millis(250),
+            leases_expired: 0,
             uptime: Duration::from_millis(61_500),
             recovery_progress: 1.0,
             incarnation: Some(Incarnation(0x1c)),

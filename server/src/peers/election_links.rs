@@ -24,6 +24,7 @@ use bytes::{Bytes, BytesMut};
 use jute::codec::Encode;
 use jute::election::{HELLO_ADDRESS_LIMIT, Hello};
 use jute::{Decode, Reader};
+use replica::LeaseUpdate;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::{AbortHandle, spawn_local};
@@ -160,6 +161,14 @@ impl ElectionLinks {
         let peers = self.shared.peers.borrow();
         let missing = peers.values().filter(|peer| peer.is_member.get() && !peer.is_connected());
         missing.map(|peer| peer.id).collect()
+    }
+
+    /// Sends `update` to `to`, replacing any unsent one. Without a connection, it is dropped.
+    pub fn update_lease(&self, to: ServerId, update: LeaseUpdate) {
+        if let Some(peer) = self.shared.peer(to) {
+            peer.queue.borrow_mut().push_lease(update);
+            peer.to_send.notify_one();
+        }
     }
 
     /// Sends `notification` to `to`, replacing any unsent one. Does nothing for an unknown server.

@@ -21,9 +21,16 @@ impl Capabilities {
     /// The link carries client requests that use the extensions of ClickHouse Keeper.
     pub const KEEPER: Self = Self(4);
 
+    /// The election connection carries the leases too, so that they do not wait behind data.
+    pub const LEASE_UPDATES: Self = Self(8);
+
     /// Each capability with its name on the wire.
-    const NAMED: &[(Self, &str)] =
-        &[(Self::HEARTBEATS, "heartbeats"), (Self::LEASES, "leases"), (Self::KEEPER, "keeper")];
+    const NAMED: &[(Self, &str)] = &[
+        (Self::HEARTBEATS, "heartbeats"),
+        (Self::LEASES, "leases"),
+        (Self::KEEPER, "keeper"),
+        (Self::LEASE_UPDATES, "lease-updates"),
+    ];
 
     /// Returns the set with these names. It ignores unknown names, which later releases may send.
     #[must_use]

@@ -299,9 +299,10 @@ impl Leading {
         self.learners.iter().map(|it| (it.id, it.capabilities)).collect()
     }
 
-    /// Whether the learner on `link` was sent UPTODATE.
-    pub(crate) fn is_up_to_date(&self, link: LinkId) -> bool {
-        self.learners.find(link).is_some_and(|progress| progress.stage == progress::Stage::UpToDate)
+    /// Returns the learner on `link`, if it was sent UPTODATE.
+    pub(crate) fn up_to_date_learner(&self, link: LinkId) -> Option<ServerId> {
+        let progress = self.learners.find(link)?;
+        (progress.stage == progress::Stage::UpToDate).then_some(progress.id)
     }
 
     pub(crate) fn on_message(

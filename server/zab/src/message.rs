@@ -50,6 +50,8 @@ pub struct PreVote {
 /// election messages, where other implementations ignore it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HistoryReport {
+    /// The sender. A server that dials an outdated address may reach another voter than it expects.
+    pub sender: ServerId,
     /// The sender's history. The shell removes it from a message that is older than its connection.
     pub summary: Option<StateSummary>,
     /// Whether the sender asks for the receiver's history.

@@ -309,7 +309,7 @@ impl QuorumPeer {
     /// Whether the learner on `link` was sent UPTODATE and may therefore serve clients.
     #[must_use]
     pub fn has_up_to_date_learner(&self, link: LinkId) -> bool {
-        matches!(&self.role, Role::Leading(leading) if leading.is_up_to_date(link))
+        self.up_to_date_learner(link).is_some()
     }
 
     /// Proposes a transaction with the zxid from [`QuorumPeer::next_zxid`], and returns that zxid.

@@ -227,7 +227,7 @@ async fn slow_learner_gets_a_changing_tree_within_the_limit() {
         anyhow::Ok(count.unwrap_or_default().parse::<u32>()?)
     };
     let before = snapshots_sent(&ensemble).unwrap();
-    ensemble.links().set(leader, 1, Link::Slow);
+    ensemble.links().set(leader, 1, Link::Limited(8));
     ensemble.start(1).unwrap();
     let has_started = || Ok((snapshots_sent(&ensemble)? > before).then_some(()));
     wait_for(TIMEOUT, "the leader sends a snapshot", has_started).unwrap();

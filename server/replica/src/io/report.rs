@@ -49,6 +49,10 @@ pub enum Report {
     Failover(zab::FailoverEvent),
     /// The server closed its client connections.
     HoldFailed(HoldFailure),
+    /// The lease was not renewed in time, so sessions with short timeouts get no answers.
+    LeaseExpired,
+    /// The server has a lease again, after `LeaseExpired`.
+    LeaseRenewed,
     /// The disk has stalled for too long, and the server starts to close its client connections.
     DiskStalled {
         /// How long a committed transaction has waited for the disk, in milliseconds.

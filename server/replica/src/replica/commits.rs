@@ -152,9 +152,13 @@ impl Replica {
 
     /// Adds the recently active sessions to a learner's PING.
     fn with_touched(&mut self, message: Message) -> Message {
-        match (message, &self.role) {
-            (Message::Ping { zxid, .. }, Role::Learner(_)) => {
-                Message::Ping { zxid, sessions: self.take_touched() }
+        match (message, &mut self.role) {
+            (Message::Ping { zxid, .. }, Role::Learner(learner)) => {
+                let has_lease = self.lease.expires_at.is_some();
+                Message::Ping {
+                    zxid,
+                    sessions: learner.sessions_for_ping(&self.tree.read(), has_lease),
+                }
             }
             (message, _) => message,
         }
@@ -308,6 +312,7 @@ impl Replica {
             }
             (OpCode::CloseSession, Role::Learner(learner)) => {
                 learner.writes.unbind(session);
+                learner.forget_grant(session);
             }
             // The session's timeout is now in the tree.
             (OpCode::CreateSession, Role::Learner(learner)) => {

@@ -5,11 +5,12 @@ use jute::password::session_password as derived_password;
 use subtle::ConstantTimeEq as _;
 
 use super::{Replica, Role, close_session_request, create_session_request};
+use crate::config::Mode;
 use crate::io::{Input, Now, Output, PeerMessage, PeerTask, ShardOutput};
 use crate::leader_state::Handshake;
 use crate::password::generation_of;
 use crate::proposal_queue::QueuedRequest;
-use crate::request::{Client, Connect, Origin, Request, SessionId};
+use crate::request::{Client, Connect, MOVE_XID, Origin, Request, SessionId};
 use crate::session_tracker::Owner;
 
 impl Replica {
@@ -67,9 +68,11 @@ impl Replica {
                     if self.close_unknown_session(now, session, outputs) {
                         self.defer_handshake(client, Handshake::Refused, outputs);
                     }
-                } else if self.config.features.hold_ms == 0 {
+                } else if self.config.features.hold_ms == 0
+                    && self.resumption_request(session).is_none()
+                {
                     self.finish_handshake(client, resumed, outputs);
-                } else if self.log_move(now, session, outputs) {
+                } else if self.log_resumption(now, session, outputs) {
                     self.defer_handshake(client, resumed, outputs);
                 } else {
                     outputs.push(Output::Shard(ShardOutput::Undecided { client }));
@@ -106,26 +109,37 @@ impl Replica {
         }));
     }
 
-    /// Proposes an error transaction if `session` has moved to another server. Returns false if
-    /// that is impossible during a leadership transfer.
+    /// Returns the request that logs what a later leader must know of a resumed session.
     ///
-    /// The caller answers the handshake after the commit. The previous server then knows of the
-    /// move under any later leader, and does not send the session's old writes again.
-    pub(super) fn log_move(
+    /// - A new timeout is logged as another `createSession`, which replaces the stored timeout on
+    ///   every kind of server. The client may never tell a later leader, because its connection is
+    ///   held.
+    /// - A move is logged so that the previous server does not send the session's old writes again.
+    ///   Any transaction of the session shows a move.
+    fn resumption_request(&self, session: SessionId) -> Option<Request> {
+        let Role::Leader(leader) = &self.role else { return None };
+        if self.config.mode == Mode::Ensemble
+            && let Some(timeout_ms) = leader.tracker.unlogged_timeout_ms(session)
+        {
+            return Some(Request { xid: MOVE_XID, ..create_session_request(session, timeout_ms) });
+        }
+        (self.config.features.hold_ms > 0 && leader.tracker.has_unlogged_move(session))
+            .then(|| Request::move_of(session))
+    }
+
+    /// Proposes the [`Self::resumption_request`], if there is one. Returns false if that is
+    /// impossible during a leadership transfer. The caller answers the handshake after the commit.
+    pub(super) fn log_resumption(
         &mut self,
         now: Now,
         session: SessionId,
         outputs: &mut Vec<Output>,
     ) -> bool {
-        let Role::Leader(leader) = &mut self.role else { return false };
-        if self.config.features.hold_ms == 0 || !leader.tracker.has_unlogged_move(session) {
-            return true;
-        }
-        if self.zab.next_zxid().is_none() {
+        let Some(request) = self.resumption_request(session) else { return true };
+        let (Role::Leader(leader), Some(_)) = (&mut self.role, self.zab.next_zxid()) else {
             return false;
-        }
-        leader.tracker.on_move_logged(session);
-        let request = Request::move_of(session);
+        };
+        leader.tracker.on_resumption_logged(session);
         let queued = QueuedRequest { origin: Origin::Server, reads: None, request };
         self.validate_and_prepare(now, queued, outputs);
         true

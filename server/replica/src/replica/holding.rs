@@ -14,7 +14,7 @@
 //!
 //! A client may have moved to another server meanwhile, and its old writes must then have no
 //! effect. The new leader refuses them if the client moved in its epoch. An earlier move is in the
-//! history, because a leader logs each move (`log_move` in `handshakes.rs`). Apache
+//! history, because a leader logs each move (`log_resumption` in `handshakes.rs`). Apache
 //! ZooKeeper does not, so the shards also close the connections that a client may have left.
 
 use std::collections::BTreeSet;

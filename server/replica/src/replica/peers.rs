@@ -1,9 +1,8 @@
 //! Handles the peer messages above Zab: forwarded requests, session revalidation, `sync` responses
 //! and snapshots.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use jute::quorum::{SessionTouch, decode_touches};
-use jute::{DecodeError, Encode};
 use tree::DataTree;
 use zab::{LinkId, Message, Notification, ServerId};
 
@@ -48,13 +47,10 @@ impl Replica {
         if !matches!(message, PeerMessage::Zab(_)) {
             self.zab.on_link_activity(link);
         }
-        if let PeerMessage::Zab(Message::Ping { sessions, .. }) | PeerMessage::Lease { sessions } =
-            &message
+        if let PeerMessage::Zab(Message::Ping { sessions, .. }) = &message
             && self.zab.has_up_to_date_learner(link)
-            && let Err(error) = self.touch_learner_sessions(now, link, sessions)
         {
-            let reason = format!("PING: {error}");
-            return self.step_zab(now, zab::Input::Refuse { link, reason }, outputs);
+            self.touch_learner_sessions(now, link, sessions, outputs);
         }
         match message {
             PeerMessage::Zab(message @ Message::AckEpoch { .. }) => {
@@ -66,7 +62,7 @@ impl Replica {
             }
             PeerMessage::Passwords(state) => self.on_password_state(now, link, *state, outputs),
             PeerMessage::Zab(message) => self.handle_zab_message(now, link, message, outputs),
-            PeerMessage::Lease { sessions } => self.on_lease(now, link, &sessions, outputs),
+            PeerMessage::Lease { id, sessions } => self.on_lease(now, link, id, &sessions, outputs),
             PeerMessage::Snapshot { to, tree } => {
                 if self.refuses_snapshot(link, &tree) {
                     let reason = UNRELATED.to_owned();
@@ -119,7 +115,9 @@ impl Replica {
         learner.writes.on_revalidated(client, session, self.zab.committed());
         if !valid {
             learner.writes.unbind(session);
-        } else if self.tree.read().session_timeout_ms(session.0).is_none() {
+        } else if self.tree.read().session_timeout_ms(session.0) == Some(timeout_ms) {
+            learner.forget_grant(session);
+        } else {
             learner.grant(session, timeout_ms);
         }
         outputs.push(Output::Shard(if valid {
@@ -150,7 +148,7 @@ impl Replica {
         leader.tracker.move_to(session, Owner::Learner(link));
         let valid = leader.tracker.resume(now.monotonic, session, timeout_ms);
         let can_answer = match valid {
-            true => self.log_move(now, session, outputs),
+            true => self.log_resumption(now, session, outputs),
             false => self.close_unknown_session(now, session, outputs),
         };
         if can_answer {
@@ -248,36 +246,27 @@ impl Replica {
         }
     }
 
-    /// Extends the deadlines of the sessions listed in a learner's PING.
-    fn touch_learner_sessions(
+    /// Extends the deadlines of the sessions that a learner reports, or closes its link if the list
+    /// is malformed.
+    pub(super) fn touch_learner_sessions(
         &mut self,
         now: Now,
         link: LinkId,
         sessions: &Bytes,
-    ) -> Result<(), DecodeError> {
-        if let Role::Leader(leader) = &mut self.role {
-            for SessionTouch { session_id, .. } in decode_touches(sessions)? {
-                leader.tracker.touch_on(
-                    now.monotonic,
-                    SessionId(session_id),
-                    ServedBy::Learner(link),
-                );
+        outputs: &mut Vec<Output>,
+    ) {
+        let Role::Leader(leader) = &mut self.role else { return };
+        match decode_touches(sessions) {
+            Ok(touches) => {
+                for SessionTouch { session_id, .. } in touches {
+                    let session = SessionId(session_id);
+                    leader.tracker.touch_on(now.monotonic, session, ServedBy::Learner(link));
+                }
+            }
+            Err(error) => {
+                let reason = format!("PING: {error}");
+                self.step_zab(now, zab::Input::Refuse { link, reason }, outputs);
             }
         }
-        Ok(())
-    }
-
-    /// Returns the payload of a learner's PING: the sessions that were active since the last one.
-    pub(super) fn take_touched(&mut self) -> Bytes {
-        let Role::Learner(learner) = &mut self.role else {
-            return Bytes::new();
-        };
-        let tree = self.tree.read();
-        let touched = learner.take_touched(|session| tree.session_timeout_ms(session.0));
-        let mut sessions = BytesMut::with_capacity(touched.len() * 12);
-        for (session, timeout_ms) in touched {
-            SessionTouch { session_id: session.0, timeout_ms }.encode(&mut sessions);
-        }
-        sessions.freeze()
     }
 }

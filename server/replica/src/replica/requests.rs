@@ -15,7 +15,7 @@ use crate::io::{Now, Outcome, Output, PeerMessage, PeerTask, Report, ShardOutput
 use crate::leader_state::{InFlightProposal, Preparing, ProposalCost};
 use crate::proposal_queue::QueuedRequest;
 use crate::reads::PipelinedReads;
-use crate::request::{Client, ConnectionId, Order, Origin, Request, SessionId, ShardId};
+use crate::request::{Client, ConnectionId, MOVE_XID, Order, Origin, Request, SessionId, ShardId};
 use crate::session_tracker::{Owner, ServedBy, SessionTracker};
 
 impl Replica {
@@ -257,9 +257,10 @@ impl Replica {
         debug_assert_ne!(queued.request.op, OpCode::Sync, "a sync gets no transaction");
         let preparing = Preparing { queued, zxid, time_ms: now.wall_ms };
         let (origin, request) = (preparing.queued.origin, &preparing.queued.request);
+        let is_new_session = request.op == OpCode::CreateSession && request.xid != MOVE_XID;
         let admission = if request.body.len() > self.config.request_bytes_max {
             Err(ErrorCode::MarshallingError)
-        } else if request.op == OpCode::CreateSession {
+        } else if is_new_session {
             let has_capacity = leader.tracker.count() < self.config.sessions_max;
             self.counters.sessions_refused += u64::from(!has_capacity);
             if has_capacity { Ok(()) } else { Err(ErrorCode::QuotaExceeded) }
@@ -276,7 +277,7 @@ impl Replica {
                 return self.propose(now, preparing, payload, None, outputs);
             }
             (Ok(()), OpCode::Reconfig) => return self.reconfigure(now, preparing, outputs),
-            (Ok(()), OpCode::CreateSession) => {
+            (Ok(()), _) if is_new_session => {
                 track_new_session(&mut leader.tracker, now, origin, request)
             }
             (Ok(()), OpCode::CloseSession) => leader.tracker.remove(request.session),

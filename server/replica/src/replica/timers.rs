@@ -62,7 +62,9 @@ impl Replica {
                 leader.tracker.touch_all(now.monotonic);
             }
             leader.recently_closed.expire(now.monotonic, usize::MAX);
-            let is_protected = |due: &DueSession| leader.leases.protects(now.monotonic, due);
+            let silence_ms = self.zab.tolerated_silence_ms();
+            let is_protected =
+                |due: &DueSession| leader.leases.protects(now.monotonic, due, silence_ms);
             for session in leader.tracker.expire_unless(now.monotonic, expired_max, is_protected) {
                 self.counters.sessions_expired += 1;
                 outputs.push(Output::Report(Report::SessionExpired { session }));
@@ -74,6 +76,7 @@ impl Replica {
         self.check_old_versions(now, outputs);
         self.admit_delayed_learners(now, outputs);
         self.step_zab(now, zab::Input::Tick, outputs);
+        self.check_lease(now, outputs);
         self.check_hold_deadlines(now, outputs);
         self.start_read_only_if_due(now, outputs);
     }

@@ -39,8 +39,8 @@ impl Shard {
     ) {
         let mut is_slice_open = false;
         for output in outputs {
-            if let ShardOutput::Lease { since } = output {
-                self.on_lease(since);
+            if let ShardOutput::Lease(lease) = output {
+                self.on_lease(lease);
             } else if self.wants_to_resume() {
                 self.backlog.push_back(output);
             } else {
@@ -170,7 +170,7 @@ impl Shard {
             ShardOutput::Serving { generation }
                 if matches!(self.state.core.hold, HoldState::Resuming) =>
             {
-                self.resume_connections(generation);
+                self.resume_connections(tree, generation);
             }
             ShardOutput::Serving { generation } | ShardOutput::ServingReadOnly { generation } => {
                 let is_read_only = matches!(output, ShardOutput::ServingReadOnly { .. });
@@ -181,7 +181,7 @@ impl Shard {
             ShardOutput::CutOff => self.close_all(),
             ShardOutput::Draining => self.drain_next_connections(),
             ShardOutput::DrainEnded => self.state.drain = Drain::default(),
-            ShardOutput::Lease { since } => self.on_lease(since),
+            ShardOutput::Lease(lease) => self.on_lease(lease),
         }
         self.end_stall(tree);
     }

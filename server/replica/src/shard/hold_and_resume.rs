@@ -1,5 +1,7 @@
 //! The shard's part of holding connections through an election. `replica::holding` has the rules.
 
+use tree::DataTree;
+
 use super::Shard;
 use super::connection::{Connection, ConnectionState};
 use super::core_view::HoldState;
@@ -62,7 +64,7 @@ impl Shard {
 
     /// Sends the unanswered requests to the core again, which has forgotten them. The new leader
     /// would also execute those of a client that has moved, so its connection is closed.
-    pub(super) fn resume_connections(&mut self, generation: u64) {
+    pub(super) fn resume_connections(&mut self, tree: &DataTree, generation: u64) {
         let Self { state, connections, .. } = self;
         state.core.resume(generation);
         state.admission.clear_abandoned();
@@ -71,7 +73,8 @@ impl Shard {
             // A client that waits for a response times out even though it sends pings.
             let arrived = connection.pending.first().map(|oldest| oldest.summary().2);
             let is_overdue = arrived.is_some_and(|it| connection.exceeds(it, state.now, 2, 3));
-            if connection.may_be_left || connection.has_timed_out(state.now) || is_overdue {
+            let is_left = connection.may_be_left || connection.has_timed_out(state.now);
+            if is_left || is_overdue || has_unlogged_timeout(connection, tree) {
                 state.close(connection);
             } else {
                 state.counters.resumed += 1;
@@ -95,6 +98,13 @@ impl Shard {
             }
         }
     }
+}
+
+/// Whether the connection has another timeout than the new leader gives its session. Only a new
+/// handshake corrects that. An Apache ZooKeeper leader does not log a new timeout.
+fn has_unlogged_timeout(connection: &Connection, tree: &DataTree) -> bool {
+    let logged_ms = connection.session.and_then(|session| tree.session_timeout_ms(session.0));
+    logged_ms.is_some_and(|it| u64::try_from(it) != Ok(connection.session_timeout_ms()))
 }
 
 impl ShardState {

@@ -6,7 +6,8 @@ use super::Shard;
 use super::connection::ConnectionState;
 use super::io::Micros;
 use super::limits::TIMER_CALLS_PER_TICK;
-use crate::lease::lease_ms;
+use crate::io::Lease;
+use crate::lease::{LEASE_MS_MIN, keep_open_ms, lease_ms};
 use crate::request::ConnectionId;
 
 impl Shard {
@@ -16,7 +17,7 @@ impl Shard {
     #[inline]
     pub fn withhold_output(&mut self, now: Micros, id: ConnectionId) -> bool {
         self.state.now = now;
-        let Some(since) = self.state.lease.since else { return false };
+        let Some(Lease { since, .. }) = self.state.lease.current else { return false };
         let Some(connection) = self.connections.get_mut(&id) else { return false };
         // Events wait for a ping that is overdue, because they do not renew the session.
         if connection.pings_in_time
@@ -39,9 +40,9 @@ impl Shard {
         true
     }
 
-    pub(super) fn on_lease(&mut self, since: Option<Millis>) {
+    pub(super) fn on_lease(&mut self, new: Option<Lease>) {
         let lease = &mut self.state.lease;
-        if std::mem::replace(&mut lease.since, since) != since {
+        if std::mem::replace(&mut lease.current, new) != new {
             lease.timer_calls = 0;
         }
         for id in std::mem::take(&mut lease.waiting) {
@@ -51,19 +52,19 @@ impl Shard {
         }
     }
 
-    /// Closes a connection once no lease has arrived for half of its session timeout. Its client
-    /// needs the other half to find another server.
+    /// Closes the connections that have waited too long for a lease, so that their clients move.
     pub(super) fn close_without_lease(&mut self) {
         let Self { state, connections, .. } = self;
+        let Some(Lease { tolerated_silence_ms, .. }) = state.lease.current else { return };
         let waited_ms =
             state.lease.timer_calls * state.limits.tick_ms / TIMER_CALLS_PER_TICK as u64;
-        state.lease.timer_calls += u64::from(state.lease.since.is_some());
-        if waited_ms < lease_ms(0) {
+        state.lease.timer_calls += 1;
+        if waited_ms < LEASE_MS_MIN {
             return;
         }
         for connection in connections.values_mut() {
             if connection.state == ConnectionState::Ready
-                && waited_ms >= lease_ms(connection.session_timeout_ms()) * 3 / 2
+                && waited_ms >= keep_open_ms(connection.session_timeout_ms(), tolerated_silence_ms)
             {
                 state.counters.closed_without_lease += 1;
                 state.close(connection);

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tree::acl::Superuser;
 use tree::{DataTree, WatchTable};
-use zab::Millis;
 
 use super::authenticator::Authenticator;
 use super::connection::{Connection, ConnectionState, buffer_bytes};
@@ -27,6 +26,7 @@ use super::samples::Sampler;
 use super::stats::{ClosedForMemory, Counters};
 use super::tally::Activity;
 use crate::deferred_drop::DeferredDrop;
+use crate::io::Lease;
 use crate::output_buffer::SpareBuffer;
 use crate::request::{Client, ConnectionId, ShardId};
 
@@ -54,10 +54,10 @@ pub(super) struct Drain {
 
 /// The server's lease, as the shard knows it.
 #[derive(Debug, Default)]
-pub(super) struct Lease {
-    /// The start of the lease, or `None` if the server needs none.
-    pub(super) since: Option<Millis>,
-    /// The number of timer calls since then. A pause of the process counts as one.
+pub(super) struct LeaseView {
+    /// The newest lease, or `None` if the server needs none.
+    pub(super) current: Option<Lease>,
+    /// The number of timer calls since it arrived. A pause of the process counts as one.
     pub(super) timer_calls: u64,
     /// The connections whose output waits for the next lease.
     pub(super) waiting: BTreeSet<ConnectionId>,
@@ -88,7 +88,7 @@ pub(super) struct ShardState {
 
     pub(super) core: CoreView,
     pub(super) drain: Drain,
-    pub(super) lease: Lease,
+    pub(super) lease: LeaseView,
     /// Connections whose next request is a read that waits until the tree is readable.
     pub(super) blocked_readers: Vec<ConnectionId>,
 
@@ -126,7 +126,7 @@ impl ShardState {
             slice_cost: 0,
             core: CoreView::default(),
             drain: Drain::default(),
-            lease: Lease::default(),
+            lease: LeaseView::default(),
             blocked_readers: Vec::new(),
             outbox: Outbox::default(),
             deferred_drop: DeferredDrop::default(),

@@ -63,7 +63,7 @@ const SUSPECTS: &str = "suspects";
 const WANTS_RESPONSE: &str = "wants-response";
 
 /// The prefix of the configuration line that carries the sender's [`HistoryReport`], as
-/// `EPOCH:ZXID,wants-response`. Each of the two parts may be empty.
+/// `SENDER,EPOCH:ZXID,wants-response`. The last two parts may be empty.
 const HISTORY_LINE: &str = "#history=";
 
 fn append_line(prefix: &str, value: &str, text: &mut String) {
@@ -78,15 +78,20 @@ fn append_line(prefix: &str, value: &str, text: &mut String) {
 fn append_history(history: HistoryReport, text: &mut String) {
     let summary = history.summary.map(|it| format!("{}:{}", it.current.0, it.last.0));
     let flag = if history.wants_response { WANTS_RESPONSE } else { "" };
-    append_line(HISTORY_LINE, &format!("{},{flag}", summary.unwrap_or_default()), text);
+    append_line(
+        HISTORY_LINE,
+        &format!("{},{},{flag}", history.sender.0, summary.unwrap_or_default()),
+        text,
+    );
 }
 
 fn history_of(text: &str) -> Option<HistoryReport> {
     let mut parts = text.lines().find_map(|line| line.strip_prefix(HISTORY_LINE))?.split(',');
+    let sender = ServerId(parts.next()?.parse().ok()?);
     let summary = parts.next()?.split_once(':').and_then(|(current, last)| {
         Some(StateSummary { current: Epoch(current.parse().ok()?), last: Zxid(last.parse().ok()?) })
     });
-    Some(HistoryReport { summary, wants_response: parts.any(|it| it == WANTS_RESPONSE) })
+    Some(HistoryReport { sender, summary, wants_response: parts.any(|it| it == WANTS_RESPONSE) })
 }
 
 fn append_pre_vote(pre_vote: PreVote, text: &mut String) {

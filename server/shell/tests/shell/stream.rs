@@ -249,7 +249,8 @@ fn events_wait_for_an_overdue_ping() {
     for (has_pinged, now_ms, is_sent) in [(true, 300, true), (true, 400, false), (false, 400, true)]
     {
         let mut fixture = Fixture::new(Limits::default(), 0);
-        fixture.driver.on_core(NOW, [ShardOutput::Lease { since: Some(Millis(0)) }]);
+        let lease = replica::Lease { since: Millis(0), tolerated_silence_ms: 500 };
+        fixture.driver.on_core(NOW, [ShardOutput::Lease(Some(lease))]);
         fixture.request(1, OpCode::AddWatch, &AddWatchRequest { path: "/".into(), mode: 0 });
         if has_pinged {
             fixture.request(-2, OpCode::Ping, &0_i64);

@@ -96,6 +96,8 @@ pub(crate) struct ServerGhost {
     pub(super) sessions_touched_at: BTreeMap<SessionId, Millis>,
     /// The links that the process has closed. It ignores any further packets on them.
     pub(super) closed_links: BTreeSet<LinkId>,
+    /// For each link name, the link and the number of its newest request for a lease.
+    pub(super) lease_requests: BTreeMap<i64, (LinkId, u64)>,
     /// When the server started to lead.
     pub(super) leads_since: Millis,
     /// The last zxid that the server had applied when it last proposed or changed its role.
@@ -127,6 +129,7 @@ impl ServerGhost {
             role_and_phase: (Role::Looking, Phase::Election),
             sessions_touched_at: BTreeMap::new(),
             closed_links: BTreeSet::new(),
+            lease_requests: BTreeMap::new(),
             leads_since: Millis::default(),
             applied_at_proposal: Zxid::ZERO,
             clock: Millis::default(),

@@ -27,6 +27,7 @@ impl Check {
         server.sessions_touched_at.clear();
         server.leads_since = Millis::default();
         server.closed_links.clear();
+        server.lease_requests.clear();
         server.installing.clear();
         server.chain.clear();
         server.applied = 0;

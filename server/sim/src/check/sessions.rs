@@ -6,7 +6,7 @@ use bytes::Buf;
 use jute::txn::TxnHeader;
 use jute::{Decode as _, OpCode, Reader};
 use replica::PeerMessage::Lease;
-use replica::{Input, LocalSessions, PeerMessage, SessionId};
+use replica::{Input, LeaseId, LeaseUpdate, LocalSessions, PeerMessage, SessionId};
 use zab::{LinkId, Message, Millis};
 
 use super::ghosts::{Check, ServerGhost, name};
@@ -40,7 +40,7 @@ impl Check {
                 return;
             }
         }
-        let ServerGhost { sessions_touched_at: touched_at, closed_links, .. } =
+        let ServerGhost { sessions_touched_at: touched_at, lease_requests, .. } =
             &mut self.servers[host];
         match input {
             Input::Touched { sessions } => touched_at.extend(sessions.iter().map(|it| (*it, now))),
@@ -51,16 +51,45 @@ impl Check {
             {
                 touched_at.insert(*session, now);
             }
-            Input::Message {
-                link,
-                message: PeerMessage::Zab(Message::Ping { sessions, .. }) | Lease { sessions },
-            } if !closed_links.contains(link) => {
-                let mut sessions = sessions.clone();
-                while let (Ok(session), Ok(_)) = (sessions.try_get_i64(), sessions.try_get_i32()) {
-                    touched_at.insert(SessionId(session), now);
+            Input::Message { link, message: PeerMessage::Zab(Message::Ping { sessions, .. }) } => {
+                self.on_sessions_reported(host, *link, None, sessions);
+            }
+            Input::Message { link, message: Lease { id, sessions } } => {
+                self.on_sessions_reported(host, *link, *id, sessions);
+            }
+            Input::LeaseUpdate(LeaseUpdate { id, payload, .. }) => {
+                if let Some(&(link, _)) = lease_requests.get(&id.link_name) {
+                    self.on_sessions_reported(host, link, Some(*id), payload);
                 }
             }
+            Input::LinkDown { link } => self.on_link_closed(host, *link),
             _ => {}
+        }
+    }
+
+    /// Records the sessions that a learner reports. The second copy of a report is no activity.
+    fn on_sessions_reported(
+        &mut self,
+        host: usize,
+        link: LinkId,
+        id: Option<LeaseId>,
+        mut sessions: &[u8],
+    ) {
+        let server = &mut self.servers[host];
+        if link.is_dialed() || server.closed_links.contains(&link) {
+            return;
+        }
+        if let Some(id) = id {
+            let (_, newest) = server.lease_requests.entry(id.link_name).or_insert((link, 0));
+            if id.number <= *newest {
+                return;
+            }
+            *newest = id.number;
+        }
+        while let (Ok(session), Ok(_)) = (sessions.try_get_i64(), sessions.try_get_i32()) {
+            if !self.model.is_local(session) {
+                server.sessions_touched_at.insert(SessionId(session), server.clock);
+            }
         }
     }
 
@@ -90,7 +119,7 @@ impl Check {
         }
     }
 
-    /// Records that a server closed a link.
+    /// Records that a link of a server has ended.
     pub(crate) fn on_link_closed(&mut self, host: usize, link: LinkId) {
         self.servers[host].closed_links.insert(link);
     }

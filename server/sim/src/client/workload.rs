@@ -26,6 +26,9 @@ const VALUE_BYTES_MAX: u64 = 60;
 impl Client {
     /// Draws the client's next request.
     pub(crate) fn draw(&mut self, client_id: usize) -> ClientRequest {
+        if self.profile.only_reads {
+            return self.draw_read(OpCode::Exists);
+        }
         if self.profile.pinned_to.is_some() {
             let data = self.value(client_id);
             let write = SetDataRequest { path: "/".into(), data: Some(&data), version: -1 };

@@ -98,7 +98,7 @@ impl World {
         self.client_sleeps(client, if is_fast { self.profile.think_us } else { SLOW_THINK_US });
     }
 
-    fn client_sleeps(&mut self, client: usize, pause: (Time, Time)) {
+    pub(super) fn client_sleeps(&mut self, client: usize, pause: (Time, Time)) {
         let at = self.after(pause);
         let attempt = self.clients[client].attempt;
         self.schedule(at, Event::Client { client, attempt, event: ClientEvent::Wake });
@@ -268,6 +268,7 @@ impl World {
     }
 
     fn client_disconnects(&mut self, client: usize) {
+        self.check_disconnect(client);
         let it = &mut self.clients[client];
         it.attempt += 1;
         it.state = State::Disconnected;

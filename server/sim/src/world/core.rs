@@ -274,6 +274,9 @@ impl World {
             PeerTask::Notify { to, notification } => {
                 self.notify(host, to.0 as usize - 1, *notification);
             }
+            PeerTask::UpdateLease { to, update } => {
+                self.update_lease(host, to.0 as usize - 1, update)
+            }
             // Simulated hosts need no address resolution.
             PeerTask::SetMembers { .. } => {}
             PeerTask::Dial { link, leader, address } => {
@@ -427,11 +430,9 @@ fn check_report(check: &mut Check, host: usize, now: Millis, report: &Report, ti
 fn forget_sessions(input: &mut Input) {
     match input {
         Input::Touched { sessions } => sessions.clear(),
-        Input::Message {
-            message:
-                PeerMessage::Zab(Message::Ping { sessions, .. }) | PeerMessage::Lease { sessions },
-            ..
-        } => sessions.clear(),
+        Input::LeaseUpdate(update) => update.payload.clear(),
+        Input::Message { message: PeerMessage::Zab(Message::Ping { sessions, .. }), .. }
+        | Input::Message { message: PeerMessage::Lease { sessions, .. }, .. } => sessions.clear(),
         _ => {}
     }
 }

@@ -1,6 +1,6 @@
 //! Connections between servers: dialing, sending, breaking and healing.
 
-use replica::{Input, PeerMessage};
+use replica::{Input, LeaseUpdate, PeerMessage};
 use shell::{ElectionPeer, ElectionQueue, EnsembleIdCheck};
 use store::EnsembleId;
 use zab::{LinkId, Notification, ServerId};
@@ -394,6 +394,15 @@ impl World {
         }
         // Sometimes delay the write, so that a newer notification can replace this one.
         if !is_writer_late || channel.in_flight.is_empty() {
+            self.write_election(key, side);
+        }
+    }
+
+    pub(super) fn update_lease(&mut self, from: usize, to: usize, update: LeaseUpdate) {
+        let key = pair(from, to);
+        let side = usize::from(to > from);
+        if let Some(pair) = self.network.pairs.get_mut(&key).filter(|it| it.is_connected) {
+            pair.channels[side].queue.push_lease(update);
             self.write_election(key, side);
         }
     }

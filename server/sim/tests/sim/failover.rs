@@ -213,6 +213,22 @@ fn pauses_of_300_ms_cause_no_election() {
     });
 }
 
+/// A client with a 6 s session waits 4 s for a response.
+#[test]
+fn pause_of_the_leader_within_the_failure_timeout_closes_no_connection() {
+    for (seed, failure_timeout_ms) in seeds(3).flat_map(|it| [(it, 0), (it, 5_000)]) {
+        let (mut scenario, leader) = running(3, seed, |it| {
+            it.failure_timeout_ms = failure_timeout_ms;
+            it.session_timeout_ms = 6_000;
+        });
+        let before = connection_changes(&scenario, 0..3);
+        scenario.pause(leader, ms(3_500));
+        scenario.run_for(ms(6_000));
+        assert_eq!(connection_changes(&scenario, 0..3), before);
+        scenario.finish();
+    }
+}
+
 #[test]
 fn pause_of_all_servers_causes_no_election() {
     assert_causes_no_election(|it, _| (0..3).for_each(|server| it.pause(server, ms(1_500))));
@@ -320,9 +336,12 @@ fn follower_without_its_leader_disconnects_its_client_before_the_session_expires
         if seed % 2 == 0 {
             scenario.drop_packets(leader, follower, PERMANENT);
         }
-        assert!(scenario.run_until(ms(2_600), |it| !it.is_client_connected(follower)));
+        // Within its failure timeout, the follower cannot tell the cut from a pause of the leader.
+        // Both servers then wait longer, by half of the session timeout.
+        let delay = ms(if failure_timeout_ms == 500 { 0 } else { 2_000 });
+        assert!(scenario.run_until(ms(2_600) + delay, |it| !it.is_client_connected(follower)));
         assert!(!scenario.run_until(ms(1_000), |it| it.has_session_expired(follower)));
-        assert!(scenario.run_until(ms(4_500), |it| it.has_session_expired(follower)));
+        assert!(scenario.run_until(ms(4_500) + delay, |it| it.has_session_expired(follower)));
         scenario.finish();
     }
 }

@@ -192,8 +192,23 @@ pub(super) const REPLICATION: &[Series] = &[
         "zab_connections_closed_without_lease_total",
         Counter,
         "Client connections that were closed because no leader with a quorum had confirmed this \
-         server for half of their session timeout.",
+         server for at least half of their session timeout.",
         |it, _| one(it.traffic.counters.closed_without_lease),
+    )
+    .on(Scope::EnsembleMembers),
+    Series::new(
+        "zab_lease_age_seconds",
+        Gauge,
+        "Age of this server's lease, or 0 if it needs none. A session gets no responses while \
+         this exceeds a third of its timeout.",
+        |it, _| one(it.lease_age.as_secs_f64()),
+    )
+    .on(Scope::EnsembleMembers),
+    Series::new(
+        "zab_lease_expirations_total",
+        Counter,
+        "Times that this server's lease became too old for a session with a timeout of 4 s.",
+        |it, _| one(it.leases_expired),
     )
     .on(Scope::EnsembleMembers),
     Series::new(

@@ -13,7 +13,7 @@ use crate::confirmation::ConfirmationRound;
 use crate::io::{LinkId, Output};
 use crate::learners::counts_toward_quorum;
 use crate::message::Message;
-use crate::progress;
+use crate::progress::{self, Progress};
 use crate::server::{Server, send};
 use crate::zxid::Zxid;
 
@@ -60,17 +60,21 @@ impl Leading {
     pub(super) fn advance_rounds(&mut self, server: &Server, outputs: &mut Vec<Output>) {
         while self.rounds.confirmed < self.rounds.requested {
             self.rounds.started = self.rounds.confirmed.next();
-            if !self.has_quorum_responded(server) {
+            if !self.is_quorum_with(server, |it| it.round_answered == self.rounds.started) {
                 return self.send_round(server, outputs);
             }
             self.rounds.confirmed = self.rounds.started;
         }
     }
 
-    fn has_quorum_responded(&self, server: &Server) -> bool {
-        let responded = self.learners.iter().filter(|progress| {
-            progress.round_answered == self.rounds.started && counts_toward_quorum(server, progress)
-        });
+    /// Whether this server and the learners that have responded are a quorum.
+    pub(crate) fn is_quorum_with(
+        &self,
+        server: &Server,
+        has_responded: impl Fn(&Progress) -> bool,
+    ) -> bool {
+        let responded =
+            self.learners.iter().filter(|it| has_responded(it) && counts_toward_quorum(server, it));
         let ids: Vec<_> = responded.map(|progress| progress.id).chain([server.id()]).collect();
         server.configurations.is_quorum(&ids)
     }

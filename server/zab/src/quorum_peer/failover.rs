@@ -39,6 +39,26 @@ impl QuorumPeer {
             && self.server.failover.is_supported_by_all(&self.server.configurations)
     }
 
+    /// Whether this leader and the learners on the links that have responded are a quorum.
+    #[must_use]
+    pub fn is_quorum_with(&self, has_responded: impl Fn(LinkId) -> bool) -> bool {
+        let Role::Leading(leading) = &self.role else { return false };
+        leading.is_quorum_with(&self.server, |progress| has_responded(progress.link))
+    }
+
+    /// Returns for how long a leader may be silent without being replaced.
+    #[must_use]
+    pub fn tolerated_silence_ms(&self) -> u64 {
+        let failover = &self.server.failover;
+        if failover.timeout.is_enabled()
+            && failover.is_supported_by_all(&self.server.configurations)
+        {
+            failover.timeout.current_ms()
+        } else {
+            self.server.config.sync_limit_ms()
+        }
+    }
+
     /// Returns the time from which a leader counts the timeouts of sessions that it has not heard
     /// from. It is later than `now` while a leader that was replaced early may still serve them.
     #[must_use]

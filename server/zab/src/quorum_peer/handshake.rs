@@ -12,6 +12,13 @@ impl QuorumPeer {
         if let Role::Leading(leading) = &self.role { leading.promising_learner(link) } else { None }
     }
 
+    /// Returns the id of the learner on `link`, if this leader has sent it UPTODATE.
+    #[must_use]
+    pub fn up_to_date_learner(&self, link: LinkId) -> Option<ServerId> {
+        let Role::Leading(leading) = &self.role else { return None };
+        leading.up_to_date_learner(link)
+    }
+
     /// Whether this server is a leader to whose epoch a quorum has promised.
     #[must_use]
     pub fn has_promised_quorum(&self) -> bool {

@@ -51,8 +51,11 @@ impl Server {
     /// server has a use for it.
     pub(crate) fn history_report(&self, asks: bool) -> Option<HistoryReport> {
         let compares = self.compares_histories();
-        let report =
-            HistoryReport { summary: Some(self.summary()), wants_response: asks && compares };
+        let report = HistoryReport {
+            sender: self.id(),
+            summary: Some(self.summary()),
+            wants_response: asks && compares,
+        };
         (compares || self.trusted && self.comparison.was_asked).then_some(report)
     }
 

@@ -80,9 +80,11 @@ fn any_notification(random: &mut Random) -> Notification {
         leader_address: None,
         pre_vote: (!random.one_in(3))
             .then(|| PreVote { suspects: random.one_in(2), wants_response: random.one_in(2) }),
-        history: random
-            .one_in(4)
-            .then_some(zab::HistoryReport { summary: None, wants_response: true }),
+        history: random.one_in(4).then_some(zab::HistoryReport {
+            sender: ServerId(1),
+            summary: None,
+            wants_response: true,
+        }),
         affiliation: zab::Affiliation::Unknown,
     }
 }

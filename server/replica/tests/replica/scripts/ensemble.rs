@@ -226,6 +226,7 @@ impl Ensemble {
                     self.notifications.entry((id, to)).or_default().push_back(*notification);
                 }
             }
+            PeerTask::UpdateLease { .. } => unreachable!("only the simulator has lease updates"),
             PeerTask::Dial { link, leader, .. } => self.dials.push_back(((id, link), leader)),
             PeerTask::Send { message: PeerMessage::Zab(zab::Message::Ping { .. }), .. }
                 if self.drops_pings => {}

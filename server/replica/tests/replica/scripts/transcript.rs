@@ -52,6 +52,8 @@ pub(crate) fn report_text(report: Report) -> String {
         Report::ElectionBackoffStarted { for_ms } => format!("backs off for {for_ms} ms"),
         Report::HoldFailed(failure) => format!("closes its connections: {failure:?}"),
         Report::DiskStalled { for_ms } => format!("has waited {for_ms} ms for its disk"),
+        Report::LeaseExpired => "has no lease".to_owned(),
+        Report::LeaseRenewed => "has a lease again".to_owned(),
         Report::DiskRecovered => "has its disk back".to_owned(),
         Report::Failover(event) => format!("{event:?}"),
         Report::CannotFollowChange { version } => {
