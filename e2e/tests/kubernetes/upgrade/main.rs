@@ -99,6 +99,8 @@ fn upgrade_and_roll_back(commit: &str) {
         change(kubectl, &[ZONED], &json!({ "replicas": 5 }))?;
         if ["5455eba", "f96aa6b"].contains(&commit) {
             advertise_pods(kubectl)?;
+            // The rollback removes that field before it stops this operator.
+            upgrade_servers(kubectl, commit)?;
         }
         without_restarts(kubectl, || helm(&["rollback", "zab-operator"]))?;
         upgrade_servers(kubectl, commit)?;
