@@ -24,6 +24,8 @@
 //!   looking Apache ZooKeeper server resends its vote only after a period without any message, up
 //!   to a minute. A repeated vote would keep it silent, whereas a new round makes it broadcast.
 //! - A server that was elected but failed to lead backs off (see `election_backoff`).
+//! - A voter that finds no quorum behind a leader joins it anyway if it completes that quorum. Both
+//!   would otherwise wait until the leader steps down after `syncLimit`.
 //! - A database that may be an old copy votes if all voters are present (see `history_comparison`).
 
 mod invariants;
@@ -38,7 +40,7 @@ use crate::io::{LinkId, Output};
 use crate::message::{Message, Notification, ServerState};
 use crate::server::{ROUND_MAX, Server, Transition, close, next_round};
 use crate::vote::Vote;
-use crate::zxid::{Millis, Zxid};
+use crate::zxid::{Epoch, Millis, Zxid};
 
 /// The initial interval for resending a vote. It doubles with each resend.
 const RESEND_MS_MIN: u64 = 200;
@@ -55,6 +57,9 @@ const RESEND_MS_MAX_WITHOUT_VOTE: u64 = 10_000;
 /// The minimum time since the last broadcast before a repeated notification from a leader triggers
 /// another broadcast, to find its followers.
 const REQUERY_MS: u64 = 1_000;
+
+/// How long a voter waits for a leader's other followers, before it counts itself as one of them.
+const COMPLETE_QUORUM_AFTER_MS: u64 = 1_000;
 
 /// How long a server votes for the target of a leadership transfer without a vote from that target.
 const TRANSFER_TARGET_TIMEOUT_MS: u64 = 1_000;
@@ -346,7 +351,7 @@ impl Looking {
         }
         let leads = notification.state == ServerState::Leading;
         let is_new = self.settled.insert(from, notification.clone()) != Some(notification.clone());
-        if let Some(transition) = self.join_settled(server, &notification) {
+        if let Some(transition) = self.join_settled(server, now, &notification) {
             return Some(transition);
         }
         if leads && (is_new || now.since(self.broadcast_at) >= REQUERY_MS) {
@@ -369,13 +374,25 @@ impl Looking {
 
     /// Follows the leader in `notification` if a quorum has settled on it and it reports that it
     /// leads.
-    fn join_settled(&self, server: &mut Server, notification: &Notification) -> Option<Transition> {
+    fn join_settled(
+        &self,
+        server: &mut Server,
+        now: Millis,
+        notification: &Notification,
+    ) -> Option<Transition> {
         let agrees = |other: &Notification| {
             other.vote.leader == notification.vote.leader
                 && other.vote.epoch == notification.vote.epoch
         };
-        let followers: Vec<ServerId> =
+        let mut followers: Vec<ServerId> =
             self.settled.iter().filter(|(_, other)| agrees(other)).map(|(id, _)| *id).collect();
+        // A server without a history may have lost what a later leader committed with its help.
+        let counts_itself = server.trusted
+            && server.may_vote()
+            && server.epochs.current > Epoch(0)
+            && notification.vote.epoch >= server.promised()
+            && self.elapsed_ms(now) >= COMPLETE_QUORUM_AFTER_MS;
+        followers.extend(counts_itself.then_some(server.id()));
         let leader = notification.vote.leader;
         if leader == server.id() {
             // This server leads only if a quorum votes for it in this election, which `evaluate`

@@ -48,9 +48,7 @@ fn evicted_pod_votes_while_a_minority_is_down() {
         assert!(scenario.run_until(5 * SECOND, |it| it.elections().len() < voters));
         scenario.run_for(SECOND);
         let before = scenario.writes(0);
-        // The server votes at once. But a leader with silent followers steps down only after
-        // `syncLimit`, and no server joins a leader that lacks a quorum.
-        assert!(scenario.run_until(10 * SECOND, |it| it.writes(0) > before));
+        assert!(scenario.run_until(5 * SECOND, |it| it.writes(0) > before));
     });
 }
 
