@@ -41,15 +41,19 @@ impl Model {
         let verdict = Verdict::of(&header, &decoded.txn).map_err(integrity)?;
         let context =
             TxnContext { zxid: zxid.0, time_ms: header.time_ms, session: header.client_id };
-        let request = self.match_request(context, &header, &verdict)?;
+        let requests = self.match_request(context, &header, &verdict)?;
         self.covered = self.property(&header, &verdict);
-        let ops = Ops::of(request.as_ref());
-        let (outcome, response) = match &verdict {
-            Verdict::Done(steps) => self.evaluate(context, steps, &ops).map_err(integrity)?,
-            refused => (Outcome::default(), error_response(refused)),
+        let evaluate = |request| match &verdict {
+            Verdict::Done(steps) => self.evaluate(context, steps, &Ops::of(request)),
+            refused => Ok((Outcome::default(), error_response(refused))),
         };
+        let (outcome, response) = evaluate(requests.first()).map_err(integrity)?;
+        let mut responses = Vec::from_iter(requests.first().map(|_| response));
+        for other in requests.iter().skip(1) {
+            responses.push(evaluate(Some(other)).map_err(integrity)?.1);
+        }
         self.commit_outcome(zxid.0, outcome);
-        if request.is_some() {
+        for response in responses {
             let of_request = self.committed.entry((header.client_id, header.cxid)).or_default();
             of_request.push(Committed { zxid: zxid.0, response });
         }
@@ -111,31 +115,32 @@ impl Model {
     }
 
     /// Finds the client request that caused a transaction, and checks the transaction against it.
-    /// Returns `None` if a server created the transaction itself.
+    /// Returns none if a server created the transaction itself. Returns several if a client has
+    /// reused an xid for requests that lead to the same transaction.
     fn match_request(
         &mut self,
         context: TxnContext,
         header: &TxnHeader,
         verdict: &Verdict,
-    ) -> Result<Option<WriteRequest>, ModelViolation> {
+    ) -> Result<Vec<WriteRequest>, ModelViolation> {
         let TxnHeader { client_id: session, cxid: xid, zxid, .. } = *header;
         if session == 0 {
-            return self.check_reaper(context, verdict).map(|()| None);
+            return self.check_reaper(context, verdict).map(|()| Vec::new());
         }
         if xid == replica::request::MOVE_XID
             && *verdict == Verdict::Refused(ErrorCode::SessionMoved.code())
         {
-            return Ok(None);
+            return Ok(Vec::new());
         }
         if xid == 0 {
-            return self.check_internal_txn(context, verdict).map(|()| None);
+            return self.check_internal_txn(context, verdict).map(|()| Vec::new());
         }
         let Some(open) = self.open.get(&(session, xid)) else {
             // The writes of a read-only session are not recorded. A lagging shard may pass one on
             // after its server has become the leader, which has ended that session.
             let is_expired = *verdict == Verdict::Refused(ErrorCode::SessionExpired.code());
             if is_expired && self.features.read_only_mode && self.is_local(session) {
-                return Ok(None);
+                return Ok(Vec::new());
             }
             let message =
                 format!("{zxid:#x}: session {session:#x} has no open request with xid {xid}");
@@ -147,15 +152,17 @@ impl Model {
         let is_moved = *verdict == Verdict::Refused(ErrorCode::SessionMoved.code());
         let expected: Vec<_> = open.iter().map(|it| self.expected(context, it, verdict)).collect();
         let found = sorted(verdict.clone());
-        let position = match is_moved {
-            true => Some(0),
-            false => expected.iter().zip(open).position(|(correct, request)| {
-                let may_refuse =
-                    |code| rules::may_refuse(&Draft::new(self, context), request, correct, code);
-                *correct == found || matches!(found, Verdict::Refused(code) if may_refuse(code))
-            }),
+        let is_match = |index: &usize| {
+            let (correct, request) = (&expected[*index], &open[*index]);
+            let may_refuse =
+                |code| rules::may_refuse(&Draft::new(self, context), request, correct, code);
+            is_moved
+                || *correct == found
+                || matches!(found, Verdict::Refused(code) if may_refuse(code))
         };
-        let Some(position) = position else {
+        let positions: Vec<usize> = (0..open.len()).filter(is_match).collect();
+        let requests = positions.iter().map(|index| open[*index].clone()).collect();
+        let Some(&position) = positions.first() else {
             let request = &open[0];
             let check = violated_check(request.op, &expected[0], &found);
             let message = format!(
@@ -186,13 +193,13 @@ impl Model {
         }
         if is_moved && open.len() > 1 {
             // It is unknown which request with this xid was refused, so all of them stay open.
-            return Ok(open.first().cloned());
+            return Ok(requests);
         }
-        let open = self.open.get_mut(&(session, xid)).map(|it| it.remove(position));
+        self.open.entry((session, xid)).and_modify(|it| drop(it.remove(position)));
         if self.open.get(&(session, xid)).is_some_and(Vec::is_empty) {
             self.open.remove(&(session, xid));
         }
-        Ok(open)
+        Ok(requests)
     }
 
     /// Checks a transaction that a server created itself. It must open a session or close an

@@ -119,6 +119,12 @@ fn restored_disks_lose_no_write() {
     sim::run(1093, options).unwrap();
 }
 
+/// A lost `CreateIfNotExists` and a later `CheckNotExists` with its xid have the same transaction.
+#[test]
+fn checker_accepts_either_of_two_requests_with_the_same_transaction() {
+    sim::run(710_004_749, Options::default()).unwrap();
+}
+
 #[test]
 fn seed_runs_are_deterministic() {
     for seed in 0..10 {
