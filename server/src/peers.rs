@@ -15,6 +15,7 @@ mod tickets;
 
 pub mod security;
 
+mod announcements;
 mod election_peer;
 
 pub mod election_links;
@@ -171,6 +172,9 @@ impl<S: CoreSink> Peers<S> {
             init_limit: ticks(ensemble.init_limit_ticks),
             refreshing: Rc::default(),
         };
+        if config.directives.is_some() {
+            peers.election.announce();
+        }
         peers.update_voters(&known.configurations);
         peers.refresh_names(&reachable(&known.configurations));
         Ok(peers)

@@ -42,6 +42,8 @@ pub fn plan(voters: &crate::plan::Plan, inventory: &Inventory) -> Plan {
         plan.connections.push(of_pool.status);
     }
     plan.steps.extend(reconfiguration.filter(|_| voters.steps.iter().all(Step::is_for_volume)));
+    // A failed write can block the steps after it.
+    plan.steps.extend(services::plan_discovery(report, inventory));
     plan.steps.retain(|_| report.desired.mode != Mode::Paused);
     plan
 }

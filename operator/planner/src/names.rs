@@ -158,6 +158,12 @@ pub fn peers_service(cluster: &str) -> String {
     format!("{cluster}-peers")
 }
 
+/// Returns the name of the Service at which new pods announce their addresses. A server derives it
+/// from the [`peers_service`] in its own host name.
+pub fn discovery_service(cluster: &str) -> String {
+    format!("{cluster}-discovery")
+}
+
 /// Returns the name of the client Service.
 pub fn client_service(cluster: &str) -> String {
     format!("{cluster}-client")

@@ -104,6 +104,7 @@ pub fn keys(desired: &Desired, ensemble: Option<&Ensemble>, former: &[Member]) -
     let mut keys = vec![
         ObjectKey { kind: Kind::Service, name: names::peers_service(name) },
         ObjectKey { kind: Kind::Service, name: names::client_service(name) },
+        ObjectKey { kind: Kind::Service, name: names::discovery_service(name) },
         ObjectKey { kind: Kind::PodDisruptionBudget, name: name.to_owned() },
         ObjectKey { kind: Kind::Secret, name: names::super_secret(name) },
     ];

@@ -43,8 +43,12 @@ impl AllowedHosts {
     pub(super) fn of(&self, id: ServerId) -> Vec<String> {
         match self.members.get(&id) {
             Some(hosts) => hosts.clone(),
-            None => self.members.values().flatten().chain(&self.unlisted).cloned().collect(),
+            None => self.of_members().chain(self.unlisted.clone()).collect(),
         }
+    }
+
+    pub(super) fn of_members(&self) -> impl Iterator<Item = String> {
+        self.members.values().flatten().cloned()
     }
 
     /// Checks a new connection of server `id`.

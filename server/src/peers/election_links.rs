@@ -25,7 +25,7 @@ use jute::codec::Encode;
 use jute::election::{HELLO_ADDRESS_LIMIT, Hello};
 use jute::{Decode, Reader};
 use replica::LeaseUpdate;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::task::{AbortHandle, spawn_local};
 use tokio::time::sleep;
@@ -35,12 +35,13 @@ use crate::config::{HostPort, Member};
 use crate::network::handshake_slots::HandshakeSlots;
 use crate::network::listening::Listener;
 use crate::network::{pod_addresses, resolver};
+use crate::peers::announcements;
 use crate::peers::election_peer::{
     Connection, FIRST_VERIFY_TIMEOUT, Origin, Peer, connect, invalid,
 };
 use crate::peers::identity::EnsembleIdentity;
 use crate::peers::net::{self, Backoff};
-use crate::peers::security::{Channel, PeerSecurity, explain_read_error, is_refusal};
+use crate::peers::security::{Channel, PeerSecurity, close_after_hello, is_refusal};
 use crate::peers::stream::{PeerStream, send_now};
 use crate::runtime::core_sink::CoreSink;
 
@@ -110,6 +111,17 @@ impl ElectionLinks {
         links.set_members(&links.shared.settings.members, &sink);
         links.listen_on(listener, sink);
         links
+    }
+
+    /// Announces this server at its discovery Service for a while, if it has one.
+    pub fn announce(&self) {
+        let ElectionSettings { me, own, security, connect_timeout, .. } = &self.shared.settings;
+        if let Some(service) = own.election_addresses().iter().find_map(announcements::service_of) {
+            let links = self.clone();
+            let is_needed = move || !links.unconnected().is_empty();
+            let security = security.clone();
+            spawn_local(announcements::run(*me, service, security, *connect_timeout, is_needed));
+        }
     }
 
     /// Closes the listener until the next call of [`listen_on`](Self::listen_on).
@@ -291,6 +303,14 @@ async fn accept_handshake(
     let (limit, security) = (shared.settings.connect_timeout, &shared.settings.security);
     net::configure_socket(&socket, limit)?;
     let (channel, hello) = net::finish_handshake(limit, authenticate(security, socket)).await?;
+    if let Some(id) = announcements::decode(&hello) {
+        security.admit(id, &channel.proof)?;
+        if let Some(peer) = shared.peer(id).filter(|peer| !peer.is_connected()) {
+            peer.addresses.borrow().iter().for_each(|name| pod_addresses::record(&name.host, from));
+            peer.dial_now.notify_one();
+        }
+        return Ok(());
+    }
     let hello = Hello::decode_all(&hello).map_err(invalid)?;
     let id = ServerId(hello.server_id.cast_unsigned());
     security.admit(id, &channel.proof)?;
@@ -350,10 +370,14 @@ async fn is_from_elsewhere(peer: &Peer, existing: IpAddr, from: IpAddr) -> bool 
     net::is_from_elsewhere(&addresses, existing, from).await
 }
 
-/// Reads exactly the bytes of one hello, however they are fragmented.
+/// Reads exactly the bytes of one hello or announcement, however they are fragmented.
 async fn read_hello(stream: &mut PeerStream) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; 8];
     stream.read_exact(&mut bytes).await?;
+    if bytes == announcements::MAGIC {
+        bytes.extend(stream.read_u64().await?.to_be_bytes());
+        return Ok(bytes);
+    }
     let first = i64::decode_all(&bytes).map_err(invalid)?;
     if first >= 0 {
         return Ok(bytes);
@@ -451,21 +475,6 @@ async fn dial_peer(shared: &Shared, peer: &Rc<Peer>, sink: &impl CoreSink) -> io
     }
     if !peer.is_connected() {
         connect(peer, channel, sink.clone(), origin);
-    }
-    Ok(())
-}
-
-/// Closes a connection that only carried a hello. With TLS, it waits for the peer to close first.
-/// The peer may still be sending its part of the handshake, and a reset would make it drop the
-/// hello. It may also report that it has rejected this server's certificate.
-async fn close_after_hello(mut stream: PeerStream) -> io::Result<()> {
-    if stream.is_tls() {
-        stream.shutdown().await?;
-        if let Err(error) = stream.read(&mut [0]).await.map_err(explain_read_error)
-            && is_refusal(&error)
-        {
-            return Err(error);
-        }
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ use jute::frame::ELECTION_FRAME_LIMIT;
 use replica::Input;
 use shell::wire;
 use store::EnsembleId;
+use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::time::timeout;
 
@@ -142,6 +143,23 @@ fn larger_id_dials_sends_hello_in_one_write_and_keeps_the_connection() {
         assert_eq!(round(&mut stream).await, 5);
         stream.write_all(&wire::encode_notification(&notification(6), TEXT)).await.unwrap();
         assert_eq!(sink.notification().await, (1, 6));
+    });
+}
+
+#[test]
+fn announcement_leaves_the_connection_of_its_sender_open() {
+    run(async {
+        let mut ports = Ports::open().await;
+        let (_two, sink) = ports.start(2);
+        let mut three = ports.connect(2).await;
+        three.write_all(&hello(3)).await.unwrap();
+        for round in [1, 2] {
+            three.write_all(&wire::encode_notification(&notification(round), TEXT)).await.unwrap();
+            assert_eq!(sink.notification().await, (3, round));
+            let mut other = ports.connect(2).await;
+            other.write_all(&[announcements::MAGIC, 3_u64.to_be_bytes()].concat()).await.unwrap();
+            wait_for_close(other).await;
+        }
     });
 }
 

@@ -239,6 +239,11 @@ impl PeerSecurity {
         self.0.hosts.borrow().of(id)
     }
 
+    /// Returns the hosts of all members.
+    pub(super) fn hosts_of_members(&self) -> Vec<String> {
+        self.0.hosts.borrow().of_members().collect()
+    }
+
     /// Runs the TLS handshake of an accepted connection, or admits it as plaintext.
     pub(super) async fn accept(&self, socket: TcpStream) -> io::Result<Channel> {
         let mut first = [0];
@@ -515,6 +520,21 @@ fn refusal(reason: impl Into<String>) -> io::Error {
 /// Whether `error` means that one side did not accept the other, which retrying does not fix.
 pub(super) fn is_refusal(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::PermissionDenied
+}
+
+/// Closes a connection that only carried a hello. With TLS, it waits for the peer to close first.
+/// The peer may still be sending its part of the handshake, and a reset would make it drop the
+/// hello. It may also report that it has rejected this server's certificate.
+pub(super) async fn close_after_hello(mut stream: PeerStream) -> io::Result<()> {
+    if stream.is_tls() {
+        stream.shutdown().await?;
+        if let Err(error) = stream.read(&mut [0]).await.map_err(explain_read_error)
+            && is_refusal(&error)
+        {
+            return Err(error);
+        }
+    }
+    Ok(())
 }
 
 /// Turns an error that TLS reports after the handshake into a refusal. In TLS 1.3, the dialing side

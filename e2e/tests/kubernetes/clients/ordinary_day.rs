@@ -2,7 +2,6 @@
 //!
 //! `EVENTS=restarts,burst` selects events.
 
-use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -22,7 +21,6 @@ use crate::sessions::{Activity, Group, Outcome, Sessions, now_ms};
 use crate::table::Table;
 
 const TIMEOUTS_S: [u64; 3] = [6, 10, 30];
-const DNS_CACHE: Duration = Duration::from_secs(30);
 const BURST_WRITERS: usize = 20;
 const BURST_VALUE_BYTES: usize = 900_000;
 const BURST_TIME: Duration = Duration::from_secs(15);
@@ -36,13 +34,14 @@ struct Event {
     may_expire: fn(&Outcome) -> bool,
 }
 
-const EVENTS: [Event; 7] = [
+const EVENTS: [Event; 8] = [
     Event { name: "restarts", run: restart_twice, may_expire: |_| false },
     Event { name: "drain", run: drain_and_start_clients, may_expire: |_| false },
     Event { name: "scaling", run: scale_to_five_and_back, may_expire: |_| false },
     Event { name: "burst", run: write_over_slow_links, may_expire: |_| false },
     Event { name: "no-operator", run: recreate_pods_in_turn, may_expire: |_| false },
     Event { name: "no-quorum", run: recreate_two_pods, may_expire: may_expire_without_quorum },
+    Event { name: "all-pods", run: recreate_all_pods, may_expire: may_expire_without_quorum },
     Event { name: "lost-zone", run: lose_a_zone, may_expire: may_expire_with_a_zone },
 ];
 
@@ -141,10 +140,11 @@ fn recreate_pods_in_turn(sessions: &Sessions<'_>, _: &mut Table) -> Result<()> {
 }
 
 fn recreate_two_pods(sessions: &Sessions<'_>, _: &mut Table) -> Result<()> {
-    without_operator(|| recreate(sessions.kubectl, &lab::pods(sessions.kubectl)?[1..]))?;
-    // Pods that start together find each other only through DNS, and the next event may need that.
-    sleep(DNS_CACHE);
-    Ok(())
+    without_operator(|| recreate(sessions.kubectl, &lab::pods(sessions.kubectl)?[1..]))
+}
+
+fn recreate_all_pods(sessions: &Sessions<'_>, _: &mut Table) -> Result<()> {
+    without_operator(|| recreate(sessions.kubectl, &lab::pods(sessions.kubectl)?))
 }
 
 /// The outage outlasts the short sessions. Java and Curator then end a session themselves, and
@@ -198,12 +198,15 @@ fn without_operator(action: impl FnOnce() -> Result<()>) -> Result<()> {
 /// Deletes `pods` at once, and waits until their successors are ready.
 fn recreate(kubectl: &Kubectl, pods: &[Pod]) -> Result<()> {
     let names = pods.iter().map(|pod| pod.name.as_str());
+    let deletion = Instant::now();
     kubectl.run_for(TIMEOUT, &Vec::from_iter(["delete", "pod"].into_iter().chain(names)))?;
+    eprintln!("  the pods stopped in {:.1?}", deletion.elapsed());
     let answer = |count, path| {
         let addresses = lab::pods(kubectl)?.into_iter().filter_map(|pod| pod.address);
         Ok((addresses.filter(|it| lab::http_get(it, path).is_ok()).count() >= count).then_some(()))
     };
     wait_for(TIMEOUT, "the servers to start", || answer(3, "/livez"))?;
+    eprintln!("  the servers had started after {:.1?}", deletion.elapsed());
     let start = Instant::now();
     wait_for(QUORUM_MAX, "a quorum", || answer(2, "/readyz"))?;
     eprintln!("  a quorum served {:.1?} after the servers had started", start.elapsed());

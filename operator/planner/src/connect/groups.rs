@@ -43,8 +43,8 @@ impl Group {
 
 /// Returns the group that each Service should have for the pods `slots`. A Service keeps its
 /// `current` group if possible, because a client takes its next address for another group.
-pub(super) fn assign(slots: &[PodSlot], current: &[Group]) -> Vec<Group> {
-    let mut free = divide(slots, current.len());
+pub(super) fn assign(slots: &[PodSlot], current: &[Group], is_pool: bool) -> Vec<Group> {
+    let mut free = divide(slots, current.len(), is_pool);
     let keep = |group| free.iter().position(|it| it == group).map(|at| free.remove(at));
     let kept: Vec<Option<Group>> = current.iter().map(keep).collect();
     let mut free = free.into_iter();
@@ -52,13 +52,17 @@ pub(super) fn assign(slots: &[PodSlot], current: &[Group]) -> Vec<Group> {
 }
 
 /// Returns a group for each zone. With fewer than `count` zones, the first pods of the largest zone
-/// are groups of their own, because no quorum survives the loss of that zone anyway.
-fn divide(slots: &[PodSlot], count: usize) -> Vec<Group> {
+/// are groups of their own, because no quorum survives the loss of that zone anyway. A pool
+/// exists to spread clients, so its zone is split only if every pod then has a Service.
+fn divide(slots: &[PodSlot], count: usize, is_pool: bool) -> Vec<Group> {
     let zones: Vec<&[PodSlot]> = slots.chunk_by(|a, b| a.zone == b.zone).collect();
     let missing = count.saturating_sub(zones.len());
     let largest = zones.iter().min_by_key(|pods| Reverse(pods.len())).filter(|_| missing > 0);
     let groups = zones.iter().flat_map(|pods| match &pods[0].zone {
         Some(zone) if Some(pods) != largest => vec![Group::Zone(zone.clone())],
+        zone if is_pool && pods.len() > missing + 1 => {
+            vec![zone.clone().map_or(Group::All, Group::Zone); missing + 1]
+        }
         _ => pods.iter().take(missing + 1).map(|slot| Group::Pod(slot.pod.clone())).collect(),
     });
     groups.collect()

@@ -1,4 +1,5 @@
-//! Plans the numbered Services of an ensemble or a pool, and decides which of them clients get.
+//! Plans the numbered Services of an ensemble or a pool, and decides which of them clients get. It
+//! also plans the discovery Service, which is optional too.
 
 use serde_json::Value;
 
@@ -11,7 +12,7 @@ use crate::model::desired::Desired;
 use crate::model::ensemble::{PodSlot, pod_slots};
 use crate::model::pool::DesiredPool;
 use crate::names;
-use crate::objects::{self, service};
+use crate::objects::{self, Object, service};
 use crate::observed::certificates::CertificateSource;
 use crate::observed::inventory::{Inventory, Kind, ObjectKey};
 use crate::observed::server::Server;
@@ -57,7 +58,7 @@ pub(super) fn plan(
     }
     let current = services.iter().map(|it| context.owned(it).map_or(Group::All, Group::of_service));
     let current: Vec<Group> = current.collect();
-    let assigned = groups::assign(&context.slots, &current);
+    let assigned = groups::assign(&context.slots, &current, pool.is_some());
     for ((name, current), assigned) in services.iter().zip(current).zip(assigned) {
         let is_up = context.servers.iter().any(|it| assigned.contains(&it.member) && it.is_up());
         plan.steps.extend(context.write(name, if is_up { &assigned } else { &current }));
@@ -74,6 +75,15 @@ pub(super) fn plan(
     }
     plan.status.hosts = plan.handed_out.iter().map(|(host, _)| host.clone()).collect();
     plan
+}
+
+/// Returns the step that writes the discovery Service, if it needs one. The servers of a site have
+/// no use for it, because they dial each other at outside addresses.
+pub(super) fn plan_discovery(report: &Report, inventory: &Inventory) -> Option<Step> {
+    let context = Context::new(report, inventory, None);
+    context.owned(&context.client_service).ok()?;
+    let is_needed = context.slots.len() > 1 && report.desired.sites.local().is_none();
+    is_needed.then(|| context.apply(service::discovery(context.desired)))?
 }
 
 impl<'a> Context<'a> {
@@ -132,9 +142,14 @@ impl<'a> Context<'a> {
         if let Some(pool) = self.pool {
             object = object.owned_by_pool(pool);
         }
-        match self.live(name) {
+        self.apply(object)
+    }
+
+    fn apply(&self, object: Object) -> Option<Step> {
+        let name = object.key.name.clone();
+        match self.live(&name) {
             None => Some(Step::Apply(object.if_absent())),
-            Some(_) => correct_drift(object, self.owned(name).ok()?),
+            Some(_) => correct_drift(object, self.owned(&name).ok()?),
         }
     }
 

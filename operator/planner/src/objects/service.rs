@@ -1,6 +1,6 @@
-//! Builds the Services: the headless peer Service, the client Service, one client Service per
-//! observer pool, the numbered Services of connect strings, and one Service per server that has an
-//! outside address.
+//! Builds the Services: the headless peer Service, the discovery Service, the client Service, one
+//! client Service per observer pool, the numbered Services of connect strings, and one Service per
+//! server that has an outside address.
 
 use std::collections::BTreeMap;
 
@@ -39,6 +39,17 @@ pub fn peers(desired: &Desired) -> Object {
         },
         ObjectMeta::default(),
     )
+}
+
+/// Builds the discovery Service. Unlike the name of a pod, it leads to new pods at once.
+pub fn discovery(desired: &Desired) -> Object {
+    let spec = ServiceSpec {
+        publish_not_ready_addresses: Some(true),
+        ports: Some(vec![port("election", ports::ELECTION)]),
+        selector: Some(names::voter_selector(&desired.name)),
+        ..ServiceSpec::default()
+    };
+    service(desired, names::discovery_service(&desired.name), spec, ObjectMeta::default())
 }
 
 /// Builds the client Service, which selects voters only. Observers have their own Services.

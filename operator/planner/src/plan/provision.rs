@@ -139,6 +139,7 @@ fn server_services(context: &PlanContext<'_>) -> Vec<Object> {
 fn is_unwanted(context: &PlanContext<'_>, key: &ObjectKey, wanted: &[Object]) -> bool {
     let is_surplus = match key.kind {
         Kind::Service if names::is_numbered_service(&context.desired.name, &key.name) => false,
+        Kind::Service if key.name == names::discovery_service(&context.desired.name) => false,
         Kind::Service => {
             let member = context.ensemble.member_in(&key.name);
             member.is_none_or(|it| it.address.is_none() && addresses::is_withdrawn(context, it.id))

@@ -88,6 +88,34 @@ fn services_fail_independently_in_every_layout() {
 }
 
 #[test]
+fn every_pod_of_a_pool_gets_clients() {
+    for (replicas, zones, expected) in [
+        (3, &[][..], "r-observer-0 r-observer-1 r-observer-2"),
+        (4, &[], "all all all"),
+        (6, &["a", "b"], "a a b"),
+    ] {
+        let mut world = World::new(json!({ "replicas": 3 }));
+        world.set_pool("r", replicas, zones);
+        settle(&mut world);
+        let of_pool = services(&Endpoint::of_pool(&world.cluster, &world.status(), "r"));
+        assert_eq!(groups(&world, &of_pool), expected);
+    }
+}
+
+#[test]
+fn discovery_service_leads_to_unready_voters_and_is_optional() {
+    let discovery = key(Kind::Service, "x-discovery");
+    let mut world = World::new(json!({ "replicas": 3 }));
+    world.conflicting = Some(discovery.to_string());
+    settle(&mut world);
+    assert_eq!([handed_out(&world), advertised(&world)], [NUMBERED; 2]);
+    world.conflicting = None;
+    settle(&mut world);
+    assert_eq!(selector(&world, "x-discovery")[ROLE_LABEL], "voter");
+    assert_eq!(world.objects[&discovery]["spec"]["publishNotReadyAddresses"], true);
+}
+
+#[test]
 fn chroot_follows_the_last_address_and_host_stays_the_client_service() {
     let world = running(3, &[]);
     let entries = Endpoint::new(&world.cluster, &world.status()).entries(Some("/app"));
