@@ -41,6 +41,7 @@ mod session_passwords;
 mod stalled_disk;
 mod standby;
 mod status_page;
+mod test_fixtures;
 
 mod sasl_clients;
 

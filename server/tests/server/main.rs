@@ -2,7 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+mod development;
 mod security;
+mod service;
 mod start;
 
 mod keeper;
