@@ -67,7 +67,7 @@ impl Directory {
         let found = found.unwrap_or(count);
         ensure!(
             found == count,
-            "{} was created with --servers {found}, not {count}. Pass that number, or another --dir",
+            "{} was created with --servers {found}, not {count}. Pass that number or another --dir",
             self.path().display()
         );
         Ok(count)
