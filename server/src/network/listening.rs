@@ -183,6 +183,9 @@ mod tests {
         [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 
     fn run(test: impl Future<Output = ()>) {
+        if !testkit::namespace::enter_network_namespace("") {
+            return;
+        }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let limit = Duration::from_secs(20);
         runtime.block_on(async {
@@ -200,6 +203,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs namespaces for IPv6; the stage namespaces runs it"]
     fn wildcard_address_listens_on_ipv4_and_ipv6() {
         run(async {
             for host in ["0.0.0.0", "::"] {
@@ -212,6 +216,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs namespaces for IPv6; the stage namespaces runs it"]
     fn every_local_address_of_a_name_is_bound() {
         run(async {
             let port = free_port(Ipv6Addr::UNSPECIFIED);
@@ -226,6 +231,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs namespaces for IPv6; the stage namespaces runs it"]
     fn bind_fails_if_the_port_is_in_use_in_one_family() {
         run(async {
             let port = free_port(Ipv6Addr::UNSPECIFIED);
@@ -243,6 +249,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs namespaces for IPv6; the stage namespaces runs it"]
     fn flood_on_one_address_does_not_starve_the_other() {
         run(async {
             let port = free_port(Ipv6Addr::UNSPECIFIED);

@@ -349,6 +349,7 @@ fn idle_connections_do_not_lock_out_a_member() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs loopback addresses other than 127.0.0.1")]
 fn connection_from_the_member_address_is_not_replaced_from_another_address() {
     run(async {
         let mut ports = Ports::open().await;
@@ -369,6 +370,7 @@ fn connection_from_the_member_address_is_not_replaced_from_another_address() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs loopback addresses other than 127.0.0.1")]
 fn configuration_is_trusted_only_from_the_member_address() {
     run(async {
         let mut ports = Ports::open().await;

@@ -328,6 +328,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "current_thread")]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs the accept queue of Linux")]
     async fn unresponsive_address_does_not_block_the_next_one() {
         // The accept queue of this socket is full, so the kernel drops further connection attempts.
         let silent = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();

@@ -524,6 +524,7 @@ async fn from_elsewhere(port: u16) -> TcpStream {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs loopback addresses other than 127.0.0.1")]
 fn absent_member_cannot_be_impersonated() {
     run(async {
         let (port_of_leader, port) = listener().await;
@@ -543,6 +544,7 @@ fn absent_member_cannot_be_impersonated() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs loopback addresses other than 127.0.0.1")]
 fn link_from_the_member_address_is_not_replaced_from_another_address() {
     run(async {
         let (listener, port) = listener().await;

@@ -225,6 +225,7 @@ fn with_login(peer: &Peer, user: &str, password: &str) -> Peer {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 fn peer_without_a_valid_certificate_gets_nothing_cve_2018_8012() {
     run(async {
         let server = Server::start(TLS).await;
@@ -245,6 +246,7 @@ fn peer_without_a_valid_certificate_gets_nothing_cve_2018_8012() {
 
 /// The test uses rustls directly, because a [`tls::Context`] does not load an expired certificate.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 fn expired_certificate_is_refused() {
     run(async {
         let server = Server::start(TLS).await;
@@ -273,6 +275,7 @@ fn expired_certificate_is_refused() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 fn certificate_of_another_member_is_refused() {
     run(async {
         let server = Server::start(TLS).await;
@@ -285,6 +288,7 @@ fn certificate_of_another_member_is_refused() {
 
 /// The address of server 3 has the name `localhost` in reverse DNS.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 fn name_from_reverse_dns_does_not_identify_a_peer_cve_2026_24281() {
     run(async {
         let server = Server::start(TLS).await;
@@ -296,6 +300,7 @@ fn name_from_reverse_dns_does_not_identify_a_peer_cve_2026_24281() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 fn dialed_election_peer_with_a_wrong_name_gets_no_hello() {
     run(async {
         let server = Server::start(TLS).await;
@@ -310,6 +315,7 @@ fn dialed_election_peer_with_a_wrong_name_gets_no_hello() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 fn server_that_awaits_contact_sends_no_hello_until_a_peer_has_reached_it() {
     run(async {
         let server = Server::start(TLS).await;
@@ -332,6 +338,7 @@ fn server_that_awaits_contact_sends_no_hello_until_a_peer_has_reached_it() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 fn unlisted_observer_cannot_be_a_member_or_report_a_configuration() {
     run(async {
         let server = Server::start(&format!("{TLS}zab.unlistedObserverHosts=backup.test\n")).await;
@@ -349,6 +356,7 @@ fn unlisted_observer_cannot_be_a_member_or_report_a_configuration() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 fn unlisted_server_is_disconnected_when_its_id_is_proposed_for_another_host() {
     run(async {
         let server = Server::start(&format!("{TLS}zab.unlistedObserverHosts=127.0.0.9\n")).await;
@@ -376,6 +384,7 @@ fn unlisted_server_is_disconnected_when_its_id_is_proposed_for_another_host() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 fn settings_decide_which_peers_are_admitted() {
     let names_off = "ssl.quorum.hostnameVerification=false\n";
     // Whether a peer is admitted in plaintext, without a certificate, with a wrong name, and with
@@ -406,6 +415,7 @@ fn settings_decide_which_peers_are_admitted() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 fn certificate_for_servers_only_identifies_a_member_if_client_auth_is_none() {
     for (client_auth, is_admitted) in [("need", false), ("want", false), ("none", true)] {
         run(async {
@@ -420,6 +430,7 @@ fn certificate_for_servers_only_identifies_a_member_if_client_auth_is_none() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 fn unfinished_handshakes_time_out_and_do_not_keep_a_member_out() {
     run(async {
         let server = Server::start(&format!("{TLS}cnxTimeout=1000\n")).await;
@@ -438,6 +449,7 @@ fn unfinished_handshakes_time_out_and_do_not_keep_a_member_out() {
 
 /// The data exceeds the socket buffers, so the last records wait in the TLS layer.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 fn long_queue_arrives_completely_over_tls() {
     run(async {
         let server = Server::start(TLS).await;
@@ -460,6 +472,7 @@ fn long_queue_arrives_completely_over_tls() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 fn peer_without_the_sasl_password_gets_nothing_cve_2018_8012() {
     for lines in [SASL.to_owned(), format!("{SASL}{TLS}")] {
         run(async {
@@ -475,6 +488,7 @@ fn peer_without_the_sasl_password_gets_nothing_cve_2018_8012() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 fn optional_sasl_admits_peers_with_and_without_a_login() {
     run(async {
         let server = Server::start(SASL_OPTIONAL).await;
@@ -489,6 +503,7 @@ fn packet(status: i32, token: &[u8]) -> Bytes {
 
 /// ZooKeeper skipped its check when a part of the peer's identity was missing.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 fn incomplete_or_malformed_sasl_login_is_refused_cve_2023_44981() {
     run(async {
         let server = Server::start(SASL).await;
@@ -507,6 +522,7 @@ fn incomplete_or_malformed_sasl_login_is_refused_cve_2023_44981() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 fn leader_that_cannot_prove_the_sasl_password_is_refused() {
     run(async {
         let server = Server::start(SASL).await;

@@ -104,6 +104,8 @@ impl RecordingSink {
 
 /// Runs a test on a single-threaded runtime like the server's, with a timeout.
 pub(super) fn run(test: impl Future<Output = ()>) {
+    // Some tests open hundreds of sockets, and macOS allows 256 by default.
+    crate::runtime::descriptors::raise_open_files_max();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let test =
         async { tokio::time::timeout(TEST_TIMEOUT, test).await.expect("the test timed out") };

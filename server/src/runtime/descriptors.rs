@@ -66,6 +66,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs a hard limit, which macOS lacks")]
     fn open_file_limit_is_raised_to_the_hard_limit() {
         let limit = getrlimit(Resource::Nofile);
         let fewer = limit.current.map(|current| current - 1);
@@ -75,6 +76,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
     fn descriptor_table_is_preallocated() {
         preallocate_descriptor_table();
         let status = fs::read_to_string("/proc/self/status").unwrap();

@@ -93,6 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
     fn stats_include_files_memory_and_cpu_time() {
         let stats = ProcessStats::read();
         assert!(stats.open_files.unwrap() > 2);

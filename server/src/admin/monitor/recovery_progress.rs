@@ -77,6 +77,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
     fn ratio_grows_and_stays_below_one() {
         let directory = tempfile::tempdir().unwrap();
         let files_of = directory.path().join("version-2");

@@ -123,6 +123,7 @@ fn namespace_is_escaped_in_a_label_and_prefixes_a_key() {
 
 /// collectd reads 4,096 bytes, and the Nagios check of Apache ZooKeeper reads 2,048.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn mntr_starts_with_the_keys_that_agents_read() {
     let mut status = leader();
     for number in 0..12 {
