@@ -19,9 +19,13 @@ fn main() {
     // cargo-nextest lists the tests, and then the ignored ones, before it runs them.
     let has_option = |option: &str| std::env::args().any(|argument| argument == option);
     if has_option("--list") {
-        if !has_option("--ignored") {
+        if !has_option("--ignored") || !cfg!(target_os = "linux") {
             println!("purge: test");
         }
+        return;
+    }
+    if !cfg!(target_os = "linux") {
+        println!("test purge ... ignored, needs /proc");
         return;
     }
     allocator::defer_purging().expect("the process has one thread");

@@ -14,6 +14,8 @@
 //! - [`profile`] counts the instructions of a write.
 //! - [`smoke`] runs several short loads against zab-server.
 
+#![cfg(target_os = "linux")]
+
 pub mod cpu;
 pub mod latency;
 pub mod statistics;

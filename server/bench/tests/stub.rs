@@ -1,5 +1,7 @@
 //! Tests of the load generator against an in-process stub server.
 
+#![cfg(target_os = "linux")]
+
 use std::time::Duration;
 
 use bench::load::{self, Target};

@@ -1,6 +1,6 @@
 //! testkit: test support that several crates share. It has a seeded random generator, transaction
 //! generators, a raw client, the protocol conformance suite, port allocation, a process launcher, a
-//! certificate authority, a disk with fault injection, and a real S3 server.
+//! certificate authority, a disk with fault injection, and servers for S3 and Azure.
 //!
 //! Only tests and the simulator depend on this crate. All randomness comes from a seed, so every
 //! failure is reproducible.
@@ -19,12 +19,16 @@ pub mod pki;
 
 mod ports;
 
+pub mod namespace;
+
 pub mod raw_client;
 pub mod wait;
 
 pub mod process;
 
 pub mod s3;
+
+pub mod azure;
 
 pub use disk::CrashDisk;
 pub use ports::free_port;

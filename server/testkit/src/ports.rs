@@ -1,9 +1,7 @@
 //! Port allocation for test servers.
 
-use std::net::{IpAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, TcpListener, UdpSocket};
 use std::ops::Range;
-use std::os::linux::net::SocketAddrExt as _;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Mutex;
 
 /// The first port of the range, which is above the ports of common system services.
@@ -39,11 +37,10 @@ pub fn free_port(host: impl Into<IpAddr>) -> u16 {
     }
 }
 
-/// Tries to reserve the block that starts at the port `first`. Like a port, the name of an abstract
-/// socket belongs to a network namespace, and the kernel frees it when its process exits.
+/// Tries to reserve the block that starts at the port `first`. The UDP port of that number is the
+/// lock, because the kernel frees it when its process exits.
 fn reserve(first: u16) -> bool {
-    let name = SocketAddr::from_abstract_name(format!("zab-test-ports-{first}"));
-    name.and_then(|name| UnixDatagram::bind_addr(&name)).map(std::mem::forget).is_ok()
+    UdpSocket::bind((Ipv4Addr::LOCALHOST, first)).map(std::mem::forget).is_ok()
 }
 
 #[cfg(test)]

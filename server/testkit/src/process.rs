@@ -9,7 +9,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use crate::raw_client::exchange;
 use crate::wait::poll_for;
@@ -31,9 +31,12 @@ const PAUSE_TIMEOUT: Duration = Duration::from_secs(10);
 const LOG_TAIL_LINES: usize = 30;
 
 /// Returns a command whose process the kernel kills when the spawning thread exits. Even a test run
-/// that is killed leaves no process behind.
+/// that is killed leaves no process behind. Only Linux can do this.
 #[must_use]
 pub fn command(program: impl AsRef<OsStr>) -> Command {
+    if !cfg!(target_os = "linux") {
+        return Command::new(program);
+    }
     // Calling `prctl` directly would need unsafe code. `setpriv` is part of util-linux, like
     // `taskset`.
     let mut command = Command::new("setpriv");
@@ -200,15 +203,10 @@ impl Process {
     /// Fails if the process has exited or does not stop.
     pub fn pause(&self) -> Result<()> {
         self.signal(Signal::STOP)?;
-        let threads = PathBuf::from(format!("/proc/{}/task", self.id()));
+        // The kernel tells the parent only when the last thread has stopped.
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         poll_for(PAUSE_TIMEOUT, "all threads to stop", || {
-            for thread in fs::read_dir(&threads)? {
-                let stat = fs::read_to_string(thread?.path().join("stat"))?;
-                // The state follows the thread name, which may contain any character.
-                let state = stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next());
-                ensure!(state == Some('T'), "{stat}");
-            }
-            Ok(Some(()))
+            Ok(waitid(WaitId::Pid(Pid::from_child(&self.child)), options)?.map(drop))
         })
     }
 
@@ -247,7 +245,7 @@ mod tests {
     }
 
     fn is_running(id: u32) -> bool {
-        Path::new(&format!("/proc/{id}")).exists()
+        rustix::process::test_kill_process(Pid::from_raw(id.cast_signed()).unwrap()).is_ok()
     }
 
     #[test]
@@ -283,6 +281,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs setpriv")]
     fn process_is_killed_when_its_parent_thread_exits() {
         let scratch = TempDir::new().unwrap();
         let start = || {

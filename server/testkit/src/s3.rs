@@ -26,11 +26,11 @@ pub const SECRET_ACCESS_KEY: &str = "test-secret-key";
 /// The region that requests are signed for.
 pub const REGION: &str = "us-east-1";
 
-/// The script that installs and runs the pinned SeaweedFS.
-const TOOL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../e2e/tool");
+/// The script that installs and runs the pinned servers.
+pub(crate) const TOOL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../e2e/tool");
 
 /// How long a start may take. It includes the first download, on an overloaded machine.
-const START_TIMEOUT: Duration = Duration::from_secs(300);
+pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The components of SeaweedFS. Each has an HTTP port and a gRPC port.
 const COMPONENTS: [&str; 4] = ["s3", "master", "volume", "filer"];

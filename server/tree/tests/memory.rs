@@ -80,6 +80,7 @@ fn distinct_acls(tree: &mut DataTree, number: usize) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn memory_estimate_is_within_a_fifth_of_the_resident_size() {
     // All trees stay alive, so that none reuses the memory of another.
     let mut trees = Vec::new();

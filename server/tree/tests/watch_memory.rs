@@ -54,6 +54,7 @@ impl Shape {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn watches_take_little_memory_which_is_estimated_and_reused() {
     let unshared = Shape { sessions: 100, paths_per_session: 10_000, is_shared: false };
     let many_paths = Shape { is_shared: true, ..unshared };

@@ -189,8 +189,8 @@ fn resync_quarantines_the_files_and_can_be_undone() {
     assert_eq!(files.run("verify data --json").json()[0]["startup"]["state"]["lastZxid"], before);
 }
 
-#[cfg(target_os = "linux")]
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn repair_refuses_a_log_that_is_open_for_writing() {
     let files = Recording::of(APACHE_ZOOKEEPER);
     // Apache ZooKeeper takes no lock.

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -377,21 +378,16 @@ fn read_only_files_are_read() {
     // The tests may run as root, which ignores file permissions, so rerun this test unprivileged.
     let test_binary = home.path().join("itself");
     fs::copy(std::env::current_exe().unwrap(), &test_binary).unwrap();
-    let mut arguments = vec!["--exact", "os_disk::read_only_files_are_read"];
+    let mut command = Command::new(test_binary);
     let is_root = fs::OpenOptions::new().write(true).open(inner.join("foreign")).is_ok();
-    let binary = if is_root {
+    if is_root {
         for path in all_paths(home.path()).iter().map(PathBuf::as_path).chain([home.path()]) {
             std::os::unix::fs::chown(path, Some(65_534), Some(65_534)).unwrap();
         }
-        let test_binary = test_binary.to_str().unwrap();
-        let drop_privileges =
-            ["--reuid=65534", "--regid=65534", "--clear-groups", "--", test_binary];
-        arguments.splice(0..0, drop_privileges);
-        "setpriv"
-    } else {
-        test_binary.to_str().unwrap()
-    };
-    let output = Command::new(binary).args(arguments).env(UNPRIVILEGED, &data).output().unwrap();
+        command.uid(65_534).gid(65_534);
+    }
+    command.args(["--exact", "os_disk::read_only_files_are_read"]);
+    let output = command.env(UNPRIVILEGED, &data).output().unwrap();
     let report = String::from_utf8_lossy(&output.stdout);
     assert!(report.contains(" 1 passed"), "{report}");
 }

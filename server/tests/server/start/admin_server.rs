@@ -7,28 +7,30 @@ use std::path::Path;
 use client::{Acl, Id, permission};
 
 use super::harness::{
-    Server, WAIT_TIMEOUT, block_on, client_of, enter_network_namespace, http_get,
+    Server, WAIT_TIMEOUT, block_on, client_address, client_of, http_address, http_get, http_port,
+    peer_address, standalone,
 };
 
 const SUPERUSER: &str = "digest super:secret";
 const SNAPSHOT: &str = "GET /commands/snapshot";
 const RESTORE: &str = "POST /commands/restore";
 
-/// Starts server `id`. Its AdminServer shares the HTTP port 7000 + `id`.
+/// Starts server `id`. Its AdminServer shares the HTTP port.
 fn start(home: &Path, id: u64, lines: &str) -> Server {
-    let (client, http) = (2180 + id, 7000 + id);
+    let (client, http) = (standalone(id), http_port(id));
     let lines = format!(
-        "clientPort={client}\nmetricsProvider.httpPort={http}\nadmin.serverPort={http}\n\
+        "{client}metricsProvider.httpPort={http}\nadmin.serverPort={http}\n\
+         admin.enableServer=true\nadmin.serverAddress=127.0.0.1\n\
          DigestAuthenticationProvider.superDigest=super:lK75jTNcA+U9vtVEw5vB51mj/w4=\n{lines}"
     );
     let mut server = Server::start(home, &id.to_string(), Some(id), &lines);
-    server.wait_until_serving(&format!("127.0.0.1:{client}"));
+    server.wait_until_serving(&client_address(id));
     server
 }
 
 /// Returns the status and the body of the response of server `id`.
 fn send(id: u64, request: &str, credentials: &str, body: &[u8]) -> (u16, Vec<u8>) {
-    let mut stream = TcpStream::connect(format!("127.0.0.1:{}", 7000 + id)).unwrap();
+    let mut stream = TcpStream::connect(http_address(id)).unwrap();
     stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let head = format!(
         "{request} HTTP/1.0\r\nAuthorization: {credentials}\r\nContent-Length: {}\r\n\r\n",
@@ -43,9 +45,6 @@ fn send(id: u64, request: &str, credentials: &str, body: &[u8]) -> (u16, Vec<u8>
 
 #[test]
 fn root_acl_gives_access_to_a_command_only_if_its_key_is_set() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     // An authorized restore fails with 500, because its upload is empty.
     for (id, lines, expected) in [
@@ -72,14 +71,11 @@ fn root_acl_gives_access_to_a_command_only_if_its_key_is_set() {
 
 #[test]
 fn status_page_leaves_the_routes_of_a_shared_port_to_the_admin_server() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let (page, list) = ("status-page.js", "/server_stats");
     for (id, base, at_root) in [(1, "/commands", page), (2, "", list)] {
         let _server = start(home.path(), id, &format!("admin.commandURL={base}/"));
-        let get = |path: &str| http_get(&format!("127.0.0.1:{}", 7000 + id), path).unwrap();
+        let get = |path: &str| http_get(&http_address(id), path).unwrap();
         assert!(get("/").contains(at_root), "{}", get("/"));
         assert!(get(&format!("{base}/")).contains(list));
         assert!(get(&format!("{base}/ruok")).contains(r#""command" : "ruok""#));
@@ -92,11 +88,8 @@ fn status_page_leaves_the_routes_of_a_shared_port_to_the_admin_server() {
 /// Container images give a standalone server one `server.N` line.
 #[test]
 fn restore_refuses_a_snapshot_on_which_the_server_would_not_start() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
-    let member = |id| format!("initLimit=5\nsyncLimit=2\nserver.{id}=127.0.0.1:228{id}:238{id}\n");
+    let member = |id| format!("initLimit=5\nsyncLimit=2\nserver.{id}={}\n", peer_address(id));
     let _voter = start(home.path(), 1, &(member(1) + "standaloneEnabled=false"));
     let mut standalone = start(home.path(), 2, &member(2));
     block_on(async {
@@ -109,6 +102,6 @@ fn restore_refuses_a_snapshot_on_which_the_server_would_not_start() {
     let text = String::from_utf8_lossy(&body);
     assert!(status == 500 && text.contains("without server.N"), "{text}");
     assert_eq!(send(2, RESTORE, SUPERUSER, &own).0, 200, "a failure does not use the rate limit");
-    standalone.wait_until_serving("127.0.0.1:2182");
+    standalone.wait_until_serving(&client_address(2));
     assert!(!standalone.log().contains("no transaction log"), "{}", standalone.log());
 }

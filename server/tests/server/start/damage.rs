@@ -11,7 +11,7 @@ use store::offline::{self, Directories, Plan, Repair};
 use zab::Epoch;
 
 use super::harness::{
-    Server, block_on, client_of, enter_network_namespace, start_three, status,
+    Server, block_on, client_address, client_of, member_line, standalone, start_three, status,
     three_members_with_http, wait_for, wait_for_ensemble_id,
 };
 
@@ -77,17 +77,14 @@ fn assert_no_leader(servers: &[Server], ensemble: &str) {
 
 #[test]
 fn member_with_a_damaged_log_resyncs_like_one_that_lost_its_disk() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let home = home.path();
     let ensemble = write_and_kill(home);
     let quarantined = home.join(format!("1/version-2/damaged-1.{}", damage(home, 1)));
 
-    let alone = "standaloneEnabled=false\nserver.1=127.0.0.1:2281:2381;2181\n";
+    let alone = format!("standaloneEnabled=false\n{}", member_line(1));
     let two = three_members_with_http(1).replace("server.3", "#");
-    for lines in ["clientPort=2181\n", alone, &two] {
+    for lines in [&standalone(1), &alone, &two] {
         let mut needed = Server::start(home, "1", Some(1), lines);
         assert_eq!(needed.wait_for_exit().code(), Some(3), "{}", needed.log());
         assert!(!quarantined.exists());
@@ -107,9 +104,6 @@ fn member_with_a_damaged_log_resyncs_like_one_that_lost_its_disk() {
 
 #[test]
 fn ensemble_with_all_logs_damaged_waits_and_can_be_repaired() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let home = home.path();
     let ensemble = write_and_kill(home);
@@ -121,8 +115,8 @@ fn ensemble_with_all_logs_damaged_waits_and_can_be_repaired() {
         servers.iter().for_each(|server| server.wait_for_line(NO_VOTE));
         assert_no_leader(&servers, &ensemble);
     }
-    let mut standalone = Server::start(home, "1", None, "clientPort=2181\n");
-    assert_eq!(standalone.wait_for_exit().code(), Some(3), "{}", standalone.log());
+    let mut alone = Server::start(home, "1", None, &standalone(1));
+    assert_eq!(alone.wait_for_exit().code(), Some(3), "{}", alone.log());
 
     (1..=3).for_each(|id| truncate(home, id));
     let _servers = start_three(home, three_members_with_http);
@@ -141,15 +135,12 @@ fn truncate(home: &Path, id: u64) {
 
 #[test]
 fn truncation_keeps_the_writes_of_an_intact_server_of_an_earlier_epoch() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let home = home.path();
     write_and_kill(home);
     let mut without_first = [start(home, 2), start(home, 3)];
     for (id, server) in (2..).zip(&mut without_first) {
-        server.wait_until_serving(&format!("127.0.0.1:218{id}"));
+        server.wait_until_serving(&client_address(id));
     }
     drop(without_first);
     for id in [2, 3] {
@@ -164,9 +155,6 @@ fn truncation_keeps_the_writes_of_an_intact_server_of_an_earlier_epoch() {
 /// Two servers that have accepted such an epoch would elect each other, which cannot be repaired.
 #[test]
 fn implausible_accepted_epoch_is_refused_at_startup_and_can_be_repaired() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let home = home.path();
     write_and_kill(home);

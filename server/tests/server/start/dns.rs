@@ -117,6 +117,7 @@ fn terminate(server: &mut Server) {
 }
 
 #[test]
+#[ignore = "needs namespaces for its DNS server; the stage namespaces runs it"]
 fn ensemble_starts_and_fails_over_while_lookups_are_slow() {
     if enter_network_namespace(USE_TEST_DNS) {
         let home = tempfile::tempdir().unwrap();
@@ -125,6 +126,7 @@ fn ensemble_starts_and_fails_over_while_lookups_are_slow() {
 }
 
 #[test]
+#[ignore = "needs namespaces for its DNS server; the stage namespaces runs it"]
 fn ensemble_fails_over_while_lookups_fail() {
     if enter_network_namespace(USE_TEST_DNS) {
         let home = tempfile::tempdir().unwrap();
@@ -134,6 +136,7 @@ fn ensemble_fails_over_while_lookups_fail() {
 }
 
 #[test]
+#[ignore = "needs namespaces for its DNS server; the stage namespaces runs it"]
 fn ensemble_fails_over_and_stops_while_lookups_hang() {
     if enter_network_namespace(USE_TEST_DNS) {
         let home = tempfile::tempdir().unwrap();
@@ -143,6 +146,7 @@ fn ensemble_fails_over_and_stops_while_lookups_hang() {
 }
 
 #[test]
+#[ignore = "needs namespaces for its DNS server; the stage namespaces runs it"]
 fn sigterm_stops_a_server_that_is_resolving_an_address_to_listen_on() {
     if !enter_network_namespace(USE_TEST_DNS) {
         return;

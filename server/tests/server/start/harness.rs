@@ -1,45 +1,73 @@
-//! The test harness: runs servers as processes in a private network namespace.
+//! The test harness: runs servers as processes, on free ports or in a private network namespace.
 
-use std::env;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
-use std::net::{SocketAddr, ToSocketAddrs as _};
-use std::os::unix::fs::MetadataExt as _;
+use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::Path;
 use std::process::{Command, ExitStatus};
 
+pub(crate) use testkit::namespace::enter_network_namespace;
+use testkit::namespace::is_in_namespace;
 pub(crate) use testkit::process::TIMEOUT as WAIT_TIMEOUT;
 use testkit::process::{self, Process};
 use testkit::raw_client;
 use testkit::wait::poll_for;
 
-/// The environment variable that is set when a test runs inside its namespace.
-const INSIDE: &str = "ZAB_TEST_INSIDE";
+/// Turns off the ports 7000 and 8080, which another test or program may have. Later lines of a
+/// `zoo.cfg` override these.
+pub(crate) const NO_DEFAULT_PORTS: &str = "metricsProvider.httpPort=0\nadmin.enableServer=false\n\
+    metricsProvider.httpHost=127.0.0.1\n";
 
-/// Reruns the current test in new network and mount namespaces, where all ports are free and
-/// loopback is the only interface. `prepare` is a shell script that runs there first.
-///
-/// Returns true inside the namespace, where the caller runs the test body. Returns false outside,
-/// after the inner run has passed.
-pub(crate) fn enter_network_namespace(prepare: &str) -> bool {
-    if env::var_os(INSIDE).is_some() {
-        return true;
+/// Returns `fixed` in a namespace. Elsewhere it returns a free port, which is the same in every
+/// call from this thread. Each test has a thread of its own.
+fn port(fixed: u64) -> u16 {
+    thread_local!(static PORTS: RefCell<BTreeMap<u64, u16>> = RefCell::default());
+    if is_in_namespace() {
+        return fixed.try_into().unwrap();
     }
-    let test = std::thread::current();
-    let name = test.name().unwrap();
-    let mut command = Command::new("unshare");
-    if fs::metadata("/proc/self").unwrap().uid() != 0 {
-        command.args(["--user", "--map-root-user"]);
-    }
-    let script = format!(
-        "set -e\nip link set lo up\n{prepare}\nexec \"$0\" --exact {name} --include-ignored --nocapture"
-    );
-    command.args(["--net", "--mount", "sh", "-c", &script]).arg(env::current_exe().unwrap());
-    let output = command.env(INSIDE, "yes").output().expect("unshare (util-linux) runs");
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    assert!(output.status.success(), "{}{}", text(&output.stdout), text(&output.stderr));
-    assert!(text(&output.stdout).contains(" 1 passed"), "there is no test {name}");
-    false
+    let allocate = || testkit::free_port(Ipv4Addr::LOCALHOST);
+    PORTS.with_borrow_mut(|ports| *ports.entry(fixed).or_insert_with(allocate))
+}
+
+pub(crate) fn client_port(id: u64) -> u16 {
+    port(2180 + id)
+}
+
+pub(crate) fn quorum_port(id: u64) -> u16 {
+    port(2280 + id)
+}
+
+pub(crate) fn election_port(id: u64) -> u16 {
+    port(2380 + id)
+}
+
+pub(crate) fn http_port(id: u64) -> u16 {
+    port(7000 + id)
+}
+
+pub(crate) fn client_address(id: u64) -> String {
+    format!("127.0.0.1:{}", client_port(id))
+}
+
+pub(crate) fn http_address(id: u64) -> String {
+    format!("127.0.0.1:{}", http_port(id))
+}
+
+/// Returns `host:quorum:election` of server `id`.
+pub(crate) fn peer_address(id: u64) -> String {
+    format!("127.0.0.1:{}:{}", quorum_port(id), election_port(id))
+}
+
+/// Returns the `server.N` line of server `id`.
+pub(crate) fn member_line(id: u64) -> String {
+    format!("server.{id}={};{}\n", peer_address(id), client_address(id))
+}
+
+/// Returns the lines that give server `id` its client port, without a member list.
+pub(crate) fn standalone(id: u64) -> String {
+    format!("clientPort={}\nclientPortAddress=127.0.0.1\n", client_port(id))
 }
 
 /// A server process, which is killed on drop.
@@ -56,10 +84,11 @@ impl Server {
             fs::write(directory.join("myid"), id.to_string()).unwrap();
         }
         let file = home.join(format!("{name}.cfg"));
-        let own = format!("dataDir={}\npreAllocSize=1024\n", directory.display());
+        let ports = if is_in_namespace() { "" } else { NO_DEFAULT_PORTS };
+        let own = format!("dataDir={}\npreAllocSize=1024\n{ports}", directory.display());
         fs::write(&file, own + zoo_cfg).unwrap();
         let mut command = process::command(env!("CARGO_BIN_EXE_zab-server"));
-        command.arg(file).env_remove(INSIDE);
+        command.arg(file);
         Self::with_new_log(command, &home.join(format!("{name}.log")))
     }
 
@@ -109,13 +138,12 @@ pub(crate) fn block_on(test: impl Future<Output = ()>) {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(test);
 }
 
-/// Returns the configuration of three servers on one host. Server N has client port 2180 + N,
-/// quorum port 2280 + N and election port 2380 + N.
+/// Returns the configuration of three servers on one host.
 pub(crate) fn three_members(host: &str, client_host: &str) -> String {
     let mut lines = "tickTime=500\ninitLimit=20\nsyncLimit=10\n".to_owned();
     for id in 1..=3 {
-        let (quorum, election) = (2280 + id, 2380 + id);
-        writeln!(lines, "server.{id}={host}:{quorum}:{election};{client_host}{}", 2180 + id)
+        let (quorum, election) = (quorum_port(id), election_port(id));
+        writeln!(lines, "server.{id}={host}:{quorum}:{election};{client_host}{}", client_port(id))
             .unwrap();
     }
     lines
@@ -125,10 +153,10 @@ pub(crate) fn start_three(home: &Path, lines: impl Fn(u64) -> String) -> Vec<Ser
     (1..=3).map(|id| Server::start(home, &format!("{id}"), Some(id), &lines(id))).collect()
 }
 
-/// Returns the configuration of server `id` in a loopback ensemble of three, with HTTP port 7000 +
-/// `id`.
+/// Returns the configuration of server `id` in a loopback ensemble of three, with its HTTP port.
 pub(crate) fn three_members_with_http(id: u64) -> String {
-    three_members("127.0.0.1", "") + &format!("metricsProvider.httpPort={}\n", 7000 + id)
+    three_members("127.0.0.1", "127.0.0.1:")
+        + &format!("metricsProvider.httpPort={}\n", http_port(id))
 }
 
 #[track_caller]
@@ -138,7 +166,11 @@ pub(crate) fn wait_for<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T 
 
 /// Returns the `/status` document of server `id`.
 pub(crate) fn status(id: u64) -> Option<serde_json::Value> {
-    let response = http_get(&format!("127.0.0.1:{}", 7000 + id), "/status")?;
+    status_at(&http_address(id))
+}
+
+pub(crate) fn status_at(address: &str) -> Option<serde_json::Value> {
+    let response = http_get(address, "/status")?;
     serde_json::from_str(response.split("\r\n\r\n").nth(1)?).ok()
 }
 
@@ -153,6 +185,6 @@ pub(crate) fn wait_for_ensemble_id(id: u64) -> String {
 /// Waits until server `id` is serving, and opens a session on it.
 pub(crate) async fn client_of(id: u64) -> client::Client {
     wait_for("a server to serve", || status(id).filter(|it| it["clients"]["serving"] == true));
-    let config = client::Config::new(&format!("127.0.0.1:{}", 2180 + id));
+    let config = client::Config::new(&client_address(id));
     client::Client::connect(config).await.unwrap().0
 }

@@ -3,11 +3,13 @@
 
 use std::path::Path;
 
-use super::harness::{Server, enter_network_namespace, exchange};
+use super::harness::{
+    NO_DEFAULT_PORTS, Server, client_address, client_port, election_port, exchange, quorum_port,
+};
 use super::releases::{current_binary, to_record, write};
 
 /// Lines that every case has.
-const COMMON: &str = "4lw.commands.whitelist=conf\nmetricsProvider.httpPort=0\npreAllocSize=16\n";
+const COMMON: &str = "4lw.commands.whitelist=conf\npreAllocSize=16\n";
 const BASE: &str = "dataDir=data\nclientPort=2181\n";
 const ONE_VOTER: &str = "dataDir=data\nstandaloneEnabled=false\n";
 const MYID: (&str, &str) = ("data/myid", "1");
@@ -64,16 +66,29 @@ const CASES: &[Case] = &[
     ),
 ];
 
+/// Replaces the usual ports in `text` with free ones.
+fn with_free_ports(text: &str) -> String {
+    let ports = [("2181", client_port(1)), ("2888", quorum_port(1)), ("3888", election_port(1))];
+    let replace = |number: &str| match ports.iter().find(|(usual, _)| *usual == number) {
+        Some((_, free)) => free.to_string(),
+        None => number.to_owned(),
+    };
+    let runs = text.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
+    runs.map(|run| replace(str::from_utf8(run).unwrap())).collect()
+}
+
 /// Starts `binary` with every case, and returns each case's lines with what the server logged.
 fn start_all(binary: &Path) -> Vec<(&'static str, String)> {
     let start = |(base, lines, files, expected): &Case, variables| {
         let home = tempfile::tempdir().unwrap();
-        write(&home.path().join("zoo.cfg"), format!("{COMMON}{base}{lines}\n"));
-        files.iter().for_each(|(name, content)| write(&home.path().join(name), content));
+        let zoo_cfg = format!("{NO_DEFAULT_PORTS}{COMMON}{base}{lines}\n");
+        for (name, content) in [("zoo.cfg", zoo_cfg.as_str())].iter().chain(*files) {
+            write(&home.path().join(name), with_free_ports(content));
+        }
         let mut server = Server::start_in(binary, home.path(), variables);
-        server.wait_until_serving("127.0.0.1:2181");
-        let conf = exchange("127.0.0.1:2181", "conf").unwrap();
-        assert!(conf.contains(expected), "{lines}: no {expected:?} in {conf}");
+        server.wait_until_serving(&client_address(1));
+        let conf = exchange(&client_address(1), "conf").unwrap();
+        assert!(conf.contains(&with_free_ports(expected)), "{lines}: no {expected:?} in {conf}");
         (*lines, server.log())
     };
     let mut logs = Vec::from_iter(CASES.iter().map(|case| start(case, &[])));
@@ -89,17 +104,13 @@ fn start_all(binary: &Path) -> Vec<(&'static str, String)> {
 
 #[test]
 fn first_release_configuration_starts_with_a_deprecation_warning() {
-    if enter_network_namespace("") {
-        for (lines, log) in start_all(current_binary()) {
-            assert!(log.contains("deprecated"), "{lines}: {log}");
-        }
+    for (lines, log) in start_all(current_binary()) {
+        assert!(log.contains("deprecated"), "{lines}: {log}");
     }
 }
 
 #[test]
 #[ignore = "needs the binary of release eb5989e: testdata/releases/record runs it"]
 fn first_release_starts_with_every_case() {
-    if enter_network_namespace("") {
-        start_all(&to_record().0);
-    }
+    start_all(&to_record().0);
 }

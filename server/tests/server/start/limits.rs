@@ -8,11 +8,13 @@ use std::time::Duration;
 
 use jute::OpCode;
 use jute::request::SetDataRequest;
-use rustix::process::{Pid, Resource, Rlimit, Signal, prlimit};
+use rustix::process::Signal;
+use testkit::process;
 
 use super::harness::{
-    Server, block_on, client_of, enter_network_namespace, http_get, start_three, status,
-    three_members_with_http, wait_for, wait_for_ensemble_id,
+    Server, block_on, client_of, client_port, election_port, http_address, http_get, http_port,
+    quorum_port, start_three, status, status_at, three_members_with_http, wait_for,
+    wait_for_ensemble_id,
 };
 
 /// Starts three servers and waits until they are in sync. Returns them with their ids, the leader
@@ -35,15 +37,12 @@ fn signal(server: &Server, signal: Signal) {
 }
 
 fn metric(id: u64, name: &str) -> Option<u64> {
-    let body = http_get(&format!("127.0.0.1:{}", 7000 + id), "/metrics")?;
+    let body = http_get(&http_address(id), "/metrics")?;
     body.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
 }
 
 #[test]
 fn link_queue_overflow_is_counted() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let servers = ensemble(home.path(), &format!("{LONG_TIMEOUTS}zab.linkQueueBytes=2000000\n"));
     let overflows = || metric(servers[0].0, "zab_links_overflowed_total").unwrap();
@@ -61,9 +60,6 @@ fn link_queue_overflow_is_counted() {
 
 #[test]
 fn outstanding_request_limit_is_shared_by_the_shards() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let servers = ensemble(
         home.path(),
@@ -82,8 +78,10 @@ fn outstanding_request_limit_is_shared_by_the_shards() {
         // The first client takes the whole limit. Each other one may still have one request.
         for (expected, client) in (40..).zip(&clients) {
             responses.extend((0..100).map(|_| client.start(OpCode::SetData, &write)));
+            // The client sends while another thread waits.
+            let address = http_address(leader);
             let taken = move || {
-                status(leader)?["outstanding_requests"].as_u64().filter(|it| *it >= expected)
+                status_at(&address)?["outstanding_requests"].as_u64().filter(|it| *it >= expected)
             };
             let taken = tokio::task::spawn_blocking(move || wait_for("requests", taken));
             assert_eq!(taken.await.unwrap(), expected);
@@ -95,35 +93,35 @@ fn outstanding_request_limit_is_shared_by_the_shards() {
     });
 }
 
-/// Keeps opening idle connections to all ports of server `id` until the sender of `end` is dropped.
-fn flood(id: u64, end: &Receiver<()>) {
+/// Keeps opening idle connections to `ports` until the sender of `end` is dropped.
+fn flood(ports: [u16; 4], end: &Receiver<()>) {
     let (mut sockets, pause) = (VecDeque::new(), Duration::from_millis(20));
     while end.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
-        for port in [2180, 2280, 2380, 7000] {
-            let address = SocketAddr::from(([127, 0, 0, 1], u16::try_from(port + id).unwrap()));
+        for port in ports {
+            let address = SocketAddr::from(([127, 0, 0, 1], port));
             sockets.extend(TcpStream::connect_timeout(&address, pause));
         }
-        // The test process may be limited to 1024 descriptors.
+        // The test process must not run out of descriptors too.
         sockets.drain(..sockets.len().saturating_sub(400));
     }
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs prlimit")]
 fn servers_elect_a_leader_while_a_flood_exhausts_their_descriptors() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
+    zab_server::runtime::descriptors::raise_open_files_max();
     let mut servers = ensemble(home.path(), "zab.ioShards=1\n");
     let leader = servers.remove(0);
     let mut floods = Vec::new();
     for &(id, ref server) in &servers {
         // Lower the limit after startup, so that the server's descriptor reserve does not help.
         // This simulates a system that has run out of descriptors.
-        let few = Rlimit { current: Some(64), maximum: Some(64) };
-        prlimit(Pid::from_raw(server.process.id().cast_signed()), Resource::Nofile, few).unwrap();
+        let limit = ["--nofile=64", "--pid", &server.process.id().to_string()];
+        assert!(process::command("prlimit").args(limit).status().unwrap().success());
+        let ports = [client_port, quorum_port, election_port, http_port].map(|port| port(id));
         let (running, end) = channel();
-        std::thread::spawn(move || flood(id, &end));
+        std::thread::spawn(move || flood(ports, &end));
         floods.push(running);
         server.wait_for_line(&["Too many open files"]);
     }

@@ -109,6 +109,7 @@ impl Pods {
 }
 
 #[test]
+#[ignore = "needs namespaces for a pod's mounts; the stage namespaces runs it"]
 fn recreated_pods_form_a_quorum_if_all_voters_are_present() {
     if !enter_network_namespace("") {
         return;
@@ -127,6 +128,7 @@ fn recreated_pods_form_a_quorum_if_all_voters_are_present() {
 }
 
 #[test]
+#[ignore = "needs namespaces for a pod's mounts; the stage namespaces runs it"]
 fn stopped_pods_form_a_quorum_while_another_voter_is_down() {
     if !enter_network_namespace("") {
         return;
@@ -147,6 +149,7 @@ fn stopped_pods_form_a_quorum_while_another_voter_is_down() {
 }
 
 #[test]
+#[ignore = "needs namespaces for a pod's mounts; the stage namespaces runs it"]
 fn operator_overrules_a_clean_stop() {
     if !enter_network_namespace("") {
         return;
@@ -161,6 +164,7 @@ fn operator_overrules_a_clean_stop() {
 }
 
 #[test]
+#[ignore = "needs namespaces for a pod's mounts; the stage namespaces runs it"]
 fn disk_snapshot_waits_for_the_voter_with_the_latest_write() {
     if !enter_network_namespace("") {
         return;

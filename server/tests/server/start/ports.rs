@@ -3,7 +3,6 @@
 use std::fmt::Write as _;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -12,11 +11,14 @@ use rustix::process::Signal;
 use zab::{Epoch, Notification, ServerId, ServerState, Vote, Zxid};
 
 use super::harness::{
-    Server, WAIT_TIMEOUT, block_on, ensemble_id, enter_network_namespace, exchange, http_get,
-    start_three, three_members, three_members_with_http, wait_for_ensemble_id,
+    Server, WAIT_TIMEOUT, block_on, client_address, client_port, election_port, ensemble_id,
+    enter_network_namespace, exchange, http_address, http_get, http_port, peer_address,
+    quorum_port, start_three, three_members, three_members_with_http, wait_for,
+    wait_for_ensemble_id,
 };
 
 #[test]
+#[ignore = "needs namespaces for the default ports; the stage namespaces runs it"]
 fn three_servers_on_one_host_start_with_the_default_http_port() {
     if !enter_network_namespace("") {
         return;
@@ -41,6 +43,7 @@ fn three_servers_on_one_host_start_with_the_default_http_port() {
 }
 
 #[test]
+#[ignore = "needs namespaces for IPv6; the stage namespaces runs it"]
 fn every_port_listens_on_ipv4_and_ipv6() {
     if !enter_network_namespace("") {
         return;
@@ -73,6 +76,7 @@ fn every_port_listens_on_ipv4_and_ipv6() {
 }
 
 #[test]
+#[ignore = "needs namespaces for its /etc/hosts; the stage namespaces runs it"]
 fn every_address_of_a_name_is_listened_on() {
     let hosts = "printf '127.0.0.2 zk\\n::1 zk\\n192.0.2.1 zk\\n' > /tmp/zab-hosts-$$\n\
                  mount --bind /tmp/zab-hosts-$$ /etc/hosts\nrm /tmp/zab-hosts-$$";
@@ -108,6 +112,7 @@ fn every_address_of_a_name_is_listened_on() {
 }
 
 #[test]
+#[ignore = "needs namespaces for IPv6; the stage namespaces runs it"]
 fn servers_with_two_addresses_and_any_id_serve() {
     if !enter_network_namespace("") {
         return;
@@ -140,6 +145,7 @@ fn servers_with_two_addresses_and_any_id_serve() {
 }
 
 #[test]
+#[ignore = "needs namespaces for a host without IPv4; the stage namespaces runs it"]
 fn ensemble_serves_on_a_host_without_ipv4() {
     if !enter_network_namespace("ip -4 address flush dev lo") {
         return;
@@ -166,12 +172,9 @@ fn ensemble_serves_on_a_host_without_ipv4() {
 /// once.
 #[test]
 fn stopping_server_closes_new_connections_at_once() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
-    let mut servers = start_three(home.path(), |_| three_members("127.0.0.1", ""));
-    let address = |index: usize| format!("127.0.0.1:{}", 2181 + index);
+    let mut servers = start_three(home.path(), three_members_with_http);
+    let address = |index: usize| client_address(index as u64 + 1);
     for (index, server) in servers.iter_mut().enumerate() {
         server.wait_until_serving(&address(index));
     }
@@ -209,14 +212,15 @@ fn stopping_server_closes_new_connections_at_once() {
 
 #[test]
 fn server_on_a_volume_of_another_ensemble_is_refused() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
-    let alone = "standaloneEnabled=false\nserver.1=127.0.0.1:3281:3381;3181\n\
-                 metricsProvider.httpPort=7004\n";
-    let mut other = Server::start(home.path(), "other", Some(1), alone);
-    other.wait_until_serving("127.0.0.1:3181");
+    let alone = format!(
+        "standaloneEnabled=false\nserver.1={};{}\nmetricsProvider.httpPort={}\n",
+        peer_address(4),
+        client_address(4),
+        http_port(4)
+    );
+    let mut other = Server::start(home.path(), "other", Some(1), &alone);
+    other.wait_until_serving(&client_address(4));
     let theirs = wait_for_ensemble_id(4);
     // The id is saved asynchronously.
     while !home.path().join("other/version-2/zab-ensemble").exists() {
@@ -235,25 +239,26 @@ fn server_on_a_volume_of_another_ensemble_is_refused() {
     misplaced.wait_for_line(&["belongs to ensemble", &ours[0]]);
     servers[2].wait_for_line(&["belongs to ensemble", &theirs]);
     assert_eq!(ensemble_id(1), Some(theirs));
-    assert!(http_get("127.0.0.1:7001", "/readyz").unwrap().contains("503"));
-    servers[2].wait_until_serving("127.0.0.1:2183");
+    assert!(http_get(&http_address(1), "/readyz").unwrap().contains("503"));
+    servers[2].wait_until_serving(&client_address(3));
 
     // On its own volume, server 1 rejoins.
     drop(misplaced);
     servers[0] = Server::start(home.path(), "1", Some(1), &lines(1));
-    servers[0].wait_until_serving("127.0.0.1:2181");
+    servers[0].wait_until_serving(&client_address(1));
 }
 
 /// Another member's log would match the snapshots, but may lack writes that this server
 /// acknowledged.
 #[test]
 fn log_of_another_member_is_refused() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let with_log_of = |id: u64| {
-        format!("{}dataLogDir={}/log-{id}\n", three_members("127.0.0.1", ""), home.path().display())
+        format!(
+            "{}dataLogDir={}/log-{id}\n",
+            three_members("127.0.0.1", "127.0.0.1:"),
+            home.path().display()
+        )
     };
     for server in start_three(home.path(), with_log_of) {
         server.wait_for_line(&["started"]);
@@ -264,27 +269,27 @@ fn log_of_another_member_is_refused() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn connections_on_every_port_have_keepalive_before_their_first_byte() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let server = Server::start(home.path(), "1", Some(1), &three_members_with_http(1));
     server.wait_for_line(&["started", "clients"]);
-    for port in [2181, 2281, 2381, 7001] {
-        let _silent = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        let filter = format!("sport = :{port}");
-        let shown = Command::new("ss").args(["-tno", "state", "established", &filter]).output();
-        let shown = String::from_utf8(shown.unwrap().stdout).unwrap();
-        assert!(shown.contains("timer:(keepalive"), "{port}: {shown}");
+    for port in [client_port(1), quorum_port(1), election_port(1), http_port(1)] {
+        let silent = TcpStream::connect(("127.0.0.1", port)).unwrap();
+        let ends = [port, silent.local_addr().unwrap().port()].map(|it| format!(":{it:04X}"));
+        // The kernel can leave out a line while other sockets open and close.
+        let timer = wait_for("the server's socket", || {
+            let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
+            let mut rows = sockets.lines().map(|line| Vec::from_iter(line.split_whitespace()));
+            let row = rows.find(|row| row[1].ends_with(&ends[0]) && row[2].ends_with(&ends[1]))?;
+            Some(row[5].to_owned())
+        });
+        assert!(timer.starts_with("02:"), "{port} has no keepalive timer: {timer}");
     }
 }
 
 #[test]
 fn implausible_round_is_logged_at_a_bounded_rate_and_a_leader_is_elected() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let mut first = Server::start(home.path(), "1", Some(1), &three_members_with_http(1));
     first.wait_for_line(&["started", "clients"]);
@@ -301,13 +306,15 @@ fn implausible_round_is_logged_at_a_bounded_rate_and_a_leader_is_elected() {
         affiliation: zab::Affiliation::Unknown,
     };
     // The election handshake: protocol version, server id and address.
+    let address = format!("127.0.0.1:{}", election_port(3));
+    let length = u32::try_from(address.len()).unwrap().to_be_bytes();
     let handshake =
-        [&(-65_536_i64).to_be_bytes()[..], &3_i64.to_be_bytes(), b"\0\0\0\x0e127.0.0.1:2383"];
-    let mut peer = TcpStream::connect("127.0.0.1:2381").unwrap();
+        [&(-65_536_i64).to_be_bytes()[..], &3_i64.to_be_bytes(), &length, address.as_bytes()];
+    let mut peer = TcpStream::connect(("127.0.0.1", election_port(1))).unwrap();
     peer.write_all(&handshake.concat()).unwrap();
     peer.write_all(&shell::wire::encode_notification(&implausible, "").repeat(1000)).unwrap();
     first.wait_for_line(&["WARN", "implausibly high", "4611686018427387904"]);
     let _second = Server::start(home.path(), "2", Some(2), &three_members_with_http(2));
-    first.wait_until_serving("127.0.0.1:2181");
+    first.wait_until_serving(&client_address(1));
     assert!(first.log().matches("implausibly high").count() < 1000);
 }

@@ -1,24 +1,23 @@
 //! Tests ensembles whose `zoo.cfg` is generated at every start, as container images do.
 
+use std::net::TcpStream;
 use std::path::Path;
 
 use super::harness::{
-    Server, block_on, client_of, enter_network_namespace, start_three, three_members,
+    Server, block_on, client_address, client_of, http_port, standalone, start_three, three_members,
     three_members_with_http, wait_for,
 };
 
 fn start_on(home: &Path, host: &str) -> Vec<Server> {
-    let members = three_members(host, "");
+    let members = three_members(host, "127.0.0.1:");
     start_three(home, |id| {
-        format!("{members}reconfigEnabled=true\nmetricsProvider.httpPort={}\n", 7000 + id)
+        format!("{members}reconfigEnabled=true\nmetricsProvider.httpPort={}\n", http_port(id))
     })
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs loopback addresses other than 127.0.0.1")]
 fn regenerated_addresses_apply_if_no_reconfiguration_was_committed() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     for (round, host) in ["127.0.0.2", "127.0.0.3", "127.0.0.4"].into_iter().enumerate() {
         let _servers = start_on(home.path(), host);
@@ -48,12 +47,9 @@ fn regenerated_addresses_apply_if_no_reconfiguration_was_committed() {
 
 #[test]
 fn member_without_a_client_port_votes() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
     let start = |id: u64| {
-        let lines = three_members_with_http(id).replace(";2182", "");
+        let lines = three_members_with_http(id).replace(&format!(";{}", client_address(2)), "");
         Server::start(home.path(), &id.to_string(), Some(id), &lines)
     };
     let (_first, second) = (start(1), start(2));
@@ -65,18 +61,18 @@ fn member_without_a_client_port_votes() {
 
 #[test]
 fn advertised_client_address_is_published_and_not_bound() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let home = tempfile::tempdir().unwrap();
+    let advertised = |id: u64| client_address(10 + id);
     let _servers = start_three(home.path(), |id| {
-        let members = three_members_with_http(id).replace(";218", ";192.0.2.1:3018");
-        format!("{members}zab.advertiseClientAddress=true\nclientPort={}\n", 2180 + id)
+        let advertise = |lines: String, id| lines.replace(&client_address(id), &advertised(id));
+        let members = (1..=3).fold(three_members_with_http(id), advertise);
+        format!("{members}zab.advertiseClientAddress=true\n{}", standalone(id))
     });
     block_on(async {
         let client = client_of(2).await;
         let members = client.get_data("/zookeeper/config", client::Watch::No).await.unwrap().0;
         let members = String::from_utf8_lossy(&members.unwrap()).into_owned();
-        assert!(members.contains(":participant;192.0.2.1:30182\n"), "{members}");
+        assert!(members.contains(&format!(":participant;{}\n", advertised(2))), "{members}");
     });
+    assert!(TcpStream::connect(advertised(2)).is_err());
 }

@@ -21,6 +21,7 @@ const COMMON: &str = "dataDir=data\npreAllocSize=8\nsnapCount=40\nmaxSessionTime
     DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n";
 
 #[test]
+#[ignore = "needs namespaces for the recorded ports; the stage namespaces runs it"]
 fn data_of_every_release_opens_without_loss() {
     if !enter_network_namespace("") {
         return;

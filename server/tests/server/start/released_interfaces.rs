@@ -10,8 +10,9 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use super::harness::{
-    Server, WAIT_TIMEOUT, block_on, client_of, enter_network_namespace, exchange, http_get, status,
-    three_members_with_http, wait_for,
+    NO_DEFAULT_PORTS, Server, WAIT_TIMEOUT, block_on, client_address, client_of,
+    enter_network_namespace, exchange, http_address, http_get, http_port, member_line, standalone,
+    status, three_members_with_http, wait_for,
 };
 use super::releases::{current_binary, recorded, to_record, write};
 
@@ -58,9 +59,6 @@ fn released() -> BTreeSet<String> {
 /// Checks the released settings of one `kind`. Each needs a start of the server, so they are
 /// divided by whether their name has the optional prefix `zookeeper`.
 fn assert_accepted(kind: &str, has_prefix: bool) {
-    if !enter_network_namespace("") {
-        return;
-    }
     let is_chosen = |it: &&str| {
         has_prefix == (it.starts_with("zookeeper.") || it.starts_with("ZAB_ZOOKEEPER_"))
     };
@@ -93,10 +91,8 @@ fn released_variables_are_accepted_with_a_prefix() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn interfaces_of_every_release_are_still_there() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let binary = current_binary();
     let mut missing = &released() - &flags(binary);
     missing.retain(|line| !line.starts_with("key ") && !line.starts_with("variable "));
@@ -164,7 +160,13 @@ fn flags(binary: &Path) -> BTreeSet<String> {
 
 /// Whether `binary` accepts `name=value` as a key or a variable, and does not ignore it.
 fn accepts(binary: &Path, kind: &str, setting: &str) -> bool {
-    let (name, value) = setting.split_once('=').unwrap();
+    let (name, mut value) = setting.split_once('=').unwrap();
+    // The server binds this port before it opens its data, and only root may bind the recorded one.
+    let free = http_port(1).to_string();
+    if name.ends_with(".httpPort") || name.ends_with("_HTTP_PORT") {
+        value = &free;
+    }
+    let setting = &format!("{name}={value}");
     // No server can create this dataDir, so it exits as soon as it has accepted its configuration.
     let base = [
         "dataDir=/proc/none",
@@ -204,15 +206,15 @@ fn in_every_role(binary: &Path, mut visit: impl FnMut(&str, u64)) {
     let start = |id: u64, lines: &str| {
         let directory = home.path().join(id.to_string());
         let own = "dataDir=data\npreAllocSize=16\n4lw.commands.whitelist=*\n";
-        write(&directory.join("zoo.cfg"), format!("{own}{lines}"));
+        write(&directory.join("zoo.cfg"), format!("{own}{NO_DEFAULT_PORTS}{lines}"));
         write(&directory.join("data/myid"), id.to_string());
         Server::start_in(binary, &directory, &[])
     };
-    let member = |id| {
-        start(id, &(three_members_with_http(id) + "server.4=127.0.0.1:2284:2384:observer;2184"))
-    };
+    let member =
+        |id| start(id, &(three_members_with_http(id) + &member_line(4).replace(';', ":observer;")));
     let has_role = |id: u64, role: &str| status(id).is_some_and(|it| it["role"] == role);
-    let mut servers = vec![member(1), start(5, "clientPort=2185\nmetricsProvider.httpPort=7005")];
+    let alone = format!("{}metricsProvider.httpPort={}", standalone(5), http_port(5));
+    let mut servers = vec![member(1), start(5, &alone)];
     servers[0].wait_for_line(&["started"]);
     visit("looking", 1);
     // The leader's series name its learners, so the same server has to lead in every run.
@@ -233,7 +235,7 @@ fn in_every_role(binary: &Path, mut visit: impl FnMut(&str, u64)) {
 fn observe(role: &str, id: u64) -> BTreeSet<String> {
     let mut lines = Vec::new();
     for route in ROUTES {
-        let response = http_get(&format!("127.0.0.1:{}", 7000 + id), route).unwrap();
+        let response = http_get(&http_address(id), route).unwrap();
         let (head, body) = response.split_once("\r\n\r\n").unwrap();
         match head.split(' ').nth(1).unwrap() {
             "404" => continue,
@@ -248,7 +250,7 @@ fn observe(role: &str, id: u64) -> BTreeSet<String> {
     for word in WORDS.split(' ') {
         // The server would wait ten seconds for the mask of `stmk`.
         let request = if word == "stmk" { "stmk\0\0\0\0\0\0\0\0" } else { word };
-        let response = exchange(&format!("127.0.0.1:{}", 2180 + id), request).unwrap();
+        let response = exchange(&client_address(id), request).unwrap();
         if response.contains("is not supported") {
             continue;
         }

@@ -9,8 +9,8 @@ use std::process::Command;
 use client::{Acl, CreateMode, Watch};
 
 use super::harness::{
-    Server, block_on, client_of, enter_network_namespace, http_get, status, wait_for,
-    wait_for_ensemble_id,
+    Server, block_on, client_of, election_port, enter_network_namespace, http_get, http_port,
+    peer_address, quorum_port, standalone, status, wait_for, wait_for_ensemble_id,
 };
 use super::tls_fixture::Fixture;
 
@@ -69,6 +69,7 @@ fn existing<'a>(number: u64, paths: &[&'a str]) -> Vec<&'a str> {
 }
 
 #[test]
+#[ignore = "needs namespaces for its /etc/hosts; the stage namespaces runs it"]
 fn restored_copy_waits_for_a_new_id_and_then_runs_apart_from_the_original() {
     if !enter_network_namespace(HOSTS) {
         return;
@@ -125,30 +126,28 @@ fn restored_copy_waits_for_a_new_id_and_then_runs_apart_from_the_original() {
 
 #[test]
 fn copy_of_a_site_does_not_start_while_its_address_leads_to_the_original() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let fixture = Fixture::new();
-    let start = |name: &str, offset: u16| {
+    let start = |name: &str, number: u64| {
         let members = fixture.path(&format!("{name}.members"));
-        let lines = "server.1=127.0.0.1:2281:2381\nserver.2=127.0.0.1:2282:2382\n";
-        let ports = format!("{}:{}", 2281 + offset, 2381 + offset);
+        let lines = format!("server.1={}\nserver.2={}\n", peer_address(1), peer_address(2));
+        let ports = format!("{}:{}", quorum_port(number), election_port(number));
         fs::write(&members, format!("{lines}# operator: peer-ports={ports}\n")).unwrap();
         let settings = format!(
-            "dynamicConfigFile={}\nclientPort={}\nmetricsProvider.httpPort={}\nsslQuorum=true\n\
+            "dynamicConfigFile={}\n{}metricsProvider.httpPort={}\nsslQuorum=true\n\
              initLimit=10\nsyncLimit=5\nssl.quorum.keyStore.location={}\n\
              ssl.quorum.trustStore.location={}\n",
             members.display(),
-            2181 + offset,
-            7001 + offset,
+            standalone(number),
+            http_port(number),
             fixture.path("key.pem").display(),
             fixture.path("trust.pem").display()
         );
         Server::start(fixture.home.path(), name, Some(1), &settings)
     };
-    let original = start("original", 0);
+    let original = start("original", 1);
     original.wait_for_line(&["started", "server=1"]);
-    let mut copy = start("copy", 10);
+    let mut copy = start("copy", 11);
     assert!(!copy.wait_for_exit().success());
-    assert!(copy.log().contains("another server answers at this server's address 127.0.0.1:2381"));
+    let address = format!("127.0.0.1:{}", election_port(1));
+    copy.wait_for_line(&[&format!("another server answers at this server's address {address}")]);
 }

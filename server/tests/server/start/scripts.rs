@@ -11,8 +11,11 @@ use tempfile::TempDir;
 use testkit::process::{self, Process};
 use testkit::raw_client::RawClient;
 
-use super::harness::{Server, WAIT_TIMEOUT, enter_network_namespace, http_get, wait_for};
-use super::tls_fixture::Fixture;
+use super::harness::{
+    NO_DEFAULT_PORTS, Server, WAIT_TIMEOUT, client_address, enter_network_namespace, http_get,
+    standalone, wait_for,
+};
+use super::tls_fixture::{Fixture, secure_port};
 
 const SERVER: &str = env!("CARGO_BIN_EXE_zab-server");
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../e2e/release/files");
@@ -32,6 +35,11 @@ impl Installation {
         fs::write(path("conf/zoo.cfg"), data + "preAllocSize=1024\n" + lines).unwrap();
         fs::write(path("conf/java.env"), java_env).unwrap();
         Self(home)
+    }
+
+    /// Returns an installation whose server has a free client port.
+    fn serving(java_env: &str) -> Self {
+        Self::new(&(standalone(1) + NO_DEFAULT_PORTS), java_env)
     }
 
     fn write(&self, name: &str, text: &str) {
@@ -66,12 +74,10 @@ impl Drop for Installation {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, like zkServer.sh")]
 fn security_setting_in_java_env_stops_the_binary_and_applies_with_the_script() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let java_env = "SERVER_JVMFLAGS=\"-Dzookeeper.sessionRequireClientSASLAuth=true\"";
-    let installation = Installation::new("clientPort=2181", java_env);
+    let installation = Installation::serving(java_env);
     let mut bare = Server::start_in(Path::new(SERVER), &installation.0.path().join("conf"), &[]);
     assert_eq!(bare.wait_for_exit().code(), Some(2));
     bare.wait_for_line(&["java.env:1", "zkServer.sh"]);
@@ -89,7 +95,7 @@ fn security_setting_in_java_env_stops_the_binary_and_applies_with_the_script() {
 
 #[track_caller]
 fn assert_login_is_required() {
-    let mut client = RawClient::connect(([127, 0, 0, 1], 2181).into(), 10_000).unwrap();
+    let mut client = RawClient::connect(client_address(1).parse().unwrap(), 10_000).unwrap();
     assert_eq!(client.call(OpCode::Sync, &PathRequest { path: "/".into() }).unwrap().err, -124);
 }
 
@@ -103,10 +109,8 @@ fn start_in_foreground(installation: &Installation) -> Process {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, like zkServer.sh")]
 fn login_is_required_wherever_the_start_scripts_have_the_flag() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let debian = format!("ZOOCFGDIR=/none\nZOOCFG=/none/zoo.cfg\nJAVA_OPTS='{REQUIRE_SASL}'");
     let moved = "ZOOCFG=$ZOOCFGDIR/zoo.cfg\nZOOCFGDIR=$ZOOCFGDIR/../other";
     for files in [
@@ -117,14 +121,14 @@ fn login_is_required_wherever_the_start_scripts_have_the_flag() {
             ("other/java.env", &format!("JVMFLAGS={REQUIRE_SASL}")),
         ],
     ] {
-        let installation = Installation::new("clientPort=2181", "");
+        let installation = Installation::serving("");
         for (name, text) in files {
             installation.write(name, text);
         }
         let _server = start_in_foreground(&installation);
         assert_login_is_required();
     }
-    let installation = Installation::new("clientPort=2181", "");
+    let installation = Installation::serving("");
     installation.write("bin/zkEnv.sh", &format!("SERVER_JVMFLAGS=\"{REQUIRE_SASL} $JVMFLAGS\""));
     installation.expect("check", false, "zkEnv.sh:1: -Dzookeeper.sessionRequireClientSASLAuth");
 }
@@ -144,6 +148,7 @@ fn start_jvm(installation: &Installation, flags: &str, variable: &str) -> Proces
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, like zkServer.sh")]
 fn check_compares_with_the_running_jvm_and_prints_no_value() {
     let password = |text| format!("-Dzookeeper.SASLAuthenticationProvider.superPassword={text}");
     let (missing, tool) = ("value of sessionRequire", format!("_JAVA_OPTIONS={REQUIRE_SASL}"));
@@ -172,6 +177,7 @@ fn check_compares_with_the_running_jvm_and_prints_no_value() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, like zkServer.sh")]
 fn start_fails_if_the_stopped_jvm_had_a_login_that_would_be_lost() {
     let installation = Installation::new("clientPort=1\nenforce.auth.schemes=ip", "");
     installation.write("old/zoo.cfg", "dataDir=data\nclientPort=1\nenforce.auth.schemes=digest");
@@ -183,11 +189,9 @@ fn start_fails_if_the_stopped_jvm_had_a_login_that_would_be_lost() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, like zkServer.sh")]
 fn shell_options_of_a_sourced_file_do_not_end_the_script() {
-    if !enter_network_namespace("") {
-        return;
-    }
-    let installation = Installation::new("clientPort=2181", "");
+    let installation = Installation::serving("");
     installation.write("conf/zookeeper-env.sh", "set -Ceuo pipefail\nbin=/none\nshift");
     installation.expect("start", true, "STARTED");
     installation.expect("stop", true, "STOPPED");
@@ -199,6 +203,7 @@ fn shell_options_of_a_sourced_file_do_not_end_the_script() {
 }
 
 #[test]
+#[ignore = "needs namespaces for the default ports; the stage namespaces runs it"]
 fn standard_output_has_the_lines_for_which_testcontainers_waits() {
     if !enter_network_namespace("") {
         return;
@@ -233,6 +238,7 @@ fn cleanup_accepts_the_arguments_of_cron_jobs() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, like zkServer.sh")]
 fn stale_process_id_stops_no_other_program_and_a_failed_start_says_why() {
     let installation = Installation::new("clientPort=many", "");
     fs::create_dir(installation.0.path().join("data")).unwrap();
@@ -246,13 +252,11 @@ fn stale_process_id_stops_no_other_program_and_a_failed_start_says_why() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, like zkServer.sh")]
 fn status_reaches_a_server_that_has_only_a_secure_port() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let fixture = Fixture::new();
-    let installation =
-        Installation::new(&format!("secureClientPort=2281\n{}", stores(&fixture, "ssl")), "");
+    let lines = format!("{NO_DEFAULT_PORTS}{}{}", secure_port(), stores(&fixture, "ssl"));
+    let installation = Installation::new(&lines, "");
     installation.expect("start", true, "STARTED");
     installation.wait_until_serving();
 }
@@ -263,6 +267,7 @@ fn stores(fixture: &Fixture, prefix: &str) -> String {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, like zkServer.sh")]
 fn check_reports_ignored_keys_and_unusable_files_and_writes_nothing() {
     let fixture = Fixture::new();
     let quorum = |host| {
@@ -288,11 +293,9 @@ fn check_reports_ignored_keys_and_unusable_files_and_writes_nothing() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, like zkServer.sh")]
 fn server_notifies_systemd_and_the_script_starts_no_second_one() {
-    if !enter_network_namespace("") {
-        return;
-    }
-    let installation = Installation::new("clientPort=2181", "");
+    let installation = Installation::serving("");
     let path = installation.0.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
     socket.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();

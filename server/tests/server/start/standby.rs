@@ -11,8 +11,9 @@ use testkit::pki::Authority;
 use tokio::runtime::Runtime;
 
 use super::harness::{
-    Server, client_of, enter_network_namespace, http_get, start_three, status,
-    three_members_with_http, wait_for, wait_for_ensemble_id,
+    Server, client_address, client_of, enter_network_namespace, http_address, http_get, http_port,
+    member_line, peer_address, start_three, status, three_members_with_http, wait_for,
+    wait_for_ensemble_id,
 };
 
 /// The ids of the standby.
@@ -69,7 +70,7 @@ impl Fixture {
              ssl.quorum.keyStore.location={home}/key.pem\n\
              ssl.quorum.trustStore.location={home}/ca.pem\n",
             if id == 13 { "derived" } else { "auto" },
-            7000 + id
+            http_port(id)
         );
         Server::start(self.home.path(), &id.to_string(), Some(id), &settings)
     }
@@ -78,7 +79,7 @@ impl Fixture {
     fn direct(&self, ids: &[u64], directive: &str) {
         let mut text = String::new();
         for id in 1..=3 {
-            writeln!(text, "server.{id}=127.0.0.1:{}:{}", 2280 + id, 2380 + id).unwrap();
+            writeln!(text, "server.{id}={}", peer_address(id)).unwrap();
         }
         write_members(
             self.home.path(),
@@ -97,7 +98,7 @@ impl Fixture {
         wait_for_phase(id, "following");
         let config = client::Config {
             session_timeout_ms: 120_000,
-            ..client::Config::new(&format!("127.0.0.1:{}", 2180 + id))
+            ..client::Config::new(&client_address(id))
         };
         self.runtime.block_on(async {
             let client = Client::connect(config).await.unwrap().0;
@@ -128,7 +129,7 @@ impl Fixture {
 fn lines(voter: Option<u64>) -> String {
     let line = |id| {
         let role = if voter == Some(id) { "participant" } else { "observer" };
-        format!("server.{id}=127.0.0.1:{}:{}:{role};{}\n", 2280 + id, 2380 + id, 2180 + id)
+        format!("server.{id}={}:{role};{}\n", peer_address(id), client_address(id))
     };
     STANDBY.map(line).concat() + "\n"
 }
@@ -152,15 +153,12 @@ fn wait_for_phase(id: u64, phase: &str) -> Value {
 }
 
 fn wait_for_metric(id: u64, line: &str) {
-    let metrics = || http_get(&format!("127.0.0.1:{}", 7000 + id), "/metrics");
+    let metrics = || http_get(&http_address(id), "/metrics");
     wait_for(line, || metrics().filter(|text| text.contains(line)));
 }
 
 #[test]
 fn forced_promotion_keeps_sessions_and_separates_the_standby_from_its_running_source() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let fixture = Fixture::new();
     let source_id = wait_for_ensemble_id(1);
     fixture.direct(&STANDBY, "# operator: follow=1");
@@ -204,9 +202,6 @@ fn forced_promotion_keeps_sessions_and_separates_the_standby_from_its_running_so
 
 #[test]
 fn cancelled_promotion_follows_again_and_probes_report_the_stopped_source() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let mut fixture = Fixture::new();
     fixture.direct(&[11], "# operator: detach=1");
     let server = fixture.start(11);
@@ -235,6 +230,7 @@ fn cancelled_promotion_follows_again_and_probes_report_the_stopped_source() {
 }
 
 #[test]
+#[ignore = "needs namespaces for its /etc/hosts; the stage namespaces runs it"]
 fn standby_keeps_its_addresses_for_the_source_and_reports_why_it_cannot_follow() {
     if !enter_network_namespace(HOSTS) {
         return;
@@ -268,14 +264,11 @@ fn standby_keeps_its_addresses_for_the_source_and_reports_why_it_cannot_follow()
 
 #[test]
 fn standby_keeps_its_copy_when_the_source_is_reinstalled() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let fixture = Fixture::without_source();
     let home = fixture.home.path();
-    let source = "server.1=127.0.0.1:2281:2381;2181\n";
+    let source = member_line(1);
     let common = "initLimit=20\nsyncLimit=10\nstandaloneEnabled=false\n";
-    let settings = format!("{source}{common}metricsProvider.httpPort=7001\n");
+    let settings = format!("{source}{common}metricsProvider.httpPort={}\n", http_port(1));
     let install = |name| Server::start(home, name, Some(1), &settings);
     let members = format!("{source}{}# operator: source-tls=off", lines(None));
     write_members(home, &[11], &format!("{members} follow=1"));
@@ -302,15 +295,14 @@ fn standby_keeps_its_copy_when_the_source_is_reinstalled() {
 
 #[test]
 fn standby_refuses_an_id_of_the_source() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let home = TempDir::new().unwrap();
-    let common = "tickTime=500\ninitLimit=20\nsyncLimit=10\nserver.1=127.0.0.1:2281:2381;2181\n";
-    let lines = format!("{common}server.11=127.0.0.2:1:2:observer\nstandaloneEnabled=false\n");
+    let common = format!("tickTime=500\ninitLimit=20\nsyncLimit=10\n{}", member_line(1));
+    let lines =
+        format!("{common}server.11={}:observer\nstandaloneEnabled=false\n", peer_address(12));
     let mut source = Server::start(home.path(), "1", Some(1), &lines);
-    source.wait_until_serving("127.0.0.1:2181");
-    let members = "server.1=127.0.0.1:2281:2381\nserver.267=127.0.0.1:2291:2391:observer;2191\n";
+    source.wait_until_serving(&client_address(1));
+    let own = format!("{}:observer;{}", peer_address(11), client_address(11));
+    let members = format!("server.1={}\nserver.267={own}\n", peer_address(1));
     write_members(home.path(), &[267], &format!("{members}# operator: follow=1"));
     let file = home.path().join("267.members");
     let settings = format!("initLimit=20\nsyncLimit=10\ndynamicConfigFile={}", file.display());

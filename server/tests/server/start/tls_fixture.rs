@@ -12,13 +12,25 @@ use tempfile::TempDir;
 use testkit::pki::{Authority, Identity};
 use tls::rustls::{ClientConnection, StreamOwned};
 
-use super::harness::{Server, WAIT_TIMEOUT};
+use super::harness::{Server, WAIT_TIMEOUT, client_address, client_port, standalone};
 
-pub(crate) const PLAIN: &str = "127.0.0.1:2181";
-pub(crate) const SECURE: &str = "127.0.0.1:2281";
+pub(crate) fn plain() -> String {
+    client_address(1)
+}
 
-/// The lines of a server with the ports [`PLAIN`] and [`SECURE`].
-pub(crate) const BOTH_PORTS: &str = "clientPort=2181\nsecureClientPort=2281\n";
+pub(crate) fn secure() -> String {
+    client_address(2)
+}
+
+/// Returns the lines of a server that listens on [`secure`].
+pub(crate) fn secure_port() -> String {
+    format!("secureClientPort={}\nsecureClientPortAddress=127.0.0.1\n", client_port(2))
+}
+
+/// Returns the lines of a server that listens on [`plain`] and [`secure`].
+pub(crate) fn both_ports() -> String {
+    standalone(1) + &secure_port()
+}
 
 /// A CA, and the stores of a server that it has certified.
 pub(crate) struct Fixture {
@@ -47,8 +59,7 @@ impl Fixture {
     /// Starts a server with the stores and `lines`.
     pub(crate) fn start(&self, id: Option<u64>, lines: &str) -> Server {
         let zoo_cfg = format!(
-            "ssl.keyStore.location={}\nssl.trustStore.location={}\n4lw.commands.whitelist=*\n\
-             admin.enableServer=false\nmetricsProvider.httpPort=0\n{lines}",
+            "ssl.keyStore.location={}\nssl.trustStore.location={}\n4lw.commands.whitelist=*\n{lines}",
             self.path("key.pem").display(),
             self.path("trust.pem").display()
         );
@@ -114,9 +125,9 @@ pub(crate) async fn connect_tls(address: &str, tls: Tls) -> Client {
     connect(address, Options::new().tls(tls)).await.unwrap()
 }
 
-/// Asserts that connecting to [`SECURE`] fails in the TLS handshake with `reason`.
+/// Asserts that connecting to [`secure`] fails in the TLS handshake with `reason`.
 pub(crate) async fn assert_refused(tls: Tls, reason: &str) {
-    let error = connect(SECURE, Options::new().tls(tls)).await.unwrap_err().to_string();
+    let error = connect(&secure(), Options::new().tls(tls)).await.unwrap_err().to_string();
     assert!(error.contains("TLS handshake failed") && error.contains(reason), "{error}");
 }
 

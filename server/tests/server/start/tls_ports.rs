@@ -12,8 +12,10 @@ use jute::request::{ReadRequest, ReconfigRequest, SetDataRequest};
 use testkit::frames::push_request;
 use testkit::raw_client::{RawClient, SessionState};
 
-use super::harness::{WAIT_TIMEOUT, block_on, enter_network_namespace, exchange};
-use super::tls_fixture::{BOTH_PORTS, Fixture, PLAIN, SECURE, connect, connect_tls, identities};
+use super::harness::{WAIT_TIMEOUT, block_on, client_port, exchange, peer_address, standalone};
+use super::tls_fixture::{
+    Fixture, both_ports, connect, connect_tls, identities, plain, secure, secure_port,
+};
 
 const VALUE_BYTES: usize = 1_000_000;
 
@@ -23,14 +25,12 @@ fn value() -> Vec<u8> {
 
 #[test]
 fn unified_port_carries_large_pipelined_requests_on_every_shard() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let fixture = Fixture::new();
-    let _server = fixture.serve("clientPort=2181\nclient.portUnification=true\nzab.ioShards=2\n");
+    let _server = fixture.serve(&(standalone(1) + "client.portUnification=true\nzab.ioShards=2\n"));
     block_on(async {
         for _shard in 0..2 {
-            let (client, value) = (connect_tls(PLAIN, fixture.certified("CN=app")).await, value());
+            let (client, value) =
+                (connect_tls(&plain(), fixture.certified("CN=app")).await, value());
             assert_eq!(identities(&client).await, ["x509:CN=app"]);
             let write = SetDataRequest { path: "/".into(), data: Some(&value), version: -1 };
             let read = ReadRequest { path: "/".into(), watch: false };
@@ -41,61 +41,58 @@ fn unified_port_carries_large_pipelined_requests_on_every_shard() {
                 assert!(read.await.unwrap().body[4..4 + VALUE_BYTES] == value);
             }
         }
-        assert!(identities(&connect(PLAIN, Options::new()).await.unwrap()).await.is_empty());
+        assert!(identities(&connect(&plain(), Options::new()).await.unwrap()).await.is_empty());
     });
-    assert_eq!(exchange(PLAIN, "ruok").unwrap(), "imok");
-    assert_eq!(fixture.word(PLAIN, "ruok"), "imok");
+    assert_eq!(exchange(&plain(), "ruok").unwrap(), "imok");
+    assert_eq!(fixture.word(&plain(), "ruok"), "imok");
 }
 
 #[test]
 fn four_letter_words_work_over_tls_and_list_their_own_port() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let fixture = Fixture::new();
-    let _server = fixture.serve(&format!("{BOTH_PORTS}ssl.keyStore.password=hunter2\n"));
+    let _server = fixture.serve(&(both_ports() + "ssl.keyStore.password=hunter2\n"));
     block_on(async {
-        let client = connect_tls(SECURE, fixture.certified("CN=app")).await;
+        let client = connect_tls(&secure(), fixture.certified("CN=app")).await;
         let session = format!("sid={:#x}", client.session().unwrap().id);
-        assert!(fixture.word(SECURE, "cons").contains(&session));
-        assert!(!exchange(PLAIN, "cons").unwrap().contains(&session));
+        assert!(fixture.word(&secure(), "cons").contains(&session));
+        assert!(!exchange(&plain(), "cons").unwrap().contains(&session));
     });
-    assert!(fixture.word(SECURE, "conf").starts_with(BOTH_PORTS));
-    assert!(fixture.word(SECURE, "srvr").contains("Mode: standalone"));
-    assert_eq!(fixture.word(SECURE, "stmk\0\0\0\0\0\0\0\x07"), "7");
+    let ports = format!("clientPort={}\nsecureClientPort={}\n", client_port(1), client_port(2));
+    assert!(fixture.word(&secure(), "conf").starts_with(&ports));
+    assert!(fixture.word(&secure(), "srvr").contains("Mode: standalone"));
+    assert_eq!(fixture.word(&secure(), "stmk\0\0\0\0\0\0\0\x07"), "7");
     for word in ["conf", "envi", "mntr"] {
-        assert!(!fixture.word(SECURE, word).contains("hunter2"), "{word}");
+        assert!(!fixture.word(&secure(), word).contains("hunter2"), "{word}");
     }
 }
 
 #[test]
 fn server_can_have_only_a_secure_port() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let fixture = Fixture::new();
-    let _server = fixture.serve("secureClientPort=2281\nsecureClientPortAddress=127.0.0.1\n");
-    block_on(async { drop(connect_tls(SECURE, fixture.certified("CN=app")).await) });
-    assert!(fixture.word(SECURE, "conf").starts_with("clientPort=-1\nsecureClientPort=2281\n"));
-    assert!(TcpStream::connect(PLAIN).is_err());
-    assert!(TcpStream::connect("127.0.0.2:2281").is_err());
+    let _server = fixture.serve(&secure_port());
+    block_on(async { drop(connect_tls(&secure(), fixture.certified("CN=app")).await) });
+    let ports = format!("clientPort=-1\nsecureClientPort={}\n", client_port(2));
+    assert!(fixture.word(&secure(), "conf").starts_with(&ports));
+    // On a host without this address, the attempt times out.
+    let elsewhere = ([127, 0, 0, 2], client_port(2)).into();
+    assert!(TcpStream::connect_timeout(&elsewhere, Duration::from_secs(1)).is_err());
 }
 
 #[test]
 fn secure_port_serves_only_tls_while_the_client_port_moves_from_and_to_it() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let fixture = Fixture::new();
-    let line = |port: u16| format!("server.1=127.0.0.1:2888:3888;{port}");
-    let lines = "secureClientPort=2281\nstandaloneEnabled=false\nreconfigEnabled=true\n\
+    let line = |port: u16| format!("server.1={};{port}", peer_address(1));
+    let (plain_port, secure_port) = (client_port(1), client_port(2));
+    let lines = "standaloneEnabled=false\nreconfigEnabled=true\n\
                  tickTime=2000\ninitLimit=10\nsyncLimit=5\n\
                  X509AuthenticationProvider.superUser=CN=admin\n";
-    let server = fixture.start(Some(1), &format!("{lines}{}\n", line(2281)));
+    let server = fixture
+        .start(Some(1), &format!("secureClientPort={secure_port}\n{lines}{}\n", line(secure_port)));
     block_on(async {
-        let admin = connect_tls(SECURE, fixture.certified("CN=admin")).await;
-        for (port, logged) in [(2181, "to=0.0.0.0:2181"), (2281, "to=none")] {
-            assert_eq!(exchange(SECURE, "ruok").unwrap_or_default(), "");
+        let admin = connect_tls(&secure(), fixture.certified("CN=admin")).await;
+        let moved = format!("to=0.0.0.0:{plain_port}");
+        for (port, logged) in [(plain_port, moved.as_str()), (secure_port, "to=none")] {
+            assert_eq!(exchange(&secure(), "ruok").unwrap_or_default(), "");
             let line = line(port);
             let request = ReconfigRequest {
                 joining: (&line).into(),
@@ -105,24 +102,21 @@ fn secure_port_serves_only_tls_while_the_client_port_moves_from_and_to_it() {
             };
             admin.reconfig(&request).await.unwrap();
             server.wait_for_line(&["moved the client port", logged]);
-            assert_eq!(exchange(PLAIN, "ruok").is_some(), port == 2181);
-            assert_eq!(fixture.word(SECURE, "ruok"), "imok");
+            assert_eq!(exchange(&plain(), "ruok").is_some(), port == plain_port);
+            assert_eq!(fixture.word(&secure(), "ruok"), "imok");
         }
     });
-    assert_eq!(exchange(SECURE, "ruok").unwrap_or_default(), "");
+    assert_eq!(exchange(&secure(), "ruok").unwrap_or_default(), "");
 }
 
 #[test]
 fn slow_reader_gets_every_response_while_others_write() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let (fixture, value) = (Fixture::new(), value());
-    let _server = fixture.serve(BOTH_PORTS);
+    let _server = fixture.serve(&both_ports());
     block_on(async {
-        let writer = connect_tls(SECURE, fixture.certified("CN=app")).await;
+        let writer = connect_tls(&secure(), fixture.certified("CN=app")).await;
         writer.create("/large", &value, &[Acl::OPEN], CreateMode::Persistent).await.unwrap();
-        let mut slow = RawClient::new(fixture.stream(SECURE));
+        let mut slow = RawClient::new(fixture.stream(&secure()));
         let mut out = SessionState::new(40_000).request();
         let read = ReadRequest { path: "/large".into(), watch: false };
         // The responses exceed the socket buffers and the output limit of a connection.
@@ -139,24 +133,22 @@ fn slow_reader_gets_every_response_while_others_write() {
 
 #[test]
 fn stalled_handshakes_are_evicted_or_time_out_while_clients_work() {
-    if !enter_network_namespace("") {
-        return;
-    }
     let fixture = Fixture::new();
-    let server = fixture.serve(&format!("{BOTH_PORTS}maxCnxns=100\nmaxClientCnxns=0\n"));
+    let server = fixture.serve(&(both_ports() + "maxCnxns=100\nmaxClientCnxns=0\n"));
+    zab_server::runtime::descriptors::raise_open_files_max();
     let mut hello = Vec::new();
-    fixture.stream(SECURE).conn.write_tls(&mut hello).unwrap();
+    fixture.stream(&secure()).conn.write_tls(&mut hello).unwrap();
     let mut stalled = Vec::new();
     block_on(async {
-        let writer = connect_tls(SECURE, fixture.certified("CN=app")).await;
+        let writer = connect_tls(&secure(), fixture.certified("CN=app")).await;
         for version in 0..300 {
-            let mut socket = TcpStream::connect(SECURE).unwrap();
+            let mut socket = TcpStream::connect(secure()).unwrap();
             // Half of the clients stop within their first message, and the others after it.
             socket.write_all(&hello[..hello.len() - version as usize % 2]).unwrap();
             stalled.push(socket);
             writer.set_data("/", b"", version).await.unwrap();
         }
-        let late = connect_tls(SECURE, fixture.certified("CN=late")).await;
+        let late = connect_tls(&secure(), fixture.certified("CN=late")).await;
         assert_eq!(late.get_data("/", Watch::No).await.unwrap().1.version, 300);
     });
     for mut socket in stalled {
