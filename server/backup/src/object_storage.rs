@@ -11,6 +11,7 @@ mod directory;
 mod credentials;
 
 mod bucket;
+mod private_ca;
 
 mod client;
 

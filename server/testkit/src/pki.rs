@@ -88,16 +88,29 @@ impl Authority {
 
     fn sign(&self, parameters: &CertificateParams) -> Identity {
         let key = new_key();
-        let certificate = parameters.signed_by(&key, &self.issuer).expect("the CA signs");
-        Identity {
+        Identity::new(&parameters.signed_by(&key, &self.issuer).expect("the CA signs"), &key)
+    }
+}
+
+impl Identity {
+    /// Returns what a plain `openssl req -x509 -subj /CN=HOST` makes: a certificate that signs
+    /// itself, is marked as a CA, and has no alternative name. It expires `until_s` from now.
+    #[must_use]
+    pub fn self_signed(host: &str, until_s: i64) -> Self {
+        let mut parameters = parameters(&format!("CN={host}"), &[], -VALID_S, until_s);
+        parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let key = new_key();
+        Self::new(&parameters.self_signed(&key).expect("the certificate signs itself"), &key)
+    }
+
+    fn new(certificate: &rcgen::Certificate, key: &KeyPair) -> Self {
+        Self {
             certificate_pem: certificate.pem(),
             certificate_der: certificate.der().to_vec(),
             key_pem: key.serialize_pem(),
         }
     }
-}
 
-impl Identity {
     /// Returns the key and the certificate, which together are a PEM key store.
     #[must_use]
     pub fn pem(&self) -> String {

@@ -266,7 +266,7 @@ impl Context {
             let verifier = ServerVerifier {
                 trust: material.trust.clone(),
                 expected,
-                prefix: self.settings().prefix,
+                prefix: Some(self.settings().prefix),
             };
             Arc::make_mut(&mut config).dangerous().set_certificate_verifier(Arc::new(verifier));
         }

@@ -37,6 +37,8 @@ mod verifiers;
 
 mod suites;
 
+mod bundle;
+
 mod files;
 
 mod material;
@@ -45,6 +47,7 @@ mod stream;
 
 mod context;
 
+pub use bundle::client_trusting;
 pub use certificate::{Certificate, peer_certificate};
 pub use context::Context;
 pub use error::{Error, describe};

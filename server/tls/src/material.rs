@@ -181,7 +181,7 @@ fn client_config(
 ) -> Result<ClientConfig, rustls::Error> {
     let expected =
         if settings.hostname_verification { Expected::ServerName } else { Expected::Anything };
-    let verifier = ServerVerifier { trust: trust.clone(), expected, prefix: settings.prefix };
+    let verifier = ServerVerifier { trust: trust.clone(), expected, prefix: Some(settings.prefix) };
     let builder = ClientConfig::builder_with_provider(trust.provider.clone())
         .with_protocol_versions(versions)?
         .dangerous()

@@ -31,7 +31,8 @@ pub(crate) enum Expected {
 pub(crate) struct ServerVerifier {
     pub(crate) trust: Arc<Trust>,
     pub(crate) expected: Expected,
-    pub(crate) prefix: Prefix,
+    /// The prefix of the key that turns off the check of the name, if there is such a key.
+    pub(crate) prefix: Option<Prefix>,
 }
 
 impl ServerCertVerifier for ServerVerifier {
@@ -53,10 +54,12 @@ impl ServerCertVerifier for ServerVerifier {
             return Ok(ServerCertVerified::assertion());
         }
         let (hosts, names) = (hosts.join(" or "), quoted(&certificate.names().join(", ")));
+        let key = self.prefix.map_or_else(String::new, |prefix| {
+            format!(". The key {}hostnameVerification controls this check", prefix.as_str())
+        });
         let problem = format_args!(
             "does not name the host {hosts}; it names {names}. Add the host to its \
-             subjectAltName. The key {}hostnameVerification controls this check",
-            self.prefix.as_str()
+             subjectAltName{key}"
         );
         Err(certificate.error(problem).into())
     }

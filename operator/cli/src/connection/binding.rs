@@ -22,7 +22,8 @@ pub(super) fn read(directory: &Path) -> Result<Endpoint> {
     let mut endpoint = address::parse(&required("connect-string")?)?;
     if entry(directory, "tls")?.as_deref() == Some("true") {
         let unusable = || format!("cannot use the binding {}", directory.display());
-        let mut tls = Tls::trusting(required("ca.crt")?.as_bytes()).with_context(unusable)?;
+        let trusted = tls::client_trusting(required("ca.crt")?.as_bytes(), &[]);
+        let mut tls = Tls::from_rustls(trusted.context("ca.crt").with_context(unusable)?.into());
         // The name stays valid if `--server` names a forwarded port.
         if let Some(host) = entry(directory, "host")? {
             tls = tls.with_server_name(&host).with_context(unusable)?;

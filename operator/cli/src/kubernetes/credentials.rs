@@ -71,10 +71,11 @@ fn uses_tls(ensemble: &Ensemble) -> bool {
 /// Reads the servers' Secret only if the public CAs in the status are not enough.
 async fn tls(api: &ApiServer, ensemble: &Ensemble) -> Result<Tls> {
     let name = names::tls_secret(&ensemble.name);
-    let mut tls = match ensemble.status.ca_bundle() {
-        Some(bundle) => Tls::trusting(bundle.as_bytes())?,
-        None => Tls::trusting(entry(&api.get(&name).await?, CA_KEY)?.as_bytes())?,
+    let trusted = match ensemble.status.ca_bundle() {
+        Some(bundle) => tls::client_trusting(bundle.as_bytes(), &[]),
+        None => tls::client_trusting(entry(&api.get(&name).await?, CA_KEY)?.as_bytes(), &[]),
     };
+    let mut tls = Tls::from_rustls(trusted.context("cannot use the ensemble's CAs")?.into());
     if ensemble.spec.tls.as_ref().is_some_and(|tls| tls.client.client_auth == ClientAuth::Need) {
         let advice = "the servers require a client certificate (spec.tls.client.clientAuth)";
         let secret = api.get(&name).await.context(advice)?;

@@ -5,7 +5,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
-use testkit::pki::Authority;
+use testkit::pki::{Authority, Identity};
 
 use crate::command::{Outcome, run, zab};
 use crate::server::Server;
@@ -70,6 +70,25 @@ fn tls_takes_pem_pkcs12_and_jks() {
     let error = connect("ca.crt", "p256.pem", &["--tls-server-name", "other"], &[]).failure(6);
     assert!(error.contains("does not name the host other") && !error.contains("Other("), "{error}");
     connect("self-signed.pem", "p256.pem", &[], &[]).failure(6);
+}
+
+#[test]
+fn self_signed_certificate_is_trusted_as_an_option_and_in_a_binding() {
+    let directory = tempfile::tempdir().expect("a directory can be created");
+    let path = |name: &str| directory.path().join(name).display().to_string();
+    let write = |name, text: &str| std::fs::write(path(name), text).expect("it is writable");
+    let identity = Identity::self_signed("127.0.0.1", 3600);
+    identity.write_key_store(path("key.pem"));
+    write("ca.crt", &identity.certificate_pem);
+    let (_server, address) =
+        secure_server(&path("key.pem"), &path("ca.crt"), "ssl.clientAuth=none");
+    write("connect-string", &address);
+    write("tls", "true");
+    let list = |options: &[&str]| run(zab(&["ls", "--connect-timeout", "2m"]).args(options), b"");
+    list(&["--server", &address, "--tls-ca", &path("ca.crt")]).success();
+    list(&["--binding", &path("")]).success();
+    write("host", "other.test");
+    assert!(list(&["--binding", &path("")]).failure(6).contains("does not name the host"));
 }
 
 #[test]

@@ -59,6 +59,10 @@ impl ErrorFilter {
     pub(super) fn describe(&self, error: &dyn std::error::Error) -> String {
         let mut text = error.to_string();
         for cause in std::iter::successors(error.source(), |cause| cause.source()) {
+            if let Some(error) = tls_error(cause) {
+                text = format!("the TLS handshake failed: {}", tls::describe(error));
+                break;
+            }
             let cause = cause.to_string();
             if !text.contains(&cause) {
                 text = format!("{text}: {cause}");
@@ -179,6 +183,14 @@ impl Parts for Multipart {
 
     fn abort(&mut self) -> Reply<'_, ()> {
         self.errors.reply(self.upload.abort())
+    }
+}
+
+/// Returns the TLS error in `error`. An I/O error does not report the one in it as its source.
+fn tls_error<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a rustls::Error> {
+    match error.downcast_ref::<std::io::Error>() {
+        Some(outer) => tls_error(outer.get_ref()?),
+        None => error.downcast_ref(),
     }
 }
 

@@ -13,6 +13,7 @@ use object_store::{Certificate, ClientOptions, ObjectStore, RetryConfig};
 use super::bucket::{Bucket, ErrorFilter};
 use super::credentials::Variables;
 use super::options::{Provider, StoreOptions};
+use super::private_ca::Connector;
 use crate::error::{Error, Result};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,6 +32,7 @@ struct Common<'a> {
     endpoint: Option<&'a str>,
     variables: &'a Variables,
     http: ClientOptions,
+    connector: Connector,
     retry: RetryConfig,
 }
 
@@ -53,11 +55,13 @@ pub(super) fn open(
         options.endpoint.as_deref().or_else(|| endpoints.find_map(|it| variables.get(it)));
     let is_plaintext = endpoint.map(is_plaintext).transpose()?.unwrap_or(false);
     let ca_file = options.ca_file.as_deref().or(variables.get("AWS_CA_BUNDLE").map(Path::new));
+    let (http, connector) = http_options(ca_file)?;
     let common = Common {
         bucket,
         endpoint: endpoint.map(|endpoint| endpoint.trim_end_matches('/')),
         variables: &variables,
-        http: http_options(ca_file)?.with_allow_http(is_plaintext),
+        http: http.with_allow_http(is_plaintext),
+        connector,
         retry: RetryConfig { max_retries: RETRIES_MAX, ..RetryConfig::default() },
     };
     let errors = ErrorFilter { secrets: variables.secrets().into() };
@@ -95,21 +99,20 @@ fn is_plaintext(endpoint: &str) -> Result<bool> {
 }
 
 /// The public CAs are compiled in, because the container image has no CA bundle.
-fn http_options(ca_file: Option<&Path>) -> Result<ClientOptions> {
+fn http_options(ca_file: Option<&Path>) -> Result<(ClientOptions, Connector)> {
     // This fails only if a provider is installed already.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let public = webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter();
-    let mut roots = Vec::from_iter(public.filter_map(|root| Certificate::from_der(root).ok()));
+    let public = webpki_root_certs::TLS_SERVER_ROOT_CERTS;
+    let mut roots = Vec::from_iter(public.iter().filter_map(|it| Certificate::from_der(it).ok()));
+    let mut tls = None;
     if let Some(path) = ca_file {
         let unusable = |problem: String| {
             Error::Config(format!("cannot use the store's CA file {}: {problem}", path.display()))
         };
         let pem = std::fs::read(path).map_err(|error| unusable(error.to_string()))?;
         let pem = pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&pem);
-        match Certificate::from_pem_bundle(pem) {
-            Ok(private) if !private.is_empty() => roots.extend(private),
-            _ => return Err(unusable("expected certificates in PEM format".to_owned())),
-        }
+        tls = Some(tls::client_trusting(pem, public).map_err(|it| unusable(it.to_string()))?);
+        roots.extend(Certificate::from_pem_bundle(pem).map_err(|it| unusable(it.to_string()))?);
     }
     // A download takes as long as its reader needs, so only silence is limited.
     let options = ClientOptions::new()
@@ -117,7 +120,7 @@ fn http_options(ca_file: Option<&Path>) -> Result<ClientOptions> {
         .with_timeout_disabled()
         .with_connect_timeout(CONNECT_TIMEOUT)
         .with_read_timeout(READ_TIMEOUT);
-    Ok(roots.into_iter().fold(options, ClientOptions::with_root_certificate))
+    Ok((roots.into_iter().fold(options, ClientOptions::with_root_certificate), Connector { tls }))
 }
 
 fn s3(
@@ -128,6 +131,7 @@ fn s3(
     // Several S3-compatible stores lack bulk deletes. A dot in a host name breaks its certificate.
     let mut builder = AmazonS3Builder::new()
         .with_client_options(common.http)
+        .with_http_connector(common.connector)
         .with_retry(common.retry)
         .with_disable_bulk_delete(true)
         .with_virtual_hosted_style_request(
@@ -149,8 +153,10 @@ fn s3(
 }
 
 fn google(common: Common<'_>) -> object_store::Result<Box<dyn ObjectStore>> {
-    let mut builder =
-        GoogleCloudStorageBuilder::new().with_client_options(common.http).with_retry(common.retry);
+    let mut builder = GoogleCloudStorageBuilder::new()
+        .with_client_options(common.http)
+        .with_http_connector(common.connector)
+        .with_retry(common.retry);
     for (key, value) in common.variables.settings() {
         builder = builder.with_config(key, value);
     }
@@ -161,8 +167,10 @@ fn google(common: Common<'_>) -> object_store::Result<Box<dyn ObjectStore>> {
 }
 
 fn azure(common: Common<'_>) -> object_store::Result<Box<dyn ObjectStore>> {
-    let mut builder =
-        MicrosoftAzureBuilder::new().with_client_options(common.http).with_retry(common.retry);
+    let mut builder = MicrosoftAzureBuilder::new()
+        .with_client_options(common.http)
+        .with_http_connector(common.connector)
+        .with_retry(common.retry);
     for (key, value) in common.variables.settings() {
         builder = builder.with_config(key, value);
     }

@@ -1,4 +1,4 @@
-//! The same behaviour from a directory and from a real S3 server.
+//! The same behaviour from a directory, a real S3 server and the emulator of Azure.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
@@ -11,7 +11,7 @@ use backup::layout::Object;
 use backup::object_storage::{Store, StoreOptions};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use testkit::pki::Authority;
+use testkit::pki::{Authority, Identity};
 
 /// More than one part of an upload.
 const LARGE_BYTES: usize = 9 * 1024 * 1024;
@@ -73,8 +73,8 @@ async fn directory_stores_whole_objects_that_other_users_cannot_read() {
 }
 
 /// Answers every request with an empty listing, over TLS. Returns the endpoint.
-fn serve_tls(authority: &Authority) -> String {
-    let pem = authority.issue("CN=store", &["127.0.0.1"]).pem();
+fn serve_tls(identity: &Identity) -> String {
+    let pem = identity.pem();
     let chain = CertificateDer::pem_slice_iter(pem.as_bytes()).map(|it| it.expect("it is PEM"));
     let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).expect("there is a key");
     let _ = rustls::crypto::ring::default_provider().install_default();
@@ -97,7 +97,8 @@ fn serve_tls(authority: &Authority) -> String {
 #[tokio::test]
 async fn bucket_trusts_a_private_ca_only_if_it_is_given() {
     let (directory, authority) = (tempfile::tempdir().unwrap(), Authority::new("Store CA"));
-    let options = bucket(serve_tls(&authority), directory.path(), "id", "secret");
+    let endpoint = serve_tls(&authority.issue("CN=store", &["127.0.0.1"]));
+    let options = bucket(endpoint, directory.path(), "id", "secret");
     let refusal = Store::open(&options).unwrap().list("a").await.unwrap_err().to_string();
     assert!(refusal.contains("certificate"), "{refusal}");
     let ca_file = directory.path().join("ca.crt");
@@ -106,6 +107,69 @@ async fn bucket_trusts_a_private_ca_only_if_it_is_given() {
     assert!(Store::open(&options).unwrap_err().to_string().contains("expected certificates"));
     authority.write_trust_store(&ca_file);
     assert_eq!(Store::open(&options).unwrap().list("a").await.unwrap(), []);
+}
+
+#[tokio::test]
+async fn bucket_trusts_a_self_signed_certificate_only_for_its_host_and_until_it_expires() {
+    let list = async |served: &Identity, trusted: &Identity| {
+        let directory = tempfile::tempdir().unwrap();
+        let ca_file = directory.path().join("ca.crt");
+        std::fs::write(&ca_file, &trusted.certificate_pem).unwrap();
+        let options = bucket(serve_tls(served), directory.path(), "id", "secret");
+        let store = Store::open(&StoreOptions { ca_file: Some(ca_file), ..options }).unwrap();
+        store.list("a").await.map_err(|error| error.to_string())
+    };
+    let [valid, impostor, misnamed, expired] =
+        [("127.0.0.1", 3600), ("127.0.0.1", 3600), ("store.test", 3600), ("127.0.0.1", -3600)]
+            .map(|(host, until_s)| Identity::self_signed(host, until_s));
+    assert_eq!(list(&valid, &valid).await.unwrap(), []);
+    // Each refusal is retried for some seconds.
+    let (impostor, misnamed, expired) =
+        tokio::join!(list(&impostor, &valid), list(&misnamed, &misnamed), list(&expired, &expired));
+    for (result, reason) in
+        [(impostor, "is not trusted"), (misnamed, "does not name the host"), (expired, "expired")]
+    {
+        let refusal = result.unwrap_err();
+        assert!(refusal.contains(reason) && !refusal.contains("Other("), "{refusal}");
+    }
+}
+
+mod azure {
+    use testkit::azure::{ACCOUNT, ACCOUNT_KEY, AzureServer, CONTAINER, SAS_TOKEN};
+
+    use super::*;
+
+    fn open(server: &AzureServer, credential: &str, value: &str) -> Store {
+        let directory = tempfile::tempdir().expect("a directory can be created");
+        for (name, value) in [("AZURE_STORAGE_ACCOUNT_NAME", ACCOUNT), (credential, value)] {
+            std::fs::write(directory.path().join(name), value).expect("it is writable");
+        }
+        let options = StoreOptions {
+            url: format!("az://{CONTAINER}/some/prefix"),
+            endpoint: Some(server.endpoint()),
+            credentials_directory: Some(directory.path().to_owned()),
+            ..StoreOptions::default()
+        };
+        Store::open(&options).expect("the options are valid")
+    }
+
+    #[tokio::test]
+    #[ignore = "needs Azurite; the stage azure runs it"]
+    async fn container_stores_whole_objects_and_reports_wrong_keys() {
+        let server = AzureServer::start();
+        check_store(&open(&server, "AZURE_STORAGE_ACCOUNT_KEY", ACCOUNT_KEY)).await;
+
+        // Azurite fails a batch of deletes with such a token, also from Microsoft's own client.
+        let store = open(&server, "AZURE_STORAGE_SAS_TOKEN", SAS_TOKEN);
+        store.put("b/signed", "contents".into()).await.unwrap();
+        assert_eq!(store.get("b/signed").await.unwrap(), "contents".as_bytes());
+        assert_eq!(store.directories("").await.unwrap(), ["a", "b"]);
+
+        let store = open(&server, "AZURE_STORAGE_ACCOUNT_KEY", "d3Jvbmcta2V5");
+        for error in [store.list("a").await.unwrap_err(), store.get(KEY).await.unwrap_err()] {
+            assert!(matches!(error, Error::Denied { .. }), "{error}");
+        }
+    }
 }
 
 mod s3 {

@@ -137,6 +137,34 @@ fn two_archivers_keep_the_archive_intact_and_keep_what_either_keeps() {
     store.run(&["backup", "verify"]).success();
 }
 
+mod azure {
+    use testkit::azure::{ACCOUNT, ACCOUNT_KEY, AzureServer, CONTAINER};
+
+    use super::*;
+
+    #[test]
+    #[ignore = "needs Azurite; the stage azure runs it"]
+    fn container_is_archived_to_pruned_verified_and_restored_from() {
+        let (container, server, mut store) = (AzureServer::start(), voter(""), Store::new());
+        store.url = format!("az://{CONTAINER}/prefix");
+        store.environment = vec![
+            ("ZABCLI_STORE_ENDPOINT", container.endpoint()),
+            ("AZURE_STORAGE_ACCOUNT_NAME", ACCOUNT.to_owned()),
+            ("AZURE_STORAGE_ACCOUNT_KEY", ACCOUNT_KEY.to_owned()),
+        ];
+        let archiver = store.archiver(&server, &[FAST, "--keep-last=1"]);
+        archiver.catch_up();
+        server.run(&["create", "/in-backup"]).success();
+        let created = store.backup(&server);
+        archiver.wait_for("pruning", |it| it["lastBackup"] == created && it["backups"] == 1);
+        server.run(&["create", "/in-log"]).success();
+        archiver.catch_up();
+        archiver.terminate();
+        store.run(&["backup", "verify"]).success();
+        assert_eq!(store.restored(&["--to", "latest"]), ["/in-backup", "/in-log"]);
+    }
+}
+
 mod s3 {
     use std::io::{Read as _, Write as _};
     use std::net::{Shutdown, TcpListener, TcpStream};
