@@ -9,35 +9,39 @@ harness="e2e/src e2e/java server/testkit"
 server_core="server/jute server/tree server/zab server/membership server/replica server/store server/shell server/sasl"
 operator="operator/src operator/planner/src crds charts e2e/lab docs/examples $harness"
 
-# The paths that each stage tests, as Git pathspecs. A stage that is not listed is always affected.
-declare -A paths_of=(
-  [format]="*.rs rustfmt.toml"
-  [lints]="*.rs *Cargo.toml clippy.toml"
-  [scripts]=". :!*.rs :!*.md :!*/testdata/*"
-  [dependencies]="deny.toml *Cargo.toml"
-  [examples]="server/client server/jute server/zab"
-  [simulator]="$server_core server/sim server/testkit"
-  [histories]="operator/planner"
-  [chart]="charts crds e2e/monitoring e2e/gitops e2e/check-chart-upgrades docs/examples docs/monitoring.md docs/runbooks docs/kubernetes/gitops.md"
-  [interop]="server $harness e2e/kazoo e2e/clickhouse e2e/tests/interop docs/reference docs/server/migration.md"
-  [s3]="server/backup server/store server/src operator/cli $harness e2e/tests/interop/backup*"
-  [bench]="$server_core server/src server/bench $harness"
-  [curator]="$server_core server/src $harness e2e/curator e2e/tests/interop/curator*"
-  [abuse]="$server_core server/src $harness e2e/tests/interop/abuse.rs e2e/tests/interop/leases.rs"
-  [fleet]="$operator e2e/tests/kubernetes/fleet"
-  [cluster]="$operator server/src server/zab e2e/monitoring e2e/tests/kubernetes/cluster*"
-  [installation]="$operator Makefile e2e/release *Dockerfile docs/quickstart-kubernetes.md docs/releases.md README.md e2e/tests/kubernetes/installation"
-  [swap]="server/src/config server/src/server server/src/main.rs e2e/release e2e/lab $harness docs/examples/compose.yaml e2e/tests/kubernetes/installation/swap.rs"
-  [operator]="$operator operator/cli/src server/client server/src server/tls e2e/tests/kubernetes/operator"
-  [ordinary_day]="$operator $server_core server/src e2e/sessions e2e/curator/pom.xml e2e/tests/kubernetes/clients"
-  [backup]="$operator operator/cli/src server/backup server/src server/store e2e/tests/kubernetes/operator"
-)
+# Prints the paths that a stage tests, as Git pathspecs. A stage that is not listed is always affected.
+paths_of() { # STAGE
+  case $1 in
+    format) echo "*.rs rustfmt.toml" ;;
+    lints) echo "*.rs *Cargo.toml clippy.toml" ;;
+    scripts) echo ". :!*.rs :!*.md :!*/testdata/*" ;;
+    dependencies) echo "deny.toml *Cargo.toml" ;;
+    namespaces) echo "$server_core server/src server/tls server/client server/tests server/testdata server/testkit e2e/release/files" ;;
+    examples) echo "server/client server/jute server/zab" ;;
+    simulator) echo "$server_core server/sim server/testkit" ;;
+    histories) echo "operator/planner" ;;
+    chart) echo "charts crds e2e/monitoring e2e/gitops e2e/check-chart-upgrades docs/examples docs/monitoring.md docs/runbooks docs/kubernetes/gitops.md" ;;
+    interop) echo "server $harness e2e/kazoo e2e/clickhouse e2e/tests/interop docs/reference docs/server/migration.md" ;;
+    s3) echo "server/backup server/store server/src operator/cli $harness e2e/tests/interop/backup*" ;;
+    azure) echo "server/backup server/tls server/testkit operator/cli/src/backup* operator/cli/src/restore* operator/cli/tests/cli/backup*" ;;
+    bench) echo "$server_core server/src server/bench $harness" ;;
+    curator) echo "$server_core server/src $harness e2e/curator e2e/tests/interop/curator*" ;;
+    abuse) echo "$server_core server/src $harness e2e/tests/interop/abuse.rs e2e/tests/interop/leases.rs" ;;
+    fleet) echo "$operator e2e/tests/kubernetes/fleet" ;;
+    cluster) echo "$operator server/src server/zab e2e/monitoring e2e/tests/kubernetes/cluster*" ;;
+    installation) echo "$operator Makefile e2e/release *Dockerfile docs/quickstart-kubernetes.md docs/releases.md README.md e2e/tests/kubernetes/installation" ;;
+    swap) echo "server/src/config server/src/server server/src/main.rs e2e/release e2e/lab $harness docs/examples/compose.yaml e2e/tests/kubernetes/installation/swap.rs" ;;
+    operator) echo "$operator operator/cli/src server/client server/src server/tls e2e/tests/kubernetes/operator" ;;
+    ordinary_day) echo "$operator $server_core server/src e2e/sessions e2e/curator/pom.xml e2e/tests/kubernetes/clients" ;;
+    backup) echo "$operator operator/cli/src server/backup server/src server/store e2e/tests/kubernetes/operator" ;;
+  esac
+}
 
 # Prints the id of a Git tree with the files as they are now, committed or not. Prints nothing outside a repository.
 work_tree() {
   local index
-  index=$(mktemp --dry-run)
-  cp --preserve=timestamps "$(git rev-parse --git-path index 2> /dev/null)" "$index" 2> /dev/null || return 0
+  index=$(mktemp -u)
+  cp -p "$(git rev-parse --git-path index 2> /dev/null)" "$index" 2> /dev/null || return 0
   GIT_INDEX_FILE=$index git add --all 2> /dev/null && GIT_INDEX_FILE=$index git write-tree
   rm -f "$index"
 }
@@ -53,9 +57,9 @@ changed_files() { # STAGE PATHSPEC...
 is_affected() { # STAGE...: whether one of them is
   local stage paths changed
   for stage in "$@"; do
-    [[ -v paths_of[$stage] ]] || return 0
+    [[ -n $(paths_of "$stage") ]] || return 0
     # The dependencies and the stages themselves affect every stage.
-    read -ra paths <<< "Cargo.toml Cargo.lock e2e/stages.sh e2e/tool ${paths_of[$stage]}"
+    read -ra paths <<< "Cargo.toml Cargo.lock e2e/stages.sh e2e/tool $(paths_of "$stage")"
     changed=$(changed_files "$stage" "${paths[@]}") || return 0
     [[ -z $changed ]] || return 0
   done
@@ -66,7 +70,7 @@ is_affected() { # STAGE...: whether one of them is
 package_with() { # FILE
   local directory=$1
   until [[ -f $directory/Cargo.toml ]]; do directory=$(dirname "$directory"); done
-  [[ $directory = . ]] || sed -n '0,/^name = /s/^name = "\(.*\)"/\1/p' "$directory/Cargo.toml"
+  [[ $directory = . ]] || awk -F '"' '/^name = / { print $2; exit }' "$directory/Cargo.toml"
 }
 
 # Prints a nextest filter for the tests of a Rust file and of its submodules.

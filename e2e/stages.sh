@@ -15,54 +15,94 @@ binaries=$target/debug
 # Debian installs the Kerberos KDC outside the path of an ordinary user.
 PATH=$PATH:/usr/sbin
 
-# The Debian package of each command that a stage needs.
-declare -A package_of=(
-  [javac]=openjdk-17-jdk-headless [mvn]=maven [python3]=python3 [promtool]=prometheus [jq]=jq [curl]=curl
-  [podman]=podman [docker-registry]=docker-registry [faketime]=faketime [ss]=iproute2 [shellcheck]=shellcheck [g++]=g++
-  [skopeo]=skopeo [make]=make [lua5.1]=lua5.1 [chromium]=chromium [iptables]=iptables
-  [krb5kdc]=krb5-kdc [kadmin.local]=krb5-admin-server [kinit]=krb5-user [krb5-config]=libkrb5-dev
+# What the stages need from Debian, each as NEED=PACKAGE. `make test` needs only the first list.
+test_packages=(
+  javac=openjdk-17-jdk-headless mvn=maven python3=python3 python3-venv=python3-venv python3-dev=python3-dev 'g++=g++'
+  krb5-config=libkrb5-dev ip=iproute2
+)
+other_packages=(
+  promtool=prometheus jq=jq curl=curl podman=podman docker-registry=docker-registry faketime=faketime ss=iproute2
+  skopeo=skopeo make=make lua5.1=lua5.1 chromium=chromium font=fonts-dejavu-core iptables=iptables npm=npm
+  krb5kdc=krb5-kdc kadmin.local=krb5-admin-server kinit=krb5-user libzookeeper=libzookeeper-mt-dev
 )
 
-has_c_client() { gcc -E -include zookeeper/zookeeper.h -x c /dev/null > /dev/null 2>&1; }
-
-missing_for() { # STAGE: prints what the stage needs and does not have
-  local needs=() need missing=()
+has() { # NEED: a command, or one of the names below
   case $1 in
-    tools | lab | main_job | operator | stories | fleet | upgrade | fixtures) needs=(root) ;;
+    Linux) [[ $(uname -s) = Linux ]] ;;
+    root) ((EUID == 0)) ;;
+    # The same options as in server/testkit/src/namespace.rs.
+    namespaces)
+      local user=(--user --map-root-user)
+      if has root; then user=(); fi
+      unshare ${user[@]+"${user[@]}"} --net --mount sh -c 'ip link set lo up && mount --bind /etc/hosts /etc/hosts'
+      ;;
+    rustfmt) cargo fmt --version ;;
+    clippy) cargo clippy --version ;;
+    shellcheck-0.11) e2e/tool shellcheck --version ;;
+    # e2e/tool installs the S3 server with micromamba, or takes it from the PATH.
+    seaweedfs) has micromamba || has weed ;;
+    libzookeeper) gcc -E -include zookeeper/zookeeper.h -x c /dev/null ;;
+    python3-venv) python3 -c 'import ensurepip, venv' ;;
+    # pip compiles kazoo's Kerberos binding.
+    python3-dev) [[ -f $(python3 -c 'import sysconfig; print(sysconfig.get_path("include"))')/Python.h ]] ;;
+    # Chromium needs a font to draw the status page.
+    font) [[ -n $(find /usr/share/fonts -name DejaVuSans.ttf) ]] ;;
+    *) command -v "$1" ;;
+  esac > /dev/null 2>&1
+}
+
+# Prints the Debian packages that the plan needs and this host lacks.
+missing_packages() {
+  local entry entries=("${test_packages[@]}")
+  [[ ${plan:-} = plan_test ]] || entries+=("${other_packages[@]}")
+  for entry in "${entries[@]}"; do has "${entry%=*}" || printf '%s ' "${entry#*=}"; done
+}
+
+why_not() { # STAGE: prints why this host cannot run the stage, or nothing
+  local needs=() need missing=
+  case $1 in
+    tools)
+      missing=$(missing_packages)
+      [[ -z $missing ]] || { has root && has apt-get; } || echo "needs root and apt-get to install ${missing% }"
+      return
+      ;;
+    format) needs=(rustfmt) ;;
+    lints) needs=(clippy) ;;
+    namespaces) needs=(Linux namespaces) ;;
+    components | lab | main_job | operator | stories | fleet | upgrade | fixtures | soak_operator) needs=(lab) ;;
+    azure) needs=(npm) ;;
     s3) needs=(curl seaweedfs) ;;
-    backup | backup_long) needs=(root curl javac mvn seaweedfs) ;;
-    cluster) needs=(root python3 promtool curl) ;;
-    installation) needs=(root go make skopeo docker-registry dpkg) ;;
-    soak_operator) needs=(root) ;;
-    soak_servers | soak_leak) needs=(root go ss iptables) ;;
-    faults | sites) needs=(root javac mvn) ;;
-    ordinary_day | zone_loss) needs=(root go javac mvn python3 g++ krb5-config libzookeeper) ;;
-    swap) needs=(root go javac mvn dpkg) ;;
-    release_images) needs=(root go make skopeo docker-registry podman dpkg) ;;
-    oldest_kubernetes) needs=(root micromamba) ;;
-    components) needs=(root go) ;;
-    scripts) needs=(go python3) ;;
-    interop_short) needs=(javac mvn python3 g++ krb5-config) ;;
+    backup | backup_long) needs=(lab curl javac mvn seaweedfs) ;;
+    cluster) needs=(lab python3 promtool curl) ;;
+    installation) needs=(lab make skopeo docker-registry dpkg) ;;
+    soak_servers | soak_leak) needs=(root namespaces go ss iptables) ;;
+    faults | sites) needs=(lab javac mvn) ;;
+    ordinary_day | zone_loss) needs=(lab javac mvn python3 g++ krb5-config libzookeeper) ;;
+    swap) needs=(lab javac mvn dpkg) ;;
+    release_images) needs=(lab make skopeo docker-registry podman dpkg) ;;
+    oldest_kubernetes) needs=(lab micromamba) ;;
+    scripts) needs=(go python3 python3-venv shellcheck-0.11) ;;
+    interop_short) needs=(Linux javac mvn python3 python3-venv python3-dev g++ krb5-config) ;;
     chart) needs=(go jq python3 promtool lua5.1) ;;
     curator | recipes | differential) needs=(javac mvn) ;;
     elections) needs=(javac mvn python3 g++ krb5-config go) ;;
     fuzz) needs=(g++) ;;
     kazoo) needs=(python3 g++ krb5kdc kadmin.local kinit krb5-config) ;;
     interop | interop_long)
-      needs=(javac mvn python3 promtool curl ss faketime g++ krb5kdc kadmin.local kinit krb5-config chromium)
+      needs=(Linux javac mvn python3 python3-venv python3-dev promtool curl ss faketime g++ krb5kdc kadmin.local kinit krb5-config chromium)
       [[ $1 = interop ]] || needs+=(root seaweedfs)
       ;;
   esac
-  for need in "${needs[@]}"; do
+  for need in ${needs[@]+"${needs[@]}"}; do
     case $need in
-      root) ((EUID == 0)) ;;
-      # e2e/tool installs the S3 server with micromamba, or takes it from the PATH.
-      seaweedfs) command -v micromamba > /dev/null || command -v weed > /dev/null ;;
-      libzookeeper) has_c_client ;;
-      *) command -v "$need" > /dev/null ;;
-    esac || missing+=("$need")
+      # The probe prints its own reason.
+      lab) "$lab" probe 2>&1 || return 0 ;;
+      Linux) has Linux || { echo "needs Linux" && return; } ;;
+      namespaces) has namespaces || { echo "needs network and mount namespaces (unshare, ip), which this host does not allow" && return; } ;;
+      *) has "$need" || missing+=" $need" ;;
+    esac
   done
-  echo "${missing[*]}"
+  [[ -z $missing ]] || echo "needs$missing"
 }
 
 # Points the tests that put load on a server at the optimized one.
@@ -88,11 +128,11 @@ expect_tests() { # COMMAND...
 # Prints the path of a test binary. A plan has built it already, and calling cargo would wait for a build in the background.
 test_binary() { # TEST
   [[ -n ${plan:-} ]] || compile_named_tests "$1" >&2
-  readlink --canonicalize-existing "$target/tests/$1"
+  realpath -e "$target/tests/$1"
 }
 
 compile_named_tests() { # TEST...
-  local log=$target/tests/build-$BASHPID.log binary name
+  local log=$target/tests/build-$$.log binary name
   mkdir -p "$target/tests"
   cargo build --workspace --bin=zab{,-server,-operator,-workload,-demo} "${@/#/--test=}"
   cargo test --workspace --no-run --color=never "${@/#/--test=}" 2>&1 | tee "$log"
@@ -163,29 +203,12 @@ nextest() { e2e/tool cargo-nextest nextest run --workspace "$@"; }
 
 # The test targets that have `test = false`. Cargo selects them only by name, and ignores the names if --tests or
 # --all-targets is given too.
-mapfile -t named_tests < <(grep -h -A2 '^\[\[test\]\]' e2e/Cargo.toml server/Cargo.toml | sed -n 's/^name = "\(.*\)"/\1/p')
+read -ra named_tests <<< "$(grep -h -A2 '^\[\[test\]\]' e2e/Cargo.toml server/Cargo.toml | sed -n 's/^name = "\(.*\)"/\1/p' | tr '\n' ' ')"
 
 stage_tools() { # install the Debian packages that the tests need
-  local missing=() name
-  for name in cargo go; do
-    command -v "$name" > /dev/null ||
-      { echo "$name is missing: install Rust 1.95 or later with rustup, and Go 1.25 or later"; return 1; }
-  done
-  # `make test` needs only a few of the packages.
-  local programs=("${!package_of[@]}")
-  [[ ${plan:-} != plan_test ]] || programs=(javac mvn python3 g++ krb5-config)
-  for name in "${programs[@]}"; do
-    command -v "$name" > /dev/null || missing+=("${package_of[$name]}")
-  done
-  python3 -c 'import ensurepip, venv' 2> /dev/null || missing+=(python3-venv)
-  # pip compiles kazoo's Kerberos binding.
-  [[ -f $(python3 -c 'import sysconfig; print(sysconfig.get_path("include"))' 2> /dev/null)/Python.h ]] ||
-    missing+=(python3-dev)
-  # Chromium needs a font to draw the status page.
-  [[ ${plan:-} = plan_test || -n $(find /usr/share/fonts -name 'DejaVuSans.ttf' 2> /dev/null) ]] || missing+=(fonts-dejavu-core)
-  [[ ${plan:-} = plan_test ]] || has_c_client || missing+=(libzookeeper-mt-dev)
+  local missing name
+  read -ra missing <<< "$(missing_packages)"
   ((${#missing[@]} > 0)) || return 0
-  command -v apt-get > /dev/null || { echo "install the equivalents of these Debian packages: ${missing[*]}"; return 1; }
   DEBIAN_FRONTEND=noninteractive apt-get update -qq
   # RUNLEVEL=1 and SYSTEMD_OFFLINE=1 keep the packages from starting their services.
   DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 SYSTEMD_OFFLINE=1 \
@@ -196,19 +219,20 @@ stage_tools() { # install the Debian packages that the tests need
   done
 }
 stage_format() { # rustfmt
-  local files=()
+  local file files=()
+  if [[ ${only_affected:-} = yes ]]; then
+    while read -r file; do files+=("$file"); done < <(changed_files format '*.rs' rustfmt.toml)
+  fi
   # All files take seconds, so `make check` takes the changed ones, unless one was deleted or the settings changed.
-  if [[ ${only_affected:-} = yes ]] && mapfile -t files < <(changed_files format '*.rs' rustfmt.toml) &&
-    ((${#files[@]} > 0)) && [[ ${files[*]} != *rustfmt.toml* ]] && ls "${files[@]}" > /dev/null 2>&1; then
+  if ((${#files[@]} > 0)) && [[ ${files[*]} != *rustfmt.toml* ]] && ls "${files[@]}" > /dev/null 2>&1; then
     rustfmt --check --edition 2024 "${files[@]}"
   else
     cargo fmt --all --check
   fi
 }
 stage_scripts() { # lint the shell, Python and Go code and the GitHub workflow
-  local scripts
-  mapfile -t scripts < <({ git grep --untracked -lE '^#!/(usr/bin/env |bin/)(ba)?sh$' -- ':!*.*'; git ls-files '*.sh'; } | sort -u)
-  e2e/tool shellcheck --external-sources "${scripts[@]}" .ci/run
+  { git grep --untracked -lE '^#!/(usr/bin/env |bin/)(ba)?sh$' -- ':!*.*'; git ls-files '*.sh'; } | sort -u |
+    xargs e2e/tool shellcheck --external-sources .ci/run
   e2e/tool actionlint -shellcheck 'e2e/tool shellcheck'
   e2e/tool ruff check --no-cache .
   e2e/tool mypy --strict --cache-dir "$target/mypy" e2e/monitoring
@@ -220,8 +244,10 @@ stage_scripts() { # lint the shell, Python and Go code and the GitHub workflow
 stage_lints() { # clippy, with warnings as errors
   # With this variable, the build script of libFuzzer compiles no C++.
   export CUSTOM_LIBFUZZER_PATH=$target/libfuzzer.a
-  [[ -e $CUSTOM_LIBFUZZER_PATH ]] || install -D /dev/null "$CUSTOM_LIBFUZZER_PATH"
+  [[ -e $CUSTOM_LIBFUZZER_PATH ]] || { mkdir -p "$target" && touch "$CUSTOM_LIBFUZZER_PATH"; }
   cargo clippy --workspace --all-targets --features zab-fuzz/libfuzzer -- -D warnings
+  # These tests compile only for Linux.
+  has Linux || return 0
   cargo clippy --workspace "${named_tests[@]/#/--test=}" --features zab-fuzz/libfuzzer -- -D warnings
 }
 stage_dependencies() { # the licenses and sources of the Rust dependencies; the advisories need a download, so a workflow checks them
@@ -241,9 +267,22 @@ stage_optimized() { # compile the optimized server for the tests that put load o
   "$lab" binaries
 }
 stage_units() { # unit, property and golden tests of all crates, a short simulator run, and the repository rules
-  local filter="all()"
-  [[ ${only_affected:-} != yes ]] || filter=$(affected_tests)
-  nextest --filterset "$filter"
+  local filter output=$target/units.log
+  if [[ ${only_affected:-} = yes ]]; then
+    filter=$(affected_tests)
+    nextest --filterset "$filter"
+  # Only `cargo test` says why a test is skipped. It is also quicker than compiling cargo-nextest.
+  elif has Linux && e2e/tool --prebuilt cargo-nextest --version > /dev/null; then
+    nextest
+  else
+    cargo test --workspace --tests --no-fail-fast | tee "$output"
+    echo "These tests were skipped:"
+    sed -n 's/^test .* \.\.\. ignored, //p' "$output" | sort | uniq -c
+  fi
+}
+stage_namespaces() { # the tests of the server that need their own DNS, mounts, addresses or ports
+  expect_tests cargo test --workspace --lib --test server --no-fail-fast -- --ignored --test-threads=4 \
+    --skip s3:: --skip ::record_ --skip ::first_release_starts_
 }
 stage_examples() { # the examples in documentation comments
   expect_tests cargo test --workspace --doc
@@ -299,6 +338,10 @@ stage_s3() { # backups and restores with a real S3 server, without Kubernetes
   e2e/tool weed version
   nextest --run-ignored only s3::
   run_test interop --ignored s3::
+}
+stage_azure() { # backups and restores with Azurite, the emulator of Azure Blob Storage
+  e2e/tool azurite-blob --version
+  expect_tests cargo test --workspace --test backup --test cli -- --ignored azure::
 }
 stage_curator() { # Curator's own reconfiguration tests against zab-server
   use_optimized_server
