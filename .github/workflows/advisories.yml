@@ -23,4 +23,9 @@ jobs:
           rust=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
           rustup toolchain install "$rust" --profile minimal
           rustup default "$rust"
+      # With it, e2e/tool downloads the pinned cargo-deny instead of compiling it.
+      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
+        with:
+          micromamba-version: 2.0.5-0
+          init-shell: none
       - run: e2e/tool cargo-deny --locked check
