@@ -37,6 +37,8 @@ mod tests {
     use std::thread;
     use std::time::Duration;
 
+    use rustix::thread::{CpuSet, sched_getcpu, sched_setaffinity};
+
     use super::*;
     use crate::scratch::Scratch;
 
@@ -64,12 +66,9 @@ mod tests {
     fn file_is_read_while_the_volume_is_updated() {
         let (volume, file) = mount();
         // On one CPU, each update interrupts the reader, often inside `open`.
-        #[cfg(target_os = "linux")]
-        {
-            let mut cpus = rustix::thread::CpuSet::new();
-            cpus.set(rustix::thread::sched_getcpu());
-            rustix::thread::sched_setaffinity(None, &cpus).unwrap();
-        }
+        let mut cpus = CpuSet::new();
+        cpus.set(sched_getcpu());
+        sched_setaffinity(None, &cpus).unwrap();
         thread::scope(|scope| {
             let kubelet = scope.spawn(|| {
                 for version in 1..=2000 {
