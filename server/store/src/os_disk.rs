@@ -21,8 +21,21 @@ pub struct OsDisk {
     data: PathBuf,
     log: PathBuf,
     copied_logs: Option<PathBuf>,
-    // The locks are released when these files are closed.
-    _locks: Vec<fs::File>,
+    _locks: Locks,
+}
+
+/// Locked files, which are unlocked on drop. Closing them is not enough while another thread starts
+/// a process, because the child shares every descriptor until it executes its program.
+#[derive(Debug)]
+pub(crate) struct Locks(pub(crate) Vec<fs::File>);
+
+impl Drop for Locks {
+    fn drop(&mut self) {
+        for file in &self.0 {
+            // If this fails, closing the file releases the lock.
+            let _ = file.unlock();
+        }
+    }
 }
 
 impl OsDisk {
@@ -42,7 +55,7 @@ impl OsDisk {
             locks.push(lock(&log)?);
         }
         let copied_logs = placement::quarantine_copied_logs(data_dir, log_dir)?;
-        Ok(Self { home: data_dir.to_owned(), data, log, copied_logs, _locks: locks })
+        Ok(Self { home: data_dir.to_owned(), data, log, copied_logs, _locks: Locks(locks) })
     }
 
     /// Returns the directory to which [`open`](Self::open) moved redundant log files from
@@ -316,4 +329,18 @@ pub fn volume_bytes(directory: &Path) -> Option<u64> {
     let volume = rustix::fs::statvfs(directory).ok()?;
     // A volume without a limit, such as a tmpfs with size=0, reports 0 blocks.
     Some(volume.f_blocks.saturating_mul(volume.f_frsize)).filter(|bytes| *bytes > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lock_is_released_while_a_copy_of_its_descriptor_is_open() {
+        let home = tempfile::tempdir().unwrap();
+        let file = lock(home.path()).unwrap();
+        let _in_a_child = file.try_clone().unwrap();
+        drop(Locks(vec![file]));
+        lock(home.path()).unwrap();
+    }
 }

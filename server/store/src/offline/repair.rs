@@ -15,6 +15,7 @@ use super::step::{Records, Step};
 use super::usage::{Usage, usage};
 use crate::disk::Dir;
 use crate::error::{Error, Result};
+use crate::os_disk::Locks;
 use crate::placement::{LOCK_NAME, REPAIRING, TEMPORARY};
 use crate::{checksummed_line, segment};
 
@@ -29,7 +30,7 @@ pub struct Repair {
     backup: String,
     steps: Vec<Step>,
     done: usize,
-    _locks: Vec<fs::File>,
+    _locks: Locks,
 }
 
 impl Repair {
@@ -55,7 +56,7 @@ impl Repair {
             backup: backup.expect("some numeric suffix is unused"),
             steps: plan.steps.clone(),
             done: 0,
-            _locks: locks,
+            _locks: Locks(locks),
         };
         repair.backup_directories().iter().try_for_each(|path| create_directory(path))?;
         let text = repair.backup_directory(Dir::Data).join(DESCRIPTION);
@@ -83,7 +84,7 @@ impl Repair {
     pub fn resume(directories: &Directories) -> Result<Option<Self>> {
         let (locks, directories) = (lock(directories)?, directories.clone());
         let Some((backup, steps)) = read_journal(&directories)? else { return Ok(None) };
-        Ok(Some(Self { directories, backup, steps, done: 0, _locks: locks }))
+        Ok(Some(Self { directories, backup, steps, done: 0, _locks: Locks(locks) }))
     }
 
     /// Returns the directories that hold the removed files.
