@@ -7,12 +7,9 @@
 //! The remaining modules are utilities that all three share.
 
 pub mod background;
-pub mod commands;
 pub mod http;
 pub mod promtool;
 pub mod scratch;
-pub mod trust_file;
-pub mod workload;
 
 pub mod local;
 
@@ -24,6 +21,7 @@ pub mod abuse;
 pub mod kubernetes;
 
 pub use testkit::wait;
+pub use workload::{self, commands, trust_file};
 
 /// Returns the root directory of the repository.
 #[must_use]

@@ -2,25 +2,18 @@
 //! three-zone example, restarts it under write load, and prints a report. Everything keeps running
 //! afterwards.
 
-use std::io::Write as _;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use e2e::commands::{Kubectl, run};
 use e2e::kubernetes::lab;
-use e2e::kubernetes::rolling::{Report, rolling_restart};
+use e2e::kubernetes::rolling::rolling_restart;
+use workload::report::{Report, progress_printer};
 
 /// The namespace of the demo ensemble. It is kept after the demo.
 const NAMESPACE: &str = "zab-demo";
 
 fn main() -> anyhow::Result<()> {
-    let start = Instant::now();
-    let mut progress = |message: &str| {
-        // Continuation lines are aligned with the first line.
-        let message = message.replace('\n', "\n           ");
-        println!("[{:6.1} s] {message}", start.elapsed().as_secs_f64());
-        // Show progress immediately, even if the output is piped.
-        let _ = std::io::stdout().flush();
-    };
+    let mut progress = progress_printer();
     progress(
         "Installing the operator\n\
          $ helm upgrade --install zab-operator charts/zab-operator --namespace zab-system --wait",
@@ -28,9 +21,7 @@ fn main() -> anyhow::Result<()> {
     lab::install_operator()?;
     let kubectl = Kubectl::new(NAMESPACE);
     let report = run_demo(&kubectl, &mut progress).inspect_err(|_| lab::dump(&kubectl))?;
-    print_report(&report);
-    let lost = report.outcome.lost;
-    anyhow::ensure!(lost == 0, "{lost} acknowledged writes were lost");
+    report.print("the rolling restart")?;
     print_next_steps();
     Ok(())
 }
@@ -51,27 +42,6 @@ fn run_demo(kubectl: &Kubectl, progress: &mut dyn FnMut(&str)) -> anyhow::Result
     lab::deploy_three_zones(kubectl)?;
     progress("The ensemble is ready");
     rolling_restart(kubectl, progress)
-}
-
-fn print_report(report: &Report) {
-    let Report { outcome, elections, before, after, took } = report;
-    println!("\nBefore the restart:\n{before}\nAfter the restart:\n{after}");
-    println!("Result of the rolling restart under write load:\n");
-    println!("  Acknowledged writes        {:>8}", outcome.acknowledged);
-    println!("  Acknowledged writes lost   {:>8}", outcome.lost);
-    println!(
-        "  Failed requests            {:>8}      ({} of them took effect anyway)",
-        outcome.unknown + outcome.refused,
-        outcome.unknown_done
-    );
-    println!("  Disconnects                {:>8}", outcome.disconnects);
-    println!("  Expired sessions           {:>8}", outcome.sessions_lost);
-    println!("  Leader elections           {elections:>8}");
-    println!(
-        "  Longest gap between writes {:>8} ms   ({} ms within one session)",
-        outcome.longest_gap_ms, outcome.longest_session_gap_ms
-    );
-    println!("  Duration of the restart    {:>8.1} s", took.as_secs_f64());
 }
 
 fn print_next_steps() {

@@ -10,12 +10,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
+pub use workload::rolling::zab_line;
+use workload::writer_pod::WriterPod;
+pub use workload::writer_pod::stop_writing;
 
 use crate::commands::{Kubectl, run};
 use crate::http;
 use crate::repository;
-use crate::wait::wait_for;
-use crate::workload::Outcome;
 
 /// The namespace of the operator.
 const OPERATOR_NAMESPACE: &str = "zab-system";
@@ -266,20 +267,12 @@ pub fn archive_to_volume(kubectl: &Kubectl, name: &str) -> anyhow::Result<()> {
     kubectl.run_for(Duration::from_secs(310), &wait).map(drop)
 }
 
-/// Returns the output of `kubectl get zab three-zones`.
-///
-/// # Errors
-/// Fails if kubectl fails.
-pub fn zab_line(kubectl: &Kubectl) -> anyhow::Result<String> {
-    kubectl.run(&["get", "zab", "three-zones"])
-}
-
 /// Starts the writer pod for the ensemble `three-zones`, at a rate that resolves short pauses.
 ///
 /// # Errors
 /// As [`start_writing_to`].
 pub fn start_writing(kubectl: &Kubectl, root: &str) -> anyhow::Result<()> {
-    start_writer(kubectl, &writer_manifest("three-zones", root, "--writes-per-second=50"))
+    writer().start(kubectl, "three-zones", root, 50)
 }
 
 /// Starts the writer pod for the ensemble `three-zones` on `node`, at a low rate.
@@ -287,8 +280,8 @@ pub fn start_writing(kubectl: &Kubectl, root: &str) -> anyhow::Result<()> {
 /// # Errors
 /// As [`start_writing_to`].
 pub fn start_writing_on(kubectl: &Kubectl, root: &str, node: &str) -> anyhow::Result<()> {
-    let manifest = writer_manifest("three-zones", root, "--writes-per-second=8");
-    start_writer(kubectl, &format!("{manifest}  nodeName: {node}\n"))
+    let manifest = writer().manifest("three-zones", root, 8);
+    workload::writer_pod::start(kubectl, &format!("{manifest}  nodeName: {node}\n"))
 }
 
 /// Starts a pod that writes under the znode `root` of the ensemble `name`, and waits until it runs.
@@ -297,65 +290,12 @@ pub fn start_writing_on(kubectl: &Kubectl, root: &str, node: &str) -> anyhow::Re
 /// # Errors
 /// Fails if the pod is not ready within a minute.
 pub fn start_writing_to(kubectl: &Kubectl, name: &str, root: &str) -> anyhow::Result<()> {
-    start_writer(kubectl, &writer_manifest(name, root, "--writes-per-second=8"))
+    writer().start(kubectl, name, root, 8)
 }
 
-fn start_writer(kubectl: &Kubectl, manifest: &str) -> anyhow::Result<()> {
-    kubectl.apply(manifest)?;
-    let arguments = ["wait", "pod/writer", "--for=condition=Ready", "--timeout=60s"];
-    kubectl.run_for(Duration::from_secs(70), &arguments)?;
-    Ok(())
-}
-
-/// Stops the writer pod and returns the outcome of its verification.
-///
-/// # Errors
-/// Fails if the writer reports no outcome, or takes more than three minutes.
-pub fn stop_writing(kubectl: &Kubectl) -> anyhow::Result<Outcome> {
-    kubectl.run(&["exec", "writer", "--", "/zab-workload", "stop"]).with_context(|| {
-        let log = kubectl.run(&["logs", "writer"]).unwrap_or_else(|error| format!("{error:#}"));
-        format!("failed to stop the writer pod; its log: {log}")
-    })?;
-    let phase = wait_for(Duration::from_secs(180), "the writer pod to exit", || {
-        let pod = kubectl.get(&["pod", "writer"])?;
-        let phase = pod["status"]["phase"].as_str().unwrap_or_default().to_owned();
-        Ok((phase == "Succeeded" || phase == "Failed").then_some(phase))
-    })?;
-    let log = kubectl.run(&["logs", "writer"])?;
-    let last = log.lines().rev().find(|line| line.starts_with('{'));
-    let Some(line) = last else {
-        bail!("the writer pod reached phase {phase} without an outcome: {log}")
-    };
-    // Free the pod name for the next writer.
-    kubectl.run(&["delete", "pod", "writer"])?;
-    Ok(serde_json::from_str(line)?)
-}
-
-/// Returns the writer pod. `options` are comma-separated arguments of `zab-workload run`.
-fn writer_manifest(name: &str, root: &str, options: &str) -> String {
-    format!(
-        r#"
-apiVersion: v1
-kind: Pod
-metadata:
-  name: writer
-spec:
-  restartPolicy: Never
-  automountServiceAccountToken: false
-  terminationGracePeriodSeconds: 5
-  securityContext: {{runAsNonRoot: true, runAsUser: 65532, seccompProfile: {{type: RuntimeDefault}}}}
-  containers:
-    - name: writer
-      image: {REGISTRY}/zab-workload:dev
-      imagePullPolicy: Never
-      args: [run, --servers={name}-client:2181, --root={root}, {options}]
-      resources: {{requests: {{cpu: 20m, memory: 32Mi}}, limits: {{memory: 256Mi}}}}
-      securityContext:
-        allowPrivilegeEscalation: false
-        readOnlyRootFilesystem: true
-        capabilities: {{drop: [ALL]}}
-"#
-    )
+/// Returns the writer pod with the lab's image.
+pub(crate) fn writer() -> WriterPod {
+    WriterPod { image: format!("{REGISTRY}/zab-workload:dev"), architecture: None }
 }
 
 /// Returns the body of an HTTP endpoint of the server pod with the IP `address`.

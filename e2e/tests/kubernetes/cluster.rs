@@ -75,7 +75,7 @@ fn rolling_restart_under_load_loses_no_write_and_needs_one_election() {
     assert_eq!(report.outcome.sessions_lost, 0);
     let waited_ms = report.outcome.longest_session_gap_ms;
     assert!(waited_ms <= 2000, "a session waited {waited_ms} ms for its next write");
-    assert!(report.elections <= 1, "{} elections", report.elections);
+    assert!(report.outcome.elections <= 1, "{} elections", report.outcome.elections);
 }
 
 /// The operator's `/metrics` passes `promtool check metrics` and contains the operator's own

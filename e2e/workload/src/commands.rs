@@ -3,6 +3,7 @@
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
@@ -27,9 +28,7 @@ pub fn run_with_input(
     input: &str,
 ) -> anyhow::Result<String> {
     let line = || format!("{program} {}", arguments.join(" "));
-    // timeout(1) kills the command. A timeout in this process could only stop waiting for it.
-    let mut child = Command::new("timeout")
-        .args(["--kill-after=5", &timeout.as_secs().max(1).to_string(), program])
+    let mut child = limited(timeout, program)
         .args(arguments)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -52,6 +51,22 @@ pub fn run_with_input(
     bail!("{}: {failure}: {stdout}{}", line(), stderr.trim())
 }
 
+/// Returns a command that timeout(1) kills. A timeout in this process could only stop waiting for
+/// it. macOS has no timeout(1), so the demo relies on the timeouts of kubectl there.
+fn limited(timeout: Duration, program: &str) -> Command {
+    const KILL_AFTER: &str = "--kill-after=5";
+    static HAS_TIMEOUT: LazyLock<bool> = LazyLock::new(|| {
+        let trial = Command::new("timeout").args([KILL_AFTER, "60", "true"]).output();
+        trial.is_ok_and(|output| output.status.success())
+    });
+    if !*HAS_TIMEOUT {
+        return Command::new(program);
+    }
+    let mut command = Command::new("timeout");
+    command.args([KILL_AFTER, &timeout.as_secs().max(1).to_string(), program]);
+    command
+}
+
 /// The exit code of timeout(1) when the command times out.
 const TIMED_OUT: i32 = 124;
 
@@ -60,13 +75,14 @@ const TIMED_OUT: i32 = 124;
 pub struct Kubectl {
     namespace: String,
     kubeconfig: Option<String>,
+    context: Option<String>,
 }
 
 impl Kubectl {
     /// Creates a runner for `namespace`.
     #[must_use]
     pub fn new(namespace: &str) -> Self {
-        Self { namespace: namespace.to_owned(), kubeconfig: None }
+        Self { namespace: namespace.to_owned(), kubeconfig: None, context: None }
     }
 
     /// Returns this runner for the cluster of another kubeconfig file.
@@ -75,12 +91,20 @@ impl Kubectl {
         Self { kubeconfig: Some(path), ..self }
     }
 
+    /// Returns this runner for a context other than the current one.
+    #[must_use]
+    pub fn with_context(self, name: String) -> Self {
+        Self { context: Some(name), ..self }
+    }
+
     /// Returns `arguments` after those that select the cluster and the namespace. Helm takes them
-    /// too.
+    /// too, unless this runner has a context.
     #[must_use]
     pub fn targeted<'a>(&'a self, arguments: &[&'a str]) -> Vec<&'a str> {
         let cluster = self.kubeconfig.iter().flat_map(|path| ["--kubeconfig", path]);
-        cluster.chain(["--namespace", &self.namespace]).chain(arguments.iter().copied()).collect()
+        let context = self.context.iter().flat_map(|name| ["--context", name]);
+        let target = cluster.chain(context).chain(["--namespace", &self.namespace]);
+        target.chain(arguments.iter().copied()).collect()
     }
 
     /// Returns the namespace.

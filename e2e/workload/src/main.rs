@@ -1,17 +1,24 @@
-//! The write workload of the Kubernetes tests, as a binary that runs in a pod.
+//! The write workload as a binary. The first two commands run in a pod, and `make demo` runs the
+//! others.
 //!
 //! - `zab-workload run` writes until SIGTERM. It then verifies every acknowledged write and prints
 //!   the outcome as one line of JSON.
 //! - `zab-workload stop` sends SIGTERM to the workload that runs as process 1.
+//! - `zab-workload restart-local` restarts three local servers under load, and prints a report.
+//! - `zab-workload restart-kubernetes` does so with the ensemble `three-zones` of a cluster.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::Parser;
-use e2e::trust_file::TrustFile;
-use e2e::workload::{Plan, run_trusting};
+use clap::builder::NonEmptyStringValueParser;
 use tokio::signal::unix::{SignalKind, signal};
+use workload::commands::Kubectl;
+use workload::report::progress_printer;
+use workload::trust_file::TrustFile;
+use workload::writer_pod::WriterPod;
+use workload::{Plan, local, rolling, run_trusting};
 
 /// Writes to a ZooKeeper ensemble and verifies that no acknowledged write is lost.
 #[derive(Debug, Parser)]
@@ -39,6 +46,27 @@ enum Arguments {
     },
     /// Send SIGTERM to the workload that runs as process 1.
     Stop,
+    /// Start three local servers, restart them and kill the leader under load, and print a report.
+    RestartLocal {
+        /// The zab-server binary.
+        #[arg(long)]
+        server: PathBuf,
+    },
+    /// Restart the ensemble three-zones of a Kubernetes cluster under load, and print a report.
+    RestartKubernetes {
+        /// The kubectl context of the cluster.
+        #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+        context: String,
+        /// The namespace of the ensemble.
+        #[arg(long)]
+        namespace: String,
+        /// The image with this binary, for the pod that writes.
+        #[arg(long)]
+        image: String,
+        /// The architecture of that image, such as amd64.
+        #[arg(long)]
+        architecture: Option<String>,
+    },
 }
 
 fn main() -> anyhow::Result<()> {
@@ -56,6 +84,16 @@ fn main() -> anyhow::Result<()> {
             runtime.block_on(write_until_sigterm(plan, TrustFile(ca_file)))
         }
         Arguments::Stop => stop(),
+        Arguments::RestartLocal { server } => {
+            let report = local::restart_and_kill(&server, &mut progress_printer())?;
+            report.print("the rolling restart and the killed leader")
+        }
+        Arguments::RestartKubernetes { context, namespace, image, architecture } => {
+            let kubectl = Kubectl::new(&namespace).with_context(context);
+            let writer = WriterPod { image, architecture };
+            let report = rolling::rolling_restart(&kubectl, &writer, &mut progress_printer())?;
+            report.print("the rolling restart")
+        }
     }
 }
 

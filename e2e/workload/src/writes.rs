@@ -49,6 +49,8 @@ pub struct Outcome {
     pub sessions_lost: u64,
     /// The number of times that a session lost its connection.
     pub disconnects: u64,
+    /// The number of leader elections between the first and the last write, from their zxids.
+    pub elections: u64,
     /// The longest gap between two acknowledged writes over all sessions, in milliseconds.
     pub longest_gap_ms: u64,
     /// The longest gap between two acknowledged writes of one session, in milliseconds.
@@ -245,11 +247,10 @@ async fn check(
     outcome: &mut Outcome,
 ) -> anyhow::Result<()> {
     let path = session_path(plan, session);
-    let present: BTreeSet<u64> = retry_on_connection_loss(|| reader.get_children(&path, Watch::No))
-        .await?
-        .iter()
-        .filter_map(|name| name.parse().ok())
-        .collect();
+    let (names, stat) = retry_on_connection_loss(|| reader.get_children2(&path, Watch::No)).await?;
+    let present: BTreeSet<u64> = names.iter().filter_map(|name| name.parse().ok()).collect();
+    // Each leader has its own epoch, which is the upper half of its zxids.
+    outcome.elections = outcome.elections.max((stat.pzxid >> 32).abs_diff(stat.czxid >> 32));
     let is_lost = async |number: &u64| {
         let path = znode_path(plan, session, *number);
         match retry_on_connection_loss(|| reader.get_data(&path, Watch::No)).await {

@@ -37,10 +37,9 @@ mod tests {
     use std::thread;
     use std::time::Duration;
 
-    use rustix::thread::{CpuSet, sched_getcpu, sched_setaffinity};
+    use tempfile::TempDir;
 
     use super::*;
-    use crate::scratch::Scratch;
 
     /// Writes `version` of the volume in the order in which the kubelet does.
     fn publish(volume: &Path, version: u32) {
@@ -54,8 +53,8 @@ mod tests {
         }
     }
 
-    fn mount() -> (Scratch, TrustFile) {
-        let volume = Scratch::new("trust-file").unwrap();
+    fn mount() -> (TempDir, TrustFile) {
+        let volume = TempDir::new().unwrap();
         let path = volume.path().join("ca.crt");
         publish(volume.path(), 0);
         symlink("..data/ca.crt", &path).unwrap();
@@ -66,9 +65,12 @@ mod tests {
     fn file_is_read_while_the_volume_is_updated() {
         let (volume, file) = mount();
         // On one CPU, each update interrupts the reader, often inside `open`.
-        let mut cpus = CpuSet::new();
-        cpus.set(sched_getcpu());
-        sched_setaffinity(None, &cpus).unwrap();
+        #[cfg(target_os = "linux")]
+        {
+            let mut cpus = rustix::thread::CpuSet::new();
+            cpus.set(rustix::thread::sched_getcpu());
+            rustix::thread::sched_setaffinity(None, &cpus).unwrap();
+        }
         thread::scope(|scope| {
             let kubelet = scope.spawn(|| {
                 for version in 1..=2000 {

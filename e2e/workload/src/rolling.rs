@@ -1,0 +1,107 @@
+//! A rolling restart of the three-zone example under write load. The demo and the Kubernetes tests
+//! use it.
+
+use std::collections::BTreeSet;
+use std::thread;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use serde_json::Value;
+use testkit::wait::wait_for;
+
+use crate::commands::Kubectl;
+use crate::report::Report;
+use crate::writer_pod::{WriterPod, stop_writing};
+
+/// How long the client writes before and after the restart.
+const STEADY_LOAD_TIME: Duration = Duration::from_secs(5);
+
+/// Restarts all servers of the example under write load. Calls `progress` with a message for each
+/// step.
+///
+/// # Errors
+/// Fails if a step times out or a pod was not restarted.
+pub fn rolling_restart(
+    kubectl: &Kubectl,
+    writer: &WriterPod,
+    progress: &mut dyn FnMut(&str),
+) -> anyhow::Result<Report> {
+    let before = zab_line(kubectl)?;
+    // A new root znode for each run lets the demo be repeated on the same ensemble.
+    let nonce = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs().to_string();
+    progress("Starting a client that writes continuously and records every acknowledged write");
+    writer.start(kubectl, "three-zones", &format!("/writes-{nonce}"), 50)?;
+    thread::sleep(STEADY_LOAD_TIME);
+
+    let start = Instant::now();
+    restart_servers(kubectl, &nonce, progress)?;
+    let took = start.elapsed();
+    thread::sleep(STEADY_LOAD_TIME);
+    progress("All servers were restarted. Reading back every acknowledged write");
+    let outcome = stop_writing(kubectl)?;
+    let after = zab_line(kubectl)?;
+    Ok(Report { outcome, before, after, took })
+}
+
+/// Sets `spec.rollout.restartNonce` of the example, and waits until all servers have restarted.
+///
+/// # Errors
+/// As [`rolling_restart`].
+pub fn restart_servers(
+    kubectl: &Kubectl,
+    nonce: &str,
+    progress: &mut dyn FnMut(&str),
+) -> anyhow::Result<()> {
+    let pods_before = uids(kubectl)?;
+    let patch = format!(r#"{{"spec":{{"rollout":{{"restartNonce":"{nonce}"}}}}}}"#);
+    progress(&format!(
+        "Requesting a rolling restart of all servers\n\
+         $ kubectl {} patch zab three-zones --type=merge --patch '{patch}'",
+        kubectl.targeted(&[]).join(" ")
+    ));
+    kubectl.run(&["patch", "zab", "three-zones", "--type=merge", "--patch", &patch])?;
+    let mut last_step = String::new();
+    wait_for(Duration::from_secs(600), "the rolling restart to finish", || {
+        let zab = kubectl.get(&["zab", "three-zones"])?;
+        let plan = zab["status"]["plan"][0].as_str().unwrap_or_default();
+        if !plan.is_empty() && plan != last_step {
+            plan.clone_into(&mut last_step);
+            progress(&format!("Operator: {plan}"));
+        }
+        Ok(is_done(&zab).then_some(()))
+    })?;
+    let kept: Vec<_> = uids(kubectl)?.intersection(&pods_before).cloned().collect();
+    anyhow::ensure!(kept.is_empty(), "these pods were not restarted: {kept:?}");
+    Ok(())
+}
+
+/// Whether the operator has observed the latest spec of a `ZabCluster`, completed its rollout, and
+/// reports it as Ready.
+#[must_use]
+pub fn is_done(zab: &Value) -> bool {
+    let status = &zab["status"];
+    let ready = status["conditions"].as_array().into_iter().flatten().any(|condition| {
+        condition["type"] == "Ready"
+            && condition["status"] == "True"
+            && condition["observedGeneration"] == zab["metadata"]["generation"]
+    });
+    status["observedGeneration"] == zab["metadata"]["generation"]
+        && status["rollout"]["phase"] == "Complete"
+        // A site updates only its own servers.
+        && (status["rollout"]["updated"] == zab["spec"]["replicas"] || status["sites"].is_array())
+        && ready
+}
+
+/// Returns the output of `kubectl get zab three-zones`.
+///
+/// # Errors
+/// Fails if kubectl fails.
+pub fn zab_line(kubectl: &Kubectl) -> anyhow::Result<String> {
+    kubectl.run(&["get", "zab", "three-zones"])
+}
+
+/// Returns the UIDs of the server pods.
+fn uids(kubectl: &Kubectl) -> anyhow::Result<BTreeSet<String>> {
+    let list = kubectl.get(&["pods", "--selector=app.kubernetes.io/managed-by=zab-operator"])?;
+    let items = list["items"].as_array().into_iter().flatten();
+    Ok(items.filter_map(|item| item["metadata"]["uid"].as_str().map(str::to_owned)).collect())
+}
