@@ -1,6 +1,7 @@
 # Fills the lab's cache: Kubernetes, Helm, etcd, CoreDNS, the lab's own tools and the base images.
 
 # conda-forge's builds. Keep the minor versions of Kubernetes and Helm equal to those in components/go.mod.
+# conda-packages.txt has their hashes.
 prebuilt_packages=(kubernetes-{server,node,client}"=1.34.3" "kubernetes-helm=3.19.0" "etcd=3.4.16" "coredns=1.8.4")
 kubernetes_binaries=(kube-apiserver kube-controller-manager kube-scheduler kube-proxy kubelet kubectl)
 
@@ -82,8 +83,8 @@ progress_in() { # LOG
     END { if (2 in crates) print crates[1] " crates done, " crates[2] - crates[1] " left"; else print "running" }'
 }
 
-# Only Kubernetes needs the optimizer, and it is compiled only without micromamba.
-go_optimization() { ! command -v micromamba > /dev/null || echo -N; }
+# Only Kubernetes needs the optimizer, and it is compiled only if it cannot be downloaded.
+go_optimization() { [[ ${compiles_kubernetes:-} == yes || -e $(components_dir)/kube ]] || echo -N; }
 
 # Without inlining and debug information the build is much faster, and no test depends on the speed of these binaries.
 # All of them get the same flags, so that they share their compiled packages.
@@ -91,17 +92,14 @@ go_build() { # DIRECTORY OUT LINKER_FLAGS PACKAGE
   CGO_ENABLED=0 GOGC=400 go -C "$1" build -buildvcs=false -trimpath -gcflags="all=-l -dwarf=false $(go_optimization)" -ldflags "$3" -o "$2" "$4"
 }
 
-install_from_conda() { # PREFIX PACKAGE...
-  micromamba create --yes --no-deps --prefix "$1" --override-channels --channel conda-forge "${@:2}"
-}
-
-# Installs the components from conda-forge. Fails if micromamba or a package is not available.
+# Installs the components from conda-forge. Fails if a package is not available.
 install_prebuilt() { # DIRECTORY
-  local directory=$1 log=$cache_dir/log/micromamba.log binary
-  command -v micromamba > /dev/null || return 1
+  local directory=$1 log=$cache_dir/log/conda-forge.log binary
+  local install=(download_from_conda "$directory/conda")
+  ! command -v micromamba > /dev/null || install=(install_from_conda "$directory/conda" "${prebuilt_packages[@]}")
   step "installing Kubernetes, Helm, etcd and CoreDNS from conda-forge"
-  if ! install_from_conda "$directory/conda" "${prebuilt_packages[@]}" > "$log" 2>&1; then
-    warn "micromamba failed to install ${prebuilt_packages[*]} (see $log); compiling them instead"
+  if ! "${install[@]}" > "$log" 2>&1; then
+    warn "the installation failed: $(tail -n 1 "$log") (see $log)"
     rm -rf "$directory/conda"
     return 1
   fi
@@ -112,8 +110,8 @@ install_prebuilt() { # DIRECTORY
 }
 
 compile_components() { # DIRECTORY
-  local directory=$1 modules=$lab_dir/components binary
-  step "compiling Kubernetes $kubernetes_version, Helm, etcd and CoreDNS; with micromamba on the PATH the lab downloads them instead"
+  local directory=$1 modules=$lab_dir/components compiles_kubernetes=yes binary
+  step "compiling Kubernetes $kubernetes_version, Helm, etcd and CoreDNS instead, which takes many minutes"
   with_progress "kube" "$cache_dir/log/kube.log" go_build "$modules" "$directory/kube" "$(kubernetes_flags)" ./kube
   with_progress "helm" "$cache_dir/log/helm.log" go_build "$modules" "$directory/helm" "$(helm_flags)" helm.sh/helm/v3/cmd/helm
   with_progress "etcd" "$cache_dir/log/etcd.log" go_build "$modules" "$directory/etcd" "-s -w" go.etcd.io/etcd/server/v3

@@ -38,7 +38,7 @@ up() {
   check_folders
   [[ ${ZAB_LAB_NODE_TIMERS:-short} =~ ^(short|default)$ ]] ||
     fail "ZAB_LAB_NODE_TIMERS is '$ZAB_LAB_NODE_TIMERS'; expected short or default"
-  require_root up
+  require_host
   lock_lab
   case $(lab_condition) in
     up)
@@ -144,6 +144,16 @@ down() {
     return
   fi
   remove_lab
+  say_what_stays
+}
+
+say_what_stays() {
+  local target=${CARGO_TARGET_DIR:-$repository_dir/target}
+  say "These stay on the host:"
+  say "  - downloaded and compiled programs, in $cache_dir, $target and the caches of Go, Cargo and micromamba;"
+  [[ ! -s $installed_packages ]] ||
+    say "  - the Debian packages that the lab installed, and their services: $(sort -u "$installed_packages" | xargs);"
+  say "  - the kernel modules that the lab loaded, until the next boot."
 }
 
 remove_lab() {

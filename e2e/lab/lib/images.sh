@@ -44,7 +44,7 @@ wait_for_last_crates() { # PID of the build
 
 # Starts the lab while the product compiles, then imports the product's images.
 up_with_images() {
-  require_root up
+  require_host
   install_packages
   mkdir -p "$cache_dir/log" && : > "$cache_dir/log/cargo.log"
   build_product &

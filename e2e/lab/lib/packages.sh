@@ -6,6 +6,10 @@ declare -A package_of=(
   [containerd]=containerd [ctr]=containerd [runc]=runc [nft]=nftables [iptables]=iptables [ip]=iproute2 [tc]=iproute2
   [ping]=iputils-ping [openssl]=openssl [gcc]=gcc [strip]=binutils [nsenter]=util-linux [unshare]=util-linux [flock]=util-linux
 )
+# Without micromamba, the lab downloads and unpacks the packages of conda-forge with these.
+download_programs=(curl unzip zstd bzip2)
+# The packages that the lab has installed on this host, for `lab down` to list.
+installed_packages=$cache_dir/installed-packages
 cni_directories=(/usr/lib/cni /opt/cni/bin /usr/libexec/cni)
 
 cni_directory() {
@@ -32,6 +36,9 @@ missing_packages() {
     for program in "${!package_of[@]}"; do
       command -v "$program" > /dev/null || printf '%s\n' "${package_of[$program]}"
     done
+    if ! command -v micromamba > /dev/null && command -v apt-get > /dev/null; then
+      for program in "${download_programs[@]}"; do command -v "$program" > /dev/null || printf '%s\n' "$program"; done
+    fi
     cni_directory > /dev/null || printf 'containernetworking-plugins\n'
     busybox_is_static || printf 'busybox-static\n'
     compiles signal.h -static || printf 'libc6-dev\n'
@@ -40,7 +47,7 @@ missing_packages() {
 }
 
 require_root() {
-  [[ $(id -u) == 0 ]] || fail "'lab $1' needs root: it makes namespaces, mounts and cgroups. Run it as root (sudo -E keeps your Go and Rust on the PATH)."
+  [[ $(id -u) == 0 ]] || fail "'lab $1' needs root: it makes namespaces, mounts and cgroups. Run it in a root shell that has Go and Rust on its PATH."
 }
 
 require_toolchain() { # PROGRAM WHERE: the lab never installs Go or Rust
@@ -67,6 +74,7 @@ install_packages() {
     tail -n 5 "$log" >&2
     fail "apt-get could not install: ${missing[*]} (full output: $log)"
   fi
+  printf '%s\n' "${missing[@]}" >> "$installed_packages"
   mapfile -t missing < <(missing_packages)
   ((${#missing[@]} == 0)) || fail "still missing after apt-get: ${missing[*]} (its output: $log)"
   step "packages: installed"
