@@ -18,10 +18,20 @@ help: ## show this list
 			print "\nOther targets:"; \
 			for (i = 1; i <= count; i++) if (names[i] in line) print line[names[i]] }' $(MAKEFILE_LIST)
 
+# Only the command line names a cluster. Other tools set CONTEXT in the environment.
+context := $(if $(filter command line,$(origin CONTEXT)),$(CONTEXT))
+
 .PHONY: demo
-demo: ## start a local Kubernetes, install the operator, and restart three servers under load (root)
-	@$(lab) up --demo
-	@$(lab) exec -- "$${CARGO_TARGET_DIR:-target}"/debug/zab-demo
+demo: ## restart three servers under load: on a local Kubernetes as root, or else as local processes; CONTEXT=name uses your cluster
+	@$(if $(context),e2e/demo/cluster up '$(context)' '$(REGISTRY)' '$(PROFILE)',e2e/demo/run)
+
+.PHONY: demo-local
+demo-local: ## restart three local servers and kill the leader under load, without Kubernetes
+	@e2e/demo/run local
+
+.PHONY: demo-down
+demo-down: ## remove what `make demo CONTEXT=name` created; it needs the same CONTEXT
+	@e2e/demo/cluster down '$(context)'
 
 .PHONY: check
 check: ## run the format check, the linters and the unit tests that the changes since their last pass affect
@@ -76,7 +86,7 @@ lab-shell: ## open a shell with kubectl and helm configured for the lab
 	@$(lab) shell
 
 .PHONY: lab-down
-lab-down: ## remove the lab
+lab-down: ## remove the lab, and list what stays on the host
 	@$(lab) down
 
 ROUNDS ?= 3
