@@ -122,7 +122,9 @@ fn restored_disks_lose_no_write() {
 /// A lost `CreateIfNotExists` and a later `CheckNotExists` with its xid have the same transaction.
 #[test]
 fn checker_accepts_either_of_two_requests_with_the_same_transaction() {
-    sim::run(710_004_749, Options::default()).unwrap();
+    for seed in [710_004_749, 710_009_049, 710_009_311] {
+        sim::run(seed, Options::default()).unwrap();
+    }
 }
 
 #[test]
