@@ -1,7 +1,13 @@
 #!/usr/bin/env bash
 # Starts, stops and inspects zab-server, with the commands, files and variables of Apache ZooKeeper's script.
 
-fail() { echo "$*" >&2 && exit 1; }
+fail() {
+  local priority=
+  # The prefix makes the line an error in systemd's journal.
+  [[ -z $JOURNAL_STREAM || $JOURNAL_STREAM != "$(stat -Lc %d:%i "/proc/$$/fd/2")" ]] || priority='<3>'
+  echo "$priority$*" >&2 && exit "${failure_code:-1}"
+}
+failure_code=
 usage="usage: $0 [--config DIRECTORY] start|start-foreground|stop|restart|status|ruok|check|version [FILE]"
 
 bin=$(dirname "$(readlink -f "${BASH_SOURCE[0]}")")
@@ -135,7 +141,13 @@ stop() {
 
 case $1 in
   start) find_directories && require_data && require_logs && start ;;
-  start-foreground) find_directories && require_data && require_no_refusal && require_no_server && exec "$bin/zab-server" "$config" ;;
+  start-foreground)
+    # A restart does not fix these errors, and the systemd unit stops after the code 2.
+    failure_code=${NOTIFY_SOCKET:+2}
+    find_directories && require_data && require_no_refusal
+    failure_code=
+    require_no_server && exec "$bin/zab-server" "$config"
+    ;;
   stop)
     find_directories
     problem=$(can_replace_jvm 2>&1) || echo "$problem" > "$refusal_file"
@@ -151,7 +163,7 @@ case $1 in
     "$bin/zab-server" --status "$config" || { echo "Error contacting service. It is probably not running." && exit 1; }
     ;;
   ruok) exec "$bin/zab-server" --ruok "$config" ;;
-  check) find_directories && require_data && require_logs && exec "$bin/zab-server" --check "$config" ;;
+  check) find_directories && require_data && exec "$bin/zab-server" --check "$config" ;;
   version) exec "$bin/zab-server" --version ;;
   *) fail "$usage" ;;
 esac

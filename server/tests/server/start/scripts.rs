@@ -93,6 +93,17 @@ fn security_setting_in_java_env_stops_the_binary_and_applies_with_the_script() {
     installation.expect("version", true, "zab-server ");
 }
 
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, like zkServer.sh")]
+fn missing_data_directory_gets_the_code_that_stops_the_systemd_unit() {
+    let installation = Installation::new("dataDir=", "");
+    for (socket, code) in [("", 1), ("/run/notify", 2)] {
+        let mut bash = process::command("bash");
+        bash.arg(installation.0.path().join("bin/zkServer.sh")).arg("start-foreground");
+        assert_eq!(bash.env("NOTIFY_SOCKET", socket).output().unwrap().status.code(), Some(code));
+    }
+}
+
 #[track_caller]
 fn assert_login_is_required() {
     let mut client = RawClient::connect(client_address(1).parse().unwrap(), 10_000).unwrap();
