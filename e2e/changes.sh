@@ -5,7 +5,7 @@
 
 passed=$target/passed
 
-harness="e2e/src e2e/java server/testkit"
+harness="e2e/src e2e/workload e2e/java server/testkit"
 server_core="server/jute server/tree server/zab server/membership server/replica server/store server/shell server/sasl"
 operator="operator/src operator/planner/src crds charts e2e/lab docs/examples $harness"
 
@@ -21,12 +21,13 @@ paths_of() { # STAGE
     simulator) echo "$server_core server/sim server/testkit" ;;
     histories) echo "operator/planner" ;;
     chart) echo "charts crds e2e/monitoring e2e/gitops e2e/check-chart-upgrades docs/examples docs/monitoring.md docs/runbooks docs/kubernetes/gitops.md" ;;
-    interop) echo "server $harness e2e/kazoo e2e/clickhouse e2e/tests/interop docs/reference docs/server/migration.md" ;;
+    interop) echo "server $harness e2e/kazoo e2e/clickhouse e2e/tests/interop docs/reference docs/server/migration.md docs/quickstart-server.md e2e/curator/pom.xml" ;;
     s3) echo "server/backup server/store server/src operator/cli $harness e2e/tests/interop/backup*" ;;
     azure) echo "server/backup server/tls server/testkit operator/cli/src/backup* operator/cli/src/restore* operator/cli/tests/cli/backup*" ;;
     bench) echo "$server_core server/src server/bench $harness" ;;
     curator) echo "$server_core server/src $harness e2e/curator e2e/tests/interop/curator*" ;;
     abuse) echo "$server_core server/src $harness e2e/tests/interop/abuse.rs e2e/tests/interop/leases.rs" ;;
+    demo) echo "server/src Makefile e2e/demo e2e/lab e2e/tests/demo $harness" ;;
     fleet) echo "$operator e2e/tests/kubernetes/fleet" ;;
     cluster) echo "$operator server/src server/zab e2e/monitoring e2e/tests/kubernetes/cluster*" ;;
     installation) echo "$operator Makefile e2e/release *Dockerfile docs/quickstart-kubernetes.md docs/releases.md README.md e2e/tests/kubernetes/installation" ;;

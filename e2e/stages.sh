@@ -24,6 +24,7 @@ other_packages=(
   promtool=prometheus jq=jq curl=curl podman=podman docker-registry=docker-registry faketime=faketime ss=iproute2
   skopeo=skopeo make=make lua5.1=lua5.1 chromium=chromium font=fonts-dejavu-core iptables=iptables npm=npm
   krb5kdc=krb5-kdc kadmin.local=krb5-admin-server kinit=krb5-user libzookeeper=libzookeeper-mt-dev
+  unzip=unzip zstd=zstd bzip2=bzip2
 )
 
 has() { # NEED: a command, or one of the names below
@@ -70,6 +71,8 @@ why_not() { # STAGE: prints why this host cannot run the stage, or nothing
     lints) needs=(clippy) ;;
     namespaces) needs=(Linux namespaces) ;;
     components | lab | main_job | operator | stories | fleet | upgrade | fixtures | soak_operator) needs=(lab) ;;
+    demo) needs=(Linux make) ;;
+    demo_long) needs=(lab make podman docker-registry curl unzip zstd bzip2) ;;
     azure) needs=(npm) ;;
     s3) needs=(curl seaweedfs) ;;
     backup | backup_long) needs=(lab curl javac mvn seaweedfs) ;;
@@ -362,6 +365,20 @@ stage_bench() { # a smoke test of the load generator; `make bench` measures
   use_optimized_server
   cargo test --workspace --test stub --no-run
   "$target/debug/zab-bench" smoke --server "$binaries/zab-server"
+}
+stage_demo() { # the demo with local servers, and the probe of the host
+  run_test demo
+}
+stage_demo_long() { # a first `make demo`, the lab's download, and the demo on a named cluster; it removes a running lab
+  local status=0
+  run_test demo --ignored local:: download::
+  # The lab's network cannot download crates.
+  make demo-local
+  "$lab" down
+  "$lab" up --images
+  ZAB_IMAGE_TARGET=$target test_in_lab demo cluster:: --ignored --test-threads=1 --nocapture || status=$?
+  "$lab" down
+  return "$status"
 }
 stage_lab() { # start the lab's Kubernetes and import the product's images
   "$lab" up --images
