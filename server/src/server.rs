@@ -192,8 +192,7 @@ async fn run_member(
         || peer_security(&config, &certificates, &authentication, check.as_ref(), &monitor);
     let start =
         start_peers(&config, members.as_ref(), &identity, security, housekeeping.files(), &core);
-    let checked = config.clone();
-    tokio::task::spawn_local(async move { loopback::warn_if_unreachable(&checked, id).await });
+    loopback::warn_in_background(Rc::clone(&config), id);
     // Binding may retry for as long as `electionPortBindRetry` allows.
     let peers = unless_stopped(&mut shutdown, BINDING, start).await;
     let Some(peers) = peers.transpose()? else { return Ok(()) };

@@ -2,6 +2,7 @@
 //! loopback. Debian's `/etc/hosts` causes that: it maps the host's own name to 127.0.1.1.
 
 use std::net::{IpAddr, UdpSocket};
+use std::rc::Rc;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -13,6 +14,11 @@ use crate::network::resolver;
 
 /// How long a name lookup may delay `--check`.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Runs [`warn_if_unreachable`] without delaying the start.
+pub(super) fn warn_in_background(config: Rc<Config>, id: ServerId) {
+    tokio::task::spawn_local(async move { warn_if_unreachable(&config, id).await });
+}
 
 /// Logs the warning if the host of server `id` has only loopback addresses, and another member is
 /// on another machine.
