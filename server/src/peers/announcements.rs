@@ -1,4 +1,4 @@
-//! Tells the other members the address of a new pod, while cluster DNS still returns an old one.
+//! Tells the other members the address of a new pod, while a DNS cache still returns an old one.
 //!
 //! If all pods are replaced at once, no server can dial another by its name until the DNS caches
 //! expire. The discovery Service has a fixed IP, and leads to a random voter. A new pod sends its

@@ -96,7 +96,7 @@ fn security_setting_in_java_env_stops_the_binary_and_applies_with_the_script() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, like zkServer.sh")]
 fn missing_data_directory_gets_the_code_that_stops_the_systemd_unit() {
-    let installation = Installation::new("dataDir=", "");
+    let installation = Installation::new("dataDir=\n", "");
     for (socket, code) in [("", 1), ("/run/notify", 2)] {
         let mut bash = process::command("bash");
         bash.arg(installation.0.path().join("bin/zkServer.sh")).arg("start-foreground");
