@@ -20,7 +20,10 @@ trap 'echo "Failed to load $zab_file: exit code $?. With set -e, its last comman
 for zab_step in debian-package debian-defaults zookeeper-env.sh java.env; do
   case $zab_step in
     debian-package) zab_file=$ZOOCFGDIR/environment ;;
-    debian-defaults) zab_file=/etc/default/zookeeper && [[ $ZOOCFGDIR -ef /etc/zookeeper/conf ]] || continue ;;
+    debian-defaults)
+      zab_file=/etc/default/zookeeper
+      [[ $ZOOCFGDIR -ef /etc/zookeeper/conf ]] || continue
+      ;;
     # zookeeper-env.sh may change the directory.
     *) zab_file=$ZOOCFGDIR/$zab_step && export ZAB_SOURCED_DIRECTORY=$ZOOCFGDIR ;;
   esac
