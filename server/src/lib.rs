@@ -18,4 +18,5 @@ pub mod core_loop;
 
 pub mod admin;
 
+pub mod development;
 pub mod server;

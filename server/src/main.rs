@@ -8,8 +8,10 @@ use std::sync::Arc;
 use std::sync::LazyLock;
 
 use anyhow::Context as _;
-use clap::{Args, Parser};
+use clap::error::ErrorKind;
+use clap::{Args, CommandFactory as _, Parser};
 use zab_server::config::{self, Config};
+use zab_server::development;
 use zab_server::logging::telemetry;
 use zab_server::monitoring::status::build;
 use zab_server::runtime::{event_loop, reclaimer};
@@ -26,18 +28,27 @@ static VERSION: LazyLock<String> =
 #[cfg(target_os = "linux")]
 const HUGE_PAGES_MEMORY_MIN: usize = 1 << 30;
 
+const USAGE: &str = "zab-server [OPTIONS] <CONFIG>
+       zab-server --dev [--port <N>] [--dir <PATH>] [--servers <N>]";
+
 /// A ZooKeeper-compatible coordination server.
 #[derive(Debug, Parser)]
-#[command(version = VERSION.as_str())]
+#[command(version = VERSION.as_str(), override_usage = USAGE)]
 struct Arguments {
     /// The configuration file (zoo.cfg), in Apache ZooKeeper's format.
-    #[arg(required_unless_present = "keys")]
     config: Option<PathBuf>,
+    /// Serve on 127.0.0.1 without a configuration file, for development and tests.
+    #[arg(long, conflicts_with_all = ["config", "keys", "Command"])]
+    dev: bool,
     /// Print all configuration keys as a Markdown table, then exit.
     #[arg(long)]
     keys: bool,
     #[command(flatten)]
     command: Command,
+    #[command(flatten)]
+    child: development::child::Options,
+    #[command(flatten)]
+    development: development::Options,
 }
 
 /// What to do instead of serving.
@@ -67,10 +78,18 @@ fn main() -> ExitCode {
     // The allocator needs `/proc` to check that no other thread exists.
     let kept = if cfg!(target_os = "linux") { allocator::defer_purging() } else { Ok(()) };
     let arguments = Arguments::parse();
-    let Some(file) = arguments.config.filter(|_| !arguments.keys) else {
+    if arguments.keys {
         print!("{}", config::key_table());
         return ExitCode::SUCCESS;
+    }
+    if arguments.dev {
+        return develop(arguments.development);
+    }
+    let Some(file) = arguments.config else {
+        let message = "expected a configuration file. To try a server without one, pass --dev";
+        Arguments::command().error(ErrorKind::MissingRequiredArgument, message).exit();
     };
+    arguments.child.exit_with_parent();
     // The warnings are the result of a check.
     if let Err(error) = telemetry::start(arguments.command.check.then_some("info")) {
         eprintln!("zab-server: {error}");
@@ -102,6 +121,15 @@ fn main() -> ExitCode {
             }
         }
     }
+}
+
+fn develop(options: development::Options) -> ExitCode {
+    let run = || event_loop::run(development::run(options))?;
+    if let Err(error) = run() {
+        eprintln!("zab-server: {error:#}");
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
 }
 
 /// Returns all environment variables. Invalid UTF-8 is replaced, so that an unrelated variable
