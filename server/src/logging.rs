@@ -1,5 +1,6 @@
 //! The log on standard error, and the audit log.
 
+pub mod journal;
 pub mod log_limit;
 
 pub(crate) mod audit_log;

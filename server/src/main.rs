@@ -12,10 +12,11 @@ use clap::error::ErrorKind;
 use clap::{Args, CommandFactory as _, Parser};
 use zab_server::config::{self, Config};
 use zab_server::development;
-use zab_server::logging::telemetry;
+use zab_server::logging::{journal, telemetry};
 use zab_server::monitoring::status::build;
 use zab_server::runtime::{event_loop, reclaimer};
 use zab_server::server::{self, inspection};
+use zab_server::storage::failure;
 
 #[global_allocator]
 static ALLOCATOR: allocator::Allocator = allocator::Allocator;
@@ -92,7 +93,7 @@ fn main() -> ExitCode {
     arguments.child.exit_with_parent();
     // The warnings are the result of a check.
     if let Err(error) = telemetry::start(arguments.command.check.then_some("info")) {
-        eprintln!("zab-server: {error}");
+        journal::print_error(&format!("zab-server: {error}"));
         return ExitCode::from(config::Error::EXIT_CODE);
     }
     if let Err(error) = kept {
@@ -108,18 +109,23 @@ fn main() -> ExitCode {
     };
     match run(&file, environment()) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            tracing::error!("{error:#}");
-            if error.is::<config::Error>() {
-                ExitCode::from(config::Error::EXIT_CODE)
-            } else if error.is::<inspection::NotServing>() {
-                ExitCode::from(inspection::NotServing::EXIT_CODE)
-            } else if error.is::<store::Error>() {
-                ExitCode::from(zab_server::storage::log_thread::EXIT_STORAGE)
-            } else {
-                ExitCode::FAILURE
-            }
-        }
+        Err(error) => ExitCode::from(report(&error)),
+    }
+}
+
+/// Logs `error`, and returns its exit code.
+fn report(error: &anyhow::Error) -> u8 {
+    let storage = error.downcast_ref::<store::Error>();
+    match storage.and_then(|it| Some((it, failure::remedy(it)?))) {
+        Some((denied, remedy)) => tracing::error!("{denied}. {remedy}"),
+        None => tracing::error!("{error:#}"),
+    }
+    if error.is::<config::Error>() {
+        config::Error::EXIT_CODE
+    } else if error.is::<inspection::NotServing>() {
+        inspection::NotServing::EXIT_CODE
+    } else {
+        storage.map_or(1, failure::exit_code_at_start)
     }
 }
 

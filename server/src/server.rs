@@ -4,6 +4,8 @@
 //! The channels between threads are bounded by what their senders may have in flight. For clients
 //! that is [`replica::shard::Limits`], and learners apply the same limits to their own clients.
 
+mod loopback;
+
 pub mod inspection;
 mod members_file;
 pub mod reconfigured;
@@ -48,7 +50,7 @@ use crate::runtime::descriptors;
 use crate::runtime::limits::MemoryBudget;
 use crate::runtime::liveness::Heartbeat;
 use crate::runtime::process_stats::ProcessStats;
-use crate::runtime::shutdown::Shutdown;
+use crate::runtime::shutdown::{Shutdown, ignore_hangups};
 use crate::runtime::stall_meter;
 use crate::security::authentication::Authentication;
 use crate::security::certificates::Certificates;
@@ -80,6 +82,7 @@ const RELOAD_EVERY: Duration = Duration::from_secs(1);
 /// # Errors
 /// Fails if the configuration, the data directory or a port is not usable.
 pub async fn run(mut config: Config, environment: BTreeMap<String, String>) -> anyhow::Result<()> {
+    ignore_hangups().context("failed to install the signal handlers")?;
     descriptors::raise_open_files_max();
     descriptors::preallocate_descriptor_table();
     let (data_dir, log_dir) = (&config.process.data_dir, &config.process.data_log_dir);
@@ -189,6 +192,8 @@ async fn run_member(
         || peer_security(&config, &certificates, &authentication, check.as_ref(), &monitor);
     let start =
         start_peers(&config, members.as_ref(), &identity, security, housekeeping.files(), &core);
+    let checked = config.clone();
+    tokio::task::spawn_local(async move { loopback::warn_if_unreachable(&checked, id).await });
     // Binding may retry for as long as `electionPortBindRetry` allows.
     let peers = unless_stopped(&mut shutdown, BINDING, start).await;
     let Some(peers) = peers.transpose()? else { return Ok(()) };

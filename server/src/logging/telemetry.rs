@@ -5,11 +5,13 @@
 
 use std::io::{self, IsTerminal as _};
 
+use tracing::Level;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
+use crate::logging::journal;
 use crate::logging::log_limit::{AUDIT_TARGET, LogLimit};
 
 /// The modules that filters for 0.2.0 name at the top level, by the module that contains them.
@@ -48,7 +50,7 @@ pub fn start(level: Option<&str>) -> Result<(), Error> {
     let level = level.map(str::to_owned).or_else(|| variable("ZAB_LOG"));
     let filter = filter(level.clone())?;
     let limit = LogLimit::default();
-    let lines = tracing_subscriber::fmt::layer().with_writer(io::stderr);
+    let lines = tracing_subscriber::fmt::layer().with_writer(journal::Stderr(Level::INFO));
     let all = tracing_subscriber::registry().with(filter).with(limit.clone());
     // If a subscriber is already installed, as in tests, keep it.
     let _ = match format(variable("ZAB_LOG_FORMAT"))? {
@@ -61,6 +63,7 @@ pub fn start(level: Option<&str>) -> Result<(), Error> {
             all.with(lines).try_init()
         }
     };
+    journal::report_panics();
     limit.start_reporting();
     if let Some(module) = level.as_deref().and_then(bare_module) {
         tracing::warn!(

@@ -1,6 +1,6 @@
-//! Waits for the signals that request a shutdown.
+//! Waits for the signals that request a shutdown, and ignores SIGHUP in a service.
 
-use std::io;
+use std::io::{self, IsTerminal as _};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -32,6 +32,26 @@ impl Shutdown {
             _ = self.interrupt.recv() => "SIGINT",
         }
     }
+}
+
+/// Makes a server without a terminal survive SIGHUP. Must be called within a Tokio runtime.
+///
+/// Administrators and log rotation send it to request a reload, and systemd does not restart a
+/// service that it has killed. With a terminal, it keeps its meaning: the terminal is closed.
+///
+/// # Errors
+/// If the handler cannot be installed.
+pub fn ignore_hangups() -> io::Result<()> {
+    if io::stdin().is_terminal() || io::stdout().is_terminal() || io::stderr().is_terminal() {
+        return Ok(());
+    }
+    let mut hangups = signal(SignalKind::hangup())?;
+    tokio::spawn(async move {
+        while hangups.recv().await.is_some() {
+            tracing::info!("ignoring SIGHUP; restart the server to apply a changed configuration");
+        }
+    });
+    Ok(())
 }
 
 #[cfg(test)]

@@ -43,6 +43,7 @@ pub async fn check(mut config: Config, environment: &BTreeMap<String, String>) -
         certificates.quorum.clone(),
         authentication,
     )?;
+    super::loopback::warn_if_unreachable(&config, id).await;
     let now_s = jiff::Timestamp::now().as_second();
     for context in certificates.client.iter().chain(&certificates.quorum) {
         context.certificate().map_or(Ok(()), |it| it.check_validity(now_s))?;

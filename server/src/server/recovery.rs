@@ -114,6 +114,7 @@ fn open_store(
         );
     }
     let disk = OsDisk::open(&process.data_dir, &process.data_log_dir)?;
+    disk.check_writable()?;
     if let Some(directory) = disk.copied_logs() {
         let directory = directory.display();
         tracing::warn!(

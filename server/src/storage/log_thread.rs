@@ -18,6 +18,7 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use crate::runtime::liveness::TaskTimer;
 use crate::runtime::timing::Timing;
+use crate::storage::failure;
 use crate::storage::housekeeping::Housekeeping;
 
 /// Log statistics for monitoring.
@@ -113,8 +114,7 @@ impl Thread {
             while let Some(next) = self.worker.next() {
                 let (sync_began, is_append) =
                     (self.counters.begin(&next), matches!(next, Step::Append { .. }));
-                let outcome =
-                    self.worker.step().unwrap_or_else(|error| exit_on_storage_error(&error));
+                let outcome = self.worker.step().unwrap_or_else(|error| failure::exit(&error));
                 if !is_append {
                     self.counters.task.end();
                 }
@@ -133,7 +133,7 @@ impl Thread {
             self.worker.submit(&mut tasks);
         }
         if let Err(error) = self.worker.close() {
-            exit_on_storage_error(&error);
+            failure::exit(&error);
         }
     }
 
@@ -201,13 +201,3 @@ fn log_report(report: &Input) {
         _ => {}
     }
 }
-
-/// Exits the process. After a failed write, the server cannot know that anything it acknowledges is
-/// durable.
-fn exit_on_storage_error(error: &store::Error) -> ! {
-    tracing::error!(%error, "failed to write to the data or log directory; exiting");
-    std::process::exit(EXIT_STORAGE.into());
-}
-
-/// The exit code for failed or damaged storage.
-pub const EXIT_STORAGE: u8 = 3;

@@ -9,6 +9,10 @@ pub type Result<T> = std::result::Result<T, Error>;
 /// The last sentence of every message about damaged files.
 pub const ADVICE: &str = "Run `zab verify` on the data directory, and see docs/server/repair.md";
 
+/// The problem of a directory that another process uses.
+pub(crate) const LOCKED: &str =
+    "the directory is locked by another process. Stop that process first";
+
 /// What is wrong with some bytes, without a final period. The caller adds where they are from.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
@@ -82,6 +86,26 @@ impl Error {
             }
             Self::NeedsRepair { path, what } => format!("{}: {what}", path.display()),
             Self::Io { .. } | Self::Refused { .. } | Self::Poisoned { .. } => self.to_string(),
+        }
+    }
+
+    /// Whether a later start may succeed although no administrator has changed the files, their
+    /// permissions or the configuration.
+    #[must_use]
+    pub fn is_temporary(&self) -> bool {
+        use io::ErrorKind::{
+            AlreadyExists, IsADirectory, NotADirectory, NotFound, PermissionDenied,
+            ReadOnlyFilesystem,
+        };
+        match self {
+            Self::Io { source, .. } => {
+                let wrong_path = [NotFound, AlreadyExists, NotADirectory, IsADirectory];
+                let denied = [PermissionDenied, ReadOnlyFilesystem];
+                !wrong_path.contains(&source.kind()) && !denied.contains(&source.kind())
+            }
+            Self::Refused { what, .. } => what == LOCKED,
+            Self::Poisoned { .. } => true,
+            Self::Corrupt { .. } | Self::NeedsRepair { .. } => false,
         }
     }
 

@@ -10,8 +10,9 @@ use std::time::Duration;
 use rustix::io::Errno;
 
 use crate::disk::{Dir, Disk, File, fill};
-use crate::error::{Error, Result};
-use crate::placement::{self, LOCK_NAME, VERSION_DIR};
+use crate::error::{Error, LOCKED, Result};
+use crate::placement::{self, LOCK_NAME, TEMPORARY, VERSION_DIR};
+use crate::txn_log::PREPARED;
 
 /// The data and log directories on a real file system, locked against use by a second server.
 #[derive(Debug)]
@@ -49,6 +50,29 @@ impl OsDisk {
     #[must_use]
     pub fn copied_logs(&self) -> Option<&Path> {
         self.copied_logs.as_deref()
+    }
+
+    /// Checks the permissions that a server needs only after its start: to create files, and to
+    /// write to the preallocated log file. Other files may be read-only until they must change.
+    ///
+    /// # Errors
+    /// If a permission is missing. Other failures are ignored, because a server must start on a
+    /// full volume.
+    pub fn check_writable(&self) -> Result<()> {
+        let check = |op, path: &Path, result: io::Result<()>| match result {
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                Err(Error::io(op, path)(error))
+            }
+            _ => Ok(()),
+        };
+        for directory in [&self.data, &self.log] {
+            // Recovery removes a file with this name if a crash has left it.
+            let probe = directory.join(format!("{LOCK_NAME}{TEMPORARY}"));
+            let created = fs::File::create(&probe).and_then(|_| fs::remove_file(&probe));
+            check("create a file in", directory, created)?;
+        }
+        let prepared = self.log.join(PREPARED);
+        check("write to", &prepared, OpenOptions::new().write(true).open(&prepared).map(drop))
     }
 
     fn dir(&self, dir: Dir) -> &Path {
@@ -107,10 +131,9 @@ fn lock(dir: &Path) -> Result<fs::File> {
         OpenOptions::new().create(true).truncate(false).write(true).open(&path).map_err(fail)?;
     match file.try_lock() {
         Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => Err(Error::Refused {
-            path: dir.to_owned(),
-            what: "the directory is locked by another process. Stop that process first".into(),
-        }),
+        Err(TryLockError::WouldBlock) => {
+            Err(Error::Refused { path: dir.to_owned(), what: LOCKED.into() })
+        }
         Err(TryLockError::Error(source)) => Err(fail(source)),
     }
 }
@@ -140,24 +163,24 @@ impl Disk for OsDisk {
         let file = match open_with_retry(|| OpenOptions::new().read(true).write(true).open(&path)) {
             // Most files are only read. If this one must be written, the write reports the error.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                open_with_retry(|| fs::File::open(&path))?
+                OsFile::read_only(open_with_retry(|| fs::File::open(&path))?)
             }
-            other => other?,
+            other => OsFile::writable(other?),
         };
-        Ok(Box::new(OsFile(file)))
+        Ok(Box::new(file))
     }
 
     fn create(&self, dir: Dir, name: &str) -> io::Result<Box<dyn File>> {
         let (mut options, path) = (OpenOptions::new(), self.path(dir, name));
         options.read(true).write(true).create(true).truncate(true);
-        Ok(Box::new(OsFile(open_with_retry(|| options.open(&path))?)))
+        Ok(Box::new(OsFile::writable(open_with_retry(|| options.open(&path))?)))
     }
 
     fn create_private(&self, dir: Dir, name: &str) -> io::Result<Box<dyn File>> {
         let (mut options, path) = (OpenOptions::new(), self.path(dir, name));
         // The mode applies only to a new file. Startup has removed any leftover with this name.
         options.read(true).write(true).create(true).truncate(true).mode(0o600);
-        Ok(Box::new(OsFile(open_with_retry(|| options.open(&path))?)))
+        Ok(Box::new(OsFile::writable(open_with_retry(|| options.open(&path))?)))
     }
 
     fn create_zeroed(&self, dir: Dir, name: &str, head: &[u8], bytes: u64) -> io::Result<()> {
@@ -229,11 +252,30 @@ fn fill_direct(path: &Path, head: &[u8], bytes: u64) -> io::Result<()> {
 }
 
 #[derive(Debug)]
-pub(crate) struct OsFile(pub(crate) fs::File);
+pub(crate) struct OsFile {
+    file: fs::File,
+    is_writable: bool,
+}
+
+impl OsFile {
+    pub(crate) fn read_only(file: fs::File) -> Self {
+        Self { file, is_writable: false }
+    }
+
+    fn writable(file: fs::File) -> Self {
+        Self { file, is_writable: true }
+    }
+
+    /// Returns the file for a change. For a read-only file, the kernel would report a bad file
+    /// descriptor or an invalid argument, which hides the cause.
+    fn for_change(&self) -> io::Result<&fs::File> {
+        if self.is_writable { Ok(&self.file) } else { Err(Errno::ACCESS.into()) }
+    }
+}
 
 impl File for OsFile {
     fn size(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(self.file.metadata()?.len())
     }
 
     fn page_bytes(&self) -> u64 {
@@ -243,7 +285,7 @@ impl File for OsFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
         let mut read = 0;
         while read < buffer.len() {
-            match self.0.read_at(&mut buffer[read..], offset + read as u64) {
+            match self.file.read_at(&mut buffer[read..], offset + read as u64) {
                 Ok(0) => break,
                 Ok(n) => read += n,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -254,16 +296,16 @@ impl File for OsFile {
     }
 
     fn write_at(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.0.write_all_at(bytes, offset)
+        self.for_change()?.write_all_at(bytes, offset)
     }
 
     fn truncate(&mut self, size: u64) -> io::Result<()> {
-        self.0.set_len(size)
+        self.for_change()?.set_len(size)
     }
 
     fn sync(&mut self) -> io::Result<()> {
         // On macOS the standard library uses `F_FULLFSYNC`, which also flushes the drive's cache.
-        self.0.sync_data()
+        self.file.sync_data()
     }
 }
 

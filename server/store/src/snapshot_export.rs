@@ -47,6 +47,6 @@ pub fn check_snapshot(path: &Path) -> Result<(DataTree, String)> {
 
 /// Opens a file that need not be in a server's directories.
 pub(crate) fn open_read_only(path: &Path) -> Result<OpenFile> {
-    let file = OsFile(fs::File::open(path).map_err(Error::io("open", path))?);
+    let file = OsFile::read_only(fs::File::open(path).map_err(Error::io("open", path))?);
     Ok(OpenFile::new(Box::new(file), path.to_owned()))
 }

@@ -87,7 +87,7 @@ impl Disk for Overlay {
     fn open(&self, dir: Dir, name: &str) -> io::Result<Box<dyn File>> {
         let contents = self.get(dir, name).ok_or(io::ErrorKind::NotFound)?;
         let real = lock(&contents).backing.as_ref().map(|it| fs::File::open(&it.path));
-        Ok(Box::new(OverlayFile { real: real.transpose()?.map(OsFile), contents }))
+        Ok(Box::new(OverlayFile { real: real.transpose()?.map(OsFile::read_only), contents }))
     }
 
     fn create(&self, dir: Dir, name: &str) -> io::Result<Box<dyn File>> {
