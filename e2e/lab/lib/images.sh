@@ -26,7 +26,8 @@ print_static_binaries_dir() {
   local revision triple target=${CARGO_TARGET_DIR:-$repository_dir/target}
   revision=$(git -C "$repository_dir" rev-parse HEAD 2> /dev/null | cut -c1-10) || true
   triple=$(uname -m)-unknown-linux-gnu
-  RUSTFLAGS="-C target-feature=+crt-static" ZAB_REVISION="${revision:-unknown}" \
+  PATH=$PATH:$repository_dir/e2e/release RUSTFLAGS="-C target-feature=+crt-static -C linker=keep-objects" \
+    ZAB_REVISION="${revision:-unknown}" \
     run_cargo --profile lab --target "$triple" "${product_images[@]/#/--bin=}" --bin=zab >&2
   printf '%s' "$target/$triple/lab"
 }
