@@ -11,6 +11,7 @@ failure_code=
 usage="usage: $0 [--config DIRECTORY] start|start-foreground|stop|restart|status|ruok|check|version [FILE]"
 
 bin=$(dirname "$(readlink -f "${BASH_SOURCE[0]}")")
+zab_command=("$BASH" "$0" "$@")
 if [[ $1 = --config ]]; then
   [[ -d $2 ]] || fail "$usage"
   ZOOCFGDIR=$2
@@ -55,6 +56,7 @@ set -- "${zab_saved[@]:4}"
 config=${2:-${ZOOCFG:-zoo.cfg}}
 [[ $config = */* ]] || config=$ZOOCFGDIR/$config
 logs=${ZOO_LOG_DIR:-$bin/../logs}
+log=$logs/zookeeper-$USER-server-$HOSTNAME.out
 
 setting() { sed -n "s/[[:space:]]*$//; s/^[[:space:]]*$1[[:space:]]*[=:][[:space:]]*//p" "$config" | tail -n 1; } # KEY
 
@@ -107,8 +109,53 @@ require_no_refusal() {
 # Scripts look for Apache ZooKeeper's words on standard output.
 fail_to_start() { echo "Starting zookeeper ... $1" && fail "$2"; } # WORDS REASON
 
+unit_properties() { # NAME,...: prints those of the systemd unit in which this script runs, if any
+  local unit
+  unit=$(grep -soE -m 1 '(^0:|name=systemd):.*\.service$' /proc/self/cgroup) &&
+    systemctl show --property="$1" -- "${unit##*/}" 2> /dev/null
+}
+
+# Many systemd units reload with `restart`, and have no PIDFile. systemd does not find the new server then, and stops the
+# unit when the old one exits. So such a unit gets a main process that outlives the restart: the supervisor.
+needs_supervisor() {
+  local properties
+  properties=$(unit_properties Type,PIDFile,ExecReload)
+  grep -qx Type=forking <<< "$properties" && grep -q '^ExecReload=.* restart ' <<< "$properties" &&
+    ! grep -q '^PIDFile=.' <<< "$properties"
+}
+is_supervised() { read_pid && grep -qsx "PPid:.$MAINPID" "/proc/$pid/status" && needs_supervisor; }
+
+launch() {
+  nohup "$bin/zab-server" "$config" >> "$log" 2>&1 < /dev/null &
+  pid=$!
+  printf %s "$pid" > "$pid_file"
+}
+
+# Starts the server, prints its id, and exits with its code. On SIGUSR1, it replaces the server instead.
+supervise() {
+  local is_reloading='' variable environment=()
+  trap 'is_reloading=yes' USR1
+  trap : HUP TERM INT
+  # By default systemd signals the server too, and a second signal would cut its shutdown short.
+  [[ $(unit_properties KillMode) = KillMode=control-group ]] || trap 'kill "$pid"' TERM INT
+  launch
+  echo "$pid"
+  exec > /dev/null
+  while [[ -z $is_reloading && -e /proc/$pid ]]; do wait "$pid"; done
+  [[ -n $is_reloading ]] || { wait "$pid"; exit; }
+  # The script starts over with the unit's own variables, so that changes to files such as java.env apply.
+  while IFS= read -rd '' variable; do environment+=("$variable"); done < "/proc/$BASHPID/environ"
+  exec env -i "${environment[@]}" zab_is_supervisor=yes "${zab_command[@]}"
+}
+
+confirm_start() {
+  sleep 1
+  is_running || { rm -f "$pid_file" && fail_to_start "FAILED TO START" "FAILED TO START: $(tail -n 1 "$log")"; }
+  echo "Starting zookeeper ... STARTED"
+}
+
 start() {
-  local log=$logs/zookeeper-$USER-server-$HOSTNAME.out
+  [[ -z ${zab_is_supervisor:-} ]] || stop
   if read_pid && is_running; then
     fail_to_start "already running as process $pid." "The server is already running as process $pid."
   fi
@@ -116,12 +163,19 @@ start() {
   require_no_server
   [[ $status != 2 ]] || fail_to_start "FAILED TO START" "FAILED TO START: $answer"
   mkdir -p "$logs" "$(dirname "$pid_file")" && : >> "$pid_file" || exit 1
-  nohup "$bin/zab-server" "$config" >> "$log" 2>&1 < /dev/null &
-  pid=$!
-  printf %s "$pid" > "$pid_file"
-  sleep 1
-  is_running || { rm -f "$pid_file" && fail_to_start "FAILED TO START" "FAILED TO START: $(tail -n 1 "$log")"; }
-  echo "Starting zookeeper ... STARTED"
+  [[ -z ${zab_is_supervisor:-} ]] || supervise
+  if needs_supervisor; then read -r pid < <(supervise); else launch; fi
+  confirm_start
+}
+
+restart_by_supervisor() {
+  local old=$pid
+  kill -USR1 "$MAINPID" || exit 1
+  until read_pid && [[ $pid != "$old" ]]; do
+    [[ -e /proc/$MAINPID ]] || fail_to_start "FAILED TO START" "The unit's main process has exited; see the journal."
+    sleep 0.1
+  done
+  confirm_start
 }
 
 stop() {
@@ -157,7 +211,7 @@ case $1 in
   restart)
     find_directories && require_data && require_logs
     can_replace_jvm || fail "Apache ZooKeeper keeps running, because zab-server cannot replace it yet."
-    stop && start
+    if is_supervised; then restart_by_supervisor; else stop && start; fi
     ;;
   status)
     "$bin/zab-server" --status "$config" || { echo "Error contacting service. It is probably not running." && exit 1; }
