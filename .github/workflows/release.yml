@@ -43,7 +43,7 @@ jobs:
           rustup toolchain install "$rust" --profile minimal --target aarch64-unknown-linux-gnu
           rustup default "$rust"
           sudo apt-get update
-          sudo apt-get install --yes --no-install-recommends crossbuild-essential-arm64 debian-archive-keyring qemu-user
+          sudo apt-get install --yes --no-install-recommends crossbuild-essential-arm64 debian-archive-keyring qemu-user zstd
       - name: Build the packages
         run: >-
           make dist ARCHITECTURES="amd64 arm64" REGISTRY="ghcr.io/${GITHUB_REPOSITORY,,}"

@@ -6,6 +6,11 @@ repository=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 # The supported architectures: the name in images and archives, and the name of the compilers.
 declare -A machine_of=([amd64]=x86_64 [arm64]=aarch64)
 
+# The oldest glibc on which the archives' binaries run.
+oldest_glibc=2.17
+
+release_cache=${XDG_CACHE_HOME:-$HOME/.cache}/zab-release
+
 # The file with the signature of SHA256SUMS.
 signature=SHA256SUMS.sigstore.json
 

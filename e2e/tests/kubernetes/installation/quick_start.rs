@@ -17,6 +17,9 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 const QUICK_START: &str = "docs/quickstart-kubernetes.md";
 /// The registry that the documents name.
 const EXAMPLE_REGISTRY: &str = "registry.example.com/team";
+/// Gives each `docker build` the Debian packages that were downloaded outside the lab's network.
+const OFFLINE_DOCKER: &str = "cache=${XDG_CACHE_HOME:-$HOME/.cache}/zab-release\n\
+    docker() { command docker \"$@\" --volume \"$cache:$HOME/.cache/zab-release:ro\"; }";
 /// The sections of the quick start that lead to a znode.
 const STEPS: [&str; 6] = [
     "Get the packages",
@@ -118,6 +121,7 @@ fn quick_start_leads_from_the_packages_to_a_znode() {
         let crd = kubectl.get(&["customresourcedefinition", "zabclusters.zab.dev"])?;
         ensure!(crd["metadata"]["deletionTimestamp"].is_null(), "uninstalling deletes the CRDs");
         check_repeated_deletion(&user, kubectl)?;
+        check_archives(&user)?;
         check_publishing(&user)?;
         check_signatures(&user)?;
         check_sboms(&user.home.join("dist"))?;
@@ -172,14 +176,22 @@ fn check_repeated_deletion(user: &User, kubectl: &Kubectl) -> Result<()> {
     system.run(&["delete", "namespace/zab-system", "--dry-run=server"]).map(drop)
 }
 
-/// Runs the scripts of the release workflow.
+/// Runs the server and the command of each archive. Those that use the host's glibc must need no
+/// newer one than the manual says, and must resolve a name that only a module of it knows.
+fn check_archives(user: &User) -> Result<()> {
+    let (home, port) = (user.home.display(), free_port());
+    let printed = bash(&repository(), &format!("e2e/release/verify-lookup '{home}/dist' {port}"))?;
+    ensure!(printed.contains("served a znode at zab.localhost"), "{printed}");
+    ensure!(printed.contains(&format!("{ARCHITECTURE}-static: ")), "{printed}");
+    Ok(())
+}
+
+/// Runs the release workflow's script that publishes.
 fn check_publishing(user: &User) -> Result<()> {
     let script = format!(
-        "export HOME='{}'\ne2e/release/verify ~/dist {}\n\
-         e2e/release/publish ~/dist --plain-http\n\
+        "export HOME='{}'\ne2e/release/publish ~/dist --plain-http\n\
          helm show chart oci://{}/charts/zab-operator --version {VERSION} --plain-http",
         user.home.display(),
-        free_port(),
         user.registry,
     );
     let printed = bash(&repository(), &script)?;
@@ -300,18 +312,21 @@ fn release_notes_exist_only_for_the_tag_of_the_version() {
 }
 
 #[test]
-#[ignore = "builds both images in a container; make test-long runs it"]
+#[ignore = "builds the images in a container; make test-long runs it"]
 fn dockerfiles_build_images_whose_binaries_run() {
     let scratch = Scratch::new("dockerfiles").unwrap();
     let programs = registry::docker(scratch.path(), &image_target()).unwrap();
     let build = commands_under("docs/releases.md", "Build the images with Docker");
     // A build step runs a binary of the image without a container runtime, and finds it on `PATH`.
     let script = format!(
-        "export PATH='{}':$PATH\n{build}\n\
+        "export PATH='{}':$PATH\n{OFFLINE_DOCKER}\n{build}\n\
          version() {{ printf 'FROM %s\\nRUN [\"%s\", \"--version\"]\\n' \"$@\" | \
          docker build --file - '{}'; }}\n\
          version zab-server /zab-server\nversion zab-server zab\n\
-         version zab-operator /zab-operator",
+         version zab-operator /zab-operator\n\
+         printf 'FROM localhost/zab-compatible:{VERSION}\\nRUN %s && echo compatible $?\\n' \
+         '/docker-entrypoint.sh zkServer.sh check' | docker build --file - '{}'",
+        programs.display(),
         programs.display(),
         programs.display(),
     );
@@ -319,4 +334,5 @@ fn dockerfiles_build_images_whose_binaries_run() {
     for binary in ["zab-server", "zab", "zab-operator"] {
         assert!(printed.contains(&format!("\n{binary} {VERSION}")), "{printed}");
     }
+    assert!(printed.contains("\ncompatible 0"), "{printed}");
 }
