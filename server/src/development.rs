@@ -5,9 +5,9 @@
 //! can kill it. Programs parse the lines on standard output, so everything else goes to standard
 //! error.
 
+mod cleaner;
 mod directory;
 mod ports;
-
 mod settings;
 
 pub mod child;
@@ -74,7 +74,7 @@ async fn supervise(servers: &mut [Server], directory: &Directory) -> Result<()> 
     let addresses = Vec::from_iter(servers.iter().map(|it| it.client_address().to_string()));
     let lines = Vec::from_iter(servers.iter().map(Server::to_string));
     print(&format!("Connect string: {}\n{}", addresses.join(","), lines.join("\n")));
-    let fate = if directory.temporary_path().is_some() { "removed" } else { "kept" };
+    let fate = if directory.is_temporary() { "removed" } else { "kept" };
     note(&format!(
         "The data and the logs are in {}, which is {fate} at exit. Press Ctrl-C to stop.",
         directory.path().display()

@@ -79,6 +79,7 @@ fn main() -> ExitCode {
     // The allocator needs `/proc` to check that no other thread exists.
     let kept = if cfg!(target_os = "linux") { allocator::defer_purging() } else { Ok(()) };
     let arguments = Arguments::parse();
+    arguments.child.exit_with_parent();
     if arguments.keys {
         print!("{}", config::key_table());
         return ExitCode::SUCCESS;
@@ -90,7 +91,6 @@ fn main() -> ExitCode {
         let message = "expected a configuration file. To try a server without one, pass --dev";
         Arguments::command().error(ErrorKind::MissingRequiredArgument, message).exit();
     };
-    arguments.child.exit_with_parent();
     // The warnings are the result of a check.
     if let Err(error) = telemetry::start(arguments.command.check.then_some("info")) {
         journal::print_error(&format!("zab-server: {error}"));

@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use super::directory::Directory;
 use super::ports::{Addresses, Ports};
-use super::settings;
+use super::{cleaner, settings};
 
 /// How often a starting server is asked whether it serves. A test fixture waits for that.
 const PROBE_EVERY: Duration = Duration::from_millis(10);
@@ -26,30 +26,30 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often the parent checks whether a server has exited.
 const POLL_EVERY: Duration = Duration::from_millis(100);
 
-/// The hidden options with which `--dev` starts a server.
+/// The hidden options with which `--dev` starts its processes.
 #[derive(Debug, clap::Args)]
 #[group(id = "child")]
 pub struct Options {
     /// Exit when standard input ends.
     #[arg(long, hide = true)]
     dev_child: bool,
-    /// The temporary directory to remove before that exit.
-    #[arg(long, hide = true, requires = "dev_child")]
-    dev_temporary: Option<PathBuf>,
+    /// Only remove this directory when standard input ends.
+    #[arg(long, hide = true)]
+    dev_clean: Option<PathBuf>,
 }
 
 impl Options {
-    /// If this process is a server of `--dev`, makes it exit when its parent is killed.
+    /// If `--dev` has started this process, makes it exit when its parent is killed.
     pub fn exit_with_parent(self) {
-        if !self.dev_child {
-            return;
+        if let Some(directory) = self.dev_clean {
+            std::process::exit(cleaner::run(&directory).is_err().into());
         }
-        std::thread::spawn(move || {
-            let _ = io::copy(&mut io::stdin(), &mut io::sink());
-            // The other servers remove it too, so an error means nothing.
-            let _ = self.dev_temporary.map(fs::remove_dir_all);
-            std::process::exit(0);
-        });
+        if self.dev_child {
+            std::thread::spawn(|| {
+                let _ = io::copy(&mut io::stdin(), &mut io::sink());
+                std::process::exit(0);
+            });
+        }
     }
 }
 
@@ -74,11 +74,8 @@ impl Server {
             fs::write(&config, settings::zoo_cfg(addresses, &ports.servers))?;
             let mut command = Command::new(std::env::current_exe()?);
             command.arg(&config).arg("--dev-child").current_dir(&home);
-            if let Some(temporary) = directory.temporary_path() {
-                command.arg("--dev-temporary").arg(temporary);
-            }
             command.env_clear().envs(settings::environment());
-            command.stdin(Stdio::piped()).stdout(Stdio::null());
+            command.stdin(Stdio::piped()).stdout(directory.server_output()?);
             command.stderr(fs::File::options().create(true).append(true).open(&log)?);
             // Ctrl-C must reach only the parent, which would otherwise see a server fail.
             command.process_group(0);

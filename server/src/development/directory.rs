@@ -1,11 +1,15 @@
 //! The directory of `--dev`, which has a subdirectory for each server.
 
 use std::fs::{self, File, TryLockError};
+use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use tempfile::TempDir;
+
+use super::cleaner::Cleaner;
 
 /// The most servers that `--dev` runs. Real ensembles have at most seven voters.
 pub(super) const SERVERS_MAX: u16 = 9;
@@ -14,7 +18,7 @@ pub(super) const SERVERS_MAX: u16 = 9;
 #[derive(Debug)]
 pub(super) enum Directory {
     /// It is removed on drop.
-    Temporary(TempDir),
+    Temporary(TempDir, Cleaner),
     /// The user has named it.
     Kept { path: PathBuf, _lock: File },
 }
@@ -27,7 +31,9 @@ impl Directory {
             let created =
                 tempfile::Builder::new().prefix("zab-dev-").permissions(private).tempdir();
             let failed = "failed to create a temporary directory; set TMPDIR, or pass --dir";
-            return created.map(Self::Temporary).context(failed);
+            let created = created.context(failed)?;
+            let cleaner = Cleaner::start(created.path()).context("failed to start a process")?;
+            return Ok(Self::Temporary(created, cleaner));
         };
         let failed = || format!("failed to use {} for --dir", path.display());
         fs::create_dir_all(path).with_context(failed)?;
@@ -44,13 +50,21 @@ impl Directory {
 
     pub(super) fn path(&self) -> &Path {
         match self {
-            Self::Temporary(directory) => directory.path(),
+            Self::Temporary(directory, _) => directory.path(),
             Self::Kept { path, .. } => path,
         }
     }
 
-    pub(super) fn temporary_path(&self) -> Option<&Path> {
-        matches!(self, Self::Temporary(_)).then(|| self.path())
+    pub(super) fn is_temporary(&self) -> bool {
+        matches!(self, Self::Temporary(..))
+    }
+
+    /// Returns the standard output for a server.
+    pub(super) fn server_output(&self) -> io::Result<Stdio> {
+        match self {
+            Self::Temporary(_, cleaner) => cleaner.output(),
+            Self::Kept { .. } => Ok(Stdio::null()),
+        }
     }
 
     /// Returns the working directory of server `id`.
