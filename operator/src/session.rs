@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use client::{Client, Config, Error, Options, Tls, TlsError};
+use client::{Client, Config, Error, Options, Tls};
 use jute::ErrorCode;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
@@ -57,14 +57,13 @@ impl Credentials {
         host: Option<&str>,
         trusted: &[u8],
         key_store: &[u8],
-    ) -> Result<Self, TlsError> {
+    ) -> anyhow::Result<Self> {
         let chain = tls::Certificate::all_from_pem(key_store).unwrap_or_default();
-        let tls = Tls::trusting(trusted)
-            .and_then(|tls| match chain.iter().any(tls::Certificate::excludes_clients) {
-                true => Ok(tls),
-                false => tls.with_certificate(key_store, key_store),
-            })
-            .and_then(|tls| host.into_iter().try_fold(tls, Tls::with_server_name))?;
+        let mut tls = Tls::from_rustls(tls::client_trusting(trusted, &[])?.into());
+        if !chain.iter().any(tls::Certificate::excludes_clients) {
+            tls = tls.with_certificate(key_store, key_store)?;
+        }
+        let tls = host.into_iter().try_fold(tls, Tls::with_server_name)?;
         Ok(Self { tls: Some(tls), ..self })
     }
 
