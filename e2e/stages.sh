@@ -26,6 +26,8 @@ other_packages=(
   krb5kdc=krb5-kdc kadmin.local=krb5-admin-server kinit=krb5-user libzookeeper=libzookeeper-mt-dev
   unzip=unzip zstd=zstd bzip2=bzip2
 )
+# Only the stage `vm` needs these.
+vm_packages=(debootstrap=debootstrap qemu-system-x86_64=qemu-system-x86)
 
 has() { # NEED: a command, or one of the names below
   case $1 in
@@ -56,6 +58,7 @@ has() { # NEED: a command, or one of the names below
 missing_packages() {
   local entry entries=("${test_packages[@]}")
   [[ ${plan:-} = plan_test ]] || entries+=("${other_packages[@]}")
+  [[ ${plan:-} != plan_long ]] || entries+=("${vm_packages[@]}")
   for entry in "${entries[@]}"; do has "${entry%=*}" || printf '%s ' "${entry#*=}"; done
 }
 
@@ -77,12 +80,13 @@ why_not() { # STAGE: prints why this host cannot run the stage, or nothing
     s3) needs=(curl seaweedfs) ;;
     backup | backup_long) needs=(lab curl javac mvn seaweedfs) ;;
     cluster) needs=(lab python3 promtool curl) ;;
-    installation) needs=(lab make skopeo docker-registry dpkg) ;;
+    installation) needs=(lab make skopeo docker-registry dpkg curl unzip zstd) ;;
     soak_servers | soak_leak) needs=(root namespaces go ss iptables) ;;
     faults | sites) needs=(lab javac mvn) ;;
     ordinary_day | zone_loss) needs=(lab javac mvn python3 g++ krb5-config libzookeeper) ;;
     swap) needs=(lab javac mvn dpkg) ;;
-    release_images) needs=(lab make skopeo docker-registry podman dpkg) ;;
+    release_images) needs=(lab make skopeo docker-registry podman dpkg curl unzip zstd) ;;
+    vm) needs=(root namespaces go make dpkg curl unzip zstd "${vm_packages[@]%=*}") ;;
     oldest_kubernetes) needs=(lab micromamba) ;;
     scripts) needs=(go python3 python3-venv shellcheck-0.11) ;;
     interop_short) needs=(Linux javac mvn python3 python3-venv python3-dev g++ krb5-config) ;;
@@ -199,6 +203,8 @@ download_debian_base() {
 download_for_packages() {
   e2e/tool syft --version
   e2e/tool cosign version > /dev/null
+  e2e/release/old-glibc "$(dpkg --print-architecture)" > /dev/null
+  e2e/release/verify-lookup
   download_debian_base
 }
 
@@ -479,6 +485,10 @@ stage_release_images() { # the Kubernetes quick start and the Dockerfiles, with 
   download_for_packages
   ZAB_IMAGE_PROFILE=release ZAB_IMAGE_TARGET=$target \
     test_in_lab installation quick_start:: --include-ignored --test-threads=1 --nocapture
+}
+stage_vm() { # the packages under systemd and Docker, in a QEMU guest
+  make dist PROFILE=lab ARCHITECTURES=amd64 DIST="$target/vm-dist"
+  e2e/vm/run "$target/vm-dist"
 }
 stage_oldest_kubernetes() { # the stage installation on the oldest supported Kubernetes; it removes a running lab
   "$lab" down
