@@ -268,9 +268,11 @@ func (l layout) write(output string) error {
 // layer packs the image's file system: parents before children, everything owned by root and dated 1970.
 func (i *image) layer(architecture string) ([]byte, error) {
 	entries := map[string]tar.Header{"tmp": {Name: "tmp/", Mode: 0o1777, Typeflag: tar.TypeDir}}
-	contents := map[string][]byte{
-		"etc/passwd": []byte("root:x:0:0:root:/:/bin/sh\nnonroot:x:65532:65532:nonroot:/:/bin/sh\n"),
-		"etc/group":  []byte("root:x:0:\nnonroot:x:65532:\n"),
+	contents := map[string][]byte{}
+	// A base layer has its own users, and these files would hide them.
+	if i.base == "" {
+		contents["etc/passwd"] = []byte("root:x:0:0:root:/:/bin/sh\nnonroot:x:65532:65532:nonroot:/:/bin/sh\n")
+		contents["etc/group"] = []byte("root:x:0:\nnonroot:x:65532:\n")
 	}
 	for name := range contents {
 		entries[name] = tar.Header{Name: name, Mode: 0o644, Typeflag: tar.TypeReg}
