@@ -161,11 +161,13 @@ test_forking_unit_with_a_pid_file_serves_after_a_reload() {
   expect_reload_crash_and_stop
 }
 
-# Only the module myhostname knows the guest's own name, and the names below `localhost`.
+# Only the module myhostname knows the guest's own name.
 test_names_are_resolved_with_myhostname() {
   grep '^hosts:.* myhostname' /etc/nsswitch.conf
   install_standalone
-  echo clientPortAddress=zab.localhost >> "$conf/zoo.cfg"
-  start_and_write
-  [[ $(zab --server "$HOSTNAME:2181" get /kept) = value ]]
+  if grep -w "$HOSTNAME" /etc/hosts; then fail "the name is in /etc/hosts"; fi
+  echo "clientPortAddress=$HOSTNAME" >> "$conf/zoo.cfg"
+  systemctl start zab-server
+  wait_until is_serving
+  zab --server "$HOSTNAME:2181" create /kept value
 }
