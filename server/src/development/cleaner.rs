@@ -5,9 +5,13 @@
 //! the last of them has exited.
 
 use std::io::{self, PipeWriter};
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+
+/// The start of the name of a temporary directory.
+pub(super) const PREFIX: &str = "zab-dev-";
 
 /// The process that removes the directory. It is killed on drop.
 #[derive(Debug)]
@@ -37,8 +41,11 @@ impl Drop for Cleaner {
     }
 }
 
-/// Waits for the end of standard input, and removes `directory`.
+/// Waits for the end of standard input, and removes `directory` if `--dev` has created it.
 pub(super) fn run(directory: &Path) -> io::Result<()> {
+    if !directory.file_name().is_some_and(|name| name.as_bytes().starts_with(PREFIX.as_bytes())) {
+        return Err(io::ErrorKind::InvalidInput.into());
+    }
     io::copy(&mut io::stdin(), &mut io::sink())?;
     std::fs::remove_dir_all(directory)
 }

@@ -28,8 +28,10 @@ impl Directory {
     pub(super) fn open(kept: Option<&Path>) -> Result<Self> {
         let Some(path) = kept else {
             let private = fs::Permissions::from_mode(0o700);
-            let created =
-                tempfile::Builder::new().prefix("zab-dev-").permissions(private).tempdir();
+            let created = tempfile::Builder::new()
+                .prefix(super::cleaner::PREFIX)
+                .permissions(private)
+                .tempdir();
             let failed = "failed to create a temporary directory; set TMPDIR, or pass --dir";
             let created = created.context(failed)?;
             let cleaner = Cleaner::start(created.path()).context("failed to start a process")?;

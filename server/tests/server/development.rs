@@ -207,6 +207,14 @@ fn failed_start_says_why() {
 }
 
 #[test]
+fn cleaner_keeps_a_directory_that_dev_did_not_create() {
+    let own = tempfile::tempdir().unwrap();
+    let mut cleaner = std::process::Command::new(env!("CARGO_BIN_EXE_zab-server"));
+    assert!(!cleaner.arg("--dev-clean").arg(own.path()).output().unwrap().status.success());
+    assert!(own.path().is_dir());
+}
+
+#[test]
 fn wrong_arguments_point_to_the_right_ones() {
     for (arguments, words) in [
         ("", "pass --dev"),
