@@ -65,6 +65,7 @@ find_directories() {
   echo "Using config: $config" >&2
   data=${ZAB_DATA_DIR:-$(setting dataDir)}
   [[ -n $data ]] || fail "$config has no dataDir"
+  [[ $data = /* ]] || echo "Warning: dataDir is relative, so this command uses $PWD/$data." >&2
   pid_file=${ZOOPIDFILE:-$data/zookeeper_server.pid}
   refusal_file=$pid_file.refused
 }
@@ -211,6 +212,8 @@ case $1 in
   restart)
     find_directories && require_data && require_logs
     can_replace_jvm || fail "Apache ZooKeeper keeps running, because zab-server cannot replace it yet."
+    answer=$("$bin/zab-server" --status "$config" 2>&1)
+    [[ $? != 2 ]] || fail "Nothing was stopped, because the configuration is invalid: $answer"
     if is_supervised; then restart_by_supervisor; else stop && start; fi
     ;;
   status)

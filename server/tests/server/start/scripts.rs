@@ -88,6 +88,9 @@ fn security_setting_in_java_env_stops_the_binary_and_applies_with_the_script() {
 
     installation.expect("start", false, "already running");
     installation.expect("restart", true, "STOPPED\nStarting zookeeper ... STARTED");
+    installation.write("conf/java.env", "export ZAB_TICK_TIME=soon");
+    installation.expect("restart", false, "Nothing was stopped");
+    installation.write("conf/java.env", java_env);
     installation.expect("stop", true, "STOPPED");
     installation.expect("status", false, "not running");
     installation.expect("version", true, "zab-server ");
