@@ -75,6 +75,12 @@ spec:
                       Changing it triggers a rolling restart.
                     type: boolean
                 type: object
+              autoZones:
+                description: |-
+                  If true and `zones` is empty, a new ensemble takes three zones from the nodes that its pods
+                  may use. With fewer zones, it starts without any. The zones are chosen once, so a later
+                  change of the nodes moves no voter.
+                type: boolean
               backup:
                 description: |-
                   Continuous archiving to a store, for a restore to any point in time. Changing it restarts no
@@ -749,6 +755,24 @@ spec:
                 x-kubernetes-validations:
                 - message: set only one of fromBackup and fromZooKeeper
                   rule: "!has(self.fromBackup) || !has(self.fromZooKeeper)"
+              commonMetadata:
+                description: |-
+                  Labels and annotations for every object that the operator creates for this ensemble. Pods
+                  get them too, so changing them triggers a rolling restart.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Additional annotations, with the same precedence.
+                    type: object
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: |-
+                      Additional labels. The operator's own labels and those of more specific fields take
+                      precedence.
+                    type: object
+                type: object
               config:
                 additionalProperties:
                   description: "The value of a setting: a single-line string or an integer."
@@ -867,7 +891,9 @@ spec:
                 default:
                   paused: false
                   stopped: false
-                description: Pauses the operator, stops the ensemble, or fences a server.
+                description: >-
+                  Pauses the operator, stops the ensemble, fences a server, or replaces its
+                  volumes.
                 properties:
                   fenced:
                     description: |-
@@ -883,6 +909,16 @@ spec:
                       While true, the operator updates the status but changes nothing else. It does not act on
                       `stopped` or `fenced` either.
                     type: boolean
+                  replaceVolumes:
+                    description: |-
+                      UIDs of PVCs to replace. Their servers get empty volumes and resync, one at a time, while
+                      the other voters are a majority in sync. `kubectl zab replace` sets it.
+                    items:
+                      maxLength: 64
+                      minLength: 1
+                      type: string
+                    maxItems: 64
+                    type: array
                   stopped:
                     default: false
                     description: |-
@@ -1322,6 +1358,15 @@ spec:
                     minLength: 1
                     type: string
                 type: object
+              replaceLostVolumesAfterSeconds:
+                description: |-
+                  If set, a server whose node has been gone for this many seconds gets empty volumes on
+                  another node, and resyncs. A node is gone when it is deleted, or has the taint
+                  `node.kubernetes.io/out-of-service`. Only volumes that are bound to that node are replaced,
+                  and only while the other voters are a majority in sync.
+                format: int64
+                minimum: 0.0
+                type: integer
               replicas:
                 default: 3
                 description: |-
@@ -2254,6 +2299,11 @@ spec:
                         Id of the server's data directory, as last reported. It changes when the server starts
                         empty, for example after losing its volume.
                       type: string
+                    nodeZone:
+                      description: |-
+                        Zone of the node that runs the server, if the ensemble has no `spec.zones` and the operator
+                        may read nodes.
+                      type: string
                     pod:
                       description: Name of the server's pod.
                       type: string
@@ -2279,7 +2329,7 @@ spec:
                       description: Whether the leader reports the server as in sync.
                       type: boolean
                     zone:
-                      description: Name of the server's zone, if `spec.zones` is set.
+                      description: Name of the zone that the server is pinned to, if the ensemble has zones.
                       type: string
                   required:
                   - id

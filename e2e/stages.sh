@@ -83,11 +83,11 @@ why_not() { # STAGE: prints why this host cannot run the stage, or nothing
     installation) needs=(lab make skopeo docker-registry dpkg curl unzip zstd) ;;
     soak_servers | soak_leak) needs=(root namespaces go ss iptables) ;;
     faults | sites) needs=(lab javac mvn) ;;
-    ordinary_day | zone_loss) needs=(lab javac mvn python3 g++ krb5-config libzookeeper) ;;
+    node_replacement | ordinary_day | zone_loss) needs=(lab javac mvn python3 g++ krb5-config libzookeeper) ;;
     swap) needs=(lab javac mvn dpkg) ;;
     release_images) needs=(lab make skopeo docker-registry podman dpkg curl unzip zstd) ;;
     vm) needs=(root namespaces go make dpkg curl unzip zstd "${vm_packages[@]%=*}") ;;
-    oldest_kubernetes) needs=(lab micromamba) ;;
+    helm4 | oldest_kubernetes) needs=(lab micromamba) ;;
     scripts) needs=(go python3 python3-venv shellcheck-0.11) ;;
     interop_short) needs=(Linux javac mvn python3 python3-venv python3-dev g++ krb5-config) ;;
     chart) needs=(go jq python3 promtool lua5.1) ;;
@@ -322,6 +322,7 @@ stage_chart() { # lint and render the Helm chart, upgrade it from each release, 
   done
   helm template zab-operator charts/zab-operator --values docs/examples/production-values.yaml \
     --api-versions monitoring.coreos.com/v1 | grep 'kind: PrometheusRule' > /dev/null
+  helm lint --strict charts/zab-ensemble --values charts/zab-ensemble/ci/users-values.yaml
   e2e/check-chart-upgrades
   e2e/monitoring/check.py
   e2e/gitops/check-health
@@ -480,6 +481,16 @@ stage_zone_loss() { # sessions of Java and kazoo survive a lost zone, with defau
 }
 stage_ordinary_day() { # five client libraries keep their sessions in ordinary events; EVENTS selects some; it removes a running lab
   test_clients ordinary_day::
+}
+stage_node_replacement() { # the same clients, while every node is replaced by an empty one; it removes a running lab
+  test_clients node_replacement::
+}
+stage_helm4() { # Helm 4 installs the charts and adopts the CRDs
+  local helm
+  helm=$(e2e/tool --prebuilt helm4 env HELM_BIN)
+  # shellcheck disable=SC2016 # The inner shell has the lab's PATH, which starts with Helm 3.
+  expect_tests "$lab" exec -- sh -c 'PATH=$0:$PATH exec "$@"' "${helm%/*}" \
+    "$(test_binary installation)" releases:: values:: --test-threads=1 --nocapture
 }
 stage_release_images() { # the Kubernetes quick start and the Dockerfiles, with the release profile
   download_for_packages

@@ -129,6 +129,9 @@ rbac:
   # If unset, it is true unless watchNamespaces is set and the release does not install the CRDs: a namespace admin
   # cannot grant this permission.
   podStatus: null
+  # Let the operator read nodes and PersistentVolumes, which spec.autoZones and spec.replaceLostVolumesAfterSeconds need.
+  # This takes a ClusterRole. If unset, it is true unless watchNamespaces is set.
+  nodes: null
 
 metrics:
   # Port of /metrics, /livez and /readyz, in the pod and in the Service.

@@ -33,6 +33,8 @@ spec:
       size: 10Gi
       # For a class other than the default one:
       # storageClassName: fast
+  # A voter whose local disk is gone with its node gets an empty one after five minutes.
+  replaceLostVolumesAfterSeconds: 300
   tls: {}
   auth:
     required: true

@@ -3,7 +3,8 @@
 Usage: additions.py PORT CERTIFICATE KEY
 
 It appends a sidecar to the pod template of a StatefulSet, and prepends one to a pod. In both cases it also adds a label,
-and an environment variable to the first existing container.
+and an environment variable to the first existing container. It raises the CPU request in a StatefulSet's template, as GKE
+Autopilot does. In every other kind of object, it overwrites one of the operator's labels.
 """
 
 import base64
@@ -15,6 +16,18 @@ import sys
 
 def sidecar(name):
     return {"name": name, "image": "lab.local/pause:1", "imagePullPolicy": "Never"}
+
+
+def changes(kind, resource):
+    """Returns the JSON patch that changes fields which the operator has set."""
+    if kind == "StatefulSet":
+        path = "/spec/template/spec/containers/0/resources/requests/cpu"
+        return [{"op": "replace", "path": path, "value": "75m"}] + additions(kind, resource)
+    if kind == "Pod":
+        return additions(kind, resource)
+    if "app.kubernetes.io/part-of" not in resource["metadata"].get("labels", {}):
+        return []
+    return [{"op": "replace", "path": "/metadata/labels/app.kubernetes.io~1part-of", "value": "shop"}]
 
 
 def additions(kind, resource):
@@ -42,7 +55,7 @@ class Webhook(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
         review = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         request = review["request"]
-        patch = json.dumps(additions(request["kind"]["kind"], request["object"])).encode()
+        patch = json.dumps(changes(request["kind"]["kind"], request["object"])).encode()
         review["response"] = {
             "uid": request["uid"],
             "allowed": True,

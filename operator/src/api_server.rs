@@ -10,12 +10,15 @@ use std::iter::successors;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use k8s_openapi::serde::Serialize;
 use k8s_openapi::serde::de::DeserializeOwned;
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams};
 use kube::client::AuthError;
 use kube::core::Status;
 use kube::{Api, Client, Config, Resource, ResourceExt};
 use planner::error::ObserveError;
+use planner::model::drift;
+use planner::names::FIELD_MANAGER;
 use planner::outcome::FailureKind;
 use serde_json::{Value, json};
 use thiserror::Error;
@@ -147,6 +150,34 @@ where
         "status": status,
     }));
     api.patch_status(&resource.name_any(), &PatchParams::apply(manager).force(), &patch).await
+}
+
+/// Applies `wanted` as the field manager `manager`, and accepts what admission makes of it.
+pub(crate) async fn apply(
+    api: &Api<DynamicObject>,
+    manager: &str,
+    wanted: &Value,
+) -> kube::Result<()> {
+    let name = wanted["metadata"]["name"].as_str().unwrap_or_default();
+    let stored =
+        api.patch(name, &PatchParams::apply(manager).force(), &Patch::Apply(wanted)).await?;
+    // No response has `stringData`, and no annotation may be derived from a password.
+    let has_password = wanted.get("stringData").is_some();
+    match has_password || drift::covers(&json!(stored), &drift::without_preconditions(wanted)) {
+        true => Ok(()),
+        false => accept(api, &stored, wanted).await,
+    }
+}
+
+/// Records on `stored` that the API server made it from `wanted`, so that the difference does not
+/// count as an edit.
+pub(crate) async fn accept<K>(api: &Api<K>, stored: &K, wanted: &Value) -> kube::Result<()>
+where
+    K: Resource + Clone + Debug + DeserializeOwned + Serialize,
+{
+    let params = PatchParams { field_manager: Some(FIELD_MANAGER.into()), ..Default::default() };
+    let patch = Patch::Merge(drift::acceptance_patch(&json!(stored), wanted));
+    api.patch(&stored.name_any(), &params, &patch).await.map(drop)
 }
 
 /// Awaits `request` for at most [`REQUEST_TIMEOUT`].

@@ -28,6 +28,7 @@ use planner::observed::inventory::{
     Inventory, Kind, ObjectKey, Observed, ObservedServers, Outside, Pod, Pools, ReadError,
     StoredBootstrap, StoredMemberTable, StoredRevision, Volume, ensemble, former, parse,
 };
+use planner::observed::nodes::Nodes;
 use planner::observed::server_report::ServerReport;
 use planner::plan::bootstrap::from_backup::needs_job;
 use planner::plan::tls::tls_stages::needs_certificates;
@@ -87,6 +88,7 @@ pub async fn collect(client: &Client, desired: &Desired, recorded: ZabClusterSta
         certificates: None,
         restore: None,
         outside: Outside::default(),
+        nodes: Nodes::default(),
     };
     inventory.outside = outside::read(client, desired, &inventory).await;
     if needs_job(desired, &inventory) {

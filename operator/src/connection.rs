@@ -11,6 +11,7 @@ use planner::crd::status::Binding;
 use planner::crd::{ZabCluster, ZabClusterStatus};
 use planner::events::EventType;
 use planner::model::connection::{self, Endpoint, Entries, SECRET_TYPE, SecretOwner, secret_owner};
+use planner::model::drift;
 use planner::names::{CA_KEY, FIELD_MANAGER, POOL_LABEL};
 use planner::observed::inventory::Inventory;
 use planner::plan::step::Step;
@@ -19,7 +20,7 @@ use planner::users::status::event;
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::{Value, json};
 
-use crate::api_server::with_timeout;
+use crate::api_server::{accept, with_timeout};
 use crate::certificate_check::value;
 use crate::events::{EventRecorder, EventTarget};
 use crate::execute::{Writer, execute};
@@ -48,7 +49,7 @@ impl Wanted {
         inventory: &Inventory,
     ) -> Vec<(Self, bool)> {
         let wanted = |metadata, endpoint: Endpoint| Self {
-            metadata,
+            metadata: cluster.spec.common_metadata.added_to(metadata),
             entries: endpoint.entries(None),
             credentials: Vec::new(),
         };
@@ -87,15 +88,27 @@ impl Wanted {
         own.all(|own| live.owner_references().iter().any(|it| it.uid == own.uid))
     }
 
-    /// Whether `live` needs no write.
-    pub(crate) fn is_covered_by(&self, live: &Secret) -> bool {
+    /// Returns the part of the Secret that admission may change.
+    fn labels_and_annotations(&self) -> Value {
+        let ObjectMeta { labels, annotations, .. } = self.metadata.clone();
+        json!({ "metadata": ObjectMeta { labels, annotations, ..ObjectMeta::default() } })
+    }
+
+    fn has_metadata(&self, live: &Secret) -> bool {
         type Texts = BTreeMap<String, String>;
         let covers = |live: &Texts, wanted: &Option<Texts>| {
             wanted.iter().flatten().all(|(key, value)| live.get(key) == Some(value))
         };
-        self.is_controller_of(live)
-            && covers(live.labels(), &self.metadata.labels)
+        let stored = || json!({ "metadata": live.metadata });
+        covers(live.labels(), &self.metadata.labels)
             && covers(live.annotations(), &self.metadata.annotations)
+            || drift::is_accepted(&stored(), &self.labels_and_annotations())
+    }
+
+    /// Whether `live` needs no write.
+    pub(crate) fn is_covered_by(&self, live: &Secret) -> bool {
+        self.is_controller_of(live)
+            && self.has_metadata(live)
             && connection::removed_keys(&self.metadata, &live.metadata).is_empty()
             && (self.data(Some(live)).into_iter())
                 .all(|(key, it)| live.data.iter().find_map(|it| it.get(key)) == it.as_ref())
@@ -103,6 +116,14 @@ impl Wanted {
 
     /// Creates the Secret, or updates it if it still has the version of `live`.
     pub(crate) async fn write(&self, api: &Api<Secret>, live: Option<&Secret>) -> kube::Result<()> {
+        let stored = self.send(api, live).await?;
+        match self.has_metadata(&stored) {
+            true => Ok(()),
+            false => accept(api, &stored, &self.labels_and_annotations()).await,
+        }
+    }
+
+    async fn send(&self, api: &Api<Secret>, live: Option<&Secret>) -> kube::Result<Secret> {
         let field_manager = Some(FIELD_MANAGER.to_owned());
         let data = self.data(live);
         let Some(live) = live else {
@@ -114,7 +135,7 @@ impl Wanted {
                 ..Secret::default()
             };
             let params = PostParams { field_manager, ..PostParams::default() };
-            return api.create(&params, &secret).await.map(drop);
+            return api.create(&params, &secret).await;
         };
         // A merge patch replaces the whole list of owners.
         let owners = live.owner_references().iter();
@@ -130,7 +151,7 @@ impl Wanted {
             patch["metadata"][map][key] = Value::Null;
         }
         let params = PatchParams { field_manager, ..PatchParams::default() };
-        api.patch(self.name(), &params, &Patch::Merge(patch)).await.map(drop)
+        api.patch(self.name(), &params, &Patch::Merge(patch)).await
     }
 }
 

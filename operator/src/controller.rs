@@ -36,6 +36,7 @@ use crate::lost_servers::LostServers;
 use crate::metrics::Metrics;
 use crate::metrics::conditions::Kind;
 use crate::network_policies::NetworkPolicies;
+use crate::nodes::WatchedNodes;
 use crate::pools::report_missing_ensemble;
 use crate::reconcile::{
     ActiveReconciles, Context, forget, note_result, reconcile, report_unreadable,
@@ -54,6 +55,9 @@ const BACKOFF_MAX: Duration = Duration::from_secs(300);
 /// The requeue delay of a resource that cannot be parsed. It may have no objects whose deletion
 /// triggers a reconcile, so only a requeue notices that it is gone and removes its metrics.
 const MALFORMED_REQUEUE: Duration = Duration::from_secs(60);
+
+/// The first minor version of Kubernetes that resizes running pods by default.
+const RESIZE_MINOR_MIN: u32 = 33;
 
 /// The options of the controller.
 #[derive(Clone, Debug)]
@@ -81,7 +85,7 @@ const STEP_BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// # Errors
 /// Fails if the API server is unusable, the metrics port is taken, or the lease is lost. The
 /// process must then exit, because another operator may take over.
-pub async fn run(options: Options) -> anyhow::Result<()> {
+pub async fn run(mut options: Options) -> anyhow::Result<()> {
     let mut terminate =
         signal(SignalKind::terminate()).context("failed to install the SIGTERM handler")?;
     let mut interrupt =
@@ -106,6 +110,9 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
         identity = options.identity,
         "connected to the API server"
     );
+    // An older API server drops the resize policy, which operators up to 0.4.0 take for an edit.
+    let minor = version.minor.trim_end_matches('+').parse::<u32>();
+    options.settings.can_resize_pods = minor.is_ok_and(|minor| minor >= RESIZE_MINOR_MIN);
     ready.store(true, Ordering::Release);
     compare_definitions(&client).await;
     let election =
@@ -184,6 +191,7 @@ async fn control(
         limiter: ReconcileLimiter::default(),
         cache: InventoryCache::default(),
         network_policies: NetworkPolicies::default(),
+        nodes: WatchedNodes::default(),
         lost_servers: LostServers::default(),
         memories: Mutex::new(HashMap::new()),
         contentions: Mutex::new(HashMap::new()),
@@ -218,8 +226,9 @@ async fn control(
     });
     let (controllers, others): (Vec<_>, Vec<_>) = controllers.unzip();
     tokio::select! {
-        _ = join_all(controllers) => {}
+        _ = context.nodes.listed().then(|()| join_all(controllers)) => {}
         _ = join_all(others) => {}
+        () = context.nodes.watch(&client, &context.cache) => {}
     }
 }
 

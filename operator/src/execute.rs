@@ -17,7 +17,7 @@ use planner::plan::step::{Leader, Restart, Step};
 use serde_json::{Value, json};
 use tracing::info;
 
-use crate::api_server::{WRITE_TIMEOUT, within};
+use crate::api_server::{self, WRITE_TIMEOUT, within};
 use crate::certificates;
 use crate::collect::api;
 use crate::lease::Guard;
@@ -243,9 +243,7 @@ impl Writer<'_> {
     /// that was not observed. Only a revision's ConfigMap has no version, since its name is derived
     /// from its content.
     async fn apply(&self, object: &Object) -> kube::Result<()> {
-        let params = PatchParams::apply(FIELD_MANAGER).force();
-        let patch = Patch::Apply(&object.value);
-        self.objects(object.key.kind).patch(&object.key.name, &params, &patch).await.map(drop)
+        api_server::apply(&self.objects(object.key.kind), FIELD_MANAGER, &object.value).await
     }
 
     fn objects(&self, kind: Kind) -> Api<DynamicObject> {

@@ -44,6 +44,7 @@ pub mod execute;
 pub mod connection;
 pub mod lost_servers;
 pub mod network_policies;
+pub mod nodes;
 pub mod secondary;
 
 pub mod backups;

@@ -164,6 +164,8 @@ async fn run(arguments: RunArguments) -> anyhow::Result<()> {
             server_image_repository: arguments.server_image_repository,
             server_version: arguments.server_version,
             site: arguments.site.unwrap_or_default(),
+            // The controller asks the API server.
+            can_resize_pods: false,
         },
     })
     .await

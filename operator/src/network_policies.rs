@@ -18,9 +18,10 @@ use planner::model::desired::Desired;
 use planner::model::reasons::EventReason;
 use planner::objects::backup_pods;
 use planner::objects::network_policy::{self, Change};
+use serde_json::json;
 use tracing::{info, warn};
 
-use crate::api_server::{WRITE_TIMEOUT, within};
+use crate::api_server::{WRITE_TIMEOUT, accept, within};
 use crate::events::{EventRecorder, EventTarget};
 use crate::inventory_cache::Key;
 use crate::lease::Guard;
@@ -152,7 +153,7 @@ impl NetworkPolicies {
 
 fn insert(listing: &mut Listing, mut policy: NetworkPolicy) {
     policy.metadata.managed_fields = None;
-    policy.metadata.annotations = None;
+    policy.annotations_mut().remove("kubectl.kubernetes.io/last-applied-configuration");
     listing
         .entry(policy.namespace().unwrap_or_default())
         .or_default()
@@ -168,11 +169,16 @@ async fn write(api: &Api<NetworkPolicy>, change: Change) -> anyhow::Result<()> {
              spec.networkPolicy.enabled to false"
         ),
         Change::Create(policy) => {
-            ("created", within(WRITE_TIMEOUT, api.create(&post, policy)).await.map(drop))
+            let write =
+                async { accept_changes(api, api.create(&post, policy).await?, policy).await };
+            ("created", within(WRITE_TIMEOUT, write).await)
         }
         Change::Replace(policy) => {
             let name = policy.name_any();
-            ("updated", within(WRITE_TIMEOUT, api.replace(&name, &post, policy)).await.map(drop))
+            let write = async {
+                accept_changes(api, api.replace(&name, &post, policy).await?, policy).await
+            };
+            ("updated", within(WRITE_TIMEOUT, write).await)
         }
         Change::Delete(policy) => {
             let read =
@@ -189,5 +195,17 @@ async fn write(api: &Api<NetworkPolicy>, change: Change) -> anyhow::Result<()> {
         // The watch has not yet delivered the latest version. The next reconcile has it.
         Err(error) if error.has_code(&[404, 409]) => Ok(()),
         Err(error) => Err(anyhow!(error.message())),
+    }
+}
+
+/// Accepts what admission has made of `wanted`.
+async fn accept_changes(
+    api: &Api<NetworkPolicy>,
+    stored: NetworkPolicy,
+    wanted: &NetworkPolicy,
+) -> kube::Result<()> {
+    match network_policy::is_same(&stored, wanted) {
+        true => Ok(()),
+        false => accept(api, &stored, &json!(wanted)).await,
     }
 }

@@ -21,6 +21,7 @@ use planner::observed::inventory::{Inventory, Kind, ObjectKey};
 use planner::observed::memory::Memory;
 use planner::observers;
 use planner::outcome::Outcome;
+use planner::plan::auto_zones;
 use planner::plan::members::promotion;
 use planner::plan::secret_owners;
 use planner::plan::step::Step;
@@ -43,6 +44,7 @@ use crate::lease::Guard;
 use crate::lost_servers::LostServers;
 use crate::metrics::Metrics;
 use crate::network_policies::NetworkPolicies;
+use crate::nodes::WatchedNodes;
 use crate::pools;
 use crate::reconcile_limiter::ReconcileLimiter;
 use crate::write_window::WriteWindow;
@@ -102,6 +104,8 @@ pub struct Context {
     pub cache: InventoryCache,
     /// The watched NetworkPolicies.
     pub network_policies: NetworkPolicies,
+    /// The watched nodes.
+    pub nodes: WatchedNodes,
     /// The open requests to the voters.
     pub lost_servers: LostServers,
     /// The running reconciles, for `/livez`.
@@ -160,7 +164,14 @@ impl Observation {
         };
         let recorded = without_foreign_conditions(cluster.status.clone().unwrap_or_default());
         let desired = Desired::read(&cluster, &context.settings);
-        let inventory = collect(&context.client, &desired, recorded).await;
+        let mut inventory = collect(&context.client, &desired, recorded).await;
+        inventory.nodes = context.nodes.read(&context.client, &desired, &inventory).await;
+        let resolved = auto_zones::resolved(&desired, &inventory);
+        if auto_zones::has_unread_zones(&resolved, &inventory) {
+            let Inventory { recorded, nodes, .. } = inventory;
+            let again = Box::pin(collect(&context.client, &resolved, recorded)).await;
+            inventory = Inventory { nodes, ..again };
+        }
         Ok(ControlFlow::Continue(Self { cluster, inventory, at }))
     }
 

@@ -124,6 +124,14 @@ yes
 {{- end -}}
 {{- end -}}
 
+{{/* Prints "yes" if the operator may read nodes and PersistentVolumes. */}}
+{{- define "zab-operator.nodes" -}}
+{{- $value := (.Values.rbac).nodes -}}
+{{- if kindIs "bool" $value | ternary $value (not .Values.watchNamespaces) -}}
+yes
+{{- end -}}
+{{- end -}}
+
 {{/* A template cannot catch a forbidden lookup. Helm's error quotes the template's name, so the name has the advice. */}}
 {{- define "zab-operator.readCrds: if you may not read CRDs, set crds.install=false" -}}
 {{- $own := printf "%s/%s" .Release.Namespace .Release.Name -}}
@@ -236,8 +244,8 @@ A namespace admin can grant only what the role `admin` has. Add every rule that 
   resources: [pods/eviction]
   verbs: [create]
 # Annotate and expand PVCs. Delete claims that were never bound, and claims of removed servers if
-# spec.storage.data.whenScaled is Delete. Replace claims when the storage class changes. Create the claims
-# that a backup is restored to.
+# spec.storage.data.whenScaled is Delete. Replace claims when the storage class changes, their node is gone, or a
+# user asks for it. Create the claims that a backup is restored to.
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [get, list, watch, create, patch, delete]

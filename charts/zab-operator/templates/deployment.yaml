@@ -31,7 +31,9 @@ spec:
     metadata:
       labels:
         {{- include "zab-operator.podLabels" . | nindent 8 }}
-      {{- with .Values.podAnnotations }}
+      {{- /* An operator without the permission asks for it only every five minutes, so granting it restarts the pod. */}}
+      {{- $reads := (.Values.rbac).nodes | default false | ternary (dict "zab.dev/reads-nodes" "true") dict }}
+      {{- with merge $reads (.Values.podAnnotations | default dict) }}
       annotations:
         {{- toYaml . | nindent 8 }}
       {{- end }}

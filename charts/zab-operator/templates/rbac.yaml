@@ -58,6 +58,37 @@ roleRef:
 subjects:
   {{- include "zab-operator.subject" . | nindent 2 }}
 {{- end }}
+{{- if include "zab-operator.nodes" . }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ printf "%s-nodes" $global | quote }}
+  labels:
+    {{- $labels | nindent 4 }}
+rules:
+  # Find the zones, and check whether a node is gone.
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [list, watch]
+  # Find the node to which a volume is bound.
+  - apiGroups: [""]
+    resources: [persistentvolumes]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ printf "%s-nodes" $global | quote }}
+  labels:
+    {{- $labels | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: {{ printf "%s-nodes" $global | quote }}
+subjects:
+  {{- include "zab-operator.subject" . | nindent 2 }}
+{{- end }}
 ---
 # Access to the leader election Lease, in the operator's own namespace.
 apiVersion: rbac.authorization.k8s.io/v1

@@ -26,9 +26,10 @@ fault() {
     rate) limit_rate "$@" ;;
     power-off) power_off "$@" ;;
     power-on) power_on "$@" ;;
+    replace-node) replace_node "$@" ;;
     heal) heal "$@" ;;
     list) list_faults ;;
-    *) fail "unknown fault '$kind'; expected cut, block, slow, rate, power-off, power-on, heal or list" ;;
+    *) fail "unknown fault '$kind'; expected cut, block, slow, rate, power-off, power-on, replace-node, heal or list" ;;
   esac
 }
 
@@ -159,6 +160,16 @@ power_on() { # MACHINE
   machine_argument "${1:-}"
   is_running "$1" || start_machine "$1"
   rm -f "$faults_dir/power-off.$1"
+}
+
+# The lab's certificates are for the node's name, so only its hostname label changes. Local volumes select that label.
+replace_node() { # ZONE
+  zone_argument "${1:-}"
+  power_off "$1"
+  kubectl delete node "$1" > /dev/null
+  rm -rf --one-file-system "$(machine_dir "$1")/volumes"
+  echo "$1-$EPOCHSECONDS" > "$(machine_dir "$1")/hostname-label"
+  power_on "$1"
 }
 
 heal() { # [ZONE]: without a zone, everything

@@ -101,6 +101,7 @@ healthzBindAddress: 127.0.0.1:10256
 metricsBindAddress: 127.0.0.1:10249
 END
 
+hostname_label=$(cat /run/lab/hostname-label 2> /dev/null) || hostname_label=$machine
 keep_running containerd containerd --config /run/lab/etc/containerd.toml
 (
   wait_until 30 "containerd of $machine" ctr version
@@ -110,7 +111,7 @@ keep_running containerd containerd --config /run/lab/etc/containerd.toml
   done
   keep_running kubelet "$bin_dir/kubelet" --config=/run/lab/etc/kubelet.yaml --kubeconfig="$pki_dir/$machine.kubeconfig" \
     --hostname-override="$machine" --node-ip="${address[$machine]}" \
-    --node-labels="topology.kubernetes.io/zone=$machine,topology.kubernetes.io/region=lab"
+    --node-labels="topology.kubernetes.io/zone=$machine,topology.kubernetes.io/region=lab,kubernetes.io/hostname=$hostname_label"
   keep_running kube-proxy "$bin_dir/kube-proxy" --config=/run/lab/etc/kube-proxy.yaml
   wait
 ) &

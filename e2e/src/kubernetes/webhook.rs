@@ -1,4 +1,4 @@
-//! A mutating admission webhook that modifies every StatefulSet and pod in one namespace.
+//! A mutating admission webhook that modifies the pods and the operator's objects in one namespace.
 //! `e2e/webhook/additions.py` implements it.
 
 use std::net::{Ipv4Addr, TcpStream};
@@ -68,7 +68,11 @@ impl Webhook {
                 "clientConfig": {
                     "url": format!("https://127.0.0.1:{port}/"), "caBundle": authority,
                 },
-                "rules": [rule("apps", "statefulsets"), rule("", "pods")],
+                "rules": [
+                    rule("apps", "statefulsets"), rule("", "pods"), rule("", "services"),
+                    rule("", "secrets"), rule("", "configmaps"), rule("policy", "poddisruptionbudgets"),
+                    rule("networking.k8s.io", "networkpolicies"),
+                ],
             }],
         });
         let apply = ["apply", "--filename", "-"];

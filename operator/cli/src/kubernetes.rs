@@ -28,6 +28,7 @@ mod status;
 mod apply;
 mod promote;
 mod recover;
+mod replace;
 mod report;
 mod take_backup;
 
@@ -65,6 +66,16 @@ pub(crate) enum Command {
     /// Take a voter out of service, and keep its pod and its volume for inspection
     Fence {
         /// The voter's pod
+        #[arg(value_parser = pod_name)]
+        pod: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
+        #[command(flatten)]
+        waiting: Waiting,
+    },
+    /// Give a server empty volumes, for example after its node is gone. It resyncs from the leader
+    Replace {
+        /// The pod of the voter or the observer
         #[arg(value_parser = pod_name)]
         pod: String,
         #[command(flatten)]
@@ -144,6 +155,11 @@ pub(crate) async fn run(command: Command, options: &Options, console: &Console) 
                 None => api.ensemble_of(&pod).await?,
             };
             let plan = |ensemble: &Ensemble| change::fence(ensemble, &pod);
+            apply(ensemble, &plan, confirmation.yes, waiting).await
+        }
+        Command::Replace { pod, confirmation, waiting } => {
+            let (ensemble, claims) = replace::find(api, &pod, options).await?;
+            let plan = |ensemble: &Ensemble| replace::change(ensemble, &pod, &claims);
             apply(ensemble, &plan, confirmation.yes, waiting).await
         }
         Command::Unfence(Restorative { target, yes, waiting }) => {

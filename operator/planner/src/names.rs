@@ -29,6 +29,8 @@ pub const REVISION_ANNOTATION: &str = "zab.dev/revision";
 pub const REVISION_CONTENT_ANNOTATION: &str = "zab.dev/revision-content";
 /// The annotation with the hash of an applied object, which makes removed fields detectable.
 pub const APPLIED_ANNOTATION: &str = "zab.dev/applied";
+/// The annotation with a hash of a write and of its result, if admission has changed that write.
+pub const STORED_ANNOTATION: &str = "zab.dev/stored";
 /// The annotation of a `ZabCluster` or a pool with the settings that the operator applies without
 /// checking them, separated by commas.
 pub const UNCHECKED_ANNOTATION: &str = "zab.dev/unchecked";

@@ -53,6 +53,7 @@ impl Object {
             metadata["labels"][label] = json!(value);
         }
         metadata["ownerReferences"] = owner_references(desired);
+        desired.metadata.add_to(&mut value);
         let hash = names::hash8(&value);
         value["metadata"]["annotations"][names::APPLIED_ANNOTATION] = json!(hash);
         Self { key: ObjectKey { kind, name }, value }
@@ -87,10 +88,24 @@ impl Object {
         self.value["metadata"]["uid"].is_string()
     }
 
-    /// Whether `live` contains everything in this object. A field that was removed from this object
-    /// is detected through the hash annotation.
+    /// Whether `live` contains everything in this object, or what admission has made of it. A field
+    /// that was removed from this object is detected through the hash annotation.
     pub fn is_covered_by(&self, live: &Value) -> bool {
-        drift::covers(live, &self.value)
+        drift::covers(live, &self.value) || drift::is_accepted(live, &self.value)
+    }
+
+    /// Gives the claim templates of a StatefulSet the labels and annotations that they have in
+    /// `live`, because they are immutable.
+    pub fn with_claim_metadata_of(mut self, live: &Value) -> Self {
+        let wanted = self.value.pointer_mut("/spec/volumeClaimTemplates");
+        let wanted = wanted.and_then(Value::as_array_mut).into_iter().flatten();
+        let existing = live["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten();
+        for (wanted, existing) in wanted.zip(existing) {
+            let mut metadata = existing["metadata"].as_object().cloned().unwrap_or_default();
+            metadata.retain(|key, _| ["name", "labels", "annotations"].contains(&key.as_str()));
+            wanted["metadata"] = metadata.into();
+        }
+        self
     }
 }
 

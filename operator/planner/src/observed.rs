@@ -4,6 +4,7 @@
 pub mod standby_report;
 
 pub mod certificates;
+pub mod nodes;
 pub mod server_report;
 
 pub mod inventory;

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::names;
 use crate::observed::inventory::Kind;
 use crate::observed::memory::{LeaderRefusal, Memory};
 use crate::plan::step::{RECORD_PROMOTION, Step};
@@ -43,7 +44,8 @@ impl Outcome {
     /// A failed update of one object does not block updates of other objects. All later steps are
     /// blocked if the API server is unavailable, or if a create, a replace or a membership change
     /// failed, because they may depend on it. Irreversible steps are also blocked if an object that
-    /// pods need could not be written.
+    /// pods need could not be written. If a PVC could not be deleted, its server keeps its other
+    /// PVC and its pod.
     pub fn allows(&self, step: &Step) -> bool {
         self.failed.iter().all(|Failure { step: failed, kind, .. }| {
             let is_prerequisite = matches!(
@@ -57,8 +59,22 @@ impl Outcome {
                     | Step::WriteShared(_)
             );
             let answered = *kind != FailureKind::Unavailable;
-            answered && !is_prerequisite && !(failed.blocks_restarts() && step.is_irreversible())
+            let is_same_server = pod_of_deleted_claim(failed).is_some_and(|pod| {
+                let restarted = step.restart().map(|restart| restart.pod.as_str());
+                pod_of_deleted_claim(step).or(restarted) == Some(pod)
+            });
+            let is_unsafe = is_same_server || failed.blocks_restarts() && step.is_irreversible();
+            answered && !is_prerequisite && !is_unsafe
         })
+    }
+}
+
+fn pod_of_deleted_claim(step: &Step) -> Option<&str> {
+    match step {
+        Step::Delete { key, .. } if key.kind == Kind::PersistentVolumeClaim => {
+            names::pod(&key.name)
+        }
+        _ => None,
     }
 }
 

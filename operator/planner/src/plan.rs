@@ -14,6 +14,7 @@ pub mod membership;
 pub mod revisions;
 pub mod secret_owners;
 
+pub mod auto_zones;
 pub mod bootstrap;
 pub mod tls;
 
@@ -67,7 +68,7 @@ use recovery::restore;
 use revisions::{LastGood, spec_check};
 use rollout::{RolloutState, password, phase, restart_requests, restarting, stalled};
 use step::{PlanBuilder, Step, Wait};
-use storage::{volume_replacement, volumes};
+use storage::{lost_volumes, volume_replacement, volumes};
 use tls::{TlsState, tls_stages};
 
 /// The requeue delay while a change is in progress or the ensemble is unhealthy.
@@ -248,10 +249,12 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
     }
 }
 
-/// Returns `desired` with what only the inventory shows: further problems, and a class change.
+/// Returns `desired` with what only the inventory shows: zones, problems, and a class change.
 fn checked(desired: &Desired, inventory: &Inventory) -> Desired {
-    let desired = site::checked(tls_stages::checked(pods::checked(desired), inventory), inventory);
-    existing_volumes::with_class_change(spec_check::checked(desired, inventory), inventory)
+    let desired = pods::checked(&auto_zones::resolved(desired, inventory));
+    let desired = site::checked(tls_stages::checked(desired, inventory), inventory);
+    let desired = auto_zones::with_warnings(spec_check::checked(desired, inventory), inventory);
+    existing_volumes::with_class_change(desired, inventory)
 }
 
 /// Returns `desired`, adjusted for what the existing ensemble determines.
@@ -312,6 +315,10 @@ fn plan_bootstrap(
     inventory: &Inventory,
     builder: &mut PlanBuilder,
 ) -> Option<bootstrap::BootstrapState> {
+    if let Some(wait) = auto_zones::blocker(desired, inventory) {
+        builder.waits.push(wait);
+        return None;
+    }
     let may_bootstrap = desired.mode != Mode::Paused || matches!(inventory.bootstrap, Ok(Some(_)));
     bootstrap::plan(desired, inventory, builder).filter(|it| may_bootstrap || it.formed)
 }
@@ -359,6 +366,9 @@ fn next_steps(
             // of its steps.
             builder.steps.extend(password::repair(context));
             let is_idle = change_servers(context, rollout, provisioned, builder);
+            let before = builder.steps.len();
+            lost_volumes::plan(context, rollout, is_idle, builder);
+            let is_idle = is_idle && builder.steps.len() == before;
             volume_replacement::plan(context, rollout, is_idle, builder);
             volume_replacement::protect_deleted_volumes(context, builder);
             provision::clean_up(context, rollout, builder);

@@ -156,6 +156,7 @@ fn members(report: &Report, inventory: &Inventory) -> Vec<MemberStatus> {
         id: i32::from(server.member.id.0),
         pod: server.member.pod.clone(),
         zone: server.member.zone.clone(),
+        node_zone: inventory.nodes.zone_of(server.node()).map(str::to_owned),
         role: match server.wait_reason {
             Some(WaitReason::Fenced) => Role::Fenced,
             Some(WaitReason::Misplaced(_)) => Role::Misplaced,

@@ -149,9 +149,12 @@ impl<'a> Pass<'a> {
         self.wake_after(
             (has_work && !backups.iter().all(ZabBackup::is_finished)).then_some(JOB_POLL),
         );
+        let metadata = cluster.as_ref().map(|it| it.spec.common_metadata.clone());
+        let metadata = &metadata.unwrap_or_default();
         for schedule in &schedules {
             let problem = source.as_ref().err();
-            let next = self.note(execute_schedule(self.writer, schedule, &backups, problem).await);
+            let next = execute_schedule(self.writer, schedule, &backups, problem, metadata).await;
+            let next = self.note(next);
             let wait = next.flatten().map(|next| Timestamp::now().duration_until(next));
             let wait = wait.map(|wait| Duration::try_from(wait).unwrap_or_default());
             self.wake_after(wait.map(|wait| wait.min(SCHEDULE_WAIT_MAX)));

@@ -6,6 +6,7 @@ use kube::ResourceExt;
 use planner::backups::backup::{self, Action};
 use planner::backups::reasons::{BackupEvent, Finding, event, transition};
 use planner::backups::schedule::{self, Plan};
+use planner::crd::spec::CommonMetadata;
 use planner::crd::{ZabBackup, ZabBackupSchedule, ZabBackupStatus};
 use planner::events::EventType;
 use serde_json::json;
@@ -52,10 +53,12 @@ pub(super) async fn execute_schedule(
     resource: &ZabBackupSchedule,
     backups: &[ZabBackup],
     problem: Option<&Finding>,
+    metadata: &CommonMetadata,
 ) -> Result<Option<Timestamp>, Unwritten> {
     let now = Timestamp::now();
     let plan = schedule::plan(resource, backups, problem, now);
-    if let Some(backup) = plan.create.clone() {
+    if let Some(mut backup) = plan.create.clone() {
+        metadata.add_to(&mut backup);
         let created = writer.create::<ZabBackup>(backup).await;
         if let Err(Unwritten::Failed(problem)) = &created {
             let plan = schedule::plan(resource, backups, Some(problem), now);

@@ -1,7 +1,7 @@
 //! The writes of one reconcile of backups.
 
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions};
+use kube::api::{DeleteParams, DynamicObject, PostParams, Preconditions};
 use kube::{Api, Resource, ResourceExt};
 use planner::backups::archive_status::FIELD_MANAGER;
 use planner::backups::reasons::{BackupReason, Finding};
@@ -9,7 +9,7 @@ use planner::events::Event;
 use serde_json::Value;
 use tracing::{info, warn};
 
-use crate::api_server::{RequestError, untyped};
+use crate::api_server::{RequestError, apply, untyped};
 use crate::events::EventRecorder;
 use crate::write_window::WriteWindow;
 
@@ -52,8 +52,7 @@ impl Writer<'_> {
         K: Resource<DynamicType = ()>,
     {
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
-        let (params, patch) = (PatchParams::apply(FIELD_MANAGER).force(), Patch::Apply(object));
-        let result = self.window.write(self.api::<K>().patch(name, &params, &patch)).await;
+        let result = self.window.write(apply(&self.api::<K>(), FIELD_MANAGER, object)).await;
         outcome("apply", &K::kind(&()), name, result)
     }
 

@@ -5,6 +5,7 @@ use std::fmt::Display;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt};
+use planner::crd::spec::CommonMetadata;
 use planner::model::connection::{self, Endpoint, SecretOwner};
 use planner::names::PASSWORD_KEY;
 use planner::users::account::Account;
@@ -46,6 +47,7 @@ fn failed(action: &str, detail: impl Display) -> Interruption {
 /// The passwords and certificates of one user during one reconcile.
 pub(super) struct UserCredentials<'a> {
     user: &'a User,
+    metadata: &'a CommonMetadata,
     account: &'a Account,
     secret: Option<&'a Secret>,
     passwords: Passwords,
@@ -64,6 +66,7 @@ impl<'a> UserCredentials<'a> {
     /// Reads the current password of `user`, and chooses the next one.
     pub(super) fn choose(
         user: &'a User,
+        metadata: &'a CommonMetadata,
         predecessor: Option<&KeptPassword>,
         now_s: i64,
     ) -> Result<Self, Interruption> {
@@ -101,6 +104,7 @@ impl<'a> UserCredentials<'a> {
         let certificate = current_certificate.clone();
         Ok(Self {
             user,
+            metadata,
             account,
             secret,
             passwords,
@@ -138,7 +142,8 @@ impl<'a> UserCredentials<'a> {
         now_s: i64,
     ) -> Result<Credentials, Interruption> {
         let Account { username, uid, .. } = self.account;
-        // A stored user that was not revoked is of this resource, its predecessor or another site.
+        // A stored user that was not revoked is of this resource, its predecessor, another site or
+        // the source of a standby.
         let stored = znodes.users.get(username);
         let is_own = stored.is_some_and(|it| it.owner.as_ref() == Some(uid));
         let listed = stored.map(|it| it.certificates.as_slice()).unwrap_or_default();
@@ -198,7 +203,7 @@ impl<'a> UserCredentials<'a> {
         endpoint: &Endpoint,
         published: &Published,
     ) -> Result<(), Interruption> {
-        let mut metadata = connection::user_secret(&self.user.resource);
+        let mut metadata = self.metadata.added_to(connection::user_secret(&self.user.resource));
         let name = metadata.name.clone().unwrap_or_default();
         let change = serde_json::to_string(&published.change).expect("a change serializes to JSON");
         metadata.annotations.get_or_insert_default().insert(CHANGE_ANNOTATION.to_owned(), change);

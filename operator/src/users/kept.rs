@@ -163,12 +163,12 @@ impl<'a> KeptPasswords<'a> {
         let claims = with_timeout(api.list(&selector)).await?;
         let owners = claims.iter().map(|it| it.owner_ref(&()));
         let owners = [self.cluster.owner_ref(&())].into_iter().chain(owners).flatten();
-        Ok(ObjectMeta {
+        Ok(self.cluster.spec.common_metadata.added_to(ObjectMeta {
             name: Some(secret_name(self.cluster)),
             labels: Some(names::labels(&name)),
             owner_references: Some(owners.collect()),
             ..ObjectMeta::default()
-        })
+        }))
     }
 
     async fn update(&self, metadata: ObjectMeta, live: Option<&Secret>) -> kube::Result<()> {

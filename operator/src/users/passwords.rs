@@ -2,6 +2,7 @@
 
 use std::io;
 
+use client::Stat;
 use planner::users::password::PasswordId;
 use sasl::Verifier;
 use secrecy::{ExposeSecret as _, SecretString};
@@ -25,18 +26,25 @@ pub(super) struct StoredUser {
     pub certificates: Vec<String>,
     /// The version of the znode's data.
     pub version: i32,
+    /// The zxid of the latest write of the znode's data.
+    pub written_zxid: i64,
 }
 
 impl StoredUser {
-    pub(super) fn parse(data: &[u8], version: i32) -> Self {
+    pub(super) fn parse(data: &[u8], stat: &Stat) -> Self {
         let lines = str::from_utf8(data).unwrap_or_default().lines();
         let after = |prefix| lines.clone().filter_map(move |line| line.strip_prefix(prefix));
         Self {
             owner: after(OWNER_PREFIX).next().map(str::to_owned),
             verifiers: Verifier::parse_lines(data),
             certificates: after(CERTIFICATE_PREFIX).map(str::to_owned).collect(),
-            version,
+            version: stat.version,
+            written_zxid: stat.mzxid,
         }
+    }
+
+    pub(super) fn accepts(&self, username: &str, password: &SecretString) -> bool {
+        self.verifiers.contains(&Verifier::new(username, password.expose_secret()))
     }
 }
 

@@ -291,7 +291,7 @@ impl Pass<'_> {
             let mut znodes = Znodes::read(writer, &accounts).await?;
             self.is_finished &= may_revoke || znodes.users.is_empty();
             if may_revoke {
-                self.revoke(&mut znodes, &accounts).await?;
+                self.revoke(&mut znodes, users).await?;
             }
             let mut previous = None;
             while let Some(step) = tree::next_step(&accounts, is_auth_required, &znodes.tree) {
@@ -319,14 +319,24 @@ impl Pass<'_> {
         }
     }
 
-    async fn revoke(&self, znodes: &mut Znodes<'_>, accounts: &[&Account]) -> anyhow::Result<()> {
+    async fn revoke(&self, znodes: &mut Znodes<'_>, users: &[User]) -> anyhow::Result<()> {
+        let standby = self.cluster.status.as_ref().and_then(|status| status.standby.as_ref());
+        let promoted = standby.and_then(|it| it.promoted_zxid.as_ref()?.strip_prefix("0x"));
+        let promoted_zxid = promoted.and_then(|digits| i64::from_str_radix(digits, 16).ok());
         let unexplained = znodes.users.iter().filter(|(name, stored)| {
             let Some(owner) = &stored.owner else { return self.is_used };
-            let is_owner = |it: &Account| {
-                it.uid == *owner || self.kept.predecessor(it).is_some_and(|it| it.user == *owner)
+            // A ZabUser with the password of the source's user continues that user, so that
+            // applications keep the certificates that the source of a standby has given them.
+            let is_of_source = promoted_zxid.is_some_and(|zxid| stored.written_zxid <= zxid);
+            let is_owner = |user: &User| {
+                let mut given = user.given.iter().flatten();
+                user.account.iter().filter(|it| it.username == **name).any(|it| {
+                    it.uid == *owner
+                        || self.kept.predecessor(it).is_some_and(|it| it.user == *owner)
+                        || is_of_source && given.any(|password| stored.accepts(name, password))
+                })
             };
-            !accounts.iter().any(|it| it.username == **name && is_owner(it))
-                && !self.kept.is_foreign(owner)
+            !users.iter().any(is_owner) && !self.kept.is_foreign(owner)
         });
         for name in Vec::from_iter(unexplained.map(|(name, _)| name.clone())) {
             self.check_window()?;
@@ -387,7 +397,8 @@ impl Pass<'_> {
         ensemble: Result<&Ensemble<'_>, &Problem>,
     ) -> Result<Option<Credentials>, Interruption> {
         let (account, now_s) = (user.account.as_ref().map_err(Clone::clone)?, self.now.as_second());
-        let mut credentials = UserCredentials::choose(user, self.kept.predecessor(account), now_s)?;
+        let (metadata, kept) = (&self.cluster.spec.common_metadata, self.kept.predecessor(account));
+        let mut credentials = UserCredentials::choose(user, metadata, kept, now_s)?;
         let Some(chosen) = credentials.chosen.clone() else { return Ok(None) };
         let namespace = self.cluster.namespace().unwrap_or_default();
         let api = Api::namespaced(self.context.client().clone(), &namespace);

@@ -83,7 +83,7 @@ impl<'a> Znodes<'a> {
         for names in session.get_children(USERS, Watch::No).await?.chunks(BATCH) {
             let reads = names.iter().map(|it| async { read_data(session, &user_path(it)).await });
             for (name, read) in names.iter().zip(try_join_all(reads).await?) {
-                let user = read.map(|(data, stat)| StoredUser::parse(&data, stat.version));
+                let user = read.map(|(data, stat)| StoredUser::parse(&data, &stat));
                 self.users.extend(user.map(|user| (name.clone(), user)));
             }
         }

@@ -47,6 +47,7 @@ pub(crate) fn rendered(voters: usize) -> Rendered {
         server_image_repository: "zab-server".to_owned(),
         server_version: "1.0".to_owned(),
         site: String::new(),
+        can_resize_pods: false,
     };
     let desired = Desired::read(&cluster, &settings);
     let placement = &desired.servers.placement;

@@ -255,6 +255,7 @@ async fn unanswered_read_does_not_affect_other_observations() {
         server_image_repository: "r".to_owned(),
         server_version: "1".to_owned(),
         site: String::new(),
+        can_resize_pods: false,
     };
     let desired = planner::model::desired::Desired::read(&cluster, &settings);
     let inventory = collect(&client, &desired, Default::default()).await;

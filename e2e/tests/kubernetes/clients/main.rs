@@ -12,5 +12,6 @@ mod sessions;
 
 mod table;
 
+mod node_replacement;
 mod ordinary_day;
 mod zone_loss;

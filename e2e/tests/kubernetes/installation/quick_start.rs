@@ -125,6 +125,7 @@ fn quick_start_leads_from_the_packages_to_a_znode() {
         check_publishing(&user)?;
         check_signatures(&user)?;
         check_sboms(&user.home.join("dist"))?;
+        check_compatible_user(&user.home)?;
         check_chart(&user, kubectl)
     })
     .unwrap();
@@ -141,6 +142,8 @@ fn check_steps(user: &User, kubectl: &Kubectl, steps: &str) -> Result<()> {
     ensure!(printed.ends_with("\nhellohello"), "{printed}");
     let images: Vec<_> = lab::pods(kubectl)?.into_iter().map(|pod| pod.image).collect();
     ensure!(images == vec![format!("{}/zab-server:{VERSION}", user.registry); 3], "{images:?}");
+    let wait = ["wait", "zab/example", "--for=condition=ZoneFailureTolerant", "--timeout=60s"];
+    kubectl.run_for(std::time::Duration::from_secs(70), &wait)?;
     let mode = fs::metadata(private)?.permissions().mode() & 0o777;
     ensure!(mode == 0o700, "unpacking changed the mode of ~/.local/share to {mode:o}");
     for file in [
@@ -213,7 +216,13 @@ fn check_signatures(user: &User) -> Result<()> {
         repository().join("e2e/release/sign").display()
     );
     let subjects = bash(&repository(), &sign)?;
-    for name in ["zab-server", "zab-operator", "zab-compatible", "charts/zab-operator"] {
+    for name in [
+        "zab-server",
+        "zab-operator",
+        "zab-compatible",
+        "charts/zab-operator",
+        "charts/zab-ensemble",
+    ] {
         ensure!(subjects.contains(&format!("  {}/{name}\n", user.registry)), "{subjects}");
     }
     let commands = commands_under("docs/releases.md", "Verify a release");
@@ -233,6 +242,20 @@ fn check_signatures(user: &User) -> Result<()> {
     for commands in [commands, &commands[commands.find("cosign verify ").unwrap()..]] {
         ensure!(verify("other", commands).is_err(), "another key was accepted: {commands}");
     }
+    Ok(())
+}
+
+/// Docker starts the compatible image as root, and its entry point changes to the user `zookeeper`.
+fn check_compatible_user(home: &Path) -> Result<()> {
+    let script = format!(
+        r#"image=dist/zab-compatible-image-{VERSION}.tar root=$(mktemp --directory --tmpdir=.)
+           for layer in $(tar -xOf $image manifest.json | grep -o 'blobs/[^"]*' | tail -n +2); do
+             tar -xf $image $layer && tar -xf $layer -C $root
+           done
+           chroot $root /usr/bin/id zookeeper"#
+    );
+    let printed = bash(home, &script)?;
+    ensure!(printed.contains("uid=1000(zookeeper)"), "{printed}");
     Ok(())
 }
 
@@ -257,8 +280,8 @@ fn check_sboms(dist: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Installs the packaged chart. The `ZabCluster` in its notes must name the cluster's zones and be
-/// valid as printed.
+/// Installs the packaged chart. The `ZabCluster` in its notes must ask for the cluster's zones and
+/// be valid as printed.
 fn check_chart(user: &User, kubectl: &Kubectl) -> Result<()> {
     let install = commands_under(QUICK_START, "With Helm");
     let printed = user.run(kubectl, &format!("cd dist\n{install}"));
@@ -266,9 +289,7 @@ fn check_chart(user: &User, kubectl: &Kubectl) -> Result<()> {
     let printed = printed?;
     let command = &printed[printed.find("kubectl apply --namespace").unwrap()..];
     let command = &command[..command.find("\nEOF\n").unwrap() + "\nEOF\n".len()];
-    for zone in ["zone-a", "zone-b", "zone-c"] {
-        ensure!(command.contains(&format!("topologyValue: \"{zone}\"")), "{command}");
-    }
+    ensure!(command.contains("autoZones: true"), "{command}");
     let command = command.replace("kubectl apply", "kubectl apply --dry-run=server");
     user.run(kubectl, &command).map(drop)
 }

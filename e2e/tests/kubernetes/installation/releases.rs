@@ -54,13 +54,32 @@ fn adopt_crds(notes: &str, release: &str, namespace: &str) -> anyhow::Result<()>
         .split("upgrade it from now on:")
         .nth(1)
         .context("the notes do not explain how to adopt the CRDs")?;
+    // Only Helm 4 applies on the server side, where the fields of another tool are a conflict.
+    let (commands, options) = match commands.split_once("Then pass --force-conflicts") {
+        Some((commands, _)) => (commands, &["--wait", "--force-conflicts"][..]),
+        None => (commands, &["--wait"][..]),
+    };
     run_with_input(MINUTE, "bash", &["-euo", "pipefail"], commands)?;
     let chart = chart();
     let upgrade = ["upgrade", release, &chart, "--namespace", namespace, "--reuse-values"];
-    run(3 * MINUTE, "helm", &[&upgrade[..], &["--wait"]].concat())?;
+    run(3 * MINUTE, "helm", &[&upgrade[..], options].concat())?;
     let manifest = run(MINUTE, "helm", &["get", "manifest", release, "--namespace", namespace])?;
     ensure!(manifest.contains("kind: CustomResourceDefinition"), "{manifest}");
     Ok(())
+}
+
+/// Installs the ensemble `example` with a user, and checks that it finds the lab's zones.
+fn install_ensemble_chart(kubectl: &Kubectl) -> anyhow::Result<()> {
+    let chart = repository().join("charts/zab-ensemble").display().to_string();
+    let values = "--set=fullnameOverride=example,users.orders.chroot=/orders";
+    run(MINUTE, "helm", &["install", "shop", &chart, values, "--namespace", kubectl.namespace()])?;
+    for (object, condition) in
+        [("zabuser/example-orders", "Ready"), ("zab/example", "ZoneFailureTolerant")]
+    {
+        let condition = format!("--for=condition={condition}");
+        kubectl.run_for(4 * MINUTE, &["wait", object, &condition, "--timeout=180s"])?;
+    }
+    kubectl.get(&["secret", "example-orders-credentials"]).map(drop)
 }
 
 fn operator_of(kubectl: &Kubectl) -> anyhow::Result<String> {
@@ -83,8 +102,7 @@ fn release_adopts_existing_crds_and_its_selectors_match_pods() {
         let notes = install("alone", namespace, &own)?;
         adopt_crds(&notes, "alone", namespace)?;
         check_admission_warnings(namespace)?;
-        let example = fs::read_to_string(repository().join("docs/examples/three-voters.yaml"))?;
-        kubectl.apply(&example)?;
+        install_ensemble_chart(kubectl)?;
         lab::archive_to_volume(kubectl, "example")?;
         check_selectors_and_ports("alone", namespace)?;
         // The release's roles and policies are cluster-wide, so they would outlive the namespace.

@@ -176,8 +176,9 @@ fn wrong_storage_class_is_corrected_by_an_edit() {
     });
 }
 
-/// The operator does not treat a webhook's additions to pods and StatefulSets as drift. The
-/// ensemble bootstraps and restarts, and the operator then sends no API requests in steady state.
+/// The operator does not treat a webhook's additions and changes as drift, but still reverts a
+/// manual edit. The ensemble bootstraps and restarts, and the operator then sends no API requests
+/// in steady state.
 #[test]
 fn webhook_additions_are_kept_and_steady_state_makes_no_requests() {
     with_operator("bootstrap-webhook", |fixture| {
@@ -193,6 +194,13 @@ fn webhook_additions_are_kept_and_steady_state_makes_no_requests() {
             before.iter().all(|(pod, uid)| after[pod] != *uid),
             "not all pods were restarted: {before:?} {after:?}"
         );
+        kubectl.run(&["set", "image", "statefulset/example", "server=edited"])?;
+        wait_for(TIMEOUT, "the operator to revert the edit", || {
+            let set = kubectl.get(&["statefulset", NAME])?;
+            let server = &set["spec"]["template"]["spec"]["containers"][0];
+            ensure!(server["resources"]["requests"]["cpu"] == "75m", "{server}");
+            Ok((server["image"] != "edited").then_some(()))
+        })?;
         fixture.ensure_quiescent(QUIET_PERIOD)
     });
 }

@@ -35,6 +35,7 @@ mod observers;
 mod other_namespace;
 mod password;
 mod plugin_sessions;
+mod policies;
 mod recovery;
 mod restored;
 mod scaling;

@@ -1,4 +1,4 @@
-//! The storage class changes while a client writes, and mistaken edits change nothing.
+//! Volumes are replaced while a client writes, and mistaken edits change nothing.
 
 use std::collections::BTreeMap;
 
@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use crate::common::{
     NAME, has_marker, in_zones, spec, under_load, wait_for_reason, with_operator, write_marker,
 };
+use crate::plugin::Plugin;
 
 /// A second class of the lab's provisioner.
 const CLASS: &str = "test-storage-second";
@@ -43,6 +44,23 @@ fn claims(kubectl: &Kubectl) -> Result<BTreeMap<String, (Value, Value)>> {
 
 fn count(kubectl: &Kubectl, class: &str, phase: &str) -> Result<usize> {
     Ok(claims(kubectl)?.values().filter(|it| it.0 == class && it.1 == phase).count())
+}
+
+#[test]
+fn replace_gives_one_server_an_empty_volume_without_losing_writes() {
+    with_operator("replace", |fixture| {
+        let (kubectl, plugin) = (fixture.kubectl, Plugin::install(fixture.kubectl)?);
+        fixture.apply(NAME, &spec(3, json!({})))?;
+        fixture.wait_until_done(NAME)?;
+        let uids = || kubectl.run(&["get", "pvc", "--output=jsonpath={..metadata.uid}"]);
+        let before = uids()?;
+        under_load(kubectl, "/replace", || plugin.run_when_allowed("replace example-0 --yes"))?;
+        fixture.wait_until_done(NAME)?;
+        let after = uids()?;
+        let kept = before.split(' ').zip(after.split(' ')).map(|(old, new)| old == new);
+        ensure!(kept.eq([false, true, true]), "the PVCs were {before}, and are {after}");
+        Ok(())
+    });
 }
 
 #[test]

@@ -44,6 +44,16 @@ pub(super) enum Goal {
     Unfenced {
         pod: String,
     },
+    /// The voter in `pod` is in sync, in a new pod and with a new data directory.
+    Replaced {
+        pod: String,
+        pod_uid: Option<String>,
+        incarnation: Option<String>,
+    },
+    /// The operator has seen the request for the observer in `pod`. Its pool shows the rest.
+    ObserverReplaced {
+        pod: String,
+    },
     Stopped,
     Started,
     Recovered,
@@ -157,24 +167,31 @@ pub(super) fn fence(ensemble: &Ensemble, pod: &str) -> Result<Change> {
         return Ok(Change::new(None, spec, goal));
     }
     ensure_unfenced(ensemble)?;
+    let advice = "To work on its volume, run `kubectl zab stop` instead";
+    let effect = match spare_voters(ensemble, pod, advice)? {
+        0 => "The ensemble then tolerates no further failure.",
+        _ => "The ensemble then tolerates one failure less.",
+    };
+    Ok(Change::new(Some(format!("Fence {pod} of {ensemble}? {effect}")), spec, goal))
+}
+
+/// Returns by how many the voters in sync exceed a majority, without `pod`. Refuses with `advice`
+/// if they are no majority.
+pub(super) fn spare_voters(ensemble: &Ensemble, pod: &str, advice: &str) -> Result<usize> {
     let voters = usize::try_from(ensemble.status.replicas).unwrap_or_default();
     let others = ensemble.status.members.iter().filter(|member| member.pod != pod);
     let remote = ensemble.status.sites.iter().filter(|site| !site.local).flat_map(|it| &it.voters);
-    let left = others.filter(|it| it.synced && it.role != Role::Observer).count()
+    let is_voter = |it: &MemberStatus| it.role != Role::Observer || ensemble.status.is_standby();
+    let left = others.filter(|it| it.synced && is_voter(it)).count()
         + remote.filter(|voter| voter.ready).count();
     let needed = planner::model::quorum::majority(voters);
-    let effect = match left.checked_sub(needed) {
-        Some(0) => "The ensemble then tolerates no further failure.",
-        Some(_) => "The ensemble then tolerates one failure less.",
-        None => {
-            let problem = format!(
-                "needs {needed} of its {voters} voters in sync, and would have {left} without \
-                 {pod}. To work on its volume, run `kubectl zab stop` instead"
-            );
-            return Err(refusal(ensemble, &problem));
-        }
-    };
-    Ok(Change::new(Some(format!("Fence {pod} of {ensemble}? {effect}")), spec, goal))
+    left.checked_sub(needed).ok_or_else(|| {
+        let problem = format!(
+            "needs {needed} of its {voters} voters in sync, and would have {left} without {pod}. \
+             {advice}"
+        );
+        refusal(ensemble, &problem)
+    })
 }
 
 pub(super) fn unfence(ensemble: &Ensemble) -> Result<Change> {
@@ -279,6 +296,14 @@ impl Goal {
                 }
                 _ => Some(format!("No server of {name} is fenced.")),
             },
+            Self::Replaced { pod, pod_uid, incarnation } => {
+                let member = ensemble.member(pod).ok()?;
+                (member.synced && member.pod_uid != *pod_uid && member.incarnation != *incarnation)
+                    .then(|| format!("{pod} is in sync on new volumes."))
+            }
+            Self::ObserverReplaced { pod } => Some(format!(
+                "{pod} gets new volumes. `kubectl get zabobserverpools` shows the progress."
+            )),
             Self::Stopped => ensemble
                 .shows(Reason::Stopped)
                 .then(|| format!("{name} is stopped. `kubectl zab start` starts it.")),
@@ -327,6 +352,7 @@ impl Goal {
             }
             // A promotion is refused until the user stops the source, so the command keeps waiting.
             Self::Promoted => None,
+            Self::Replaced { .. } | Self::ObserverReplaced { .. } => None,
             Self::Leads { .. } | Self::Unfenced { .. } | Self::Stopped | Self::Started => None,
         }
     }

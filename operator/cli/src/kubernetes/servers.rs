@@ -135,7 +135,7 @@ pub(super) fn combine(ensemble: &Ensemble, observations: &[Observation]) -> Vec<
         Server {
             id: member.map(|member| i64::from(member.id)).or(own_id),
             pool: label(POOL_LABEL),
-            zone: label(ZONE_LABEL).or_else(|| member?.zone.clone()),
+            zone: label(ZONE_LABEL).or_else(|| member?.zone.clone().or(member?.node_zone.clone())),
             node: pod.and_then(|pod| pod.spec.as_ref()?.node_name.clone()),
             state: pod.map_or_else(|| "NoPod".to_owned(), |pod| pods::state(pod, CONTAINER)),
             restarts: pod.map_or(0, |pod| pods::restarts(pod, CONTAINER)),

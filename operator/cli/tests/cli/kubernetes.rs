@@ -2,6 +2,7 @@
 //! `e2e/tests/kubernetes/operator` run them against real ensembles.
 
 use std::fs;
+use std::io::Read as _;
 use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 
@@ -76,6 +77,26 @@ fn proxy_of_the_kubeconfig_has_priority_over_the_environment() {
     }
     environment.set_nonblocking(true).unwrap();
     assert!(accepted.try_recv().is_ok() && environment.accept().is_err());
+}
+
+#[test]
+fn kubeconfig_may_have_a_socks_proxy_and_an_oidc_provider() {
+    let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
+    let field = format!("proxy-url: \"socks5://{}\", server:", proxy.local_addr().unwrap());
+    let greeting = std::thread::spawn(move || {
+        let mut version = [0];
+        proxy.accept().unwrap().0.read_exact(&mut version).map(|()| version).unwrap()
+    });
+    let content = kubeconfig(&closing_server());
+    with_kubeconfig(&content.replace("server:", &field), &["status"]).failure(6);
+    assert_eq!(greeting.join().unwrap(), [5]);
+
+    // The token expired in 1970, and its provider cannot renew it without an issuer.
+    let token = "e30.eyJleHAiOjF9.c2ln";
+    let provider = format!("auth-provider: {{name: oidc, config: {{id-token: {token}}}}}");
+    let content = content.replace(&format!("token: {TOKEN}"), &provider);
+    let error = with_kubeconfig(&content, &["status"]).failure(5);
+    assert!(error.contains("expired") && !error.contains(token), "{error}");
 }
 
 #[test]

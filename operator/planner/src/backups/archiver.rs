@@ -78,7 +78,9 @@ pub fn plan(
     }
     let mut wanted = workloads::deployment(source);
     match own {
-        Some(own) if drift::covers(own, &wanted) => return keep(None),
+        Some(own) if drift::covers(own, &wanted) || drift::is_accepted(own, &wanted) => {
+            return keep(None);
+        }
         Some(own) => wanted["metadata"]["uid"] = own["metadata"]["uid"].clone(),
         // No existing object has this version, so the apply can only create the Deployment.
         None => wanted["metadata"]["resourceVersion"] = json!("1"),

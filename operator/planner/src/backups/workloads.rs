@@ -61,7 +61,7 @@ pub fn deployment(source: &BackupSource<'_>) -> Value {
         json!(source.superuser.version);
     let hash = names::hash8(&template);
     template["metadata"]["annotations"][names::APPLIED_ANNOTATION] = json!(hash);
-    json!({
+    let mut deployment = json!({
         "apiVersion": "apps/v1",
         "kind": "Deployment",
         "metadata": {
@@ -82,7 +82,9 @@ pub fn deployment(source: &BackupSource<'_>) -> Value {
             "selector": { "matchLabels": backup_pods::archiver_selector(&name) },
             "template": template,
         },
-    })
+    });
+    source.cluster.spec.common_metadata.add_to(&mut deployment);
+    deployment
 }
 
 /// Builds the Job of `backup`.
@@ -102,7 +104,7 @@ pub fn job(source: &BackupSource<'_>, backup: &ZabBackup) -> Value {
         template["spec"]["affinity"] = json!({});
         backup_pods::join_archiver(&mut template, &cluster);
     }
-    json!({
+    let mut job = json!({
         "apiVersion": "batch/v1",
         "kind": "Job",
         "metadata": {
@@ -127,7 +129,9 @@ pub fn job(source: &BackupSource<'_>, backup: &ZabBackup) -> Value {
             ]},
             "template": template,
         },
-    })
+    });
+    source.cluster.spec.common_metadata.add_to(&mut job);
+    job
 }
 
 /// Returns references to `owner` that do not block its deletion, which would need a permission.
@@ -188,6 +192,7 @@ fn pod_template(
         template["metadata"]["labels"][label] = json!(value);
     }
     template["metadata"]["annotations"][LOCATION_ANNOTATION] = json!(backup_pods::location(store));
+    source.cluster.spec.common_metadata.add_to(&mut template);
     template
 }
 

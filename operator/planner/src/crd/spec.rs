@@ -8,6 +8,7 @@ mod disruption;
 mod image;
 mod leader_transfer;
 mod maintenance;
+mod metadata;
 mod network_policy;
 mod pods;
 mod recovery;
@@ -50,6 +51,7 @@ pub use from_backup::{FromBackup, RestoreTarget};
 pub use image::{Image, PullPolicy};
 pub use leader_transfer::LeaderTransferRequest;
 pub use maintenance::{Maintenance, Mode};
+pub use metadata::CommonMetadata;
 pub use network_policy::NetworkPolicySettings;
 pub use pods::{Pods, Resources};
 pub use recovery::Recovery;
@@ -263,6 +265,12 @@ pub struct ZabClusterSpec {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub zones: Vec<Zone>,
 
+    /// If true and `zones` is empty, a new ensemble takes three zones from the nodes that its pods
+    /// may use. With fewer zones, it starts without any. The zones are chosen once, so a later
+    /// change of the nodes moves no voter.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auto_zones: Option<bool>,
+
     /// Kubernetes clusters that share the voters. Apply the same ZabCluster in each of them. The
     /// operator of each site runs that site's voters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -305,6 +313,19 @@ pub struct ZabClusterSpec {
     /// Persistent volumes of the servers.
     #[serde(default)]
     pub storage: Storage,
+
+    /// If set, a server whose node has been gone for this many seconds gets empty volumes on
+    /// another node, and resyncs. A node is gone when it is deleted, or has the taint
+    /// `node.kubernetes.io/out-of-service`. Only volumes that are bound to that node are replaced,
+    /// and only while the other voters are a majority in sync.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0))]
+    pub replace_lost_volumes_after_seconds: Option<i64>,
+
+    /// Labels and annotations for every object that the operator creates for this ensemble. Pods
+    /// get them too, so changing them triggers a rolling restart.
+    #[serde(default, skip_serializing_if = "CommonMetadata::is_empty")]
+    pub common_metadata: CommonMetadata,
 
     /// Additional `zoo.cfg` settings. Changing them triggers a rolling restart.
     #[serde(default)]
@@ -351,7 +372,7 @@ pub struct ZabClusterSpec {
     #[serde(default)]
     pub recovery: Recovery,
 
-    /// Pauses the operator, stops the ensemble, or fences a server.
+    /// Pauses the operator, stops the ensemble, fences a server, or replaces its volumes.
     #[serde(default)]
     pub maintenance: Maintenance,
 

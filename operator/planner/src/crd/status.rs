@@ -254,9 +254,13 @@ pub struct MemberStatus {
     pub id: i32,
     /// Name of the server's pod.
     pub pod: String,
-    /// Name of the server's zone, if `spec.zones` is set.
+    /// Name of the zone that the server is pinned to, if the ensemble has zones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
+    /// Zone of the node that runs the server, if the ensemble has no `spec.zones` and the operator
+    /// may read nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node_zone: Option<String>,
     /// Role that the server reports.
     pub role: Role,
     /// UID of the server's pod.

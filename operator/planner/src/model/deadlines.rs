@@ -53,10 +53,12 @@ impl Reason {
         use Rule::{After, AfterRestart, NeedsAdministrator, Requested};
         match self {
             // A preferred leader zone is retried on a schedule, and clients are served meanwhile.
+            // Whatever blocks a replacement of volumes has a deadline of its own.
             Self::CaOverlap
             | Self::Fenced
             | Self::LeaderElsewhere
             | Self::Paused
+            | Self::ReplacingVolumes
             | Self::RolloutPaused
             | Self::Standby
             | Self::Stopped => Requested,
@@ -69,6 +71,7 @@ impl Reason {
             | Self::ForeignVoters
             | Self::MisplacedVolume
             | Self::NameTaken
+            | Self::NodeGone
             | Self::NoEnsemble
             | Self::OtherEnsembleVolumes
             | Self::PoolMissing
@@ -198,6 +201,7 @@ impl Reason {
             | Self::SeparateNodes
             | Self::Serving
             | Self::SharedNode
+            | Self::SharedZone
             | Self::TlsRequired
             | Self::TreeFull
             | Self::TurnedOff

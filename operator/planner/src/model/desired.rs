@@ -8,8 +8,8 @@ use kube_core::ResourceExt;
 
 use crate::crd::ZabCluster;
 use crate::crd::spec::{
-    Auth, DataVolume, Disruption, FromBackup, Image, LeaderTransferRequest, Mode, Recovery,
-    Rollout, Services, Storage, Tls, ZabClusterSpec, Zone, ZoneFailurePolicy, ZoneState,
+    Auth, CommonMetadata, DataVolume, Disruption, FromBackup, Image, LeaderTransferRequest, Mode,
+    Recovery, Rollout, Services, Storage, Tls, ZabClusterSpec, Zone, ZoneFailurePolicy, ZoneState,
 };
 use crate::crd::status::{ImageDefaults, StorageStatus};
 use crate::error::SpecError;
@@ -37,10 +37,13 @@ pub struct Settings {
     pub server_version: String,
     /// The name of this operator's site, or an empty string.
     pub site: String,
+    /// Whether the API server lets users resize a running pod.
+    pub can_resize_pods: bool,
 }
 
 /// The desired state of an ensemble.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Desired {
     /// The name of the resource.
     pub name: String,
@@ -52,6 +55,8 @@ pub struct Desired {
     pub generation: i64,
     /// The desired number of voters in each zone. [`Ensemble::zones`] has the actual numbers.
     pub counts: Vec<ZoneVoters>,
+    /// Whether `spec.autoZones` applies. `plan::auto_zones` then fills in the zones.
+    pub has_auto_zones: bool,
     /// The sites. With sites, `counts` has only the voters of this operator's site.
     pub sites: Sites,
     /// The names of the preferred leader zones.
@@ -72,6 +77,8 @@ pub struct Desired {
     pub has_pod_defaults: bool,
     /// Whether the servers already run as the default user, who therefore owns their files.
     pub has_default_user: bool,
+    /// See [`Settings::can_resize_pods`].
+    pub can_resize_pods: bool,
     /// The validation error, if the spec is invalid. An invalid spec changes nothing.
     pub problem: Option<SpecError>,
     /// The likely mistakes that do not keep the spec from being applied, as clauses.
@@ -100,6 +107,12 @@ pub struct Desired {
     pub mode: Mode,
     /// The pod name of the server to fence.
     pub fenced: Option<String>,
+    /// The UIDs of the PVCs to replace.
+    pub replace_volumes: Vec<String>,
+    /// How long a node must be gone before its volumes are replaced, if they ever are.
+    pub replace_lost_after: Option<Duration>,
+    /// `spec.commonMetadata`. The settings of the pods and of the PVCs already include it.
+    pub metadata: CommonMetadata,
 }
 
 impl Desired {
@@ -110,16 +123,10 @@ impl Desired {
         let sites = Sites::read(spec, &settings.site);
         let counts = counts(spec, &sites);
         let standby = standby_request(cluster);
-        let mut config: BTreeMap<String, String> =
-            spec.config.iter().map(|(key, value)| (key.clone(), value.0.clone())).collect();
-        Auth::configure(spec.auth.as_ref(), &mut config);
-        if spec.keeper_extensions == Some(true) {
-            config.insert(KEEPER_EXTENSIONS.to_owned(), "true".to_owned());
-        }
-        if sites.are_set() {
-            // The client ports are reachable from outside, and `srvr` needs no credentials.
-            config.entry("zab.alwaysEnableSrvr".to_owned()).or_insert_with(|| "false".to_owned());
-        }
+        let config = config(spec, &sites);
+        let (mut pods, mut data) = (spec.pods.clone(), spec.storage.data.clone());
+        spec.common_metadata.add_to_maps(&mut pods.labels, &mut pods.annotations);
+        spec.common_metadata.add_to_maps(&mut data.labels, &mut data.annotations);
         let image_defaults = ImageDefaults {
             repository: settings.server_image_repository.clone(),
             version: settings.server_version.clone(),
@@ -138,6 +145,9 @@ impl Desired {
                 .or_else(|| multiline_value(&config))
                 .or_else(|| standby.clone().err())
                 .or_else(|| shared_address(spec)),
+            has_auto_zones: spec.auto_zones == Some(true)
+                && spec.zones.is_empty()
+                && !sites.are_set(),
             sites,
             warnings: Vec::new(),
             unchecked: names::unchecked(cluster.annotations()),
@@ -151,7 +161,7 @@ impl Desired {
                 config,
                 placement: placement(spec),
                 has_log_volume: spec.storage.log.is_some(),
-                pods: spec.pods.clone(),
+                pods,
                 restart_nonce: spec.rollout.restart_nonce.clone(),
                 source_secrets: SourceSecrets::default(),
                 tls: Stage::requested(spec.tls.as_ref()),
@@ -162,11 +172,9 @@ impl Desired {
             newer_image: None,
             has_pod_defaults: true,
             has_default_user: false,
+            can_resize_pods: settings.can_resize_pods,
             classes: spec.storage.classes(),
-            storage: Storage {
-                data: without_reserved_keys(spec.storage.data.clone()),
-                log: spec.storage.log.clone(),
-            },
+            storage: Storage { data: without_reserved_keys(data), log: spec.storage.log.clone() },
             tls: spec.tls.clone(),
             services: spec.services.clone(),
             disruption: spec.disruption.clone(),
@@ -177,7 +185,33 @@ impl Desired {
             standby: standby.unwrap_or_default(),
             mode: spec.maintenance.mode(),
             fenced: Some(spec.maintenance.fenced.clone()).filter(|pod| !pod.is_empty()),
+            replace_volumes: spec.maintenance.replace_volumes.clone(),
+            replace_lost_after: (spec.replace_lost_volumes_after_seconds)
+                .and_then(|seconds| seconds.try_into().ok().map(Duration::from_secs)),
+            metadata: spec.common_metadata.clone(),
         }
+    }
+
+    /// Whether the voters are pinned to zones or to sites.
+    pub fn has_zones(&self) -> bool {
+        self.sites.are_set() || !self.servers.placement.values.is_empty()
+    }
+
+    /// Returns a copy whose voters are spread over `zones`, each a name and a label value. If there
+    /// are more zones than voters, the first ones are used.
+    pub fn with_zones(&self, zones: Vec<(String, String)>) -> Self {
+        let voters = self.counts.iter().map(|zone| zone.voters).sum();
+        let used = BTreeSet::from_iter(zones.iter().take(voters).map(|(name, _)| name.clone()));
+        let counts = spread(voters, used.len()).into_iter().zip(used);
+        let counts = counts.map(|(voters, name)| ZoneVoters { name: Some(name), voters }).collect();
+        let mut desired = Self { counts, ..self.clone() };
+        desired.servers.placement.values = zones.into_iter().collect();
+        desired
+    }
+
+    /// Returns a copy that is invalid because of `problem`.
+    pub fn with_problem(&self, problem: SpecError) -> Self {
+        Self { problem: Some(problem), ..self.clone() }
     }
 
     /// Returns the desired state for an existing `ensemble`. If the spec is invalid, the current
@@ -216,6 +250,20 @@ impl Desired {
         let tick = tick_ms(&self.servers.config).unwrap_or(TICK_DEFAULT_MS);
         AGREEMENT_MIN.max(Duration::from_millis(tick.saturating_mul(2)))
     }
+}
+
+fn config(spec: &ZabClusterSpec, sites: &Sites) -> BTreeMap<String, String> {
+    let mut config: BTreeMap<String, String> =
+        spec.config.iter().map(|(key, value)| (key.clone(), value.0.clone())).collect();
+    Auth::configure(spec.auth.as_ref(), &mut config);
+    if spec.keeper_extensions == Some(true) {
+        config.insert(KEEPER_EXTENSIONS.to_owned(), "true".to_owned());
+    }
+    if sites.are_set() {
+        // The client ports are reachable from outside, and `srvr` needs no credentials.
+        config.entry("zab.alwaysEnableSrvr".to_owned()).or_insert_with(|| "false".to_owned());
+    }
+    config
 }
 
 fn placement(spec: &ZabClusterSpec) -> Placement {

@@ -3,7 +3,7 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::names::FIELD_MANAGER;
+use crate::names::{self, FIELD_MANAGER, STORED_ANNOTATION};
 
 /// The maps that act as selectors, whose meaning changes when an entry is added.
 const SELECTOR_MAPS: [&str; 3] = ["selector", "matchLabels", "nodeSelector"];
@@ -15,6 +15,45 @@ const FREE_FORM_MAPS: [&str; 5] = ["labels", "annotations", "data", "stringData"
 /// selectors, and lists may have extra items between the wanted ones.
 pub fn covers(live: &Value, wanted: &Value) -> bool {
     has_all(live, wanted, false)
+}
+
+/// Whether `live` is what the API server stored for a write of `wanted`, although admission has
+/// changed that write. Writing it again would have no effect.
+pub fn is_accepted(live: &Value, wanted: &Value) -> bool {
+    let recorded = live["metadata"]["annotations"][STORED_ANNOTATION].as_str();
+    recorded.is_some_and(|recorded| recorded == fingerprint(live, wanted))
+}
+
+/// Returns the merge patch after which [`is_accepted`] holds. `stored` must be the API server's
+/// response to the write of `wanted`, so that it has no manual edit.
+pub fn acceptance_patch(stored: &Value, wanted: &Value) -> Value {
+    let annotations = json!({ STORED_ANNOTATION: fingerprint(stored, wanted) });
+    json!({ "metadata": { "uid": stored["metadata"]["uid"], "annotations": annotations } })
+}
+
+/// Returns `object` without the fields that make its write conditional.
+pub fn without_preconditions(object: &Value) -> Value {
+    let mut object = object.clone();
+    if let Some(metadata) = object["metadata"].as_object_mut() {
+        metadata.retain(|key, _| key != "uid" && key != "resourceVersion");
+    }
+    object
+}
+
+/// Hashes `wanted`, and the values that its fields have in `live`.
+fn fingerprint(live: &Value, wanted: &Value) -> String {
+    fn collect<'a>(live: &'a Value, wanted: &Value, values: &mut Vec<&'a Value>) {
+        let Some(fields) = wanted.as_object() else { return values.push(live) };
+        for (key, wanted) in fields {
+            match SELECTOR_MAPS.contains(&key.as_str()) || key == "podSelector" {
+                true => values.push(&live[key]),
+                false => collect(&live[key], wanted, values),
+            }
+        }
+    }
+    let (wanted, mut values) = (without_preconditions(wanted), Vec::new());
+    collect(live, &wanted, &mut values);
+    names::hash32(&(wanted, values))
 }
 
 /// Implements [`covers`]. `is_free` is true inside a map with arbitrary keys.

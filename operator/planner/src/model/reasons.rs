@@ -167,6 +167,8 @@ string_enum! {
         NoServerReady,
         /// The spec has no zones.
         NoZones,
+        /// The volume of a server is on a node that is gone.
+        NodeGone,
         /// The ensemble has not bootstrapped yet.
         NotFounded,
         /// No manual intervention is needed.
@@ -205,6 +207,8 @@ string_enum! {
         RecordUnknown,
         /// The requested recovery would lose more data than necessary.
         RecoveryRefused,
+        /// A server is about to get empty volumes.
+        ReplacingVolumes,
         /// The API server rejected a volume expansion.
         ResizeRefused,
         /// Volumes are being expanded.
@@ -235,6 +239,9 @@ string_enum! {
         Settling,
         /// Voters share a node.
         SharedNode,
+        /// The ensemble has no zones, and so many voters run in one that its loss breaks the
+        /// quorum.
+        SharedZone,
         /// The other sites have removed the voters of this site.
         SiteRemoved,
         /// The spec of another site differs from this one.

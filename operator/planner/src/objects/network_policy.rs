@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use crate::crd::ZabCluster;
 use crate::crd::spec::{Mode, NetworkPolicySettings, QuorumTlsMode, ZabClusterSpec};
 use crate::model::desired::Desired;
+use crate::model::drift;
 use crate::names::{self, ports};
 use crate::objects;
 use crate::objects::backup_pods::{self, BACKUP_LABEL};
@@ -134,13 +135,18 @@ fn change(
     let Some(own) = own else {
         return Some(if live.is_some() { Change::NameTaken } else { Change::Create(policy) });
     };
-    if own.spec == policy.spec && own.metadata.owner_references == policy.metadata.owner_references
-    {
+    if is_same(own, &policy) || drift::is_accepted(&json!(own), &json!(policy)) {
         return None;
     }
     policy.metadata.uid.clone_from(&own.metadata.uid);
     policy.metadata.resource_version.clone_from(&own.metadata.resource_version);
     Some(Change::Replace(policy))
+}
+
+/// Whether `live` has the rules and the metadata of `wanted`.
+pub fn is_same(live: &NetworkPolicy, wanted: &NetworkPolicy) -> bool {
+    let metadata = drift::without_preconditions(&json!({ "metadata": wanted.metadata }));
+    live.spec == wanted.spec && drift::covers(&json!({ "metadata": live.metadata }), &metadata)
 }
 
 /// Builds the policy, with every field that the API server would default.
@@ -187,12 +193,14 @@ fn render(
 }
 
 fn metadata(desired: &Desired, name: &str) -> Value {
-    json!({
+    let mut policy = json!({ "metadata": {
         "name": name,
         "namespace": desired.namespace,
         "labels": names::labels(&desired.name),
         "ownerReferences": objects::owner_references(desired),
-    })
+    }});
+    desired.metadata.add_to(&mut policy);
+    policy["metadata"].take()
 }
 
 fn parsed(policy: Value) -> NetworkPolicy {
@@ -223,7 +231,7 @@ fn uses_host_network(spec: &ZabClusterSpec) -> bool {
 /// Returns the labels that all server pods have.
 fn pod_labels(desired: &Desired, spec: &ZabClusterSpec) -> BTreeMap<String, String> {
     let of_template = spec.pods.template.as_ref().map(|it| it["metadata"]["labels"].clone());
-    let mut labels = spec.pods.labels.clone();
+    let mut labels = desired.servers.pods.labels.clone();
     labels.extend(
         of_template
             .and_then(|it| serde_json::from_value::<BTreeMap<_, _>>(it).ok())

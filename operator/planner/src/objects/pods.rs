@@ -103,6 +103,13 @@ fn pods(desired: &Desired) -> Value {
             pods["spec"][field] = value;
         }
     }
+    if desired.can_resize_pods {
+        // A server derives its memory budgets from the limit that it finds when it starts.
+        pods["spec"]["containers"][0]["resizePolicy"] = json!([
+            { "resourceName": "cpu", "restartPolicy": "NotRequired" },
+            { "resourceName": "memory", "restartPolicy": "RestartContainer" },
+        ]);
+    }
     standby::mount_secrets(&mut pods, &settings.source_secrets);
     if let Some(overlay) = &requested.template {
         merge_template(&mut pods, overlay);

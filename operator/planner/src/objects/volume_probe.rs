@@ -39,7 +39,8 @@ pub fn job(
     let template = revision.pod_template(&desired.name, &member.zone);
     let (pod, server) = (&template["spec"], &template["spec"]["containers"][0]);
     let volume = |claim: Value| {
-        let ephemeral = json!({ "volumeClaimTemplate": { "spec": claim["spec"] } });
+        let mut ephemeral = json!({ "volumeClaimTemplate": { "spec": claim["spec"] } });
+        desired.metadata.add_to(&mut ephemeral["volumeClaimTemplate"]);
         json!({ "name": claim["metadata"]["name"], "ephemeral": ephemeral })
     };
     let claims = stateful_set::claims(&Default::default(), storage);
@@ -72,7 +73,7 @@ pub fn job(
     for label in ["app.kubernetes.io/name", "app.kubernetes.io/component"] {
         labels.insert(label.to_owned(), json!("volume-probe"));
     }
-    let job = json!({
+    let mut job = json!({
         "apiVersion": "batch/v1",
         "kind": "Job",
         "metadata": { "name": name, "annotations": { "zab.dev/server": member.pod } },
@@ -81,5 +82,6 @@ pub fn job(
             "template": { "metadata": { "labels": labels }, "spec": spec },
         },
     });
+    desired.metadata.add_to(&mut job["spec"]["template"]);
     Object::new(desired, Kind::Job, &job)
 }

@@ -28,6 +28,7 @@ use crate::model::revision::{Revision, template_content};
 use crate::model::tls::Stage;
 use crate::names;
 use crate::observed::certificates::Certificates;
+use crate::observed::nodes::Nodes;
 use crate::observed::server_report::ServerReport;
 
 pub use stored::{
@@ -74,6 +75,8 @@ pub struct Inventory {
     pub restore: Option<Observed<from_backup::RestoreJob>>,
     /// The results of requests to addresses outside the Kubernetes cluster.
     pub outside: Outside,
+    /// The zones of the nodes, and the nodes that are gone.
+    pub nodes: Nodes,
 }
 
 /// The results of requests to outside client addresses, by `host:port`.
@@ -192,6 +195,7 @@ impl Inventory {
             certificates: None,
             restore: None,
             outside: Outside::default(),
+            nodes: self.nodes.clone(),
         }
     }
 
@@ -208,11 +212,12 @@ impl Inventory {
 
     /// Whether watches report every change to this inventory of the ensemble `name`, which makes it
     /// safe to cache. Watches do not cover failed reads, objects without the ensemble label,
-    /// Jobs, outside addresses, or the reason why a pod is missing.
+    /// Jobs, outside addresses, or the reason why a pod is missing or has no node.
     pub fn is_watched(&self, name: &str) -> bool {
         let has_observers = self.pools != Pools::default();
         self.is_all_watched(name)
             && self.restore.is_none()
+            && !self.nodes.is_polled
             && self.outside == Outside::default()
             && self.members().is_none_or(|stored| stored.table.site.is_none())
             && !matches!(self.certificates, Some(Err(_)))
@@ -427,6 +432,8 @@ pub struct Volume {
     /// Whether the claim may hold data: it names a volume, or is cloned from a volume or a
     /// snapshot.
     pub may_have_data: bool,
+    /// The name of the PersistentVolume.
+    pub volume_name: Option<String>,
     /// Whether the volume was provisioned for this very claim, and began empty.
     pub is_provisioned_empty: bool,
     /// The creation time of the PVC.

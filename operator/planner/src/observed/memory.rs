@@ -72,6 +72,7 @@ struct ServerSample {
     /// The revision of the pod that will be created, while the server has none.
     pending_revision: Option<String>,
     stage_since: Duration,
+    node_gone_since: Option<Duration>,
 }
 
 /// What earlier samples say about the current one.
@@ -96,6 +97,8 @@ pub struct Age {
     /// The time since its pod's readiness or termination state changed. Without a pod, the time
     /// spent waiting for a pod of the same revision.
     pub stage: Duration,
+    /// The time for which the node of its volume has been gone.
+    pub node_gone: Duration,
 }
 
 impl Memory {
@@ -119,6 +122,7 @@ impl Memory {
         let age = |sample: &ServerSample| Age {
             pod: uptime.saturating_sub(sample.pod_since),
             stage: uptime.saturating_sub(sample.stage_since),
+            node_gone: uptime.saturating_sub(sample.node_gone_since.unwrap_or(uptime)),
         };
         let ages = samples.iter().map(|(id, sample)| (*id, age(sample))).collect();
         let Some(leader_view) = leader_view else {
@@ -191,7 +195,9 @@ impl Memory {
         let pending_revision = server.pending_revision.clone();
         let same_stage = same_pod
             .filter(|sample| sample.stage == stage && sample.pending_revision == pending_revision);
+        let gone_since = same_pod.and_then(|sample| sample.node_gone_since).unwrap_or(uptime);
         ServerSample {
+            node_gone_since: server.gone_node.as_ref().map(|_| gone_since),
             pod,
             pod_since: same_pod.map_or(uptime, |sample| sample.pod_since),
             stage,

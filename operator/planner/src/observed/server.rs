@@ -34,6 +34,10 @@ const STUCK: [&str; 8] = [
 /// The scheduler's reason for a pod that fits no node.
 const UNSCHEDULABLE: &str = "Unschedulable";
 
+/// The scheduler's words for a node that cannot mount the pod's volume, before and since Kubernetes
+/// 1.33.
+const VOLUME_ELSEWHERE: [&str; 2] = ["volume node affinity", "PersistentVolume's node affinity"];
+
 /// The error strings for `ENOSPC` and `EDQUOT` in glibc and musl.
 const VOLUME_FULL: [&str; 3] = ["No space left on device", "Disk quota exceeded", "Quota exceeded"];
 
@@ -59,6 +63,8 @@ pub struct Server {
     pub other_ensemble: Option<String>,
     /// Why the server is running without opening its data, if it is. `report` is then `None`.
     pub wait_reason: Option<WaitReason>,
+    /// The node that has a volume of the server, if that node is gone and the pod has no other.
+    pub gone_node: Option<String>,
     /// The state derived from the other fields.
     pub state: ServerState,
 }
@@ -107,6 +113,10 @@ impl Server {
         let pending_revision =
             live.and_then(|live| template_revision(live)).filter(|_| pod.is_none());
         let pending_revision = pending_revision.map(str::to_owned);
+        let claims = inventory.group.volumes.iter().flatten();
+        let mut claims = claims.filter(|(name, _)| names::pod(name) == Some(&member.pod));
+        let gone_node = claims.find_map(|(_, claim)| inventory.nodes.gone.get(&claim.uid).cloned());
+        let gone_node = gone_node.filter(|_| pod.as_ref().is_some_and(|pod| pod.node.is_none()));
         let member = member.clone();
         let state = ServerState::Unknown;
         Self {
@@ -119,6 +129,7 @@ impl Server {
             report,
             other_ensemble,
             wait_reason,
+            gone_node,
             state,
         }
     }
@@ -154,6 +165,7 @@ impl Server {
             report: report.ok(),
             other_ensemble: None,
             wait_reason: None,
+            gone_node: None,
         }
     }
 
@@ -190,6 +202,7 @@ impl Server {
             return ServerState::Terminating;
         }
         let detail = match (&pod.process, &self.report, in_sync) {
+            _ if let Some(lost) = self.lost_volume() => lost,
             (ContainerState::Stopped { reason, message }, _, _) => {
                 let claim = self.waiting_claim(inventory).filter(|_| reason == UNSCHEDULABLE);
                 format!(
@@ -218,6 +231,16 @@ impl Server {
             _ => return ServerState::Up,
         };
         ServerState::Down(detail)
+    }
+
+    /// Returns a clause about the volume of the server, if its node is gone.
+    pub fn lost_volume(&self) -> Option<String> {
+        self.gone_node.as_ref().map(|node| format!("its volume is on node {node}, which is gone"))
+    }
+
+    /// Returns the node that the server's pod is scheduled on.
+    pub fn node(&self) -> Option<&str> {
+        self.pod.as_ref()?.node.as_deref()
     }
 
     /// Returns what the server knows about a volume that may be an old copy.
@@ -447,10 +470,12 @@ impl Server {
     }
 
     /// Whether the server's pod is waiting for a node that an autoscaler could add. A new node does
-    /// not help a pod whose PVC is unbound or missing.
+    /// not help a pod whose PVC is unbound or missing, or whose volume is lost.
     pub fn may_get_a_new_node(&self) -> bool {
         let is_about_claim = |message: &str| message.to_lowercase().contains("volumeclaim");
-        self.has_no_node() && !self.stop_message().is_some_and(is_about_claim)
+        self.has_no_node()
+            && self.gone_node.is_none()
+            && !self.stop_message().is_some_and(is_about_claim)
     }
 
     /// Returns the next action for an administrator, if the state of the pod shows the cause.
@@ -468,6 +493,15 @@ impl Server {
         }
         if VOLUME_FULL.iter().any(|error| message.contains(error)) {
             return Some("a volume is full, so raise its size in spec.storage");
+        }
+        if self.gone_node.is_some() {
+            return Some("restore a majority of the servers, or use spec.recovery");
+        }
+        if VOLUME_ELSEWHERE.iter().any(|error| message.contains(error)) {
+            return Some(
+                "add a node that can mount the pod's volume; if that volume was on a node that is \
+                 permanently gone, run kubectl zab replace with the pod's name",
+            );
         }
         self.may_get_a_new_node().then_some("add a node that fits the pod, or change spec.pods")
     }

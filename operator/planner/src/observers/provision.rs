@@ -82,6 +82,7 @@ pub fn plan(
     }
     let is_idle = builder.steps.is_empty();
     plan_volumes(voters, observed, state, builder);
+    let is_idle = volume_replacement::plan_lost(voters, observed, is_idle, state, builder);
     report_progress(voters, &revision, observed, state);
     volume_replacement::plan(voters, observed, (&revision, is_idle), state, builder);
     Some(revision.name().to_owned())
@@ -99,7 +100,7 @@ pub fn stop(voters: &Report, observed: &Inventory, state: &mut PoolState) {
         let storage = stateful_set::claimed(&state.pool.storage, Some(live));
         let (desired, none) = (&voters.desired, (0, Updates::OnDelete));
         let set = stateful_set::observers(desired, &state.pool, &zone, none, &revision, &storage);
-        Some(Step::Apply(set.updating(live)))
+        Some(Step::Apply(set.with_claim_metadata_of(live).updating(live)))
     });
     state.steps.extend(stop);
     report_blocked_observers(voters, state);

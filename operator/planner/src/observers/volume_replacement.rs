@@ -1,4 +1,5 @@
-//! Decides when an observer may give up its volumes for those of another storage class.
+//! Decides when an observer may give up its volumes: for those of another storage class, or because
+//! they are lost.
 //!
 //! An observer's volume may be the last copy of the data after the voters are lost. It is deleted
 //! only while the voters have a quorum. The voters move first.
@@ -15,6 +16,7 @@ use crate::observed::server::Server;
 use crate::plan::Report;
 use crate::plan::rollout::gates::Blocker;
 use crate::plan::step::PlanBuilder;
+use crate::plan::storage::lost_volumes::Group;
 use crate::plan::storage::storage_class::{ClassChange, Next};
 use crate::plan::storage::volume_probe::{Probe, UNCHECKED};
 use crate::plan::timing;
@@ -74,6 +76,39 @@ pub(super) fn plan(
     state.wait(reason, message);
 }
 
+/// Plans the replacement of lost volumes. `is_idle` says that the pool's objects are up to date.
+/// Returns whether they are, and nothing was planned.
+pub(super) fn plan_lost(
+    voters: &Report,
+    observed: &Inventory,
+    is_idle: bool,
+    state: &mut PoolState,
+    builder: &mut PlanBuilder,
+) -> bool {
+    let (desired, storage, ages) = (&voters.desired, &state.pool.storage, &voters.ages);
+    let group = Group { desired, storage, inventory: observed, servers: &state.servers, ages };
+    let gate = |server: &Server| {
+        check_voters(voters)?;
+        if desired.rollout.paused && !server.is_stopped() {
+            return Err(Blocker::new("spec.rollout.paused of the ZabCluster is true"));
+        }
+        is_idle.then_some(()).ok_or_else(|| Blocker::new("waiting for other changes"))
+    };
+    let mut own = PlanBuilder::default();
+    group.plan(gate, &mut own);
+    state.waits.append(&mut own.waits);
+    let is_idle = is_idle && own.steps.is_empty();
+    builder.append(own);
+    is_idle
+}
+
+fn check_voters(voters: &Report) -> Result<(), Blocker> {
+    match matches!(voters.view, QuorumView::Healthy(_)) && !voters.rollout.suspects_write_loss() {
+        true => Ok(()),
+        false => Err(Blocker::new("waiting until the voters have a quorum and all their writes")),
+    }
+}
+
 /// Whether every observer in the spec is known. Some are not while the pool grows, or while the
 /// members ConfigMap is rebuilt.
 fn has_all_servers(state: &PoolState) -> bool {
@@ -93,9 +128,7 @@ fn movable_server<'a>(
     if voters.desired.classes.changing || voters.wait(&uncertain).is_some() {
         return Err(Blocker::new("waiting until the voters have their storage class"));
     }
-    if !matches!(voters.view, QuorumView::Healthy(_)) || voters.rollout.suspects_write_loss() {
-        return Err(Blocker::new("waiting until the voters have a quorum and all their writes"));
-    }
+    check_voters(voters)?;
     let Some(next) = change.next(None) else {
         return Err(Blocker::new("waiting for all observers to come up"));
     };

@@ -86,6 +86,7 @@ fn revert_to_last_good(
     let zone = ZoneVoters { voters: drift::replicas(live), ..zone };
     let storage = stateful_set::claimed(&desired.storage, Some(live));
     let set = stateful_set::stateful_set(desired, &zone, good, &storage);
+    let set = set.with_claim_metadata_of(live);
     Some(Step::Apply(restart_requests::with_ignored_request(set, Some(live)).updating(live)))
 }
 

@@ -232,6 +232,7 @@ fn unknown_zones_message(
 
 /// Returns the step that makes `live` match `object`, if they differ.
 pub fn correct_drift(object: Object, live: &Value) -> Option<Step> {
+    let object = object.with_claim_metadata_of(live);
     // Other writers are expected on a Service: a load balancer controller must update it.
     let others = match object.key.kind {
         Kind::Service | Kind::Secret => None,
@@ -244,12 +245,15 @@ pub fn correct_drift(object: Object, live: &Value) -> Option<Step> {
         let purpose = "revert external changes to";
         return Some(Step::Patch { key: object.key, patch, purpose });
     }
+    if object.is_covered_by(live) {
+        return None;
+    }
     if is_scaled_by_hand(&object, live) {
         let spec = json!({ "replicas": object.value["spec"]["replicas"] });
         let patch = json!({ "metadata": objects::version(live).metadata(), "spec": spec });
         return Some(Step::Patch { key: object.key, patch, purpose: RESTORE_REPLICAS });
     }
-    (!object.is_covered_by(live)).then(|| Step::Apply(object.updating(live)))
+    Some(Step::Apply(object.updating(live)))
 }
 
 /// Whether `live` differs from `object` only in its replica count. When the operator changes that

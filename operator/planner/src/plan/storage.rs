@@ -1,8 +1,9 @@
-//! Plans the changes of volumes: expansion, cleanup and the move to another storage class.
+//! Plans the changes of volumes: expansion, cleanup, replacement and the move to another class.
 
 pub mod volume_probe;
 
 pub mod storage_class;
 
+pub mod lost_volumes;
 pub mod volume_replacement;
 pub mod volumes;

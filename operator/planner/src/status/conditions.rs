@@ -44,7 +44,7 @@ pub(super) fn findings(
         progressing,
         degraded,
         quorum,
-        zones::tolerant(report),
+        zones::tolerant(report, &inventory.nodes),
         membership,
         storage,
         spec::update_available(&report.desired),

@@ -54,6 +54,12 @@ pub(crate) enum Action {
     Depose,
     DeletePod(usize),
     LoseVolume(usize),
+    /// Deletes the node of the nth pod. The flag says whether its log volume is local too.
+    DeleteNode(usize, bool),
+    /// Brings all deleted nodes back, with their disks.
+    ReturnNodes,
+    /// Runs `kubectl zab replace` for the nth pod.
+    Replace(usize),
     /// Swaps the volumes of the nth pod and the next one.
     ExchangeVolumes(usize),
     /// Deletes the nth object that the operator owns.
@@ -116,6 +122,20 @@ pub(crate) fn class_change_fault() -> impl Strategy<Value = Action> {
         2 => class(),
         1 => (0..5_usize).prop_map(Action::LoseVolume),
         1 => (0..4_usize).prop_map(Action::RolloutRestart),
+        1 => prop_oneof![Just(3), Just(5)].prop_map(Action::Voters),
+    ]
+}
+
+/// Generates the loss and the return of nodes, among rollouts and other faults.
+pub(crate) fn node_fault() -> impl Strategy<Value = Action> {
+    prop_oneof![
+        20 => rollout_fault(),
+        15 => Just(Action::Reconcile(usize::MAX)),
+        15 => Just(Action::Advance(10)),
+        3 => (0..6_usize, any::<bool>()).prop_map(|(nth, log)| Action::DeleteNode(nth, log)),
+        2 => Just(Action::ReturnNodes),
+        1 => (0..6_usize).prop_map(Action::Replace),
+        1 => (0..3_u8).prop_map(Action::Nonce),
         1 => prop_oneof![Just(3), Just(5)].prop_map(Action::Voters),
     ]
 }

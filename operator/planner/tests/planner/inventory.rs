@@ -33,6 +33,7 @@ fn objects_without_the_ensemble_label_are_not_watched() {
         certificates: None,
         restore: None,
         outside: Default::default(),
+        nodes: Default::default(),
     };
     assert!(inventory(&labelled, &labelled).is_watched("x"));
     assert!(!inventory(&unlabelled, &labelled).is_watched("x"));

@@ -29,6 +29,7 @@ mod multi_site;
 mod regressions;
 
 mod copies;
+mod nodes;
 mod site_faults;
 mod stalls;
 mod tls;

@@ -32,6 +32,7 @@ fn read(spec: Value, status: Option<ZabClusterStatus>) -> (Desired, ZabCluster) 
     .unwrap();
     cluster.status = status;
     let settings = Settings {
+        can_resize_pods: false,
         server_image_repository: "example.org/s".into(),
         server_version: "1".into(),
         site: "a".into(),

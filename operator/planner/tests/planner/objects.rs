@@ -24,6 +24,7 @@ fn desired(spec: Value) -> Desired {
         server_image_repository: "example.org/zab-server".to_owned(),
         server_version: "1.0".to_owned(),
         site: String::new(),
+        can_resize_pods: false,
     };
     Desired::read(&cluster, &settings)
 }

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ConfigMap;
-use planner::observed::inventory::parse::{bootstrap, pod, volume};
+use planner::observed::inventory::parse::{bootstrap, create_error, pod, volume};
 use planner::observed::inventory::{
     BootstrapPermission, ContainerState, Pod, ReadError, Readiness,
 };
@@ -162,4 +162,17 @@ fn bootstrap_config_map_is_rejected_when_foreign_or_incomplete() {
     let broken = json!({ "ensemble.json": "{}" });
     let error = bootstrap(map("me", broken), "x", "me");
     assert!(matches!(error, Err(ReadError::Unknown(detail)) if detail.contains("missing field")));
+}
+
+#[test]
+fn refusal_by_openshift_names_the_setting() {
+    let error = |detail: &str| {
+        let message = format!("create Pod x-0 in StatefulSet x failed error: {detail}");
+        let event = json!({ "metadata": {}, "involvedObject": {}, "message": message });
+        create_error(&[serde_json::from_value(event).unwrap()]).unwrap()
+    };
+    let refusal = "pods \"x-0\" is forbidden: unable to validate against any security context \
+                   constraint: [provider restricted-v2: .spec.securityContext.fsGroup: Invalid value]";
+    assert!(error(refusal).contains("set spec.pods.securityContext to {}"), "{}", error(refusal));
+    assert_eq!(error("exceeded quota"), "exceeded quota");
 }

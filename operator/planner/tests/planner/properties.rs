@@ -88,6 +88,15 @@ impl Scenario {
                 }
             }
             Action::LoseVolume(nth) => self.lose_volume(*nth),
+            Action::DeleteNode(nth, is_log_local) => {
+                self.nth_pod(*nth)
+                    .iter()
+                    .for_each(|pod| self.world.delete_node(pod, *is_log_local));
+            }
+            Action::ReturnNodes => world.nodes.gone.clear(),
+            Action::Replace(nth) => {
+                self.nth_pod(*nth).iter().for_each(|pod| self.world.request_replacement(pod));
+            }
             Action::DeleteObject(nth) => {
                 let record = key(Kind::ConfigMap, "x-bootstrap");
                 // During bootstrap, the bootstrap ConfigMap is the only record of its progress.

@@ -189,6 +189,10 @@ fn edit_settings(world: &mut World, key: &str, value: &str) -> Result<(), Box<dy
         "transfer" => {
             world.edit(|spec| spec.leader_transfer = serde_json::from_str(value).unwrap())
         }
+        "auto-zones" => world.edit(|spec| spec.auto_zones = value.parse().ok()),
+        "replace-after" => {
+            world.edit(|spec| spec.replace_lost_volumes_after_seconds = value.parse().ok());
+        }
         "tls" => world.edit(|spec| spec.tls = serde_json::from_str(value).unwrap()),
         "config" => world.edit(|spec| spec.config = serde_json::from_str(value).unwrap()),
         "layout" => world.edit(|spec| spec.zones = serde_json::from_str(value).unwrap()),
@@ -321,6 +325,8 @@ fn persistent_fault(
             let secret = world.pki.secrets.get_mut(secret).unwrap();
             (secret.problem, secret.client_problem) = (problem, as_client);
         }
+        "raise-requests" => world.raises_requests = true,
+        _ if world.node_command(name, args) => {}
         _ => server_fault(world, name, pos(args)?)?,
     }
     Ok(())

@@ -26,7 +26,12 @@ fn errors(spec: Value) -> String {
 
 fn revision(spec: Value) -> Revision {
     let (server_image_repository, server_version) = ("zab-server".to_owned(), "1".to_owned());
-    let settings = Settings { server_image_repository, server_version, site: String::new() };
+    let settings = Settings {
+        server_image_repository,
+        server_version,
+        site: String::new(),
+        can_resize_pods: false,
+    };
     pods::revision(&Desired::read(&cluster(spec), &settings))
 }
 

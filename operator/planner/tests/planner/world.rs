@@ -1,10 +1,12 @@
 //! A model of the API server, the Kubernetes controllers and kubelets, the servers, and the
 //! operator's reconcile loop. Faults can occur between any two steps.
 
+mod nodes;
 mod password;
 mod restores;
 
 mod checks;
+mod node_model;
 mod site_network;
 mod storage;
 
@@ -173,6 +175,9 @@ pub(crate) struct World {
     pub(crate) has_closed_peer_ports: bool,
     /// Whether the operator cannot reach outside addresses.
     pub(crate) is_cut_off: bool,
+    /// Whether a webhook raises the CPU request in each StatefulSet.
+    pub(crate) raises_requests: bool,
+    pub(crate) nodes: nodes::WorldNodes,
     pub(crate) restores: restores::Restores,
     pub(crate) pki: Pki,
     pub(crate) parse_cache: ParseCache,
@@ -228,6 +233,8 @@ impl World {
             routing_delay: 0,
             lacks_hairpin: false,
             is_cut_off: false,
+            raises_requests: false,
+            nodes: Default::default(),
             restores: Default::default(),
             pki: Pki::default(),
             parse_cache: ParseCache::default(),
@@ -282,6 +289,7 @@ impl World {
             server_image_repository: "zab-server".to_owned(),
             server_version: self.operator_version.clone(),
             site: self.site.clone(),
+            can_resize_pods: false,
         };
         Desired::read(&self.cluster, &settings)
     }

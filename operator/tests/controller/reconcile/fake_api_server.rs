@@ -157,6 +157,7 @@ impl Store {
             }
             let mut pod = set["spec"]["template"].clone();
             let at = "2026-01-01T00:00:00Z";
+            pod["spec"]["nodeName"] = json!(format!("node-of-{name}"));
             pod["status"] = json!({
                 "podIP": address(self.port, ordinal + 1).ip(),
                 "conditions": [{ "type": "Ready", "status": "True", "lastTransitionTime": at }],

@@ -3,7 +3,7 @@
 use client::{Acl, CreateMode, Error, ErrorCode, Watch};
 use serde_json::json;
 
-use super::users_fixture::{Fixture, SECRETS, USERS};
+use super::users_fixture::{CLUSTER, Fixture, SECRETS, USERS};
 
 fn key_store(fixture: &Fixture) -> String {
     fixture.entry("a-credentials", "keystore.pem").unwrap()
@@ -61,6 +61,46 @@ async fn renewal_keeps_the_previous_certificate_and_removal_ends_both() {
     );
     assert!(fixture.present(&third).await.is_none());
     assert!(fixture.accepts("a", &fixture.password("a")).await);
+}
+
+#[tokio::test]
+async fn certificate_from_the_source_works_after_a_promotion_if_the_password_is_the_same() {
+    let fixture = Fixture::start(json!({ "tls": {} })).await;
+    for name in ["same", "other"] {
+        let secret = json!({ "stringData": { "password": name } });
+        fixture.api_server.create(&format!("{SECRETS}/{name}"), secret);
+    }
+    let spec = |secret: &str| json!({ "certificate": {}, "passwordSecret": { "name": secret } });
+    // A standby has the source's tree, but a ZabUser of its own and none of the source's Secrets.
+    let recreate_user = async |secret: &str| {
+        fixture.delete_user("a").await;
+        fixture.delete_secret("x-user-passwords").await;
+        fixture.apply_user("a", spec(secret)).await;
+    };
+    let promote = async || {
+        let superuser = fixture.superuser().await;
+        let (_, stored) = superuser.get_data("/zookeeper/users/a", Watch::No).await.unwrap();
+        let zxid = format!("{:#x}", stored.mzxid);
+        fixture.edit(CLUSTER, |cluster| {
+            cluster["status"]["standby"] =
+                json!({ "phase": "Promoted", "source": "old:2888", "promotedZxid": zxid });
+        });
+        key_store(&fixture)
+    };
+    fixture.apply_user("a", spec("same")).await;
+    let of_source = promote().await;
+    recreate_user("same").await;
+    assert_ne!(key_store(&fixture), of_source);
+    assert!(fixture.present(&of_source).await.is_some());
+    assert!(fixture.present(&key_store(&fixture)).await.is_some());
+
+    recreate_user("same").await;
+    assert!(fixture.present(&of_source).await.is_none());
+
+    let of_source = promote().await;
+    recreate_user("other").await;
+    assert!(fixture.present(&of_source).await.is_none());
+    assert!(!fixture.accepts("a", "same").await);
 }
 
 #[tokio::test]

@@ -74,6 +74,7 @@ impl Fixture {
             server_image_repository: "zab".to_owned(),
             server_version: "1".to_owned(),
             site: String::new(),
+            can_resize_pods: false,
         };
         let derived = Desired::read(&self.cluster(), &settings).servers.config;
         let mut lines = vec![format!(
@@ -141,8 +142,12 @@ impl Fixture {
         let name = format!("{name}-credentials");
         let secret = self.api_server.get(&format!("{SECRETS}/{name}"));
         assert_eq!(secret["metadata"]["ownerReferences"][0]["uid"], uid);
+        self.delete_secret(&name).await;
+    }
+
+    pub(crate) async fn delete_secret(&self, name: &str) {
         let secrets: Api<Secret> = Api::namespaced(self.client.clone(), NAMESPACE);
-        secrets.delete(&name, &DeleteParams::default()).await.unwrap();
+        secrets.delete(name, &DeleteParams::default()).await.unwrap();
     }
 
     /// Replaces the `ZabCluster` by one with another UID, and keeps the server's data.

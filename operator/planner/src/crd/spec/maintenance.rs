@@ -22,6 +22,11 @@ pub struct Maintenance {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = 63))]
     pub fenced: String,
+    /// UIDs of PVCs to replace. Their servers get empty volumes and resync, one at a time, while
+    /// the other voters are a majority in sync. `kubectl zab replace` sets it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), inner(length(min = 1, max = 64)))]
+    pub replace_volumes: Vec<String>,
 }
 
 /// The combined effect of `paused` and `stopped`.

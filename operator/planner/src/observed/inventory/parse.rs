@@ -189,6 +189,7 @@ pub fn volume(claim: PersistentVolumeClaim) -> (String, Volume) {
         annotations: claim.annotations().clone(),
         terminating: claim.metadata.deletion_timestamp.is_some(),
         may_have_data: has_source || bound.is_some(),
+        volume_name: bound.cloned(),
         is_provisioned_empty: is_provisioned && !has_source,
         created: claim.creation_timestamp().map(|time| time.0),
         storage_class: claim.spec.as_ref().and_then(|spec| spec.storage_class_name.clone()),
@@ -343,5 +344,10 @@ pub fn create_error(events: &[core::Event]) -> Option<String> {
         event.last_timestamp.as_ref().map(|at| at.0).or(event.event_time.as_ref().map(|at| at.0))
     })?;
     let message = last.message.as_deref()?;
-    Some(message.split_once(" failed error: ").map_or(message, |(_, detail)| detail).to_owned())
+    let detail = message.split_once(" failed error: ").map_or(message, |(_, detail)| detail);
+    let is_about_ids = detail.contains("security context constraint")
+        && ["runAsUser", "fsGroup"].iter().any(|field| detail.contains(field));
+    // The advice comes first, because OpenShift's message lists every constraint.
+    let advice = "OpenShift assigns the user id itself, so set spec.pods.securityContext to {}: ";
+    Some(format!("{}{detail}", if is_about_ids { advice } else { "" }))
 }

@@ -37,7 +37,7 @@ pub(crate) fn claims(desired: &Desired, slot: &PodSlot) -> Vec<Object> {
         let volume = template["metadata"]["name"].as_str().unwrap_or_default();
         let name = format!("{volume}-{}", slot.pod);
         let hash = names::hash8(&(&desired.uid, &template["spec"], location));
-        let value = json!({
+        let mut value = json!({
             "apiVersion": "v1",
             "kind": "PersistentVolumeClaim",
             "metadata": {
@@ -48,6 +48,7 @@ pub(crate) fn claims(desired: &Desired, slot: &PodSlot) -> Vec<Object> {
             },
             "spec": template["spec"],
         });
+        desired.metadata.add_to(&mut value);
         Object { key: ObjectKey { kind: Kind::PersistentVolumeClaim, name }, value }
     };
     let templates = set.value["spec"]["volumeClaimTemplates"].as_array();
@@ -76,7 +77,7 @@ pub(crate) fn job(
     }
     let mut labels = labels(desired);
     labels[names::ENSEMBLE_LABEL] = json!(desired.name);
-    let value = json!({
+    let mut value = json!({
         "apiVersion": "batch/v1",
         "kind": "Job",
         "metadata": {
@@ -88,6 +89,7 @@ pub(crate) fn job(
         },
         "spec": spec,
     });
+    desired.metadata.add_to(&mut value);
     Object { key: ObjectKey { kind: Kind::Job, name }, value }
 }
 

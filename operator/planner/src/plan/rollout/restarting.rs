@@ -287,7 +287,9 @@ pub fn report_down_servers(context: &PlanContext<'_>, builder: &mut PlanBuilder)
 /// Reports the server if it is not up, and returns whether that is the case.
 fn report_if_down(context: &PlanContext<'_>, server: &Server, builder: &mut PlanBuilder) -> bool {
     // These cases are reported elsewhere in more detail.
-    let is_reported = server.other_ensemble.is_some() || server.wait_reason.is_some();
+    let is_reported = server.other_ensemble.is_some()
+        || server.wait_reason.is_some()
+        || server.gone_node.is_some() && context.view.leader_view().is_some();
     if let Some(message) = down_message(context, server).filter(|_| !is_reported) {
         builder.wait_for_server(server, down_reason(context, server), message);
     }

@@ -255,7 +255,7 @@ pub fn has_other_class(volume: &Volume, claim: &Claim) -> bool {
 }
 
 /// Returns the step that annotates the PVC `name` with the UID of `other`.
-fn name_other_claim(name: &str, volume: &Volume, other: &Volume) -> Step {
+pub(super) fn name_other_claim(name: &str, volume: &Volume, other: &Volume) -> Step {
     let patch = json!({ "metadata": {
         "uid": volume.uid,
         "resourceVersion": volume.resource_version,

@@ -97,7 +97,9 @@ pub fn last_copy<'a>(context: &PlanContext<'a>) -> Option<(&'a Server, String)> 
 }
 
 fn on_deleted_volume<'a>(context: &PlanContext<'a>) -> Option<(&'a Server, String)> {
-    let mut servers = context.servers.iter().filter(|_| context.desired.classes.changing);
+    let Desired { classes, replace_volumes, .. } = context.desired;
+    let is_replacing = classes.changing || !replace_volumes.is_empty();
+    let mut servers = context.servers.iter().filter(|_| is_replacing);
     servers.find_map(|server| Some((server, context.deleted_volume_warning(server)?)))
 }
 
@@ -112,8 +114,11 @@ pub fn protect_deleted_volumes(context: &PlanContext<'_>, builder: &mut PlanBuil
     if let Some((server, warning)) = on_deleted_volume(context)
         && !builder.steps.iter().any(|step| restarts(step, server))
     {
-        let is_paused = gates::pause(context).is_some();
-        let reason = if is_paused { Reason::RolloutPaused } else { Reason::StorageClassChanging };
+        let reason = match gates::pause(context) {
+            Some(_) => Reason::RolloutPaused,
+            None if context.desired.classes.changing => Reason::StorageClassChanging,
+            None => Reason::ReplacingVolumes,
+        };
         builder.wait(reason, format!("{warning}."));
     }
 }

@@ -12,9 +12,8 @@ const TYPE: ConditionType = ConditionType::VotersOnSeparateNodes;
 
 /// Evaluates `VotersOnSeparateNodes`.
 pub(super) fn separate(report: &Report) -> Finding {
-    let voters = report.all_servers().filter(|server| server.has_vote).map(|server| {
-        (server.member.pod.as_str(), server.pod.as_ref().and_then(|pod| pod.node.as_deref()))
-    });
+    let voters = report.all_servers().filter(|server| server.has_vote);
+    let voters = voters.map(|server| (server.member.pod.as_str(), server.node()));
     unknown_finding(TYPE, report).unwrap_or_else(|| evaluate(&voters.collect::<Vec<_>>()))
 }
 
@@ -40,7 +39,7 @@ pub fn evaluate(voters: &[(&str, Option<&str>)]) -> Finding {
     };
     let message = format!(
         "Voters share a node: {}. {risk} To move a voter, add a node and delete its pod while all \
-         others are ready; if its volume is local to the node, delete its PVCs too.",
+         others are ready; if its volume is local to the node, run kubectl zab replace instead.",
         shared.collect::<Vec<_>>().join("; ")
     );
     Finding::new(TYPE, ConditionStatus::False, Reason::SharedNode, message)

@@ -15,7 +15,8 @@ use crate::plan::{Plan, Report};
 use crate::status::stalls;
 
 /// The waits of changes that continue although all servers run the target revision.
-const GRADUAL_CHANGES: [Reason; 4] = [
+const GRADUAL_CHANGES: [Reason; 5] = [
+    Reason::ReplacingVolumes,
     Reason::RollingRestart,
     Reason::StorageClassChanging,
     Reason::StorageClassUnproven,

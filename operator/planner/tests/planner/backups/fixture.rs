@@ -35,6 +35,7 @@ impl Ensemble {
             server_image_repository: "s".into(),
             server_version: "1".into(),
             site: String::new(),
+            can_resize_pods: false,
         };
         let observed = Observed {
             revision: Some(revision(&Desired::read(&cluster, &settings)).text().to_owned()),

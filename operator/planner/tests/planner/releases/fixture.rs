@@ -48,6 +48,7 @@ impl Fixture {
             server_image_repository: "elsewhere/zab-server".to_owned(),
             server_version: "later".to_owned(),
             site: String::new(),
+            can_resize_pods: false,
         };
         Desired::read(&self.cluster, &settings)
     }
@@ -105,6 +106,7 @@ impl Fixture {
             certificates: None,
             restore: None,
             outside: Default::default(),
+            nodes: Default::default(),
         }
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use planner::model::drift;
 use planner::model::quorum::{ServerId, majority};
 use planner::names;
 use planner::objects::{Object, controller, is_owned_by_cluster};
@@ -198,7 +199,20 @@ impl World {
         if object.key.kind == Kind::Secret {
             return self.apply_secret(object);
         }
-        self.store(&object.key, &object.value)
+        let mut admitted = object.value.clone();
+        let cpu = admitted.pointer_mut("/spec/template/spec/containers/0/resources/requests/cpu");
+        let Some(cpu) = cpu.filter(|_| self.raises_requests) else {
+            return self.store(&object.key, &object.value);
+        };
+        *cpu = json!("250m");
+        self.store(&object.key, &admitted)?;
+        // The executor records what the API server has stored.
+        self.change(&object.key, |stored| {
+            let patch = drift::acceptance_patch(stored, &object.value);
+            stored["metadata"]["annotations"][names::STORED_ANNOTATION] =
+                patch["metadata"]["annotations"][names::STORED_ANNOTATION].clone();
+        });
+        Ok(())
     }
 
     fn reconfigure(&mut self, change: &Reconfiguration) -> Result<(), String> {

@@ -273,6 +273,7 @@ impl World {
             annotations: BTreeMap::new(),
             terminating: false,
             may_have_data: true,
+            volume_name: None,
             is_provisioned_empty: false,
             created: Some(self.timestamp(self.now)),
             storage_class: None,
@@ -302,10 +303,12 @@ impl World {
         self.servers.exchange_volumes(pods);
     }
 
-    /// Whether all PVCs of `pod` are bound.
+    /// Whether all PVCs of `pod` are bound, to volumes whose nodes exist.
     pub(super) fn has_volumes(&self, pod: &WorldPod) -> bool {
         let mut its = pod.claims.iter().map(|claim| self.volumes.get(claim));
-        its.all(|volume| volume.is_some_and(|it| it.capacity.is_some()))
+        its.all(|volume| {
+            volume.is_some_and(|it| it.capacity.is_some() && !self.nodes.gone.contains(&it.uid))
+        })
     }
 
     /// Whether the volumes of a pod are all empty or hold all files of its server.

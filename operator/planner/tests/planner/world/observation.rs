@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use planner::error::ObserveError;
+use planner::model::desired::Desired;
 use planner::names;
 use planner::objects;
 use planner::observed::inventory::{
@@ -12,6 +13,7 @@ use planner::observed::inventory::{
     StoredBootstrap, StoredMemberTable, ensemble, former, parse,
 };
 use planner::observed::server_report::ServerReport;
+use planner::plan::auto_zones;
 use serde_json::Value;
 
 use super::{ApiRead, World, WorldPod, key};
@@ -21,9 +23,18 @@ impl World {
     /// Returns what the operator would observe now.
     pub(crate) fn inventory(&self) -> Inventory {
         let desired = self.desired();
+        let inventory = self.inventory_for(&desired);
+        let resolved = auto_zones::resolved(&desired, &inventory);
+        match auto_zones::has_unread_zones(&resolved, &inventory) {
+            true => self.inventory_for(&resolved),
+            false => inventory,
+        }
+    }
+
+    fn inventory_for(&self, desired: &Desired) -> Inventory {
         let record = self.record().transpose();
         let table = self.table().transpose();
-        let mut keys = objects::keys(&desired, ensemble(&record, &table).as_ref(), former(&table));
+        let mut keys = objects::keys(desired, ensemble(&record, &table).as_ref(), former(&table));
         keys.extend(table.iter().flatten().flat_map(|it| objects::server_service_keys(&it.table)));
         let objects = self.objects.iter().filter(|(key, _)| keys.contains(key));
         let revisions = self.objects.iter().filter(|(key, map)| {
@@ -53,11 +64,13 @@ impl World {
             certificates: None,
             restore: None,
             outside: Default::default(),
+            nodes: Default::default(),
         };
         if !self.pools.is_empty() || self.pods.keys().any(|pod| is_observer(pod)) {
             inventory.pools = self.observe_pools(&inventory);
         }
         self.fail_reads(&mut inventory);
+        inventory.nodes = self.observe_nodes(&inventory);
         self.observe_certificates(&mut inventory);
         self.observe_restore(&mut inventory);
         self.observe_outside(&mut inventory);
@@ -171,7 +184,7 @@ impl World {
             terminating: pod.gone_at.is_some(),
             is_orphan: !self.objects.contains_key(&key(Kind::StatefulSet, set)),
             pool: name.rsplit_once("-observer-").map(|(pool, _)| pool.to_owned()),
-            node: Some(format!("node-of-{name}")),
+            node: self.has_volumes(pod).then(|| format!("node-of-{name}")),
             ip: Some("10.0.0.1".to_owned()),
             ready: match pod.ready {
                 Some(true) => Readiness::Since(since),

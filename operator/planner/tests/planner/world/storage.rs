@@ -73,7 +73,8 @@ impl World {
         let pod = names::pod(&key.name).unwrap();
         let has_left = claim.left == Some(WhenScaled::Delete) && !self.servers.is_voter(pod);
         let is_needed = claim.may_have_data && !self.is_only_restored(&key.name, claim);
-        if is_needed && !has_left && !self.may_replace_volumes(pod) {
+        let may_replace = self.may_replace_volumes(pod) || self.may_replace_lost_volumes(pod);
+        if is_needed && !has_left && !may_replace {
             self.violation = Some(format!("{key} was deleted although it may hold data"));
         }
         let is_checked = self.desired().unchecked.is_empty();
@@ -101,15 +102,9 @@ impl World {
     /// majority of the voters, and for a voter all others.
     fn may_replace_volumes(&self, pod: &str) -> bool {
         let servers = &self.servers;
-        let keeps_volumes = |name: &str| {
-            !self
-                .volumes
-                .iter()
-                .any(|(claim, it)| names::pod(claim) == Some(name) && it.terminating)
-        };
         let others = servers.running.keys().filter(|name| *name != pod && servers.is_voter(name));
         let copies = others.filter(|name| servers.serves(name, self.now));
-        let copies = copies.filter(|name| is_observer(pod) || keeps_volumes(name)).count();
+        let copies = copies.filter(|name| is_observer(pod) || self.keeps_volumes(name)).count();
         self.has_class_edit
             && copies >= majority(servers.voters())
             && (is_observer(pod) || copies + 1 >= servers.voters())

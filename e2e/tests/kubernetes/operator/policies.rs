@@ -1,0 +1,121 @@
+//! Clusters with policies of their own: a required label, and in-place resizes.
+
+use anyhow::{Result, ensure};
+use e2e::commands::Kubectl;
+use e2e::kubernetes::fixture::TIMEOUT;
+use e2e::kubernetes::lab::{self, pods};
+use e2e::wait::wait_for;
+use serde_json::{Value, json};
+
+use crate::common::{NAME, spec, with_operator};
+
+/// Returns a policy, and its binding, that refuse each new object without the label `team`.
+fn label_policy(namespace: &str) -> Value {
+    let api = "admissionregistration.k8s.io/v1";
+    let rule = |resources: &[&str]| {
+        json!({
+            "apiGroups": ["*"], "apiVersions": ["*"], "operations": ["CREATE"],
+            "resources": resources,
+        })
+    };
+    let constraints = json!({
+        "namespaceSelector": { "matchLabels": { "kubernetes.io/metadata.name": namespace } },
+        "resourceRules": [rule(&["*"])],
+        "excludeResourceRules": [rule(&["events", "leases"])],
+    });
+    let expression = "has(object.metadata.labels) && 'team' in object.metadata.labels";
+    let validations = json!([{ "expression": expression }]);
+    json!({ "apiVersion": "v1", "kind": "List", "items": [
+        {
+            "apiVersion": api, "kind": "ValidatingAdmissionPolicy",
+            "metadata": { "name": namespace },
+            "spec": { "matchConstraints": constraints, "validations": validations },
+        },
+        {
+            "apiVersion": api, "kind": "ValidatingAdmissionPolicyBinding",
+            "metadata": { "name": namespace },
+            "spec": { "policyName": namespace, "validationActions": ["Deny"] },
+        },
+    ]})
+}
+
+fn apply_labelled(kubectl: &Kubectl, kind: &str, name: &str, spec: &Value) -> Result<()> {
+    let version = if kind.starts_with("Zab") { "zab.dev/v1" } else { "v1" };
+    let metadata = json!({ "name": name, "labels": { "team": "shop" } });
+    let object = json!({ "apiVersion": version, "kind": kind, "metadata": metadata, "spec": spec });
+    kubectl.apply(&object.to_string()).map(drop)
+}
+
+#[test]
+fn common_metadata_satisfies_a_policy_that_requires_a_label() {
+    with_operator("required-label", |fixture| {
+        let kubectl = fixture.kubectl;
+        kubectl.apply(&label_policy(kubectl.namespace()).to_string())?;
+        wait_for(TIMEOUT, "the policy to take effect", || {
+            Ok(kubectl.run(&["create", "configmap", "bare", "--dry-run=server"]).err())
+        })?;
+        let size = json!({ "requests": { "storage": "1Gi" } });
+        let claim = json!({ "accessModes": ["ReadWriteOnce"], "resources": size });
+        apply_labelled(kubectl, "PersistentVolumeClaim", "archive", &claim)?;
+        let fields = json!({
+            "commonMetadata": { "labels": { "team": "shop" }, "annotations": { "owner": "me" } },
+            "tls": {},
+            "backup": { "store": { "volume": { "claimName": "archive" } } },
+        });
+        apply_labelled(kubectl, "ZabCluster", NAME, &spec(1, fields))?;
+        let of_ensemble = json!({ "cluster": NAME });
+        apply_labelled(kubectl, "ZabUser", "orders", &of_ensemble)?;
+        apply_labelled(kubectl, "ZabBackup", "once", &of_ensemble)?;
+        apply_labelled(
+            kubectl,
+            "ZabObserverPool",
+            "reads",
+            &json!({ "cluster": NAME, "replicas": 1 }),
+        )?;
+        let wait = |condition: &str, objects: &[&str]| {
+            kubectl.run_for(TIMEOUT, &[&["wait", condition, "--timeout=590s"], objects].concat())
+        };
+        wait("--for=condition=Ready", &["zab/example", "zabuser/orders", "zabop/reads"])?;
+        wait("--for=condition=BackupReady", &["zab/example"])?;
+        wait("--for=jsonpath={.status.phase}=Completed", &["zabbackup/once"])?;
+        // The operator reports no failure of these in a condition.
+        let others = [
+            "networkpolicy/example-servers",
+            "networkpolicy/example-backup",
+            "secret/example-connection",
+            "secret/reads-observer-connection",
+            "secret/example-user-passwords",
+            "service/example-discovery",
+        ];
+        wait_for(TIMEOUT, "the remaining objects", || {
+            let template = "--output=jsonpath={.items[*].metadata.annotations.owner}";
+            let owners = kubectl.run(&[&["get", template], &others[..]].concat())?;
+            Ok((owners.split(' ').filter(|it| *it == "me").count() == others.len()).then_some(()))
+        })?;
+        let kinds = "validatingadmissionpolicy,validatingadmissionpolicybinding";
+        kubectl.run(&["delete", kinds, kubectl.namespace()]).map(drop)
+    });
+}
+
+#[test]
+fn server_has_the_budgets_of_its_new_limit_after_a_resize_in_place() {
+    with_operator("resize", |fixture| {
+        let kubectl = fixture.kubectl;
+        let memory =
+            |limit| json!({ "requests": { "memory": "64Mi" }, "limits": { "memory": limit } });
+        fixture.apply(NAME, &spec(1, json!({ "pods": { "resources": memory("1Gi") } })))?;
+        fixture.wait_until_done(NAME)?;
+        let container = json!({ "name": "server", "resources": memory("128Mi") });
+        let patch = format!("--patch={}", json!({ "spec": { "containers": [container] } }));
+        kubectl.run(&["patch", "pod/example-0", "--subresource=resize", &patch])?;
+        wait_for(TIMEOUT, "the new limit", || {
+            let Some(address) = pods(kubectl)?.pop().and_then(|pod| pod.address) else {
+                return Ok(None);
+            };
+            let metrics = lab::http_get(&address, "/metrics")?;
+            let limit = metrics.lines().find(|line| line.starts_with("zab_memory_limit_bytes "));
+            ensure!(limit == Some("zab_memory_limit_bytes 134217728"), "{limit:?}");
+            Ok(Some(()))
+        })
+    });
+}

@@ -1,0 +1,143 @@
+//! What the operator knows about nodes: their zones, and which of them are gone.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::{NodeSelectorRequirement, PersistentVolume, PodSpec, Taint};
+
+/// The taint with which an administrator declares that a node is shut down.
+const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+
+/// The last parts of the labels by which storage drivers name one node, such as
+/// `kubernetes.io/hostname` and `topology.topolvm.io/node`. Other labels may name a zone or a rack.
+const NODE_LABELS: [&str; 7] =
+    ["host", "hostname", "node", "node-id", "node-name", "nodeid", "nodename"];
+
+/// The facts about nodes that concern one ensemble.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Nodes {
+    /// Why the other fields are incomplete, if they are.
+    pub unread: Option<Unread>,
+    /// The zone of each node that runs a voter. It is empty if the spec has zones.
+    pub zones: BTreeMap<String, String>,
+    /// The zones of the nodes that the pods may use, those with the most nodes first.
+    pub usable_zones: Vec<String>,
+    /// The nodes that are gone, by the UID of a PVC whose volume is on them.
+    pub gone: BTreeMap<String, String>,
+    /// Whether these facts must be read again in each reconcile.
+    pub is_polled: bool,
+}
+
+impl Nodes {
+    /// Returns the zone of a voter's `node`, if it is known.
+    pub fn zone_of(&self, node: Option<&str>) -> Option<&str> {
+        self.zones.get(node?).map(String::as_str)
+    }
+}
+
+/// Why the nodes or the PersistentVolumes are unknown.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Unread {
+    /// The operator lacks the permission.
+    Forbidden,
+    /// The request failed with this message.
+    Failed(String),
+}
+
+/// The parts of a node that decide which pods may use it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Node {
+    /// One `key=value` line per label. A map would take several times the memory.
+    labels: Box<str>,
+    taints: Vec<Taint>,
+}
+
+impl Node {
+    /// Returns a node with these labels and taints.
+    pub fn new(labels: &BTreeMap<String, String>, taints: Vec<Taint>) -> Self {
+        let lines = Vec::from_iter(labels.iter().map(|(key, value)| format!("{key}={value}")));
+        Self { labels: lines.join("\n").into(), taints }
+    }
+
+    /// Returns the value of a label.
+    pub fn label(&self, key: &str) -> Option<&str> {
+        self.labels.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
+    }
+
+    /// Whether an administrator has declared that the node is shut down.
+    pub fn is_out_of_service(&self) -> bool {
+        self.taints.iter().any(|taint| taint.key == OUT_OF_SERVICE)
+    }
+
+    /// Whether the selectors and tolerations of `pod` allow this node, which has the name `name`.
+    pub fn admits(&self, name: &str, pod: &PodSpec) -> bool {
+        let mut selected = pod.node_selector.iter().flatten();
+        let affinity = pod.affinity.as_ref().and_then(|it| it.node_affinity.as_ref());
+        let required =
+            affinity.and_then(|it| it.required_during_scheduling_ignored_during_execution.as_ref());
+        let has_affinity = required.is_none_or(|required| {
+            required.node_selector_terms.iter().any(|term| {
+                term.match_expressions.iter().flatten().all(|it| meets(self.label(&it.key), it))
+                    && term.match_fields.iter().flatten().all(|it| meets(Some(name), it))
+            })
+        });
+        selected.all(|(key, value)| self.label(key) == Some(value.as_str()))
+            && has_affinity
+            && self.taints.iter().all(|taint| tolerates(pod, taint))
+    }
+}
+
+fn meets(value: Option<&str>, requirement: &NodeSelectorRequirement) -> bool {
+    let mut listed = requirement.values.iter().flatten().map(String::as_str);
+    let number = |text: Option<&str>| text?.parse::<i64>().ok();
+    let numbers = number(value).zip(number(listed.clone().next()));
+    match requirement.operator.as_str() {
+        "In" => listed.any(|it| Some(it) == value),
+        "NotIn" => listed.all(|it| Some(it) != value),
+        "Exists" => value.is_some(),
+        "DoesNotExist" => value.is_none(),
+        "Gt" => numbers.is_some_and(|(own, bound)| own > bound),
+        "Lt" => numbers.is_some_and(|(own, bound)| own < bound),
+        _ => false,
+    }
+}
+
+fn tolerates(pod: &PodSpec, taint: &Taint) -> bool {
+    let is_any_or = |field: Option<&str>, of_taint: &str| {
+        field.is_none_or(|field| field.is_empty() || field == of_taint)
+    };
+    taint.effect == "PreferNoSchedule"
+        || pod.tolerations.iter().flatten().any(|it| {
+            let values = [&it.value, &taint.value].map(|it| it.as_deref().unwrap_or_default());
+            is_any_or(it.key.as_deref(), &taint.key)
+                && is_any_or(it.effect.as_deref(), &taint.effect)
+                && (it.operator.as_deref() == Some("Exists") || values[0] == values[1])
+        })
+}
+
+/// The selector for the only node that can mount a volume.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LocalNode {
+    /// The label that names the node, or `None` for the node's own name.
+    pub label: Option<String>,
+    /// The name.
+    pub name: String,
+}
+
+impl LocalNode {
+    /// Returns the node to which `volume` is bound. Returns `None` for a volume that can follow its
+    /// pod to another node.
+    pub fn of(volume: &PersistentVolume) -> Option<Self> {
+        let required = volume.spec.as_ref()?.node_affinity.as_ref()?.required.as_ref()?;
+        let [term] = &required.node_selector_terms[..] else { return None };
+        let names_node = |it: &&NodeSelectorRequirement| {
+            let last = it.key.rsplit(['/', '.']).next().unwrap_or_default();
+            NODE_LABELS.contains(&last.to_ascii_lowercase().as_str())
+        };
+        let labels = term.match_expressions.iter().flatten().filter(names_node);
+        let fields = term.match_fields.iter().flatten().map(|it| (None, it));
+        labels.map(|it| (Some(it.key.clone()), it)).chain(fields).find_map(|(label, it)| {
+            let [name] = it.values.as_deref()? else { return None };
+            (it.operator == "In").then(|| Self { label, name: name.clone() })
+        })
+    }
+}

@@ -1,0 +1,147 @@
+//! Chooses the zones of an ensemble that has `spec.autoZones`.
+//!
+//! Only a new ensemble takes zones from the nodes, and its bootstrap ConfigMap stores them. An
+//! ensemble with members keeps their zones, so a change of the nodes never moves a voter.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use k8s_openapi::api::core::v1::PodSpec;
+use serde::Deserialize as _;
+
+use super::revisions::recorded_last_good;
+use super::step::Wait;
+use crate::error::SpecError;
+use crate::model::desired::Desired;
+use crate::model::ensemble::ZoneName;
+use crate::model::reasons::Reason;
+use crate::names;
+use crate::objects::pods;
+use crate::observed::inventory::{Inventory, ensemble};
+use crate::observed::nodes::{Node, Nodes, Unread};
+
+/// Three zones let every allowed number of voters above one survive the loss of a zone.
+pub const ZONES: usize = 3;
+const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+/// The length of `spec.zones[].name`.
+const NAME_CHARS_MAX: usize = 11;
+
+/// Returns the zones of the voters' nodes, and the zones that the pods may use.
+pub fn observe(desired: &Desired, inventory: &Inventory, all: &BTreeMap<String, Node>) -> Nodes {
+    if desired.has_zones() || pods::checked(desired).problem.is_some() {
+        return Nodes::default();
+    }
+    let key = &desired.servers.placement.topology_key;
+    // Azure gives the zone 0 to the nodes that may be in any zone.
+    let is_zone = |value: &&str| !value.is_empty() && (*value != "0" || key != ZONE_LABEL);
+    let zone_of = |node: &Node| node.label(key).filter(is_zone).map(str::to_owned);
+    let pod = PodSpec::deserialize(&pods::revision(desired).pods["spec"]).unwrap_or_default();
+    let mut sizes: BTreeMap<String, usize> = BTreeMap::new();
+    let usable = all.iter().filter(|(name, node)| node.admits(name, &pod));
+    for zone in usable.filter_map(|(_, node)| zone_of(node)) {
+        *sizes.entry(zone).or_default() += 1;
+    }
+    let mut usable_zones = Vec::from_iter(sizes.keys().cloned());
+    usable_zones.sort_by_key(|zone| Reverse(sizes[zone]));
+    let used = inventory.group.pods.iter().flatten().filter_map(|(_, pod)| pod.node.as_ref());
+    let zones = used.filter_map(|name| Some((name.clone(), zone_of(all.get(name)?)?))).collect();
+    Nodes { zones, usable_zones, ..Nodes::default() }
+}
+
+/// Returns a wait if the bootstrap needs the nodes, and a later attempt may read them.
+pub fn blocker(desired: &Desired, inventory: &Inventory) -> Option<Wait> {
+    let Some(Unread::Failed(error)) = &inventory.nodes.unread else { return None };
+    let message = format!("Failed to list the nodes for spec.autoZones: {error}.");
+    (desired.has_auto_zones && inventory.bootstrap == Ok(None))
+        .then(|| Wait::new(Reason::ObjectsUnknown, message))
+}
+
+/// Returns `desired` with its zones, if `spec.autoZones` gives it any.
+pub fn resolved(desired: &Desired, inventory: &Inventory) -> Desired {
+    if !desired.has_auto_zones || desired.problem.is_some() {
+        return desired.clone();
+    }
+    let used = zones_in_use(desired, inventory);
+    let mut zones = Vec::from_iter(used.iter().flatten().cloned());
+    if used.contains(&None) && zones.len() < ZONES {
+        return desired.clone();
+    }
+    let found = match &inventory.bootstrap {
+        Ok(Some(stored)) => Vec::from_iter(stored.ensemble.placement.values.clone()),
+        Ok(None) | Err(_) => with_names(&inventory.nodes.usable_zones),
+    };
+    let others = found.iter().map(|(name, _)| name.clone());
+    let others = others.filter(|name| !used.contains(&Some(name.clone())));
+    zones.extend(others.take(ZONES.saturating_sub(zones.len())));
+    if used.is_empty() && zones.len() < ZONES {
+        return desired.clone();
+    }
+    let good = recorded_last_good(desired, inventory).and_then(|name| inventory.revision(&name));
+    let in_use = good.iter().flat_map(|good| good.placement.values.clone());
+    let known: BTreeMap<String, String> = found.into_iter().chain(in_use).collect();
+    if let Some(name) = zones.iter().find(|name| !known.contains_key(*name)) {
+        let problem = SpecError::Zones(format!(
+            "this ensemble has volumes in the zone {name}, and spec.autoZones finds no node \
+             there. Add such a node, or list the zones"
+        ));
+        return desired.with_problem(problem);
+    }
+    desired.with_zones(zones.into_iter().map(|name| (name.clone(), known[&name].clone())).collect())
+}
+
+/// Whether `resolved` has a zone whose objects are not in `inventory`, which was read before the
+/// zones were known.
+pub fn has_unread_zones(resolved: &Desired, inventory: &Inventory) -> bool {
+    let read = ensemble(&inventory.bootstrap, &inventory.table).map(|it| it.zones());
+    let is_read = |name: &ZoneName| read.iter().flatten().any(|zone| zone.name == *name);
+    resolved.has_auto_zones
+        && resolved.counts.iter().any(|it| it.name.is_some() && !is_read(&it.name))
+}
+
+/// Returns the zones of the members, from the most reliable record that exists.
+fn zones_in_use(desired: &Desired, inventory: &Inventory) -> BTreeSet<ZoneName> {
+    let table = inventory.members().map(|stored| &stored.table.members);
+    let initial = inventory.bootstrap.iter().flatten().map(|it| &it.ensemble.members).next();
+    if let Some(members) = table.or(initial) {
+        return members.iter().map(|member| member.zone.clone()).collect();
+    }
+    let claims = inventory.group.volumes.iter().flatten().filter(|(_, it)| {
+        let is_restored = it.annotations.contains_key(names::RESTORE_PENDING_ANNOTATION);
+        (it.may_have_data || is_restored) && it.left.is_none() && !it.terminating
+    });
+    let of_claims = claims.filter_map(|(name, _)| names::zone(&desired.name, names::pod(name)?));
+    let recorded = inventory.recorded.members.iter().filter(|_| inventory.recorded.bootstrapped);
+    of_claims.chain(recorded.map(|member| member.zone.clone())).collect()
+}
+
+/// Gives each label value a name for `spec.zones`. A name depends on its value, so that a recreated
+/// `ZabCluster` finds the zones of its PVCs again.
+pub fn with_names(values: &[String]) -> Vec<(String, String)> {
+    let short = |value: &str| {
+        let text = value.to_ascii_lowercase().replace(['.', '_'], "-");
+        let starts = [0].into_iter().chain(text.match_indices('-').map(|(at, _)| at + 1));
+        let mut endings = starts.filter_map(|at| text.get(at..));
+        endings.find(|it| it.len() <= NAME_CHARS_MAX && !it.starts_with('-')).map(str::to_owned)
+    };
+    let is_unique =
+        |name: &String| values.iter().filter(|it| short(it).as_ref() == Some(name)).count() == 1;
+    let name = |value: &String| short(value).filter(is_unique).unwrap_or(names::hash8(value));
+    values.iter().map(|value| (name(value), value.clone())).collect()
+}
+
+/// Returns `desired` with a warning for each field that needs a permission which the operator
+/// lacks.
+pub fn with_warnings(mut desired: Desired, inventory: &Inventory) -> Desired {
+    let fields = [
+        ("spec.autoZones", desired.has_auto_zones && !desired.has_zones()),
+        ("spec.replaceLostVolumesAfterSeconds", desired.replace_lost_after.is_some()),
+    ];
+    let is_forbidden = inventory.nodes.unread == Some(Unread::Forbidden);
+    for (field, _) in fields.into_iter().filter(|(_, is_set)| *is_set && is_forbidden) {
+        desired.warnings.push(format!(
+            "{field} has no effect, because the operator may not read nodes and \
+             PersistentVolumes (set the chart's value rbac.nodes to true)"
+        ));
+    }
+    desired
+}

@@ -1,0 +1,238 @@
+//! Replaces the volumes of a server whose node is gone, or that a user has asked to replace.
+//!
+//! As in a change of the storage class, the PVCs are deleted and then the pod. The new pod gets
+//! empty volumes, and its server resyncs from the leader. No pod is ever force-deleted, so two
+//! processes never have one server id.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::storage_class::name_other_claim;
+use crate::crd::spec::Storage;
+use crate::model::desired::Desired;
+use crate::model::quorum::{ServerId, majority};
+use crate::model::reasons::Reason;
+use crate::names::OTHER_CLAIM_ANNOTATION;
+use crate::observed::inventory::{Inventory, Volume};
+use crate::observed::memory::Age;
+use crate::observed::quorum_view::QuorumView;
+use crate::observed::server::Server;
+use crate::plan::context::PlanContext;
+use crate::plan::membership::Membership;
+use crate::plan::rollout::RolloutState;
+use crate::plan::rollout::gates::{self, Blocker};
+use crate::plan::rollout::phase::Phase;
+use crate::plan::step::{PlanBuilder, Step};
+use crate::plan::timing::{self, LOST_SECONDS};
+
+/// The voters, or the observers of one pool.
+pub struct Group<'a> {
+    /// The desired state of the ensemble.
+    pub desired: &'a Desired,
+    /// The volumes that each server has.
+    pub storage: &'a Storage,
+    /// The observed state, with these servers as its group.
+    pub inventory: &'a Inventory,
+    /// The servers.
+    pub servers: &'a [Server],
+    /// How long each server has been in its state.
+    pub ages: &'a BTreeMap<ServerId, Age>,
+}
+
+impl<'a> Group<'a> {
+    /// Plans at most one replacement that `gate` allows, and reports all that are needed.
+    pub fn plan(&self, gate: impl Fn(&Server) -> Result<(), Blocker>, builder: &mut PlanBuilder) {
+        let mut is_taken = false;
+        for server in self.servers {
+            let Some(cause) = self.cause(server) else { continue };
+            let (name, pod) = (timing::display_name(server), &server.member.pod);
+            let left = match self.desired.replace_lost_after {
+                _ if self.is_requested(server) || self.has_begun(server) => Duration::ZERO,
+                Some(delay) => delay.saturating_sub(self.age(server).node_gone),
+                None => {
+                    let message = format!(
+                        "{name} cannot start: {cause}. Unless the node returns with its disk, \
+                         run: kubectl zab replace {pod} --namespace {}",
+                        self.desired.namespace
+                    );
+                    builder.wait_for_server(server, Reason::NodeGone, message);
+                    continue;
+                }
+            };
+            let steps = match left.is_zero() {
+                true if is_taken => Err(Blocker::new("waiting for another replacement")),
+                true => gate(server).and_then(|()| self.steps(server, &cause)),
+                false => {
+                    let detail = "waiting for spec.replaceLostVolumesAfterSeconds".to_owned();
+                    Err(Blocker { left, detail })
+                }
+            };
+            let detail = match steps {
+                Ok(steps) => {
+                    is_taken = true;
+                    builder.steps.extend(steps);
+                    "deleting its PVCs and its pod".to_owned()
+                }
+                Err(Blocker { left, detail }) => {
+                    builder.requeue_within(left);
+                    detail
+                }
+            };
+            let message = format!("{name} gets empty volumes, because {cause}; {detail}.");
+            builder.wait_for_server(server, Reason::ReplacingVolumes, message);
+        }
+    }
+
+    /// Returns why the server needs new volumes, as a clause.
+    fn cause(&self, server: &Server) -> Option<String> {
+        if self.is_requested(server) {
+            return Some("spec.maintenance.replaceVolumes lists its PVC".to_owned());
+        }
+        let begun = || self.has_begun(server).then(|| "one of its PVCs is deleted".to_owned());
+        server.lost_volume().or_else(begun)
+    }
+
+    /// Whether an earlier reconcile has deleted only one of the server's two PVCs. It cannot start
+    /// like that, even if its node has returned.
+    fn has_begun(&self, server: &Server) -> bool {
+        let Desired { classes, replace_lost_after, replace_volumes, .. } = self.desired;
+        (replace_lost_after.is_some() || !replace_volumes.is_empty())
+            && !classes.changing
+            && server.is_stopped()
+            && self.claims(server).any(|(_, volume)| self.is_left_alone(server, volume))
+    }
+
+    fn is_left_alone(&self, server: &Server, volume: &Volume) -> bool {
+        let other = volume.annotations.get(OTHER_CLAIM_ANNOTATION);
+        other.is_some_and(|uid| self.claims(server).all(|(_, it)| it.uid != *uid || it.terminating))
+    }
+
+    fn is_requested(&self, server: &Server) -> bool {
+        self.claims(server).any(|(_, it)| self.desired.replace_volumes.contains(&it.uid))
+    }
+
+    fn age(&self, server: &Server) -> Age {
+        self.ages.get(&server.member.id).copied().unwrap_or_default()
+    }
+
+    fn claims(&self, server: &Server) -> impl Iterator<Item = (String, &'a Volume)> {
+        let volumes = self.inventory.group.volumes.as_ref().ok();
+        let claims = self.storage.claims(&server.member.pod);
+        claims.filter_map(move |(name, _)| volumes?.get(&name).map(|volume| (name, volume)))
+    }
+
+    fn is_losing_volumes(&self, server: &Server) -> bool {
+        self.claims(server).any(|(_, volume)| volume.terminating)
+    }
+
+    /// Whether `other` must come up before the next replacement. It may be the previous one. A
+    /// server that does not even start must not keep the others from being repaired.
+    fn comes_first(&self, other: &Server) -> bool {
+        let has_given_up = other.report.is_none()
+            && self.age(other).stage.as_secs() >= LOST_SECONDS.unsigned_abs();
+        let is_waiting_too = other.is_stopped() && self.cause(other).is_some();
+        self.is_losing_volumes(other) && !has_given_up
+            || !(other.is_up() || has_given_up || is_waiting_too)
+    }
+
+    fn steps(&self, server: &Server, cause: &str) -> Result<Vec<Step>, Blocker> {
+        let mut others = self.servers.iter().filter(|other| other.member != server.member);
+        if let Some(other) = others.find(|other| self.comes_first(other)) {
+            return Err(Blocker::new(format!("waiting for server {} to come up", other.member.id)));
+        }
+        let pod = server.live_pod().ok_or_else(|| Blocker::new("waiting for its new pod"))?;
+        // The StatefulSet creates a missing PVC for a pending pod, which has never used it.
+        let is_unused =
+            |it: &Volume| self.has_begun(server) && pod.node.is_none() && it.created > pod.created;
+        let mut claims = Vec::from_iter(self.claims(server));
+        claims.retain(|(_, it)| {
+            !it.terminating && (self.is_left_alone(server, it) || !is_unused(it))
+        });
+        // The PVC that is deleted last names the other, so that the operator continues after a
+        // crash in between.
+        claims.sort_by_key(|(_, it)| self.is_left_alone(server, it));
+        if let [(_, first), (name, last)] = &claims[..]
+            && !last.annotations.contains_key(OTHER_CLAIM_ANNOTATION)
+        {
+            return Ok(vec![name_other_claim(name, last, first)]);
+        }
+        let mut steps =
+            Vec::from_iter(claims.iter().map(|(name, it)| Step::delete_claim(name, it)));
+        // Kubernetes keeps the PVCs of a scheduled pod, so the next reconcile can check the quorum
+        // again before the data is gone.
+        if steps.is_empty() || pod.node.is_none() {
+            let cause = format!("it gets empty volumes and resyncs, because {cause}");
+            steps.push(Step::restart_pod(&server.member, pod, &cause));
+        }
+        Ok(steps)
+    }
+}
+
+/// Plans the replacements among the voters. `is_idle` says that the objects are up to date, and
+/// that this reconcile changes no other server.
+pub fn plan(
+    context: &PlanContext<'_>,
+    rollout: &RolloutState,
+    is_idle: bool,
+    builder: &mut PlanBuilder,
+) {
+    // Without a quorum, a lost node may have the last copy of a write.
+    if context.view.leader_view().is_none() {
+        return;
+    }
+    let PlanContext { desired, inventory, servers, ages, .. } = *context;
+    let group = Group { desired, storage: &desired.storage, inventory, servers, ages };
+    let gate = |server: &Server| {
+        check_copies(context, rollout, &group, server)?;
+        if context.fenced().is_some() {
+            return Err(Blocker::new("waiting until no server is fenced"));
+        }
+        gates::check_template(context, rollout, server)?;
+        if !server.is_stopped() {
+            check_running(context, rollout, server)?;
+        }
+        match is_idle && desired.problem.is_none() {
+            true => Ok(()),
+            false => Err(Blocker::new("waiting for other changes")),
+        }
+    };
+    group.plan(gate, builder);
+}
+
+/// Checks that a majority of the voters has all writes, and keeps them, without `server`.
+fn check_copies(
+    context: &PlanContext<'_>,
+    rollout: &RolloutState,
+    group: &Group<'_>,
+    server: &Server,
+) -> Result<(), Blocker> {
+    let blocker = Blocker::new("waiting until the other voters are a majority in sync");
+    let QuorumView::Healthy(view) = context.view else { return Err(blocker) };
+    let copies = context.all_servers().filter(|other| {
+        other.member.id != server.member.id
+            && view.synced.contains(&other.member.id)
+            && other.is_up()
+            && !group.is_losing_volumes(other)
+    });
+    let is_safe = copies.count() >= majority(view.voters.len())
+        && context.formed
+        && !rollout.suspects_write_loss();
+    is_safe.then_some(()).ok_or(blocker)
+}
+
+/// A server that may be running also needs the checks of a restart.
+fn check_running(
+    context: &PlanContext<'_>,
+    rollout: &RolloutState,
+    server: &Server,
+) -> Result<(), Blocker> {
+    if let Some(pause) = gates::pause(context) {
+        return Err(Blocker::new(format!("waiting because {pause}")));
+    }
+    if server.is_up()
+        && (rollout.phase != Phase::Complete || *context.membership != Membership::InSync)
+    {
+        return Err(Blocker::new("waiting for other changes"));
+    }
+    gates::check_restart(context, rollout, server)
+}

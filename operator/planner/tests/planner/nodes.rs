@@ -1,0 +1,148 @@
+//! Tests which nodes a pod may use, which volumes are bound to a node, and the replacement of lost
+//! volumes under random faults.
+
+use std::collections::BTreeMap;
+
+use planner::observed::nodes::{LocalNode, Node};
+use planner::plan::auto_zones::{observe, with_names};
+use serde_json::{Value, json};
+
+use crate::world::World;
+
+const ZONE: &str = "topology.kubernetes.io/zone";
+
+fn usable_zones(pods: &Value) -> Vec<String> {
+    let taint = |effect: &str| json!([{ "key": "team", "value": "db", "effect": effect }]);
+    let nodes = [
+        ("one", json!({ ZONE: "a", "disk": "ssd", "cores": "8" }), json!([])),
+        ("two", json!({ ZONE: "b", "cores": "2" }), taint("PreferNoSchedule")),
+        ("three", json!({ ZONE: "b", "disk": "hdd" }), json!([])),
+        ("four", json!({ ZONE: "c", "disk": "ssd" }), taint("NoSchedule")),
+        ("five", json!({ "disk": "ssd" }), json!([])),
+        ("six", json!({ ZONE: "0" }), json!([])),
+    ];
+    let nodes = BTreeMap::from(nodes.map(|(name, labels, taints)| {
+        let labels = serde_json::from_value(labels).unwrap();
+        (name.to_owned(), Node::new(&labels, serde_json::from_value(taints).unwrap()))
+    }));
+    let world = World::new(json!({ "pods": pods }));
+    observe(&world.desired(), &world.inventory(), &nodes).usable_zones
+}
+
+#[test]
+fn usable_zones_follow_selectors_affinity_and_tolerations() {
+    let required = |terms: Value| {
+        let required = json!({ "nodeSelectorTerms": terms });
+        let affinity = json!({ "requiredDuringSchedulingIgnoredDuringExecution": required });
+        json!({ "affinity": { "nodeAffinity": affinity } })
+    };
+    let term = |key: &str, operator: &str, values: &[&str]| {
+        let expression = json!({ "key": key, "operator": operator, "values": values });
+        json!({ "matchExpressions": [expression] })
+    };
+    let by_name = json!({ "key": "metadata.name", "operator": "In", "values": ["one"] });
+    let tolerating = |toleration: Value| json!({ "tolerations": [toleration] });
+    for (pods, expected) in [
+        (json!({}), "b,a"),
+        (json!({ "nodeSelector": { "disk": "ssd" } }), "a"),
+        (json!({ "template": { "spec": { "nodeSelector": { "disk": "hdd" } } } }), "b"),
+        (tolerating(json!({ "operator": "Exists" })), "b,a,c"),
+        (tolerating(json!({ "key": "team", "value": "db", "effect": "NoSchedule" })), "b,a,c"),
+        (tolerating(json!({ "key": "team", "value": "web" })), "b,a"),
+        (tolerating(json!({ "operator": "Exists", "effect": "NoExecute" })), "b,a"),
+        (required(json!([term("disk", "NotIn", &["ssd"])])), "b"),
+        (required(json!([term("cores", "Gt", &["4"]), term("disk", "In", &["hdd"])])), "a,b"),
+        (required(json!([term("disk", "DoesNotExist", &[])])), "b"),
+        (required(json!([{ "matchFields": [by_name] }])), "a"),
+    ] {
+        assert_eq!(usable_zones(&pods).join(","), expected, "{pods}");
+    }
+}
+
+#[test]
+fn zone_names_are_short_valid_and_distinct() {
+    let names = |values: &[&str]| {
+        let named = with_names(&Vec::from_iter(values.iter().map(|it| (*it).to_owned())));
+        Vec::from_iter(named.into_iter().map(|(name, _)| name))
+    };
+    let values = ["us-east-1a", "eu-central-1b", "europe-west1-c", "ap-southeast-1d", "AD_1.x"];
+    assert_eq!(names(&values), ["us-east-1a", "central-1b", "west1-c", "1d", "ad-1-x"]);
+    let hashed = names(&["ap-southeast-1a", "ap-northeast-1a", "averylongzonename"]);
+    assert!(hashed.iter().all(|name| name.len() == 8) && hashed[0] != hashed[1], "{hashed:?}");
+}
+
+#[test]
+fn only_a_volume_that_names_one_node_is_local() {
+    let local = |part: &str, key: &str, values: &[&str]| {
+        let zone = json!({ "key": ZONE, "operator": "In", "values": ["a"] });
+        let mut term = json!({ "matchExpressions": [zone], "matchFields": [] });
+        let requirement = json!({ "key": key, "operator": "In", "values": values });
+        term[part].as_array_mut().unwrap().push(requirement);
+        let spec = json!({ "nodeAffinity": { "required": { "nodeSelectorTerms": [term] } } });
+        LocalNode::of(&serde_json::from_value(json!({ "spec": spec })).unwrap())
+    };
+    for key in ["kubernetes.io/hostname", "topology.topolvm.io/node", "openebs.io/nodeid"] {
+        let expected = LocalNode { label: Some(key.to_owned()), name: "n".to_owned() };
+        assert_eq!(local("matchExpressions", key, &["n"]), Some(expected));
+        assert_eq!(local("matchExpressions", key, &["n", "m"]), None);
+    }
+    assert_eq!(local("matchFields", "metadata.name", &["n"]).unwrap().label, None);
+    for key in
+        ["topology.ebs.csi.aws.com/zone", "cloud.google.com/gke-nodepool", "example.com/rack"]
+    {
+        assert_eq!(local("matchExpressions", key, &["n"]), None, "{key}");
+    }
+}
+
+mod properties {
+    use proptest::prelude::*;
+
+    use crate::actions::{Action, node_fault};
+    use crate::properties::{Scenario, assert_converged};
+
+    fn running(voters: i32) -> Scenario {
+        let mut scenario = Scenario::new(voters);
+        scenario.world.edit(|spec| spec.replace_lost_volumes_after_seconds = Some(10));
+        scenario.apply(&Action::Pool(1, &[]));
+        scenario.run_for(60);
+        scenario
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 8, ..ProptestConfig::default() })]
+
+        /// Any number of nodes may be gone. The model checks each deletion of a PVC.
+        #[test]
+        fn nodes_that_go_and_return_lose_no_writes(
+            voters in prop_oneof![Just(3), Just(5)],
+            faults in prop::collection::vec(node_fault(), 20..120),
+        ) {
+            let mut scenario = running(voters);
+            faults.iter().for_each(|fault| scenario.apply(fault));
+            scenario.apply(&Action::ReturnNodes);
+            scenario.converge();
+            assert_converged(&mut scenario)?;
+        }
+
+        /// A minority loses its nodes at once, during a rollout, and they never return.
+        #[test]
+        fn minority_without_nodes_heals_without_a_person(
+            voters in prop_oneof![Just(3), Just(5)],
+            seconds in 0..60_i64,
+            lost in prop::collection::vec((0..6_usize, any::<bool>()), 2),
+            crashes_after_each_step in any::<bool>(),
+        ) {
+            let mut scenario = running(voters);
+            scenario.apply(&Action::Nonce(1));
+            scenario.run_for(seconds);
+            for (nth, is_log_local) in lost.into_iter().take(usize::try_from(voters / 2).unwrap()) {
+                scenario.apply(&Action::DeleteNode(nth, is_log_local));
+            }
+            scenario.world.crashes_after_each_step = crashes_after_each_step;
+            scenario.run_for(120);
+            scenario.world.crashes_after_each_step = false;
+            scenario.converge();
+            assert_converged(&mut scenario)?;
+        }
+    }
+}
