@@ -15,7 +15,8 @@ fn label_policy(namespace: &str) -> Value {
     let rule = |resources: &[&str]| {
         json!({
             "apiGroups": ["*"], "apiVersions": ["*"], "operations": ["CREATE"],
-            "resources": resources,
+            // The namespace selector does not limit objects without a namespace.
+            "resources": resources, "scope": "Namespaced",
         })
     };
     let constraints = json!({
@@ -62,7 +63,7 @@ fn common_metadata_satisfies_a_policy_that_requires_a_label() {
             "tls": {},
             "backup": { "store": { "volume": { "claimName": "archive" } } },
         });
-        apply_labelled(kubectl, "ZabCluster", NAME, &spec(1, fields))?;
+        apply_labelled(kubectl, "ZabCluster", NAME, &spec(3, fields))?;
         let of_ensemble = json!({ "cluster": NAME });
         apply_labelled(kubectl, "ZabUser", "orders", &of_ensemble)?;
         apply_labelled(kubectl, "ZabBackup", "once", &of_ensemble)?;
@@ -86,6 +87,8 @@ fn common_metadata_satisfies_a_policy_that_requires_a_label() {
             "secret/reads-observer-connection",
             "secret/example-user-passwords",
             "service/example-discovery",
+            "service/example-client1",
+            "poddisruptionbudget/example",
         ];
         wait_for(TIMEOUT, "the remaining objects", || {
             let template = "--output=jsonpath={.items[*].metadata.annotations.owner}";
