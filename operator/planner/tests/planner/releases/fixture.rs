@@ -48,7 +48,7 @@ impl Fixture {
             server_image_repository: "elsewhere/zab-server".to_owned(),
             server_version: "later".to_owned(),
             site: String::new(),
-            can_resize_pods: false,
+            can_resize_pods: true,
         };
         Desired::read(&self.cluster, &settings)
     }
