@@ -98,7 +98,7 @@ fn release_adopts_existing_crds_and_its_selectors_match_pods() {
     run(MINUTE, "kubectl", &[&annotate[..], &forget].concat()).unwrap();
     in_namespace("install-alone", |kubectl| {
         let namespace = kubectl.namespace();
-        let own = format!("watchNamespaces={{{namespace}}},server.version=dev");
+        let own = format!("watchNamespaces={{{namespace}}},server.version=dev,rbac.nodes=true");
         let notes = install("alone", namespace, &own)?;
         adopt_crds(&notes, "alone", namespace)?;
         check_admission_warnings(namespace)?;
