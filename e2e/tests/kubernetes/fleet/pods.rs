@@ -79,6 +79,7 @@ async fn create_pod(api: &ApiServer, set: &Value, name: String, id: u8) -> Resul
     create_object(api, "persistentvolumeclaims", &claim_name, claim, status).await?;
 
     let mut pod = set["template"].clone();
+    pod["spec"]["nodeName"] = json!(format!("node-{id}"));
     let volume = json!({ "name": "data", "persistentVolumeClaim": { "claimName": claim_name } });
     pod["spec"]["volumes"].as_array_mut().unwrap().push(volume);
     let status = json!({
