@@ -21,6 +21,11 @@ const DELAY: Duration = Duration::from_secs(10);
 
 #[test]
 fn ensemble_survives_the_replacement_of_all_nodes() {
+    // The lab's nodes keep their names, and a volume whose node name still exists is not lost.
+    // After one replacement, volumes name their node by a label that the next one changes.
+    for node in ["zone-a", "zone-b", "zone-c"] {
+        lab_fault(&["replace-node", node]).unwrap();
+    }
     with_ensemble("node-replacement", |kubectl, [first, second, third]| {
         let spec = json!({ "replaceLostVolumesAfterSeconds": DELAY.as_secs() });
         lab::patch(kubectl, &json!({ "spec": spec }))?;
