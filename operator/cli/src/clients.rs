@@ -4,6 +4,8 @@
 mod paths;
 mod report;
 
+mod growth;
+
 mod load;
 mod servers;
 
@@ -14,21 +16,36 @@ mod top;
 use anyhow::Result;
 
 use crate::invocation::Invocation;
+use crate::kubernetes::Target;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
     /// Show which clients cause the load, the growth and the watches, and on which paths
-    Top(top::Top),
+    Top {
+        #[command(flatten)]
+        target: Target,
+        #[command(flatten)]
+        command: top::Top,
+    },
     /// Show who created, changed and deleted a znode, newest first
     History(Box<history::History>),
     /// Even out the client connections of the voters, a few at a time
-    Rebalance(rebalance::Rebalance),
+    Rebalance {
+        #[command(flatten)]
+        target: Target,
+        #[command(flatten)]
+        command: rebalance::Rebalance,
+    },
 }
 
 pub(crate) fn run(command: &Command, invocation: &Invocation<'_>) -> Result<()> {
+    let at = |target: &Target| -> Result<_> {
+        let kubernetes = target.select(&invocation.kubernetes)?;
+        Ok(Invocation { kubernetes, connection: invocation.connection.clone(), ..*invocation })
+    };
     match command {
-        Command::Top(command) => command.run(invocation),
+        Command::Top { target, command } => command.run(&at(target)?),
         Command::History(command) => command.run(invocation),
-        Command::Rebalance(command) => command.run(invocation),
+        Command::Rebalance { target, command } => command.run(&at(target)?),
     }
 }

@@ -148,8 +148,19 @@ pub(crate) struct ReadSizes {
     pub(crate) is_ping: bool,
     /// Whether the response would not have fit into a frame.
     pub(crate) is_refused: bool,
-    /// Whether the response has Keeper's feature flags, which only ClickHouse reads.
-    pub(crate) has_keeper_flags: bool,
+    /// Whether the read failed. A missing znode is an ordinary result of `exists`.
+    pub(crate) is_error: bool,
+    pub(crate) keeper: KeeperUse,
+}
+
+/// Whether a client has read Keeper's feature flags, as ClickHouse does in every session.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum KeeperUse {
+    #[default]
+    None,
+    /// It has tried, and the server had none.
+    Asked,
+    Served,
 }
 
 impl ReadContext<'_> {
@@ -186,7 +197,11 @@ impl ReadContext<'_> {
         let sizes = ReadSizes { is_ping: op == OpCode::Ping, ..ReadSizes::default() };
         let (mut read, before) =
             (ReadEffects { path: Text::NULL, watch: None, sizes }, output.len());
-        output.response(xid, zxid, |body| self.answer(tree, op, reader, &mut read, body));
+        output.response(xid, zxid, |body| {
+            self.answer(tree, op, reader, &mut read, body).inspect_err(|code| {
+                read.sizes.is_error = (op, *code) != (OpCode::Exists, ErrorCode::NoNode);
+            })
+        });
         read.sizes.response_bytes = output.frame_bytes_since(before);
         Some(read)
     }
@@ -203,7 +218,7 @@ impl ReadContext<'_> {
             OpCode::GetData => {
                 let request: ReadRequest<'a> = decode_record(reader)?;
                 let node = match tree.get_data(path_of(&request.path)?, self.ids) {
-                    Err(ErrorCode::NoNode) if tree.is_keeper_enabled() => {
+                    Err(ErrorCode::NoNode) => {
                         return read_keeper_znode(tree, request.path.or_empty(), read, body);
                     }
                     node => node?,
@@ -262,11 +277,14 @@ fn read_keeper_znode(
     read: &mut ReadEffects<'_>,
     body: &mut Body<'_>,
 ) -> Result<(), ErrorCode> {
-    let data = tree.keeper().and_then(|it| it.data(path)).ok_or(ErrorCode::NoNode)?;
+    let data = tree.keeper().and_then(|it| it.data(path));
+    if matches!(path, FEATURE_FLAGS | API_VERSION) {
+        read.sizes.keeper = if data.is_some() { KeeperUse::Served } else { KeeperUse::Asked };
+    }
+    let data = data.ok_or(ErrorCode::NoNode)?;
     let data_length = data.len().try_into().unwrap_or(i32::MAX);
     GetDataResponse { data: Some(&data), stat: Stat { data_length, ..Stat::default() } }
         .encode(body.out);
-    read.sizes.has_keeper_flags = matches!(path, FEATURE_FLAGS | API_VERSION);
     Ok(())
 }
 

@@ -46,6 +46,7 @@ mod state;
 
 mod diagnostics;
 mod memory;
+mod sampling;
 
 mod authentication;
 
@@ -487,9 +488,18 @@ impl ShardState {
         let header = RequestHeader::decode(&mut Reader::new(&frame))?;
         self.touch_by_request(connection, header);
         match served_op(tree, header) {
-            Some(OpCode::Auth) => return self.authenticate(tree, connection, header.xid, &frame),
-            Some(OpCode::Sasl) => return self.receive_sasl(tree, connection, header.xid, frame),
-            _ if !connection.is_admitted => self.refuse_unauthenticated(connection, header.xid),
+            Some(op @ (OpCode::Auth | OpCode::Sasl)) => {
+                match op {
+                    OpCode::Auth => self.authenticate(tree, connection, header.xid, &frame)?,
+                    _ => self.receive_sasl(tree, connection, header.xid, frame.clone())?,
+                }
+                let is_refused = connection.state == ConnectionState::Closing;
+                self.sample_read(connection, &frame, 0, is_refused);
+            }
+            _ if !connection.is_admitted => {
+                self.refuse_unauthenticated(connection, header.xid);
+                self.sample_read(connection, &frame, 0, true);
+            }
             Some(op) if matches!(op.kind(), OpKind::Write | OpKind::Sync) => {
                 let (bytes, mut body) = (frame.len(), frame);
                 body.advance(REQUEST_HEADER_BYTES);

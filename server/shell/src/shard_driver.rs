@@ -14,8 +14,8 @@ use std::net::IpAddr;
 use bytes::BytesMut;
 use replica::shard::{
     Activity, AuthFailure, AuthSettings, ClosedForMemory, ConnectionCounters, ConnectionStatus,
-    Counters, Limits, Micros, Notice, OperationLatencies, ProtocolError, Received, Sample,
-    SharedUsage, SurveyCursor, TIMER_CALLS_PER_TICK, WatchCursor, WatchPage,
+    Counters, Limits, Micros, OperationLatencies, ProtocolError, Received, SharedUsage,
+    TIMER_CALLS_PER_TICK,
 };
 use replica::{ConnectionId, DeferredDrop, Input, Shard, ShardId, ShardOutput};
 use tree::acl::Superuser;
@@ -332,11 +332,6 @@ impl ShardDriver {
         self.shard.connections()
     }
 
-    /// Calls [`Shard::reset_connection_traffic`].
-    pub fn reset_connection_traffic(&mut self) {
-        self.shard.reset_connection_traffic();
-    }
-
     /// Calls [`Shard::take_closed_for_memory`]. Call it after [`on_timer`](Self::on_timer).
     pub fn take_closed_for_memory(&mut self) -> Vec<ClosedForMemory> {
         self.shard.take_closed_for_memory()
@@ -352,31 +347,8 @@ impl ShardDriver {
         self.shard.take_activity()
     }
 
-    /// Calls [`Shard::data_watches`].
-    #[must_use]
-    pub fn data_watches(&self, from: WatchCursor) -> WatchPage {
-        self.shard.data_watches(from)
-    }
-
-    /// Calls [`Shard::request_samples`].
-    #[must_use]
-    pub fn request_samples(&self, since: Micros) -> (Vec<Sample>, Micros) {
-        self.shard.request_samples(since)
-    }
-
-    /// Calls [`Shard::survey`].
-    #[must_use]
-    pub fn survey(&self, cursor: SurveyCursor) -> (Vec<Sample>, Option<SurveyCursor>) {
-        self.shard.survey(&self.tree.read(), cursor)
-    }
-
-    /// Calls [`Shard::take_notices`].
-    pub fn take_notices(&mut self, now: Micros, takes_outliers: bool) -> Vec<Notice> {
-        self.shard.take_notices(now, takes_outliers)
-    }
-
-    /// Calls [`Shard::shed`].
-    pub fn shed(&mut self, count: usize) -> usize {
-        self.shard.shed(count)
+    /// Lends the shard to an administrative command, which must not serve reads from the tree.
+    pub fn inspect<T>(&mut self, command: impl FnOnce(&mut Shard, &SharedTree) -> T) -> T {
+        command(&mut self.shard, &self.tree)
     }
 }

@@ -11,6 +11,7 @@ mod response;
 
 mod access;
 mod history;
+mod visibility;
 
 mod changes;
 mod snapshot;

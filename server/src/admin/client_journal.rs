@@ -4,14 +4,15 @@
 //! therefore a file of JSON lines beside `version-2`, where no ZooKeeper and no earlier release
 //! looks. Nothing depends on it: it is not synced, and a damaged line is skipped.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use replica::shard::Notice;
+use replica::SessionId;
+use replica::shard::{Caller, Notice};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
@@ -38,11 +39,15 @@ pub(crate) struct ClientJournal {
     /// The lock keeps a reader from missing the lines that are being written.
     directory: Mutex<PathBuf>,
     unwritten: RefCell<String>,
+    /// Whether lines were dropped or have moved to the previous file. A client that stays connected
+    /// then gets a new line at its next write, so that short sessions cannot push its line out.
+    has_lost_lines: Cell<bool>,
 }
 
 impl ClientJournal {
     pub(crate) fn new(directory: &Path) -> Self {
-        Self { directory: Mutex::new(directory.to_owned()), unwritten: RefCell::default() }
+        let directory = Mutex::new(directory.to_owned());
+        Self { directory, unwritten: RefCell::default(), has_lost_lines: Cell::new(false) }
     }
 
     /// Logs and records the notices of the shards. A stalled disk does not delay the log.
@@ -64,43 +69,52 @@ impl ClientJournal {
         futures::future::join(collect, write).await;
     }
 
-    /// Returns the lines about `sessions`, which are hexadecimal ids.
+    /// Returns the lines about `sessions`. A session that is connected has one in any case.
     pub(crate) async fn find(
         &self,
         shards: &[ShardInspector],
-        sessions: Vec<String>,
+        sessions: &[SessionId],
     ) -> Vec<Value> {
         self.collect(shards, false).await;
-        let read = move |directory: &Path| {
+        let ids = Vec::from_iter(sessions.iter().map(SessionId::to_string));
+        let read = move |directory: &Path| -> Vec<Value> {
             let files = FILES.map(|name| fs::read(directory.join(name)).unwrap_or_default());
             let lines = files.iter().flat_map(|file| file.split(|byte| *byte == b'\n'));
             let lines = lines.filter_map(|line| serde_json::from_slice::<Value>(line).ok());
-            lines.filter(|line| sessions.iter().any(|it| line["session"] == **it)).collect()
+            lines.filter(|line| ids.iter().any(|it| line["session"] == **it)).collect()
         };
-        self.write_and(read).await
+        let mut lines = self.write_and(read).await;
+        for shard in shards {
+            let sessions = sessions.to_vec();
+            let callers = shard.run(move |shard, _| shard.callers(&sessions)).await;
+            // With the lowest zxid, such a line counts only where no recorded one does.
+            lines.extend(callers.iter().map(|caller| line(caller, -1, 0)));
+        }
+        lines
     }
 
     async fn collect(&self, shards: &[ShardInspector], takes_outliers: bool) {
+        let has_lost_lines = self.has_lost_lines.take();
         for shard in shards {
-            for notice in shard.take_notices(takes_outliers).await {
+            let notices = shard.run(move |shard, now| {
+                if has_lost_lines {
+                    shard.forget_writers();
+                }
+                shard.take_notices(now, takes_outliers)
+            });
+            for notice in notices.await {
                 log_notice(&notice);
-                let (caller, after, silent_ms) = match &notice {
-                    Notice::Writer { caller, after } => (caller, after, 0),
+                let line = match &notice {
+                    Notice::Writer { caller, after } => line(caller, after.0, 0),
                     Notice::Expired { contact, after, silent_ms } => {
-                        (&contact.caller, after, *silent_ms)
+                        line(&contact.caller, after.0, *silent_ms)
                     }
                     Notice::Slow(_) | Notice::Large(_) => continue,
                 };
-                let line = json!({
-                    "session": caller.session.to_string(),
-                    "afterZxid": after.0,
-                    "address": caller.address.to_string(),
-                    "user": caller.users(),
-                    "silentMs": silent_ms,
-                });
                 let mut unwritten = self.unwritten.borrow_mut();
-                if unwritten.len() < UNWRITTEN_BYTES_MAX {
-                    unwritten.push_str(&format!("{line}\n"));
+                match unwritten.len() < UNWRITTEN_BYTES_MAX {
+                    true => unwritten.push_str(&format!("{line}\n")),
+                    false => self.has_lost_lines.set(true),
                 }
             }
         }
@@ -114,20 +128,37 @@ impl ClientJournal {
         let lock = self.directory.lock().await;
         let (directory, lines) = (lock.clone(), self.unwritten.take());
         let work = move || {
-            if let Err(error) = append(&directory, &lines) {
+            let has_rotated = append(&directory, &lines).unwrap_or_else(|error| {
                 let file = FILES[0];
                 tracing::warn!(%error, "failed to write {file}, so `zab history` lacks clients");
-            }
-            read(&directory)
+                false
+            });
+            (has_rotated, read(&directory))
         };
-        spawn_blocking(work).await.expect("a file operation does not panic")
+        let (has_rotated, result) =
+            spawn_blocking(work).await.expect("a file operation does not panic");
+        self.has_lost_lines.set(self.has_lost_lines.get() || has_rotated);
+        result
     }
 }
 
-fn append(directory: &Path, lines: &str) -> io::Result<()> {
+fn line(caller: &Caller, after_zxid: i64, silent_ms: u64) -> Value {
+    json!({
+        "session": caller.session.to_string(),
+        "afterZxid": after_zxid,
+        "address": caller.address.to_string(),
+        "user": caller.users(),
+        "silentMs": silent_ms,
+    })
+}
+
+/// Returns whether it has started a new file.
+fn append(directory: &Path, lines: &str) -> io::Result<bool> {
     let [current, previous] = FILES.map(|name| directory.join(name));
-    if fs::metadata(&current).is_ok_and(|it| it.len() >= FILE_BYTES_MAX) {
+    let is_full = fs::metadata(&current).is_ok_and(|it| it.len() >= FILE_BYTES_MAX);
+    if is_full {
         fs::rename(&current, previous)?;
     }
-    File::options().append(true).create(true).mode(0o600).open(current)?.write_all(lines.as_bytes())
+    let mut file = File::options().append(true).create(true).mode(0o600).open(current)?;
+    file.write_all(lines.as_bytes()).map(|()| is_full)
 }

@@ -27,17 +27,20 @@ pub(crate) async fn list(sources: &Sources) -> Vec<ConnectionDetails> {
 
 pub(crate) async fn reset_statistics(sources: &Sources) {
     for shard in sources.shards() {
-        shard.reset_connection_stats().await;
+        shard.run(|shard, _| shard.reset_connection_traffic()).await;
     }
 }
 
 /// Closes `count` client connections, evenly over the shards. Returns how many it has closed.
-pub(crate) async fn shed(sources: &Sources, count: usize) -> usize {
+/// `may_end_sessions` is that of [`replica::Shard::shed`].
+pub(crate) async fn shed(sources: &Sources, count: usize, may_end_sessions: bool) -> usize {
     let (shards, mut closed) = (sources.shards(), 0);
-    // A shard may have fewer connections than its share, so the second pass takes any.
-    for share in [count.div_ceil(shards.len().max(1)), count] {
+    let share = count.div_ceil(shards.len().max(1));
+    // A shard may have fewer connections than its share, so the later passes take any.
+    for (share, may_end_sessions) in [(share, false), (count, false), (count, may_end_sessions)] {
         for shard in shards {
-            closed += shard.shed(share.min(count - closed)).await;
+            let count = share.min(count - closed);
+            closed += shard.run(move |shard, _| shard.shed(count, may_end_sessions)).await;
         }
     }
     tracing::info!(closed, "closed client connections at an administrator's request");

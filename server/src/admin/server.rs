@@ -268,7 +268,8 @@ impl AdminServer {
         })?;
         let open = self.sources.current_status().await.traffic.counters.connections;
         let closed =
-            connections::shed(&self.sources, (open * percentage).div_ceil(100) as usize).await;
+            connections::shed(&self.sources, (open * percentage).div_ceil(100) as usize, true)
+                .await;
         let write = async move |mut json: JsonWriter| {
             json.field("connections_shed", closed);
             json.field("percentage_requested", percentage);

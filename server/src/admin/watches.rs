@@ -41,7 +41,10 @@ impl<'a> BySession<'a> {
             let (shard, rest) = self.shards.split_first()?;
             // The first shard is on this thread, so waiting for it does not poll the sockets.
             tokio::task::yield_now().await;
-            let (watches, cursor) = shard.data_watches(self.cursor.take()).await;
+            let (watches, cursor) = {
+                let from = self.cursor.take().unwrap_or_default();
+                shard.run(move |shard, _| shard.data_watches(from)).await
+            };
             if cursor.is_none() {
                 self.shards = rest;
             }

@@ -4,23 +4,19 @@ use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
 use jute::OpCode;
-use replica::shard::{
-    ConnectionCounters, ConnectionStatus, Micros, Notice, Sample, SurveyCursor, WatchCursor,
-    WatchPage,
-};
+use replica::Shard;
+use replica::shard::{ConnectionCounters, ConnectionStatus, Micros, Sample, SurveyCursor};
 use tokio::sync::{mpsc, oneshot};
+use tree::SharedTree;
+
+/// Gets a shard, its tree and the time on its clock.
+type Command = Box<dyn FnOnce(&mut Shard, &SharedTree, Micros) + Send>;
 
 /// A question for a shard, with the channel for its answer.
-#[derive(Debug)]
 pub(super) enum Query {
     PublishStats(oneshot::Sender<()>),
     Connections(oneshot::Sender<Vec<ConnectionDetails>>),
-    ResetConnections(oneshot::Sender<()>),
-    DataWatches(WatchCursor, oneshot::Sender<WatchPage>),
-    RequestSamples(Duration, oneshot::Sender<(Vec<Sample>, Duration)>),
-    Survey(SurveyCursor, oneshot::Sender<(Vec<Sample>, Option<SurveyCursor>)>),
-    Notices { takes_outliers: bool, answer: oneshot::Sender<Vec<Notice>> },
-    Shed(usize, oneshot::Sender<usize>),
+    Run(Command),
 }
 
 /// A handle for asking one shard. Each call runs on the shard's thread. Cheap to clone.
@@ -38,40 +34,44 @@ impl ShardInspector {
         self.ask(Query::Connections).await
     }
 
-    /// Resets the frame counts, latencies and last response of every connection.
-    pub async fn reset_connection_stats(&self) {
-        self.ask(Query::ResetConnections).await;
-    }
-
-    /// Returns one page of [`replica::Shard::data_watches`]. `None` asks for the first.
-    pub async fn data_watches(&self, from: Option<WatchCursor>) -> WatchPage {
-        self.ask(|answer| Query::DataWatches(from.unwrap_or_default(), answer)).await
+    /// Runs `command` with the shard and the time on its clock. It must take about 1 ms at most.
+    pub async fn run<T: Default + Send + 'static>(
+        &self,
+        command: impl FnOnce(&mut Shard, Micros) -> T + Send + 'static,
+    ) -> T {
+        self.run_with_tree(move |shard, _, now| command(shard, now)).await
     }
 
     /// Returns the samples of the requests in the last `window`, and the time that they cover.
     pub async fn request_samples(&self, window: Duration) -> (Vec<Sample>, Duration) {
-        self.ask(|answer| Query::RequestSamples(window, answer)).await
+        self.run(move |shard, now| {
+            let start = Micros(now.0.saturating_sub(window.as_micros() as u64));
+            let (samples, start) = shard.request_samples(start);
+            (samples, Duration::from_micros(now.0.saturating_sub(start.0)))
+        })
+        .await
     }
 
-    /// Returns all pages of [`replica::Shard::survey`].
+    /// Returns all pages of [`Shard::survey`].
     pub async fn survey(&self) -> Vec<Sample> {
         let (mut all, mut next) = (Vec::new(), Some(SurveyCursor::default()));
         while let Some(cursor) = next {
-            let (mut page, after) = self.ask(|answer| Query::Survey(cursor, answer)).await;
+            let survey = self.run_with_tree(|shard, tree, _| shard.survey(&tree.read(), cursor));
+            let (mut page, after) = survey.await;
             all.append(&mut page);
             next = after;
         }
         all
     }
 
-    /// Calls [`replica::Shard::take_notices`].
-    pub async fn take_notices(&self, takes_outliers: bool) -> Vec<Notice> {
-        self.ask(|answer| Query::Notices { takes_outliers, answer }).await
-    }
-
-    /// Calls [`replica::Shard::shed`].
-    pub async fn shed(&self, count: usize) -> usize {
-        self.ask(|answer| Query::Shed(count, answer)).await
+    async fn run_with_tree<T: Default + Send + 'static>(
+        &self,
+        command: impl FnOnce(&mut Shard, &SharedTree, Micros) -> T + Send + 'static,
+    ) -> T {
+        self.ask(|answer| {
+            Query::Run(Box::new(|shard, tree, now| drop(answer.send(command(shard, tree, now)))))
+        })
+        .await
     }
 
     /// A shard stops only when the process exits. Its answer is then empty.

@@ -123,24 +123,9 @@ impl<C: CoreSink> ShardLoop<C> {
                 let _ = done.send(());
             }
             Query::Connections(answer) => drop(answer.send(self.connections(socket))),
-            Query::ResetConnections(done) => {
-                self.0.driver.borrow_mut().reset_connection_traffic();
-                let _ = done.send(());
-            }
-            Query::DataWatches(from, answer) => {
-                drop(answer.send(self.0.driver.borrow().data_watches(from)));
-            }
-            Query::RequestSamples(window, answer) => {
-                let start = Micros(since.0.saturating_sub(whole_micros(window)));
-                let (samples, start) = self.0.driver.borrow().request_samples(start);
-                drop(answer.send((samples, self.since(start))));
-            }
-            Query::Survey(from, answer) => drop(answer.send(self.0.driver.borrow().survey(from))),
-            Query::Notices { takes_outliers, answer } => {
-                drop(answer.send(self.0.driver.borrow_mut().take_notices(since, takes_outliers)));
-            }
-            Query::Shed(count, answer) => {
-                let _ = answer.send(self.0.driver.borrow_mut().shed(count));
+            Query::Run(command) => {
+                self.0.driver.borrow_mut().inspect(|shard, tree| command(shard, tree, since));
+                // The command may have closed connections.
                 self.wake();
             }
         }

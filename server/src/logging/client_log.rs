@@ -16,7 +16,7 @@ pub(crate) fn log_notice(notice: &Notice) {
                 "client lost its session, because it was silent for longer than its timeout"
             );
         }
-        Notice::Slow(Sample { caller, subject, path, weight, exchange }) => tracing::warn!(
+        Notice::Slow(Sample { caller, subject, path, weight, exchange, .. }) => tracing::warn!(
             session = %caller.session,
             address = %caller.address,
             user = ?caller.users(),
@@ -26,7 +26,7 @@ pub(crate) fn log_notice(notice: &Notice) {
             slow_requests = weight,
             "slow request; this is the slowest since the previous such line"
         ),
-        Notice::Large(Sample { caller, subject, path, weight, exchange }) => tracing::warn!(
+        Notice::Large(Sample { caller, subject, path, weight, exchange, .. }) => tracing::warn!(
             session = %caller.session,
             address = %caller.address,
             user = ?caller.users(),
@@ -42,7 +42,9 @@ pub(crate) fn log_notice(notice: &Notice) {
 /// Returns the name of a sample's operation or kind, such as `getData` or `childWatch`.
 pub(crate) fn operation(subject: Subject) -> String {
     let name = match subject {
-        Subject::Request(op) | Subject::Creation(op) => op.name(),
+        Subject::Request(op) | Subject::Creation(op) | Subject::Deletion(op) => op.name(),
+        Subject::Reconnect => "Reconnect",
+        Subject::Event => "WatchEvent",
         Subject::Watch(WatchKind::Data) => "DataWatch",
         Subject::Watch(WatchKind::Child) => "ChildWatch",
         Subject::Watch(WatchKind::Persistent) => "PersistentWatch",

@@ -1,6 +1,7 @@
 //! `zab history`: merges the changes of a znode from the servers' logs and from the archive, and
 //! adds the address and the user that the servers have recorded for each session.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::runtime::Handle;
 
-use super::servers::{SCAN_TIMEOUT, Servers};
+use super::servers::{RESTRICTED, SCAN_TIMEOUT, Servers};
 use crate::backup::log::Log;
 use crate::backup::store_options::StoreArguments;
 use crate::console::Console;
@@ -48,8 +49,11 @@ pub(crate) struct History {
     store: Option<StoreArguments>,
 }
 
-/// The order is that of the history, apart from the changes within one transaction.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// The changes in the order of the history. The key has the zxid, and the number of later changes
+/// in the same transaction. That number is the same in a list whose start is cut off.
+type Changes = BTreeMap<(i64, Reverse<usize>), Change>;
+
+#[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Change {
     zxid: i64,
@@ -64,6 +68,8 @@ struct Change {
 struct ServerLog {
     since_ms: Option<i64>,
     changes: Vec<Change>,
+    #[serde(default)]
+    is_restricted: bool,
 }
 
 /// A line of a server's journal. It applies to the session's transactions after `after_zxid`.
@@ -81,10 +87,10 @@ struct Client {
 impl History {
     pub(super) fn run(&self, invocation: &Invocation<'_>) -> Result<()> {
         let (runtime, console) = (invocation.runtime()?, invocation.console);
-        let mut changes = BTreeSet::new();
+        let mut changes = Changes::new();
         if self.archive_only {
             self.read_store(&self.path, &runtime, console, &mut changes)?;
-            return changes.iter().try_for_each(|change| console.json(change));
+            return changes.values().try_for_each(|change| console.json(change));
         }
         let servers = &Servers::find(invocation, &runtime)?;
         let path = match (self.path.as_str(), servers.chroot.as_str()) {
@@ -99,9 +105,8 @@ impl History {
             Some(cluster) if self.store.is_none() && cluster.has_archive() => {
                 let read = cluster.run_in_archiver(self.arguments_for_archiver(&path), console);
                 runtime.block_on(read).and_then(|lines| {
-                    lines.iter().try_for_each(|line| {
-                        serde_json::from_str(line).map(|it| self.add(&mut changes, it))
-                    })?;
+                    let parsed = lines.iter().map(|line| serde_json::from_str(line));
+                    self.add(&mut changes, parsed.collect::<Result<_, _>>()?);
                     Ok(true)
                 })
             }
@@ -122,10 +127,16 @@ impl History {
             .map_err(|it| Code::Incomplete.error(format!("cannot read the archive: {it:#}")))
     }
 
-    /// Keeps only the newest changes.
-    fn add(&self, changes: &mut BTreeSet<Change>, change: Change) {
-        if changes.insert(change) && changes.len() > self.limit.into() {
-            changes.pop_first();
+    /// Adds a list whose oldest change comes first, and keeps only the newest changes.
+    fn add(&self, changes: &mut Changes, list: Vec<Change>) {
+        let mut later: BTreeMap<i64, usize> = BTreeMap::new();
+        for change in list.into_iter().rev() {
+            let later = later.entry(change.zxid).or_default();
+            changes.insert((change.zxid, Reverse(*later)), change);
+            *later += 1;
+            if changes.len() > self.limit.into() {
+                changes.pop_first();
+            }
         }
     }
 
@@ -135,7 +146,7 @@ impl History {
         servers: &Servers,
         path: &str,
         console: &Console,
-        changes: &mut BTreeSet<Change>,
+        changes: &mut Changes,
     ) -> Result<Option<i64>> {
         let (limit, recursive) = (self.limit.to_string(), self.recursive.to_string());
         let parameters = [("path", path), ("limit", &limit), ("recursive", &recursive)];
@@ -145,6 +156,9 @@ impl History {
         if answers.iter().all(Result::is_err) {
             return answers.remove(0).map(|_| None);
         }
+        if answers.iter().flatten().any(|log| log.is_restricted) {
+            console.note(RESTRICTED);
+        }
         let mut starts = Vec::new();
         for answer in answers {
             let Ok(log) = answer.inspect_err(|error| console.warn(format_args!("{error:#}")))
@@ -152,7 +166,7 @@ impl History {
                 continue;
             };
             starts.extend(log.since_ms);
-            log.changes.into_iter().for_each(|change| self.add(changes, change));
+            self.add(changes, log.changes);
         }
         Ok(starts.into_iter().min())
     }
@@ -163,16 +177,18 @@ impl History {
         path: &str,
         runtime: &Handle,
         console: &Console,
-        changes: &mut BTreeSet<Change>,
+        changes: &mut Changes,
     ) -> Result<bool> {
         let Some(store) = &self.store else { return Ok(false) };
         let selection = Selection { path, is_recursive: self.recursive };
         Log::since(self.since, store).scan(runtime.clone(), console, &mut |_, payload| {
             let jute::txn::TxnHeader { zxid, time_ms, client_id: session, .. } = payload.header;
+            let mut list = Vec::new();
             selection.visit_changes(payload, |action, path| {
                 let (action, path) = (action.to_owned(), path.to_owned());
-                self.add(changes, Change { zxid, path, action, time_ms, session });
+                list.push(Change { zxid, path, action, time_ms, session });
             });
+            self.add(changes, list);
             Ok(())
         })?;
         Ok(true)
@@ -191,10 +207,10 @@ impl History {
 /// Returns what all servers have recorded about the sessions of `changes`, by session and zxid.
 async fn clients(
     servers: &Servers,
-    changes: &BTreeSet<Change>,
+    changes: &Changes,
     console: &Console,
 ) -> BTreeMap<(String, i64), Client> {
-    let ids = BTreeSet::from_iter(changes.iter().map(|change| format::id(change.session)));
+    let ids = BTreeSet::from_iter(changes.values().map(|change| format::id(change.session)));
     let mut clients: Vec<Client> = Vec::new();
     for ids in Vec::from_iter(ids).chunks(SESSIONS_PER_REQUEST).map(|ids| ids.join(",")) {
         let parameters = [("ids", ids.as_str())];
@@ -206,13 +222,13 @@ async fn clients(
         }
     }
     // A server that the client had left may record the expiry too. The last contact wins.
-    clients.sort_by_key(|it| std::cmp::Reverse(it.silent_ms));
+    clients.sort_by_key(|it| Reverse(it.silent_ms));
     clients.into_iter().map(|it| ((it.session.clone(), it.after_zxid), it)).collect()
 }
 
-async fn show(servers: &Servers, changes: &BTreeSet<Change>, console: &Console) -> Result<()> {
+async fn show(servers: &Servers, changes: &Changes, console: &Console) -> Result<()> {
     let (clients, mut rows) = (clients(servers, changes, console).await, Vec::new());
-    for Change { zxid, path, action, time_ms, session } in changes.iter().rev() {
+    for Change { zxid, path, action, time_ms, session } in changes.values().rev() {
         let (time, session) = (stat_text::time(*time_ms), format::id(*session));
         let earlier = clients.range((session.clone(), i64::MIN)..(session.clone(), *zxid));
         let client = earlier.map(|(_, client)| client).next_back();

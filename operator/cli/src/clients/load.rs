@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use serde::Serialize;
 
+use super::growth;
 use super::paths::{self, SHARE_MIN};
 use super::report::{Kind, Report, Sample};
 
@@ -49,7 +50,8 @@ impl Load {
         match sample.kind {
             Kind::Watch => Self { watches: weight, ..none },
             Kind::Ephemeral => Self { ephemerals: weight, ..none },
-            Kind::Request | Kind::Creation => Self {
+            Kind::Event => Self { bytes_out_per_second: weight * sample.bytes_out, ..none },
+            Kind::Request | Kind::Creation | Kind::Deletion => Self {
                 requests_per_second: weight,
                 bytes_in_per_second: weight * sample.bytes_in,
                 bytes_out_per_second: weight * sample.bytes_out,
@@ -102,47 +104,12 @@ pub(super) struct Item {
 
 /// Returns the samples of `reports`. The growth is measured from the `earlier` reports.
 pub(super) fn items(earlier: &[Report], reports: &[Report]) -> Vec<Item> {
-    let samples = reports.iter().flat_map(|report| &report.samples);
-    let mut items =
-        Vec::from_iter(samples.map(|it| Item { load: Load::of(it), sample: it.clone() }));
-    let growth = own_growth(earlier, reports);
-    let mut creators: BTreeMap<&str, Vec<&mut Item>> = BTreeMap::new();
-    for item in items.iter_mut().filter(|it| it.sample.kind == Kind::Creation) {
-        let measured = paths::ancestors(&item.sample.path).find_map(|it| growth.get_key_value(it));
-        if let Some((subtree, _)) = measured {
-            creators.entry(subtree).or_default().push(item);
-        }
-    }
-    for (subtree, creators) in creators {
-        let creates: f64 = creators.iter().map(|it| it.sample.weight).sum();
-        for item in creators {
-            item.load.growth_per_second = growth[subtree] * item.sample.weight / creates;
-        }
-    }
-    items.iter_mut().for_each(|item| item.sample.path = paths::fold(&item.sample.path));
-    items
-}
-
-/// Returns the znodes per second by which each subtree grew, apart from the listed ones below it.
-fn own_growth<'a>(earlier: &[Report], reports: &'a [Report]) -> BTreeMap<&'a str, f64> {
-    let mut whole = BTreeMap::new();
-    for report in reports {
-        let is_earlier = |it: &&Report| it.id == report.id && it.uptime_ms < report.uptime_ms;
-        let Some(before) = earlier.iter().find(is_earlier) else { continue };
-        let seconds = (report.uptime_ms - before.uptime_ms) as f64 / 1000.0;
-        for (path, count) in &report.subtrees {
-            if let Some(old) = before.subtrees.get(path) {
-                whole.entry(path.as_str()).or_insert((count - old) as f64 / seconds);
-            }
-        }
-    }
-    let mut own = whole.clone();
-    for (path, growth) in &whole {
-        if let Some(ancestor) = paths::ancestors(path).find(|it| whole.contains_key(it)) {
-            own.entry(ancestor).and_modify(|own| *own -= growth);
-        }
-    }
-    own
+    let samples = Vec::from_iter(reports.iter().flat_map(|report| &report.samples));
+    let item = |(sample, growth_per_second): (&&Sample, f64)| Item {
+        load: Load { growth_per_second, ..Load::of(sample) },
+        sample: Sample { path: paths::fold(&sample.path), ..(*sample).clone() },
+    };
+    samples.iter().zip(growth::per_sample(earlier, reports, &samples)).map(item).collect()
 }
 
 /// A group of samples. Its texts are those of the largest part of the sorted column.
@@ -270,5 +237,24 @@ mod tests {
         assert_eq!(grows.load.growth_per_second, 10.0);
         let floods = first(Column::Requests);
         assert_eq!((floods.sessions, floods.load.requests_per_second), (100, 5000.0));
+    }
+
+    #[test]
+    fn growth_is_not_charged_to_a_client_that_deletes_as_much_in_the_same_subtree() {
+        let sampled = |key: &'static str, value: Value, count: usize| {
+            let mut sample = creation("0xb", "/jobs/old", 10.0);
+            (sample["count"], sample[key]) = (json!(100), value);
+            vec![sample; count]
+        };
+        // The znodes are deleted soon by any client, or much later by their creator.
+        let soon = sampled("isUndone", json!(true), 500);
+        let later =
+            [sampled("kind", json!("creation"), 520), sampled("kind", json!("deletion"), 480)];
+        for mut samples in [soon, later.concat()] {
+            samples.push(creation("0xa", "/jobs/new", 10.0));
+            let items = items(&report(1000, 10, Vec::new()), &report(3000, 30, samples));
+            let first = rows(&items, GroupBy::Client, Column::Growth, 1).remove(0);
+            assert_eq!((&*first.session, first.load.growth_per_second), ("0xa", 10.0));
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! `zab rebalance`: closes a few connections of the fullest voter at a time, until the voters have
-//! about as many each. Each client then chooses its next server itself.
+//! about as many each. Each client then chooses its next server itself. The servers leave
+//! ClickHouse connected, because it never resumes a session.
 
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use futures::future::try_join_all;
 use jute::diagnostics::SHED_PATH;
 use serde_json::{Map, json};
 
+use super::report::Report;
 use super::servers::{Server, Servers};
 use crate::console::{Confirmation, Console};
 use crate::exit::Code;
@@ -33,8 +35,8 @@ pub(crate) struct Rebalance {
     confirmation: Confirmation,
 }
 
-/// The connections of each voter.
-struct Balance<'a>(Vec<(&'a Server, u64)>);
+/// The report of each voter.
+struct Balance<'a>(Vec<(&'a Server, Report)>);
 
 impl<'a> Balance<'a> {
     /// Observers are left out, because their clients usually have other addresses.
@@ -45,34 +47,46 @@ impl<'a> Balance<'a> {
                 .error("a server is down or has no leader. Try again when all serve"));
         }
         let voters = servers.all.iter().zip(reports).filter(|(_, it)| it.role != "observer");
-        Ok(Self(voters.map(|(server, report)| (server, report.connections)).collect()))
+        Ok(Self(voters.collect()))
     }
 
     fn total(&self) -> u64 {
-        self.0.iter().map(|(_, connections)| connections).sum()
+        self.0.iter().map(|(_, report)| report.connections).sum()
     }
 
     fn mean(&self) -> u64 {
         self.total().div_ceil(self.0.len().max(1) as u64)
     }
 
-    /// Returns the connections that must move for an even balance.
-    fn excess(&self) -> u64 {
-        self.0.iter().map(|(_, connections)| connections.saturating_sub(self.mean())).sum()
+    /// Returns the connections that a voter has too many, as far as their clients can move.
+    fn excess_of(&self, report: &Report) -> u64 {
+        report.connections.saturating_sub(self.mean().max(report.unmovable_connections))
     }
 
-    /// Returns the fullest voter and its excess, unless it is within a tenth of the mean.
+    /// Returns the connections that must move for an even balance.
+    fn excess(&self) -> u64 {
+        self.0.iter().map(|(_, report)| self.excess_of(report)).sum()
+    }
+
+    /// Returns the voter with the highest excess, unless that is within a tenth of the mean.
     fn fullest(&self) -> Option<(&'a Server, u64)> {
-        let (server, connections) = self.0.iter().max_by_key(|(_, connections)| connections)?;
-        let excess = connections.saturating_sub(self.mean());
-        (excess > self.mean() / 10).then_some((server, excess))
+        let each = self.0.iter().map(|(server, report)| (*server, self.excess_of(report)));
+        each.max_by_key(|(_, excess)| *excess).filter(|(_, excess)| *excess > self.mean() / 10)
+    }
+
+    /// Returns the most connections to close. A client chooses any other voter, and only one of
+    /// them may have room. This allows for twice the attempts that are needed on average.
+    fn closes_max(&self) -> u64 {
+        2 * self.excess() * (self.0.len() as u64 - 1)
     }
 
     fn show(&self, closed: u64, console: &Console) -> Result<()> {
-        let counts =
-            Map::from_iter(self.0.iter().map(|(it, count)| (it.name.clone(), json!(count))));
+        let counts = Map::from_iter(
+            self.0.iter().map(|(it, report)| (it.name.clone(), json!(report.connections))),
+        );
         console.show(&json!({ "connections": counts, "closed": closed }), || {
-            let counts = self.0.iter().map(|(server, count)| format!("{}: {count}", server.name));
+            let counts =
+                self.0.iter().map(|(server, it)| format!("{}: {}", server.name, it.connections));
             format!("{} ({closed} closed)", Vec::from_iter(counts).join(", "))
         })
     }
@@ -88,8 +102,9 @@ impl Rebalance {
             return Ok(());
         }
         let question = format!(
-            "Close about {} connections? Their clients reconnect. One that never resumes a session, \
-             such as ClickHouse, loses it.",
+            "Close up to {} connections, to move {}? Each client reconnects to a server of its own \
+             choice, which may be full too.",
+            balance.closes_max(),
             balance.excess()
         );
         console.confirm(self.confirmation, &question)?;
@@ -104,14 +119,20 @@ impl Rebalance {
     ) -> Result<()> {
         let step = self.step.unwrap_or((balance.total() / 100).max(5));
         let (mut closed, mut best, mut steps_without_progress) = (0, balance.excess(), 0);
+        let closes_max = balance.closes_max();
         while let Some((server, excess)) = balance.fullest() {
+            if closed >= closes_max {
+                return Err(Code::Incomplete.error(format!(
+                    "stopped after {closed} connections, as announced. Run the command again to continue"
+                )));
+            }
             if steps_without_progress == STEPS_WITHOUT_PROGRESS_MAX {
                 return Err(Code::Incomplete.error(format!(
                     "the clients keep returning to {}. Check that their connect strings name all voters",
                     server.name
                 )));
             }
-            let count = excess.min(step).to_string();
+            let count = excess.min(step).min(closes_max - closed).to_string();
             closed +=
                 servers.get::<u64>(server, SHED_PATH, &[("count", &count)], SHED_TIMEOUT).await?;
             tokio::time::sleep(PAUSE).await;

@@ -11,8 +11,14 @@ pub(super) struct Report {
     pub(super) id: u64,
     pub(super) role: String,
     pub(super) connections: u64,
+    /// The connections whose clients never resume a session.
+    #[serde(default)]
+    pub(super) unmovable_connections: u64,
+    /// Whether the paths are shortened to those that the caller may list.
+    #[serde(default)]
+    pub(super) is_restricted: bool,
     pub(super) members: Vec<Member>,
-    /// The number of znodes below the paths where znodes were created lately.
+    /// The number of znodes below the paths where znodes were created or deleted lately.
     pub(super) subtrees: BTreeMap<String, i64>,
     pub(super) uptime_ms: u64,
     pub(super) samples: Vec<Sample>,
@@ -37,6 +43,12 @@ pub(super) struct Sample {
     pub(super) path: String,
     /// The requests per second, the watches or the znodes that the sample stands for.
     pub(super) weight: f64,
+    /// The number of requests behind `weight`.
+    #[serde(default)]
+    pub(super) count: u32,
+    /// Whether the created znode has been deleted since.
+    #[serde(default)]
+    pub(super) is_undone: bool,
     pub(super) bytes_in: f64,
     pub(super) bytes_out: f64,
     pub(super) latency_us: f64,
@@ -48,6 +60,10 @@ pub(super) struct Sample {
 pub(super) enum Kind {
     /// A request that created a znode.
     Creation,
+    /// A request that deleted a znode.
+    Deletion,
+    /// A watch event that was sent.
+    Event,
     Watch,
     Ephemeral,
     #[serde(other)]

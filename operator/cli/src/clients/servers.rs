@@ -20,6 +20,9 @@ use crate::kubernetes::{ClientPod, Cluster};
 /// A server scans its whole log for `zab history` before it responds.
 pub(super) const SCAN_TIMEOUT: Duration = Duration::from_secs(120);
 
+/// The note for a caller who is not the superuser.
+pub(super) const RESTRICTED: &str = "Only the superuser sees the paths that you may not list.";
+
 #[derive(Debug)]
 pub(super) struct Server {
     /// The pod or the address, for messages.
@@ -73,19 +76,28 @@ impl Servers {
         // The configuration has no TLS ports, so all servers are assumed to use the same one.
         let used_port = first.address.rsplit(':').next().and_then(|port| port.parse().ok());
         let others = report.members.iter().filter(|member| !reports.contains_key(&member.id));
-        let others = others.filter_map(|member| {
-            let port = member.port.filter(|_| self.settings.tls.is_none()).or(used_port)?;
-            let address = HostPort { host: member.host.clone(), port }.to_string();
-            Some((address.clone(), address))
-        });
-        let others = Vec::from_iter(others);
-        match &self.cluster {
-            None => errors.extend(self.add(others, &mut reports).await),
-            Some(_) if others.len() > errors.len() => {
-                self.missing
-                    .push("some members run outside this Kubernetes cluster, or not at all".into());
-            }
-            Some(_) => {}
+        let others = Vec::from_iter(others.map(|member| {
+            let port = member.port.filter(|_| self.settings.tls.is_none()).or(used_port);
+            (
+                member.id,
+                HostPort { host: member.host.clone(), port: port.unwrap_or(2181) }.to_string(),
+            )
+        }));
+        if self.cluster.is_none() {
+            let named = others.iter().map(|(_, address)| (address.clone(), address.clone()));
+            errors.extend(self.add(named.collect(), &mut reports).await);
+        }
+        // Several servers on one host may all have been asked at the port of the first.
+        let absent = others.iter().filter(|(id, _)| !reports.contains_key(id));
+        let absent = Vec::from_iter(absent.map(|(id, _)| format!("server.{id}")));
+        if absent.len() > errors.len() {
+            self.missing.push(match self.cluster {
+                Some(_) => "some members run outside this Kubernetes cluster, or not at all".into(),
+                None => format!(
+                    "cannot find the client port of {}. Name every server in --server",
+                    absent.join(" and ")
+                ),
+            });
         }
         self.missing.extend(errors.iter().map(|error| format!("{error:#}")));
         self.missing.sort();

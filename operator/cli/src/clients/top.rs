@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 
 use super::load::{self, Column, GroupBy, Item, Load, Row};
 use super::report::Report;
-use super::servers::Servers;
+use super::servers::{RESTRICTED, Servers};
 use crate::console::Console;
 use crate::escape;
 use crate::exit::Code;
@@ -167,8 +167,10 @@ impl Top {
     fn summary(&self, round: &Round) -> String {
         let total = Load::total(round.items.iter());
         let connections: u64 = round.reports.iter().map(|it| it.connections).sum();
+        let is_restricted = round.reports.iter().any(|it| it.is_restricted);
+        let restricted = if is_restricted { format!("\n{RESTRICTED}") } else { String::new() };
         format!(
-            "Servers: {}, connections: {connections}, requests/s: {}, watches: {:.0}. Estimates by {}, sorted by {}.",
+            "Servers: {}, connections: {connections}, requests/s: {}, watches: {:.0}. Estimates by {}, sorted by {}.{restricted}",
             round.reports.len(),
             number(total.requests_per_second),
             total.watches,

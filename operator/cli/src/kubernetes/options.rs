@@ -50,6 +50,11 @@ pub(crate) struct Target {
 }
 
 impl Target {
+    /// Returns `options` with this ensemble.
+    pub(crate) fn select(&self, options: &Options) -> Result<Options> {
+        Ok(Options { ensemble: self.name(options)?.map(str::to_owned), ..options.clone() })
+    }
+
     /// Returns the name from the argument or from `--ensemble`.
     pub(super) fn name<'a>(&'a self, options: &'a Options) -> Result<Option<&'a str>> {
         match (self.name.as_deref(), options.ensemble.as_deref()) {

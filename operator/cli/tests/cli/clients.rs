@@ -2,6 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+mod mixes;
+mod privacy;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,9 +13,10 @@ use std::time::Duration;
 
 use client::{Acl, Client, Config, CreateMode, Watch};
 use jute::OpCode;
-use jute::request::{AuthPacket, CreateRequest, GivenAcl};
+use jute::multi::MultiOp;
+use jute::request::{AuthPacket, CreateRequest, DeleteRequest, GivenAcl, SetDataRequest};
 use serde_json::{Value, json};
-use testkit::raw_client::RawClient;
+use testkit::raw_client::{RawClient, SessionState};
 use testkit::wait::poll_for;
 
 use crate::server::{Server, runtime};
@@ -41,6 +45,19 @@ async fn connect(servers: &str, user: &str) -> Client {
 
 async fn create(client: &Client, path: &str, mode: CreateMode) -> String {
     client.create(path, b"x", &[Acl::OPEN], mode).await.unwrap()
+}
+
+fn create_op(path: &str, mode: CreateMode) -> MultiOp<'_> {
+    let (acl, flags) = (Some(vec![GivenAcl::OPEN]), mode.code());
+    MultiOp::Create(CreateRequest { path: path.into(), data: None, acl, flags })
+}
+
+fn delete_op(path: &str) -> MultiOp<'_> {
+    MultiOp::Delete(DeleteRequest { path: path.into(), version: -1 })
+}
+
+fn set_op<'a>(path: &'a str, data: &'a [u8]) -> MultiOp<'a> {
+    MultiOp::SetData(SetDataRequest { path: path.into(), data: Some(data), version: -1 })
 }
 
 /// Clients on a thread of their own, until this is dropped.
@@ -155,6 +172,87 @@ fn top_names_the_subtree_that_grows_although_others_create_more() {
 }
 
 #[test]
+fn top_counts_each_member_of_a_multi() {
+    let (servers, _others) = ensemble();
+    let _culprit = culprit(&servers, 30, async |client, _| {
+        let mut ops =
+            vec![create_op("/app/locks/x", CreateMode::Persistent), delete_op("/app/locks/x")];
+        ops.extend(vec![create_op("/app/items/job-", CreateMode::PersistentSequential); 10]);
+        ops.extend(vec![set_op("/app", b""); 200]);
+        client.multi(ops).await.unwrap();
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    });
+    assert_names(&first_row(&servers, &["top", "--sort=growth"]), "create", "/app/items/job-#");
+    assert_names(&first_row(&servers, &["top"]), "setData", "/app");
+}
+
+#[test]
+fn top_shows_refused_reconnects_and_the_bytes_of_events() {
+    let server = Server::start(OPEN);
+    let address: SocketAddr = server.address.parse().unwrap();
+    let _clients = Application::start(async move |is_running| {
+        let path = format!("/{}", "w".repeat(100));
+        let watcher = connect(&address.to_string(), "watcher").await;
+        watcher.add_watch(&path, jute::event::AddWatchMode::Persistent).await.unwrap();
+        let writer = connect(&address.to_string(), "writer").await;
+        create(&writer, &path, CreateMode::Persistent).await;
+        let expired = SessionState { id: 7, ..SessionState::new(4000) };
+        while is_running() {
+            writer.set_data(&path, b"", -1).await.unwrap();
+            assert!(RawClient::dial(address, WAIT).unwrap().handshake(&expired).unwrap().is_none());
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    });
+    let first = |sort| server.run(&["top", "--json", "--sort", sort]).json().remove(0);
+    assert_eq!(first("errors")["operation"], "reconnect");
+    let row = first("out");
+    assert_eq!([&row["user"], &row["operation"]], ["digest:watcher", "watchEvent"], "{row}");
+}
+
+#[test]
+fn top_says_which_servers_it_cannot_find() {
+    let servers = Server::start_three_with(OPEN, |_| String::new());
+    let error = servers[0].run(&["top"]).failure(7);
+    assert!(error.contains("client port of server.2 and server.3"), "{error}");
+    let all = servers.each_ref().map(|it| it.address.clone()).join(",");
+    servers[0].run(&["top", "--server", &all]).success();
+}
+
+#[test]
+fn history_keeps_the_order_within_a_multi() {
+    let server = Server::start(OPEN);
+    runtime().block_on(async {
+        let client = connect(&server.address, "app").await;
+        create(&client, "/a", CreateMode::Persistent).await;
+        let again = create_op("/a", CreateMode::Persistent);
+        client
+            .multi(vec![delete_op("/a"), again, set_op("/a", b""), set_op("/a", b"")])
+            .await
+            .unwrap();
+    });
+    let rows = server.run(&["history", "/a", "--json", "--limit=4"]).json();
+    let actions = Vec::from_iter(rows.iter().map(|row| row["action"].as_str().unwrap()));
+    assert_eq!(actions, ["setData", "setData", "create", "delete"]);
+}
+
+#[test]
+fn history_names_a_long_session_after_short_ones_have_filled_the_journal() {
+    let server = Server::start(OPEN);
+    let user = || server.run(&["history", "/a", "--json"]).json()[0]["user"].clone();
+    let (runtime, journal) = (runtime(), server.data_directory().join("zab-clients.jsonl"));
+    let client = runtime.block_on(connect(&server.address, "culprit"));
+    runtime.block_on(create(&client, "/a", CreateMode::Persistent));
+    assert_eq!(user(), "digest:culprit");
+    // A full file without the culprit's line, as many short sessions leave it.
+    std::fs::write(journal, vec![b'x'; 8 << 20]).unwrap();
+    assert_eq!(user(), "digest:culprit", "while it is connected");
+    user();
+    runtime.block_on(client.delete("/a", -1)).unwrap();
+    runtime.block_on(client.close()).unwrap();
+    assert_eq!(user(), "digest:culprit", "after it has left");
+}
+
+#[test]
 fn top_names_the_client_that_leaks_child_watches() {
     let (servers, _others) = ensemble();
     let _culprit = culprit(&servers, 200, async |client, number| match number {
@@ -238,28 +336,6 @@ fn large_value_and_large_response_are_logged_with_their_path() {
 }
 
 #[test]
-fn clients_are_shown_only_to_those_who_may_see_clients_and_paths() {
-    let enforced = format!("{OPEN}\nenforce.auth.enabled=true\nenforce.auth.schemes=digest");
-    for settings in ["", "4lw.commands.whitelist=srvr,cons", &enforced] {
-        let server = Server::start(&with_superuser(settings));
-        for command in [&["top"][..], &["history", "/"]] {
-            assert!(server.run(command).failure(5).contains("only the superuser may see clients"));
-        }
-        as_superuser(&server, &["history", "/"]).success();
-    }
-}
-
-#[test]
-fn names_of_stored_users_are_not_shown() {
-    let server = Server::start(&with_superuser(OPEN));
-    as_superuser(&server, &["create", "-p", "/zookeeper/users/heron"]).success();
-    for command in [&["top", "--by=path"][..], &["history", "-r", "/"]] {
-        let table = server.run(command).success();
-        assert!(table.contains("/zookeeper/users") && !table.contains("heron"), "{table}");
-    }
-}
-
-#[test]
 fn paths_and_users_stay_text() {
     let server = Server::start(OPEN);
     let _culprit = Application::start({
@@ -310,4 +386,27 @@ fn rebalance_needs_the_superuser_and_moves_clients_without_ending_their_sessions
     };
     assert_eq!((counts(&steps[0])[2], counts(&steps[steps.len() - 1])), (0, [7; 3]), "{steps:?}");
     drop(clients);
+}
+
+#[test]
+fn rebalance_leaves_clickhouse_connected_and_closes_no_more_than_it_announces() {
+    let servers = Server::start_three(&with_superuser(OPEN));
+    let address: SocketAddr = servers[0].address.parse().unwrap();
+    let flags = jute::request::ReadRequest { path: "/keeper/feature_flags".into(), watch: false };
+    let mut clickhouse = [(); 2].map(|()| RawClient::connect(address, 120_000).unwrap());
+    clickhouse.iter_mut().for_each(|it| drop(it.call(OpCode::GetData, &flags).unwrap()));
+    // This client knows only one server, so it always returns.
+    let (ready, is_ready) = std::sync::mpsc::channel();
+    let _other = Application::start(async move |is_running| {
+        let _client = connect(&address.to_string(), "app").await;
+        ready.send(()).unwrap();
+        while is_running() {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    });
+    is_ready.recv().unwrap();
+    let outcome = as_superuser(&servers[0], &["rebalance", "--yes", "--json"]);
+    let closed = outcome.json().last().unwrap()["closed"].as_u64().unwrap();
+    assert!((1..=4).contains(&closed), "{closed}");
+    clickhouse.iter_mut().for_each(|it| drop(it.call(OpCode::GetData, &flags).unwrap()));
 }

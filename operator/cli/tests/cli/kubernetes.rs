@@ -136,3 +136,12 @@ fn plugin_asks_kubernetes_for_the_store_only_if_none_is_named() {
         assert!(error.contains("required argument was not provided: store"), "{error}");
     }
 }
+
+#[test]
+fn plugin_takes_the_ensemble_of_top_and_rebalance_as_an_argument() {
+    let content = kubeconfig(&closing_server());
+    for command in ["top", "rebalance"] {
+        let error = as_plugin(&content, &[command, "example"]).failure(6);
+        assert!(error.contains("example"), "{error}");
+    }
+}

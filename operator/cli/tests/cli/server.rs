@@ -31,10 +31,15 @@ impl Server {
 
     /// Starts three voters, and waits until all serve.
     pub(crate) fn start_three(settings: &str) -> [Self; 3] {
+        Self::start_three_with(settings, |it| format!(";{}", it.address))
+    }
+
+    /// Like [`Self::start_three`]. `client_part` returns the end of a server's `server.N` line.
+    pub(crate) fn start_three_with(settings: &str, client_part: fn(&Self) -> String) -> [Self; 3] {
         let port = || testkit::free_port(Ipv4Addr::LOCALHOST);
         let mut servers = [1, 2, 3].map(|id| Self::create(settings, Some(id)));
         let line = |(id, it): (u8, &Self)| {
-            format!("server.{id}=127.0.0.1:{}:{};{}\n", port(), port(), it.address)
+            format!("server.{id}=127.0.0.1:{}:{}{}\n", port(), port(), client_part(it))
         };
         let members = String::from_iter((1..).zip(&servers).map(line));
         for server in &mut servers {

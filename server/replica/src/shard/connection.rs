@@ -14,6 +14,7 @@ use super::pending::{Pending, PendingQueue, Responder};
 use super::set_watches::SetWatchesCursor;
 use super::stats::ConnectionTraffic;
 use crate::output_buffer::OutputBuffer;
+use crate::reads::KeeperUse;
 use crate::request::{AuthIds, ConnectionId, SessionId};
 
 /// The lifecycle of a connection.
@@ -75,8 +76,7 @@ pub(super) struct Connection {
     pub(super) is_admitted: bool,
     /// Whether a notice has named this connection, with its current `auth`, as a writer.
     pub(super) is_known_writer: bool,
-    /// Whether the client has read Keeper's feature flags, as only ClickHouse does.
-    pub(super) is_clickhouse: bool,
+    pub(super) keeper: KeeperUse,
     /// Whether the client uses 64-bit xids, which the shard translates.
     pub(super) has_long_xids: bool,
     /// The SASL exchange in progress.
@@ -134,7 +134,7 @@ impl Connection {
             skip_acl_ids: None,
             is_admitted: false,
             is_known_writer: false,
-            is_clickhouse: false,
+            keeper: KeeperUse::None,
             has_long_xids: false,
             sasl: None,
             pending: PendingQueue::default(),
@@ -172,6 +172,11 @@ impl Connection {
     /// clients give it up.
     pub(super) fn has_timed_out(&self, now: Micros) -> bool {
         self.exceeds(self.last_active, now, 2, 3)
+    }
+
+    /// Whether the client is ClickHouse, and expects Keeper's form of a `multiRead`.
+    pub(super) fn is_clickhouse(&self) -> bool {
+        self.keeper == KeeperUse::Served
     }
 
     /// Whether the client has closed its session.

@@ -28,6 +28,8 @@ impl ShardState {
         self.counters.handshakes += 1;
         self.counters.resumes += u64::from(request.session_id != 0);
         connection.last_active = self.now;
+        let session = SessionId(request.session_id);
+        let kind = if session == SessionId(0) { ConnectKind::Create } else { ConnectKind::Resume };
         let needs_leader = request.read_only != Trailing(Some(true));
         let core = &self.core;
         if !core.is_serving() || core.is_holding() || (core.is_read_only() && needs_leader) {
@@ -37,18 +39,17 @@ impl ShardState {
             return Ok(());
         }
         if request.last_zxid_seen > tree.last_zxid() {
+            self.sample_handshake(connection, kind, true);
             let (seen, here) = (request.last_zxid_seen, tree.last_zxid());
             return Err(ProtocolError(format!(
                 "client has seen zxid {seen:#x}, but this server is only at {here:#x}; the client \
                  must try another server"
             )));
         }
-        let session = SessionId(request.session_id);
         let connect_format = match request.read_only {
             Trailing(Some(_)) => ConnectFormat::WithReadOnly,
             Trailing(None) => ConnectFormat::WithoutReadOnly,
         };
-        let kind = if session == SessionId(0) { ConnectKind::Create } else { ConnectKind::Resume };
         connection.state = ConnectionState::Handshaking(kind, connect_format);
         let connect = Connect {
             timeout_ms: request.timeout_ms,
@@ -94,7 +95,7 @@ impl Shard {
         timeout_ms: i32,
         password: &[u8],
     ) {
-        let Some(connection) = handshaking(&mut self.connections, id) else {
+        let Some((connection, kind)) = handshaking(&mut self.connections, id) else {
             return;
         };
         debug_assert!(connection.session.is_none(), "a connection has one session");
@@ -102,7 +103,7 @@ impl Shard {
         self.state.write_connect_response(connection, session, timeout_ms, password);
         let (arrived, now) = (connection.last_active, self.state.now);
         // Creating a session is a write, and resuming one is not.
-        if matches!(connection.state, ConnectionState::Handshaking(ConnectKind::Create, _)) {
+        if kind == ConnectKind::Create {
             let waited_us = now.0.saturating_sub(arrived.0);
             self.state.latency.add_write(waited_us);
             self.state.latency.record(Some(OpCode::CreateSession), waited_us);
@@ -110,7 +111,7 @@ impl Shard {
         connection.state = ConnectionState::Ready;
         connection.traffic.record(Some(OpCode::CreateSession), 0, arrived, now);
         connection.session = Some(session);
-        self.state.sample_handshake(connection);
+        self.state.sample_handshake(connection, kind, false);
         // The client's own timeout starts now, however long the handshake took.
         self.state.touch(connection);
         connection.timeout_ms = timeout_ms.try_into().ok();
@@ -129,10 +130,11 @@ impl Shard {
     /// has expired. An attempt to create a session gets no response, so that the client retries:
     /// zeros would make it give up permanently.
     pub(super) fn on_refused(&mut self, id: ConnectionId) {
-        let Some(connection) = handshaking(&mut self.connections, id) else {
+        let Some((connection, kind)) = handshaking(&mut self.connections, id) else {
             return;
         };
-        if !matches!(connection.state, ConnectionState::Handshaking(ConnectKind::Create, _)) {
+        self.state.sample_handshake(connection, kind, true);
+        if kind == ConnectKind::Resume {
             self.state.write_connect_response(connection, SessionId(0), 0, &[0; 16]);
         }
         self.state.close(connection);
@@ -143,9 +145,8 @@ impl Shard {
 fn handshaking(
     connections: &mut BTreeMap<ConnectionId, Box<Connection>>,
     id: ConnectionId,
-) -> Option<&mut Connection> {
-    connections
-        .get_mut(&id)
-        .map(Box::as_mut)
-        .filter(|connection| matches!(connection.state, ConnectionState::Handshaking(..)))
+) -> Option<(&mut Connection, ConnectKind)> {
+    let connection = connections.get_mut(&id)?.as_mut();
+    let ConnectionState::Handshaking(kind, _) = connection.state else { return None };
+    Some((connection, kind))
 }

@@ -110,6 +110,7 @@ impl ShardState {
             (mut read, progress) => {
                 connection.last_sent_zxid = connection.last_sent_zxid.max(tree.last_zxid());
                 let mut read = progress.and(read.as_mut().map_err(|error| *error));
+                let is_error = read.is_err();
                 if let Ok(read) = &mut read {
                     self.set_read_watches(tree, connection, read);
                 }
@@ -120,7 +121,7 @@ impl ShardState {
                     &mut connection.output,
                 );
                 self.count_sent(connection, 1);
-                self.sample_read(connection, frame, self.activity.responses.last);
+                self.sample_read(connection, frame, self.activity.responses.last, is_error);
             }
         }
     }
@@ -172,7 +173,7 @@ impl ShardState {
             .fill_gap(|output| self.write_large_response(*xid, *zxid, end.map(|()| read), output));
         self.count_sent(connection, 1);
         if let Some(Pending::Read { frame, .. }) = self.dequeue(connection) {
-            self.sample_read(connection, &frame, self.activity.responses.last);
+            self.sample_read(connection, &frame, self.activity.responses.last, end.is_err());
         }
         self.close_if_drained(connection);
     }
@@ -205,5 +206,5 @@ fn new_incremental_read(
         .expect("the request header was decoded before");
     let op = OpCode::from_code(header.op).expect("the opcode was recognized before");
     let (request, caller) = (frame.slice(REQUEST_HEADER_BYTES..), connection.session_and_ids());
-    (header.xid, IncrementalRead::new(tree, op, request, caller, connection.is_clickhouse))
+    (header.xid, IncrementalRead::new(tree, op, request, caller, connection.is_clickhouse()))
 }

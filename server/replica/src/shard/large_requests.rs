@@ -44,7 +44,7 @@ impl ShardState {
     /// Returns the size of the largest frame that is read from a connection.
     #[inline]
     pub(super) fn frame_bytes_max(&self, connection: &Connection) -> usize {
-        let read_bytes_max = if connection.is_clickhouse { MULTI_READ_BYTES_MAX } else { 0 };
+        let read_bytes_max = if connection.is_clickhouse() { MULTI_READ_BYTES_MAX } else { 0 };
         self.limits.frame_bytes_max.max(read_bytes_max)
     }
 

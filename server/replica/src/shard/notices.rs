@@ -65,10 +65,11 @@ pub(super) struct Notices {
 }
 
 impl Notices {
-    pub(super) fn push(&mut self, notice: Notice) {
-        if self.waiting.len() < NOTICES_MAX {
-            self.waiting.push(notice);
-        }
+    /// Returns false if the notice was dropped.
+    pub(super) fn push(&mut self, notice: Notice) -> bool {
+        let fits = self.waiting.len() < NOTICES_MAX;
+        self.waiting.extend(fits.then_some(notice));
+        fits
     }
 
     pub(super) fn on_disconnected(&mut self, contact: LastContact) {

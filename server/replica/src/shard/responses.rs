@@ -199,12 +199,13 @@ impl ShardState {
             Some(op) if is_large_read(op) => self.start_large_read(tree, connection, frame),
             Some(op) if op.kind() == OpKind::Watch => {
                 let reader = &mut Reader::new(&frame[REQUEST_HEADER_BYTES..]);
-                self.watch_request(tree, connection, header.xid, op, reader, zxid);
-                self.sample_read(connection, frame, self.activity.responses.last);
+                let is_error = self.watch_request(tree, connection, header.xid, op, reader, zxid);
+                self.sample_read(connection, frame, self.activity.responses.last, is_error);
             }
             Some(OpCode::Sasl) => self.answer_sasl(tree, connection, header.xid, frame),
             _ => {
                 self.respond(connection, header.xid, NO_ZXID, |_| Err(ErrorCode::Unimplemented));
+                self.sample_read(connection, frame, self.activity.responses.last, true);
                 self.close(connection);
             }
         }
@@ -235,9 +236,9 @@ impl ShardState {
             return false;
         };
         connection.last_sent_zxid = sent_zxid;
-        connection.is_clickhouse |= read.sizes.has_keeper_flags;
+        connection.keeper = connection.keeper.max(read.sizes.keeper);
         self.count_read(read.path.or_empty(), read.sizes);
-        self.sample_read(connection, frame, read.sizes.response_bytes);
+        self.sample_read(connection, frame, read.sizes.response_bytes, read.sizes.is_error);
         self.count_sent(connection, 1);
         if let Some(kind) = read.watch {
             self.watch(kind, read.path.or_empty(), connection, zxid);
@@ -284,9 +285,9 @@ impl ShardState {
                 frame = next;
             }
             let body = &mut Reader::new(&frame[REQUEST_HEADER_BYTES..]);
-            connection.is_clickhouse |= sizes.has_keeper_flags;
+            connection.keeper = connection.keeper.max(sizes.keeper);
             self.count_read(Text::decode(body).unwrap_or(Text::NULL).or_empty(), sizes);
-            self.sample_read(connection, &frame, sizes.response_bytes);
+            self.sample_read(connection, &frame, sizes.response_bytes, sizes.is_error);
         }
         connection.last_sent_zxid = connection.last_sent_zxid.max(zxid.0);
         self.memory_growth.add(output.allocated_bytes());

@@ -1,15 +1,19 @@
-//! Keeps a sample of the recent requests, from which `zab top` estimates who causes which load.
+//! Keeps a sample of the recent operations, from which `zab top` estimates who causes which load.
 //!
-//! A request costs one decrement, unless it is chosen. The interval between two chosen requests
-//! follows the load, so a quiet shard keeps every request and a busy one a few hundred per second.
-//! Each sample has a weight: the number of requests that it stands for.
+//! An operation costs one decrement, unless it is chosen. The interval between two chosen ones
+//! follows the load, so a quiet shard keeps all and a busy one a few hundred per second. Each
+//! sample has a weight: the number of operations that it stands for.
+//!
+//! Each class of operations has its own interval. A flood of small reads therefore cannot hide the
+//! few errors, creates or large values that make up another column.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 
 use jute::{OpCode, OwnedId};
-use tree::WatchKind;
 use tree::acl::{is_superuser, user_name};
+use tree::{DataTree, WatchKind};
 
 use super::connection::Connection;
 use super::io::Micros;
@@ -18,15 +22,19 @@ use crate::request::{AuthIds, SessionId};
 /// The samples that a shard keeps. They cover at least ten seconds, and take about 1 MiB at most.
 const SAMPLES_MAX: usize = 4096;
 
-/// The samples to aim at between two timer calls. After twice as many, the interval doubles.
-const SAMPLES_PER_PERIOD: u32 = 48;
+/// The samples to aim at between two timer calls: for all classes together, and for one class.
+/// After twice as many, the interval of a class doubles.
+const SAMPLES_PER_PERIOD: u32 = 144;
+const SAMPLES_PER_CLASS: RangeInclusive<u32> = 8..=48;
+
+/// The sizes that separate the classes, in bytes.
+const CLASS_BYTES: [u64; 3] = [512, 8 << 10, 128 << 10];
+
+/// Five kinds of operations, times the sizes, times the direction that has more bytes.
+const CLASSES: usize = 5 * (CLASS_BYTES.len() + 1) * 2;
 
 /// The length at which a path or a list of users is cut off, in bytes.
 const TEXT_BYTES_MAX: usize = 200;
-
-/// The size from which every request is kept. A rare large one could otherwise cause most of the
-/// traffic without being chosen.
-const ALWAYS_KEPT_BYTES: u64 = 64 << 10;
 
 /// The size from which a response is logged: half of what Java clients accept by default.
 const LARGE_RESPONSE_BYTES: u64 = 512 << 10;
@@ -75,10 +83,16 @@ impl Caller {
 /// What a sample is of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subject {
-    /// An answered request that created no znode.
+    /// An answered operation that created and deleted no znode. A multi counts as its members.
     Request(OpCode),
-    /// An answered request that created a znode.
+    /// An answered operation that created a znode.
     Creation(OpCode),
+    /// An answered operation that deleted a znode.
+    Deletion(OpCode),
+    /// A handshake that tried to resume a session.
+    Reconnect,
+    /// A watch event that was sent.
+    Event,
     /// A watch that is set.
     Watch(WatchKind),
     /// An ephemeral znode.
@@ -111,12 +125,24 @@ pub struct Sample {
     pub weight: u32,
     /// The request and its response. All zero for a watch or a znode.
     pub exchange: Exchange,
+    /// The highest zxid that the client had been sent.
+    pub zxid: i64,
 }
 
 impl Sample {
     pub(super) fn new(connection: &Connection, subject: Subject, path: &str, weight: u32) -> Self {
         let (caller, exchange) = (Caller::of(connection), Exchange::default());
-        Self { caller, subject, path: cut_off(path), weight, exchange }
+        let zxid = connection.last_sent_zxid;
+        Self { caller, subject, path: cut_off(path), weight, exchange, zxid }
+    }
+
+    /// Whether the sample is of a create whose znode has been deleted since.
+    #[must_use]
+    pub fn is_undone(&self, tree: &DataTree) -> bool {
+        let is_whole = self.path.len() + char::MAX.len_utf8() <= TEXT_BYTES_MAX;
+        matches!(self.subject, Subject::Creation(_))
+            && is_whole
+            && tree.get(&self.path).is_none_or(|znode| znode.stat().czxid > self.zxid)
     }
 }
 
@@ -125,6 +151,7 @@ fn cut_off(text: &str) -> String {
 }
 
 /// The worst of the requests that exceeded a threshold. Its weight is their number.
+#[cold]
 fn keep_worst(worst: &mut Option<Sample>, sample: &Sample, size: fn(&Exchange) -> u64) {
     let worst = worst.get_or_insert_with(|| Sample { weight: 0, ..sample.clone() });
     if size(&sample.exchange) > size(&worst.exchange) {
@@ -133,16 +160,47 @@ fn keep_worst(worst: &mut Option<Sample>, sample: &Sample, size: fn(&Exchange) -
     worst.weight = worst.weight.saturating_add(1);
 }
 
-#[derive(Debug)]
-pub(super) struct Sampler {
-    /// The requests until the next one is chosen, and the value at which that count began.
+/// The state of the sampling of one class.
+#[derive(Clone, Copy, Debug)]
+struct Class {
+    /// The operations until the next one is chosen, and the value at which that count began.
     countdown: u32,
     weight: u32,
-    /// The mean number of requests from one chosen request to the next.
+    /// The mean number of operations from one chosen operation to the next.
     interval: u32,
-    /// The chosen requests since the last timer call, and the sum of their weights.
+    /// The chosen operations since the last timer call, and the sum of their weights.
     chosen: u32,
-    requests: u32,
+    operations: u32,
+}
+
+impl Class {
+    #[inline(always)]
+    fn index(subject: Subject, exchange: &Exchange) -> usize {
+        let kind = match subject {
+            _ if exchange.is_error => 0,
+            Subject::Creation(_) => 1,
+            Subject::Deletion(_) => 2,
+            Subject::Event => 3,
+            _ => 4,
+        };
+        let bytes = exchange.bytes_in.max(exchange.bytes_out);
+        let size = CLASS_BYTES.iter().filter(|limit| bytes >= **limit).count();
+        2 * (kind * (CLASS_BYTES.len() + 1) + size) + usize::from(bytes == exchange.bytes_in)
+    }
+
+    /// A fixed interval could always choose the same request of a client's loop.
+    fn restart_countdown(&mut self, random: &mut u32) {
+        *random = random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+        self.weight = 1 + (*random >> 8) % (2 * self.interval - 1);
+        self.countdown = self.weight;
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Sampler {
+    classes: [Class; CLASSES],
+    /// The samples of one class to aim at between two timer calls.
+    aim: u32,
     random: u32,
     /// The latency of the request that is being answered.
     pub(super) latency_us: u64,
@@ -155,12 +213,10 @@ pub(super) struct Sampler {
 
 impl Sampler {
     pub(super) fn new() -> Self {
+        let class = Class { countdown: 1, weight: 1, interval: 1, chosen: 0, operations: 0 };
         Self {
-            countdown: 1,
-            weight: 1,
-            interval: 1,
-            chosen: 0,
-            requests: 0,
+            classes: [class; CLASSES],
+            aim: *SAMPLES_PER_CLASS.end(),
             random: 1,
             latency_us: 0,
             samples: VecDeque::new(),
@@ -170,32 +226,28 @@ impl Sampler {
         }
     }
 
-    /// Counts a request that exchanged `bytes`. If it returns true, the caller must call
-    /// [`keep`](Self::keep).
+    /// Counts an operation. Returns its weight if it is chosen.
     #[inline(always)]
-    pub(super) fn count(&mut self, bytes: u64) -> bool {
-        self.countdown -= 1;
-        self.countdown == 0 || bytes >= ALWAYS_KEPT_BYTES || self.latency_us >= SLOW_US
+    pub(super) fn count(&mut self, subject: Subject, exchange: &Exchange) -> Option<u32> {
+        let index = Class::index(subject, exchange);
+        self.classes[index].countdown -= 1;
+        (self.classes[index].countdown == 0).then(|| self.on_chosen(index))
     }
 
-    pub(super) fn keep(&mut self, now: Micros, mut sample: Sample) {
-        sample.exchange.latency_us = self.latency_us;
-        let Exchange { bytes_in, bytes_out, latency_us, .. } = sample.exchange;
-        if latency_us >= SLOW_US {
-            keep_worst(&mut self.slowest, &sample, |it| it.latency_us);
+    #[cold]
+    fn on_chosen(&mut self, index: usize) -> u32 {
+        let class = &mut self.classes[index];
+        let weight = class.weight;
+        class.chosen += 1;
+        class.operations = class.operations.saturating_add(weight);
+        if class.chosen.is_multiple_of(2 * self.aim) {
+            class.interval = class.interval.saturating_mul(2).min(u32::MAX / 4);
         }
-        if bytes_out >= LARGE_RESPONSE_BYTES {
-            keep_worst(&mut self.largest, &sample, |it| it.bytes_out);
-        }
-        if bytes_in + bytes_out >= ALWAYS_KEPT_BYTES {
-            // It stands only for itself, so no other sample may stand for it.
-            (sample.weight, self.countdown) = (1, self.countdown + 1);
-        } else if self.countdown == 0 {
-            sample.weight = self.weight;
-            self.on_chosen();
-        } else {
-            return;
-        }
+        class.restart_countdown(&mut self.random);
+        weight
+    }
+
+    pub(super) fn keep(&mut self, now: Micros, sample: Sample) {
         if self.samples.len() == SAMPLES_MAX
             && let Some((dropped_at, _)) = self.samples.pop_front()
         {
@@ -204,28 +256,29 @@ impl Sampler {
         self.samples.push_back((now, sample));
     }
 
-    fn on_chosen(&mut self) {
-        (self.chosen, self.requests) = (self.chosen + 1, self.requests.saturating_add(self.weight));
-        if self.chosen.is_multiple_of(2 * SAMPLES_PER_PERIOD) {
-            self.interval = self.interval.saturating_mul(2).min(u32::MAX / 4);
+    /// Remembers the request that `sample` describes, if it is slow or has a large response.
+    #[inline(always)]
+    pub(super) fn note_outlier(&mut self, exchange: Exchange, sample: impl Fn() -> Sample) {
+        if exchange.latency_us >= SLOW_US {
+            keep_worst(&mut self.slowest, &Sample { exchange, ..sample() }, |it| it.latency_us);
         }
-        self.restart_countdown();
+        if exchange.bytes_out >= LARGE_RESPONSE_BYTES {
+            keep_worst(&mut self.largest, &Sample { exchange, ..sample() }, |it| it.bytes_out);
+        }
     }
 
-    /// A fixed interval could always choose the same request of a client's loop.
-    fn restart_countdown(&mut self) {
-        self.random = self.random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
-        self.weight = 1 + (self.random >> 8) % (2 * self.interval - 1);
-        self.countdown = self.weight;
-    }
-
-    /// Adapts the interval to the load since the last call.
+    /// Adapts the intervals to the load since the last call.
     pub(super) fn on_timer(&mut self) {
-        let requests = self.requests.saturating_add(self.weight - self.countdown);
-        self.interval = (requests / SAMPLES_PER_PERIOD).max(1);
-        (self.chosen, self.requests) = (0, 0);
-        if self.countdown >= 2 * self.interval {
-            self.restart_countdown();
+        let active = self.classes.iter().filter(|class| class.chosen > 0).count() as u32;
+        self.aim = (SAMPLES_PER_PERIOD / active.max(1))
+            .clamp(*SAMPLES_PER_CLASS.start(), *SAMPLES_PER_CLASS.end());
+        for class in &mut self.classes {
+            let operations = class.operations.saturating_add(class.weight - class.countdown);
+            class.interval = (operations / self.aim).max(1);
+            (class.chosen, class.operations) = (0, 0);
+            if class.countdown >= 2 * class.interval {
+                class.restart_countdown(&mut self.random);
+            }
         }
     }
 
@@ -243,18 +296,20 @@ mod tests {
 
     /// A loop of two requests would hide one of them from a fixed even interval.
     #[test]
-    fn few_samples_estimate_each_request_of_a_loop_and_count_large_ones_exactly() {
+    fn few_samples_estimate_each_request_of_a_loop_and_count_rare_classes_exactly() {
         let connection = Connection::new(ConnectionId(0), IpAddr::from([10, 0, 0, 1]), None);
+        let subject = Subject::Request(OpCode::GetData);
         let mut sampler = Sampler::new();
         for number in 0..1_000_000_u64 {
             let (path, bytes_out) = match number % 100_000 {
-                7 => ("/large", LARGE_RESPONSE_BYTES),
+                7 => ("/large", 20_000),
+                8 => ("/missing", 100),
                 _ => (["/even", "/odd"][number as usize % 2], 100),
             };
-            if sampler.count(bytes_out) {
-                let sample = Sample::new(&connection, Subject::Request(OpCode::GetData), path, 0);
-                let exchange = Exchange { bytes_out, ..Exchange::default() };
-                sampler.keep(Micros(number + 1), Sample { exchange, ..sample });
+            let exchange =
+                Exchange { bytes_out, is_error: path == "/missing", ..Exchange::default() };
+            if let Some(weight) = sampler.count(subject, &exchange) {
+                sampler.keep(Micros(number + 1), Sample::new(&connection, subject, path, weight));
             }
             if number % 50_000 == 49_999 {
                 sampler.on_timer();
@@ -267,6 +322,6 @@ mod tests {
             let estimate: u32 = estimate(path);
             assert!((425_000..575_000).contains(&estimate), "{path}: {estimate}");
         }
-        assert_eq!((estimate("/large"), sampler.largest.map(|it| it.weight)), (10, Some(10)));
+        assert_eq!((estimate("/large"), estimate("/missing")), (10, 10));
     }
 }

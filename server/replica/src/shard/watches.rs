@@ -143,7 +143,7 @@ impl ShardState {
         write_event(&mut connection.output, event.zxid, event.event, |body| {
             body.path(&change.path, event.path.len())
         });
-        self.activity.events.add((EVENT_HEADER_BYTES + event.path.len()) as u64);
+        self.count_event(connection, event.path, EVENT_HEADER_BYTES + event.path.len());
         self.memory_growth.add(connection.output.allocated_bytes() - before);
         self.count_unrequested(connection, 1);
         if self.watch_delivery.is_batching_events() && connection.output.len() < EVENT_BATCH_BYTES {
@@ -167,7 +167,8 @@ impl ShardState {
         self.memory_growth.add(self.watches.bytes() - before);
     }
 
-    /// Answers a watch request that is ordered after the transaction `zxid`.
+    /// Answers a watch request that is ordered after the transaction `zxid`. Returns whether it
+    /// failed.
     pub(super) fn watch_request(
         &mut self,
         tree: &DataTree,
@@ -176,7 +177,7 @@ impl ShardState {
         op: OpCode,
         reader: &mut Reader<'_>,
         zxid: i64,
-    ) {
+    ) -> bool {
         let outcome = match op {
             OpCode::SetWatches | OpCode::SetWatches2 => {
                 let body = reader.rest();
@@ -202,12 +203,14 @@ impl ShardState {
                 })
                 .map(|()| None),
         };
+        let is_error = outcome.is_err();
         self.respond(connection, xid, zxid, |response| {
             if let Some(body) = outcome? {
                 body.encode(response.out);
             }
             Ok(())
         });
+        is_error
     }
 
     /// Runs one chunk of the connection's first pending request, if that is a large `setWatches`.
@@ -280,7 +283,7 @@ impl ShardState {
                 write_event(&mut connection.output, SYNTHETIC_EVENT_ZXID, event, |body| {
                     path.encode(body.out)
                 });
-                self.activity.events.add((EVENT_HEADER_BYTES + path.len()) as u64);
+                self.count_event(connection, path, EVENT_HEADER_BYTES + path.len());
                 self.memory_growth.add(EVENT_HEADER_BYTES + path.len());
                 self.count_sent(connection, 1);
             }

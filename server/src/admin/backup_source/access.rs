@@ -18,15 +18,14 @@ pub(super) fn authorize(
     subjects: &[String],
     action: &str,
 ) -> Result<String, Refusal> {
-    let digest = credentials.and_then(|it| superusers.digest_identity(it.expose_secret()));
-    let x509 = subjects.iter().map(|it| OwnedId { scheme: "x509".to_owned(), id: it.clone() });
-    if let Some(id) = digest.clone().into_iter().chain(x509).find(|id| superusers.include(id)) {
-        return Ok(acl::user_name(&id).to_owned());
+    let ids = identities(superusers, credentials, subjects);
+    if let Some(id) = ids.iter().find(|id| superusers.include(id)) {
+        return Ok(acl::user_name(id).to_owned());
     }
     let why = if superusers.digest.is_none() && superusers.subject.is_none() {
         "this server has none; set DigestAuthenticationProvider.superDigest or \
          X509AuthenticationProvider.superUser"
-    } else if digest.is_some() {
+    } else if ids.iter().any(|id| id.scheme == "digest") {
         "the user or the password does not match DigestAuthenticationProvider.superDigest"
     } else if !subjects.is_empty() {
         "the certificate is not that of X509AuthenticationProvider.superUser; give the \
@@ -36,4 +35,15 @@ pub(super) fn authorize(
     };
     let message = format!("only the superuser may {action}, but {why}");
     Err(Refusal::new(StatusCode::UNAUTHORIZED, message))
+}
+
+/// Returns the identities of a caller for ACL checks.
+pub(super) fn identities(
+    superusers: Superusers<'_>,
+    credentials: Option<&SecretString>,
+    subjects: &[String],
+) -> Vec<OwnedId> {
+    let digest = credentials.and_then(|it| superusers.digest_identity(it.expose_secret()));
+    let x509 = subjects.iter().map(|it| OwnedId { scheme: "x509".to_owned(), id: it.clone() });
+    digest.into_iter().chain(x509).collect()
 }

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::path::Path;
 
 use axum::http::StatusCode;
+use jute::OwnedId;
 use jute::diagnostics::Selection;
 use jute::txn::decode_log_payload;
 use serde_json::{Value, json};
@@ -13,6 +14,7 @@ use zab::Zxid;
 use super::history::History;
 use super::request::Request;
 use super::response::Refusal;
+use super::visibility::Visibility;
 use crate::admin::sources::blocking;
 
 /// The changes in one response. A path can have 1 MB, so their size is bounded too.
@@ -20,30 +22,39 @@ const CHANGES_MAX: usize = 10_000;
 const PATH_BYTES_MAX: usize = 1024;
 
 /// Returns the newest committed changes, and the time of the oldest transaction in the log.
+/// With `ids`, it returns only the changes that these identities may see.
 pub(super) async fn report(
     history: &History,
     log_directory: &Path,
     request: &Request,
+    ids: Option<Vec<OwnedId>>,
 ) -> Result<String, Refusal> {
     let expected = || Refusal::new(StatusCode::BAD_REQUEST, "expected the parameter path");
     let path = request.parameter("path").ok_or_else(expected)?;
-    if tree::users::is_guarded(&path) {
-        return Err(Refusal::new(StatusCode::BAD_REQUEST, "stored users have no history"));
-    }
     let is_recursive = request.parameter("recursive").is_some_and(|it| it == "true");
     let limit = request.parameter("limit").and_then(|it| it.parse().ok()).unwrap_or(CHANGES_MAX);
-    let (committed, _) = history.read_current(|tree| Zxid(tree.last_zxid())).await?;
+    let current = history.read_current(|tree| {
+        (Zxid(tree.last_zxid()), ids.clone().map(|ids| Visibility { ids, tree: tree.freeze() }))
+    });
+    let ((committed, visibility), _) = current.await?;
     let directory = log_directory.join("version-2");
     let report = blocking(move || {
         let selection = Selection { path: &path, is_recursive };
-        scan(&directory, selection, committed, limit.min(CHANGES_MAX)).to_string()
+        scan(&directory, selection, visibility.as_ref(), committed, limit.min(CHANGES_MAX))
+            .to_string()
     });
     let report = report.await;
     history.check().map(|()| report)
 }
 
 /// A file that is purged meanwhile, or is damaged, is skipped. The other servers may have it.
-fn scan(directory: &Path, selection: Selection<'_>, committed: Zxid, limit: usize) -> Value {
+fn scan(
+    directory: &Path,
+    selection: Selection<'_>,
+    visibility: Option<&Visibility>,
+    committed: Zxid,
+    limit: usize,
+) -> Value {
     let files = std::fs::read_dir(directory).into_iter().flatten().flatten().filter_map(|file| {
         let first = i64::from_str_radix(file.file_name().to_str()?.strip_prefix("log.")?, 16).ok();
         Some((first?, file.path()))
@@ -58,8 +69,9 @@ fn scan(directory: &Path, selection: Selection<'_>, committed: Zxid, limit: usiz
         };
         since_ms.get_or_insert(payload.header.time_ms);
         selection.visit_changes(&payload, |action, path| {
-            // The names of stored users are secret even if this route needs no credentials.
-            let path = if tree::users::is_guarded(path) { tree::path::USERS } else { path };
+            if visibility.is_some_and(|it| !it.shows_change(path, zxid.0, path == selection.path)) {
+                return;
+            }
             let path = path[..path.floor_char_boundary(PATH_BYTES_MAX)].to_owned();
             changes.push_back((payload.header, action, path));
             changes.drain(..changes.len().saturating_sub(limit));
@@ -71,5 +83,5 @@ fn scan(directory: &Path, selection: Selection<'_>, committed: Zxid, limit: usiz
             "zxid": zxid, "timeMs": time_ms, "session": session, "action": action, "path": path,
         })
     });
-    json!({ "sinceMs": since_ms, "changes": Vec::from_iter(changes) })
+    json!({ "sinceMs": since_ms, "changes": Vec::from_iter(changes), "isRestricted": visibility.is_some() })
 }

@@ -8,12 +8,15 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use futures::future::join_all;
+use jute::OwnedId;
 use jute::diagnostics::{HISTORY_PATH, SESSIONS_PATH, SHED_PATH, TOP_PATH};
 use jute::site_paths::REPORT_PATH;
 use membership::parse_address_list;
+use replica::SessionId;
 use serde_json::json;
 use store::formats::stream::{INFO_PATH, SNAPSHOT_PATH, TRANSACTIONS_PATH, header};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+use tree::acl::{Superuser, address_id};
 
 use super::history::History;
 use super::request::Request;
@@ -123,8 +126,36 @@ impl BackupSource {
         Ok(Content::Transactions(Box::new(Transactions::open(history, request).await?), permit))
     }
 
-    /// Serves the routes of [`jute::diagnostics`]. Those that only read are open if `cons` and
-    /// `wchp` show clients and paths anyway, unless the server requires authentication.
+    /// Admits a caller to the routes of [`jute::diagnostics`]. Returns its identities, unless it
+    /// may see every path. The routes that only read are open if `cons` and `wchp` show clients
+    /// anyway, unless the server requires authentication.
+    fn restricted_ids(
+        &self,
+        request: &Request,
+        address: SocketAddr,
+        subjects: &[String],
+    ) -> Result<Option<Vec<OwnedId>>, Refusal> {
+        let (process, path) = (&self.sources.config.process, request.path.as_str());
+        let may_be_open = path != SHED_PATH && !self.sources.monitor.requires_authentication();
+        let action = match (path, may_be_open) {
+            (SHED_PATH, _) => "close connections",
+            (_, true) => "see clients unless 4lw.commands.whitelist has cons and wchp",
+            (_, false) => "see clients",
+        };
+        let (superusers, credentials) = (Superusers::of(process), request.credentials.as_ref());
+        let Err(refusal) = access::authorize(superusers, credentials, subjects, action) else {
+            return Ok(None);
+        };
+        if !(may_be_open && ["cons", "wchp"].iter().all(|it| process.four_letter_words.allow(it))) {
+            tracing::warn!(%address, path, why = refusal.message, "admin request refused");
+            return Err(refusal);
+        }
+        let mut ids = access::identities(superusers, credentials, subjects);
+        ids.push(address_id(address.ip()));
+        Ok((!matches!(process.superuser, Some(Superuser::Everyone))).then_some(ids))
+    }
+
+    /// Serves the routes of [`jute::diagnostics`].
     async fn describe_clients(
         &self,
         request: &Request,
@@ -133,35 +164,29 @@ impl BackupSource {
     ) -> Result<Content<'_>, Refusal> {
         let (sources, path) = (&self.sources, request.path.as_str());
         let process = &sources.config.process;
-        let may_be_open = path != SHED_PATH && !sources.monitor.requires_authentication();
-        if !(may_be_open && ["cons", "wchp"].iter().all(|it| process.four_letter_words.allow(it))) {
-            let action = match (path, may_be_open) {
-                (SHED_PATH, _) => "close connections",
-                (_, true) => "see clients unless 4lw.commands.whitelist has cons and wchp",
-                (_, false) => "see clients",
-            };
-            let credentials = request.credentials.as_ref();
-            access::authorize(Superusers::of(process), credentials, subjects, action).inspect_err(
-                |it| tracing::warn!(%address, path, why = it.message, "admin request refused"),
-            )?;
-        }
+        let ids = self.restricted_ids(request, address, subjects)?;
         let busy = |_| Refusal::unavailable("other clients are still reading their lists");
         let permit = sources.admit(List::Paths).await.map_err(busy)?;
         let parameter = |name| request.parameter(name).unwrap_or_default();
         let report = match path {
-            TOP_PATH => top::report(sources, &parameter("detail")).await,
+            TOP_PATH => top::report(sources, &parameter("detail"), ids).await,
             HISTORY_PATH => {
-                changes::report(&History::new(sources)?, &process.data_log_dir, request).await?
+                changes::report(&History::new(sources)?, &process.data_log_dir, request, ids)
+                    .await?
             }
             SESSIONS_PATH => {
-                let sessions = parameter("ids").split(',').map(str::to_owned).collect();
-                json!(sources.journal.find(sources.shards(), sessions).await).to_string()
+                let parse = |id: &str| u64::from_str_radix(id.strip_prefix("0x")?, 16).ok();
+                let list = parameter("ids");
+                let sessions =
+                    list.split(',').filter_map(parse).map(|it| SessionId(it.cast_signed()));
+                json!(sources.journal.find(sources.shards(), &Vec::from_iter(sessions)).await)
+                    .to_string()
             }
             _ => {
                 let expected =
                     |_| Refusal::new(StatusCode::BAD_REQUEST, "count: expected a number");
                 let count = parameter("count").parse().map_err(expected)?;
-                json!(connections::shed(sources, count).await).to_string()
+                json!(connections::shed(sources, count, false).await).to_string()
             }
         };
         let status = sources.monitor.status();

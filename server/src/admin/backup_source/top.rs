@@ -3,10 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use jute::OwnedId;
 use replica::shard::{Exchange, Sample, Subject};
 use serde_json::{Value, json};
+use tree::FrozenTree;
 use tree::acl::Superuser;
 
+use super::visibility::Visibility;
 use crate::admin::sources::{Sources, blocking};
 use crate::logging::client_log::operation;
 
@@ -16,20 +19,44 @@ const WINDOW: Duration = Duration::from_secs(10);
 /// The subtrees that are counted. Their lookups take about 1 ms of the core's thread.
 const SUBTREES_MAX: usize = 4096;
 
-/// Returns the report. `detail` is `none`, `requests` or anything else for all samples.
-pub(super) async fn report(sources: &Sources, detail: &str) -> String {
-    // Each sample has the time in which its requests arrived. A watch or a znode has none.
-    let mut samples: Vec<(Sample, Duration)> = Vec::new();
-    for shard in sources.shards().iter().filter(|_| detail != "none") {
+/// A sample as it is reported.
+struct Entry {
+    sample: Sample,
+    /// The seconds in which its requests arrived, or 1 for a watch or a znode.
+    seconds: f64,
+    is_undone: bool,
+}
+
+/// Returns the report. `detail` is `none`, `requests` or anything else for all samples. With `ids`,
+/// the paths are shortened to what these identities may see.
+pub(super) async fn report(sources: &Sources, detail: &str, ids: Option<Vec<OwnedId>>) -> String {
+    let mut entries = Vec::new();
+    let mut unmovable = 0;
+    for shard in sources.shards() {
+        unmovable += shard.run(|shard, _| shard.unmovable_connections()).await;
+        if detail == "none" {
+            continue;
+        }
         let (requests, window) = shard.request_samples(WINDOW).await;
-        samples.extend(requests.into_iter().map(|it| (it, window)));
+        let seconds = window.as_secs_f64().max(0.001);
+        sources.read_tree(|tree| {
+            let entry =
+                |sample: Sample| Entry { is_undone: sample.is_undone(tree), sample, seconds };
+            entries.extend(requests.into_iter().map(entry));
+        });
         if detail != "requests" {
-            samples.extend(shard.survey().await.into_iter().map(|it| (it, Duration::ZERO)));
+            let entry = |sample| Entry { sample, seconds: 1.0, is_undone: false };
+            entries.extend(shard.survey().await.into_iter().map(entry));
         }
     }
-    // The names of stored users are secret even if this route needs no credentials.
-    for (sample, _) in samples.iter_mut().filter(|(it, _)| tree::users::is_guarded(&it.path)) {
-        sample.path = tree::path::USERS.into();
+    let is_restricted = ids.is_some();
+    if let Some(ids) = ids.filter(|_| !entries.is_empty()) {
+        let visibility = Visibility { ids, tree: freeze(sources).await };
+        entries = blocking(move || {
+            entries.iter_mut().for_each(|it| it.sample.path = visibility.shorten(&it.sample.path));
+            entries
+        })
+        .await;
     }
     let status = sources.current_status().await;
     let members = status.members.iter().flat_map(|members| members.servers());
@@ -45,22 +72,36 @@ pub(super) async fn report(sources: &Sources, detail: &str) -> String {
         "id": status.server.0,
         "role": status.role.name(),
         "connections": status.traffic.counters.connections,
+        "unmovableConnections": unmovable,
+        "isRestricted": is_restricted,
         "members": Vec::from_iter(members),
-        "subtrees": count_subtrees(sources, &samples),
+        "subtrees": count_subtrees(sources, &entries),
         "uptimeMs": sources.core.now().monotonic.0,
     });
     blocking(move || {
-        report["samples"] = samples.iter().map(describe).collect();
+        report["samples"] = entries.iter().map(describe).collect();
         report.to_string()
     })
     .await
 }
 
-/// Returns the number of znodes below each ancestor of a created znode. Two reports then give the
-/// exact growth, which samples of creates and deletes could not.
-fn count_subtrees(sources: &Sources, samples: &[(Sample, Duration)]) -> BTreeMap<String, i32> {
-    let created = samples.iter().filter(|(it, _)| matches!(it.subject, Subject::Creation(_)));
-    let parents: BTreeSet<_> = created.filter_map(|(it, _)| tree::path::parent(&it.path)).collect();
+/// Returns the tree as soon as no transaction is partly applied.
+async fn freeze(sources: &Sources) -> FrozenTree {
+    loop {
+        match sources.read_tree(|tree| tree.is_consistent().then(|| tree.freeze())) {
+            Some(tree) => return tree,
+            None => tokio::time::sleep(Duration::from_millis(1)).await,
+        }
+    }
+}
+
+/// Returns the number of znodes below each ancestor of a created or deleted znode. Two reports then
+/// give the exact growth, which samples could not.
+fn count_subtrees(sources: &Sources, entries: &[Entry]) -> BTreeMap<String, i32> {
+    let samples = entries.iter().map(|entry| &entry.sample);
+    let changes =
+        samples.filter(|it| matches!(it.subject, Subject::Creation(_) | Subject::Deletion(_)));
+    let parents: BTreeSet<_> = changes.filter_map(|it| tree::path::parent(&it.path)).collect();
     let mut paths = BTreeSet::new();
     for parent in parents {
         let mut next = Some(parent);
@@ -76,13 +117,15 @@ fn count_subtrees(sources: &Sources, samples: &[(Sample, Duration)]) -> BTreeMap
     })
 }
 
-fn describe((sample, window): &(Sample, Duration)) -> Value {
+fn describe(Entry { sample, seconds, is_undone }: &Entry) -> Value {
     let Exchange { bytes_in, bytes_out, latency_us, is_error } = sample.exchange;
-    let (kind, seconds) = match sample.subject {
-        Subject::Request(_) => ("request", window.as_secs_f64().max(0.001)),
-        Subject::Creation(_) => ("creation", window.as_secs_f64().max(0.001)),
-        Subject::Watch(_) => ("watch", 1.0),
-        Subject::Ephemeral => ("ephemeral", 1.0),
+    let kind = match sample.subject {
+        Subject::Request(_) | Subject::Reconnect => "request",
+        Subject::Creation(_) => "creation",
+        Subject::Deletion(_) => "deletion",
+        Subject::Event => "event",
+        Subject::Watch(_) => "watch",
+        Subject::Ephemeral => "ephemeral",
     };
     json!({
         "session": sample.caller.session.to_string(),
@@ -92,6 +135,8 @@ fn describe((sample, window): &(Sample, Duration)) -> Value {
         "operation": operation(sample.subject),
         "path": sample.path,
         "weight": f64::from(sample.weight) / seconds,
+        "count": sample.weight,
+        "isUndone": is_undone,
         "bytesIn": bytes_in,
         "bytesOut": bytes_out,
         "latencyUs": latency_us,
