@@ -1,6 +1,7 @@
 //! Reads the stores and the password files that the settings name.
 
 use crate::error::Error;
+use crate::redact;
 use crate::settings::{Password, Settings, Store};
 use crate::stores::{self, Contents, Role};
 use secrecy::zeroize::Zeroizing;
@@ -39,17 +40,17 @@ impl RawStore {
     }
 
     fn read(key: &str, store: &Store) -> Result<Self, Error> {
-        let place = format!("{key}.location={}", store.path.display());
+        let place = format!("{key}.location={}", redact::path(&store.path));
         let mut bytes = read(&store.path).map_err(|error| error.at(&place))?;
         if let Some(path) = &store.private_key {
-            let key = read(path).map_err(|error| error.at(path.display()))?;
+            let key = read(path).map_err(|error| error.at(redact::path(path)))?;
             bytes = Zeroizing::new([&bytes[..], b"\n", &key[..]].concat());
         }
         let password = match &store.password {
             None => "".into(),
             Some(Password::Text(text)) => text.clone(),
             Some(Password::File(path)) => {
-                let place = format_args!("{key}.passwordPath={}", path.display());
+                let place = format!("{key}.passwordPath={}", redact::path(path));
                 let bytes = read(path).map_err(|error| error.at(place))?;
                 let text = String::from_utf8_lossy(&bytes);
                 text.strip_suffix('\n').unwrap_or(&text).into()

@@ -7,6 +7,8 @@
 
 mod error;
 
+pub mod redact;
+
 mod settings;
 
 mod der;
