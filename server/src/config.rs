@@ -18,6 +18,8 @@ pub(crate) mod keys;
 mod unsupported_keys;
 
 mod key_docs;
+mod known_keys;
+
 mod settings;
 
 mod legacy_syntax;

@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use std::{fs, mem};
 
 use super::error::{Error, Location};
+use super::keys;
+use super::known_keys::is_known_property;
 use super::secret::Secret;
 use super::settings::{Setting, Settings};
-use super::{keys, security_keys, unsupported_keys};
 
 /// The system properties by name.
 pub(super) type Options = BTreeMap<String, Setting>;
@@ -126,15 +127,10 @@ pub(super) fn apply(settings: &mut Settings, options: &Options) {
             let location = setting.location;
             settings
                 .warn(format!("{location}: {property} is ignored, as in Apache ZooKeeper. {fix}"));
-        } else if let Some(name) = name.filter(|name| is_known(name))
+        } else if let Some(name) = name.filter(|name| is_known_property(name))
             && settings.named(property).is_none()
         {
             settings.set_default(name, setting);
         }
     }
-}
-
-fn is_known(name: &str) -> bool {
-    security_keys::has_free_suffix(name)
-        || unsupported_keys::refused(name).or(unsupported_keys::ignored(name)).is_some()
 }

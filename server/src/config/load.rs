@@ -78,7 +78,7 @@ impl Config {
     }
 
     /// Interprets `content` as a `zoo.cfg` on a fixed host. Unlike [`load`](Self::load), this reads
-    /// no file and no environment, so the result depends only on `content`.
+    /// no file and no environment, so the settings depend only on `content`.
     ///
     /// # Errors
     /// The first invalid setting, with its location.

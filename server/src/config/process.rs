@@ -15,6 +15,7 @@ use super::features::Features;
 use super::host::Host;
 use super::key::Key;
 use super::keys;
+use super::known_keys::is_public;
 use super::memory::MemoryBudgets;
 use super::settings::{Setting, Settings};
 use super::tls::TlsConfig;
@@ -24,8 +25,8 @@ use super::tls::TlsConfig;
 pub struct ProcessConfig {
     /// The path of the main configuration file.
     pub file: PathBuf,
-    /// Every key in the files and the environment with its text, in key order. The values of the
-    /// keys that hold secrets are hidden.
+    /// Every key in the files and the environment with its text, in key order. Values that may be
+    /// secrets are hidden.
     pub entries: Vec<(String, String)>,
     /// `peerType`: the expected role of this server. The `server.N` line overrides it.
     pub peer_type: Option<Membership>,
@@ -262,8 +263,8 @@ impl ProcessConfig {
 }
 
 fn public_entry((key, setting): (&str, &Setting)) -> (String, String) {
-    let is_secret = keys::find(key).is_some_and(Key::is_secret);
-    (key.to_owned(), if is_secret { "<hidden>" } else { &setting.value }.to_owned())
+    let value = if is_public(key, &setting.value) { setting.value.as_str() } else { "<hidden>" };
+    (key.to_owned(), value.to_owned())
 }
 
 fn directory(

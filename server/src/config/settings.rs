@@ -7,10 +7,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use membership::{WILDCARD_HOST, properties};
+use tls::redact;
 
 use super::encoding::{UTF8_BYTE_ORDER_MARK, wide_encoding_problem};
 use super::error::{Error, Location};
 use super::key::{Default, Key, OnInvalidBool, OnUnderflow, ValueType, variable};
+use super::known_keys::{is_known, is_public};
 use super::{keys, security_keys, unsupported_keys};
 
 /// The value of one key, as written.
@@ -121,6 +123,7 @@ impl Settings {
         })?;
         // Handle system property names last, because the plain key overrides them.
         let mut by_property: Vec<(&str, Setting)> = Vec::new();
+        let mut is_in_secret = false;
         for property in properties {
             let location = Location::Line(file.to_owned(), property.line);
             let setting = Setting { value: trim(&property.value).to_owned(), location };
@@ -129,6 +132,11 @@ impl Settings {
             if self.encoding_error.is_some() && (name.is_empty() || name.contains('\0')) {
                 continue;
             }
+            // Each line of a pasted private key is read as a key, and warnings quote keys.
+            is_in_secret = (is_in_secret || redact::is_encoded(name)) && !is_known(name);
+            let placeholder = is_in_secret.then(|| format!("<hidden: line {}>", property.line));
+            let name = placeholder.as_deref().unwrap_or(name);
+            is_in_secret |= setting.value.contains("-----BEGIN");
             if property.has_non_ascii && keys::find(name).is_some() {
                 self.warn_about_encoding(name, &setting);
             }
@@ -158,8 +166,7 @@ impl Settings {
     /// Warns that a value with non-ASCII bytes, probably UTF-8, is read as ISO-8859-1.
     fn warn_about_encoding(&mut self, key: &str, setting: &Setting) {
         let Setting { value, location } = setting;
-        let is_secret = keys::find(key).is_some_and(Key::is_secret);
-        let quoted = if is_secret { String::new() } else { format!(": {value:?}") };
+        let quoted = if is_public(key, value) { format!(": {value:?}") } else { String::new() };
         self.warnings.push(format!(
             "{location}: {key}: the value is read as ISO-8859-1, as in Apache \
              ZooKeeper{quoted}. Write non-ASCII characters as \\u and four hexadecimal digits"

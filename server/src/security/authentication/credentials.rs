@@ -8,6 +8,7 @@ use sasl::{
     Acceptor, Credentials, Initiator, Jaas, KerberosLogin, Keytab, KeytabError, Krb5Config, Login,
     NameMapping, Passwords, Section,
 };
+use tls::redact;
 
 use super::files::Files;
 use super::krb5;
@@ -62,7 +63,7 @@ pub(super) fn load(config: &AuthConfig, files: &mut Files) -> Result<Loaded> {
         let clients = section(&config.server_context).map(|it| clients(it, config, &krb5, files));
         Ok(Loaded { clients: clients.transpose()?, quorum: quorum(config, section, &krb5, files)? })
     };
-    load().with_context(|| format!("failed to load the JAAS file {}", path.display()))
+    load().with_context(|| format!("failed to load the JAAS file {}", redact::path(path)))
 }
 
 /// Returns a `-D` option, or one of the properties that a JVM defines by itself.
@@ -124,7 +125,7 @@ fn with_keytab<T>(
     };
     let path = Path::new(path.trim_start_matches("FILE:").trim_start_matches("file:"));
     let load = || anyhow::Ok(load(&Keytab::parse(&files.read(path)?)?, principal)?);
-    load().with_context(|| format!("line {line}: failed to use the keytab {}", path.display()))
+    load().with_context(|| format!("line {line}: failed to use the keytab {}", redact::path(path)))
 }
 
 fn quorum<'a>(

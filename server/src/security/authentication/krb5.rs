@@ -22,7 +22,7 @@ pub(super) fn read(config: &AuthConfig, files: &mut Files) -> Krb5Config {
             Err(error) if config.krb5_file.is_some() => tracing::warn!(
                 "failed to read java.security.krb5.conf, {}: {error}; the default realm is that \
                  of the service principal",
-                path.display()
+                tls::redact::path(&path)
             ),
             Err(_) => {}
         }

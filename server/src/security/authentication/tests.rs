@@ -80,7 +80,7 @@ fn kerberos_login_needs_a_readable_keytab() {
             .unwrap_err()
     };
     assert!(error("useTicketCache=true").contains("line 1: a Kerberos login needs keyTab="));
-    assert!(error("keyTab=missing principal=a").contains("keytab missing: No such file"));
+    assert!(error("keyTab=no.keytab principal=a").contains("keytab no.keytab: No such file"));
 }
 
 #[test]

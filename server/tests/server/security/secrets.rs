@@ -9,7 +9,7 @@ use testkit::free_port;
 use testkit::pki::Authority;
 use tree::acl::digest_id;
 
-use super::server::{SUPERUSER, Server, WAIT_TIMEOUT};
+use super::server::{SUPERUSER, Server, WAIT_TIMEOUT, command};
 use super::session::{Session, all_for};
 
 /// Every password in these tests contains this word.
@@ -160,4 +160,54 @@ fn secrets_reach_no_startup_error_cve_2026_24308() {
         assert!(log.lines().any(|it| !it.contains("INFO") && it.contains(subject)), "{log}");
         assert_absent(&[MARK, &key], &log);
     }
+}
+
+const PEM: &str = "-----BEGIN PRIVATE KEY-----\nMIIE/kestrel\nkestrel\n-----END PRIVATE KEY-----";
+
+#[test]
+fn file_keys_show_a_mistyped_path_but_no_secret() {
+    let keytab = r#"Server { a.Krb5LoginModule required principal=a keyTab="${given}"; };"#;
+    let (directory, _) = directory_with(JAAS);
+    fs::write(directory.path().join("kerberos.conf"), keytab).unwrap();
+    let check = |lines: &str, value: &str| {
+        let zoo_cfg = format!(
+            "dataDir=data\nclientPortAddress=127.0.0.1\nclientPort=1\nclient.portUnification=true\n\
+             admin.enableServer=false\nmetricsProvider.httpPort=0\n\
+             ssl.keyStore.location=key.pem\nssl.trustStore.location=trust.pem\n\
+             sessionRequireClientSASLAuth=true\njava.security.auth.login.config=jaas.conf\n\
+             {}\n",
+            lines.replace('%', value)
+        );
+        fs::write(directory.path().join("zoo.cfg"), zoo_cfg).unwrap();
+        let mut command = command(directory.path());
+        command.env("JVMFLAGS", format!("-Dcarol.login=a -Dgiven={value}"));
+        let output = command.args(["--check", "zoo.cfg"]).output().unwrap();
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+    };
+    for lines in [
+        "ssl.keyStore.location=%",
+        "ssl.keyStore.passwordPath=%",
+        "ssl.trustStore.location=%",
+        "ssl.trustStore.passwordPath=%",
+        "java.security.auth.login.config=%",
+        "java.security.krb5.conf=%",
+        "java.security.auth.login.config=kerberos.conf",
+    ] {
+        let log = check(lines, "/no/such/file");
+        assert!(log.contains("/no/such/file"), "{lines}: {log}");
+        for secret in [PEM, "Server { M required user_a=\"a/kestrel\"; };", "kestrel", "kestrelé"]
+        {
+            assert_absent(&[MARK], &check(lines, secret));
+        }
+    }
+}
+
+#[test]
+fn misplaced_secrets_reach_no_log_or_report() {
+    let server = Server::start(&format!(
+        "4lw.commands.whitelist=*\nssl.keyStore.pasword=kestrel\nuser_bob=\"kestrel\";\n\
+         ssl.keyStore.location={PEM}\nssl.trustStore.location=kestrel\n\
+         MIIEvQIBADANBgkqhkiG9w0Bkestrel\n"
+    ));
+    reports(&server).iter().chain([&server.log()]).for_each(|text| assert_absent(&[MARK], text));
 }
