@@ -68,6 +68,15 @@ impl ErrorFilter {
                 text = format!("{text}: {cause}");
             }
         }
+        for secret in self.secrets.iter().filter(|secret| secret.len() >= SECRET_BYTES_MIN) {
+            text = text.replace(secret, "[hidden]");
+        }
+        // The JSON parser quotes an unexpected string, such as a key that was encoded twice.
+        if let Some((start, rest)) = text.split_once("string \"")
+            && let Some((_, end)) = rest.rsplit_once("\", expected")
+        {
+            text = format!("{start}string [hidden], expected{end}");
+        }
         // The start repeats the URL and the client's retry settings.
         if let Some((_, cause)) = text.split_once(" - ").filter(|it| it.0.contains("performing")) {
             text = cause.to_owned();
@@ -80,9 +89,6 @@ impl ErrorFilter {
             };
             let parts = Vec::from_iter(["Code", "Message"].into_iter().filter_map(element));
             text = format!("{start}{}", parts.join(": "));
-        }
-        for secret in self.secrets.iter().filter(|secret| secret.len() >= SECRET_BYTES_MIN) {
-            text = text.replace(secret, "[hidden]");
         }
         let text = text.replace("Server returned non-2xx status code:", "the store answered");
         text.trim_end_matches([' ', '\n', ':', '.']).to_owned()

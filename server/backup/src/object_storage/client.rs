@@ -107,7 +107,8 @@ fn http_options(ca_file: Option<&Path>) -> Result<(ClientOptions, Connector)> {
     let mut tls = None;
     if let Some(path) = ca_file {
         let unusable = |problem: String| {
-            Error::Config(format!("cannot use the store's CA file {}: {problem}", path.display()))
+            let path = tls::redact::path(path);
+            Error::Config(format!("cannot use the store's CA file {path}: {problem}"))
         };
         let pem = std::fs::read(path).map_err(|error| unusable(error.to_string()))?;
         let pem = pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&pem);

@@ -3,11 +3,16 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use tls::redact;
+
 use super::options::Provider;
 use crate::error::{Error, Result};
 
 /// The file that Google's documentation uses for the key of a service account.
 const GOOGLE_KEY_FILE: &str = "credentials.json";
+
+/// The endings of the variables that name a file with credentials.
+const PATH_ENDINGS: [&str; 4] = ["_CREDENTIALS", "_FILE", "_PATH", "_SERVICE_ACCOUNT"];
 
 /// The variables of one provider. There is no `Debug`, because they hold secrets.
 pub(super) struct Variables {
@@ -41,6 +46,17 @@ impl Variables {
             *value = value.trim_start_matches('\u{feff}').trim().to_owned();
         }
         values.retain(|_, value| !value.is_empty());
+        // The client quotes a path that it cannot open. It fails in the same way on this text.
+        for (name, value) in &mut values {
+            let takes_path = PATH_ENDINGS.iter().any(|ending| name.ends_with(ending));
+            if takes_path && !redact::is_path(Path::new(value.as_str())) {
+                let advice = match provider {
+                    Provider::Google => ". The key itself belongs in GOOGLE_SERVICE_ACCOUNT_KEY",
+                    Provider::S3 | Provider::Azure => "",
+                };
+                *value = format!("[hidden: {name} is not a path{advice}]");
+            }
+        }
         Ok(Self { provider, values })
     }
 
@@ -56,7 +72,8 @@ impl Variables {
 
     /// Returns the values that no message may contain.
     pub(super) fn secrets(&self) -> Vec<String> {
-        self.values.iter().filter(|it| is_secret(it.0)).map(|it| it.1.clone()).collect()
+        let secrets = self.values.iter().filter(|it| is_secret(it.0) || redact::looks_secret(it.1));
+        secrets.map(|it| it.1.clone()).collect()
     }
 
     /// Fails without keys, because the client would then ask the cloud's metadata service.
@@ -96,7 +113,8 @@ fn is_secret(name: &str) -> bool {
 
 fn read_files(directory: &Path, prefix: &str) -> Result<Vec<(String, String)>> {
     let unreadable = |path: &Path, error: std::io::Error| {
-        Error::Config(format!("cannot read the store's credentials {}: {error}", path.display()))
+        let path = redact::path(path);
+        Error::Config(format!("cannot read the store's credentials {path}: {error}"))
     };
     let mut values = Vec::new();
     for entry in std::fs::read_dir(directory).map_err(|error| unreadable(directory, error))? {

@@ -49,6 +49,9 @@ impl Location {
             if ["s3:", "gs:", "az:"].iter().any(|scheme| url.starts_with(scheme)) {
                 return Err(invalid("the scheme is not followed by two slashes"));
             }
+            if ["AccountKey=", "SharedAccessSignature="].iter().any(|part| url.contains(part)) {
+                return Err(invalid("it is a connection string"));
+            }
             return Ok(Self::Directory(url.into()));
         };
         let provider = match scheme.to_ascii_lowercase().as_str() {
