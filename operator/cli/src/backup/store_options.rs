@@ -31,10 +31,12 @@ pub(crate) struct StoreArguments {
     store_region: Option<String>,
     /// CAs to trust in addition to the public ones, in PEM format
     #[arg(long, value_name = "FILE", env = "ZABCLI_STORE_CA", help_heading = HEADING)]
+    #[arg(hide_env_values = true)]
     store_ca: Option<PathBuf>,
     /// A directory with a file for each credential, such as AWS_ACCESS_KEY_ID [default: the
     /// environment variables]
     #[arg(long, value_name = "DIRECTORY", env = "ZABCLI_STORE_CREDENTIALS", help_heading = HEADING)]
+    #[arg(hide_env_values = true)]
     store_credentials: Option<PathBuf>,
     /// Without keys, use the identity of the cloud instance or the workload
     #[arg(long, env = "ZABCLI_STORE_IDENTITY", help_heading = HEADING)]

@@ -11,7 +11,10 @@ pub(super) const DEFAULT_PORT: u16 = 2181;
 
 /// Returns the endpoint of a connect string, without TLS or logins.
 pub(crate) fn parse(text: &str) -> Result<Endpoint> {
+    const LOGIN: &str = "it contains a login, which belongs in --user";
     let invalid = |problem: String| {
+        // A slash or a comma in a password makes a part of it look like a host or a chroot.
+        let problem = if text.contains('@') { LOGIN } else { problem.as_str() };
         Code::Usage.error(format!(
             "invalid connect string: {problem}; expected host[:port][,host[:port]...][/chroot]"
         ))
@@ -20,7 +23,7 @@ pub(crate) fn parse(text: &str) -> Result<Endpoint> {
     let text = text.strip_prefix("zookeeper://").unwrap_or(text);
     let (hosts, chroot) = text.split_at(text.find('/').unwrap_or(text.len()));
     if hosts.contains('@') {
-        return Err(invalid("it contains a login, which belongs in --user".to_owned()));
+        return Err(invalid(LOGIN.to_owned()));
     }
     let chroot = chroot.strip_suffix('/').unwrap_or(chroot);
     if !chroot.is_empty() && (chroot == "/" || !tree::path::is_valid(chroot)) {

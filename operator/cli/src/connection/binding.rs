@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use client::Tls;
+use tls::redact;
 
 use super::{address, password};
 use crate::endpoint::{Endpoint, Login};
@@ -15,7 +16,7 @@ pub(super) fn read(directory: &Path) -> Result<Endpoint> {
         entry(directory, key)?.ok_or_else(|| {
             Code::Usage.error(format!(
                 "{} has no file {key}. Mount the connection Secret of a ZabCluster or a ZabUser there",
-                directory.display()
+                redact::path(directory)
             ))
         })
     };
@@ -58,10 +59,10 @@ pub(super) fn find(root: &Path) -> Result<Option<PathBuf>> {
 }
 
 fn entry(directory: &Path, key: &str) -> Result<Option<String>> {
-    let path = directory.join(key);
-    match std::fs::read_to_string(&path) {
+    let unreadable = || format!("cannot read {}/{key}", redact::path(directory));
+    match std::fs::read_to_string(directory.join(key)) {
         Ok(text) => Ok(Some(text.trim().to_owned())),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error).with_context(|| format!("cannot read {}", path.display())),
+        Err(error) => Err(error).with_context(unreadable),
     }
 }

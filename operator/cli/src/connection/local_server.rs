@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use client::Tls;
-use tls::{ClientAuth, Password, Settings, Store};
+use tls::{ClientAuth, Password, Settings, Store, redact};
 
 use super::address::{self, DEFAULT_PORT};
 use crate::endpoint::Endpoint;
@@ -16,7 +16,8 @@ pub(super) const POD_CONFIG: &str = "/conf/zoo.cfg";
 struct Keys<'a>(BTreeMap<&'a str, &'a str>);
 
 pub(super) fn read(file: &Path) -> Result<Endpoint> {
-    let text = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+    let text =
+        std::fs::read(file).with_context(|| format!("cannot read {}", redact::path(file)))?;
     let text = String::from_utf8_lossy(&text);
     Keys::parse(&text).endpoint().with_context(|| format!("cannot use {}", file.display()))
 }

@@ -27,7 +27,7 @@ pub(super) fn stored(file: Option<&Path>, variable: &str) -> Result<Option<Secre
 /// Reads a password file. The byte order mark and the line end that editors add are ignored.
 pub(super) fn read(file: &Path) -> Result<SecretString> {
     let text = std::fs::read_to_string(file)
-        .with_context(|| format!("cannot read the password file {}", file.display()))?;
+        .with_context(|| format!("cannot read the password file {}", tls::redact::path(file)))?;
     Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).into())
 }
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use client::Tls;
-use tls::{ClientAuth, Error, Password, Settings, Store};
+use tls::{ClientAuth, Error, Password, Settings, Store, redact};
 
 use super::password;
 use crate::exit::Code;
@@ -73,7 +73,7 @@ impl TlsOptions {
             return Ok(settings.with_certificate_resolver(resolver));
         };
         let read = |path: &Path| {
-            std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))
+            std::fs::read(path).with_context(|| format!("cannot read {}", redact::path(path)))
         };
         settings
             .with_certificate(&read(certificate)?, &read(key)?)
@@ -120,7 +120,7 @@ fn load(role: Role, path: PathBuf, password_file: Option<&Path>) -> Result<tls::
     result.map_err(|error| match error {
         // The error's own place is a configuration key of the server.
         Error::At { problem, .. } => {
-            Code::Usage.error(format!("{option} {}: {problem}", path.display()))
+            Code::Usage.error(format!("{option} {}: {problem}", redact::path(&path)))
         }
         error => Code::Usage.error(error.to_string()),
     })

@@ -92,7 +92,7 @@ fn default_files() -> Vec<PathBuf> {
 }
 
 fn read(file: &Path) -> Result<Kubeconfig> {
-    let name = file.display();
+    let name = tls::redact::path(file);
     Kubeconfig::read_from(file).map_err(|error| match error {
         // The parser's message quotes the nearby lines, which may hold a token or a key.
         KubeconfigError::Parse(_) => Code::Usage.error(format!(

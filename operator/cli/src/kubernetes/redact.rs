@@ -4,7 +4,9 @@
 //! within a string, so the same rules apply at every depth.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
+use planner::model::server_keys::{self, Complaint};
 use serde_json::Value;
 
 const MASK: &str = "<redacted>";
@@ -67,10 +69,14 @@ impl Redactor {
                     }
                 }
             }
-            (_, value @ (Value::String(_) | Value::Number(_))) if is_secret(key) => {
-                self.mask(value)
+            (_, value) => {
+                let is_hidden = match &*value {
+                    Value::String(text) => holds_secret(key, text),
+                    Value::Number(number) => holds_secret(key, &number.to_string()),
+                    _ => false,
+                };
+                if is_hidden { self.mask(value) } else { self.object(value) }
             }
-            (_, value) => self.object(value),
         }
     }
 
@@ -81,7 +87,7 @@ impl Redactor {
             return value.to_string();
         }
         let line = |line: &str| match line.split_once('=') {
-            Some((key, value)) if is_secret(key.trim()) => {
+            Some((key, value)) if holds_secret(key.trim(), value.trim()) => {
                 self.remember(value.trim());
                 format!("{key}={MASK}")
             }
@@ -103,6 +109,18 @@ impl Redactor {
             self.secrets.extend([secret.to_owned(), quoted[1..quoted.len() - 1].to_owned()]);
         }
     }
+}
+
+/// Also detects the secret of a misspelled key, and one in the place of its path.
+fn holds_secret(key: &str, value: &str) -> bool {
+    // The keys of all secrets have a dot, and searching for a similar key is slow.
+    let intended = match key.contains('.').then(|| server_keys::complaint(key, "")) {
+        Some(Some(Complaint::Misspelled(known))) => known,
+        _ => key,
+    };
+    is_secret(key)
+        || is_secret(intended)
+        || (tls::redact::is_file_key(intended) && !tls::redact::is_path(Path::new(value)))
 }
 
 fn is_secret(name: &str) -> bool {
@@ -134,7 +152,8 @@ mod tests {
                 { "name": "B", "valueFrom": { "secretKeyRef": { "name": "kept-1", "key": "b" } } },
             ],
         });
-        let zoo_cfg = "tickTime=kept-2\nssl.keyStore.password=hidden-3\n";
+        let zoo_cfg =
+            "tickTime=kept-2\nssl.keyStore.password=hidden-3\nssl.keyStore.location=hidden-9";
         let revision = json!({ "zooCfg": zoo_cfg, "containers": [container] }).to_string();
         let mut object = json!({
             "metadata": { "annotations": {
@@ -144,6 +163,8 @@ mod tests {
             "spec": { "secretName": "kept-4", "credentialsSecret": "kept-6", "config": {
                 "DigestAuthenticationProvider.superDigest": "super:hidden-5",
                 "ssl.trustStore.password": 97_531, "ssl.trustStore.passwordPath": "/kept-5",
+                "ssl.keyStore.pasword": "hidden-6", "ssl.keyStore.passwordPath": "hidden-7",
+                "java.security.auth.login.config": "Server { M required user_a=hidden-8; };",
             } },
             "data": { "zoo.cfg": zoo_cfg, "revision.json": revision },
         });

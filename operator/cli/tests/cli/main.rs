@@ -12,4 +12,5 @@ mod export;
 mod files;
 mod kubernetes;
 mod restore;
+mod secrets;
 mod shell;
