@@ -20,6 +20,38 @@ fi
 [[ -n $ZOOCFGDIR || ! -d $bin/../conf ]] || ZOOCFGDIR=$bin/../conf
 ZOOCFGDIR=${ZOOCFGDIR:-$bin/../etc/zookeeper}
 
+# Bash continues after an error in a sourced file, and the flags that it has lost may require a login.
+zab_refuse() { # PROBLEM
+  # A running server must still pass its probes, and be able to stop.
+  if [[ ${zab_saved[4]:-} =~ ^(stop|status|ruok|version)$ ]]; then echo "Warning: $1" >&2 && return; fi
+  set +eu && trap - EXIT ERR && failure_code=${NOTIFY_SOCKET:+2} && fail "$1"
+}
+
+# Bash's own message is not passed on, because it quotes the line, which may have a password.
+zab_check_file() { # FILE
+  local text extglob=+O
+  [[ -r $1 ]] || { zab_refuse "cannot read $1" && return; }
+  [[ -f $1 ]] || return 0
+  if shopt -q extglob || grep -q extglob "$1"; then extglob=-O; fi
+  # An unclosed here-document causes only a warning.
+  if ! text=$(LC_ALL=C "$BASH" "$extglob" extglob -n "$1" 2>&1) || [[ $text = *here-document* ]]; then
+    [[ $text =~ line\ ([0-9]+): ]] || true
+    zab_refuse "$1:${BASH_REMATCH[1]:-1}: syntax error. 'bash -n $1' shows it."
+  # Bash finds this error only when it runs the line, and then skips the line without calling a trap.
+  elif text=$(grep -nE -m 1 '^[^#]*(FLAGS|OPTS)\+?=[^\#'"'"']*\$\{\w+[ .]' "$1"); then
+    zab_refuse "$1:${text%%:*}: syntax error. A variable's name in braces has a space or a dot."
+  fi
+}
+
+# A command of a sourced file may fail, unless it sources a broken file or takes a flag for a name.
+zab_check_failure() { # CODE LAST_ARGUMENT COMMAND FILE LINE
+  if [[ $3 =~ ^(\.|source)\  ]]; then
+    [[ ! -e $2 || -d $2 || $2 = "$zab_file" ]] || zab_check_file "$2"
+  elif [[ -n $2 && $2 != "$zab_file" && $3 =~ -D(zookeeper|java\.security)\. && ($1 = 127 || $3 = export\ *) ]]; then
+    zab_refuse "$4:$5: the flags are not assigned. Expected NAME=\"FLAGS\", with no space around =."
+  fi
+}
+
 # These files often set JVMFLAGS without exporting it, and may use these variables of Apache ZooKeeper's script.
 export ZOOBINDIR=$bin ZOOKEEPER_PREFIX=$bin/..
 zab_saved=("$bin" "$ZOOCFGDIR" "$ZOOCFG" "$ZOO_LOG_DIR" "$@")
@@ -34,8 +66,9 @@ for zab_step in debian-package debian-defaults zookeeper-env.sh java.env; do
     # zookeeper-env.sh may change the directory.
     *) zab_file=$ZOOCFGDIR/$zab_step && export ZAB_SOURCED_DIRECTORY=$ZOOCFGDIR ;;
   esac
-  [[ -e $zab_file && ! -d $zab_file ]] || continue
-  [[ -r $zab_file ]] || { trap - EXIT && fail "cannot read $zab_file"; }
+  [[ (-e $zab_file || -L $zab_file) && ! -d $zab_file ]] || continue
+  zab_check_file "$zab_file"
+  trap 'zab_check_failure $? "$_" "$BASH_COMMAND" "${BASH_SOURCE[0]}" $LINENO' ERR
   set -a
   # shellcheck source=/dev/null
   . "$zab_file"

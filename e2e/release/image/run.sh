@@ -9,7 +9,11 @@ if ((EUID == 0)); then
   chown zookeeper "$ZOO_DATA_DIR" ${ZOO_DATA_LOG_DIR:+"$ZOO_DATA_LOG_DIR"} "$ZOOCFGDIR"
   exec gosu zookeeper "$0" "$@"
 fi
-if [[ -r $JVMFLAGS_FILE ]]; then JVMFLAGS=$(< "$JVMFLAGS_FILE") && export JVMFLAGS; fi
+# Bitnami's image ignores a missing file. One that cannot be read stops the start.
+if [[ -e $JVMFLAGS_FILE ]]; then
+  JVMFLAGS=$(cat "$JVMFLAGS_FILE")
+  export JVMFLAGS
+fi
 zab-server --prepare "$ZOOCFGDIR/zoo.cfg"
 
 # Restricts a new ensemble to its users as soon as it has a quorum. The file stays until that is done.
@@ -27,5 +31,10 @@ set_acls() {
   done
   rm "$pending"
 }
-if [[ -e $pending ]]; then set_acls & fi
+if [[ -e $pending ]]; then
+  # In the background, an error in this file would leave the ensemble open.
+  # shellcheck source=/dev/null
+  [[ ! -e $ZOOCFGDIR/setup.env ]] || (. "$ZOOCFGDIR/setup.env")
+  set_acls &
+fi
 exec zkServer.sh start-foreground "$@"

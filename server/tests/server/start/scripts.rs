@@ -217,6 +217,32 @@ fn shell_options_of_a_sourced_file_do_not_end_the_script() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, like zkServer.sh")]
+fn error_in_a_sourced_file_stops_the_start_if_it_loses_flags() {
+    for (name, line, problem) in [
+        ("java.env", "JVMFLAGS=\"-Dhunter2", "java.env:2: syntax error"),
+        ("zookeeper-env.sh", "JVMFLAGS=-Dhunter2 )", "zookeeper-env.sh:2: syntax error"),
+        ("environment", "cat <<END", "environment:2: syntax error"),
+        ("java.env", "JVMFLAGS=\"${JVMFLAGS -Dhunter2}\"", "java.env:2: syntax error"),
+        ("java.env", ". $ZOOCFGDIR/nested; true", "nested:1: syntax error"),
+        ("java.env", "JVMFLAGS=-Xmx1g -Dzookeeper.a=b", "java.env:2: the flags are not assigned"),
+    ] {
+        let installation = Installation::serving("");
+        installation.write("conf/nested", "fi");
+        installation.write(&format!("conf/{name}"), &format!("A=1\n{line}\n"));
+        installation.expect("start", false, problem);
+        assert!(!installation.run("check").1.contains("hunter2"));
+        installation.expect("stop", true, problem);
+    }
+    let ordinary = format!("JVMFLAGS=\"$UNSET {REQUIRE_SASL} $(missing)\"\n[ -f /none ] && A=1");
+    let installation = Installation::serving(&ordinary);
+    let _server = start_in_foreground(&installation);
+    assert_login_is_required();
+    symlink("/none", installation.0.path().join("conf/zookeeper-env.sh")).unwrap();
+    installation.expect("check", false, "cannot read");
+}
+
+#[test]
 #[ignore = "needs namespaces for the default ports; the stage namespaces runs it"]
 fn standard_output_has_the_lines_for_which_testcontainers_waits() {
     if !enter_network_namespace("") {
