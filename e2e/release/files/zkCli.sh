@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Runs `zab shell` with the options of Apache ZooKeeper's zkCli.sh.
+# Runs `zab shell` with the options, the error lines and the exit codes of Apache ZooKeeper's zkCli.sh.
 set -euo pipefail
 
 # The compatible image writes the login of ZOO_CLIENT_USER into this file.
 # shellcheck source=/dev/null
-[[ -z ${ZOOCFGDIR:-} || ! -r $ZOOCFGDIR/zkCli.env ]] || . "$ZOOCFGDIR/zkCli.env"
+[[ -z ${ZOOCFGDIR:-} || ! -e $ZOOCFGDIR/zkCli.env ]] || . "$ZOOCFGDIR/zkCli.env"
 options=()
 while [[ ${1:-} = -* ]]; do
   case $1 in
@@ -19,4 +19,4 @@ while [[ ${1:-} = -* ]]; do
 done
 [[ ${CLIENT_JVMFLAGS:-} != *-Dzookeeper.client.secure=true* || -n ${ZABCLI_TLS:-}${ZABCLI_TLS_CA:-} ]] ||
   { echo "CLIENT_JVMFLAGS asks for TLS, but is not read. Set ZABCLI_TLS_CA and ZABCLI_TLS_CERT." >&2 && exit 2; }
-exec "$(dirname "$(readlink -f "${BASH_SOURCE[0]}")")/zab" "${options[@]}" shell "$@"
+exec "$(dirname "$(readlink -f "${BASH_SOURCE[0]}")")/zab" "${options[@]}" shell --zkcli "$@"

@@ -32,7 +32,16 @@ pub(crate) enum Code {
 impl Code {
     /// Returns an error that ends the command with this code. Added context keeps the code.
     pub(crate) fn error(self, message: impl Into<String>) -> anyhow::Error {
-        Failure { code: self, message: message.into() }.into()
+        self.error_with(message, None)
+    }
+
+    /// Like [`Self::error`], and keeps `cause` for [`Cause::of`].
+    pub(crate) fn error_with(
+        self,
+        message: impl Into<String>,
+        cause: Option<Cause>,
+    ) -> anyhow::Error {
+        Failure { code: self, message: message.into(), cause }.into()
     }
 
     /// Returns the code of the outermost cause of `error` that has one.
@@ -76,7 +85,38 @@ pub(crate) fn from_clap(error: &clap::Error) -> anyhow::Error {
 struct Failure {
     code: Code,
     message: String,
+    cause: Option<Cause>,
 }
+
+/// The facts of a failure, from which the shell builds zkCli's message.
+#[derive(Debug)]
+pub(crate) enum Cause {
+    Request {
+        error: client::Error,
+        is_read: bool,
+        path: String,
+    },
+    /// The znode `other` has a quota, and is above or below the one that was to get one.
+    NestedQuota {
+        other: String,
+        is_parent: bool,
+    },
+}
+
+impl Cause {
+    pub(crate) fn request(error: client::Error, action: &str, path: &str) -> Self {
+        Self::Request { error, is_read: action == "read", path: path.to_owned() }
+    }
+
+    pub(crate) fn of(error: &anyhow::Error) -> Option<&Self> {
+        error.chain().find_map(|it| it.downcast_ref::<Failure>()?.cause.as_ref())
+    }
+}
+
+/// The command has printed its error, and ends with this code.
+#[derive(Debug, thiserror::Error)]
+#[error("the command failed with the code {0}")]
+pub(crate) struct Reported(pub(crate) u8);
 
 /// The reader of standard output has gone, as in `zab tree / | head`. The command ends silently.
 #[derive(Debug, thiserror::Error)]

@@ -3,7 +3,7 @@
 use client::{Error, ErrorCode};
 
 use crate::escape;
-use crate::exit::Code;
+use crate::exit::{Cause, Code};
 
 pub(crate) trait Explain<T> {
     /// Turns a failure into "cannot `action` `path`: reason", with the matching exit code.
@@ -12,7 +12,10 @@ pub(crate) trait Explain<T> {
 
 impl<T> Explain<T> for client::Result<T> {
     fn explain(self, action: &str, path: &str) -> anyhow::Result<T> {
-        self.map_err(|error| Code::of_client(&error).error(describe(&error, action, path)))
+        self.map_err(|error| {
+            let (code, message) = (Code::of_client(&error), describe(&error, action, path));
+            code.error_with(message, Some(Cause::request(error, action, path)))
+        })
     }
 }
 

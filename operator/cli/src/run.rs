@@ -12,7 +12,7 @@ use clap_complete::CompleteEnv;
 use crate::arguments::{self, Arguments, Command};
 use crate::console::Console;
 use crate::data::context::{Context, Style};
-use crate::exit::{self, Code, OutputClosed};
+use crate::exit::{self, Code, OutputClosed, Reported};
 use crate::invocation::Invocation;
 use crate::kubernetes::own_store;
 use crate::session::Session;
@@ -43,6 +43,9 @@ pub fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error.is::<OutputClosed>() => ExitCode::SUCCESS,
         Err(error) => {
+            if let Some(Reported(code)) = error.downcast_ref::<Reported>() {
+                return ExitCode::from(*code);
+            }
             console.error(&error);
             ExitCode::from(Code::of(&error) as u8)
         }

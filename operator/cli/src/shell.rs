@@ -5,8 +5,10 @@ mod quota;
 mod words;
 
 mod commands;
+mod zkcli_arguments;
 
 mod line;
+mod zkcli_errors;
 
 mod editor;
 mod events;
@@ -24,18 +26,23 @@ use crate::connection::{SessionSettings, address};
 use crate::console::Console;
 use crate::data::context::{Context, Style};
 use crate::endpoint::Endpoint;
-use crate::exit::{Code, OutputClosed};
+use crate::exit::{Cause, Code, OutputClosed, Reported};
+use crate::request_error::Explain;
 use crate::session::Session;
 use commands::Request;
 use editor::Editor;
 use events::EventPrinter;
 use line::Line;
+use zkcli_arguments::Call;
 
 /// The number of commands that `history` shows, as in zkCli.
 const SHOWN_HISTORY: usize = 11;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Command {
+    /// Report errors with zkCli's lines and exit codes. zkCli.sh passes this option
+    #[arg(long, hide = true)]
+    zkcli: bool,
     /// One command to run, instead of reading them from standard input
     #[arg(trailing_var_arg = true, value_name = "COMMAND")]
     words: Vec<String>,
@@ -54,6 +61,11 @@ struct Shell<'a> {
     /// The lines so far. `None` replaces a secret one.
     history: Vec<Option<String>>,
     has_quit: bool,
+    is_zkcli: bool,
+    /// zkCli's exit code, which is that of its last command.
+    zkcli_code: u8,
+    /// Why there is no session. zkCli reports this for each request, and not when it connects.
+    connect_error: Option<client::Error>,
 }
 
 pub(crate) fn run(
@@ -74,6 +86,9 @@ pub(crate) fn run(
         prints_watches: Arc::new(AtomicBool::new(true)),
         history: Vec::new(),
         has_quit: false,
+        is_zkcli: command.zkcli,
+        zkcli_code: 0,
+        connect_error: None,
     };
     shell.connect()?;
     let result = if is_interactive {
@@ -82,10 +97,13 @@ pub(crate) fn run(
         shell.run_script()
     } else {
         let words: Vec<&str> = command.words.iter().map(String::as_str).collect();
-        Line::from_words(&words).and_then(|line| shell.execute(line))
+        shell.execute_words(&words)
     };
     shell.close();
-    result
+    match shell.zkcli_code {
+        0 => result,
+        code => result.and(Err(Reported(code).into())),
+    }
 }
 
 /// Decodes a line of a script. A comment may have any encoding.
@@ -159,7 +177,32 @@ impl Shell<'_> {
             return Ok(());
         }
         self.history.push((!words::is_secret(text)).then(|| text.to_owned()));
-        self.execute(Line::from_text(text)?)
+        let words = words::split(text);
+        if words.iter().any(|word| word.is_open) {
+            return Err(Code::Usage.error("a closing quote is missing"));
+        }
+        self.execute_words(&words.iter().map(|word| word.text).collect::<Vec<_>>())
+    }
+
+    fn execute_words(&mut self, words: &[&str]) -> Result<()> {
+        let line = Line::from_words(words);
+        if !self.is_zkcli || matches!(line, Ok(Line::Quit)) {
+            return self.execute(line?);
+        }
+        let call = Call::parse(words);
+        if let ("listquota", Some(path)) = (call.name, call.path()) {
+            let quota = tree::path::QUOTA;
+            self.console.note(format_args!("absolute path is {quota}{path}/{}", quota::LIMITS));
+        }
+        let report = match call.check(line.is_ok()) {
+            Some(report) => Some(report),
+            None => match line.and_then(|line| self.execute(line)) {
+                Err(error) if error.is::<OutputClosed>() => return Err(error),
+                result => result.err().map(|error| zkcli_errors::translate(&call, &error)),
+            },
+        };
+        self.zkcli_code = report.map_or(Ok(0), |it| zkcli_errors::print(it, self.console))?;
+        Ok(())
     }
 
     fn execute(&mut self, line: Line) -> Result<()> {
@@ -213,11 +256,14 @@ impl Shell<'_> {
     }
 
     fn request(&self, request: Request) -> Result<()> {
+        if let Some(error) = &self.connect_error {
+            return Err(error.clone()).explain("read", "the znode");
+        }
         let closed = || Code::Unavailable.error("the session is closed. Run `connect`");
         let (session, _) = self.session.as_ref().ok_or_else(closed)?;
         let context = Context { session, console: self.console, style: Style::Shell };
         // A single command from a terminal is no script, so it asks its questions.
-        let running = request.run(context, !io::stdin().is_terminal());
+        let running = request.run(context, !io::stdin().is_terminal(), self.is_zkcli);
         self.runtime.block_on(async {
             if self.editor.is_none() {
                 return running.await;
@@ -233,7 +279,17 @@ impl Shell<'_> {
     fn connect(&mut self) -> Result<()> {
         self.close();
         let opened = Session::open(&self.endpoint, self.settings, self.console);
-        let (session, events) = self.runtime.block_on(opened)?;
+        let (session, events) = match self.runtime.block_on(opened) {
+            Err(failure) if self.is_zkcli => {
+                self.console.warn(format_args!("{failure:#}"));
+                self.connect_error = Some(match Cause::of(&failure) {
+                    Some(Cause::Request { error, .. }) => error.clone(),
+                    _ => client::Error::ConnectionLoss,
+                });
+                return Ok(());
+            }
+            result => result?,
+        };
         let printer = EventPrinter {
             console: self.console.clone(),
             chroot: self.endpoint.chroot.clone(),
@@ -245,6 +301,7 @@ impl Shell<'_> {
     }
 
     fn close(&mut self) {
+        self.connect_error = None;
         let Some((session, printer)) = self.session.take() else { return };
         self.runtime.block_on(session.close());
         drop(session);

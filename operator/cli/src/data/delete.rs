@@ -9,7 +9,7 @@ use super::path;
 use super::subtree::SubtreeWrite;
 use super::walk::{self, Skipped};
 use crate::console::Confirmation;
-use crate::exit::Code;
+use crate::exit::{Cause, Code};
 use crate::request_error::{self, Explain};
 use crate::session::ANY_VERSION;
 
@@ -42,7 +42,9 @@ impl Delete {
         match context.session.delete(path, version).await {
             Err(error @ Error::Zookeeper(ErrorCode::NotEmpty)) => {
                 let message = request_error::describe(&error, "delete", path);
-                return Err(Code::Conflict.error(format!("{message}. Pass -r to delete them too")));
+                let message = format!("{message}. Pass -r to delete them too");
+                let cause = Cause::request(error, "delete", path);
+                return Err(Code::Conflict.error_with(message, Some(cause)));
             }
             result => _ = result.explain("delete", path)?,
         }

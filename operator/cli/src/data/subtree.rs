@@ -6,6 +6,7 @@ use client::{Answer, Error, ErrorCode};
 use super::context::Context;
 use super::walk::{Skipped, WINDOW, Walk};
 use crate::console::Progress;
+use crate::exit::Cause;
 
 /// A write for each znode at and below `root`, except for `/zookeeper`.
 pub(crate) struct SubtreeWrite<'a> {
@@ -41,7 +42,10 @@ impl SubtreeWrite<'_> {
                 ready.extend(open.drain(entry.depth.min(open.len())..).rev().flatten());
                 // Deleting a leaf needs no permission on the leaf itself.
                 let is_written = match entry.stat {
-                    Err(Error::Zookeeper(ErrorCode::NoAuth)) if self.action == "delete" => true,
+                    Err(error @ Error::Zookeeper(ErrorCode::NoAuth)) if self.action == "delete" => {
+                        skipped.remember(Cause::request(error, "read", &entry.path));
+                        true
+                    }
                     stat => skipped.tolerate(stat, "read", &entry.path)?.is_some(),
                 };
                 let is_included = entry.depth > 0 || self.includes_root;

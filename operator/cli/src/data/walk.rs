@@ -9,7 +9,7 @@ use futures::future::join_all;
 
 use super::path;
 use crate::console::Console;
-use crate::exit::Code;
+use crate::exit::{Cause, Code};
 use crate::request_error::{self, Explain};
 use crate::session::Session;
 
@@ -102,11 +102,12 @@ pub(crate) struct Skipped<'a> {
     console: &'a Console,
     vanished: u64,
     failed: u64,
+    cause: Option<Cause>,
 }
 
 impl<'a> Skipped<'a> {
     pub(crate) fn new(console: &'a Console) -> Self {
-        Self { console, vanished: 0, failed: 0 }
+        Self { console, vanished: 0, failed: 0, cause: None }
     }
 
     /// Returns `None` for a failure that concerns only this znode, and an error for any other.
@@ -122,10 +123,21 @@ impl<'a> Skipped<'a> {
                 error @ Error::Zookeeper(
                     ErrorCode::NoAuth | ErrorCode::NotEmpty | ErrorCode::BadVersion,
                 ),
-            ) => self.add(&request_error::describe(&error, action, path)),
+            ) => {
+                self.add(&request_error::describe(&error, action, path));
+                self.remember(Cause::request(error, action, path));
+            }
             other => return other.explain(action, path).map(Some),
         }
         Ok(None)
+    }
+
+    /// Keeps the failure that zkCli would report: the first read, at which it stops, or else the
+    /// last write, which is the closest to the root.
+    pub(crate) fn remember(&mut self, cause: Cause) {
+        if !matches!(self.cause, Some(Cause::Request { is_read: true, .. })) {
+            self.cause = Some(cause);
+        }
     }
 
     pub(crate) fn add(&mut self, warning: &str) {
@@ -145,10 +157,11 @@ impl<'a> Skipped<'a> {
         }
         match self.failed {
             0 => Ok(()),
-            count => Err(Code::Incomplete.error(format!(
-                "the result is incomplete: see the warnings for {}",
-                path::znodes(count)
-            ))),
+            count => {
+                let znodes = path::znodes(count);
+                let message = format!("the result is incomplete: see the warnings for {znodes}");
+                Err(Code::Incomplete.error_with(message, self.cause))
+            }
         }
     }
 }

@@ -114,7 +114,12 @@ pub(super) enum Request {
 
 impl Request {
     /// Runs the command. As in zkCli, a script's `deleteall` and `setAcl -R` ask no question.
-    pub(super) async fn run(self, context: Context<'_>, is_script: bool) -> Result<()> {
+    pub(super) async fn run(
+        self,
+        context: Context<'_>,
+        is_script: bool,
+        is_zkcli: bool,
+    ) -> Result<()> {
         let Context { session, console, .. } = context;
         match self {
             Self::Ls { command, watch } => {
@@ -169,7 +174,7 @@ impl Request {
                 session.client.sync(&session.absolute(&path)).await.explain("sync", &path)?;
                 console.show(&json!({"path": path}), || "Sync is OK".to_owned())
             }
-            Self::Setquota(command) => command.run(context).await,
+            Self::Setquota(command) => command.run(context, is_zkcli).await,
             Self::Listquota(OnePath { path }) => quota::list(context, &path).await,
             Self::Delquota(command) => command.run(context).await,
             Self::Config(command) => command.run(context).await,

@@ -37,14 +37,6 @@ pub(super) enum Line {
 }
 
 impl Line {
-    pub(super) fn from_text(text: &str) -> Result<Self> {
-        let words = words::split(text);
-        if words.iter().any(|word| word.is_open) {
-            return Err(Code::Usage.error("a closing quote is missing"));
-        }
-        Self::from_words(&words.iter().map(|word| word.text).collect::<Vec<_>>())
-    }
-
     pub(super) fn from_words(words: &[&str]) -> Result<Self> {
         let name = words.first().copied().unwrap_or_default();
         // clap would take the last name of a path as the command.

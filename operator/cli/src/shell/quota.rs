@@ -11,11 +11,11 @@ use crate::data::context::Context;
 use crate::data::walk::Walk;
 use crate::data::write::create_parents;
 use crate::data::{acl_text, path};
-use crate::exit::Code;
+use crate::exit::{Cause, Code};
 use crate::request_error::Explain;
 use crate::session::{ANY_VERSION, Session};
 
-const LIMITS: &str = "zookeeper_limits";
+pub(super) const LIMITS: &str = "zookeeper_limits";
 const USAGE: &str = "zookeeper_stats";
 /// The keys of the options `-n`, `-b`, `-N` and `-B`.
 const KEYS: [&str; 4] = ["count", "bytes", "countHardLimit", "byteHardLimit"];
@@ -91,7 +91,10 @@ impl Quota {
     /// Fails if a znode above or below the target has a quota, because servers apply only one.
     async fn check_nesting(&self) -> Result<()> {
         let nested = |other: &str| {
-            Code::Conflict.error(format!("{other} has a quota, and quotas cannot be nested"))
+            let message = format!("{other} has a quota, and quotas cannot be nested");
+            let is_parent = other.len() < self.target.len();
+            let cause = Cause::NestedQuota { other: other.to_owned(), is_parent };
+            Code::Conflict.error_with(message, Some(cause))
         };
         for ancestor in tree::path::ancestors(&self.target).filter(|ancestor| *ancestor != "/") {
             if Self::new(&self.session, ancestor).read(LIMITS).await?.is_some() {
@@ -131,7 +134,7 @@ pub(super) struct SetQuota {
 }
 
 impl SetQuota {
-    pub(super) async fn run(&self, context: Context<'_>) -> Result<()> {
+    pub(super) async fn run(&self, context: Context<'_>, is_zkcli: bool) -> Result<()> {
         let quota = Quota::new(context.session, &self.path);
         let Quota { session, target, .. } = &quota;
         if target == "/" || path::below(ZOOKEEPER, target).is_some() {
@@ -161,7 +164,13 @@ impl SetQuota {
         }
         let (usage, _) = quota.existing(USAGE).await?;
         for (limit, used) in KEYS.into_iter().zip(["count", "bytes", "count", "bytes"]) {
-            if (0..usage.get(used)).contains(&limits.get(limit)) {
+            let is_exceeded = (0..usage.get(used)).contains(&limits.get(limit));
+            if is_exceeded && is_zkcli {
+                context.console.line(format_args!(
+                    "[Warning]: the {used} quota you create is less than the existing {used}:{}",
+                    usage.get(used)
+                ))?;
+            } else if is_exceeded {
                 let usage = usage.text();
                 context.console.warn(format_args!("{target} exceeds `{limit}` already: {usage}"));
             }

@@ -56,6 +56,13 @@ fn script_continues_after_a_failure_and_exits_with_its_code() {
 }
 
 #[test]
+fn zkcli_mode_has_the_error_lines_and_the_exit_code_of_zkcli() {
+    let server = Server::start("");
+    let errors = server.run(&["shell", "--zkcli", "get", "/none"]).failure(1);
+    assert_eq!(errors, "Node does not exist: /none\n");
+}
+
+#[test]
 fn latin_1_is_skipped_in_a_comment_and_fails_only_its_own_command() {
     let server = Server::start("");
     let errors = server.shell(b"# Gr\xfc\xdfe\ncreate /a \xe4\ncreate /b\n").failure(2);
