@@ -42,6 +42,7 @@ mod stalled_disk;
 mod standby;
 mod status_page;
 mod test_fixtures;
+mod zkcli;
 
 mod sasl_clients;
 
