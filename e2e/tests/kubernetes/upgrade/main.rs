@@ -183,7 +183,7 @@ fn upgrade_servers(kubectl: &Kubectl, version: &str) -> Result<()> {
     ensure_version(kubectl, version)
 }
 
-/// Downgrades to `eb5989e` as `docs/downgrading.md` describes: each server exits on the newer
+/// Downgrades to `eb5989e` as `docs/upgrading.md` describes: each server exits on the newer
 /// files, and then resyncs onto an empty volume.
 fn downgrade_by_resync(kubectl: &Kubectl) -> Result<()> {
     release::patch(kubectl, &[ZONED], &json!({ "version": "eb5989e" }))?;
