@@ -1,7 +1,9 @@
 //! The threads that write the log and the snapshots, and that encode a tree for a slow reader.
 
 pub mod failure;
-pub mod housekeeping;
+mod snapshot_pace;
 pub(crate) mod spool;
+
+pub mod housekeeping;
 
 pub mod log_thread;

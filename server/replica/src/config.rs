@@ -77,6 +77,9 @@ pub struct Features {
     /// Whether a server that starts to lead takes a snapshot, as Apache ZooKeeper does. A
     /// standalone server starts to lead at startup.
     pub snapshot_on_leading: bool,
+    /// Whether the log between two snapshots grows with the tree. [`Config::snapshot_txns`] is then
+    /// only the minimum, and a new leader takes no snapshot of a large tree.
+    pub proportional_snapshots: bool,
     /// The settings of secret session passwords. With `None`, the replica knows only derived
     /// passwords, like Apache ZooKeeper.
     pub passwords: Option<PasswordConfig>,

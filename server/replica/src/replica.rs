@@ -224,8 +224,13 @@ impl Replica {
             }
         };
         let session_ids = SessionIds::new(config.zab.id.0, started_ms);
-        let snapshots =
-            SnapshotSchedule::new(&config, now.monotonic, replayed_txns, replayed_bytes);
+        let snapshots = SnapshotSchedule::new(
+            &config,
+            now.monotonic,
+            &tree.read(),
+            replayed_txns,
+            replayed_bytes,
+        );
         let prep = Prep::with_options(prep_options(&config));
         let mut replica = Self {
             source,
@@ -298,7 +303,7 @@ impl Replica {
             Input::SnapshotInstalled { zxid } => {
                 let tree = self.incoming.finish_installing();
                 self.replace_tree(tree, outputs);
-                self.snapshots.reset_counts();
+                self.snapshots.reset(&self.config, self.zab.configurations(), &self.tree.read());
                 self.step_zab(now, zab::Input::SnapshotInstalled { zxid }, outputs);
             }
             Input::Connect { client, connect } => self.connect(now, client, connect, outputs),

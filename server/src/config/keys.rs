@@ -120,7 +120,7 @@ keys! {
     SNAP_COUNT = Key::number("snapCount", (2, INT_MAX, "transactions"), Default::Number(100_000),
         "The number of transactions between snapshots. Each server picks a threshold between \
          half of this value and all of it. If the key is not set, snapshots are also at least 5 s \
-         apart.")
+         apart, and [further apart for a large tree](../sizing.md#snapshots).")
         .on_underflow(OnUnderflow::UseMin).decoded("zookeeper.snapCount");
     SNAP_SIZE_LIMIT = Key::number("snapSizeLimitInKb", (1, i64::MAX >> 10, "KiB"),
         Default::Number(4_194_304),

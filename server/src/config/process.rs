@@ -65,10 +65,12 @@ pub struct ProcessConfig {
     pub connect_timeout_ms: u64,
     /// `snapCount`: the number of transactions between snapshots.
     pub snap_count: u64,
-    /// Whether `snapCount` is set. Only the default leaves a minimum time between snapshots.
+    /// Whether `snapCount` is set. Only the default adapts to the load and to the tree.
     pub snap_count_is_set: bool,
     /// `snapSizeLimitInKb`, converted to bytes: the amount of log between snapshots.
     pub snap_bytes_max: u64,
+    /// Whether `snapSizeLimitInKb` is set.
+    pub snap_bytes_max_is_set: bool,
     /// `preAllocSize`, converted to bytes: the size of a preallocated log file.
     pub segment_bytes: u64,
     /// `autopurge.snapRetainCount`: the number of snapshots to keep, at least 3.
@@ -230,6 +232,7 @@ impl ProcessConfig {
             snap_count: settings.number(&keys::SNAP_COUNT)?,
             snap_count_is_set: settings.number_given(&keys::SNAP_COUNT)?.is_some(),
             snap_bytes_max: settings.number(&keys::SNAP_SIZE_LIMIT)? * 1024,
+            snap_bytes_max_is_set: settings.get(&keys::SNAP_SIZE_LIMIT).is_some(),
             segment_bytes: 1024 * settings.number(&keys::PRE_ALLOC_SIZE)?,
             snap_retain_count: size(&keys::SNAP_RETAIN_COUNT)?,
             snapshot_compression: snapshot_compression(settings, warnings),

@@ -80,6 +80,7 @@ fn features(config: &Config, zab: &zab::Config, mode: Mode, saved: PasswordState
         read_only_mode: given.read_only_mode,
         audit: given.audit,
         snapshot_on_leading: true,
+        proportional_snapshots: !process.snap_count_is_set,
         passwords: Some(PasswordConfig {
             // A standby that needed them would change the source's kind at each reconnection.
             needs_derived: auth.derived_session_passwords && !standby,

@@ -5,20 +5,26 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use shell::{Housekeeper, SnapshotJob, SnapshotResult};
+use shell::{Housekeeper, SnapshotJob, SnapshotResult, SnapshotStep};
 use store::{Maintenance, SnapshotOutcome};
 use tokio::sync::watch;
 use zab::Zxid;
 
+use super::snapshot_pace::SnapshotPace;
 use crate::runtime::thread_priority::lower_priority;
 use crate::runtime::timing::Timing;
 
 /// Leaves the snapshot thread about a quarter of a CPU that it shares with the core. With less, the
 /// log could outgrow the volume before the snapshot is finished.
 const SNAPSHOT_NICENESS: i32 = 5;
+
+/// A snapshot is costly if it has at least this size, and this many times that of the log before
+/// it. By default, the factor for small writes is below 8.
+const COSTLY_BYTES: u64 = 128 << 20;
+const COSTLY_FACTOR: u64 = 16;
 
 /// Snapshot statistics for monitoring.
 #[derive(Debug, Default)]
@@ -27,6 +33,8 @@ pub struct SnapshotCounters {
     pub written: Mutex<Timing>,
     /// The number of failed snapshots. A failure loses no data, because the log is kept.
     pub failures: AtomicU64,
+    /// The bytes that the log has been given, by which snapshots are paced.
+    pub(super) log_bytes: AtomicU64,
 }
 
 /// The end of one attempt to write a snapshot.
@@ -63,9 +71,9 @@ pub struct Housekeeping {
 }
 
 impl Housekeeping {
-    /// Starts both threads.
+    /// Starts both threads. With `has_fixed_interval`, a setting decides when snapshots are due.
     #[must_use]
-    pub fn start(housekeeper: Housekeeper) -> Self {
+    pub fn start(housekeeper: Housekeeper, has_fixed_interval: bool) -> Self {
         let counters = Arc::new(SnapshotCounters::default());
         let (snapshots, jobs) = channel();
         let (segments, requests) = channel();
@@ -74,8 +82,14 @@ impl Housekeeping {
         let (reported, files) = (ends.clone(), housekeeper.maintenance().clone());
         spawn("snapshot", move || {
             lower_priority(SNAPSHOT_NICENESS);
+            let (mut may_warn, mut previous) = (has_fixed_interval, None);
             for job in jobs {
-                reported.send_replace(Some(write_snapshot(job, &other, &counted)));
+                let logged = counted.log_bytes.load(Ordering::Relaxed);
+                let end = write_snapshot(job, &other, &counted);
+                if let (Ok(file), Some(previous)) = (&end.result, previous.replace(logged)) {
+                    may_warn = may_warn && !warn_if_costly(file.bytes, logged - previous);
+                }
+                reported.send_replace(Some(end));
             }
         });
         spawn("segment", move || prepare_segments(&requests, &housekeeper));
@@ -119,13 +133,47 @@ fn spawn(name: &str, work: impl FnOnce() + Send + 'static) {
         .expect("failed to spawn a thread");
 }
 
+/// Returns whether it has warned.
+fn warn_if_costly(snapshot_bytes: u64, log_bytes: u64) -> bool {
+    let is_costly = snapshot_bytes >= COSTLY_BYTES.max(COSTLY_FACTOR * log_bytes);
+    if is_costly {
+        tracing::warn!(
+            snapshot_bytes,
+            log_bytes,
+            "snapshots write far more than the log between them, which slows down writes. Remove \
+             snapCount and snapSizeLimitInKb, so that the interval grows with the tree"
+        );
+    }
+    is_costly
+}
+
+fn write_paced(
+    mut job: SnapshotJob,
+    housekeeper: &Housekeeper,
+    counters: &SnapshotCounters,
+) -> SnapshotResult {
+    let logged = || counters.log_bytes.load(Ordering::Relaxed);
+    let (mut pace, mut took, logged_before) = (SnapshotPace::default(), Duration::ZERO, logged());
+    loop {
+        let (pause, bytes) =
+            pace.next(took, logged() - logged_before, job.writer().memory_pressure());
+        std::thread::sleep(pause);
+        let start = Instant::now();
+        match housekeeper.step(job, bytes) {
+            SnapshotStep::More(rest) => job = rest,
+            SnapshotStep::Done(result) => return result,
+        }
+        took = start.elapsed();
+    }
+}
+
 fn write_snapshot(
     job: SnapshotJob,
     housekeeper: &Housekeeper,
     counters: &SnapshotCounters,
 ) -> SnapshotEnd {
     let (zxid, path, start) = (job.zxid(), job.writer().path(), Instant::now());
-    let SnapshotResult { written, removed } = housekeeper.write(job);
+    let SnapshotResult { written, removed } = write_paced(job, housekeeper, counters);
     let result = match written {
         Ok(SnapshotOutcome::Durable) => {
             let took_ms = u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -186,7 +234,7 @@ mod tests {
         let disk = Arc::new(OsDisk::open(home.path(), home.path()).unwrap());
         let (mut store, recovered) = Store::open(disk, Options::default()).unwrap();
         store.set_compression(Compression::Gzip);
-        let housekeeping = Housekeeping::start(Housekeeper::new(&store, 3));
+        let housekeeping = Housekeeping::start(Housekeeper::new(&store, 3), false);
         let mut ends = housekeeping.snapshots();
         let mut worker = LogWorker::new(store, 1 << 20);
         let tree = Box::new(recovered.tree.freeze());

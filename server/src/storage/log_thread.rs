@@ -122,6 +122,8 @@ impl Thread {
                     self.counters.sync.lock().record(start.elapsed());
                 }
                 self.dispatch(outcome);
+                let bytes = self.counters.bytes.load(Ordering::Relaxed);
+                self.housekeeping.counters().log_bytes.store(bytes, Ordering::Relaxed);
             }
             // The core has just been notified of a sync and will respond with more appends. On a
             // shared CPU, let it run first, so that the next sync includes them. On an idle CPU

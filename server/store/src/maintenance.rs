@@ -8,7 +8,7 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tree::FrozenTree;
+use tree::{FrozenTree, MemoryPressure};
 use zab::Zxid;
 
 use crate::compression::Compression;
@@ -85,6 +85,12 @@ impl SnapshotWriter {
         self.files.path(Dir::Data, &self.name())
     }
 
+    /// Returns [`FrozenTree::memory_pressure`] of the tree, or `Low` before the first step.
+    #[must_use]
+    pub fn memory_pressure(&self) -> MemoryPressure {
+        self.writing.as_ref().map_or(MemoryPressure::Low, |writing| writing.memory_pressure())
+    }
+
     fn name(&self) -> String {
         snapshot_file::name(self.zxid(), self.compression)
     }
@@ -138,7 +144,7 @@ impl SnapshotWriter {
         };
         if !writing.is_written() {
             let before = writing.offset();
-            writing.advance(bytes)?;
+            writing.step(bytes)?;
             return Ok(SnapshotProgress::More { bytes: (writing.offset() - before) as usize });
         }
         let generation = self.history_generation.lock();
@@ -238,11 +244,17 @@ impl Maintenance {
 }
 
 fn may_log_double(files: &Files) -> Result<bool> {
+    let bytes = log_bytes_after(files, Zxid::ZERO)?;
+    Ok(files.free_bytes(Dir::Log)?.is_none_or(|free| free >= bytes))
+}
+
+/// Returns the size of the log files that start after `zxid`.
+fn log_bytes_after(files: &Files, zxid: Zxid) -> Result<u64> {
     let mut bytes = 0;
-    for first in logs(files)? {
+    for first in logs(files)?.into_iter().filter(|first| *first > zxid) {
         bytes += files.open(Dir::Log, &segment::name(first))?.size()?;
     }
-    Ok(files.free_bytes(Dir::Log)?.is_none_or(|free| free >= bytes))
+    Ok(bytes)
 }
 
 /// The space to keep free for the log, in addition to the space for the next snapshot.
@@ -254,9 +266,14 @@ pub(crate) const LOG_HEADROOM_BYTES: u64 = 16 * 1024 * 1024;
 pub(crate) fn purge_if_low_on_space(files: &Files) -> Result<()> {
     let lacks = |dir, bytes| Ok(files.free_bytes(dir)?.is_some_and(|free| free < bytes));
     let next = snapshot_file::estimate_next_bytes(files)?;
-    if next > 0
-        && (lacks(Dir::Data, next + LOG_HEADROOM_BYTES)? || lacks(Dir::Log, LOG_HEADROOM_BYTES)?)
+    // The log of a large tree grows by up to three quarters of a snapshot before the next check.
+    let mut log = LOG_HEADROOM_BYTES;
+    if next > LOG_HEADROOM_BYTES
+        && let Some(last) = snapshot_file::list(files)?.pop()
     {
+        log = log.max(log_bytes_after(files, last.zxid)?.min(next / 5 * 3));
+    }
+    if next > 0 && (lacks(Dir::Data, next + log)? || lacks(Dir::Log, log)?) {
         purge_all_but_newest(files)?;
     }
     Ok(())

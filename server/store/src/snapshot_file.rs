@@ -20,8 +20,8 @@ use std::fmt;
 
 use bytes::BytesMut;
 use simd_adler32::Adler32;
-use tree::FrozenTree;
 use tree::snapshot::{Progress, TreeWriter};
+use tree::{FrozenTree, MemoryPressure};
 use zab::Zxid;
 
 use crate::compression::{Compression, Encoder};
@@ -43,6 +43,12 @@ const CHUNK_BYTES: usize = 1024 * 1024;
 /// The number of bytes written between two syncs. A sync of the log can wait for all of them, and
 /// a disk that writes 125 MB/s takes 8 ms for this many.
 const SYNC_BYTES: usize = 1024 * 1024;
+
+/// A step of at least this size ends with a sync, so that its caller may choose a shorter wait.
+const SYNCED_STEP_BYTES_MIN: usize = 64 * 1024;
+
+/// The bytes between two syncs while the log waits for the whole snapshot anyway.
+const UNPACED_SYNC_BYTES: usize = 64 * 1024 * 1024;
 
 /// Returns the bytes before the tree.
 pub(crate) fn header() -> Vec<u8> {
@@ -152,6 +158,7 @@ pub(crate) fn write_temporary(
     compression: Compression,
 ) -> Result<String> {
     let mut writing = PendingSnapshot::begin(files, origin, zxid, tree.clone(), compression)?;
+    writing.sink.file.sync_bytes = UNPACED_SYNC_BYTES;
     while writing.advance(CHUNK_BYTES)? == Progress::More {}
     Ok(writing.name)
 }
@@ -199,8 +206,20 @@ impl PendingSnapshot {
         self.is_written
     }
 
+    /// Returns [`FrozenTree::memory_pressure`] of the tree.
+    pub(crate) fn memory_pressure(&self) -> MemoryPressure {
+        self.writer.memory_pressure()
+    }
+
+    /// Like [`advance`](Self::advance), beside a log that is in use.
+    pub(crate) fn step(&mut self, bytes: usize) -> Result<Progress> {
+        let is_synced = (SYNCED_STEP_BYTES_MIN..SYNC_BYTES).contains(&bytes);
+        self.sink.file.sync_bytes = if is_synced { bytes } else { SYNC_BYTES };
+        self.advance(bytes)
+    }
+
     /// Writes about `bytes` more bytes. The whole file is durable when this returns `Done`.
-    pub(crate) fn advance(&mut self, bytes: usize) -> Result<Progress> {
+    fn advance(&mut self, bytes: usize) -> Result<Progress> {
         let progress = self.writer.next_chunk(bytes, &mut self.buffer);
         self.sink.put(&self.buffer)?;
         self.buffer.clear();
@@ -234,16 +253,17 @@ pub(crate) fn publish(files: &Files, temporary: &str, name: &str) -> Result<()> 
     files.sync_dir(Dir::Data)
 }
 
-/// A file that is written from start to end, and synced every `SYNC_BYTES`.
+/// A file that is written from start to end, and synced every `sync_bytes`.
 pub(crate) struct PacedFile {
     pub(crate) file: OpenFile,
     offset: u64,
     unsynced: usize,
+    sync_bytes: usize,
 }
 
 impl PacedFile {
     pub(crate) fn new(file: OpenFile) -> Self {
-        Self { file, offset: 0, unsynced: 0 }
+        Self { file, offset: 0, unsynced: 0, sync_bytes: SYNC_BYTES }
     }
 
     pub(crate) fn append(&mut self, bytes: &[u8]) -> Result<()> {
@@ -253,7 +273,7 @@ impl PacedFile {
         self.file.write_at(self.offset, bytes)?;
         self.offset += bytes.len() as u64;
         self.unsynced += bytes.len();
-        if self.unsynced >= SYNC_BYTES { self.sync() } else { Ok(()) }
+        if self.unsynced >= self.sync_bytes { self.sync() } else { Ok(()) }
     }
 
     pub(crate) fn sync(&mut self) -> Result<()> {

@@ -306,6 +306,14 @@ impl DataTree {
         self.nodes.data_size()
     }
 
+    /// Returns the size of the znodes in an uncompressed snapshot.
+    #[must_use]
+    pub fn snapshot_bytes(&self) -> u64 {
+        /// Two lengths, the number of the ACL, and the persisted Stat.
+        const ZNODE_BYTES: u64 = 76;
+        self.data_size() + self.node_count() as u64 * ZNODE_BYTES
+    }
+
     /// Returns the number of ephemeral znodes.
     #[must_use]
     pub fn ephemeral_count(&self) -> usize {

@@ -211,7 +211,7 @@ impl Replica {
         }
         if self.config.features.snapshot_on_leading
             && matches!(self.role, Role::Leader(_))
-            && self.snapshots.has_new_transactions()
+            && self.snapshots.allows_extra()
         {
             self.request_snapshot(now, outputs);
         }
@@ -470,7 +470,8 @@ impl Replica {
         }
         assert!(!self.is_mid_transaction(), "a snapshot has no partly applied transaction");
         let tree = Box::new(self.tree.read().freeze());
-        self.snapshots.restart(&self.config, now.monotonic, Zxid(tree.last_zxid()));
+        let members = self.zab.configurations();
+        self.snapshots.restart(&self.config, members, now.monotonic, &self.tree.read());
         let retain_after = self.zab.oldest_catch_up_zxid();
         outputs.push(LogTask::TakeSnapshot { tree, retain_after }.into());
     }
