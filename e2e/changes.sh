@@ -6,8 +6,8 @@
 passed=$target/passed
 
 harness="e2e/src e2e/workload e2e/java server/testkit"
-server_core="server/jute server/tree server/zab server/membership server/replica server/store server/shell server/sasl"
-operator="operator/src operator/planner/src crds charts e2e/lab docs/examples $harness"
+server_core="server/jute server/tree server/zab server/membership server/replica server/store server/shell server/sasl server/api"
+operator="server/api operator/src operator/planner/src crds charts e2e/lab docs/examples $harness"
 
 # Prints the paths that a stage tests, as Git pathspecs. A stage that is not listed is always affected.
 paths_of() { # STAGE
@@ -19,7 +19,7 @@ paths_of() { # STAGE
     namespaces) echo "$server_core server/src server/tls server/client server/tests server/testdata server/testkit e2e/release/files" ;;
     examples) echo "server/client server/jute server/zab" ;;
     simulator) echo "$server_core server/sim server/testkit" ;;
-    histories) echo "operator/planner" ;;
+    histories) echo "operator/planner server/api" ;;
     chart) echo "charts crds e2e/monitoring e2e/gitops e2e/check-chart-upgrades docs/examples docs/monitoring.md docs/runbooks docs/kubernetes/gitops.md" ;;
     interop) echo "server $harness e2e/kazoo e2e/clickhouse e2e/tests/interop operator/cli/src/shell* operator/cli/src/data e2e/release/files/zkCli.sh docs/reference docs/server/migration.md docs/quickstart-server.md e2e/curator/pom.xml" ;;
     s3) echo "server/backup server/store server/src operator/cli $harness e2e/tests/interop/backup*" ;;

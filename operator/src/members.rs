@@ -4,10 +4,10 @@
 use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
 
+use api::sites::SITES_PATH;
 use client::{Acl, Client, CreateMode, Error};
 use jute::Text;
 use jute::request::ReconfigRequest;
-use jute::site_paths::SITES_PATH;
 use planner::names::ports;
 use planner::outcome::FailureKind;
 use planner::plan::step::{

@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
+use api::status::{METRICS_PATH, STATUS_PATH, Status};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http_body_util::{BodyExt, Empty, Limited};
@@ -37,16 +38,17 @@ pub(crate) struct StatusError {
 /// Scrapes the server at `ip`.
 ///
 /// # Errors
-/// Fails if the server is unreachable or its metrics are invalid.
+/// Fails if the server is unreachable or a response is invalid.
 pub async fn scrape(ip: &str) -> anyhow::Result<ServerReport> {
     let address = address(ip)?;
-    let requests = async { futures::join!(get(address, "/metrics"), get(address, "/status")) };
+    let requests = async { futures::join!(get(address, METRICS_PATH), get(address, STATUS_PATH)) };
     let (metrics, status) = timeout(SCRAPE_TIMEOUT, requests)
         .await
         .map_err(|_| anyhow!("no response within {} s", SCRAPE_TIMEOUT.as_secs()))?;
     let report = ServerReport::parse(&metrics?)?;
-    // `/status` is optional: if it fails, the report lacks only the fields that it provides.
-    Ok(status.iter().fold(report, |report, body| report.with_status(body)))
+    // If the request for `/status` fails, the report lacks only the fields that it provides.
+    let Ok(status) = status else { return Ok(report) };
+    Ok(report.with_status(Status::parse(&status)?))
 }
 
 /// Returns the address of the HTTP endpoints of the server at `ip`.

@@ -95,6 +95,7 @@ impl Policy {
 
 const PURE: &[Pure] = &[
     Pure { directory: "server/jute", dependencies: &["bytes", "thiserror"] },
+    Pure { directory: "server/api", dependencies: &["jute", "serde", "serde_json", "thiserror"] },
     Pure { directory: "server/zab", dependencies: &["bytes"] },
     Pure {
         directory: "server/tree",
@@ -147,6 +148,7 @@ const PURE: &[Pure] = &[
     Pure {
         directory: "operator/planner",
         dependencies: &[
+            "api",
             "cronexpr",
             "hex",
             "jiff",

@@ -2,7 +2,6 @@
 //! where the clients are connected.
 
 mod paths;
-mod report;
 
 mod growth;
 

@@ -15,6 +15,12 @@ impl From<&str> for ObserveError {
     }
 }
 
+impl From<api::InvalidResponse> for ObserveError {
+    fn from(error: api::InvalidResponse) -> Self {
+        Self(error.to_string())
+    }
+}
+
 /// Why the planner does not make a change or use a certificate now. The text goes into the status.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{0}")]

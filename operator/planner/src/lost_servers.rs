@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use api::lost_servers::{Query, parse_response};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
@@ -176,8 +177,7 @@ impl Tracker {
                 .map(|(_, since)| (*since + CONFIRM_AFTER).saturating_sub(uptime))
                 .fold(IDLE_WAIT, Duration::min),
         };
-        let wait_ms = wait.as_micros().div_ceil(1000);
-        (format!("/lost-servers?known={}&wait_ms={wait_ms}", self.known), wait)
+        (Query { known: &self.known, wait }.target(), wait)
     }
 
     /// Handles a response, and returns a verdict if the pods must be checked against it.
@@ -185,14 +185,8 @@ impl Tracker {
     /// # Errors
     /// Fails if `body` is not a response of the endpoint.
     pub fn on_response(&mut self, body: &str, uptime: Duration) -> Observed<Option<Verdict>> {
-        let ids: Option<BTreeSet<ServerId>> = match body.trim() {
-            "unknown" => None,
-            "none" => Some(BTreeSet::new()),
-            list => {
-                let ids = list.split(',').map(|id| id.parse().map(ServerId));
-                Some(ids.collect::<Result<_, _>>().map_err(|_| "the response has no server ids")?)
-            }
-        };
+        let ids = parse_response::<u8>(body)?;
+        let ids = ids.map(|ids| BTreeSet::from_iter(ids.into_iter().map(ServerId)));
         body.trim().clone_into(&mut self.known);
         let before = self.missing.take().unwrap_or_default();
         let Some(ids) = ids else {

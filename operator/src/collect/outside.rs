@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::anyhow;
+use api::sites::{ProbeReport, REPORT_PATH, SiteReport};
 use futures::future::join_all;
 use hyper::StatusCode;
-use jute::site_paths::REPORT_PATH;
 use kube::Client;
 use planner::crd::spec::ClientTlsMode;
 use planner::error::ObserveError;
@@ -13,7 +13,6 @@ use planner::model::desired::Desired;
 use planner::observed::inventory::{Inventory, Observed, Outside};
 use planner::observed::other_sites;
 use planner::observed::server_report::ServerReport;
-use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::error::observe_error;
@@ -59,23 +58,25 @@ pub(super) async fn read(client: &Client, desired: &Desired, inventory: &Invento
 async fn report(credentials: &Observed<Credentials>, address: &str) -> Observed<ServerReport> {
     let body =
         get(credentials, address, REPORT_PATH, REPORT_TIMEOUT).await.map_err(observe_error)?;
-    let report = ServerReport::parse(body["metrics"].as_str().unwrap_or_default())?;
-    Ok(report.with_status(&body["status"].to_string()))
+    let SiteReport { metrics, status } = api::parse(REPORT_PATH, body.as_bytes())?;
+    Ok(ServerReport::parse(&metrics)?.with_status(status))
 }
 
 /// Returns whether the server at `checker` reaches each port in `path`. The result is empty if that
-/// server does not respond, or is too old to check.
+/// server does not respond, responds with something invalid, or is too old to check.
 async fn probe(
     credentials: &Observed<Credentials>,
     checker: &str,
     path: &str,
 ) -> Vec<(String, Observed<()>)> {
-    let body = get(credentials, checker, path, PROBE_TIMEOUT).await.unwrap_or_default();
-    let result = |error: &Value| {
-        error.as_str().map_or(Ok(()), |it| Err(ObserveError(format!("{checker} reports: {it}"))))
+    let Ok(body) = get(credentials, checker, path, PROBE_TIMEOUT).await else { return Vec::new() };
+    let report = api::parse::<ProbeReport>(REPORT_PATH, body.as_bytes());
+    let report = report.inspect_err(|error| tracing::warn!(checker, %error, "a probe failed"));
+    let result = |error: Option<String>| {
+        error.map_or(Ok(()), |it| Err(ObserveError(format!("{checker} reports: {it}"))))
     };
-    let errors = body["probes"].as_object().into_iter().flatten();
-    errors.map(|(port, error)| (port.clone(), result(error))).collect()
+    let errors = report.into_iter().flat_map(|report| report.probes);
+    errors.map(|(port, error)| (port, result(error))).collect()
 }
 
 async fn get(
@@ -83,16 +84,14 @@ async fn get(
     address: &str,
     path: &str,
     limit: Duration,
-) -> anyhow::Result<Value> {
+) -> anyhow::Result<String> {
     let request = credentials.as_ref().map_err(Clone::clone)?.get(address, path);
     let late = |_| anyhow!("no response within {} s", limit.as_secs());
     let body = timeout(limit, request).await.map_err(late)?;
-    let body =
-        body.map_err(|error| match error.downcast_ref::<StatusError>().map(|it| it.status) {
-            Some(status) if status == StatusCode::UNAUTHORIZED => {
-                anyhow!("it refuses the superuser; all sites need the same password")
-            }
-            _ => error,
-        })?;
-    Ok(serde_json::from_str(&body)?)
+    body.map_err(|error| match error.downcast_ref::<StatusError>().map(|it| it.status) {
+        Some(status) if status == StatusCode::UNAUTHORIZED => {
+            anyhow!("it refuses the superuser; all sites need the same password")
+        }
+        _ => error,
+    })
 }

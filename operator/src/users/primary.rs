@@ -3,10 +3,10 @@
 //! The status is only a cache. An operator that returns after its site was given up still has the
 //! old one.
 
+use api::sites::SITES_PATH;
 use client::{Client, Error, ErrorCode, Watch};
 use jute::multi::MultiOp;
 use jute::request::CheckVersionRequest;
-use jute::site_paths::SITES_PATH;
 use planner::stored::sites_json::SharedState;
 
 /// A superuser session that writes for a site.

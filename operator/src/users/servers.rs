@@ -4,6 +4,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
+use api::InvalidResponse;
+use api::status::{STATUS_PATH, Status};
 use client::{Config, Watch};
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
@@ -15,7 +17,6 @@ use planner::names::{ENSEMBLE_LABEL, ports};
 use planner::observed::inventory::parse;
 use planner::users::acl::{SYSTEM, USERS};
 use planner::users::reasons::{Problem, UserReason};
-use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use super::primary::Writer;
@@ -80,14 +81,16 @@ pub(super) async fn connect(
     }));
     let mut servers = Servers { pods: Vec::new(), without_certificates: None };
     for (pod, ip, status) in responses.await.into_iter().flatten() {
-        if status["stored_users"] != true {
+        let status =
+            status.map_err(|error| unavailable(cluster, &format!("pod {pod}: {error}")))?;
+        if !status.stored_users {
             let message = format!(
                 "The server in pod {pod} does not support stored users. Set a newer spec.version \
                  in ZabCluster {name}."
             );
             return Err(Problem::new(UserReason::ServerTooOld, message));
         }
-        if status["user_certificates"] != true {
+        if !status.user_certificates {
             servers.without_certificates = Some(pod.clone());
         }
         servers.pods.push((pod, ip));
@@ -154,13 +157,13 @@ impl Servers {
     /// serve syncs with the leader before it does.
     pub(super) async fn wait_until_applied(&self, zxid: i64) -> anyhow::Result<()> {
         let start = Instant::now();
-        let lags = |status: Value| {
-            let applied = status["last_applied"].as_str().and_then(|it| it.strip_prefix("0x"));
-            let applied = applied.and_then(|it| i64::from_str_radix(it, 16).ok());
-            status["clients"]["serving"] == true && applied.is_none_or(|applied| applied < zxid)
+        let lags = |status: Status| {
+            status.clients.serving && status.last_applied.is_none_or(|applied| applied.0 < zxid)
         };
         let waits = self.pods.iter().map(|(pod, ip)| async move {
-            while status(*ip).await.is_some_and(lags) {
+            while let Some(current) = status(*ip).await
+                && lags(current.map_err(|error| anyhow!("pod {pod}: {error}"))?)
+            {
                 if start.elapsed() > CATCH_UP_TIMEOUT {
                     return Err(anyhow!("the server in pod {pod} lags behind the leader"));
                 }
@@ -176,7 +179,8 @@ fn address(ip: IpAddr, port: i32) -> SocketAddr {
     SocketAddr::new(ip, u16::try_from(port).expect("the port fits into a u16"))
 }
 
-async fn status(ip: IpAddr) -> Option<Value> {
-    let body = timeout(STATUS_TIMEOUT, scrape::get(address(ip, ports::METRICS), "/status")).await;
-    serde_json::from_str(&body.ok()?.ok()?).ok()
+/// Returns `None` if the server does not respond.
+async fn status(ip: IpAddr) -> Option<Result<Status, InvalidResponse>> {
+    let request = scrape::get(address(ip, ports::METRICS), STATUS_PATH);
+    Some(Status::parse(&timeout(STATUS_TIMEOUT, request).await.ok()?.ok()?))
 }

@@ -6,13 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
+use api::status::VolumeState;
 use planner::crd::spec::ClientTlsMode;
 use planner::crd::status::Role;
 use planner::model::ensemble::{Configuration, Observer};
 use planner::model::quorum::ServerId;
 use planner::names::{DYNAMIC_CFG_KEY, ZOO_CFG_KEY};
 use planner::objects::config_map;
-use planner::observed::server_report::{ServerReport, VolumeState, WaitReason};
+use planner::observed::server_report::{ServerReport, WaitReason};
 use planner::plan::step::{
     Leader, LeaderLocation, LeaderTransfer, ObserverChange, Reconfiguration,
 };

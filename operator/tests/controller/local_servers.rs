@@ -182,7 +182,7 @@ impl Servers {
         // The operator must be able to parse the metrics of a real server in any state.
         let report =
             ServerReport::parse(&metrics).unwrap_or_else(|error| panic!("{error}:\n{metrics}"));
-        Ok(report.with_status(&status))
+        Ok(report.with_status(api::status::Status::parse(&status).expect("a valid /status")))
     }
 
     /// Waits until the reports of the servers `ids` satisfy `awaited`, and returns them.

@@ -50,7 +50,6 @@ pub mod txn;
 pub mod diagnostics;
 
 pub mod password;
-pub mod site_paths;
 
 pub use codec::{Decode, DecodeError, Encode, Reader, Text, Trailing};
 pub use data::OwnedId;

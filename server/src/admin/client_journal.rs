@@ -11,9 +11,10 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use api::history::Client;
 use replica::SessionId;
 use replica::shard::{Caller, Notice};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
@@ -74,14 +75,14 @@ impl ClientJournal {
         &self,
         shards: &[ShardInspector],
         sessions: &[SessionId],
-    ) -> Vec<Value> {
+    ) -> Vec<Client> {
         self.collect(shards, false).await;
         let ids = Vec::from_iter(sessions.iter().map(SessionId::to_string));
-        let read = move |directory: &Path| -> Vec<Value> {
+        let read = move |directory: &Path| -> Vec<Client> {
             let files = FILES.map(|name| fs::read(directory.join(name)).unwrap_or_default());
             let lines = files.iter().flat_map(|file| file.split(|byte| *byte == b'\n'));
-            let lines = lines.filter_map(|line| serde_json::from_slice::<Value>(line).ok());
-            lines.filter(|line| ids.iter().any(|it| line["session"] == **it)).collect()
+            let lines = lines.filter_map(|line| serde_json::from_slice::<Client>(line).ok());
+            lines.filter(|line| ids.contains(&line.session)).collect()
         };
         let mut lines = self.write_and(read).await;
         for shard in shards {
@@ -113,7 +114,7 @@ impl ClientJournal {
                 };
                 let mut unwritten = self.unwritten.borrow_mut();
                 match unwritten.len() < UNWRITTEN_BYTES_MAX {
-                    true => unwritten.push_str(&format!("{line}\n")),
+                    true => unwritten.push_str(&format!("{}\n", json!(line))),
                     false => self.has_lost_lines.set(true),
                 }
             }
@@ -142,14 +143,9 @@ impl ClientJournal {
     }
 }
 
-fn line(caller: &Caller, after_zxid: i64, silent_ms: u64) -> Value {
-    json!({
-        "session": caller.session.to_string(),
-        "afterZxid": after_zxid,
-        "address": caller.address.to_string(),
-        "user": caller.users(),
-        "silentMs": silent_ms,
-    })
+fn line(caller: &Caller, after_zxid: i64, silent_ms: u64) -> Client {
+    let session = caller.session.to_string();
+    Client { session, after_zxid, address: caller.address, user: caller.users(), silent_ms }
 }
 
 /// Returns whether it has started a new file.

@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use jute::site_paths::SITES_PATH;
+use api::sites::SITES_PATH;
+use api::standby::{StandbyPhase, StandbyStatus};
+use api::status::VolumeStatus;
 use membership::Members;
 use replica::shard::{Counters, Tally};
 use replica::{PasswordMode, Replica, SourceView};
@@ -26,9 +28,8 @@ use crate::config::identity::WaitReason;
 use crate::config::{Config, ProcessConfig};
 use crate::core_loop::CoreHandle;
 use crate::monitoring::status::{
-    AdminCounters, MemoryStatus, Replication, Role, ServerStatus, Serving, StandbyPhase,
-    StandbyStatus, Startup, StartupSummaries, StorageStatus, Traffic, Transactions, TreeStatus,
-    VolumeStatus,
+    AdminCounters, MemoryStatus, Replication, Role, ServerStatus, Serving, Startup,
+    StartupSummaries, StorageStatus, Traffic, Transactions, TreeStatus,
 };
 use crate::monitoring::status_page::StateTimer;
 use crate::peers::identity::EnsembleIdentity;

@@ -14,12 +14,18 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
+use api::HexZxid;
+use api::lost_servers::{LOST_SERVERS_PATH, Query};
+use api::status::{
+    ClientService, LIVE_PATH, METRICS_PATH, READY_PATH, STATUS_PATH, SessionPasswords, SitesZnode,
+    Status, VoterStatus,
+};
 use axum::Router;
 use axum::extract::{ConnectInfo, RawQuery, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::sync::{mpsc, oneshot};
 
 use self::connections::Connections;
@@ -27,7 +33,7 @@ pub use self::connections::Https;
 pub(crate) use self::idle_timeout::Peer;
 use self::idle_timeout::{IDLE_TIMEOUT, IdleTimeoutListener};
 pub(crate) use self::local_handler::local_router;
-use crate::monitoring::status::{Role, ServerStatus, Serving, build};
+use crate::monitoring::status::{Role, ServerStatus, Serving, build, whole_ms};
 use crate::monitoring::{metrics, status_page};
 use crate::network::listening::Listener;
 use crate::runtime::liveness::Stall;
@@ -90,11 +96,11 @@ pub async fn serve(
         }
     });
     let router = Router::new()
-        .route("/metrics", get(metrics_endpoint))
-        .route("/livez", get(livez))
-        .route("/readyz", get(readyz))
-        .route("/status", get(status_endpoint))
-        .route("/lost-servers", get(lost_servers_endpoint))
+        .route(METRICS_PATH, get(metrics_endpoint))
+        .route(LIVE_PATH, get(livez))
+        .route(READY_PATH, get(readyz))
+        .route(STATUS_PATH, get(status_endpoint))
+        .route(LOST_SERVERS_PATH, get(lost_servers_endpoint))
         .route(status_page::DATA_PATH, get(status_page_data))
         .merge(status_page::files())
         .with_state(StatusClient { requests, liveness_timeout });
@@ -128,7 +134,8 @@ async fn readyz(State(client): State<StatusClient>) -> Result<Response, Response
 
 async fn status_endpoint(State(client): State<StatusClient>) -> Result<Response, Response> {
     let status = client.status(Statistics::Current).await?;
-    let text = format!("{:#}\n", describe(&status));
+    // A `Value` sorts the keys.
+    let text = format!("{:#}\n", json!(describe(&status)));
     Ok(([(header::CONTENT_TYPE, "application/json")], text).into_response())
 }
 
@@ -137,9 +144,9 @@ async fn lost_servers_endpoint(
     ConnectInfo(peer): ConnectInfo<Peer>,
     RawQuery(query): RawQuery,
 ) -> Result<String, Response> {
-    let query = lost_servers::Query::parse(query.as_deref().unwrap_or_default())
+    let query = Query::parse(query.as_deref().unwrap_or_default())
         .map_err(|problem| (StatusCode::BAD_REQUEST, format!("{problem}\n")).into_response())?;
-    peer.while_working(query.answer(|| client.status(Statistics::Published))).await
+    peer.while_working(lost_servers::answer(query, || client.status(Statistics::Published))).await
 }
 
 async fn status_page_data(State(client): State<StatusClient>) -> Result<Response, Response> {
@@ -169,64 +176,58 @@ fn ready(status: &ServerStatus) -> (StatusCode, String) {
     }
 }
 
-/// Returns the `/status` document. Numbers that may exceed 2^53 are strings.
-pub(crate) fn describe(status: &ServerStatus) -> Value {
-    let zxid = |zxid: zab::Zxid| format!("{:#x}", zxid.0);
-    let serving = match &status.serving {
-        Serving::Yes => json!({ "serving": true }),
-        Serving::ReadOnly => json!({ "serving": false, "why_not": READ_ONLY }),
-        Serving::No(reason) => json!({ "serving": false, "why_not": reason }),
+/// Returns the `/status` document.
+pub(crate) fn describe(status: &ServerStatus) -> Status {
+    let zxid = |zxid: zab::Zxid| Some(HexZxid(zxid.0));
+    let why_not = match &status.serving {
+        Serving::Yes => None,
+        Serving::ReadOnly => Some(READ_ONLY.to_owned()),
+        Serving::No(reason) => Some(reason.clone()),
     };
-    let voter = |id: zab::ServerId| {
-        json!({
-            "id": id.0,
-            "synced": metrics::voter_is_synced(status, id),
-            "lag_transactions": metrics::voter_lag(status, id),
-        })
+    let is_leader = status.role == Role::Leader;
+    let voter = |id: zab::ServerId| VoterStatus {
+        id: id.0,
+        synced: is_leader.then(|| metrics::voter_is_synced(status, id)),
+        lag_transactions: is_leader.then(|| metrics::voter_lag(status, id)),
     };
-    let voters = match status.role {
-        Role::Leader => status.voters().map(voter).collect(),
-        _ => status.voters().map(|id| json!({ "id": id.0 })).collect::<Vec<_>>(),
-    };
-    let needed_by: Vec<_> = status.session_passwords.needed_by().iter().map(|id| id.0).collect();
-    let sites = status.tree.sites.as_ref();
-    json!({
-        "version": build::VERSION,
-        "revision": build::REVISION,
-        "server_id": status.server.0,
-        "role": status.role,
-        "phase": format!("{:?}", status.phase).to_lowercase(),
-        "leader_id": status.leader.map(|leader| leader.0),
-        "ensemble_id": status.ensemble.map(|id| id.to_string()),
-        "incarnation": status.incarnation.map(|it| it.to_string()),
-        "volume": status.volume,
-        "clients": serving,
-        "current_epoch": status.epochs.current.0,
-        "accepted_epoch": status.epochs.accepted.0,
-        "last_applied": zxid(status.last_applied),
-        // The name of last_applied in the first release.
-        "last_committed": zxid(status.last_applied),
-        "last_durable": zxid(status.last_durable),
-        "last_logged": zxid(status.last_logged),
-        "config_version": format!("{:x}", status.config_version().0),
-        "voters": voters,
-        "members": status.members.as_ref().map(ToString::to_string),
-        "sites": sites.map(|(version, data)| json!({ "version": version, "data": data })),
-        "elections": status.elections,
-        "election_ms": status.election_ms,
-        "uptime_ms": u64::try_from(status.uptime.as_millis()).unwrap_or(u64::MAX),
-        "recovery_progress": status.recovery_progress,
-        "znodes": status.tree.znodes,
-        "sessions": status.tree.sessions,
-        "connections": status.traffic.counters.connections,
-        "outstanding_requests": status.traffic.counters.outstanding,
-        "tls": status.tls,
-        "standby": status.standby,
-        "session_passwords": { "mode": status.session_passwords.name(), "needed_by": needed_by },
-        // The operator creates no `ZabUser` on a server that lacks this field.
-        "stored_users": true,
-        "user_certificates": true,
-    })
+    Status {
+        version: build::VERSION.to_owned(),
+        revision: build::REVISION.to_owned(),
+        server_id: status.server.0,
+        role: status.role.name().to_owned(),
+        phase: format!("{:?}", status.phase).to_lowercase(),
+        leader_id: status.leader.map(|leader| leader.0),
+        ensemble_id: status.ensemble.map(|id| id.to_string()),
+        incarnation: status.incarnation.map(|it| it.to_string()),
+        volume: status.volume.clone(),
+        clients: ClientService { serving: why_not.is_none(), why_not },
+        current_epoch: status.epochs.current.0,
+        accepted_epoch: status.epochs.accepted.0,
+        last_applied: zxid(status.last_applied),
+        last_committed: zxid(status.last_applied),
+        last_durable: zxid(status.last_durable),
+        last_logged: zxid(status.last_logged),
+        config_version: format!("{:x}", status.config_version().0),
+        voters: status.voters().map(voter).collect(),
+        members: status.members.as_ref().map(ToString::to_string),
+        sites: status.tree.sites.clone().map(|(version, data)| SitesZnode { version, data }),
+        elections: status.elections,
+        election_ms: status.election_ms,
+        uptime_ms: whole_ms(status.uptime),
+        recovery_progress: status.recovery_progress,
+        znodes: status.tree.znodes,
+        sessions: status.tree.sessions,
+        connections: status.traffic.counters.connections,
+        outstanding_requests: status.traffic.counters.outstanding,
+        tls: status.tls.clone(),
+        standby: status.standby.clone(),
+        session_passwords: SessionPasswords {
+            mode: status.session_passwords.name().to_owned(),
+            needed_by: status.session_passwords.needed_by().iter().map(|id| id.0).collect(),
+        },
+        stored_users: true,
+        user_certificates: true,
+    }
 }
 
 #[cfg(test)]
@@ -234,6 +235,7 @@ mod tests {
     use std::cell::RefCell;
     use std::net::SocketAddr;
 
+    use serde_json::Value;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::{TcpListener, TcpStream};
     use tokio::task::{JoinHandle, LocalSet};
@@ -253,7 +255,8 @@ mod tests {
     fn read_only_server_is_neither_ready_nor_serving() {
         let status = ServerStatus { serving: Serving::ReadOnly, ..looking() };
         assert_eq!(ready(&status).0, StatusCode::SERVICE_UNAVAILABLE);
-        assert_eq!(describe(&status)["clients"], json!({ "serving": false, "why_not": READ_ONLY }));
+        let clients = json!(describe(&status).clients);
+        assert_eq!(clients, json!({ "serving": false, "why_not": READ_ONLY }));
     }
 
     #[test]
@@ -364,6 +367,10 @@ mod tests {
                 assert_eq!(
                     json["voters"][1],
                     json!({"id": 2, "synced": false, "lag_transactions": 121})
+                );
+                assert_eq!(
+                    json["voters"][3],
+                    json!({"id": 4, "synced": false, "lag_transactions": null})
                 );
                 assert_eq!(json["session_passwords"], json!({"mode": "derived", "needed_by": [2]}));
                 assert_eq!(json["last_applied"], "0x200000077");

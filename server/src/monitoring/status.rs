@@ -3,15 +3,16 @@
 //! The monitor builds a [`ServerStatus`] for each request. The HTTP endpoints and the four-letter
 //! words format it.
 
-mod certificates;
 mod clients;
 mod failovers;
 mod replication;
-mod standby;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use api::certificates::TlsStatus;
+use api::standby::StandbyStatus;
+use api::status::VolumeStatus;
 use membership::Members;
 use replica::PasswordMode;
 use replica::shard::{Counters, OperationLatencies};
@@ -21,12 +22,10 @@ use store::volume::Incarnation;
 use tree::QuotaTotals;
 use zab::{Epochs, FailoverCounts, LearnerStatus, MemberStatus, Membership, Phase, ServerId, Zxid};
 
-pub use self::certificates::{StoreStatus, TlsStatus};
 pub use self::clients::{ClientActivity, Namespaces};
 pub(crate) use self::failovers::FailoverTracker;
 pub use self::failovers::{Failover, FailoverCause};
 pub use self::replication::{LinkQueue, Replication};
-pub use self::standby::{FinalHistory, Reachability, SourceVoter, StandbyPhase, StandbyStatus};
 use crate::config::identity::WaitReason;
 use crate::runtime::disk_space::DiskSpace;
 use crate::runtime::liveness::Stall;
@@ -115,21 +114,6 @@ pub struct ServerStatus {
     pub tls: TlsStatus,
     /// How new sessions get their passwords.
     pub session_passwords: PasswordMode,
-}
-
-/// A volume that may be an old copy.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct VolumeStatus {
-    /// The pod to which the operator's answer must apply.
-    pub pod_uid: String,
-    /// What the server knows: `unchecked`, `copy` or `restored`.
-    pub state: &'static str,
-    /// Whether the server can prove that its files were not copied.
-    pub has_own_files: bool,
-    /// When the volume last passed the check, in milliseconds since 1970.
-    pub checked_ms: Option<i64>,
-    /// What the server waits for before it votes, or `None` if it votes.
-    pub waits_for: Option<&'static str>,
 }
 
 /// Replaces the entries of all namespaces with one that has their sum.

@@ -6,12 +6,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use api::certificates::{StoreStatus, TlsStatus};
 use parking_lot::Mutex;
 use tls::{ClientAuth, Context, Settings};
 use zab::ServerId;
 
 use crate::config::{Config, TlsMode};
-use crate::monitoring::status::{StoreStatus, TlsStatus};
 
 /// How often the files are read. They are small, and tools that renew them expect a quick effect.
 const POLL_EVERY: Duration = Duration::from_secs(1);

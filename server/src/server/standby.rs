@@ -10,6 +10,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use api::HexZxid;
+use api::standby::{FinalHistory, Reachability, SourceVoter, StandbyPhase, StandbyStatus};
 use membership::{Members, format_address_list};
 use shell::{StandbyDirective, StandbyStep};
 use store::{Recovered, Store};
@@ -22,9 +24,6 @@ use crate::admin::staged_restore::restart_process;
 use crate::config::Config;
 use crate::config::identity::WaitReason;
 use crate::core_loop::CoreHandle;
-use crate::monitoring::status::{
-    FinalHistory, Reachability, SourceVoter, StandbyPhase, StandbyStatus,
-};
 use crate::peers::Peers;
 
 /// How often a following server compares the source's members with its own list.
@@ -81,10 +80,8 @@ pub(crate) async fn wait_for_start(
                     status.accepted_epoch = recovered.epochs.accepted.0;
                     status.source_ensemble_id =
                         files.ensemble_id().ok().flatten().map(|id| id.to_string());
-                    status.history = history.map(|it| FinalHistory {
-                        epoch: it.epoch.0,
-                        zxid: format!("{:#x}", it.last.0),
-                    });
+                    status.history = history
+                        .map(|it| FinalHistory { epoch: it.epoch.0, zxid: HexZxid(it.last.0) });
                 });
                 tokio::select! {
                     new = changed() => new,

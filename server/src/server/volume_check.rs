@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use api::status::VolumeStatus;
 use shell::{MarkerFile, VolumeAnswer, VolumeCheck, VolumeMarker, VolumeStart, VolumeState};
 use store::placement::{CHECKED, VERSION_DIR};
 use tokio::sync::oneshot;
@@ -19,7 +20,6 @@ use crate::admin::sources::blocking;
 use crate::admin::staged_restore::restart_process;
 use crate::config::Config;
 use crate::core_loop::{CoreHandle, wall_ms};
-use crate::monitoring::status::VolumeStatus;
 use crate::peers::security::PeerSecurity;
 
 /// How often the server looks for a leader and for the operator's answer. It is short compared to
@@ -158,10 +158,14 @@ impl VolumeTask {
         let waits_for = check.waits_for();
         monitor.set_volume(Some(VolumeStatus {
             pod_uid: check.pod_uid().to_owned(),
-            state: state.as_str(),
+            state: match state {
+                VolumeState::Unchecked => api::status::VolumeState::Unchecked,
+                VolumeState::Copy => api::status::VolumeState::Copy,
+                VolumeState::Restored => api::status::VolumeState::Restored,
+            },
             has_own_files: check.has_own_files(),
             checked_ms: check.checked_ms(),
-            waits_for,
+            waits_for: waits_for.map(str::to_owned),
         }));
         match (state, waits_for) {
             (VolumeState::Unchecked, Some(awaited)) => tracing::info!(

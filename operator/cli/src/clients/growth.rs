@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use api::top::{Kind, Report, Sample};
+
 use super::paths;
-use super::report::{Kind, Report, Sample};
 
 /// A client that has just begun has a low rate in the samples, which cover five times as long as
 /// the growth. Growth beyond this multiple of that rate comes from a client without a sample.

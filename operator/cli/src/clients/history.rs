@@ -3,12 +3,10 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
 use anyhow::Result;
+use api::history::{Change, ChangeLog, Client, HISTORY_PATH, SESSIONS_PATH, Selection};
 use futures::future::join_all;
-use jute::diagnostics::{HISTORY_PATH, SESSIONS_PATH, Selection};
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::runtime::Handle;
 
@@ -52,37 +50,6 @@ pub(crate) struct History {
 /// The changes in the order of the history. The key has the zxid, and the number of later changes
 /// in the same transaction. That number is the same in a list whose start is cut off.
 type Changes = BTreeMap<(i64, Reverse<usize>), Change>;
-
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Change {
-    zxid: i64,
-    path: String,
-    action: String,
-    time_ms: i64,
-    session: i64,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ServerLog {
-    since_ms: Option<i64>,
-    changes: Vec<Change>,
-    #[serde(default)]
-    is_restricted: bool,
-}
-
-/// A line of a server's journal. It applies to the session's transactions after `after_zxid`.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Client {
-    session: String,
-    after_zxid: i64,
-    address: IpAddr,
-    user: String,
-    /// For an expiry, the time since this server last heard from the client.
-    silent_ms: u64,
-}
 
 impl History {
     pub(super) fn run(&self, invocation: &Invocation<'_>) -> Result<()> {
@@ -151,7 +118,7 @@ impl History {
         let (limit, recursive) = (self.limit.to_string(), self.recursive.to_string());
         let parameters = [("path", path), ("limit", &limit), ("recursive", &recursive)];
         let ask =
-            |server| servers.get::<ServerLog>(server, HISTORY_PATH, &parameters, SCAN_TIMEOUT);
+            |server| servers.get::<ChangeLog>(server, HISTORY_PATH, &parameters, SCAN_TIMEOUT);
         let mut answers = join_all(servers.all.iter().map(ask)).await;
         if answers.iter().all(Result::is_err) {
             return answers.remove(0).map(|_| None);
@@ -182,11 +149,9 @@ impl History {
         let Some(store) = &self.store else { return Ok(false) };
         let selection = Selection { path, is_recursive: self.recursive };
         Log::since(self.since, store).scan(runtime.clone(), console, &mut |_, payload| {
-            let jute::txn::TxnHeader { zxid, time_ms, client_id: session, .. } = payload.header;
             let mut list = Vec::new();
             selection.visit_changes(payload, |action, path| {
-                let (action, path) = (action.to_owned(), path.to_owned());
-                list.push(Change { zxid, path, action, time_ms, session });
+                list.push(Change::new(&payload.header, action, path));
             });
             self.add(changes, list);
             Ok(())

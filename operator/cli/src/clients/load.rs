@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use api::top::{Kind, Report, Sample};
 use serde::Serialize;
 
 use super::growth;
 use super::paths::{self, SHARE_MIN};
-use super::report::{Kind, Report, Sample};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum GroupBy {
@@ -50,12 +50,12 @@ impl Load {
         match sample.kind {
             Kind::Watch => Self { watches: weight, ..none },
             Kind::Ephemeral => Self { ephemerals: weight, ..none },
-            Kind::Event => Self { bytes_out_per_second: weight * sample.bytes_out, ..none },
+            Kind::Event => Self { bytes_out_per_second: weight * sample.bytes_out as f64, ..none },
             Kind::Request | Kind::Creation | Kind::Deletion => Self {
                 requests_per_second: weight,
-                bytes_in_per_second: weight * sample.bytes_in,
-                bytes_out_per_second: weight * sample.bytes_out,
-                mean_latency_ms: sample.latency_us / 1000.0,
+                bytes_in_per_second: weight * sample.bytes_in as f64,
+                bytes_out_per_second: weight * sample.bytes_out as f64,
+                mean_latency_ms: sample.latency_us as f64 / 1000.0,
                 errors_per_second: if sample.is_error { weight } else { 0.0 },
                 ..none
             },

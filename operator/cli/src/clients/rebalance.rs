@@ -5,11 +5,10 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use api::top::{Report, SHED_PATH};
 use futures::future::try_join_all;
-use jute::diagnostics::SHED_PATH;
 use serde_json::{Map, json};
 
-use super::report::Report;
 use super::servers::{Server, Servers};
 use crate::console::{Confirmation, Console};
 use crate::exit::Code;

@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use ::backup::source::{self, Login, Settings, SourceServers};
 use anyhow::{Context as _, Result};
+use api::top::{Report, TOP_PATH};
 use futures::future::join_all;
-use jute::diagnostics::TOP_PATH;
 use membership::HostPort;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 
-use super::report::Report;
 use crate::exit::Code;
 use crate::invocation::Invocation;
 use crate::kubernetes::{ClientPod, Cluster};
@@ -139,7 +138,7 @@ impl Servers {
     pub(super) async fn get<T: DeserializeOwned>(
         &self,
         server: &Server,
-        path: &str,
+        path: &'static str,
         parameters: &[(&str, &str)],
         timeout: Duration,
     ) -> Result<T> {
@@ -155,7 +154,7 @@ impl Servers {
             source::Error::Unsupported(_) => Code::Failed.error("it is not zab-server 0.4.0 or later"),
             error => Code::Unavailable.error(error.to_string()),
         });
-        let parsed = body.and_then(|body| Ok(serde_json::from_slice(&body)?));
+        let parsed = body.and_then(|body| Ok(api::parse::<T>(path, &body)?));
         parsed.with_context(|| format!("cannot ask {}", server.name))
     }
 

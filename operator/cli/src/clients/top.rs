@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
 use anyhow::Result;
+use api::top::Report;
 use clap::ValueEnum as _;
 use futures::future::join_all;
 use indicatif::BinaryBytes;
@@ -12,7 +13,6 @@ use terminal::{Key, Term};
 use tokio::sync::mpsc;
 
 use super::load::{self, Column, GroupBy, Item, Load, Row};
-use super::report::Report;
 use super::servers::{RESTRICTED, Servers};
 use crate::console::Console;
 use crate::escape;

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
+use api::status::{METRICS_PATH, STATUS_PATH, Status, VoterStatus};
 use futures::{StreamExt, stream};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use planner::crd::status::{Position, Role};
 use planner::names::{CONTAINER, POOL_LABEL, ZONE_LABEL};
 use planner::observed::server_report::{ServerReport, WaitReason};
-use serde_json::Value;
 use tokio::sync::watch;
 
 use super::api_server::ApiServer;
@@ -48,7 +48,7 @@ pub(super) async fn observe(
             tokio::time::sleep(patience).await;
         };
         let both = tokio::select! {
-            both = futures::future::try_join(get("/metrics"), get("/status")) => both,
+            both = futures::future::try_join(get(METRICS_PATH), get(STATUS_PATH)) => both,
             () = is_late => Err(anyhow!("no response within {} s", patience.as_secs())),
         };
         if both.is_ok() {
@@ -64,7 +64,7 @@ pub(super) async fn observe(
 #[derive(Clone, Debug)]
 pub(super) struct Answer {
     pub(super) report: ServerReport,
-    pub(super) connections: Option<u64>,
+    pub(super) connections: u64,
     /// Why the server does not serve clients.
     pub(super) why_not: Option<String>,
     /// On the leader: the transactions that each connected voter has not acknowledged, by id.
@@ -73,15 +73,16 @@ pub(super) struct Answer {
 
 impl Answer {
     fn parse(responses: &Responses) -> Result<Self> {
-        let status: Value = serde_json::from_str(&responses.status).unwrap_or_default();
-        let lag =
-            |voter: &Value| Some((voter["id"].as_i64()?, voter["lag_transactions"].as_i64()?));
-        let report = ServerReport::parse(&responses.metrics).map_err(|error| anyhow!("{error}"))?;
+        let report = ServerReport::parse(&responses.metrics)?;
+        let status = Status::parse(&responses.status)?;
+        let lag = |voter: &VoterStatus| {
+            Some((voter.id.cast_signed(), voter.lag_transactions.flatten()?.cast_signed()))
+        };
         Ok(Self {
-            report: report.with_status(&responses.status),
-            connections: status["connections"].as_u64(),
-            why_not: status["clients"]["why_not"].as_str().map(str::to_owned),
-            lags: status["voters"].as_array().into_iter().flatten().filter_map(lag).collect(),
+            connections: status.connections,
+            why_not: status.clients.why_not.clone(),
+            lags: status.voters.iter().filter_map(lag).collect(),
+            report: report.with_status(status),
         })
     }
 
@@ -207,6 +208,13 @@ pub(super) mod tests {
 
     pub(in crate::kubernetes) fn silent(name: &str) -> Observation {
         (running(name, "follower", 1, 1).0, Some(Err(anyhow::anyhow!("no response within 8 s"))))
+    }
+
+    #[test]
+    fn invalid_status_is_an_error() {
+        let responses = running("example-0", "leader", 1, 1).1.unwrap().unwrap();
+        let error = Answer::parse(&Responses { status: "<html>".to_owned(), ..responses });
+        assert!(error.unwrap_err().to_string().starts_with("the response of /status is invalid"));
     }
 
     #[test]

@@ -278,7 +278,7 @@ fn live_member(server: &Server, leader: Option<&Answer>) -> Member {
         serving: report.is_some_and(|report| report.serving),
         zxid: has_data.map(|report| servers::zxid(report.logged)),
         lag_transactions: leader.and_then(|leader| lag(server, leader)),
-        connections: answer.and_then(|answer| answer.connections),
+        connections: answer.map(|answer| answer.connections),
         version: report.and_then(|report| report.version.clone()),
     }
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use api::status::{LIVE_PATH, READY_PATH};
 use k8s_openapi::api::core::v1::{
     Capabilities, ConfigMapKeySelector, ConfigMapProjection, Container, ContainerPort, EnvVar,
     EnvVarSource, HTTPGetAction, KeyToPath, LocalObjectReference, ObjectFieldSelector, PodSpec,
@@ -326,9 +327,9 @@ fn container(cluster: &str, settings: &ServerSettings) -> Container {
         // This puts the last log lines, which explain a crash, into the pod status.
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
         // Loading a large database can take long. `/livez` succeeds while loading makes progress.
-        startup_probe: Some(probe("/livez", 2, 300)),
-        liveness_probe: Some(probe("/livez", 10, 6)),
-        readiness_probe: Some(probe("/readyz", 2, 2)),
+        startup_probe: Some(probe(LIVE_PATH, 2, 300)),
+        liveness_probe: Some(probe(LIVE_PATH, 10, 6)),
+        readiness_probe: Some(probe(READY_PATH, 2, 2)),
         ..Container::default()
     }
 }

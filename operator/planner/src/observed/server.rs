@@ -1,6 +1,8 @@
 //! [`Server`]: a member joined with its pod and its report, and the state derived from them. It is
 //! built once per reconcile and used by all other planning code.
 
+use api::status::VolumeState;
+
 use crate::crd::standby::StandbyState;
 use crate::crd::status::{Position, Role};
 use crate::model::address::Address;
@@ -13,7 +15,7 @@ use crate::observed::inventory::parse::OUT_OF_MEMORY;
 use crate::observed::inventory::{
     self, ContainerState, Inventory, Kind, ObjectKey, Pod, Readiness, Volume,
 };
-use crate::observed::server_report::{ServerReport, VolumeState, WaitReason};
+use crate::observed::server_report::{ServerReport, WaitReason};
 use crate::observed::standby_report::StandbyReport;
 
 /// The length at which kubelet messages are truncated. They can be long, and the cause comes first.

@@ -1,9 +1,10 @@
-//! Parses a server's `/metrics` and `/status` responses into a [`ServerReport`].
+//! Combines a server's `/metrics` and `/status` responses into a [`ServerReport`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Deserialize;
-use serde_json::Value;
+use api::HexZxid;
+use api::certificates::StoreStatus;
+use api::status::{Status, VolumeState, VolumeStatus};
 
 use crate::crd::status::{Position, Role};
 use crate::error::ObserveError;
@@ -44,14 +45,14 @@ pub struct ServerReport {
     /// The id of the data directory. It changes whenever the server starts empty.
     pub incarnation: Option<String>,
     /// The server's doubt about its volume, if it has one.
-    pub volume: Option<VolumeReport>,
+    pub volume: Option<VolumeStatus>,
     /// Why the server has not opened its data, if it has not. The report then does not describe
     /// that data.
     pub wait_reason: Option<WaitReason>,
     /// The certificates of the client port, if it serves TLS.
-    pub client_tls: Option<LoadedCertificates>,
+    pub client_tls: Option<StoreStatus>,
     /// The certificates of the quorum and election ports, if they serve TLS.
-    pub quorum_tls: Option<LoadedCertificates>,
+    pub quorum_tls: Option<StoreStatus>,
     /// The state of a server that belongs to a standby.
     pub standby: Option<StandbyReport>,
     /// The memory of the data tree, if the server reports it.
@@ -60,34 +61,6 @@ pub struct ServerReport {
     pub members: Option<MemberList>,
     /// The version and the data of the znode that the sites share, if it exists.
     pub sites: Option<(i32, String)>,
-}
-
-/// A volume that may be an old copy.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub struct VolumeReport {
-    /// The pod to which an answer must apply.
-    pub pod_uid: String,
-    /// What the server knows.
-    pub state: VolumeState,
-    /// Whether the server can prove that its files were not copied.
-    #[serde(default)]
-    pub has_own_files: bool,
-    /// When the volume last passed the check, in milliseconds since 1970. Release 0.4.0 omits it.
-    pub checked_ms: Option<i64>,
-    /// What the server waits for before it votes. Release 0.4.0 omits it.
-    pub waits_for: Option<String>,
-}
-
-/// What a server knows about a volume that may be an old copy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum VolumeState {
-    /// The pod is new.
-    Unchecked,
-    /// The volume is a copy, and the server has no vote.
-    Copy,
-    /// No voter has a better original, so the server votes.
-    Restored,
 }
 
 /// The memory of a server's data tree.
@@ -114,20 +87,6 @@ impl TreeMemory {
             refused_writes: value("zab_memory_writes_refused_total")?,
         })
     }
-}
-
-/// The certificates that a server uses now.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub struct LoadedCertificates {
-    /// The digest of the server's certificate.
-    #[serde(rename = "certificate_sha256")]
-    pub certificate_sha256: String,
-    /// The digests of the trusted CAs.
-    #[serde(rename = "trusted_sha256")]
-    pub trusted_sha256: BTreeSet<String>,
-    /// Why the server refused newer files, if it did.
-    #[serde(rename = "error")]
-    pub error: Option<String>,
 }
 
 /// Why a running server does not participate.
@@ -164,19 +123,16 @@ impl ServerReport {
     }
 
     /// Adds the fields that only `/status` has.
-    pub fn with_status(mut self, body: &str) -> Self {
-        let status: Value = serde_json::from_str(body).unwrap_or_default();
-        self.ensemble_id = status["ensemble_id"].as_str().map(str::to_owned).or(self.ensemble_id);
-        self.incarnation = status["incarnation"].as_str().map(str::to_owned);
-        self.volume = VolumeReport::deserialize(&status["volume"]).ok();
-        self.client_tls = LoadedCertificates::deserialize(&status["tls"]["client"]).ok();
-        self.quorum_tls = LoadedCertificates::deserialize(&status["tls"]["quorum"]).ok();
-        self.standby = StandbyReport::read(&status["standby"]);
-        self.members = status["members"].as_str().map(|text| MemberList::parse(text.lines()));
-        let version = i32::deserialize(&status["sites"]["version"]).ok();
-        self.sites = version.zip(status["sites"]["data"].as_str().map(str::to_owned));
-        let zxid = status["last_logged"].as_str().and_then(|zxid| zxid.strip_prefix("0x"));
-        if let Some(zxid) = zxid.and_then(|zxid| i64::from_str_radix(zxid, 16).ok()) {
+    pub fn with_status(mut self, status: Status) -> Self {
+        self.ensemble_id = status.ensemble_id.or(self.ensemble_id);
+        self.incarnation = status.incarnation;
+        self.volume = status.volume.filter(|volume| volume.state != VolumeState::Unknown);
+        self.client_tls = status.tls.client;
+        self.quorum_tls = status.tls.quorum;
+        self.standby = status.standby.map(StandbyReport::from);
+        self.members = status.members.map(|text| MemberList::parse(text.lines()));
+        self.sites = status.sites.map(|znode| (znode.version, znode.data));
+        if let Some(HexZxid(zxid)) = status.last_logged {
             self.logged = Position { epoch: zxid >> 32, counter: zxid & 0xffff_ffff };
         }
         self

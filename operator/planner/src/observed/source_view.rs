@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::standby::Reachability;
+
 use crate::crd::standby::StandbyState;
 use crate::model::quorum::{ServerId, majority};
 use crate::model::standby_json::{SourceEnsemble, SourceVoter};
 use crate::observed::server::Server;
-use crate::observed::standby_report::Response;
 
 /// The observed state of the source. The operator never connects to the source itself, because it
 /// may have no route to it.
@@ -14,7 +15,7 @@ use crate::observed::standby_report::Response;
 pub struct SourceView<'a> {
     source: &'a SourceEnsemble,
     /// How each listed voter responds.
-    responses: BTreeMap<ServerId, Response>,
+    responses: BTreeMap<ServerId, Reachability>,
     /// The voters that the source reports, and that the spec does not list.
     pub unlisted: BTreeSet<ServerId>,
     /// The voters that the source last reported to each server that knows them.
@@ -32,7 +33,7 @@ impl<'a> SourceView<'a> {
         let response = |voter: &SourceVoter| {
             let address = voter.address();
             let responses = reports().filter_map(|report| report.source.get(&address).copied());
-            (voter.id, responses.max().unwrap_or(Response::Unknown))
+            (voter.id, responses.max().unwrap_or(Reachability::Unknown))
         };
         let responses: BTreeMap<_, _> = source.voters.iter().map(response).collect();
         let unlisted = reports().flat_map(|report| &report.unlisted_voters).copied();
@@ -55,10 +56,10 @@ impl<'a> SourceView<'a> {
     /// for the listed and for the reported voters, because the source may have removed some.
     pub fn is_stopped(&self) -> bool {
         let listed = self.responses.keys().chain(&self.unlisted).copied().collect();
-        let may_run = |response: Response| !response.is_stopped();
+        let may_run = |response: Reachability| !response.is_stopped();
         // Without a report, any one of the listed voters could be the only one left.
-        let may_be_alone =
-            self.reported.is_empty() && self.responses.values().any(|it| *it == Response::Answers);
+        let may_be_alone = self.reported.is_empty()
+            && self.responses.values().any(|it| *it == Reachability::Answers);
         let mut all = self.reported.iter().chain([&listed]);
         !may_be_alone && !all.any(|voters| self.is_majority(voters, may_run))
     }
@@ -67,28 +68,32 @@ impl<'a> SourceView<'a> {
     pub fn answers(&self) -> bool {
         let listed = self.responses.keys().copied().collect();
         let mut all = self.reported.iter().chain([&listed]);
-        all.any(|voters| self.is_majority(voters, |response| response == Response::Answers))
+        all.any(|voters| self.is_majority(voters, |response| response == Reachability::Answers))
     }
 
-    fn is_majority(&self, voters: &BTreeSet<ServerId>, counts: impl Fn(Response) -> bool) -> bool {
-        let response = |id| self.responses.get(id).copied().unwrap_or(Response::Unknown);
+    fn is_majority(
+        &self,
+        voters: &BTreeSet<ServerId>,
+        counts: impl Fn(Reachability) -> bool,
+    ) -> bool {
+        let response = |id| self.responses.get(id).copied().unwrap_or(Reachability::Unknown);
         voters.iter().map(response).filter(|it| counts(*it)).count() >= majority(voters.len())
     }
 
     /// Whether every listed voter has been tried.
     pub fn is_known(&self) -> bool {
-        self.responses.values().all(|response| *response != Response::Unknown)
+        self.responses.values().all(|response| *response != Reachability::Unknown)
     }
 
     /// Lists each voter with its response, for messages.
     pub fn describe(&self) -> String {
         let listed = self.source.voters.iter().map(|voter| {
             let what = match self.responses.get(&voter.id) {
-                Some(Response::Answers) => "is running",
-                Some(Response::Refuses) => "refuses connections",
-                Some(Response::Unresolved) => "is not in DNS",
-                Some(Response::Silent) => "does not respond",
-                Some(Response::Unknown) | None => "has not been tried",
+                Some(Reachability::Answers) => "is running",
+                Some(Reachability::Refuses) => "refuses connections",
+                Some(Reachability::Unresolved) => "is not in DNS",
+                Some(Reachability::Silent) => "does not respond",
+                Some(Reachability::Unknown) | None => "has not been tried",
             };
             format!("{} {what}", voter.address())
         });

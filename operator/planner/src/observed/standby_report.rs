@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
+use api::standby::{Reachability, StandbyPhase, StandbyStatus};
 
 use crate::crd::standby::StandbyState;
 use crate::model::quorum::ServerId;
@@ -24,7 +24,7 @@ pub struct StandbyReport {
     /// Why the last connection to the source failed.
     pub error: Option<String>,
     /// How each voter of the source responds to this server, by host and election port.
-    pub source: BTreeMap<String, Response>,
+    pub source: BTreeMap<String, Reachability>,
     /// The voters that the source reports, and that the spec does not list.
     pub unlisted_voters: BTreeSet<ServerId>,
     /// All voters that the source last reported, or none if they are unknown.
@@ -40,73 +40,36 @@ pub struct History {
     pub zxid: i64,
 }
 
-/// How a voter of the source responds to connections. Of the responses to several servers, the
-/// greatest counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Response {
-    /// No connection attempt has ended yet.
-    Unknown,
-    /// Connections or DNS lookups time out. The voter may be running.
-    Silent,
-    /// The name of the voter does not exist.
-    Unresolved,
-    /// The host of the voter refuses connections.
-    Refuses,
-    /// The voter accepts connections.
-    Answers,
-}
-
-impl Response {
-    /// Whether the response proves that the voter is not running.
-    pub fn is_stopped(self) -> bool {
-        matches!(self, Self::Unresolved | Self::Refuses)
-    }
-}
-
 impl StandbyReport {
     /// Whether the server's file lists exactly the voters of `source`.
     pub fn is_about(&self, source: &SourceEnsemble) -> bool {
         self.source.len() == source.voters.len()
             && source.voters.iter().all(|voter| self.source.contains_key(&voter.address()))
     }
+}
 
-    /// Parses the `standby` object. Returns `None` if the server is not part of a standby. A value
-    /// that this operator does not know counts as the one that allows the least.
-    pub fn read(standby: &Value) -> Option<Self> {
-        let id = |value: &Value| u8::try_from(value.as_u64()?).ok().map(ServerId);
-        let list = |name: &str| standby[name].as_array().into_iter().flatten();
-        let history = || {
-            let zxid = standby["history"]["zxid"].as_str()?.strip_prefix("0x")?;
-            let zxid = i64::from_str_radix(zxid, 16).ok()?;
-            Some(History { epoch: standby["history"]["epoch"].as_i64()?, zxid })
+impl From<StandbyStatus> for StandbyReport {
+    fn from(status: StandbyStatus) -> Self {
+        let ids = |ids: Vec<u64>| -> BTreeSet<ServerId> {
+            ids.into_iter().filter_map(|id| u8::try_from(id).ok()).map(ServerId).collect()
         };
-        let response = |voter: &Value| match voter["state"].as_str() {
-            Some("answers") => Response::Answers,
-            Some("refuses") => Response::Refuses,
-            Some("unresolved") => Response::Unresolved,
-            Some("silent") => Response::Silent,
-            _ => Response::Unknown,
-        };
-        let voter = |voter: &Value| Some((voter["address"].as_str()?.to_owned(), response(voter)));
-        Some(Self {
-            state: match standby["phase"].as_str()? {
-                "loading" => StandbyState::Loading,
-                "searching" => StandbyState::Searching,
-                "syncing" => StandbyState::Syncing,
-                "following" => StandbyState::Following,
-                "detached" if standby["history"].is_null() || history().is_some() => {
-                    StandbyState::Detached
-                }
-                _ => StandbyState::Unknown,
+        Self {
+            state: match status.phase {
+                StandbyPhase::Loading => StandbyState::Loading,
+                StandbyPhase::Searching => StandbyState::Searching,
+                StandbyPhase::Syncing => StandbyState::Syncing,
+                StandbyPhase::Following => StandbyState::Following,
+                StandbyPhase::Detached => StandbyState::Detached,
+                StandbyPhase::Unknown => StandbyState::Unknown,
             },
-            attempt: standby["attempt"].as_u64().and_then(|it| it.try_into().ok()).unwrap_or(0),
-            history: history(),
-            accepted_epoch: standby["accepted_epoch"].as_i64().unwrap_or(0),
-            lag_ms: standby["lag_ms"].as_i64(),
-            error: standby["error"].as_str().map(str::to_owned),
-            source: list("source").filter_map(voter).collect(),
-            source_voters: list("source_voters").filter_map(id).collect(),
-            unlisted_voters: list("unlisted_voters").filter_map(id).collect(),
-        })
+            attempt: status.attempt,
+            history: status.history.map(|it| History { epoch: it.epoch.into(), zxid: it.zxid.0 }),
+            accepted_epoch: status.accepted_epoch.into(),
+            lag_ms: status.lag_ms.and_then(|lag_ms| i64::try_from(lag_ms).ok()),
+            error: status.error,
+            source: status.source.into_iter().map(|voter| (voter.address, voter.state)).collect(),
+            source_voters: ids(status.source_voters),
+            unlisted_voters: ids(status.unlisted_voters),
+        }
     }
 }

@@ -5,10 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::status::VolumeStatus;
 use planner::crd::standby::StandbyState;
 use planner::crd::status::{Position, Role};
 use planner::model::quorum::{ServerId, majority};
-use planner::observed::server_report::{ServerReport, VolumeReport, WaitReason};
+use planner::observed::server_report::{ServerReport, WaitReason};
 use shell::{MarkerFile, VolumeCheck};
 use zab::VoteRight;
 
@@ -460,8 +461,8 @@ impl Servers {
     }
 }
 
-fn volume_report(check: &VolumeCheck) -> Option<VolumeReport> {
-    Some(VolumeReport {
+fn volume_report(check: &VolumeCheck) -> Option<VolumeStatus> {
+    Some(VolumeStatus {
         pod_uid: check.pod_uid().to_owned(),
         state: serde_json::from_value(check.state()?.as_str().into()).unwrap(),
         has_own_files: check.has_own_files(),

@@ -1,11 +1,13 @@
 //! Tests the parsing of a server's `/metrics` and `/status` responses.
 
+use api::standby::Reachability;
+use api::status::Status;
 use planner::crd::standby::StandbyState;
 use planner::crd::status::{Position, Role};
 use planner::model::quorum::ServerId;
 use planner::observed::server_report::{ServerReport, TreeMemory};
-use planner::observed::standby_report::{History, Response, StandbyReport};
-use serde_json::{Value, json};
+use planner::observed::standby_report::History;
+use serde_json::json;
 
 const LEADER: &str = r#"# HELP zab_role Current role.
 # TYPE zab_role gauge
@@ -75,7 +77,7 @@ fn truncated_or_foreign_metrics_are_rejected() {
 
 #[test]
 fn detached_server_reports_its_history_and_the_source() {
-    let mut standby = json!({
+    let standby = json!({
         "phase": "detached", "attempt": 2, "accepted_epoch": 4, "lag_ms": 12,
         "history": { "epoch": 3, "zxid": "0x300000007" }, "unlisted_voters": [4],
         "source": [
@@ -83,13 +85,10 @@ fn detached_server_reports_its_history_and_the_source() {
             { "id": 2, "address": "b:3888", "state": "of a later release" },
         ],
     });
-    let report = StandbyReport::read(&standby).unwrap();
+    let status = Status::parse(&json!({ "standby": standby }).to_string()).unwrap();
+    let report = ServerReport::parse(LEADER).unwrap().with_status(status).standby.unwrap();
     assert_eq!((report.state, report.attempt), (StandbyState::Detached, 2));
     assert_eq!(report.history, Some(History { epoch: 3, zxid: 0x3_0000_0007 }));
-    assert!(report.source.values().eq(&[Response::Refuses, Response::Unknown]));
+    assert!(report.source.values().eq(&[Reachability::Refuses, Reachability::Unknown]));
     assert_eq!(report.unlisted_voters, [ServerId(4)].into());
-
-    standby["history"]["zxid"] = json!(7);
-    assert_eq!(StandbyReport::read(&standby).unwrap().state, StandbyState::Unknown);
-    assert_eq!(StandbyReport::read(&Value::Null), None);
 }

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::standby::Reachability;
 use planner::crd::standby::StandbyState;
 use planner::model::quorum::{ServerId, majority};
-use planner::observed::standby_report::{History, Response, StandbyReport};
+use planner::observed::standby_report::{History, StandbyReport};
 
 /// The epoch of the source's leader.
 pub(crate) const SOURCE_EPOCH: i64 = 7;
@@ -15,7 +16,7 @@ const SYNC_SECONDS: i64 = 2;
 #[derive(Clone, Debug)]
 pub(crate) struct SimulatedSource {
     /// How each voter responds, in the order of their ids, which start at 1.
-    pub(crate) voters: Vec<Response>,
+    pub(crate) voters: Vec<Reachability>,
     /// Whether the source admits only servers that mount a password.
     pub(crate) needs_password: bool,
     /// The last write that the source has committed.
@@ -48,7 +49,7 @@ pub(crate) struct Follower {
 impl Default for SimulatedSource {
     fn default() -> Self {
         Self {
-            voters: vec![Response::Answers; 3],
+            voters: vec![Reachability::Answers; 3],
             needs_password: false,
             committed: 0,
             lagging: BTreeSet::new(),
@@ -84,7 +85,7 @@ impl Follower {
 impl SimulatedSource {
     /// Whether a majority of the source is running.
     pub(crate) fn has_quorum(&self) -> bool {
-        let running = self.voters.iter().filter(|it| **it == Response::Answers).count();
+        let running = self.voters.iter().filter(|it| **it == Reachability::Answers).count();
         running >= majority(self.voters.len())
     }
 
@@ -129,7 +130,7 @@ impl SimulatedSource {
         let detached = self.detached.get(pod).copied();
         let response = |(id, address): (usize, String)| {
             let known = self.voters.get(id - 1).filter(|_| follower.knows_source());
-            (address, known.copied().unwrap_or(Response::Unresolved))
+            (address, known.copied().unwrap_or(Reachability::Unresolved))
         };
         let is_refused = self.has_quorum() && self.needs_password && !follower.has_password;
         let listed = follower.voters().count();

@@ -3,12 +3,12 @@
 use std::error::Error;
 use std::fmt::Write as _;
 
+use api::standby::Reachability;
 use goldenscript::ArgumentConsumer;
 use planner::crd::standby::StandbyPhase;
 use planner::names::DYNAMIC_CFG_KEY;
 use planner::observed::inventory::Kind;
 use planner::observed::memory::Memory;
-use planner::observed::standby_report::Response;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -58,12 +58,12 @@ pub(crate) fn command(
     Ok(())
 }
 
-fn response(name: &str) -> Result<Response, String> {
+fn response(name: &str) -> Result<Reachability, String> {
     match name {
-        "running" => Ok(Response::Answers),
-        "stopped" => Ok(Response::Refuses),
-        "deleted" => Ok(Response::Unresolved),
-        "silent" => Ok(Response::Silent),
+        "running" => Ok(Reachability::Answers),
+        "stopped" => Ok(Reachability::Refuses),
+        "deleted" => Ok(Reachability::Unresolved),
+        "silent" => Ok(Reachability::Silent),
         other => Err(format!("unknown state {other}")),
     }
 }
@@ -78,7 +78,7 @@ enum Action {
     /// Sets `promote`, or removes the source from the spec.
     Promote(Option<bool>),
     /// All voters of the source respond like this.
-    Source(Response),
+    Source(Reachability),
     /// The server in the nth pod falls behind.
     Lag(usize),
     Crash(usize, i64),
@@ -88,7 +88,7 @@ enum Action {
 }
 
 fn action() -> impl Strategy<Value = Action> {
-    use Response::{Answers, Refuses, Silent};
+    use Reachability::{Answers, Refuses, Silent};
     prop_oneof![
         14 => (1..4_i64).prop_map(Action::Advance),
         16 => Just(Action::Reconcile(usize::MAX)),
@@ -149,10 +149,10 @@ mod properties {
             for action in &actions {
                 apply(&mut world, action);
             }
-            apply(&mut world, &Action::Source(Response::Answers));
+            apply(&mut world, &Action::Source(Reachability::Answers));
             apply(&mut world, &Action::Promote(Some(false)));
             run_for(&mut world, 45);
-            apply(&mut world, &Action::Source(Response::Refuses));
+            apply(&mut world, &Action::Source(Reachability::Refuses));
             apply(&mut world, &Action::Promote(Some(true)));
             run_for(&mut world, 80);
             prop_assert_eq!((&world.violation, &world.servers.violation), (&None, &None));

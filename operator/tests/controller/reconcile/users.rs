@@ -472,7 +472,7 @@ async fn former_primary_site_does_not_undo_a_revocation() {
     fixture.edit(CLUSTER, |cluster| cluster["status"]["sites"] = json!([site]));
     fixture.apply_user("a", json!({})).await;
     assert_eq!(fixture.reason("a"), "EnsembleUnavailable");
-    let (superuser, record) = (fixture.superuser().await, jute::site_paths::SITES_PATH);
+    let (superuser, record) = (fixture.superuser().await, api::sites::SITES_PATH);
     create(&superuser, record).await.unwrap();
     superuser.set_data(record, br#"{"primary":"east"}"#, -1).await.unwrap();
     fixture.reconcile().await;

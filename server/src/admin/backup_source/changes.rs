@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 use std::path::Path;
 
+use api::history::{Change, ChangeLog, Selection};
 use axum::http::StatusCode;
 use jute::OwnedId;
-use jute::diagnostics::Selection;
 use jute::txn::decode_log_payload;
-use serde_json::{Value, json};
+use serde_json::json;
 use store::offline::{LogItem, LogScan};
 use zab::Zxid;
 
@@ -40,8 +40,8 @@ pub(super) async fn report(
     let directory = log_directory.join("version-2");
     let report = blocking(move || {
         let selection = Selection { path: &path, is_recursive };
-        scan(&directory, selection, visibility.as_ref(), committed, limit.min(CHANGES_MAX))
-            .to_string()
+        let limit = limit.min(CHANGES_MAX);
+        json!(scan(&directory, selection, visibility.as_ref(), committed, limit)).to_string()
     });
     let report = report.await;
     history.check().map(|()| report)
@@ -54,7 +54,7 @@ fn scan(
     visibility: Option<&Visibility>,
     committed: Zxid,
     limit: usize,
-) -> Value {
+) -> ChangeLog {
     let files = std::fs::read_dir(directory).into_iter().flatten().flatten().filter_map(|file| {
         let first = i64::from_str_radix(file.file_name().to_str()?.strip_prefix("log.")?, 16).ok();
         Some((first?, file.path()))
@@ -72,16 +72,10 @@ fn scan(
             if visibility.is_some_and(|it| !it.shows_change(path, zxid.0, path == selection.path)) {
                 return;
             }
-            let path = path[..path.floor_char_boundary(PATH_BYTES_MAX)].to_owned();
-            changes.push_back((payload.header, action, path));
+            let path = &path[..path.floor_char_boundary(PATH_BYTES_MAX)];
+            changes.push_back(Change::new(&payload.header, action, path));
             changes.drain(..changes.len().saturating_sub(limit));
         });
     }
-    let changes = changes.iter().map(|(header, action, path)| {
-        let (zxid, time_ms, session) = (header.zxid, header.time_ms, header.client_id);
-        json!({
-            "zxid": zxid, "timeMs": time_ms, "session": session, "action": action, "path": path,
-        })
-    });
-    json!({ "sinceMs": since_ms, "changes": Vec::from_iter(changes), "isRestricted": visibility.is_some() })
+    ChangeLog { since_ms, changes: changes.into(), is_restricted: visibility.is_some() }
 }

@@ -1,16 +1,16 @@
 //! Authorizes a request, limits the concurrent responses, and runs the route.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use api::history::{HISTORY_PATH, SESSIONS_PATH};
+use api::sites::{ProbeReport, REPORT_PATH, SiteReport};
+use api::top::{SHED_PATH, TOP_PATH};
 use axum::http::StatusCode;
 use futures::future::join_all;
 use jute::OwnedId;
-use jute::diagnostics::{HISTORY_PATH, SESSIONS_PATH, SHED_PATH, TOP_PATH};
-use jute::site_paths::REPORT_PATH;
 use membership::parse_address_list;
 use replica::SessionId;
 use serde_json::json;
@@ -126,7 +126,7 @@ impl BackupSource {
         Ok(Content::Transactions(Box::new(Transactions::open(history, request).await?), permit))
     }
 
-    /// Admits a caller to the routes of [`jute::diagnostics`]. Returns its identities, unless it
+    /// Admits a caller to the routes about clients. Returns its identities, unless it
     /// may see every path. The routes that only read are open if `cons` and `wchp` show clients
     /// anyway, unless the server requires authentication.
     fn restricted_ids(
@@ -155,7 +155,7 @@ impl BackupSource {
         Ok((!matches!(process.superuser, Some(Superuser::Everyone))).then_some(ids))
     }
 
-    /// Serves the routes of [`jute::diagnostics`].
+    /// Serves the routes about clients.
     async fn describe_clients(
         &self,
         request: &Request,
@@ -205,7 +205,7 @@ impl BackupSource {
         let Some(list) = request.parameter("probe") else {
             let status = self.sources.monitor.status();
             let metrics = metrics::render(&status, &ProcessStats::read());
-            return Ok(json!({ "metrics": metrics, "status": http::describe(&status) }).to_string());
+            return Ok(json!(SiteReport { metrics, status: http::describe(&status) }).to_string());
         };
         let addresses = list.split(',').map(parse_address_list).collect::<Option<Vec<_>>>();
         let addresses = addresses.filter(|it| it.len() <= PROBES_MAX).ok_or_else(|| {
@@ -217,7 +217,8 @@ impl BackupSource {
             peers.ok_or_else(|| Refusal::unavailable("the server has no peers"))?.security();
         let results = join_all(addresses.iter().map(|address| security.probe(address))).await;
         let errors = results.into_iter().map(|result| result.err().map(|it| it.to_string()));
-        Ok(json!({ "probes": BTreeMap::from_iter(list.split(',').zip(errors)) }).to_string())
+        let probes = list.split(',').map(str::to_owned).zip(errors).collect();
+        Ok(json!(ProbeReport { probes }).to_string())
     }
 }
 

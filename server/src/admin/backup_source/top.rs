@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use api::top::{Kind, Member, Report};
 use jute::OwnedId;
 use replica::shard::{Exchange, Sample, Subject};
-use serde_json::{Value, json};
+use serde_json::json;
 use tree::FrozenTree;
 use tree::acl::Superuser;
 
@@ -66,21 +67,22 @@ pub(super) async fn report(sources: &Sources, detail: &str, ids: Option<Vec<Owne
         let is_shared = |host: &str| sources.config.directives.is_some() && host.ends_with(".svc");
         let host = client.filter(|it| !it.is_wildcard() && !is_shared(&it.host)).map(|it| &it.host);
         let host = host.or(member.addresses.first().map(|it| &it.host))?;
-        Some(json!({ "id": id.0, "host": host, "port": client.map(|it| it.port) }))
+        Some(Member { id: id.0, host: host.clone(), port: client.map(|it| it.port) })
     });
-    let mut report = json!({
-        "id": status.server.0,
-        "role": status.role.name(),
-        "connections": status.traffic.counters.connections,
-        "unmovableConnections": unmovable,
-        "isRestricted": is_restricted,
-        "members": Vec::from_iter(members),
-        "subtrees": count_subtrees(sources, &entries),
-        "uptimeMs": sources.core.now().monotonic.0,
-    });
+    let report = Report {
+        id: status.server.0,
+        role: status.role.name().to_owned(),
+        connections: status.traffic.counters.connections,
+        unmovable_connections: unmovable as u64,
+        is_restricted,
+        members: members.collect(),
+        subtrees: count_subtrees(sources, &entries),
+        uptime_ms: sources.core.now().monotonic.0,
+        samples: Vec::new(),
+    };
     blocking(move || {
-        report["samples"] = entries.iter().map(describe).collect();
-        report.to_string()
+        let report = Report { samples: entries.into_iter().map(describe).collect(), ..report };
+        json!(report).to_string()
     })
     .await
 }
@@ -97,7 +99,7 @@ async fn freeze(sources: &Sources) -> FrozenTree {
 
 /// Returns the number of znodes below each ancestor of a created or deleted znode. Two reports then
 /// give the exact growth, which samples could not.
-fn count_subtrees(sources: &Sources, entries: &[Entry]) -> BTreeMap<String, i32> {
+fn count_subtrees(sources: &Sources, entries: &[Entry]) -> BTreeMap<String, i64> {
     let samples = entries.iter().map(|entry| &entry.sample);
     let changes =
         samples.filter(|it| matches!(it.subject, Subject::Creation(_) | Subject::Deletion(_)));
@@ -111,35 +113,36 @@ fn count_subtrees(sources: &Sources, entries: &[Entry]) -> BTreeMap<String, i32>
     }
     sources.read_tree(|tree| {
         let ids = [Superuser::id()];
-        let count =
-            |path: &str| Some((path.to_owned(), tree.get_all_children_number(path, &ids).ok()?));
+        let count = |path: &str| {
+            Some((path.to_owned(), i64::from(tree.get_all_children_number(path, &ids).ok()?)))
+        };
         paths.iter().take(SUBTREES_MAX).filter_map(|(_, path)| count(path)).collect()
     })
 }
 
-fn describe(Entry { sample, seconds, is_undone }: &Entry) -> Value {
+fn describe(Entry { sample, seconds, is_undone }: Entry) -> api::top::Sample {
     let Exchange { bytes_in, bytes_out, latency_us, is_error } = sample.exchange;
     let kind = match sample.subject {
-        Subject::Request(_) | Subject::Reconnect => "request",
-        Subject::Creation(_) => "creation",
-        Subject::Deletion(_) => "deletion",
-        Subject::Event => "event",
-        Subject::Watch(_) => "watch",
-        Subject::Ephemeral => "ephemeral",
+        Subject::Request(_) | Subject::Reconnect => Kind::Request,
+        Subject::Creation(_) => Kind::Creation,
+        Subject::Deletion(_) => Kind::Deletion,
+        Subject::Event => Kind::Event,
+        Subject::Watch(_) => Kind::Watch,
+        Subject::Ephemeral => Kind::Ephemeral,
     };
-    json!({
-        "session": sample.caller.session.to_string(),
-        "address": sample.caller.address.to_string(),
-        "user": sample.caller.users(),
-        "kind": kind,
-        "operation": operation(sample.subject),
-        "path": sample.path,
-        "weight": f64::from(sample.weight) / seconds,
-        "count": sample.weight,
-        "isUndone": is_undone,
-        "bytesIn": bytes_in,
-        "bytesOut": bytes_out,
-        "latencyUs": latency_us,
-        "isError": is_error,
-    })
+    api::top::Sample {
+        session: sample.caller.session.to_string(),
+        address: sample.caller.address,
+        user: sample.caller.users(),
+        kind,
+        operation: operation(sample.subject),
+        path: sample.path,
+        weight: f64::from(sample.weight) / seconds,
+        count: sample.weight,
+        is_undone,
+        bytes_in,
+        bytes_out,
+        latency_us,
+        is_error,
+    }
 }

@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use api::standby::StandbyPhase;
 use serde::Serialize;
 use zab::{Phase, ServerId};
 
 use super::members::{Level, unconnected_voters};
 use crate::monitoring::metrics::voter_is_synced;
-use crate::monitoring::status::{Role, ServerStatus, Serving, StandbyPhase};
+use crate::monitoring::status::{Role, ServerStatus, Serving};
 
 /// The shortest stall that is shown. A busy disk causes shorter ones.
 const STALL_MIN: Duration = Duration::from_secs(3);
@@ -133,9 +134,10 @@ fn missing_connections(status: &ServerStatus) -> String {
 
 #[cfg(test)]
 mod tests {
+    use api::standby::StandbyStatus;
+
     use super::*;
     use crate::config::identity::WaitReason;
-    use crate::monitoring::status::StandbyStatus;
     use crate::monitoring::status::tests::{leader, looking};
 
     #[test]

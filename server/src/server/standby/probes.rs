@@ -5,12 +5,12 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use api::standby::Reachability;
 use membership::{HostPort, Members};
 use tokio::time::{Instant, sleep, timeout};
 use zab::ServerId;
 
 use crate::admin::monitor::Monitor;
-use crate::monitoring::status::Reachability;
 use crate::network::resolver;
 use crate::peers::net;
 

@@ -46,7 +46,7 @@ fn caller_sees_only_the_paths_that_it_may_list() {
     assert!(as_superuser(&server, &["history", "-r", "/"]).success().contains("/gone/heron"));
 
     let address = server.address.parse().unwrap();
-    let request = format!("GET {} HTTP/1.1\r\n\r\n", jute::diagnostics::TOP_PATH);
+    let request = format!("GET {} HTTP/1.1\r\n\r\n", api::top::TOP_PATH);
     runtime().block_on(async {
         let owner = connect(&server.address, "owner").await;
         create(&owner, "/team/heron/lock", CreateMode::Ephemeral).await;

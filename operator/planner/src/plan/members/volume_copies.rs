@@ -10,12 +10,12 @@
 
 use std::time::Duration;
 
+use api::status::VolumeState;
 use serde_json::json;
 
 use crate::names;
 use crate::observed::inventory::{Kind, ObjectKey};
 use crate::observed::server::Server;
-use crate::observed::server_report::VolumeState;
 use crate::plan::claim_annotations::{
     has_claims_since, has_new_claims, has_original_claims, originality,
 };
@@ -51,7 +51,7 @@ fn kind(context: &PlanContext<'_>, server: &Server) -> Option<VolumeKind> {
     let has_leader = context.view.leader_view().is_some();
     let mut voters = context.all_servers().filter(|it| it.has_vote);
     match server.volume_state()? {
-        VolumeState::Restored => None,
+        VolumeState::Restored | VolumeState::Unknown => None,
         // With a leader, the server synchronizes and needs no answer.
         VolumeState::Unchecked if may_be_original(context, server) => {
             (!has_leader).then_some(VolumeKind::Original)

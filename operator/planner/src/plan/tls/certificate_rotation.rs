@@ -9,6 +9,7 @@
 
 use std::collections::BTreeSet;
 
+use api::certificates::StoreStatus;
 use jiff::Timestamp;
 use serde_json::json;
 
@@ -20,7 +21,6 @@ use crate::observed::certificates::{Authority, CertificateSecret, Leaf, digests}
 use crate::observed::inventory::{Kind, ObjectKey};
 use crate::observed::other_sites::OtherSites;
 use crate::observed::server::Server;
-use crate::observed::server_report::LoadedCertificates;
 use crate::plan::step::{CertificateWrite, Keys, Step, Wait};
 
 /// The inputs of one step of a rotation.
@@ -75,7 +75,7 @@ impl Rotation<'_> {
             return Ok(self.write(&mounted.authorities, None, copy, "use the new certificate"));
         }
         if trusted != wanted {
-            let has_leaf = |it: &LoadedCertificates| it.certificate_sha256 == leaf.sha256;
+            let has_leaf = |it: &StoreStatus| it.certificate_sha256 == leaf.sha256;
             self.wait_for_members("load the new certificate, before the old CA goes", has_leaf)?;
             let mut sites = self.sites.published(self.desired).into_iter();
             if let Some((site, _)) =
@@ -124,7 +124,7 @@ impl Rotation<'_> {
         if self.now.as_second() >= limit {
             return Ok(());
         }
-        let trusts = |it: &LoadedCertificates| wanted.is_subset(&it.trusted_sha256);
+        let trusts = |it: &StoreStatus| wanted.is_subset(&trusted_by(it));
         self.wait_for_members("trust the new CA", trusts)?;
         let remote = self.sites.voters.iter().filter(|server| !has_loaded(server, trusts));
         waiting_for(remote, "trust the new CA").map_or(Ok(()), Err)?;
@@ -145,7 +145,7 @@ impl Rotation<'_> {
     fn wait_for_members(
         &self,
         what: &str,
-        is_done: impl Fn(&LoadedCertificates) -> bool,
+        is_done: impl Fn(&StoreStatus) -> bool,
     ) -> Result<(), Wait> {
         let Some(members) = self.members else {
             let message = format!("Waiting for all servers to {what}: failed to list them.");
@@ -168,10 +168,10 @@ impl Rotation<'_> {
             let Some((mounted, report)) = self.mounted.zip(server.report.as_ref()) else {
                 return false;
             };
-            let differs = |loaded: &Option<LoadedCertificates>, authorities: &[Authority]| {
+            let differs = |loaded: &Option<StoreStatus>, authorities: &[Authority]| {
                 loaded.as_ref().is_some_and(|loaded| {
                     mounted.leaf.as_ref().is_some_and(|it| it.sha256 != loaded.certificate_sha256)
-                        || loaded.trusted_sha256 != digests(authorities)
+                        || trusted_by(loaded) != digests(authorities)
                 })
             };
             differs(&report.quorum_tls, &mounted.authorities)
@@ -249,12 +249,16 @@ pub fn reload_error(server: &Server) -> Option<&str> {
 }
 
 /// Whether `server` reports certificates, and `is_done` holds for all of them.
-fn has_loaded(server: &Server, is_done: impl Fn(&LoadedCertificates) -> bool) -> bool {
+fn has_loaded(server: &Server, is_done: impl Fn(&StoreStatus) -> bool) -> bool {
     loaded(server).next().is_some() && loaded(server).all(is_done)
 }
 
-fn loaded(server: &Server) -> impl Iterator<Item = &LoadedCertificates> {
+fn loaded(server: &Server) -> impl Iterator<Item = &StoreStatus> {
     server.report.iter().flat_map(|report| report.quorum_tls.iter().chain(&report.client_tls))
+}
+
+fn trusted_by(store: &StoreStatus) -> BTreeSet<String> {
+    store.trusted_sha256.iter().cloned().collect()
 }
 
 fn new_ca_since(mounted: &CertificateSecret) -> Option<Timestamp> {

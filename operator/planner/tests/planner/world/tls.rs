@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use api::certificates::StoreStatus;
 use jiff::{SignedDuration, Timestamp};
 use planner::model::drift;
 use planner::model::revision::template_content;
@@ -12,7 +13,7 @@ use planner::observed::certificates::{
     required_names,
 };
 use planner::observed::inventory::{Inventory, Kind};
-use planner::observed::server_report::{LoadedCertificates, ServerReport};
+use planner::observed::server_report::ServerReport;
 use planner::plan::step::{CertificateWrite, Keys};
 use planner::plan::tls::tls_stages::needs_certificates;
 use serde_json::{Value, json};
@@ -166,10 +167,10 @@ impl World {
     /// Adds the certificates of the server in `pod` to its report.
     pub(super) fn with_certificates(&self, pod: &str, report: ServerReport) -> ServerReport {
         let PodTls { ports, volume: Some(volume), .. } = &self.pods[pod].tls else { return report };
-        let loaded = |authorities: &[Authority]| LoadedCertificates {
+        let loaded = |authorities: &[Authority]| StoreStatus {
             certificate_sha256: volume.leaf.as_ref().unwrap().sha256.clone(),
-            trusted_sha256: digests(authorities),
-            error: None,
+            trusted_sha256: Vec::from_iter(digests(authorities)),
+            ..StoreStatus::default()
         };
         ServerReport {
             quorum_tls: ports.has_quorum_tls().then(|| loaded(&volume.authorities)),

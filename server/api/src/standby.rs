@@ -1,9 +1,12 @@
-//! The state of a standby. It is the `standby` field of `/status`, which the operator reads.
+//! The state of a standby. It is the `standby` field of `/status`.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+
+use crate::encoding::HexZxid;
 
 /// The state of a server that follows a source ensemble, or that has detached from it.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct StandbyStatus {
     /// What the server is doing.
     pub phase: StandbyPhase,
@@ -28,7 +31,7 @@ pub struct StandbyStatus {
 }
 
 /// What a standby is doing.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum StandbyPhase {
     /// It loads its data.
@@ -42,6 +45,9 @@ pub enum StandbyPhase {
     Following,
     /// It waits for the promotion.
     Detached,
+    /// A phase of a later release.
+    #[serde(other)]
+    Unknown,
 }
 
 impl StandbyPhase {
@@ -54,21 +60,22 @@ impl StandbyPhase {
             Self::Syncing => "syncing",
             Self::Following => "following",
             Self::Detached => "detached",
+            Self::Unknown => "unknown",
         }
     }
 }
 
 /// The values by which detached servers are compared, in this order.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FinalHistory {
     /// The last epoch whose history the server has adopted.
     pub epoch: u32,
-    /// The last zxid in the log, in hexadecimal.
-    pub zxid: String,
+    /// The last zxid in the log.
+    pub zxid: HexZxid,
 }
 
 /// One voter of the source.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SourceVoter {
     /// The server id.
     pub id: u64,
@@ -78,23 +85,30 @@ pub struct SourceVoter {
     pub state: Reachability,
 }
 
-/// What the election port of a voter does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+/// What the election port of a voter does. Of the results of several servers, the greatest counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Reachability {
-    /// No probe has finished yet.
-    Unknown,
     /// It accepts connections.
-    Answers,
+    Answers = 4,
     /// Its host refuses connections, so the server is stopped.
-    Refuses,
+    Refuses = 3,
     /// Its name does not exist, and its last address does not answer.
-    Unresolved,
+    Unresolved = 2,
     /// The connection or the lookup failed in a way that proves nothing.
-    Silent,
+    Silent = 1,
+    /// No probe has finished yet, or the result is one of a later release.
+    #[serde(other)]
+    Unknown = 0,
 }
 
 impl Reachability {
+    /// Whether the result proves that the voter is not running.
+    #[must_use]
+    pub fn is_stopped(self) -> bool {
+        matches!(self, Self::Unresolved | Self::Refuses)
+    }
+
     /// Returns the name in `/status` and in the metrics.
     #[must_use]
     pub fn name(self) -> &'static str {

@@ -1,9 +1,10 @@
 //! The state of the key stores and trust stores.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-/// The stores that the server uses. It is the `tls` field of `/status`, which the operator reads.
-#[derive(Clone, Debug, Default, Serialize)]
+/// The stores that the server uses. It is the `tls` field of `/status`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct TlsStatus {
     /// The `ssl.` stores.
     pub client: Option<StoreStatus>,
@@ -20,7 +21,8 @@ impl TlsStatus {
 }
 
 /// The material that new connections get from one key store and its trust store.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct StoreStatus {
     /// The digest of the server's certificate.
     pub certificate_sha256: String,
@@ -30,7 +32,7 @@ pub struct StoreStatus {
     pub trusted_sha256: Vec<String>,
     /// Why the files cannot replace this material, or why it is no longer valid.
     pub error: Option<String>,
-    /// The number of unusable updates since startup.
+    /// The number of unusable updates since startup. Only the metrics have it.
     #[serde(skip)]
     pub reload_failures: u64,
 }

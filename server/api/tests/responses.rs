@@ -1,0 +1,121 @@
+//! Tests that the types read the responses of other releases, and write the same JSON.
+
+use std::fs;
+use std::path::Path;
+
+use api::history::{ChangeLog, Client};
+use api::lost_servers::{Query, parse_response};
+use api::standby::{Reachability, StandbyPhase};
+use api::status::{Status, VolumeState};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+/// Checks that `written` has every field of `read`, with the same value.
+fn assert_keeps(written: &Value, read: &Value, path: &str) {
+    match read {
+        Value::Object(fields) => fields.iter().for_each(|(name, value)| {
+            assert_keeps(&written[name.as_str()], value, &format!("{path}.{name}"));
+        }),
+        Value::Array(items) => {
+            items.iter().enumerate().for_each(|(at, item)| assert_keeps(&written[at], item, path));
+        }
+        Value::Number(number) => assert_eq!(written.as_f64(), number.as_f64(), "{path}"),
+        _ => assert_eq!(written, read, "{path}"),
+    }
+}
+
+fn assert_round_trip<T: Serialize + DeserializeOwned>(body: &str, name: &str) {
+    let parsed: T = api::parse("a route", body.as_bytes()).expect(name);
+    assert_keeps(&json!(parsed), &serde_json::from_str::<Value>(body).expect(name), name);
+}
+
+/// Returns a `/status` response with the fields that a release had in `role`. The recording has
+/// their types but not their values.
+fn recorded_status(interfaces: &str, role: &str) -> Value {
+    let prefix = format!("{role} field /status .");
+    let mut status = Value::Null;
+    for line in interfaces.lines().filter_map(|line| line.strip_prefix(prefix.as_str())) {
+        let (path, kind) = line.split_once(' ').expect("a path and a type");
+        let field = path.split('.').fold(&mut status, |at, name| match name.strip_suffix("[]") {
+            Some(name) if at[name].is_null() => {
+                at[name] = json!([null]);
+                &mut at[name][0]
+            }
+            Some(name) => &mut at[name][0],
+            None => &mut at[name],
+        });
+        *field = match kind {
+            "string" => json!("0x1"),
+            "number" => json!(1),
+            "boolean" => json!(true),
+            _ => Value::Null,
+        };
+    }
+    status
+}
+
+#[test]
+fn status_of_every_release_is_read() {
+    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/releases");
+    let releases = fs::read_dir(releases).unwrap().map(|entry| entry.unwrap().path());
+    let releases = Vec::from_iter(releases.filter(|path| path.is_dir()));
+    assert!(!releases.is_empty());
+    for release in releases {
+        let interfaces = fs::read_to_string(release.join("interfaces.txt")).unwrap();
+        for role in ["leader", "follower", "observer", "looking", "standalone"] {
+            let body = recorded_status(&interfaces, role).to_string();
+            assert_round_trip::<Status>(&body, &format!("{} {role}", release.display()));
+        }
+    }
+}
+
+/// The bodies in `testdata` come from a development build of 0.5.0 that did not use these types.
+#[test]
+fn recorded_bodies_keep_their_fields() {
+    assert_round_trip::<Status>(include_str!("../testdata/leader.json"), "leader");
+    assert_round_trip::<api::top::Report>(include_str!("../testdata/top.json"), "top");
+    assert_round_trip::<ChangeLog>(include_str!("../testdata/history.json"), "history");
+    assert_round_trip::<Vec<Client>>(include_str!("../testdata/sessions.json"), "sessions");
+    let follower = include_str!("../testdata/follower.json");
+    assert_eq!(json!(Status::parse(follower).unwrap()).to_string(), follower.trim());
+}
+
+#[test]
+fn status_of_a_later_release_is_read() {
+    let body = json!({
+        "later": 1,
+        "volume": { "pod_uid": "a", "state": "later" },
+        "standby": { "phase": "later", "source": [{ "id": 1, "address": "a", "state": "later" }] },
+    });
+    let status = Status::parse(&body.to_string()).unwrap();
+    assert_eq!(status.volume.unwrap().state, VolumeState::Unknown);
+    let standby = status.standby.unwrap();
+    assert_eq!(standby.phase, StandbyPhase::Unknown);
+    assert_eq!(standby.source[0].state, Reachability::Unknown);
+    assert!(standby.source[0].state < Reachability::Silent);
+}
+
+#[test]
+fn invalid_status_is_an_error_with_a_reason() {
+    for (body, reason) in [
+        ("<html>", "expected value"),
+        (r#"{"role": "lea"#, "EOF while parsing"),
+        (r#"{"ensemble_id": 7}"#, "invalid type: integer `7`"),
+        (r#"{"last_logged": "7"}"#, "expected a hexadecimal zxid"),
+        (r#"{"volume": {"state": "copy"}}"#, "missing field `pod_uid`"),
+    ] {
+        let error = Status::parse(body).unwrap_err().to_string();
+        let expected = format!("the response of /status is invalid: {reason}");
+        assert!(error.starts_with(&expected), "{error}");
+    }
+}
+
+#[test]
+fn lost_servers_route_refuses_an_invalid_wait_or_response() {
+    for query in ["wait_ms=", "wait_ms=-1", "wait_ms=60001"] {
+        assert!(Query::parse(query).is_err(), "{query}");
+    }
+    assert_eq!(Query::parse("other=1&flag"), Ok(Query::default()));
+    assert!(parse_response::<u8>("<html>").is_err());
+}
