@@ -1,5 +1,5 @@
 //! What administrators and their tools ask a server: the AdminServer, the four-letter words, the
-//! status behind the HTTP endpoints, and backups.
+//! status behind the HTTP endpoints, and HTTP on the client ports.
 //!
 //! All commands run as tasks on the core thread. They read files on other threads, and produce long
 //! responses in chunks, so that the core keeps answering its peers.
@@ -32,7 +32,7 @@ mod snapshot;
 
 pub(crate) mod server;
 
-mod backup_source;
+mod client_port_http;
 mod four_letter;
 
 mod start_lines;

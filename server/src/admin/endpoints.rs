@@ -11,7 +11,7 @@ use axum::Router;
 use tls::ClientAuth;
 use zab::ServerId;
 
-use crate::admin::backup_source::{BackupSource, REQUEST_START};
+use crate::admin::client_port_http::{ClientPortHttp, REQUEST_START};
 use crate::admin::four_letter;
 use crate::admin::monitor::Monitor;
 use crate::admin::server::AdminServer;
@@ -239,14 +239,14 @@ fn warn_of_disabled_admin_server(error: &io::Error) {
 }
 
 fn four_letter_handler(sources: Rc<Sources>) -> FourLetterHandler {
-    let backups = Rc::new(BackupSource::new(sources.clone()));
+    let routes = Rc::new(ClientPortHttp::new(sources.clone()));
     FourLetterHandler {
         recognises: |first| first == REQUEST_START || four_letter::recognise(first).is_some(),
         serve: Rc::new(move |stream, start| {
-            let (sources, backups) = (sources.clone(), backups.clone());
+            let (sources, routes) = (sources.clone(), routes.clone());
             Box::pin(async move {
                 if start.received.starts_with(&REQUEST_START) {
-                    backups.serve(stream, start).await;
+                    routes.serve(stream, start).await;
                 } else if let Err(error) = four_letter::serve(&sources, stream, start).await {
                     tracing::debug!(%error, "failed to answer a four-letter word");
                 }

@@ -97,7 +97,8 @@ fn with_nested_modules(mut filter: String) -> String {
             filter = filter.replace(&format!("zab_server::{module}"), &nested);
         }
     }
-    filter
+    // Filters for 0.4.0 use the earlier name of this module.
+    filter.replace("admin::backup_source", "admin::client_port_http")
 }
 
 /// Returns the first part of a filter that is neither a level nor `module=level`.
@@ -137,6 +138,8 @@ mod tests {
         tracing::subscriber::with_default(tracing_subscriber::registry().with(filter), || {
             assert!(tracing::enabled!(tracing::Level::DEBUG));
         });
+        let renamed = with_nested_modules("zab_server::backup_source=debug".to_owned());
+        assert_eq!(renamed, "zab_server::admin::client_port_http=debug");
     }
 
     #[test]

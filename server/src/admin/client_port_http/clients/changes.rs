@@ -11,10 +11,10 @@ use serde_json::json;
 use store::offline::{LogItem, LogScan};
 use zab::Zxid;
 
-use super::history::History;
-use super::request::Request;
-use super::response::Refusal;
 use super::visibility::Visibility;
+use crate::admin::client_port_http::history::History;
+use crate::admin::client_port_http::request::Request;
+use crate::admin::client_port_http::response::Refusal;
 use crate::admin::sources::blocking;
 
 /// The changes in one response. A path can have 1 MB, so their size is bounded too.

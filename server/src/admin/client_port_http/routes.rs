@@ -5,28 +5,22 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use api::history::{HISTORY_PATH, SESSIONS_PATH};
 use api::sites::{ProbeReport, REPORT_PATH, SiteReport};
-use api::top::{SHED_PATH, TOP_PATH};
 use axum::http::StatusCode;
 use futures::future::join_all;
-use jute::OwnedId;
 use membership::parse_address_list;
-use replica::SessionId;
 use serde_json::json;
-use store::formats::stream::{INFO_PATH, SNAPSHOT_PATH, TRANSACTIONS_PATH, header};
+use store::formats::stream::{INFO_PATH, SNAPSHOT_PATH, TRANSACTIONS_PATH};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
-use tree::acl::{Superuser, address_id};
 
+use super::backups::snapshot::Snapshot;
+use super::backups::transactions::Transactions;
 use super::history::History;
 use super::request::Request;
 use super::response::{Headers, Refusal, Response};
-use super::snapshot::Snapshot;
-use super::transactions::Transactions;
-use super::{access, changes, top};
+use super::{access, clients};
 use crate::admin::auth::Superusers;
-use crate::admin::connections;
-use crate::admin::sources::{List, Sources};
+use crate::admin::sources::Sources;
 use crate::clients::listener::Word;
 use crate::clients::socket::Socket;
 use crate::monitoring::{http, metrics};
@@ -45,7 +39,7 @@ const SNAPSHOTS_MAX: usize = 2;
 const STREAMS_MAX: usize = 8;
 
 /// The state of the routes.
-pub(crate) struct BackupSource {
+pub(crate) struct ClientPortHttp {
     sources: Rc<Sources>,
     snapshots: Arc<Semaphore>,
     streams: Arc<Semaphore>,
@@ -60,7 +54,7 @@ enum Content<'a> {
     Transactions(Box<Transactions>, OwnedSemaphorePermit),
 }
 
-impl BackupSource {
+impl ClientPortHttp {
     pub(crate) fn new(sources: Rc<Sources>) -> Self {
         let [snapshots, streams] = [SNAPSHOTS_MAX, STREAMS_MAX].map(Semaphore::new).map(Arc::new);
         Self { sources, snapshots, streams }
@@ -96,8 +90,10 @@ impl BackupSource {
         subjects: &[String],
     ) -> Result<Content<'_>, Refusal> {
         let path = request.path.as_str();
-        if [TOP_PATH, HISTORY_PATH, SESSIONS_PATH, SHED_PATH].contains(&path) {
-            return self.describe_clients(request, address, subjects).await;
+        if clients::PATHS.contains(&path) {
+            let (headers, report, permit) =
+                clients::report(&self.sources, request, address, subjects).await?;
+            return Ok(Content::Report(headers, report, Some(permit)));
         }
         if ![INFO_PATH, SNAPSHOT_PATH, TRANSACTIONS_PATH, REPORT_PATH].contains(&path) {
             let message = "this is a client port, which serves HTTP only for backups and the zab \
@@ -124,78 +120,6 @@ impl BackupSource {
         }
         let permit = admit(&self.streams, STREAMS_MAX, "transaction streams")?;
         Ok(Content::Transactions(Box::new(Transactions::open(history, request).await?), permit))
-    }
-
-    /// Admits a caller to the routes about clients. Returns its identities, unless it
-    /// may see every path. The routes that only read are open if `cons` and `wchp` show clients
-    /// anyway, unless the server requires authentication.
-    fn restricted_ids(
-        &self,
-        request: &Request,
-        address: SocketAddr,
-        subjects: &[String],
-    ) -> Result<Option<Vec<OwnedId>>, Refusal> {
-        let (process, path) = (&self.sources.config.process, request.path.as_str());
-        let may_be_open = path != SHED_PATH && !self.sources.monitor.requires_authentication();
-        let action = match (path, may_be_open) {
-            (SHED_PATH, _) => "close connections",
-            (_, true) => "see clients unless 4lw.commands.whitelist has cons and wchp",
-            (_, false) => "see clients",
-        };
-        let (superusers, credentials) = (Superusers::of(process), request.credentials.as_ref());
-        let Err(refusal) = access::authorize(superusers, credentials, subjects, action) else {
-            return Ok(None);
-        };
-        if !(may_be_open && ["cons", "wchp"].iter().all(|it| process.four_letter_words.allow(it))) {
-            tracing::warn!(%address, path, why = refusal.message, "admin request refused");
-            return Err(refusal);
-        }
-        let mut ids = access::identities(superusers, credentials, subjects);
-        ids.push(address_id(address.ip()));
-        Ok((!matches!(process.superuser, Some(Superuser::Everyone))).then_some(ids))
-    }
-
-    /// Serves the routes about clients.
-    async fn describe_clients(
-        &self,
-        request: &Request,
-        address: SocketAddr,
-        subjects: &[String],
-    ) -> Result<Content<'_>, Refusal> {
-        let (sources, path) = (&self.sources, request.path.as_str());
-        let process = &sources.config.process;
-        let ids = self.restricted_ids(request, address, subjects)?;
-        let busy = |_| Refusal::unavailable("other clients are still reading their lists");
-        let permit = sources.admit(List::Paths).await.map_err(busy)?;
-        let parameter = |name| request.parameter(name).unwrap_or_default();
-        let report = match path {
-            TOP_PATH => top::report(sources, &parameter("detail"), ids).await,
-            HISTORY_PATH => {
-                changes::report(&History::new(sources)?, &process.data_log_dir, request, ids)
-                    .await?
-            }
-            SESSIONS_PATH => {
-                let parse = |id: &str| u64::from_str_radix(id.strip_prefix("0x")?, 16).ok();
-                let list = parameter("ids");
-                let sessions =
-                    list.split(',').filter_map(parse).map(|it| SessionId(it.cast_signed()));
-                json!(sources.journal.find(sources.shards(), &Vec::from_iter(sessions)).await)
-                    .to_string()
-            }
-            _ => {
-                let expected =
-                    |_| Refusal::new(StatusCode::BAD_REQUEST, "count: expected a number");
-                let count = parameter("count").parse().map_err(expected)?;
-                json!(connections::shed(sources, count, false).await).to_string()
-            }
-        };
-        let status = sources.monitor.status();
-        let headers = Headers::default().with(header::ROLE, status.role.name());
-        Ok(Content::Report(
-            headers.with(header::EPOCH, status.epochs.current),
-            report,
-            Some(permit),
-        ))
     }
 
     /// Returns the metrics and the status. With the parameter `probe`, it returns whether this

@@ -10,8 +10,8 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tree::FrozenTree;
 use zab::Zxid;
 
-use super::history::History;
-use super::response::{Headers, Refusal, Response};
+use crate::admin::client_port_http::history::History;
+use crate::admin::client_port_http::response::{Headers, Refusal, Response};
 use crate::clients::socket::Socket;
 use crate::runtime::thread_priority::lower_priority;
 use crate::storage::spool::Spool;
@@ -24,14 +24,16 @@ const NICENESS: i32 = 10;
 const ZNODE_BYTES: u64 = 76;
 
 /// A snapshot that is ready to be sent. It stays valid if the server loses its leader.
-pub(super) struct Snapshot {
+pub(in crate::admin::client_port_http) struct Snapshot {
     tree: FrozenTree,
     headers: Headers,
     files: Maintenance,
 }
 
 impl Snapshot {
-    pub(super) async fn take(history: History) -> Result<Self, Refusal> {
+    pub(in crate::admin::client_port_http) async fn take(
+        history: History,
+    ) -> Result<Self, Refusal> {
         let frozen = history.read_current(|tree| (tree.freeze(), tree.data_size())).await?;
         let ((tree, data_bytes), time_ms) = frozen;
         let headers = history
@@ -44,7 +46,11 @@ impl Snapshot {
     }
 
     /// Sends the response. Dropping the future closes the connection.
-    pub(super) async fn send(self, socket: Socket, permit: OwnedSemaphorePermit) -> io::Result<()> {
+    pub(in crate::admin::client_port_http) async fn send(
+        self,
+        socket: Socket,
+        permit: OwnedSemaphorePermit,
+    ) -> io::Result<()> {
         let (tcp, tls) = (socket.tcp.into_std()?, socket.tls);
         let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build();
         let (mut done, result) = oneshot::channel();
