@@ -23,60 +23,33 @@ mod keeper_results;
 
 mod audit;
 
+mod buffers;
 mod cost;
-mod deferred_drop;
-
-mod output_buffer;
 
 mod reads;
 
-mod read_budget;
-
-mod keeper_read;
-
-mod incremental_read;
-
 pub mod io;
 
-mod keeper_support;
+mod applying;
+mod other_servers;
+pub mod sessions;
 
-pub mod session_tracker;
-
-mod apply_backlog;
-mod chunk_pacer;
-mod deferred;
-mod disk_wait;
-mod incoming_trees;
-mod lease;
-mod password_rechecks;
-mod peer_passwords;
-mod reaper;
-mod snapshot_schedule;
-mod source_check;
-mod standby;
-
-pub mod proposal_queue;
-
-pub mod forwarded;
-mod held_connections;
-
-pub mod leader_state;
-pub mod learner_state;
+pub mod roles;
 
 pub mod replica;
 
 pub mod shard;
 
 pub use audit::AuditEvent;
+pub use buffers::deferred_drop::DeferredDrop;
 pub use config::{Config, Features, LocalSessions, Mode, PasswordConfig, ReaperConfig};
-pub use deferred_drop::DeferredDrop;
 pub use io::{
     Changes, HoldFailure, Input, KeeperStatus, Lag, Lease, LeaseId, LeaseUpdate, LogTask, Now,
     Outcome, Output, PeerMessage, PeerTask, Rebuild, Report, ShardOutput,
 };
+pub use other_servers::standby::SourceView;
 pub use password::{PasswordMode, PasswordState, SessionKey, generation_of};
 pub use reads::{PipelinedReads, ReadResponses};
 pub use replica::{Recovered, Replica, SessionDeadlines};
 pub use request::{AuthIds, Client, Connect, ConnectionId, Order, Request, SessionId, ShardId};
 pub use shard::Shard;
-pub use standby::SourceView;

@@ -3,6 +3,12 @@
 //! Usually the shard that received a read serves it. The core serves reads that are pipelined
 //! between two writes of a session, because only it sees the tree between those writes.
 
+pub(crate) mod read_budget;
+
+mod keeper_read;
+
+pub(crate) mod incremental_read;
+
 use bytes::{Bytes, BytesMut};
 use jute::data::Stat;
 use jute::request::{PathRequest, ReadRequest, RequestHeader, xid};
@@ -11,7 +17,7 @@ use jute::{Decode, Encode, ErrorCode, OpCode, OpKind, OwnedId, Reader, Text};
 use tree::keeper::{API_VERSION, FEATURE_FLAGS};
 use tree::{DataTree, WatchKind, Znode};
 
-use crate::output_buffer::{Body, OutputBuffer, list_bytes};
+use crate::buffers::output_buffer::{Body, OutputBuffer, list_bytes};
 use crate::request::AuthIds;
 
 /// The maximum size of a response: what the length prefix of a frame can express, less the headers.

@@ -59,23 +59,23 @@ use jute::OpCode;
 use tree::{Budget, Change, DataTree, Prep, PrepOptions, RefusedWrites, SharedTree};
 use zab::{Configurations, LinkId, QuorumPeer, Zxid};
 
-use crate::apply_backlog::ApplyBacklog;
-use crate::chunk_pacer::ChunkPacer;
+use crate::applying::apply_backlog::ApplyBacklog;
+use crate::applying::chunk_pacer::ChunkPacer;
+use crate::applying::disk_wait::DiskWait;
+use crate::applying::incoming_trees::IncomingTrees;
+use crate::applying::snapshot_schedule::SnapshotSchedule;
 use crate::config::{Config, Mode};
-use crate::disk_wait::DiskWait;
-use crate::held_connections::HoldRecord;
-use crate::incoming_trees::IncomingTrees;
 use crate::io::{HoldFailure, Input, Now, Output, ShardOutput};
-use crate::keeper_support::KeeperSupport;
-use crate::leader_state::LeaderState;
-use crate::learner_state::LearnerState;
-use crate::lease::OwnLease;
-use crate::password_rechecks::PasswordRechecks;
-use crate::peer_passwords::Passwords;
+use crate::other_servers::keeper_support::KeeperSupport;
+use crate::other_servers::peer_passwords::Passwords;
+use crate::other_servers::standby::SourceView;
 use crate::request::{Origin, Request, SessionId};
-use crate::session_tracker::{SessionIds, SessionTracker};
-use crate::snapshot_schedule::SnapshotSchedule;
-use crate::standby::SourceView;
+use crate::roles::leader_state::LeaderState;
+use crate::roles::learner_state::LearnerState;
+use crate::sessions::held_connections::HoldRecord;
+use crate::sessions::lease::OwnLease;
+use crate::sessions::password_rechecks::PasswordRechecks;
+use crate::sessions::session_tracker::{SessionIds, SessionTracker};
 
 /// The current role and its state.
 #[derive(Debug)]

@@ -87,7 +87,7 @@ use self::prefetch::prefetch_reads;
 use self::responses::served_op;
 use self::set_watches::large_set_watches_op;
 use self::state::{ShardState, Step};
-use crate::deferred_drop::DeferredDrop;
+use crate::buffers::deferred_drop::DeferredDrop;
 use crate::io::{Input, ShardOutput};
 use crate::reads::PipelinedReads;
 use crate::request::{ConnectionId, Request, SessionId, ShardId};

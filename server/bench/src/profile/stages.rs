@@ -21,7 +21,7 @@ pub(super) struct Stage {
 /// A file belongs to the first stage that lists it. The last stage has all other instructions.
 pub(super) const STAGES: [Stage; 10] = [
     Stage { name: "Client sockets", files: &["server/src/clients/", "shell/src/shard_driver"] },
-    Stage { name: "Shard", files: &["replica/src/shard", "replica/src/output_buffer"] },
+    Stage { name: "Shard", files: &["replica/src/shard", "replica/src/buffers/output_buffer"] },
     Stage { name: "Validation", files: &["server/tree/src/prep"] },
     Stage { name: "Tree", files: &["server/tree/"] },
     Stage { name: "Encoding and decoding", files: &["server/jute/"] },

@@ -13,7 +13,7 @@ use tree::{ApplyMode, Budget, IncrementalApply};
 use zab::Zxid;
 
 use super::{Replica, Role};
-use crate::apply_backlog::Next;
+use crate::applying::apply_backlog::Next;
 use crate::io::{Changes, Now, Output, Report, ShardOutput};
 
 impl Replica {

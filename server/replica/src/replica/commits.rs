@@ -11,16 +11,16 @@ use super::local_sessions::correct_local_error;
 use super::{Replica, Role};
 use crate::audit::AuditEvent;
 use crate::config::Mode;
-use crate::forwarded::{Forwarded, ForwardedWrites, Handling};
 use crate::io::{
     Changes, LogTask, Now, Outcome, Output, PeerMessage, PeerTask, Report, ShardOutput,
 };
-use crate::leader_state::{InFlightProposal, LeaderState};
-use crate::learner_state::LearnerState;
-use crate::lease;
-use crate::reaper::Reaper;
 use crate::request::{Client, MOVE_XID, Origin, SessionId};
-use crate::session_tracker::SessionTracker;
+use crate::roles::leader_state::{InFlightProposal, LeaderState};
+use crate::roles::learner_state::LearnerState;
+use crate::roles::reaper::Reaper;
+use crate::sessions::forwarded::{Forwarded, ForwardedWrites, Handling};
+use crate::sessions::lease;
+use crate::sessions::session_tracker::SessionTracker;
 
 impl Replica {
     /// Processes all pending Zab outputs, in order.

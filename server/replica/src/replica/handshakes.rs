@@ -7,11 +7,11 @@ use subtle::ConstantTimeEq as _;
 use super::{Replica, Role, close_session_request, create_session_request};
 use crate::config::Mode;
 use crate::io::{Input, Now, Output, PeerMessage, PeerTask, ShardOutput};
-use crate::leader_state::Handshake;
 use crate::password::generation_of;
-use crate::proposal_queue::QueuedRequest;
 use crate::request::{Client, Connect, MOVE_XID, Origin, Request, SessionId};
-use crate::session_tracker::Owner;
+use crate::roles::leader_state::Handshake;
+use crate::roles::proposal_queue::QueuedRequest;
+use crate::sessions::session_tracker::Owner;
 
 impl Replica {
     /// Handles a client's handshake. A new global session is a write like any other. An existing

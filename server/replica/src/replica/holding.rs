@@ -22,11 +22,11 @@ use std::collections::BTreeSet;
 use zab::Epoch;
 
 use super::{Replica, Role};
-use crate::forwarded::ForwardedWrites;
-use crate::held_connections::Hold;
 use crate::io::{HoldFailure, Now, Output, Report, ShardOutput};
 use crate::request::SessionId;
-use crate::session_tracker::{Owner, SessionTracker};
+use crate::sessions::forwarded::ForwardedWrites;
+use crate::sessions::held_connections::Hold;
+use crate::sessions::session_tracker::{Owner, SessionTracker};
 
 impl Replica {
     /// Whether the server has no leader and keeps its client connections open.

@@ -1,4 +1,4 @@
-//! Requests and grants the leases that [`crate::lease`] describes.
+//! Requests and grants the leases that [`crate::sessions::lease`] describes.
 
 use bytes::Bytes;
 use zab::{Capabilities, LinkId, Millis};
@@ -7,7 +7,7 @@ use super::{Replica, Role};
 use crate::io::{
     Lease, LeaseId, LeaseUpdate, Now, Output, PeerMessage, PeerTask, Report, ShardOutput,
 };
-use crate::lease::{LEASE_MS_MIN, LeaseRequest};
+use crate::sessions::lease::{LEASE_MS_MIN, LeaseRequest};
 
 impl Replica {
     /// Returns the age of this server's lease, or `None` if it needs none in its current role.

@@ -9,12 +9,12 @@ use tree::TxnResult;
 
 use super::{Replica, Role, create_session_request};
 use crate::config::LocalSessions;
-use crate::deferred::{Barrier, DeferredReply};
-use crate::forwarded::{Forwarded, Handling};
 use crate::io::{Now, Outcome, Output, PeerMessage, PeerTask, Report, ShardOutput};
-use crate::proposal_queue::QueuedRequest;
 use crate::request::{Client, Order, Origin, Request, SessionId};
-use crate::session_tracker::Owner;
+use crate::roles::deferred::{Barrier, DeferredReply};
+use crate::roles::proposal_queue::QueuedRequest;
+use crate::sessions::forwarded::{Forwarded, Handling};
+use crate::sessions::session_tracker::Owner;
 
 impl Replica {
     /// Whether a session that is created now is local.

@@ -8,11 +8,11 @@ use zab::{LinkId, Message, Notification, ServerId};
 
 use super::reconfig::missed_change;
 use super::{Replica, Role};
-use crate::deferred::Barrier;
 use crate::io::{Input, Now, Outcome, Output, PeerMessage, Report, ShardOutput};
+use crate::other_servers::source_check::UNRELATED;
 use crate::request::{Origin, SessionId};
-use crate::session_tracker::{Owner, ServedBy};
-use crate::source_check::UNRELATED;
+use crate::roles::deferred::Barrier;
+use crate::sessions::session_tracker::{Owner, ServedBy};
 
 impl Replica {
     /// Passes a vote to Zab. A standby follows no leader while the source uses its id.

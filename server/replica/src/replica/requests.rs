@@ -10,13 +10,13 @@ use zab::{ServerId, Zxid};
 use super::reconfig::{self, Decision, Requester};
 use super::{Replica, Role};
 use crate::config::LocalSessions;
-use crate::forwarded::{Forwarded, Handling};
 use crate::io::{Now, Outcome, Output, PeerMessage, PeerTask, Report, ShardOutput};
-use crate::leader_state::{InFlightProposal, Preparing, ProposalCost};
-use crate::proposal_queue::QueuedRequest;
 use crate::reads::PipelinedReads;
 use crate::request::{Client, ConnectionId, MOVE_XID, Order, Origin, Request, SessionId, ShardId};
-use crate::session_tracker::{Owner, ServedBy, SessionTracker};
+use crate::roles::leader_state::{InFlightProposal, Preparing, ProposalCost};
+use crate::roles::proposal_queue::QueuedRequest;
+use crate::sessions::forwarded::{Forwarded, Handling};
+use crate::sessions::session_tracker::{Owner, ServedBy, SessionTracker};
 
 impl Replica {
     /// The entry point of the write path, for every write and `sync`. A learner forwards the

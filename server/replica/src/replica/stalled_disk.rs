@@ -10,7 +10,7 @@
 use zab::{Membership, Millis};
 
 use super::{Replica, Role};
-use crate::disk_wait::Drain;
+use crate::applying::disk_wait::Drain;
 use crate::io::{DRAIN_STEPS, HoldFailure, Now, Output, Report, ShardOutput};
 
 /// Closing the connections takes `syncLimit` divided by this, which is a second by default.

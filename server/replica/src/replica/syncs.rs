@@ -1,12 +1,12 @@
-//! Answers `sync` on the leader, and releases the responses that [`crate::deferred`] holds.
+//! Answers `sync` on the leader, and releases the responses that [`crate::roles::deferred`] holds.
 
 use zab::{LinkId, QuorumPeer, Zxid};
 
 use super::{Replica, Role};
-use crate::deferred::{Barrier, DeferredReply};
 use crate::io::{Now, Outcome, Output, PeerMessage, PeerTask};
-use crate::proposal_queue::QueuedRequest;
 use crate::request::Origin;
+use crate::roles::deferred::{Barrier, DeferredReply};
+use crate::roles::proposal_queue::QueuedRequest;
 
 impl Replica {
     /// Defers the response to a `sync` until a quorum has confirmed this leader and the proposals

@@ -10,9 +10,9 @@ use zab::Millis;
 
 use super::{Replica, Role, close_session_request};
 use crate::io::{Now, Output, Report};
-use crate::reaper::Reaper;
 use crate::request::{Origin, Request, SessionId};
-use crate::session_tracker::DueSession;
+use crate::roles::reaper::Reaper;
+use crate::sessions::session_tracker::DueSession;
 
 /// The maximum number of sessions to expire per millisecond, in chunks of `chunk_operations`. A
 /// million sessions may be due at once, because a new leader starts all their timeouts together.

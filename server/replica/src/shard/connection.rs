@@ -13,7 +13,7 @@ use super::limits::{IDENTITY_BYTES_MAX, Limits, Load};
 use super::pending::{Pending, PendingQueue, Responder};
 use super::set_watches::SetWatchesCursor;
 use super::stats::ConnectionTraffic;
-use crate::output_buffer::OutputBuffer;
+use crate::buffers::output_buffer::OutputBuffer;
 use crate::reads::KeeperUse;
 use crate::request::{AuthIds, ConnectionId, SessionId};
 

@@ -16,10 +16,10 @@ use super::io::REQUEST_HEADER_BYTES;
 use super::limits::large_read_queue::{ActiveRead, Class, Decision};
 use super::pending::{Pending, Responder};
 use super::state::{ShardState, Step};
+use crate::buffers::output_buffer::OutputBuffer;
 use crate::cost::MULTI_READ_OP_COST;
-use crate::incremental_read::IncrementalRead;
-use crate::output_buffer::OutputBuffer;
-use crate::read_budget::{Progress, ReadError};
+use crate::reads::incremental_read::IncrementalRead;
+use crate::reads::read_budget::{Progress, ReadError};
 
 impl Shard {
     /// Whether a large read is waiting for [`run_read_chunk`](Self::run_read_chunk).

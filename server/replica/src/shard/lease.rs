@@ -1,4 +1,4 @@
-//! The shard's part of leases. [`crate::lease`] has the rules.
+//! The shard's part of leases. [`crate::sessions::lease`] has the rules.
 
 use zab::Millis;
 
@@ -7,8 +7,8 @@ use super::connection::ConnectionState;
 use super::io::Micros;
 use super::limits::TIMER_CALLS_PER_TICK;
 use crate::io::Lease;
-use crate::lease::{LEASE_MS_MIN, keep_open_ms, lease_ms};
 use crate::request::ConnectionId;
+use crate::sessions::lease::{LEASE_MS_MIN, keep_open_ms, lease_ms};
 
 impl Shard {
     /// Whether writing to a connection could make its client count itself connected for longer than

@@ -41,8 +41,8 @@
 //!
 //! Most budgets are shared between connections. Permits and large reads are scarce enough for one
 //! host to take them all, so they are shared between client IPs. The leader's
-//! [`proposal_queue`](crate::proposal_queue) is fair between sessions, because a session is the
-//! unit whose order it must preserve.
+//! [`proposal_queue`](crate::roles::proposal_queue) is fair between sessions, because a session
+//! is the unit whose order it must preserve.
 //!
 //! The limits of one connection are checked where the resource is used. `shard::enforcement` has
 //! the two entry points for the shared ones. Limits that need a clock or a socket are in the

@@ -11,10 +11,10 @@ use super::core_view::HoldState;
 use super::io::{Micros, REQUEST_HEADER_BYTES};
 use super::pending::{Pending, Responder};
 use super::state::ShardState;
+use crate::buffers::output_buffer::Body;
 use crate::cost::{BYTES_PER_COST_UNIT, IDENTITY_BYTES_PER_COST_UNIT, READ_COST};
 use crate::io::Outcome;
 use crate::keeper_results::for_client;
-use crate::output_buffer::Body;
 use crate::reads::{ReadContext, ReadResponses, ReadSizes, decode_record, is_large_read};
 use crate::request::Request;
 

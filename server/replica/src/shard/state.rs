@@ -25,9 +25,9 @@ use super::pending::{Pending, Responder};
 use super::samples::Sampler;
 use super::stats::{ClosedForMemory, Counters};
 use super::tally::Activity;
-use crate::deferred_drop::DeferredDrop;
+use crate::buffers::deferred_drop::DeferredDrop;
+use crate::buffers::output_buffer::SpareBuffer;
 use crate::io::Lease;
-use crate::output_buffer::SpareBuffer;
 use crate::request::{Client, ConnectionId, ShardId};
 
 /// The kind of work that a shard has just done, for `Shard::after_step`.

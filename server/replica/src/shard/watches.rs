@@ -14,8 +14,8 @@ use super::pending::Pending;
 use super::set_watches::{SET_WATCHES_CHUNK_BYTES, SetWatchesCursor, large_set_watches_op};
 use super::state::ShardState;
 use super::stats::{WatchCursor, WatchPage};
+use crate::buffers::output_buffer::{Body, OutputBuffer};
 use crate::io::Changes;
-use crate::output_buffer::{Body, OutputBuffer};
 use crate::reads::decode_record;
 use crate::request::ConnectionId;
 

@@ -6,7 +6,7 @@
 //! reads of many megabytes. Both queues are served round-robin by client IP.
 
 use super::per_ip_queue::{PerIpQueue, Waiter};
-use crate::incremental_read::IncrementalRead;
+use crate::reads::incremental_read::IncrementalRead;
 use crate::request::ConnectionId;
 
 /// The number of trial chunks. They cover a larger response than the Java client accepts by

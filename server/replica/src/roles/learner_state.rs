@@ -9,9 +9,9 @@ use jute::quorum::SessionTouch;
 use tree::DataTree;
 use zab::{LinkId, Zxid};
 
-use crate::forwarded::ForwardedWrites;
-use crate::lease::LeaseRequest;
 use crate::request::{Client, Connect, SessionId};
+use crate::sessions::forwarded::ForwardedWrites;
+use crate::sessions::lease::LeaseRequest;
 
 /// A learner's state under one leader. It is dropped with the link to that leader.
 #[derive(Debug)]

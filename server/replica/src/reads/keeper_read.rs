@@ -13,9 +13,9 @@ use jute::multi::{END, MultiHeader};
 use jute::{Encode as _, ErrorCode, OpCode, Reader};
 use tree::{ChildNames, DataTree, FrozenTree, Owner, WatchKind, Znode};
 
+use crate::buffers::output_buffer::Body;
 use crate::cost::{ACL_ENTRIES_PER_COST_UNIT, BYTES_PER_COST_UNIT, MULTI_READ_OP_COST};
-use crate::output_buffer::Body;
-use crate::read_budget::{ChunkBudget, Progress, ReadError, malformed};
+use crate::reads::read_budget::{ChunkBudget, Progress, ReadError, malformed};
 use crate::reads::{STAT_BYTES, children_bytes, data_bytes, path_of};
 use crate::request::AuthIds;
 

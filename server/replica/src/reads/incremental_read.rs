@@ -10,12 +10,12 @@ use jute::response::ReplyHeader;
 use jute::{Encode, OpCode, Reader};
 use tree::{DataTree, EphemeralList, FrozenTree, WatchKind, Znode};
 
+use crate::buffers::output_buffer::{Body, OutputBuffer};
 use crate::cost::{
     ACL_ENTRIES_PER_COST_UNIT, BYTES_PER_COST_UNIT, EPHEMERAL_PATH_COST, MULTI_READ_OP_COST,
 };
-use crate::keeper_read::KeeperReader;
-use crate::output_buffer::{Body, OutputBuffer};
-use crate::read_budget::{ChunkBudget, Progress, ReadError, malformed};
+use crate::reads::keeper_read::KeeperReader;
+use crate::reads::read_budget::{ChunkBudget, Progress, ReadError, malformed};
 use crate::reads::{RESPONSE_BYTES_MAX, children_bytes, data_bytes, decode_record, path_of};
 use crate::request::{AuthIds, SessionId};
 

@@ -6,7 +6,7 @@
 use membership::{Members, TextCodec};
 use zab::{Configuration, ConfigurationCodec, Message, Millis, ServerId};
 
-use crate::source_check::SourceCheck;
+use crate::other_servers::source_check::SourceCheck;
 
 /// A standby's view of its source.
 #[derive(Debug)]

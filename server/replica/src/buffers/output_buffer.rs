@@ -19,7 +19,7 @@ use jute::response::ReplyHeader;
 use jute::{Encode, ErrorCode};
 use tree::{DataTree, NameList, SharedData, Znode};
 
-use crate::deferred_drop::DeferredDrop;
+use crate::buffers::deferred_drop::DeferredDrop;
 
 /// The size from which a value is encoded lazily. Copying a smaller value is faster than tracking
 /// it.

@@ -8,15 +8,15 @@ use jute::{Decode, OpCode, Reader};
 use tree::PrepRequest;
 use zab::Zxid;
 
-use crate::deferred::Deferred;
-use crate::forwarded::{Forwarded, ForwardedWrites, Handling};
 use crate::io::Input;
-use crate::lease::Leases;
-use crate::proposal_queue::{ProposalQueue, QueuedRequest};
 use crate::reads::PipelinedReads;
-use crate::reaper::Reaper;
 use crate::request::{Client, Order, Origin, Request, SessionId};
-use crate::session_tracker::SessionTracker;
+use crate::roles::deferred::Deferred;
+use crate::roles::proposal_queue::{ProposalQueue, QueuedRequest};
+use crate::roles::reaper::Reaper;
+use crate::sessions::forwarded::{Forwarded, ForwardedWrites, Handling};
+use crate::sessions::lease::Leases;
+use crate::sessions::session_tracker::SessionTracker;
 
 /// The size of the proposal window, in operations. It equals the default of
 /// `globalOutstandingLimit`.

@@ -24,7 +24,7 @@ use bytes::Bytes;
 use zab::{ConfirmationRound, LinkId, Millis};
 
 use crate::io::LeaseId;
-use crate::session_tracker::{DueSession, ServedBy};
+use crate::sessions::session_tracker::{DueSession, ServedBy};
 
 /// How often the leader renews the leases. The shortest lease outlasts five renewals.
 const RENEWAL_INTERVAL_MS: u64 = 250;

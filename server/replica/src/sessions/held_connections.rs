@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use zab::{Epoch, Millis};
 
 use crate::audit::AuditEvent;
-use crate::forwarded::ForwardedWrites;
 use crate::request::ShardId;
+use crate::sessions::forwarded::ForwardedWrites;
 
 /// A hold in progress.
 #[derive(Debug)]

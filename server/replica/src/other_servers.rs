@@ -1,0 +1,7 @@
+//! What a server knows about its peers, and a standby about its source.
+
+pub(crate) mod keeper_support;
+pub(crate) mod peer_passwords;
+pub(crate) mod source_check;
+
+pub(crate) mod standby;

@@ -1,0 +1,9 @@
+//! Sessions: their deadlines, leases and password checks, and the writes and connections that
+//! wait for a leader.
+
+pub mod forwarded;
+pub(crate) mod password_rechecks;
+pub mod session_tracker;
+
+pub(crate) mod held_connections;
+pub(crate) mod lease;
