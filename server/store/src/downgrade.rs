@@ -9,16 +9,18 @@ use std::sync::Arc;
 
 use zab::Zxid;
 
-use crate::compression::Compression;
 use crate::disk::{Dir, Disk};
 use crate::error::{Error, Result};
 use crate::files::Files;
+use crate::log::reader::{Reader, Tail, logs};
+use crate::log::{log_marker, segment, txn_log};
 use crate::options::{EmptyDir, Options};
-use crate::reader::{Reader, Tail, logs};
-use crate::snapshot_file::{PacedFile, SnapshotName, SnapshotOrigin};
-use crate::snapshot_reader::{ReadError, SnapshotReader};
+use crate::small_files::{ensemble_file, epoch_file};
+use crate::snapshots::compression::Compression;
+use crate::snapshots::snapshot_file;
+use crate::snapshots::snapshot_file::{PacedFile, SnapshotName, SnapshotOrigin};
+use crate::snapshots::snapshot_reader::{ReadError, SnapshotReader};
 use crate::store::Store;
-use crate::{ensemble_file, epoch_file, log_marker, segment, snapshot_file, txn_log};
 
 /// Converts the files on `disk` in place, and returns their last zxid.
 ///

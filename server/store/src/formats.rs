@@ -13,4 +13,4 @@ pub use compressor::Compressor;
 pub use log::{LogReader, LogWriter};
 pub use snapshot::{SnapshotChunks, read_snapshot, scan_snapshot};
 
-pub use crate::txn_log::may_follow;
+pub use crate::log::txn_log::may_follow;

@@ -61,58 +61,18 @@ mod disk;
 
 mod files;
 
-mod checksummed_line;
-mod compression;
-mod segment;
+mod small_files;
+mod snapshots;
 
-mod slot_file;
+mod log;
 
-mod reader;
-
-mod ensemble_file;
-mod epoch_file;
-mod members_file;
-mod passwords_file;
-mod snapshot_file;
-mod standby_file;
-
-mod snapshot_reader;
-
-mod epoch_boundary;
-
-mod log_marker;
-mod start_stamp;
-
-mod txn_log;
-
-mod stray_logs;
-
-pub mod placement;
-
-pub mod contents;
-
-pub mod volume;
-
-mod quarantine;
-
-mod os_disk;
-
+mod directories;
 pub mod formats;
-pub mod provenance;
-mod snapshot_export;
-
-mod recovery;
-mod retention;
-
-mod log_cursors;
-
-mod log_repair;
 
 mod maintenance;
+mod recovery;
 
-mod fingerprint;
-mod log_follower;
-mod spool_file;
+mod backup;
 
 mod store;
 
@@ -120,21 +80,22 @@ mod downgrade;
 
 pub mod offline;
 
-pub use compression::Compression;
+pub use backup::fingerprint::{Fingerprint, InvalidFingerprint};
+pub use backup::log_follower::{FollowError, LogFollower};
+pub use backup::snapshot_export::{check_snapshot, newest_snapshot};
+pub use directories::os_disk::{OsDisk, volume_bytes};
+pub use directories::{contents, placement, provenance, volume};
 pub use disk::{Dir, Disk, File};
 pub use downgrade::downgrade;
-pub use ensemble_file::EnsembleId;
 pub use error::{ADVICE, Defect, Error, Result};
-pub use fingerprint::{Fingerprint, InvalidFingerprint};
-pub use log_follower::{FollowError, LogFollower};
+pub use maintenance::retention::SNAPSHOTS_MIN;
+pub use maintenance::spool_file::SpoolFile;
 pub use maintenance::{Maintenance, Removed, SnapshotOutcome, SnapshotProgress, SnapshotWriter};
-pub use members_file::SavedMembers;
 pub use options::{EmptyDir, Options};
-pub use os_disk::{OsDisk, volume_bytes};
-pub use quarantine::quarantine_history;
+pub use recovery::quarantine::quarantine_history;
 pub use recovery::{LoadTimes, Report, TornTail};
-pub use retention::SNAPSHOTS_MIN;
-pub use snapshot_export::{check_snapshot, newest_snapshot};
-pub use spool_file::SpoolFile;
-pub use standby_file::StandbyState;
+pub use small_files::ensemble_file::EnsembleId;
+pub use small_files::members_file::SavedMembers;
+pub use small_files::standby_file::StandbyState;
+pub use snapshots::compression::Compression;
 pub use store::{Recovered, Store};

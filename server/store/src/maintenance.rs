@@ -5,23 +5,27 @@
 //! held while the set of snapshots changes. A snapshot that was started before a truncation must
 //! not be published after it, because it would restore the truncated transactions (ZOOKEEPER-4837).
 
+pub(crate) mod retention;
+pub(crate) mod spool_file;
+
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tree::{FrozenTree, MemoryPressure};
 use zab::Zxid;
 
-use crate::compression::Compression;
+use self::retention::SNAPSHOTS_MIN;
 use crate::disk::Dir;
-use crate::ensemble_file::{self, EnsembleId};
 use crate::error::Result;
 use crate::files::Files;
-use crate::reader::logs;
-use crate::retention::SNAPSHOTS_MIN;
-use crate::snapshot_file::{PendingSnapshot, SnapshotOrigin};
-use crate::snapshot_reader::SnapshotReader;
-use crate::standby_file::{self, StandbyState};
-use crate::{retention, segment, snapshot_file, txn_log};
+use crate::log::reader::logs;
+use crate::log::{segment, txn_log};
+use crate::small_files::ensemble_file::{self, EnsembleId};
+use crate::small_files::standby_file::{self, StandbyState};
+use crate::snapshots::compression::Compression;
+use crate::snapshots::snapshot_file;
+use crate::snapshots::snapshot_file::{PendingSnapshot, SnapshotOrigin};
+use crate::snapshots::snapshot_reader::SnapshotReader;
 
 /// The number of times that the history was truncated or replaced, behind a lock.
 #[derive(Clone, Debug, Default)]

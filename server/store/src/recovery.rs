@@ -4,6 +4,9 @@
 //! newest log file, which is reported for repair. Any other defect is an error, because continuing
 //! would drop transactions that may have been acknowledged.
 
+pub(crate) mod log_repair;
+pub(crate) mod quarantine;
+
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -17,10 +20,11 @@ use zab::Zxid;
 use crate::disk::Dir;
 use crate::error::{Error, Result};
 use crate::files::Files;
-use crate::reader::{Reader, Record, Tail, logs};
-use crate::snapshot_reader::{ReadError, SnapshotReader};
-use crate::txn_log::may_follow;
-use crate::{epoch_boundary, segment, snapshot_file};
+use crate::log::reader::{Reader, Record, Tail, logs};
+use crate::log::txn_log::may_follow;
+use crate::log::{epoch_boundary, segment};
+use crate::snapshots::snapshot_file;
+use crate::snapshots::snapshot_reader::{ReadError, SnapshotReader};
 
 /// The log bytes that are replayed together, so that their lookups wait for memory at the same
 /// time. The records and their znodes fit in the CPU's first-level cache.

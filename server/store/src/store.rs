@@ -8,23 +8,24 @@ use secrecy::SecretString;
 use tree::{DataTree, FrozenTree};
 use zab::{Epoch, Epochs, Zxid};
 
-use crate::compression::Compression;
+use crate::directories::placement::{
+    QUARANTINED, REPAIRING, RESTORING, UNTRUSTED, is_store_file, is_temporary,
+};
 use crate::disk::{Dir, Disk};
 use crate::error::{Error, Result};
 use crate::files::Files;
-use crate::log_cursors::LogCursors;
-use crate::maintenance::{HistoryGeneration, Maintenance, SnapshotWriter};
-use crate::members_file::{self, SavedMembers};
+use crate::log::log_cursors::LogCursors;
+use crate::log::reader::logs;
+use crate::log::txn_log::TxnLog;
+use crate::log::{log_marker, segment};
+use crate::maintenance::{self, HistoryGeneration, Maintenance, SnapshotWriter};
 use crate::options::{EmptyDir, Options};
-use crate::placement::{QUARANTINED, REPAIRING, RESTORING, UNTRUSTED, is_store_file, is_temporary};
-use crate::reader::logs;
-use crate::recovery::{self, LoadTimes, RecoveredHistory, Report};
-use crate::snapshot_file::{SnapshotOrigin, write_temporary};
-use crate::txn_log::TxnLog;
-use crate::{
-    epoch_file, log_marker, log_repair, maintenance, passwords_file, quarantine, segment,
-    slot_file, snapshot_file, start_stamp,
-};
+use crate::recovery::{self, LoadTimes, RecoveredHistory, Report, log_repair, quarantine};
+use crate::small_files::members_file::{self, SavedMembers};
+use crate::small_files::{epoch_file, passwords_file, slot_file, start_stamp};
+use crate::snapshots::compression::Compression;
+use crate::snapshots::snapshot_file;
+use crate::snapshots::snapshot_file::{SnapshotOrigin, write_temporary};
 
 /// The file that confirms that an empty data directory is intended. Apache ZooKeeper's
 /// `zookeeper-server-initialize` creates it.

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use crate::compression::{Compression, Encoder};
+use crate::snapshots::compression::{Compression, Encoder};
 
 /// The bytes that are compressed together. Snappy would make a block of every small write.
 const PIECE_BYTES: usize = 64 * 1024;

@@ -5,7 +5,7 @@ use std::io::{self, Read, Write};
 use bytes::Bytes;
 use zab::Zxid;
 
-use crate::segment::{self, HEADER_BYTES, RECORD_HEAD_BYTES, RecordHead};
+use crate::log::segment::{self, HEADER_BYTES, RECORD_HEAD_BYTES, RecordHead};
 
 /// Writes a log file as Apache ZooKeeper does. The file is complete after each record.
 #[derive(Debug)]

@@ -8,8 +8,8 @@ use tree::snapshot::{FeedStatus, Progress, SnapshotError, TreeReader, TreeWriter
 use tree::{DataTree, FrozenTree, MemoryPressure};
 use zab::Zxid;
 
-use crate::snapshot_file;
-use crate::snapshot_reader::{Contents, ReadError, Recorded, finish_tree};
+use crate::snapshots::snapshot_file;
+use crate::snapshots::snapshot_reader::{Contents, ReadError, Recorded, finish_tree};
 
 /// The size of a chunk that is read or written.
 const CHUNK_BYTES: usize = 64 * 1024;

@@ -11,7 +11,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use zab::Zxid;
 
 use crate::error::Defect;
-use crate::segment::{self, RECORD_HEAD_BYTES, RecordHead};
+use crate::log::segment::{self, RECORD_HEAD_BYTES, RecordHead};
 
 /// The route that responds with only the headers.
 pub const INFO_PATH: &str = "/backup/v1/info";

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::directories::{Directories, is_quarantined_file};
+use crate::directories::placement::{QUARANTINE_PENDING, QUARANTINED, REPAIRING};
 use crate::disk::Dir;
 use crate::error::{Error, Result};
-use crate::placement::{QUARANTINE_PENDING, QUARANTINED, REPAIRING};
 
 /// The name of a backup directory, without its number. It is inside `version-2`, so that moving a
 /// file there never crosses a volume and needs no space.

@@ -7,13 +7,16 @@ use std::time::SystemTime;
 
 use zab::Zxid;
 
-use crate::compression::Compression;
+use crate::backup::snapshot_export::open_read_only;
+use crate::directories::placement::{self, LOCK_NAME, OWNER, VERSION_DIR};
+use crate::directories::volume;
 use crate::disk::Dir;
 use crate::error::{Error, Result};
-use crate::placement::{self, LOCK_NAME, OWNER, VERSION_DIR};
-use crate::snapshot_export::open_read_only;
-use crate::stray_logs::names;
-use crate::{quarantine, segment, snapshot_file, volume};
+use crate::log::segment;
+use crate::log::stray_logs::names;
+use crate::recovery::quarantine;
+use crate::snapshots::compression::Compression;
+use crate::snapshots::snapshot_file;
 
 /// The two kinds of files that hold a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

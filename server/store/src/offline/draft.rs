@@ -8,13 +8,13 @@ use zab::{Epoch, Zxid};
 use super::directories::{Directories, FileKind, HistoryFile, Key, Listing};
 use super::overlay::{BackingFile, Contents, Overlay};
 use super::step::{NewFile, Records, Step};
+use crate::directories::placement::{QUARANTINE_PENDING, QUARANTINED};
 use crate::disk::{Dir, Disk};
-use crate::epoch_file;
 use crate::error::{Error, Result};
 use crate::files::Files;
-use crate::placement::{QUARANTINE_PENDING, QUARANTINED};
-use crate::quarantine::{PREFIXES, is_history_file};
-use crate::segment::{self, HEADER_BYTES};
+use crate::log::segment::{self, HEADER_BYTES};
+use crate::recovery::quarantine::{PREFIXES, is_history_file};
+use crate::small_files::epoch_file;
 
 /// Where the contents of a file come from.
 #[derive(Clone, Debug, PartialEq, Eq)]

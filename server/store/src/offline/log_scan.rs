@@ -6,9 +6,9 @@ use std::path::Path;
 use bytes::Bytes;
 use zab::Zxid;
 
+use crate::backup::snapshot_export::open_read_only;
 use crate::error::{Error, Result};
-use crate::reader::{Reader, Tail};
-use crate::snapshot_export::open_read_only;
+use crate::log::reader::{Reader, Tail};
 
 /// What a log file has at one offset.
 #[derive(Clone, Debug, PartialEq, Eq)]

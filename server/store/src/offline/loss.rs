@@ -7,7 +7,7 @@ use super::draft::Draft;
 use super::log_scan::{LogItem, LogScan};
 use crate::disk::Dir;
 use crate::error::Result;
-use crate::log_marker;
+use crate::log::log_marker;
 
 /// The transactions that a truncation removes from a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::directories::{Directories, Key};
+use crate::directories::os_disk::OsFile;
 use crate::disk::{Dir, Disk, File};
-use crate::os_disk::OsFile;
 
 /// The part of a real file that shows through an overlay file.
 #[derive(Debug)]

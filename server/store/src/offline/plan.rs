@@ -11,17 +11,19 @@ use super::log_scan::{LogItem, LogScan};
 use super::loss::Loss;
 use super::step::{NewFile, Records, Step};
 use super::verify::{Loaded, check_file, check_replaceable, is_member, load};
+use crate::directories::placement::{QUARANTINE_PENDING, QUARANTINED};
 use crate::disk::Dir;
-use crate::epoch_boundary::{self, EpochBoundary};
-use crate::epoch_file::{self, ACCEPTED, CURRENT};
 use crate::error::Error;
 use crate::files::Files;
-use crate::placement::{QUARANTINE_PENDING, QUARANTINED};
-use crate::quarantine::{PREFIXES, is_history_file};
-use crate::reader::{Reader, logs};
+use crate::log::epoch_boundary::{self, EpochBoundary};
+use crate::log::log_marker;
+use crate::log::reader::{Reader, logs};
+use crate::log::segment::{self, HEADER_BYTES};
+use crate::recovery::quarantine::{PREFIXES, is_history_file};
 use crate::recovery::{self, RecoveredHistory};
-use crate::segment::{self, HEADER_BYTES};
-use crate::{log_marker, snapshot_file, start_stamp};
+use crate::small_files::epoch_file::{self, ACCEPTED, CURRENT};
+use crate::small_files::start_stamp;
+use crate::snapshots::snapshot_file;
 
 /// A repair that has not started.
 #[derive(Clone, Debug)]

@@ -13,11 +13,12 @@ use super::directories::Directories;
 use super::plan::Plan;
 use super::step::{Records, Step};
 use super::usage::{Usage, usage};
+use crate::directories::os_disk::Locks;
+use crate::directories::placement::{LOCK_NAME, REPAIRING, TEMPORARY};
 use crate::disk::Dir;
 use crate::error::{Error, Result};
-use crate::os_disk::Locks;
-use crate::placement::{LOCK_NAME, REPAIRING, TEMPORARY};
-use crate::{checksummed_line, segment};
+use crate::log::segment;
+use crate::small_files::checksummed_line;
 
 /// The file in the backup directory that describes the repair.
 const DESCRIPTION: &str = "repair.txt";

@@ -5,11 +5,11 @@ use std::path::Path;
 
 use tree::snapshot::{EntryError, EntryReader, SnapshotEntry};
 
-use crate::compression::Compression;
+use crate::backup::snapshot_export::open_read_only;
 use crate::error::Result;
-use crate::snapshot_export::open_read_only;
-use crate::snapshot_file;
-use crate::snapshot_reader::{ReadError, SnapshotReader};
+use crate::snapshots::compression::Compression;
+use crate::snapshots::snapshot_file;
+use crate::snapshots::snapshot_reader::{ReadError, SnapshotReader};
 
 /// Passes each entry of a snapshot to `visit`, until that breaks. Returns a description of the
 /// damage, if there is any.

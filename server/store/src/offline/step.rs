@@ -2,10 +2,11 @@
 
 use zab::Epoch;
 
+use crate::directories::placement::QUARANTINED;
 use crate::disk::Dir;
-use crate::placement::QUARANTINED;
-use crate::quarantine::PREFIXES;
-use crate::{epoch_file, log_marker};
+use crate::log::log_marker;
+use crate::recovery::quarantine::PREFIXES;
+use crate::small_files::epoch_file;
 
 /// One change to a server's files. Repeating a step has no further effect, even after later steps.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,10 +7,10 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use super::directories::Directories;
+use crate::directories::placement::LOCK_NAME;
 use crate::disk::Dir;
 use crate::error::{Error, Result};
-use crate::placement::LOCK_NAME;
-use crate::segment;
+use crate::log::segment;
 
 /// The evidence that a server is running.
 #[derive(Clone, Debug, PartialEq, Eq)]

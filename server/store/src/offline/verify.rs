@@ -12,11 +12,12 @@ use super::snapshot_scan::scan_snapshot;
 use crate::disk::{Dir, Disk};
 use crate::error::{Error, Result};
 use crate::files::Files;
+use crate::log::log_marker;
 use crate::options::Options;
-use crate::quarantine::quarantine_history;
 use crate::recovery::Report;
+use crate::recovery::quarantine::quarantine_history;
+use crate::small_files::{ensemble_file, epoch_file, members_file, passwords_file, start_stamp};
 use crate::store::Store;
-use crate::{ensemble_file, epoch_file, log_marker, members_file, passwords_file, start_stamp};
 
 /// A defect in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -17,8 +17,9 @@ use zab::Zxid;
 use crate::disk::Dir;
 use crate::error::{Error, Result};
 use crate::files::Files;
-use crate::reader::{Reader, logs};
-use crate::{epoch_boundary, epoch_file, segment, slot_file};
+use crate::log::reader::{Reader, logs};
+use crate::log::{epoch_boundary, segment};
+use crate::small_files::{epoch_file, slot_file};
 
 /// The name of the marker file, in the log directory.
 pub(crate) const MARKER: &str = "zab-log";

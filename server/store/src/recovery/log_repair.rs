@@ -5,9 +5,9 @@ use zab::Zxid;
 use crate::disk::Dir;
 use crate::error::Result;
 use crate::files::{Files, OpenFile};
-use crate::reader::{Reader, logs};
+use crate::log::reader::{Reader, logs};
+use crate::log::{log_marker, segment};
 use crate::recovery::{MaybeUnsynced, Repair};
-use crate::{log_marker, segment};
 
 /// The number of bytes that are rewritten at a time.
 const CHUNK_BYTES: usize = 1024 * 1024;

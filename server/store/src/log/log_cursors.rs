@@ -8,9 +8,9 @@ use zab::Zxid;
 
 use crate::error::{Error, Result};
 use crate::files::Files;
-use crate::reader::{Reader, Tail, logs};
-use crate::txn_log::may_follow;
-use crate::{epoch_boundary, segment};
+use crate::log::reader::{Reader, Tail, logs};
+use crate::log::txn_log::may_follow;
+use crate::log::{epoch_boundary, segment};
 
 /// The number of cursors to cache, which is more than the number of learners that normally lag at
 /// once. A read without a cached cursor scans from the start of a log file.

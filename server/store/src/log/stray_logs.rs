@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use zab::Zxid;
 
 use crate::error::{Error, Result};
-use crate::log_marker;
-use crate::segment::{self, HEADER_BYTES, RECORD_HEAD_BYTES, RecordHead};
+use crate::log::log_marker;
+use crate::log::segment::{self, HEADER_BYTES, RECORD_HEAD_BYTES, RecordHead};
 
 /// How stray log files relate to the configured log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 
 use zab::{Epoch, ServerId};
 
+use crate::directories::placement::{INCARNATION, OWNER, RESTORED, TEMPORARY, VERSION_DIR};
 use crate::disk::Dir;
-use crate::ensemble_file::{self, EnsembleId};
 use crate::error::{Error, Result};
-use crate::placement::{INCARNATION, OWNER, RESTORED, TEMPORARY, VERSION_DIR};
+use crate::small_files::ensemble_file::{self, EnsembleId};
 
 /// Identifies one lifetime of a member's data. An emptied directory gets a new incarnation, which
 /// shows administrators that a volume was lost. Voting does not depend on it, and a copy of a

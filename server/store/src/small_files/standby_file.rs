@@ -1,10 +1,10 @@
 //! The `zab-standby` file, which records that the data was copied from a source ensemble, and how
 //! far its promotion has come.
 
-use crate::checksummed_line;
 use crate::disk::Dir;
 use crate::error::{Error, Result};
 use crate::files::Files;
+use crate::small_files::checksummed_line;
 
 pub(crate) const NAME: &str = "zab-standby";
 

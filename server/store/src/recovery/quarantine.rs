@@ -13,13 +13,15 @@ use std::sync::Arc;
 
 use zab::Epoch;
 
+use crate::directories::placement::{INCARNATION, QUARANTINE_PENDING, QUARANTINED};
 use crate::disk::{Dir, Disk};
-use crate::epoch_boundary::EpochBoundary;
 use crate::error::{Error, Result};
 use crate::files::Files;
-use crate::members_file::{self, SavedMembers};
-use crate::placement::{INCARNATION, QUARANTINE_PENDING, QUARANTINED};
-use crate::{epoch_file, log_marker, segment, snapshot_file};
+use crate::log::epoch_boundary::EpochBoundary;
+use crate::log::{log_marker, segment};
+use crate::small_files::epoch_file;
+use crate::small_files::members_file::{self, SavedMembers};
+use crate::snapshots::snapshot_file;
 
 /// The name prefixes, one per quarantined history. Quarantined files are never deleted
 /// automatically, and a disk that fails a third time needs an administrator.

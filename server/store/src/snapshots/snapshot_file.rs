@@ -24,10 +24,10 @@ use tree::snapshot::{Progress, TreeWriter};
 use tree::{FrozenTree, MemoryPressure};
 use zab::Zxid;
 
-use crate::compression::{Compression, Encoder};
 use crate::disk::Dir;
 use crate::error::Result;
 use crate::files::{Files, OpenFile};
+use crate::snapshots::compression::{Compression, Encoder};
 
 pub(crate) const MAGIC: &[u8; 4] = b"ZKSN";
 pub(crate) const VERSION: i32 = 2;

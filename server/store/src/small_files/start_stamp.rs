@@ -7,7 +7,7 @@
 use crate::disk::Dir;
 use crate::error::{Error, Result};
 use crate::files::Files;
-use crate::slot_file;
+use crate::small_files::slot_file;
 
 /// The file that holds the timestamp of the last startup, in milliseconds.
 pub(crate) const NAME: &str = "zab-started";

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use rustix::io::Errno;
 
+use crate::directories::placement::{self, LOCK_NAME, TEMPORARY, VERSION_DIR};
 use crate::disk::{Dir, Disk, File, fill};
 use crate::error::{Error, LOCKED, Result};
-use crate::placement::{self, LOCK_NAME, TEMPORARY, VERSION_DIR};
-use crate::txn_log::PREPARED;
+use crate::log::txn_log::PREPARED;
 
 /// The data and log directories on a real file system, locked against use by a second server.
 #[derive(Debug)]

@@ -5,14 +5,15 @@
 
 use zab::Zxid;
 
+use crate::backup::fingerprint::Fingerprint;
 use crate::error::{Error, Result};
 use crate::files::Files;
-use crate::fingerprint::Fingerprint;
+use crate::log::reader::{Reader, Record, logs};
+use crate::log::txn_log::may_follow;
+use crate::log::{epoch_boundary, segment};
 use crate::maintenance::Maintenance;
-use crate::reader::{Reader, Record, logs};
-use crate::snapshot_reader::{ReadError, SnapshotReader};
-use crate::txn_log::may_follow;
-use crate::{epoch_boundary, segment, snapshot_file};
+use crate::snapshots::snapshot_file;
+use crate::snapshots::snapshot_reader::{ReadError, SnapshotReader};
 
 /// The reason why the log cannot be followed. The texts speak of "this server".
 #[derive(Debug, thiserror::Error)]

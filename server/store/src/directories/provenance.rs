@@ -8,14 +8,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use zab::Epoch;
 
-use crate::ensemble_file::{self, EnsembleId};
-use crate::epoch_file;
+use crate::directories::os_disk::OsDisk;
+use crate::directories::placement::VERSION_DIR;
+use crate::directories::volume;
 use crate::error::Result;
 use crate::files::Files;
-use crate::members_file::{self, SavedMembers};
-use crate::os_disk::OsDisk;
-use crate::placement::VERSION_DIR;
-use crate::volume;
+use crate::small_files::ensemble_file::{self, EnsembleId};
+use crate::small_files::epoch_file;
+use crate::small_files::members_file::{self, SavedMembers};
 
 /// The ensemble metadata of a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,13 +11,12 @@ use std::path::{Path, PathBuf};
 
 use zab::Zxid;
 
-use crate::epoch_boundary::{self, EpochBoundary};
 use crate::error::{Error, Result};
-use crate::stray_logs::{self, Comparison};
-use crate::{
-    ensemble_file, epoch_file, log_marker, members_file, passwords_file, segment, snapshot_file,
-    start_stamp, txn_log,
-};
+use crate::log::epoch_boundary::{self, EpochBoundary};
+use crate::log::stray_logs::{self, Comparison};
+use crate::log::{log_marker, segment, txn_log};
+use crate::small_files::{ensemble_file, epoch_file, members_file, passwords_file, start_stamp};
+use crate::snapshots::snapshot_file;
 
 /// The subdirectory that holds the store's files. Apache ZooKeeper names it after the format
 /// version.
@@ -46,7 +45,7 @@ pub const RESTORING: &str = "zab-restoring";
 /// The file in which `zab restore` records what it has restored.
 pub const RESTORED: &str = "zab-restored";
 
-/// The file that holds the directory's [`Incarnation`](crate::volume::Incarnation).
+/// The file that holds the directory's [`Incarnation`](crate::directories::volume::Incarnation).
 pub(crate) const INCARNATION: &str = "zab-incarnation";
 
 /// The file that names the last pod in which the data was known not to be an old copy.
@@ -60,7 +59,7 @@ const NAMES: &[&str] = &[
     ensemble_file::NAME,
     members_file::NAME,
     passwords_file::NAME,
-    crate::standby_file::NAME,
+    crate::small_files::standby_file::NAME,
     epoch_file::ACCEPTED,
     epoch_file::CURRENT,
     log_marker::MARKER,

@@ -15,9 +15,10 @@ use zab::Zxid;
 use crate::disk::Dir;
 use crate::error::{Error, Result};
 use crate::files::{Files, OpenFile};
-use crate::reader::BATCH_BYTES_MAX;
-use crate::segment::{self, HEADER_BYTES};
-use crate::{epoch_boundary, log_marker, snapshot_file};
+use crate::log::reader::BATCH_BYTES_MAX;
+use crate::log::segment::{self, HEADER_BYTES};
+use crate::log::{epoch_boundary, log_marker};
+use crate::snapshots::snapshot_file;
 
 /// The preallocated file that becomes the next log file. Its name must not start with `log.`, or
 /// Apache ZooKeeper would read it.

@@ -3,10 +3,10 @@
 
 use secrecy::{ExposeSecret as _, SecretString};
 
-use crate::checksummed_line;
 use crate::disk::Dir;
 use crate::error::{Error, Result};
 use crate::files::Files;
+use crate::small_files::checksummed_line;
 
 pub(crate) const NAME: &str = "zab-session-key";
 

@@ -8,7 +8,7 @@ use crate::disk::Dir;
 use crate::error::Result;
 use crate::files::Files;
 use crate::maintenance::{LOG_HEADROOM_BYTES, Maintenance};
-use crate::snapshot_file::{self, PacedFile, SnapshotOrigin};
+use crate::snapshots::snapshot_file::{self, PacedFile, SnapshotOrigin};
 
 /// Gives each file of this process another name for the moment in which it has one.
 static CREATED: AtomicI64 = AtomicI64::new(0);

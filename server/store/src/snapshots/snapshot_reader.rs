@@ -1,4 +1,4 @@
-//! Reads and verifies snapshot files. [`snapshot_file`](crate::snapshot_file) describes the format.
+//! Reads and verifies snapshot files. [`snapshot_file`](super::snapshot_file) describes the format.
 //!
 //! Offsets in messages count uncompressed bytes.
 
@@ -9,11 +9,11 @@ use tree::DataTree;
 use tree::snapshot::{FeedStatus, SnapshotError, TreeReader};
 use zab::Zxid;
 
-use crate::compression::{self, Compression};
 use crate::disk::Dir;
 use crate::error::{Defect, Error};
 use crate::files::{Files, OpenFile};
-use crate::snapshot_file::{DIGEST_BYTES, MAGIC, SEAL_END, SnapshotName, VERSION};
+use crate::snapshots::compression::{self, Compression};
+use crate::snapshots::snapshot_file::{DIGEST_BYTES, MAGIC, SEAL_END, SnapshotName, VERSION};
 
 const HEADER_BYTES: usize = 16;
 const SEAL_BYTES: usize = 13;

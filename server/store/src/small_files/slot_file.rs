@@ -4,10 +4,10 @@
 //! The file has two slots, which are written alternately with a sequence number. A crash during a
 //! write therefore leaves the previous line intact.
 
-use crate::checksummed_line;
 use crate::disk::Dir;
 use crate::error::{Error, Result};
 use crate::files::Files;
+use crate::small_files::checksummed_line;
 
 const SLOT_BYTES: usize = 64;
 

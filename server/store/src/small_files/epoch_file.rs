@@ -6,10 +6,10 @@
 
 use zab::{Epoch, Epochs};
 
-use crate::checksummed_line;
 use crate::disk::Dir;
 use crate::error::{Error, Result};
 use crate::files::Files;
+use crate::small_files::checksummed_line;
 
 pub(crate) const ACCEPTED: &str = "acceptedEpoch";
 pub(crate) const CURRENT: &str = "currentEpoch";

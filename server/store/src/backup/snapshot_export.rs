@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use tree::DataTree;
 use zab::Zxid;
 
-use crate::compression::Compression;
+use crate::directories::os_disk::OsFile;
+use crate::directories::placement::VERSION_DIR;
 use crate::error::{Error, Result};
 use crate::files::OpenFile;
-use crate::os_disk::OsFile;
-use crate::placement::VERSION_DIR;
-use crate::snapshot_file;
-use crate::snapshot_reader::{ReadError, SnapshotReader};
-use crate::stray_logs::names;
+use crate::log::stray_logs::names;
+use crate::snapshots::compression::Compression;
+use crate::snapshots::snapshot_file;
+use crate::snapshots::snapshot_reader::{ReadError, SnapshotReader};
 
 /// Returns the zxid and the path of the newest snapshot in a `dataDir`, without reading it.
 ///

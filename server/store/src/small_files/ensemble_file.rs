@@ -9,10 +9,10 @@ use std::fmt;
 use std::num::ParseIntError;
 use std::str::FromStr;
 
-use crate::checksummed_line;
 use crate::disk::Dir;
 use crate::error::{Error, Result};
 use crate::files::Files;
+use crate::small_files::checksummed_line;
 
 pub(crate) const NAME: &str = "zab-ensemble";
 

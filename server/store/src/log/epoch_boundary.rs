@@ -14,7 +14,7 @@ use zab::Zxid;
 use crate::disk::Dir;
 use crate::error::Result;
 use crate::files::Files;
-use crate::reader::logs;
+use crate::log::reader::logs;
 
 /// The glob pattern for epoch boundary files, for use in messages.
 pub(crate) const NAME_PATTERN: &str = "zab-*-after-*";

@@ -6,9 +6,11 @@ use std::path::Path;
 
 use zab::Zxid;
 
-use crate::placement::VERSION_DIR;
-use crate::stray_logs::names;
-use crate::{epoch_file, log_marker, segment, snapshot_file};
+use crate::directories::placement::VERSION_DIR;
+use crate::log::stray_logs::names;
+use crate::log::{log_marker, segment};
+use crate::small_files::epoch_file;
+use crate::snapshots::snapshot_file;
 
 /// The kind of server data in a directory, ordered from least to most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

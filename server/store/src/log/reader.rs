@@ -6,7 +6,9 @@ use zab::Zxid;
 use crate::disk::Dir;
 use crate::error::{Defect, Error, Result};
 use crate::files::{Files, OpenFile};
-use crate::segment::{self, HEADER_BYTES, Origin, RECORD_HEAD_BYTES, RecordHead, WATERMARK_BYTES};
+use crate::log::segment::{
+    self, HEADER_BYTES, Origin, RECORD_HEAD_BYTES, RecordHead, WATERMARK_BYTES,
+};
 
 /// The read size in bytes. It is large enough that the system call is cheap compared with the
 /// checksum.
