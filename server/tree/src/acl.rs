@@ -13,11 +13,14 @@
 //!
 //! An identity with the scheme `super` passes every check.
 
+mod address;
 mod distinguished_name;
+
 mod identity;
 
 mod list;
 
+pub(crate) mod acl_table;
 mod requested;
 
 pub use identity::{

@@ -14,6 +14,8 @@
 //! - `last_zxid` advances only after the whole transaction is applied, including session changes
 //!   and all members of a multi (ZOOKEEPER-3127, ZOOKEEPER-3144).
 
+pub(crate) mod incremental_apply;
+
 use std::sync::Arc;
 
 use bytes::BytesMut;
@@ -25,12 +27,12 @@ use jute::{Encode, ErrorCode, OpCode};
 
 use crate::acl::AclList;
 use crate::change::{Change, ChangeKind};
-use crate::node::{self, Owner};
-use crate::node_store::NewNode;
 use crate::path;
-use crate::record;
-use crate::sequence::SEQUENCE_END;
 use crate::tree::DataTree;
+use crate::znodes::node::{self, Owner};
+use crate::znodes::node_store::NewNode;
+use crate::znodes::record;
+use crate::znodes::sequence::SEQUENCE_END;
 
 /// How strictly a transaction is checked against the tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

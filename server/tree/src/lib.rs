@@ -16,41 +16,21 @@
 //! Formats and semantics are those of Apache ZooKeeper 3.9. This crate treats a zxid as an opaque
 //! increasing number.
 
-mod address;
 mod cost;
 mod memory;
-mod quota_text;
 
 pub mod acl;
-mod acl_table;
-mod descendants;
 pub mod keeper;
-mod large_znodes;
 pub mod path;
-mod path_set;
-mod sequence;
 
-mod digest;
 pub mod users;
 
-mod table;
+mod collections;
 
-mod buffers;
-
-mod name_block;
-mod name_set;
-mod pages;
-mod path_index;
-mod record;
-
-mod node_map;
-
-mod node;
-mod node_store;
-
-mod change;
+mod znodes;
 
 mod budget;
+mod change;
 mod pressure;
 
 mod tree;
@@ -58,32 +38,27 @@ mod tree;
 mod quota;
 
 mod apply;
-mod incremental_apply;
 mod prep;
 mod read;
 
 pub mod snapshot;
 pub mod watch;
 
-mod watch_acl_cache;
-
-mod watch_list;
-
 pub use acl::AclList;
+pub use apply::incremental_apply::IncrementalApply;
 pub use apply::{ApplyMode, TxnResult};
 pub use budget::Budget;
 pub use change::{Change, ChangeKind};
-pub use digest::VERSION as DIGEST_VERSION;
-pub use incremental_apply::IncrementalApply;
-pub use large_znodes::ZnodePart;
-pub use node::{ChildNames, NameList, Owner, SharedData, Znode};
 pub use prep::{ExceededQuota, Prep, PrepOptions, PrepRequest, RefusedWrites};
 pub use pressure::MemoryPressure;
 pub use quota::{Allowance, Quota, QuotaTotals};
 pub use read::EphemeralList;
-pub use sequence::SEQUENCE_END;
 pub use snapshot::{TreeReader, TreeWriter};
 pub use tree::{DataTree, FrozenTree, SharedTree};
+pub use watch::watch_acl_cache::WatchAclCache;
+pub use watch::watch_list::{Rearmed, WatchList};
 pub use watch::{WatchKind, WatchTable, WatcherId, WatcherStatus};
-pub use watch_acl_cache::WatchAclCache;
-pub use watch_list::{Rearmed, WatchList};
+pub use znodes::digest::VERSION as DIGEST_VERSION;
+pub use znodes::large_znodes::ZnodePart;
+pub use znodes::node::{ChildNames, NameList, Owner, SharedData, Znode};
+pub use znodes::sequence::SEQUENCE_END;

@@ -31,8 +31,9 @@ use jute::{Encode, ErrorCode, OpCode, OwnedId};
 
 use crate::budget::Budget;
 use crate::cost::PRUNED_PER_OPERATION;
+use crate::path;
 use crate::tree::DataTree;
-use crate::{digest, path};
+use crate::znodes::digest;
 use close_session::CloseSessionPrep;
 use limits::Limits;
 use multi::MultiPrep;

@@ -9,12 +9,14 @@
 //! write then changes only the usage of the nearest quota above it. All of this matches Apache
 //! ZooKeeper.
 
+mod quota_text;
+
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use self::quota_text::{BYTE_HARD_LIMIT, COUNT_HARD_LIMIT, QuotaText, UNSET};
 use crate::path;
-use crate::quota_text::{BYTE_HARD_LIMIT, COUNT_HARD_LIMIT, QuotaText, UNSET};
 use crate::tree::DataTree;
 
 const LIMITS_SUFFIX: &str = "/zookeeper_limits";

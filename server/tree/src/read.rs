@@ -8,11 +8,11 @@ use jute::data::{Stat, permission};
 use jute::{ErrorCode, OwnedId};
 
 use crate::acl::{AclList, is_superuser};
+use crate::collections::path_set::PathSet;
 use crate::keeper::{self, KeeperInfo};
-use crate::large_znodes::ZnodePart;
-use crate::node::Znode;
-use crate::path_set::PathSet;
 use crate::tree::{DataTree, FrozenTree};
+use crate::znodes::large_znodes::ZnodePart;
+use crate::znodes::node::Znode;
 use crate::{path, users};
 
 impl DataTree {

@@ -9,18 +9,18 @@ use jute::data::{Acl, StatPersisted, permission};
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::acl::AclList;
-use crate::acl_table::{self, AclTable, FrozenAcls};
+use crate::acl::acl_table::{self, AclTable, FrozenAcls};
+use crate::collections::pages::Location;
+use crate::collections::path_set::PathSet;
 use crate::keeper::KeeperInfo;
 use crate::memory;
-use crate::node::{Owner, SharedData, Znode};
-use crate::node_map::NodeMap;
-use crate::node_store::{NewNode, NodeStore};
-use crate::pages::Location;
 use crate::path;
-use crate::path_set::PathSet;
 use crate::pressure::{MemoryPressure, PressureReceiver, PressureSender};
-use crate::record::{self, Metadata};
-use crate::sequence::SequenceCounters;
+use crate::znodes::node::{Owner, SharedData, Znode};
+use crate::znodes::node_map::NodeMap;
+use crate::znodes::node_store::{NewNode, NodeStore};
+use crate::znodes::record::{self, Metadata};
+use crate::znodes::sequence::SequenceCounters;
 
 /// The replicated state: the znodes, the sessions, and the zxid of the last applied transaction.
 ///

@@ -28,6 +28,9 @@ mod path_table;
 mod start_zxids;
 mod watcher_totals;
 
+pub(crate) mod watch_acl_cache;
+pub(crate) mod watch_list;
+
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 

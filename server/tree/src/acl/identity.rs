@@ -9,7 +9,7 @@ use jute::OwnedId;
 use sha1::{Digest as _, Sha1};
 use subtle::ConstantTimeEq as _;
 
-use crate::address;
+use crate::acl::address;
 
 /// The hash function of the `digest` scheme.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use jute::data::{Acl, Id, permission};
 use jute::{Encode, ErrorCode, OwnedId};
 
 use super::identity::is_superuser;
-use crate::address::{Address, Network};
+use crate::acl::address::{Address, Network};
 use crate::cost::{ID_BYTES_PER_COST, SORTED_ID_COST};
 use crate::memory;
 

@@ -9,7 +9,7 @@ use jute::{ErrorCode, OwnedId};
 use super::distinguished_name;
 use super::identity::without_user_digests;
 use super::list::{AclEntry, AclList};
-use crate::address::Network;
+use crate::acl::address::Network;
 use crate::cost::{FIX_UP_ENTRY_COST, ID_BYTES_PER_COST};
 
 /// The optional schemes that the leader is configured for. As in Apache ZooKeeper, an ACL may name

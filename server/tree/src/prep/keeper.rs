@@ -21,8 +21,8 @@ use jute::{Encode as _, ErrorCode, OpCode, Text};
 use super::outstanding::PendingNode;
 use super::request::put_member;
 use super::txn_builder::{TxnBuilder, checked, parent_of_deleted};
-use crate::node::{ChildNames, Znode, visible_stat};
 use crate::users;
+use crate::znodes::node::{ChildNames, Znode, visible_stat};
 
 /// The size of a delete or a check in a multi transaction, without its path.
 const MEMBER_BYTES: usize = 16;

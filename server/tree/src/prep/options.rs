@@ -3,7 +3,7 @@
 use jute::data::StatPersisted;
 
 use crate::acl::Providers;
-use crate::node::Owner;
+use crate::znodes::node::Owner;
 
 /// The settings for preparing requests. The defaults are those of Apache ZooKeeper.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

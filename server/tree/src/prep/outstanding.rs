@@ -19,9 +19,9 @@ use jute::data::StatPersisted;
 use crate::acl::AclList;
 use crate::budget::Budget;
 use crate::cost::{FREE_PATH_BYTES, PATH_BYTES_PER_OPERATION};
-use crate::digest;
-use crate::node::Owner;
 use crate::tree::DataTree;
+use crate::znodes::digest;
+use crate::znodes::node::Owner;
 
 /// Returns the additional cost of changing a long path, in operations.
 fn path_cost(path: &str) -> usize {

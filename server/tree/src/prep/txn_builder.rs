@@ -21,10 +21,11 @@ use super::outstanding::{Outstanding, PathEntry, PendingNode};
 use super::request::PrepRequest;
 use crate::acl::{self, AclList};
 use crate::budget::Budget;
-use crate::node::{self, Owner, TTL_MAX_MS};
-use crate::sequence::SEQUENCE_END;
 use crate::tree::{CONFIG_VERSION, DataTree};
-use crate::{digest, keeper, memory, node_store, path, users};
+use crate::znodes::node::{self, Owner, TTL_MAX_MS};
+use crate::znodes::sequence::SEQUENCE_END;
+use crate::znodes::{digest, node_store};
+use crate::{keeper, memory, path, users};
 
 /// The fields that all kinds of create requests share.
 struct Create<'r> {

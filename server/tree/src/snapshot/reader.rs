@@ -4,15 +4,15 @@ use jute::data::StatPersisted;
 
 use super::entries::{EntryError, EntryReader, FeedStatus, SnapshotEntry, SnapshotError};
 use crate::acl::AclList;
-use crate::descendants::Slot;
-use crate::name_block::BlockBuilder;
-use crate::name_set::Name;
-use crate::node::Owner;
-use crate::node_store::NewNode;
-use crate::pages::Location;
+use crate::collections::name_block::BlockBuilder;
+use crate::collections::name_set::Name;
+use crate::collections::pages::Location;
 use crate::path;
-use crate::sequence::SEQUENCE_END;
 use crate::tree::DataTree;
+use crate::znodes::descendants::Slot;
+use crate::znodes::node::Owner;
+use crate::znodes::node_store::NewNode;
+use crate::znodes::sequence::SEQUENCE_END;
 
 /// The highest number of an ACL list in a snapshot. Numbers count up from 1, so a higher one is
 /// garbage, and the numbers of later lists could overflow.

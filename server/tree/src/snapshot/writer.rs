@@ -5,13 +5,13 @@ use std::iter;
 use bytes::{BufMut, BytesMut};
 use jute::Encode;
 
-use crate::name_set::NameCursor;
-use crate::node::Znode;
-use crate::node_map::{NodeMap, PREFETCH_PATHS_MAX};
+use crate::collections::name_set::NameCursor;
 use crate::path;
 use crate::pressure::MemoryPressure;
-use crate::record::Value;
 use crate::tree::FrozenTree;
+use crate::znodes::node::Znode;
+use crate::znodes::node_map::{NodeMap, PREFETCH_PATHS_MAX};
+use crate::znodes::record::Value;
 
 /// The result of [`TreeWriter::next_chunk`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

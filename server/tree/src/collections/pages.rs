@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::buffers::{Buffer, BufferPool, Buffers};
+use crate::collections::buffers::{Buffer, BufferPool, Buffers};
 use crate::memory;
 
 /// A page fills one of the allocator's blocks.

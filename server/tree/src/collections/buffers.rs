@@ -13,8 +13,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::{iter, mem};
 
+use crate::collections::table::{Numbers, Table};
 use crate::memory;
-use crate::table::{Numbers, Table};
 
 /// Released buffers are kept for reuse while the used ones take this many times their memory. A
 /// steady mix of writes then moves nothing.

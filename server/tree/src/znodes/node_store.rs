@@ -7,19 +7,18 @@ use std::sync::Arc;
 
 use jute::data::StatPersisted;
 
-use crate::buffers::BufferPool;
-use crate::descendants::{Descendants, Slot};
-use crate::digest;
-use crate::large_znodes::{LargeZnodes, ZnodePart};
+use crate::collections::buffers::BufferPool;
+use crate::collections::name_block::NAME_BYTES_MAX;
+use crate::collections::name_set::{Name, NameSet};
+use crate::collections::pages::{self, Compacted, Location, PageAllocator};
+use crate::collections::table::Numbers;
 use crate::memory;
-use crate::name_block::NAME_BYTES_MAX;
-use crate::name_set::{Name, NameSet};
-use crate::node;
-use crate::node_map::{Directory, NodeMap};
-use crate::pages::{self, Compacted, Location, PageAllocator};
 use crate::path;
-use crate::record::{self, INLINE_DATA_BYTES_MAX, Metadata, Value};
-use crate::table::Numbers;
+use crate::znodes::descendants::{Descendants, Slot};
+use crate::znodes::large_znodes::{LargeZnodes, ZnodePart};
+use crate::znodes::node_map::{Directory, NodeMap};
+use crate::znodes::record::{self, INLINE_DATA_BYTES_MAX, Metadata, Value};
+use crate::znodes::{digest, node};
 
 /// The most holes that one call to [`NodeStore::compact`] fills. One change leaves at most two, so
 /// the holes from the time of a freeze disappear too.

@@ -11,7 +11,7 @@ use jute::{Decode, DecodeError, OpCode, Reader};
 use crate::apply::{ApplyMode, TxnResult, unapplied};
 use crate::budget::Budget;
 use crate::change::Change;
-use crate::path_set::PathSet;
+use crate::collections::path_set::PathSet;
 use crate::tree::DataTree;
 
 /// The progress of applying one multi or closeSession to a tree.

@@ -15,8 +15,8 @@
 
 use jute::data::StatPersisted;
 
-use crate::acl_table;
-use crate::descendants::Slot;
+use crate::acl::acl_table;
+use crate::znodes::descendants::Slot;
 
 const HEADER_BYTES: usize = 36;
 const MODIFIED_BYTES: usize = 20;

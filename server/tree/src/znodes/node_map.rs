@@ -14,15 +14,15 @@ use std::sync::Arc;
 
 use foldhash::quality::FixedState;
 
-use crate::buffers::{Buffer, Buffers};
-use crate::descendants::Slot;
+use crate::collections::buffers::{Buffer, Buffers};
+use crate::collections::name_set::NameSet;
+use crate::collections::pages::{Location, Pages};
+use crate::collections::path_index::PathIndex;
+use crate::collections::table::Table;
 use crate::memory;
-use crate::name_set::NameSet;
-use crate::pages::{Location, Pages};
 use crate::path;
-use crate::path_index::PathIndex;
-use crate::record::{Record, Value};
-use crate::table::Table;
+use crate::znodes::descendants::Slot;
+use crate::znodes::record::{Record, Value};
 
 /// The most paths whose cache misses a prefetch overlaps. A CPU has about that many in flight.
 pub(crate) const PREFETCH_PATHS_MAX: usize = 16;

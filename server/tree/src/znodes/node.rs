@@ -8,12 +8,12 @@ use bytes::BytesMut;
 use jute::Encode;
 use jute::data::{Stat, StatPersisted};
 
-use crate::buffers::Buffer;
-use crate::name_set::{NameCursor, NameSet};
-use crate::node_map::{Directory, NodeMap};
-use crate::pages::Location;
-use crate::record::Record;
-use crate::sequence::SEQUENCE_END;
+use crate::collections::buffers::Buffer;
+use crate::collections::name_set::{NameCursor, NameSet};
+use crate::collections::pages::Location;
+use crate::znodes::node_map::{Directory, NodeMap};
+use crate::znodes::record::Record;
+use crate::znodes::sequence::SEQUENCE_END;
 
 /// The decoded `ephemeral_owner` field of a persisted Stat, which determines a znode's lifetime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

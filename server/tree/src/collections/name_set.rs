@@ -8,8 +8,8 @@
 use std::mem;
 use std::sync::Arc;
 
+use crate::collections::name_block::{self, NAME_BYTES_MAX, NAMES_MAX, NameBlock, common_prefix};
 use crate::memory;
-use crate::name_block::{self, NAME_BYTES_MAX, NAMES_MAX, NameBlock, common_prefix};
 
 /// The most children of a branch. The first change after a clone copies that many pointers per
 /// level.
@@ -344,7 +344,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::name_block::BlockBuilder;
+    use crate::collections::name_block::BlockBuilder;
 
     type Model = BTreeSet<Vec<u8>>;
 

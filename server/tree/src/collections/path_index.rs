@@ -10,9 +10,9 @@ use std::hint::black_box;
 use std::iter;
 use std::sync::Arc;
 
+use crate::collections::pages::Location;
+use crate::collections::table::Table;
 use crate::memory;
-use crate::pages::Location;
-use crate::table::Table;
 
 /// The average number of entries per bucket. A higher value shrinks the table of buckets, which
 /// should fit in the CPU cache. A lower value makes the first write after a freeze cheaper.
