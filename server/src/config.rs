@@ -54,7 +54,7 @@ mod startup_members;
 
 pub(crate) mod effective;
 
-mod restore;
+pub(crate) mod restore;
 
 pub mod identity;
 

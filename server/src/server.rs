@@ -13,6 +13,7 @@ pub(crate) mod recovery;
 pub(crate) mod replica_setup;
 pub(crate) mod shards;
 pub(crate) mod standby;
+mod startup_directives;
 mod volume_check;
 
 use std::collections::BTreeMap;
@@ -59,6 +60,7 @@ use crate::storage::log_thread::LogThread;
 use recovery::{incarnation, recover, startup};
 use replica_setup::replica_config;
 use shards::start_shards;
+use startup_directives::apply_directives;
 use volume_check::VolumeTask;
 
 /// The pause between closing two groups of connections during shutdown.
@@ -87,7 +89,7 @@ pub async fn run(mut config: Config, environment: BTreeMap<String, String>) -> a
     descriptors::preallocate_descriptor_table();
     let (data_dir, log_dir) = (&config.process.data_dir, &config.process.data_log_dir);
     staged_restore::install(data_dir, log_dir, config.ensemble.is_standalone())?;
-    while let Some((id, reason)) = identity::apply_directives(&config, &environment)? {
+    while let Some((id, reason)) = apply_directives(&config, &environment)? {
         let waiting = run_waiting(Rc::new(config), &environment, id, reason);
         // Dropping this set ends its tasks, which frees the HTTP port for the real start.
         let Some(reloaded) = LocalSet::new().run_until(waiting).await? else { return Ok(()) };

@@ -1,5 +1,4 @@
-//! Determines the server id, applies the operator's startup directives, and decides whether a
-//! server with an empty data directory may vote.
+//! Determines the server id, and decides whether a server with an empty data directory may vote.
 //!
 //! The id is stored in `<dataDir>/myid`. In a container it comes from the environment:
 //! `ZAB_MYID=<id>`, or `ZAB_SERVER_NAME=<host name>`, which selects the `server.N` line of that
@@ -20,7 +19,6 @@ use super::encoding::wide_encoding_problem;
 use super::error::{Error, Location};
 use super::load::Config;
 use super::process::{EmptyDatabase, ProcessConfig};
-use super::restore;
 
 /// The reason why a server stays up without opening its data or joining its ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,51 +46,6 @@ impl std::fmt::Display for WaitReason {
             ),
         }
     }
-}
-
-/// Applies the operator's startup directives, if there are any. Returns the server id and the
-/// reason if the server must wait.
-///
-/// # Errors
-/// If the id is malformed, or if another server's files cannot be quarantined.
-pub fn apply_directives(
-    config: &Config,
-    environment: &BTreeMap<String, String>,
-) -> anyhow::Result<Option<(ServerId, WaitReason)>> {
-    let Some(directives) = config.directives else { return Ok(None) };
-    let ProcessConfig { data_dir, data_log_dir, .. } = &config.process;
-    let file = data_dir.join("myid");
-    let id = match id_from_environment(config, environment)?.map(|(id, _)| id) {
-        // A fenced server stays up whatever `myid` contains.
-        Some(id) if directives.fenced == Some(id) => Some(id),
-        // Otherwise a malformed `myid` is an error, even if the environment has the id. It does not
-        // prove that the files belong to another server.
-        given => given.or(read_id(&file)?),
-    };
-    let Some(id) = id else { return Ok(None) };
-    if directives.fenced == Some(id) {
-        return Ok(Some((id, WaitReason::Fenced)));
-    }
-    let Some(owner) = store::volume::other_owner_of(data_dir, data_log_dir, id) else {
-        return Ok(restore::must_wait(config, environment)?.then_some((id, WaitReason::Restored)));
-    };
-    // A server that may vote with empty data must not resync. It would vote in place of a member
-    // that has acknowledged writes.
-    if directives.resync != Some(id) || initialize(&config.process, environment).is_trusted() {
-        return Ok(Some((id, WaitReason::Misplaced(owner))));
-    }
-    for directory in [data_dir, data_log_dir] {
-        if let Some(quarantine) =
-            store::volume::quarantine(directory, &format!("of-server-{owner}"))?
-        {
-            let folder = quarantine.display();
-            tracing::warn!(%owner, %folder, "quarantined the files of another server");
-        }
-    }
-    // Write `myid` last. After a crash, any remaining files are still recognized as another
-    // server's.
-    write_id(&file, id)?;
-    Ok(restore::must_wait(config, environment)?.then_some((id, WaitReason::Restored)))
 }
 
 /// Returns the server id. Creates `myid` if only the environment has the id.
@@ -170,7 +123,7 @@ pub fn check_log(config: &Config, id: ServerId) -> Result<(), Error> {
 }
 
 /// Returns the server id from the environment, with the variable that provided it.
-fn id_from_environment(
+pub(crate) fn id_from_environment(
     config: &Config,
     environment: &BTreeMap<String, String>,
 ) -> Result<Option<(ServerId, Location)>, Error> {
@@ -227,7 +180,7 @@ fn id_of_host(config: &Config, name: &str) -> Option<ServerId> {
     }
 }
 
-fn read_id(file: &Path) -> Result<Option<ServerId>, Error> {
+pub(crate) fn read_id(file: &Path) -> Result<Option<ServerId>, Error> {
     match fs::read(file) {
         Ok(bytes) => {
             // Apache ZooKeeper reads only the first line, so later lines may contain notes.
@@ -251,7 +204,7 @@ fn read_id(file: &Path) -> Result<Option<ServerId>, Error> {
 }
 
 /// Writes `myid` atomically.
-fn write_id(file: &Path, id: ServerId) -> Result<(), Error> {
+pub(crate) fn write_id(file: &Path, id: ServerId) -> Result<(), Error> {
     let directory = file.parent().expect("myid has a parent directory");
     let write = || {
         fs::create_dir_all(directory)?;

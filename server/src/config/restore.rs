@@ -28,7 +28,7 @@ enum Action {
 ///
 /// # Errors
 /// If the data directory cannot be written.
-pub(super) fn must_wait(
+pub(crate) fn must_wait(
     config: &Config,
     environment: &BTreeMap<String, String>,
 ) -> Result<bool, store::Error> {

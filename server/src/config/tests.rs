@@ -473,16 +473,3 @@ fn http_port_is_required_when_configured_explicitly() {
         assert_eq!(config.process.http.unwrap().source, source, "{line}");
     }
 }
-
-#[test]
-fn server_is_fenced_when_its_id_comes_only_from_myid() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut config = parse(THREE).unwrap();
-    config.process.data_dir = directory.path().to_owned();
-    config.directives =
-        Some(StartupDirectives { fenced: Some(ServerId(1)), ..StartupDirectives::default() });
-    for (id, wait) in [("1", Some((ServerId(1), identity::WaitReason::Fenced))), ("2", None)] {
-        fs::write(directory.path().join("myid"), id).unwrap();
-        assert_eq!(identity::apply_directives(&config, &environment(&[])).unwrap(), wait);
-    }
-}
