@@ -16,12 +16,12 @@ paths_of() { # STAGE
     lints) echo "*.rs *Cargo.toml clippy.toml" ;;
     scripts) echo ". :!*.rs :!*.md :!*/testdata/*" ;;
     dependencies) echo "deny.toml *Cargo.toml" ;;
-    namespaces) echo "$server_core server/src server/tls server/client server/tests server/testdata server/testkit e2e/release/files" ;;
+    namespaces) echo "$server_core server/src server/tls server/client server/tests server/testdata server/testkit server/packaging" ;;
     examples) echo "server/client server/jute server/zab" ;;
     simulator) echo "$server_core server/sim server/testkit" ;;
     histories) echo "operator/planner server/api" ;;
     chart) echo "charts crds e2e/monitoring e2e/gitops e2e/check-chart-upgrades docs/examples docs/monitoring.md docs/runbooks docs/kubernetes/gitops.md" ;;
-    interop) echo "server $harness e2e/kazoo e2e/clickhouse e2e/tests/interop operator/cli/src/shell* operator/cli/src/data e2e/release/files/zkCli.sh docs/reference docs/server/migration.md docs/quickstart-server.md e2e/curator/pom.xml" ;;
+    interop) echo "server $harness e2e/kazoo e2e/clickhouse e2e/tests/interop operator/cli/src/shell* operator/cli/src/data docs/reference docs/server/migration.md docs/quickstart-server.md e2e/curator/pom.xml" ;;
     s3) echo "server/backup server/store server/src operator/cli $harness e2e/tests/interop/backup*" ;;
     azure) echo "server/backup server/tls server/testkit operator/cli/src/backup* operator/cli/src/restore* operator/cli/tests/cli/backup*" ;;
     bench) echo "$server_core server/src server/bench $harness" ;;
@@ -30,8 +30,8 @@ paths_of() { # STAGE
     demo) echo "server/src Makefile e2e/demo e2e/lab e2e/tests/demo $harness" ;;
     fleet) echo "$operator e2e/tests/kubernetes/fleet" ;;
     cluster) echo "$operator server/src server/zab e2e/monitoring e2e/tests/kubernetes/cluster*" ;;
-    installation) echo "$operator Makefile e2e/release *Dockerfile docs/quickstart-kubernetes.md docs/releases.md README.md e2e/tests/kubernetes/installation" ;;
-    swap) echo "server/src/config server/src/server server/src/main.rs e2e/release e2e/lab $harness docs/examples/compose.yaml e2e/tests/kubernetes/installation/swap.rs" ;;
+    installation) echo "$operator Makefile e2e/release server/packaging operator/packaging *Dockerfile docs/quickstart-kubernetes.md docs/releases.md README.md e2e/tests/kubernetes/installation" ;;
+    swap) echo "server/src/config server/src/server server/src/main.rs server/packaging e2e/release e2e/lab $harness docs/examples/compose.yaml e2e/tests/kubernetes/installation/swap.rs" ;;
     operator) echo "$operator operator/cli/src server/client server/src server/tls e2e/tests/kubernetes/operator" ;;
     ordinary_day) echo "$operator $server_core server/src e2e/sessions e2e/curator/pom.xml e2e/tests/kubernetes/clients" ;;
     backup) echo "$operator operator/cli/src server/backup server/src server/store e2e/tests/kubernetes/operator" ;;

@@ -9,7 +9,8 @@ FROM $SERVER_IMAGE AS server
 # Any Debian would do. The server's build has pulled this one already.
 FROM rust:1.95 AS base
 COPY e2e/release /source/e2e/release
-RUN /source/e2e/release/image/assemble "$(dpkg --print-architecture)" /image
+COPY server/packaging /source/server/packaging
+RUN /source/e2e/release/assemble-image "$(dpkg --print-architecture)" /image
 
 # Keep the settings equal to those in e2e/release/compatible-images.
 FROM scratch

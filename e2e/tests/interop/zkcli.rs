@@ -70,7 +70,7 @@ fn run_zab(uses_arguments: bool) -> Result<Vec<Outcome>> {
     let binary = std::env::var_os("ZAB_CLI").map_or_else(default, PathBuf::from);
     symlink(fs::canonicalize(binary)?, directory.join("zab"))?;
     let script = directory.join("zkCli.sh");
-    fs::copy(e2e::repository().join("e2e/release/files/zkCli.sh"), &script)?;
+    fs::copy(e2e::repository().join("server/packaging/zkCli.sh"), &script)?;
     let mut outcomes = Vec::new();
     for (number, (address, case)) in cases.iter().enumerate() {
         let mut command = process::command("bash");

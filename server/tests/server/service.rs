@@ -15,7 +15,7 @@ use testkit::process::{self, Process, TIMEOUT};
 use testkit::raw_client::RawClient;
 
 const SERVER: &str = env!("CARGO_BIN_EXE_zab-server");
-const UNIT: &str = include_str!("../../../e2e/release/files/zab-server.service");
+const UNIT: &str = include_str!("../../packaging/zab-server.service");
 
 /// The user and group of the server if the tests run as root, which has every permission.
 const UNPRIVILEGED: u32 = 65_534;

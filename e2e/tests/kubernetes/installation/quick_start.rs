@@ -298,7 +298,7 @@ fn check_chart(user: &User, kubectl: &Kubectl) -> Result<()> {
 fn readme_files_use_only_the_tested_commands_of_the_quick_start() {
     let steps = steps();
     let readme = commands_under("README.md", "Run it on Kubernetes");
-    let packaged = commands_under("e2e/release/files/README.md", "zab @VERSION@");
+    let packaged = commands_under("operator/packaging/README.md", "zab @VERSION@");
     for line in readme.lines().chain(packaged.lines()).filter(|line| !line.is_empty()) {
         assert!(steps.lines().any(|step| step == line), "{QUICK_START} lacks: {line}");
     }

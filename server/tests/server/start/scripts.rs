@@ -18,7 +18,7 @@ use super::harness::{
 use super::tls_fixture::{Fixture, secure_port};
 
 const SERVER: &str = env!("CARGO_BIN_EXE_zab-server");
-const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../e2e/release/files");
+const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging");
 const REQUIRE_SASL: &str = "-Dzookeeper.sessionRequireClientSASLAuth=true";
 
 /// An unpacked archive with a directory `conf`. Dropping it stops its server.
