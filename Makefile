@@ -128,26 +128,32 @@ sim: ## simulate RUNS seeds starting at FROM; SEED=n replays one with its trace
 seeds: ## simulate RUNS seeds with a fully optimized simulator
 	cargo run --profile seeds -p zab-sim -- --runs $(RUNS) --from $(FROM) --keep-going
 
-.PHONY: planted
-planted: ## find new seeds that expose the simulator's injected bugs, when their test has become slow
+.PHONY: injected-bugs
+injected-bugs: ## find new seeds that expose the simulator's injected bugs, when their test has become slow
 	cargo run --profile seeds -p zab-sim -- --refresh
 
 .PHONY: fuzz
 fuzz: ## fuzz each parser with up to ten million inputs; PARSER=log selects one, INPUTS=100000 is a short run
 	@server/fuzz/run $(PARSER)
 
-.PHONY: links
-links: ## test mixed ensembles of zab-server and Apache ZooKeeper under every network fault
+.PHONY: network-faults
+network-faults: ## test mixed ensembles of zab-server and Apache ZooKeeper under every network fault
 	cargo build --release -p zab-server
 	cargo test --workspace --test interop -- --ignored --nocapture --test-threads=1 network_faults::
 
 # Abuse scenarios to run; all by default. `target/release/zab-hostile --list` lists them.
 ACT ?=
 
-.PHONY: hostile
-hostile: ## run the abuse tests against a release build; ACT=big-read runs one, SHARDS=4 sets the shards
+.PHONY: abuse
+abuse: ## run the abuse tests against a release build; ACT=big-read runs one, SHARDS=4 sets the shards
 	cargo build --release -p zab-server -p zab-e2e --bin zab-server --bin zab-hostile
 	$(release)/zab-hostile $(if $(SHARDS),--shards $(SHARDS)) $(ACT)
+
+# The names that earlier releases used.
+.PHONY: hostile links planted
+hostile: abuse
+links: network-faults
+planted: injected-bugs
 
 .PHONY: migration
 migration: ## migrate an Apache ZooKeeper ensemble to zab-server and back, under writing clients

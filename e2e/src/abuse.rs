@@ -5,7 +5,7 @@
 //! explain: an election, a lost write or session, excessive memory use, or a server that stops
 //! serving. Latencies are reported but not checked.
 //!
-//! `make hostile` runs all scenarios, and `make hostile ACT=big-read` runs one. Debug builds are
+//! `make abuse` runs all scenarios, and `make abuse ACT=big-read` runs one. Debug builds are
 //! quicker to iterate with:
 //!
 //! ```sh

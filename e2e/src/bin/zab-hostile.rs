@@ -1,4 +1,4 @@
-//! `make hostile`: runs the abuse scenarios, and prints a verdict for each.
+//! `make abuse`: runs the abuse scenarios, and prints a verdict for each.
 
 use anyhow::{Result, ensure};
 use clap::Parser;

@@ -4,7 +4,8 @@
 //! under write load. After each fault, every member must soon serve under one leader and accept a
 //! write. At the end, no acknowledged write may be missing and no server may have exited.
 //!
-//! The tests that are not ignored cover regressions. `make links` runs the exhaustive ones.
+//! The tests that are not ignored cover regressions. `make network-faults` runs the exhaustive
+//! ones.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};

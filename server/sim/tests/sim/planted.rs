@@ -33,7 +33,7 @@ fn verify(spec: &BugSpec) -> Result<(), String> {
     let (found_at, tries) = KnownSeeds::read().search(spec)?;
     if tries > 1 {
         println!(
-            "{:?} took {tries} seeds to find; run `make planted` to save the new seed",
+            "{:?} took {tries} seeds to find; run `make injected-bugs` to save the new seed",
             spec.bug
         );
     }
