@@ -19,7 +19,7 @@ paths_of() { # STAGE
     namespaces) echo "$server_core server/src server/tls server/client server/tests server/testdata server/testkit server/packaging" ;;
     examples) echo "server/client server/jute server/zab" ;;
     simulator) echo "$server_core server/sim server/testkit" ;;
-    histories) echo "operator/planner server/api" ;;
+    histories) echo "operator/planner server/api server/shell" ;;
     chart) echo "charts crds e2e/monitoring e2e/gitops e2e/check-chart-upgrades docs/examples docs/monitoring.md docs/runbooks docs/kubernetes/gitops.md" ;;
     interop) echo "server $harness e2e/kazoo e2e/clickhouse e2e/tests/interop operator/cli/src/shell* operator/cli/src/data docs/reference docs/server/migration.md docs/quickstart-server.md e2e/curator/pom.xml" ;;
     s3) echo "server/backup server/store server/src operator/cli $harness e2e/tests/interop/backup*" ;;

@@ -437,9 +437,18 @@ pub(crate) fn voters() -> impl Strategy<Value = i32> {
     prop_oneof![1 => Just(1), 4 => Just(3), 2 => Just(5)]
 }
 
+/// Proptest replays every saved seed of this file for each property. It does so only if
+/// `PROPTEST_CASES` asks for a longer run, as the stages `histories` and `histories_long` do.
+fn settings() -> ProptestConfig {
+    let mut settings = ProptestConfig::with_cases(8);
+    if std::env::var_os("PROPTEST_CASES").is_none() {
+        settings.failure_persistence = None;
+    }
+    settings
+}
+
 proptest! {
-    // The stages `histories` and `histories_long` of `e2e/check` run more cases.
-    #![proptest_config(ProptestConfig { cases: 8, ..ProptestConfig::default() })]
+    #![proptest_config(settings())]
 
     /// After every action, checks that the quorum and the data are safe and that bootstrap happens
     /// once, even with partly executed plans and stale observations. After the last action, checks

@@ -3,9 +3,9 @@
 use planner::crd::spec::Mode;
 
 use crate::actions::Action::{
-    self, ActOnSlowObservation, ActOnStaleObservation, Advance, BlockServers, Crash,
-    DeleteBootstrapConfigMap, DeleteObject, DeletePod, FailRead, Image, Log, Maintain, Nonce,
-    Observe, Pool, Reconcile, Voters, WipeStatus, Zones,
+    self, ActOnSlowObservation, ActOnStaleObservation, Advance, BlockServers, Class, Crash,
+    DeleteBootstrapConfigMap, DeleteObject, DeletePod, DeletePool, FailRead, Grow, Image, Log,
+    Maintain, Nonce, Observe, Paused, Pool, Reconcile, RestartOperator, Voters, WipeStatus, Zones,
 };
 use crate::properties::{Scenario, replay, try_bad_image};
 use crate::world::ApiRead;
@@ -222,4 +222,87 @@ fn members_config_map_is_lost_while_observer_leaves_and_voters_join() {
 fn ensemble_is_stopped_before_the_operator_has_seen_it_form() {
     let slow_read = ActOnSlowObservation(3, vec![ApiRead::Revisions]);
     replay(3, &[PLAN, Image(0), Reconcile(2), Maintain(Mode::Stopped), slow_read, Advance(4)]);
+}
+
+/// Defines a test for each `name: call;`. Outside a macro, rustfmt gives each action its own line.
+macro_rules! tests {
+    ($($name:ident: $call:expr;)*) => {$(
+        #[test]
+        fn $name() {
+            $call;
+        }
+    )*};
+}
+
+// The minimized sequences that `proptest-regressions/properties.txt` records beside its seeds.
+tests! {
+    bad_image_with_lost_rollout_status_and_unreadable_volumes: try_bad_image(3, 1, &[
+        Crash(1, 5), DeleteObject(2), WipeStatus("/rollout"), FailRead(ApiRead::Volumes, true),
+        Advance(8), DeleteObject(4), Advance(4), DeletePod(2), PLAN, Advance(1)]);
+    bad_image_and_scaling_up_and_down_before_the_status_is_lost: replay(5, &[
+        Observe, ActOnStaleObservation, PLAN, PLAN, PLAN, Image(1), PLAN, Advance(4), Voters(7),
+        PLAN, Advance(2), PLAN, Voters(3), WipeStatus("")]);
+    bad_image_and_stale_observation_after_an_operator_restart: replay(3, &[
+        PLAN, Image(0), Advance(6), Observe, RestartOperator, DeletePod(0), DeletePod(1), PLAN,
+        ActOnStaleObservation, Advance(2)]);
+    bad_image_is_edited_while_the_servers_are_unreachable: replay(3, &[
+        Advance(1), Image(1), PLAN, BlockServers(true), Nonce(0), Advance(4), PLAN]);
+    bad_image_and_volume_expansion_during_bootstrap: replay(3, &[
+        PLAN, Advance(2), Image(0), PLAN, Advance(2), Grow(10), DeletePod(0), PLAN, Advance(2)]);
+    bad_image_and_deleted_pod_after_a_crash_during_bootstrap: replay(3, &[
+        Advance(1), PLAN, DeleteObject(5), Advance(4), Crash(0, 5), Image(1), DeletePod(0), PLAN,
+        Advance(2)]);
+    bad_image_with_lost_objects_and_unreadable_bootstrap_config_map: try_bad_image(3, 0, &[
+        DeleteObject(8), FailRead(ApiRead::Record, true), DeleteObject(8), DeletePod(1),
+        DeletePod(2), Advance(6), DeleteObject(4), Advance(8)]);
+    bad_image_from_the_start_and_scaling_up: replay(3, &[
+        Image(0), PLAN, Advance(1), Voters(5), Advance(1), DeleteObject(5)]);
+    single_voter_crashes_on_bad_image: replay(1, &[
+        PLAN, Advance(4), Image(1), Crash(0, 5), PLAN, Advance(1), PLAN, Advance(1)]);
+    single_voter_crashes_while_voters_and_zones_are_added: replay(1, &[
+        PLAN, Advance(1), Advance(3), Voters(3), Crash(0, 5), Zones(&["a", "b", "c"])]);
+    single_voter_gets_bad_image_during_a_stale_observation: replay(1, &[
+        Zones(&[]), PLAN, Observe, Advance(4), Image(1), ActOnStaleObservation, DeletePod(0)]);
+    five_voters_scale_down_while_the_servers_are_unreachable: replay(5, &[
+        PLAN, BlockServers(true), Voters(3), PLAN, Advance(1), PLAN, PLAN, Advance(4), Advance(4),
+        WipeStatus("/members"), DeleteObject(3), Crash(1, 5)]);
+    single_voter_gets_bad_image_and_log_volume_during_bootstrap: replay(1, &[
+        PLAN, Advance(1), Image(0), Advance(3), Log(true), Crash(0, 5), PLAN, PLAN, Advance(2),
+        Class("fast")]);
+    bad_image_and_deleted_pod_after_scaling_before_bootstrap: replay(1, &[
+        Voters(3), PLAN, Advance(6), PLAN, Image(0), PLAN, Advance(5), PLAN, DeletePod(1),
+        Advance(2)]);
+    empty_pool_is_recreated_after_a_stale_observation: replay(3, &[
+        PLAN, Advance(6), Pool(0, &[]), PLAN, Crash(0, 5), Observe, DeletePool,
+        ActOnStaleObservation, Pool(0, &[])]);
+    zones_change_and_two_servers_crash_during_bootstrap: replay(3, &[
+        PLAN, DeleteObject(5), Observe, Zones(&["a", "d", "c"]), Advance(6), Crash(1, 5),
+        Crash(0, 5)]);
+    pool_is_emptied_after_an_object_is_lost: replay(3, &[
+        PLAN, Advance(6), PLAN, Advance(5), Pool(2, &[]), PLAN, PLAN, Advance(2), DeleteObject(9),
+        Advance(1), Pool(0, &[])]);
+    status_is_lost_while_a_single_voter_scales_to_five: replay(1, &[
+        PLAN, Advance(4), PLAN, Voters(5), Advance(5), PLAN, Advance(1), PLAN, Advance(4),
+        Reconcile(0), Crash(1, 5), DeleteObject(4), WipeStatus("")]);
+    pool_is_deleted_before_two_restarts: replay(1, &[
+        PLAN, Advance(4), PLAN, PLAN, Advance(5), Pool(1, &[]), PLAN, DeletePool, Advance(1),
+        Nonce(0), Advance(2), PLAN, Advance(1), Nonce(1), PLAN, DeleteObject(6)]);
+    zones_change_twice_before_a_restart: replay(3, &[
+        PLAN, Zones(&[]), PLAN, PLAN, PLAN, Advance(6), Zones(&["a", "d", "c"]), PLAN, PLAN,
+        Advance(5), PLAN, PLAN, Pool(0, &[]), PLAN, Nonce(0), Advance(6), PLAN, PLAN, PLAN,
+        Advance(3), DeleteObject(10)]);
+    pool_in_another_zone_is_emptied_during_a_restart: replay(5, &[
+        PLAN, Advance(6), Pool(1, &["a", "far"]), Nonce(0), PLAN, Paused(false), Advance(5), PLAN,
+        PLAN, PLAN, Paused(false), Pool(0, &[]), DeleteObject(7)]);
+    bootstrap_config_map_is_lost_after_a_change_to_a_missing_class: replay(1, &[
+        PLAN, PLAN, Class("no-such-class"), DeleteBootstrapConfigMap, PLAN, Advance(2), PLAN, PLAN,
+        Advance(4), Voters(3), Class("fast")]);
+    bootstrap_config_map_is_lost_while_the_class_is_missing: replay(1, &[
+        Class("no-such-class"), PLAN, Advance(1), DeleteBootstrapConfigMap, Class("fast")]);
+    bad_image_with_lost_rollout_status_and_unreadable_pods: try_bad_image(3, 0, &[
+        Advance(1), DeleteObject(2), DeleteObject(4), PLAN, FailRead(ApiRead::Pods, true),
+        Advance(4), WipeStatus("/rollout"), DeletePod(1), PLAN, Advance(8)]);
+    class_change_is_paused_after_the_status_is_lost: replay(3, &[
+        PLAN, Advance(4), PLAN, PLAN, Class("fast"), Advance(2), PLAN, Advance(8), Advance(2),
+        Advance(2), PLAN, WipeStatus(""), Maintain(Mode::Paused), PLAN]);
 }
