@@ -20,27 +20,44 @@ use crate::ensemble::is_observer;
 use crate::standby;
 use crate::world::{ApiRead, CRASH_SECONDS, World, key};
 
-/// The number of threads that run scripts in parallel.
-const THREADS: usize = 8;
+/// Defines a test for each directory of scripts.
+macro_rules! topics {
+    ($($topic:ident)*) => {
+        const TOPICS: &[&str] = &[$(stringify!($topic)),*];
+        $(
+            #[test]
+            fn $topic() {
+                for file in selected_scripts(stringify!($topic)) {
+                    let result = goldenscript::run(&mut Script { world: None }, &file);
+                    result.unwrap_or_else(|error| panic!("{}: {error}", file.display()));
+                }
+            }
+        )*
+    };
+}
+
+topics! {
+    adoption bad_revision bootstrap drift fencing from_backup invalid_spec maintenance nodes
+    observers password recovery rollout scaling standby status storage tls write_loss zones
+}
 
 #[test]
-fn scripts() {
-    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/plan");
-    let list = |path: PathBuf| std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
-    let mut files: Vec<_> = list(directory.into()).flat_map(list).collect();
-    let wanted = std::env::var("PLAN_SCRIPTS").unwrap_or_default();
-    files.retain(|file| file.to_string_lossy().contains(&format!("plan/{wanted}")));
-    files.sort();
-    assert!(!files.is_empty());
-    std::thread::scope(|scope| {
-        for some in files.chunks(files.len().div_ceil(THREADS)) {
-            scope.spawn(move || {
-                for file in some {
-                    goldenscript::run(&mut Script { world: None }, file).unwrap();
-                }
-            });
-        }
-    });
+fn every_topic_has_a_test_and_a_script_is_selected() {
+    let mut untested = list("");
+    untested.retain(|path| !TOPICS.iter().any(|topic| path.ends_with(topic)));
+    assert!(untested.is_empty(), "add these directories to `topics!`: {untested:?}");
+    let is_selected = TOPICS.iter().any(|topic| !selected_scripts(topic).is_empty());
+    assert!(is_selected, "PLAN_SCRIPTS selects no script");
+}
+
+fn list(topic: &str) -> BTreeSet<PathBuf> {
+    let directory = format!("{}/testdata/plan/{topic}", env!("CARGO_MANIFEST_DIR"));
+    std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect()
+}
+
+fn selected_scripts(topic: &str) -> Vec<PathBuf> {
+    let wanted = format!("plan/{}", std::env::var("PLAN_SCRIPTS").unwrap_or_default());
+    list(topic).into_iter().filter(|file| file.to_string_lossy().contains(&wanted)).collect()
 }
 
 struct Script {
