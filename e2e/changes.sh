@@ -90,7 +90,10 @@ affected_tests() {
   changed=$(changed_files units) || { echo "all()" && return; }
   for file in $changed; do
     package=$(package_with "$file")
-    if [[ -n $package ]]; then
+    # The command's other tests are left out while only its module `kubernetes` uses the planner.
+    if [[ $package = zab-planner ]] && ! git grep -q --untracked planner:: -- operator/cli ':!operator/cli/src/kubernetes*'; then
+      filter+=" | (rdeps($package) - (package(zab-cli) - test(/^kubernetes::/)))"
+    elif [[ -n $package ]]; then
       filter+=" | rdeps($package)"
     elif [[ $file = *.md ]]; then
       # A test that reads a page has its name at the end of a string.
