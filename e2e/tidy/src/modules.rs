@@ -78,7 +78,7 @@ pub fn crates_of(workspace: &Workspace, package: &Package) -> Vec<Crate> {
 }
 
 /// Reads the crate whose root file is `root`.
-fn read(workspace: &Workspace, root: &str) -> Crate {
+pub(crate) fn read(workspace: &Workspace, root: &str) -> Crate {
     let mut found = Crate::default();
     let directory = root.rsplit_once('/').map_or("", |(directory, _)| directory);
     let place = Location { path: Vec::new(), file: root, directory, in_test: false };

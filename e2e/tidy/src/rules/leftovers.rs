@@ -1,9 +1,10 @@
-//! Checks for unfinished code and machine-specific paths.
+//! Checks for unfinished code, tests that never run, and machine-specific paths.
 
 use std::collections::BTreeSet;
 
 use crate::finding::{Finding, Rule};
 use crate::lexed::{Kind, Lexed, is_macro};
+use crate::modules;
 use crate::policy::Policy;
 use crate::workspace::{File, Workspace};
 
@@ -22,10 +23,27 @@ pub(super) fn check(workspace: &Workspace, policy: &Policy, findings: &mut BTree
         if let Some(lexed) = &file.lexed {
             check_tokens(lexed, &mut report);
         }
+        if has_no_harness(workspace, &file.path) && has_tests(workspace, &file.path) {
+            report(0, "this crate has no test harness: move its tests to `tests/`".to_owned());
+        }
         if !policy.unchecked_text.iter().any(|it| file.path.contains(it)) {
             check_text(file, policy, &mut report);
         }
     }
+}
+
+/// Whether a file is the root of a binary, or of a library with `test = false`.
+fn has_no_harness(workspace: &Workspace, path: &str) -> bool {
+    let setting = || workspace.owner(path)?.manifest.get("lib")?.get("test")?.as_bool();
+    let is_binary = path.ends_with("/src/main.rs") || path.contains("/src/bin/");
+    is_binary || (path.ends_with("/src/lib.rs") && setting() == Some(false))
+}
+
+fn has_tests(workspace: &Workspace, root: &str) -> bool {
+    modules::read(workspace, root).modules.values().any(|module| {
+        let text = &workspace.files[&module.file].text;
+        text.contains("#[test]") || text.contains("#[tokio::test")
+    })
 }
 
 fn check_tokens(lexed: &Lexed, report: &mut impl FnMut(usize, String)) {

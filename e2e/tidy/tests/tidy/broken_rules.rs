@@ -386,6 +386,16 @@ fn unfinished_work_and_machine_paths_are_reported() {
 }
 
 #[test]
+fn test_in_a_binary_is_reported() {
+    expect(
+        &[("shell/src/main.rs", "", "#[test]\nfn skipped() {}\n")],
+        &[
+            "shell/src/main.rs: leftovers: this crate has no test harness: move its tests to `tests/`",
+        ],
+    );
+}
+
+#[test]
 fn missing_paths_and_modules_in_documents_are_reported() {
     let map = "ARCHITECTURE.md";
     expect(
