@@ -13,12 +13,12 @@ run_cargo() { # ARGUMENT...
     CARGO_TERM_PROGRESS_WHEN=always CARGO_TERM_PROGRESS_WIDTH=80 cargo build --locked --workspace "$@"
 }
 
-# Builds the binaries of the images. The workspace has no examples, but --examples gives each dependency the features that
-# it has in the tests, so the images and the tests share the compiled dependencies.
+# Builds the binaries of the images. Selecting a test gives each dependency the features that it has in the tests, so the
+# images and the tests share the compiled dependencies. The test `purge` needs no crate that the server does not.
 build_product() {
   local more=(--bin=zab)
   [[ $is_demo == no ]] || more=(--config "$lab_dir/demo.toml")
-  run_cargo "${product_images[@]/#/--bin=}" --bin=zab-demo --examples "${more[@]}"
+  run_cargo "${product_images[@]/#/--bin=}" --bin=zab-demo --test=purge "${more[@]}"
 }
 
 # Builds the static binaries of `make dist PROFILE=lab`, with the same flags, and prints their directory. Needs no root.
