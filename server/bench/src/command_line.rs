@@ -12,6 +12,7 @@ use bench::compare::Comparison;
 use bench::cpu;
 use bench::load::{self, Target};
 use bench::page;
+use bench::parts::fill;
 use bench::process::{Kind, Transport};
 use bench::report::Outcome;
 use bench::results::{Part, Results};
@@ -39,6 +40,18 @@ enum Command {
         target: TargetOptions,
         #[command(flatten)]
         workload: WorkloadOptions,
+        /// Use the znodes of `fill` or of an earlier load, instead of creating or resetting them.
+        #[arg(long)]
+        existing_keys: bool,
+    },
+    /// Create znodes with values of 100 bytes in batches, for `load --existing-keys`.
+    Fill {
+        /// Address of a running server that has no znode /bench.
+        #[arg(long, default_value = "127.0.0.1:2181")]
+        server: SocketAddr,
+        /// Number of znodes.
+        #[arg(long)]
+        keys: u32,
     },
     /// Run a stub server that responds to requests without doing any work, until it is killed.
     Stub {
@@ -205,6 +218,9 @@ struct TargetOptions {
     /// Do not read back acknowledged writes after the run.
     #[arg(long)]
     no_read_back: bool,
+    /// Print the Unix time, the rate and the latency after each second, to standard error.
+    #[arg(long)]
+    each_second: bool,
     /// Print the result as JSON.
     #[arg(long)]
     json: bool,
@@ -279,14 +295,15 @@ pub(crate) fn main() -> ExitCode {
 
 fn execute(command: Command) -> Result<ExitCode> {
     match command {
-        Command::Load { target, workload } => {
+        Command::Load { target, workload, existing_keys } => {
             if let Some(cpu) = target.cpu {
                 cpu::pin_to(cpu)?;
             }
             let json = target.json;
-            let outcome = load::run(&workload.workload()?, &target.target()?)?;
-            print(&outcome, json)
+            let run = if existing_keys { load::run_on_existing_keys } else { load::run };
+            print(&run(&workload.workload()?, &target.target()?)?, json)
         }
+        Command::Fill { server, keys } => fill::tree(server, keys).map(|()| ExitCode::SUCCESS),
         Command::Stub { listen, value, cpu } => {
             if let Some(cpu) = cpu {
                 cpu::pin_to(cpu)?;
@@ -477,6 +494,7 @@ impl TargetOptions {
             secure: None,
             processes: self.processes,
             read_back: !self.no_read_back,
+            prints_each_second: self.each_second,
         })
     }
 }

@@ -18,7 +18,7 @@ use crate::workload::Workload;
 use driver::Driver;
 
 /// The servers to load.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Target {
     /// The client addresses. Sessions are spread over them.
     pub servers: Vec<SocketAddr>,
@@ -28,6 +28,8 @@ pub struct Target {
     pub processes: Vec<u32>,
     /// Whether to read back acknowledged writes after the run.
     pub read_back: bool,
+    /// Whether to print the rate and latency of each second to standard error.
+    pub prints_each_second: bool,
 }
 
 /// Creates the znodes, runs the load, verifies the writes, and deletes the znodes that the load
@@ -62,6 +64,9 @@ pub fn run_until(
     prepare::sync(&target.servers)?;
 
     let mut driver = Driver::connect(workload, &target.servers, target.secure.as_ref(), &requests)?;
+    if target.prints_each_second {
+        driver.tally.print_seconds_after(workload.warm_up);
+    }
     let window = driver.drive(&target.processes, is_done)?;
     driver.close()?;
     let (tally, ledger) = (driver.tally, driver.ledger);

@@ -3,7 +3,7 @@
 pub mod tool;
 
 mod cgroup;
-mod fill;
+pub mod fill;
 mod standalone;
 mod warm;
 

@@ -165,6 +165,7 @@ impl Servers {
             secure: self.secure.clone(),
             processes: self.members().into_iter().map(Server::process_id).collect(),
             read_back: true,
+            prints_each_second: false,
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
+use std::time::UNIX_EPOCH;
 
 use serde::{Deserialize, Serialize};
 use testkit::raw_client::error_name;
@@ -10,6 +11,11 @@ use crate::cpu::CpuUse;
 use crate::latency::LatencySummary;
 use crate::prepare::Verification;
 use crate::workload::{Operation, Pace, PathShape, Workload};
+
+/// Returns the Unix time, by which progress lines can be matched with a server's log.
+pub(crate) fn unix_seconds() -> f64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64()
+}
 
 /// The outcome of one run.
 #[derive(Clone, Debug, Serialize, Deserialize)]

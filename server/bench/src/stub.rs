@@ -315,11 +315,5 @@ pub fn load_stub(workload: &Workload, log: Option<Log>) -> Result<Outcome> {
     let split = cpu::Split::new()?;
     let behaviour = Behaviour { value_bytes: workload.value_bytes, stall: None };
     let stub = Background::start(behaviour, log, Some(split.server_cpu()))?;
-    let target = Target {
-        servers: vec![stub.address()],
-        secure: None,
-        processes: Vec::new(),
-        read_back: false,
-    };
-    load::run(workload, &target)
+    load::run(workload, &Target { servers: vec![stub.address()], ..Target::default() })
 }

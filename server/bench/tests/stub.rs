@@ -27,9 +27,9 @@ fn outcome(workload: &Workload, stall: Option<(Duration, Duration)>, read_back: 
     let stub = Background::start(behaviour, None, None).expect("failed to start the stub");
     let target = Target {
         servers: vec![stub.address()],
-        secure: None,
         processes: vec![std::process::id()],
         read_back,
+        ..Target::default()
     };
     load::run(workload, &target).expect("failed to run the load")
 }

@@ -103,5 +103,5 @@ fn workload(bench: &BackupBench, pace: Pace, measured: Duration) -> Result<Workl
 
 fn target(server: &Server) -> Target {
     let servers = vec![server.client_address()];
-    Target { servers, secure: None, processes: Vec::new(), read_back: true }
+    Target { servers, read_back: true, ..Target::default() }
 }

@@ -118,6 +118,9 @@ impl<'a> Driver<'a> {
         }
         loop {
             let now_ns = self.clock.now_ns();
+            if self.phase == Phase::Measured {
+                self.tally.print_second_if_due(Duration::from_nanos(now_ns));
+            }
             match self.phase {
                 Phase::WarmUp if now_ns >= self.measured_from_ns => {
                     before = CpuTimes::now(processes)?;

@@ -1,10 +1,11 @@
 //! Accumulates the counts and latencies of a run.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::cpu::CpuUse;
 use crate::latency::Latencies;
-use crate::report::{Kind, Load, Outcome};
+use crate::report::{Kind, Load, Outcome, unix_seconds};
 use crate::workload::{Operation, Workload};
 
 /// The duration and CPU use of the measurement phase.
@@ -20,6 +21,8 @@ pub(super) struct Tally {
     errors: BTreeMap<i32, u64>,
     pub(super) lost_sessions: u64,
     pub(super) unanswered: u64,
+    /// If each second is printed: when the current one began, and its latencies.
+    second: Option<(Duration, Latencies)>,
 }
 
 impl Tally {
@@ -28,6 +31,31 @@ impl Tally {
             *self.errors.entry(err).or_default() += 1;
         } else if let Some(latency_ns) = latency_ns {
             self.kinds[operation as usize].record(latency_ns);
+            if let Some((_, latencies)) = &mut self.second {
+                latencies.record(latency_ns);
+            }
+        }
+    }
+
+    /// Starts a second at `elapsed` since the start of the load.
+    pub(super) fn print_seconds_after(&mut self, elapsed: Duration) {
+        self.second = Some((elapsed, Latencies::default()));
+    }
+
+    /// Prints the current second if it has ended, and starts the next one.
+    pub(super) fn print_second_if_due(&mut self, elapsed: Duration) {
+        if let Some((began, latencies)) = &self.second
+            && elapsed >= *began + Duration::from_secs(1)
+        {
+            let rate = latencies.count() as f64 / (elapsed - *began).as_secs_f64();
+            let latency = latencies.summary();
+            eprintln!(
+                "{:.1} {rate:>8.0} ops/s  p99 {:>7.0} µs  max {:>7.0} µs",
+                unix_seconds(),
+                latency.p99_us,
+                latency.max_us
+            );
+            self.print_seconds_after(elapsed);
         }
     }
 

@@ -19,9 +19,20 @@ use crate::workload::{Mix, Operation, Pace, PathShape, Workload};
 /// The number of creates in one `multi`.
 const BATCH: u32 = 100;
 
+/// The longest session timeout that a server grants by default, in ms.
+const SESSION_TIMEOUT_MS: i32 = 40_000;
+
 /// Returns the path of znode number `key`.
 pub(super) fn path(key: u32) -> String {
     key_path(PathShape::Short, key)
+}
+
+/// Creates the parent and `znodes` znodes through the server at `address`. None of them may exist.
+pub fn tree(address: SocketAddr, znodes: u32) -> Result<()> {
+    let mut client = RawClient::connect(address, SESSION_TIMEOUT_MS)?;
+    parent(&mut client)?;
+    in_batches(&mut client, 0..znodes)?;
+    client.close()
 }
 
 /// Creates the parent of the znodes.
@@ -74,8 +85,7 @@ pub(super) fn write_latency(
         warm_up: Duration::from_millis(300),
         measured,
     };
-    let target =
-        Target { servers: servers.to_vec(), secure: None, processes: Vec::new(), read_back: true };
+    let target = Target { servers: servers.to_vec(), read_back: true, ..Target::default() };
     let outcome = load::run_until(&workload, &target, is_done)?;
     match outcome.failure() {
         Some(failure) => bail!("{failure}"),
