@@ -17,7 +17,7 @@ use bench::process::{Kind, Transport};
 use bench::report::Outcome;
 use bench::results::{Part, Results};
 use bench::smoke;
-use bench::stub::{self, Behaviour};
+use bench::stub::{self, Behaviour, Log};
 use bench::suite::{Sizes, Suite};
 use bench::workload::{Mix, Pace, PathShape, Workload};
 use clap::{Args, Parser, Subcommand, ValueEnum};
@@ -64,6 +64,10 @@ enum Command {
         /// Pin the stub to this CPU.
         #[arg(long)]
         cpu: Option<usize>,
+        /// Overwrite this file with a log. A write, and the requests of its session behind it, are
+        /// then answered after a sync.
+        #[arg(long)]
+        log: Option<PathBuf>,
     },
     /// Compare zab-server with Apache ZooKeeper: failover, memory, restart and throughput.
     Compare(Box<CompareOptions>),
@@ -304,14 +308,16 @@ fn execute(command: Command) -> Result<ExitCode> {
             print(&run(&workload.workload()?, &target.target()?)?, json)
         }
         Command::Fill { server, keys } => fill::tree(server, keys).map(|()| ExitCode::SUCCESS),
-        Command::Stub { listen, value, cpu } => {
+        Command::Stub { listen, value, cpu, log } => {
             if let Some(cpu) = cpu {
                 cpu::pin_to(cpu)?;
             }
             let listener = TcpListener::bind(listen)
                 .with_context(|| format!("failed to listen on {listen}"))?;
             let behaviour = Behaviour { value_bytes: value, stall: None };
-            stub::serve(&listener, behaviour, None, &AtomicBool::new(false))?;
+            let log = log.as_deref().map(Log::create).transpose();
+            let log = log.context("--log: failed to create the file")?;
+            stub::serve(&listener, behaviour, log, &AtomicBool::new(false))?;
             Ok(ExitCode::SUCCESS)
         }
         Command::Compare(options) => options.compare(),
@@ -333,7 +339,7 @@ fn execute(command: Command) -> Result<ExitCode> {
         }
         Command::Bound { workload, json } => {
             let workload = workload.workload()?;
-            let outcome = stub::load_stub(&workload, None)?;
+            let outcome = stub::load_stub(&workload, None, &cpu::Split::new()?)?;
             print(&outcome, json)
         }
     }

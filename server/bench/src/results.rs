@@ -28,7 +28,7 @@ use crate::parts::stability::{Disturbance, Stability};
 pub enum Part {
     /// Throughput, latency and CPU time per operation.
     Throughput,
-    /// The hardware's limit: a stub server, and a loop of system calls.
+    /// The hardware's limit: a stub server, in turn with zab-server.
     Limit,
     /// Workloads through Apache ZooKeeper's Java client and Curator.
     JavaClient,

@@ -2,7 +2,8 @@
 //! machine and of the load generator.
 //!
 //! Reads get a fixed response, so read-back verification fails against it. With a [`Log`], the stub
-//! does the least that a durable write needs.
+//! does the least that a durable write needs. It then keeps ZooKeeper's order: a connection with an
+//! unsynced write gets no response, not even to a read, until the sync.
 
 mod log;
 
@@ -33,6 +34,10 @@ use crate::workload::Workload;
 
 /// The interval at which the stub checks its stop flag.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// How long the stub keeps polling after a request. A stub that slept at once would wait for its
+/// CPU to wake up more often than a server that has more work to do.
+const POLL_TIME: Duration = Duration::from_millis(1);
 
 /// The epoll key of the listener. Connection keys start at 1.
 const LISTENER: u64 = 0;
@@ -68,8 +73,10 @@ pub fn serve(
     let mut events = Vec::with_capacity(256);
     let timeout = Timespec::try_from(STOP_CHECK_INTERVAL)
         .context("the interval does not fit into a timespec")?;
-    let mut last_stall = Instant::now();
+    let (mut last_stall, mut last_request) = (Instant::now(), Instant::now());
     while !stop.load(Ordering::Relaxed) {
+        let timeout =
+            if last_request.elapsed() < POLL_TIME { Timespec::default() } else { timeout };
         match epoll::wait(&stub.epoll, spare_capacity(&mut events), Some(&timeout)) {
             Ok(_) | Err(Errno::INTR) => {}
             Err(error) => return Err(error.into()),
@@ -80,6 +87,9 @@ pub fn serve(
             thread::sleep(length);
             last_stall = Instant::now();
         }
+        if events.is_empty() {
+            continue;
+        }
         for event in events.drain(..) {
             match event.data.u64() {
                 LISTENER => stub.accept(listener)?,
@@ -87,6 +97,7 @@ pub fn serve(
             }
         }
         stub.sync()?;
+        last_request = Instant::now();
     }
     Ok(())
 }
@@ -310,9 +321,8 @@ fn reply(record: &[u8]) -> Vec<u8> {
     out.to_vec()
 }
 
-/// Measures the generator's limit, with a stub on the first CPU and the generator on the last.
-pub fn load_stub(workload: &Workload, log: Option<Log>) -> Result<Outcome> {
-    let split = cpu::Split::new()?;
+/// Runs `workload` against a new stub on the server's CPU of `split`.
+pub fn load_stub(workload: &Workload, log: Option<Log>, split: &cpu::Split) -> Result<Outcome> {
     let behaviour = Behaviour { value_bytes: workload.value_bytes, stall: None };
     let stub = Background::start(behaviour, log, Some(split.server_cpu()))?;
     load::run(workload, &Target { servers: vec![stub.address()], ..Target::default() })

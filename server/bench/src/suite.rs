@@ -94,6 +94,7 @@ impl Suite {
         // These clients continue the warm-up.
         let (measured, warm_up) = (self.comparison.measured, self.comparison.java_warm_up / 2);
         let long = Duration::from_secs(sizes.long_seconds);
+        let zab = Kind::Zab(self.server.clone());
         match part {
             Part::Failover => self.failover(results),
             Part::Stability => {
@@ -116,7 +117,6 @@ impl Suite {
                 });
             }
             Part::Restart => {
-                let zab = Kind::Zab(self.server.clone());
                 self.each("Restart", &self.kinds, &mut results.restart, missing, |kind, path| {
                     // Apache ZooKeeper would take a minute to write the files.
                     let writer = if kind.is_java() { &zab } else { kind };
@@ -133,7 +133,7 @@ impl Suite {
                 measured.into_iter().for_each(|rows| results.throughput.merge(rows));
             }
             Part::Limit => {
-                let measure = |path: &Path| limit::measure(path, rounds, measured, sizes.watchers);
+                let measure = |path: &Path| limit::measure(&zab, path, rounds, measured);
                 results.limit = record("Limit", self.in_directory("Limit", measure), missing);
             }
             Part::Etcd => {

@@ -22,20 +22,21 @@ const SATURATED: f64 = 0.85;
 pub(super) fn limit(results: &Results) -> String {
     let Some(limit) = &results.limit else { return String::new() };
     let rows = limit.rows.iter().map(|(name, stub)| {
-        let [zab, _] = summaries(&results.throughput.one, name);
-        let share = or_absent(zab.map(|zab| format!("{:.0} %", zab.rate / median(stub) * 100.0)));
-        format!("{name} | {} | {share}", rates(stub))
+        let share = limit.zab_rates.get(name).map(|zab| {
+            let shares = Vec::from_iter(zab.iter().zip(stub).map(|(zab, stub)| zab / stub));
+            format!("{:.0} %", median(&shares) * 100.0)
+        });
+        format!("{name} | {} | {}", rates(stub), or_absent(share))
     });
     format!(
         "\n## Hardware limit\n\n\
          The stub is a server on one CPU that does the least work. It answers a read with a fixed \
          response. It puts a write into a hash map, and appends and syncs each batch before it \
-         responds. It has no TLS and no replicas. It runs after the servers, and the machine's speed \
-         varies, so a share can exceed 100 %.\n{}\n\
-         A loop that only sends one watch event to each of {} sockets takes {}.\n",
+         responds. As in ZooKeeper, a read waits for the earlier writes of its session. The stub \
+         polls instead of sleeping, and has no TLS and no replicas.\n\n\
+         Each round runs the stub and then zab-server. A share compares the runs of one round, \
+         which are not those under [One server](#one-server).\n{}",
         table("Load | Stub ops/s | zab's share of that", rows),
-        count(limit.sockets),
-        time(&limit.sends_ms),
     )
 }
 

@@ -1,78 +1,55 @@
-//! Measures what this machine allows: the loads against a stub server, and the time of one send to
-//! each of many sockets.
+//! Measures what this machine allows, by alternating the same loads between a stub server and
+//! zab-server.
 
-use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 
+use super::warm;
 use crate::compare::plan::{self, Runs};
-use crate::process::Transport;
+use crate::process::{Kind, Transport};
+use crate::report::Outcome;
 use crate::stub::{self, Log};
-
-/// The size of the watch event in the fan-out part.
-const EVENT_BYTES: usize = 38;
-
-/// The number of times that every socket gets an event.
-const SEND_ROUNDS: usize = 15;
+use crate::{cpu, load};
 
 /// The limits of the machine.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
 pub struct Limit {
-    /// The name of each row, and the operations per second of each run against the stub.
+    /// The name of each row, and the stub's operations per second in each round.
     pub rows: Vec<(String, Vec<f64>)>,
-    /// The number of sockets for `sends_ms`.
-    pub sockets: u32,
-    /// For each round, the time to send one event to each socket, in ms.
-    pub sends_ms: Vec<f64>,
+    /// The operations per second of zab-server in the same rounds, by the name of the row.
+    pub zab_rates: BTreeMap<String, Vec<f64>>,
 }
 
-/// Runs each throughput row of one server `rounds` times for `measured`, and sends to `sockets`
-/// sockets.
-pub fn measure(directory: &Path, rounds: usize, measured: Duration, sockets: u32) -> Result<Limit> {
+/// Runs the throughput rows of one server, and the row with 90 % reads. In each of `rounds` rounds,
+/// the stub and then `zab` get the load for `measured`.
+pub fn measure(zab: &Kind, directory: &Path, rounds: usize, measured: Duration) -> Result<Limit> {
     std::fs::create_dir_all(directory)?;
-    let mut rows = Vec::new();
-    for row in plan::one_server(Transport::Plaintext) {
-        let run = |round| {
-            let log = Log::create(&directory.join(format!("{}-{round}", rows.len())))?;
-            let outcome = stub::load_stub(&row.workload(measured), Some(log))?;
+    let split = cpu::Split::new()?;
+    let servers = warm::start(zab, &directory.join("server"), &split, Duration::ZERO)?;
+    let mut rows = plan::one_server(Transport::Plaintext);
+    rows.retain(|row| row.runs == Runs::Always || row.name.starts_with("90/10"));
+    let mut limit = Limit::default();
+    for row in rows.iter().filter(|row| row.measures_rate()) {
+        let rate = |outcome: Outcome| -> Result<f64> {
             match outcome.failure() {
                 Some(failure) => bail!("{}: {failure}", row.name),
                 None => Ok(outcome.rate),
             }
         };
-        if row.runs == Runs::Always && row.measures_rate() {
-            let rates = (0..rounds).map(run).collect::<Result<_>>()?;
-            rows.push((row.name, rates));
+        let (workload, mut stub_rates, mut zab_rates) =
+            (row.workload(measured), Vec::new(), Vec::new());
+        for round in 0..rounds {
+            let log = Log::create(&directory.join(format!("{}-{round}", limit.rows.len())))?;
+            stub_rates.push(rate(stub::load_stub(&workload, Some(log), &split)?)?);
+            zab_rates.push(rate(load::run(&workload, &servers.target())?)?);
         }
+        limit.rows.push((row.name.clone(), stub_rates));
+        limit.zab_rates.insert(row.name.clone(), zab_rates);
     }
-    Ok(Limit { rows, sockets, sends_ms: sends_ms(sockets)? })
-}
-
-fn sends_ms(sockets: u32) -> Result<Vec<f64>> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-    let mut pairs = Vec::new();
-    for _ in 0..sockets {
-        let client = TcpStream::connect(listener.local_addr()?)?;
-        let (server, _) = listener.accept()?;
-        server.set_nodelay(true)?;
-        pairs.push((server, client));
-    }
-    let (mut event, mut times_ms) = ([0; EVENT_BYTES], Vec::new());
-    for _ in 0..SEND_ROUNDS {
-        let start = Instant::now();
-        pairs.iter_mut().try_for_each(|(server, _)| server.write_all(&event))?;
-        times_ms.push(start.elapsed().as_secs_f64() * 1e3);
-        // The client answers, as when it sets its next watch. TCP then delays its acknowledgements.
-        for (server, client) in &mut pairs {
-            client.read_exact(&mut event)?;
-            client.write_all(&event)?;
-            server.read_exact(&mut event)?;
-        }
-    }
-    Ok(times_ms)
+    Ok(limit)
 }
