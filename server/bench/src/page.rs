@@ -11,7 +11,7 @@ mod throughput;
 mod readme;
 mod sections;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use anyhow::Result;
 
@@ -72,10 +72,10 @@ fn introduction(results: &Results, directory: &str) -> String {
          This page compares zab-server {} (*zab* in the tables) with Apache ZooKeeper {} \
          (*Java*). zab-server is no better in [tail latency](#one-server), or \
          when the [leader freezes](#failover).\n\n\
-         `make bench` generates the page and its [raw results]({directory}/results.json). \
-         Other parts are too slow to repeat, so their figures are not published: \
-         `zab-bench compare --help` lists them, and `make bench-backup` measures backups. \
-         `make profile` counts the instructions of a write.\n",
+         `make bench` generates the page and its [raw results]({directory}/results.json), which \
+         name the build of each part. `zab-bench compare --help` lists further parts, and \
+         `make bench-backup` measures backups. `make profile` counts the instructions of a \
+         request.\n",
         results.machine.zab_server, results.machine.zookeeper,
     )
 }
@@ -91,14 +91,6 @@ fn missing(results: &Results) -> String {
 
 fn method(results: &Results) -> String {
     let machine = &results.machine;
-    let minutes = results.parts.values().map(|run| run.seconds).sum::<f64>() / 60.0;
-    let older = results.parts.values().map(|run| run.version.as_str());
-    let older: BTreeSet<_> = older.filter(|&version| version != machine.zab_server).collect();
-    let older = if older.is_empty() {
-        String::new()
-    } else {
-        format!(" Some parts ran with zab-server {}.", Vec::from_iter(older).join(" or "))
-    };
     format!(
         "\n## Method\n\n\
          - **Machine:** {}. All processes run on it and connect over loopback. Absolute figures \
@@ -111,8 +103,7 @@ fn method(results: &Results) -> String {
          client workloads. The commit processor exists only in an ensemble.\n\
          - **Data:** znodes have one parent, paths of 16 bytes and values of 100 bytes.\n\
          - **Figures:** each is the median of repeated runs, three by default, with the range in \
-         parentheses. A dash means not measured. A kB is 1,000 bytes.\n\
-         - **Duration:** the measurements took {minutes:.0} min.{older}\n",
+         parentheses. A dash means not measured. A kB is 1,000 bytes.\n",
         machine.hardware(),
         machine.java,
         TUNING.join(" "),

@@ -63,7 +63,7 @@ fn znode_memory(results: &Results) -> Cells {
     let Some(growth) = results.memory.get(&Item::Znode) else { return [None, None] };
     let [zab, java] = pair(growth);
     [
-        zab.and_then(|it| it.resident_bytes_each).map(|each| bytes(each) + " resident"),
+        zab.and_then(|it| it.steady_resident_bytes_each()).map(|each| bytes(each) + " resident"),
         java.and_then(|it| it.live_heap_bytes_each).map(|each| bytes(each) + " of live heap"),
     ]
 }

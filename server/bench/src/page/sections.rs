@@ -118,7 +118,7 @@ pub(super) fn memory(results: &Results, plot: &str) -> String {
             "{} | {} | {} | {}",
             item.name(),
             or_absent(last.map(|sample| count(sample.count))),
-            both(growth, |it| slope(it.resident_bytes_each)),
+            slope(growth.get("zab").and_then(|it| it.steady_resident_bytes_each())),
             slope(growth.get("Java").and_then(|it| it.live_heap_bytes_each)),
         )
     });
@@ -127,14 +127,14 @@ pub(super) fn memory(results: &Results, plot: &str) -> String {
          A new standalone server grows to the count in {} equal steps. Each figure is the \
          least-squares slope of its memory, so fixed costs do not count.\n{plot}{}\n\
          - **Resident:** excludes the kernel's memory for sockets. zab-server first idles for \
-         some seconds, and returns free memory. A JVM's figure depends on how it sizes its heap, \
-         so it varies and can be negative.\n\
+         some seconds, and returns free memory. A dash means that its memory did not rise in every \
+         step, because the items take too little.\n\
          - **Live heap:** what survives a full garbage collection. It is the least that a JVM \
-         needs, and the fair figure to compare.\n\
+         needs. A JVM's resident memory follows the size of its heap, not the count.\n\
          - **Watches:** {} sessions set data watches on existing znodes.\n\
-         - **Count:** to save time, Apache ZooKeeper gets 1/{} of the sessions and watches.\n",
+         - **Count:** Apache ZooKeeper gets 1/{} of the sessions and watches.\n",
         memory::STEPS,
-        table("Measure | Count | zab resident | Java resident | Java live heap", rows),
+        table("Measure | Count | zab resident | Java live heap", rows),
         memory::WATCHING_SESSIONS,
         memory::JAVA_DIVISOR,
     )

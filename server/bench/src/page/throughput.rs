@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
-use super::cells::{self, bare_syncs, each, or_absent, summaries};
+use super::cells::{bare_syncs, each, or_absent, summaries};
 use super::units::{ABSENT, duration, thousands, times};
-use crate::compare::plan::{OPEN_LOOP_ROW, READERS_ROW};
+use crate::compare::plan::OPEN_LOOP_ROW;
 use crate::compare::results::{RowResult, Throughput};
 use crate::compare::summary::{Summary, best_java, summary_of};
 use crate::statistics::{median, range};
@@ -66,8 +66,8 @@ fn table(rows: &[RowResult]) -> String {
             rate(zab),
             rate(java_summary),
             if tuned { " tuned" } else { "" },
-            latencies(zab),
-            latencies(java_summary),
+            latencies(row, zab),
+            latencies(row, java_summary),
             cpu(zab),
             cpu(java_summary),
         );
@@ -75,31 +75,26 @@ fn table(rows: &[RowResult]) -> String {
     text
 }
 
-/// Returns the spread of the p99 in the rows with a fixed request rate, beside that of the disk.
+/// Returns the p99 that the disk alone allows at a fixed request rate.
 fn tail(rows: &[RowResult]) -> String {
-    let syncs = bare_syncs(rows);
-    if syncs.is_empty() {
+    let p99s_us = each(&bare_syncs(rows), |it| it.scheduled_writes.p99_us);
+    if p99s_us.is_empty() {
         return String::new();
     }
-    let show = |p99_us: f64, (low, high)| {
-        format!("{} ({}–{})", duration(p99_us), duration(low), duration(high))
-    };
-    let loads = [OPEN_LOOP_ROW, READERS_ROW].map(|name| {
-        let cells =
-            summaries(rows, name).map(|it| or_absent(it.map(|it| show(it.p99_us, it.p99s_us))));
-        format!("{name} | {}", cells.join(" | "))
-    });
-    let p99s_us = each(&syncs, |it| it.scheduled_writes.p99_us);
     let [zab, _] = summaries(rows, OPEN_LOOP_ROW);
     format!(
-        "\n### Tail latency and the disk\n{}\n\
-         After each round, a loop overwrites a page and syncs it, without a server. If the first \
-         row's writes each waited for its next sync, their p99 would be {}. The rate \
-         is low so that the machine is not saturated: the load generator uses {} of its CPU.\n",
-        cells::table("Load | zab p99 | Java p99", loads),
-        show(median(&p99s_us), range(&p99s_us)),
+        "\n### Tail latency and the disk\n\n\
+         After each round of 50/50 at an offered rate, a loop overwrites a page and syncs it, \
+         without a server. If that row's writes each waited for its next sync, their p99 would be \
+         {}. The rate is low so that the machine is not saturated: the load generator uses {} of \
+         its CPU.\n",
+        with_range(median(&p99s_us), range(&p99s_us)),
         or_absent(zab.map(|it| format!("{:.0} %", it.generator_share * 100.0))),
     )
+}
+
+fn with_range(us: f64, (low, high): (f64, f64)) -> String {
+    format!("{} ({}–{})", duration(us), duration(low), duration(high))
 }
 
 fn notes(results: &Throughput) -> String {
@@ -157,11 +152,14 @@ fn rate(summary: Option<Summary>) -> String {
     }
 }
 
-fn latencies(summary: Option<Summary>) -> String {
+/// At a fixed request rate, the p99 is the result of the row, so it has its range.
+fn latencies(row: &RowResult, summary: Option<Summary>) -> String {
     let Some(it) = summary else {
         return ABSENT.to_owned();
     };
-    [it.p50_us, it.p99_us, it.p999_us].map(duration).join(", ")
+    let p99 =
+        if row.measures_rate { duration(it.p99_us) } else { with_range(it.p99_us, it.p99s_us) };
+    [duration(it.p50_us), p99, duration(it.p999_us)].join(", ")
 }
 
 fn cpu(summary: Option<Summary>) -> String {

@@ -76,12 +76,23 @@ pub struct Sample {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Growth {
-    /// The slope of the resident memory.
+    /// The slope of the resident memory. For a JVM, it shows only how the heap was sized.
     pub resident_bytes_each: Option<f64>,
     /// For a JVM, the slope of the live heap.
     pub live_heap_bytes_each: Option<f64>,
     /// The samples, by ascending count.
     pub samples: Vec<Sample>,
+}
+
+impl Growth {
+    /// Returns the slope of the resident memory if that rose in each step of the slope. Otherwise,
+    /// the server returned more free memory to the system than the items took.
+    #[must_use]
+    pub fn steady_resident_bytes_each(&self) -> Option<f64> {
+        let mut steps = self.samples.windows(2).skip(1);
+        let is_rising = steps.all(|step| step[0].resident_bytes < step[1].resident_bytes);
+        self.resident_bytes_each.filter(|&bytes| is_rising && bytes > 0.0)
+    }
 }
 
 /// Measures the growth of a new server up to `count` items. zab-server is idle for `wait` before
