@@ -38,7 +38,7 @@ pub enum Part {
     Join,
     /// The restart from a snapshot and from the log.
     Restart,
-    /// Memory, snapshots and restart with ten million znodes.
+    /// The cost of a write with one and with ten million znodes.
     LargeTree,
     /// What real clients notice when a server fails or stalls.
     Failover,
@@ -53,13 +53,14 @@ pub enum Part {
 }
 
 impl Part {
-    /// The parts that run by default. The others are too slow to be repeated three times.
-    pub const DEFAULT: [Self; 8] = [
+    /// The parts that run by default. The page shows only these.
+    pub const DEFAULT: [Self; 9] = [
         Self::Throughput,
         Self::Limit,
         Self::JavaClient,
         Self::Restart,
         Self::Join,
+        Self::LargeTree,
         Self::Failover,
         Self::Memory,
         Self::FanOut,
@@ -112,7 +113,7 @@ pub struct Results {
     pub load_gen: ByServer<LoadGen>,
     pub java_client: ByServer<Vec<ClientRun>>,
     pub join: ByServer<Vec<Join>>,
-    pub large_tree: ByServer<LargeTree>,
+    pub large_tree: ByServer<Vec<LargeTree>>,
 }
 
 impl Results {

@@ -44,13 +44,14 @@ pub struct Sizes {
     /// Number of sessions that watch one znode.
     #[arg(long, default_value_t = 4_000)]
     watchers: u32,
-    /// Number of znodes of the large tree.
+    /// Number of znodes of the large tree. The small tree has a tenth of them.
     #[arg(long, default_value_t = 10_000_000, value_parser = clap::value_parser!(u32).range(1..))]
     large_znodes: u32,
-    /// Measure the large tree with Apache ZooKeeper too. It takes minutes and 8 GiB of heap.
-    #[arg(long)]
-    large_java: bool,
-    /// Seconds of each disturbance and of each load on the large tree. load_gen runs twice as long.
+    /// Has no effect. Apache ZooKeeper gets the large tree unless --without skips it.
+    #[arg(long = "large-java", hide = true)]
+    _large_java: bool,
+    /// Seconds of each disturbance. load_gen runs twice as long, and a load of large-tree at least
+    /// four times as long.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
     long_seconds: u64,
     /// Number of requests of each load on etcd.
@@ -152,15 +153,31 @@ impl Suite {
                     load_gen::measure(kind, path, 2 * long, warm_up)
                 });
             }
-            Part::LargeTree => {
-                let mut kinds = self.kinds.clone();
-                kinds.retain(|kind| sizes.large_java || !kind.is_java());
-                let wait = Duration::from_secs(sizes.memory_wait);
-                self.each("Large tree", &kinds, &mut results.large_tree, missing, |kind, path| {
-                    large_tree::measure(kind, path, sizes.large_znodes, long, wait)
-                });
-            }
+            Part::LargeTree => self.large_tree(&zab, warm_up, 4 * long, results),
         }
+    }
+
+    /// All servers start from the snapshots of `writer`, which creates the znodes fastest.
+    fn large_tree(
+        &self,
+        writer: &Kind,
+        warm_up: Duration,
+        shortest: Duration,
+        results: &mut Results,
+    ) {
+        let (name, large) = ("Large tree", self.sizes.large_znodes);
+        let (into, missing) = (&mut results.large_tree, &mut results.missing);
+        let created = self.in_directory(name, |parent| {
+            let create = |znodes| large_tree::create(writer, parent, znodes);
+            let trees = [create(large.div_ceil(10))?, create(large)?];
+            self.each(name, &self.tuned_kinds, into, missing, |kind, path| {
+                let runs =
+                    trees.iter().map(|it| large_tree::measure(kind, path, it, warm_up, shortest));
+                runs.collect::<Result<Vec<_>>>()
+            });
+            Ok(trees)
+        });
+        record(name, created, missing);
     }
 
     fn failover(&self, results: &mut Results) {

@@ -93,6 +93,12 @@ pub fn warm_up() -> Row {
     Row::closed("warm-up", "get=8,set=8,create=1,delete=1", 48, 16, Runs::Always)
 }
 
+/// Returns the pipelined writes of a standalone server.
+#[must_use]
+pub fn writes() -> Row {
+    Row::closed("set", "set", 64, 16, Runs::Always)
+}
+
 /// Returns the rows for a standalone server.
 #[must_use]
 pub fn one_server(transport: Transport) -> Vec<Row> {

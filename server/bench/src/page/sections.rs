@@ -5,9 +5,8 @@ use super::cells::{
     slope, spread, summaries, table,
 };
 use super::throughput::tables;
-use super::units::{bytes, count, duration, milliseconds, thousands, times};
+use super::units::{bytes, count, duration, thousands, times};
 use crate::cpu::CpuShares;
-use crate::latency::LatencySummary;
 use crate::parts::failover::Fault;
 use crate::parts::java_client::{ClientRun, WARM_UP_ROUNDS};
 use crate::parts::real_clients::{self, Library};
@@ -178,25 +177,41 @@ pub(super) fn join(results: &Results) -> String {
 }
 
 pub(super) fn large_tree(results: &Results) -> String {
-    let large = &results.large_tree;
-    let Some(first) = any(large) else { return String::new() };
-    let rows = [
-        ("Resident memory", both(large, |it| bytes(it.resident_bytes as f64))),
-        ("Peak resident memory", both(large, |it| bytes(it.peak_resident_bytes as f64))),
-        ("Write p50, p99, p99.9", both(large, |it| percentiles(&it.without_snapshots))),
-        ("The same during snapshots", both(large, |it| percentiles(&it.during_snapshots))),
-        ("One snapshot", both(large, |it| time(&it.snapshots_ms))),
-        ("Restart from the snapshot", both(large, |it| milliseconds(it.restart_ms))),
-    ];
+    let Some(trees) = any(&results.large_tree) else { return String::new() };
+    let mut rows = Vec::new();
+    for znodes in trees.iter().map(|it| it.znodes) {
+        for server in SERVERS {
+            let mut runs = results.large_tree.get(server).into_iter().flatten();
+            let Some(run) = runs.find(|it| it.znodes == znodes) else { continue };
+            rows.push(format!(
+                "{} | {server} | {} | {} | {} | {}",
+                count(znodes),
+                thousands(run.rate),
+                duration(run.p99_us),
+                bytes(run.disk_bytes_each),
+                count(run.writes_per_snapshot),
+            ));
+        }
+    }
+    let for_each_tree = |setting: fn(u32) -> u32| {
+        Vec::from_iter(trees.iter().map(|it| count(setting(it.znodes)))).join(" and ")
+    };
     format!(
         "\n## Large tree\n\n\
-         A standalone server on all CPUs holds {} znodes and gets {} random writes per second, \
-         without snapshots and then during continuous snapshots to the same disk. Apache \
-         ZooKeeper takes minutes, so it runs only with `BENCH_OPTIONS=--large-java`, with a heap \
-         of up to 8 GiB.\n{}",
-        count(first.znodes),
-        count(large_tree::RATE),
-        table("Measure | zab | Java", rows.map(|(name, cells)| format!("{name} | {cells}"))),
+         A standalone server starts from a snapshot of zab-server, and shares all CPUs with the \
+         load generator. 64 sessions each keep 16 writes to random znodes in flight. A row is one \
+         run, which ends when the server has finished a snapshot on its own schedule.\n{}\n\
+         - **Settings:** zab-server has its defaults. For the two trees, Apache ZooKeeper has a \
+         `snapCount` of {}, and a heap of {} MiB. It takes a snapshot at a random count between \
+         half of `snapCount` and all of it.\n\
+         - **Bytes:** what Linux counts as written by the process. A write has its part of the \
+         log, and an equal share of one snapshot.\n",
+        table(
+            "Znodes | Server | Writes/s | p99 | Bytes to the disk per write | Writes per snapshot",
+            rows
+        ),
+        for_each_tree(large_tree::snap_count),
+        for_each_tree(large_tree::heap_mib),
     )
 }
 
@@ -339,8 +354,4 @@ fn limited_by(cpu: CpuShares) -> &'static str {
 
 fn time(times_ms: &[f64]) -> String {
     median_time(times_ms) + &spread(times_ms)
-}
-
-fn percentiles(latency: &LatencySummary) -> String {
-    [latency.p50_us, latency.p99_us, latency.p999_us].map(duration).join(", ")
 }

@@ -64,7 +64,7 @@ fn restarts(
         // A virtual machine may give memory back to its host if it is free for some seconds, so the
         // old process exits only now, as in a real restart.
         drop(previous);
-        let (elapsed_ms, started) = time_ms(kind, directory, HEAP_MIB, znodes)?;
+        let (elapsed_ms, started) = time_ms(kind, directory, znodes)?;
         times_ms.push(elapsed_ms);
         previous = started;
         previous.server.pause()?;
@@ -76,15 +76,10 @@ fn restarts(
 
 /// Starts a server with default settings on the data in `directory`. Returns the time until a new
 /// session has read the last of `znodes` znodes, and the server.
-pub(super) fn time_ms(
-    kind: &Kind,
-    directory: &Path,
-    heap_mib: (u32, u32),
-    znodes: u32,
-) -> Result<(f64, Standalone)> {
+fn time_ms(kind: &Kind, directory: &Path, znodes: u32) -> Result<(f64, Standalone)> {
     let path = fill::path(znodes - 1);
     let start = Instant::now();
-    let (server, mut client) = Standalone::start(kind, directory, heap_mib, "")?;
+    let (server, mut client) = Standalone::start(kind, directory, HEAP_MIB, "")?;
     let body = client.call(OpCode::GetData, &read(&path))?.expect_ok(|| format!("get {path}"))?;
     let elapsed = start.elapsed();
     let length = GetDataResponse::decode_all(&body)?.data.map(<[u8]>::len);
@@ -93,7 +88,7 @@ pub(super) fn time_ms(
 }
 
 /// Copies a directory and syncs its files, so that the server's first sync does not write them.
-fn copy_durably(from: &Path, to: &Path) -> Result<()> {
+pub(super) fn copy_durably(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;

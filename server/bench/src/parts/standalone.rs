@@ -19,8 +19,9 @@ use crate::process::{CONFIGURATION, Kind};
 /// The session timeout, in ms. It is so long that idle sessions need no pings.
 const SESSION_TIMEOUT_MS: i32 = 1_200_000;
 
-/// How long a server may take to load its data, or to write a snapshot of it.
-const TIMEOUT: Duration = Duration::from_secs(180);
+/// How long a server may take to load its data, or to write a snapshot of it. Apache ZooKeeper
+/// needs about 10 s per million znodes.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(900);
 
 /// The time between two attempts to connect. It is the resolution of a restart time.
 const RETRY_INTERVAL: Duration = Duration::from_millis(2);
@@ -101,19 +102,26 @@ impl Standalone {
 
     /// Returns the resident memory of the process, in bytes.
     pub(super) fn resident_bytes(&self) -> Result<u64> {
-        self.status_bytes("VmRSS:")
+        Ok(self.process_figure("status", "VmRSS:")? << 10)
     }
 
-    /// Returns the highest resident memory so far, in bytes.
-    pub(super) fn peak_resident_bytes(&self) -> Result<u64> {
-        self.status_bytes("VmHWM:")
+    /// Returns the bytes that the process has written to the disk, in whole pages.
+    pub(super) fn written_bytes(&self) -> Result<u64> {
+        self.process_figure("io", "write_bytes:")
     }
 
-    fn status_bytes(&self, name: &str) -> Result<u64> {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.server.process_id()))?;
-        let line = status.lines().find_map(|line| line.strip_prefix(name));
-        let kib = line.and_then(|line| line.split_whitespace().next());
-        Ok(kib.context("the server has exited")?.parse::<u64>()? << 10)
+    /// Returns the number after `name` in the process's `file` below `/proc`.
+    fn process_figure(&self, file: &str, name: &str) -> Result<u64> {
+        let text = fs::read_to_string(format!("/proc/{}/{file}", self.server.process_id()))?;
+        let line = text.lines().find_map(|line| line.strip_prefix(name));
+        let figure = line.and_then(|line| line.split_whitespace().next());
+        Ok(figure.context("the server has exited")?.parse()?)
+    }
+
+    /// Returns the last zxid that the server has applied.
+    pub(super) fn zxid(&self) -> Result<u64> {
+        let zxid = self.server.zxid().context("the server does not answer `srvr`")?;
+        Ok(u64::from_str_radix(zxid.trim_start_matches("0x"), 16)?)
     }
 
     /// For a JVM, runs a full garbage collection and returns the bytes of the remaining objects.
