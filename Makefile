@@ -112,7 +112,7 @@ bench-backup: ## measure backups and restores of a million znodes, and write the
 	$(release)/zab-bench backup --server $(release)/zab-server --cli $(release)-quick/zab --output $(BENCHMARKS)
 
 .PHONY: profile
-profile: ## count the instructions of a write by stage, for a standalone server, a leader and a follower (Valgrind)
+profile: ## count the instructions of writes, reads and 90 % reads by stage, for a standalone server, a leader and a follower (Valgrind)
 	cargo build --release -p zab-server -p zab-bench
 	$(release)/zab-bench profile --server $(release)/zab-server
 

@@ -85,7 +85,7 @@ enum Command {
     },
     /// Measure the writes at risk, the latency during a backup, and the time to restore.
     Backup(BackupOptions),
-    /// Count the instructions of a pipelined write by stage, with Valgrind.
+    /// Count the instructions of a pipelined request by stage, with Valgrind.
     Profile {
         /// Path of the zab-server binary. It needs the line tables of the release profile.
         #[arg(long, default_value = "target/release/zab-server")]

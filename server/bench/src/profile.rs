@@ -1,4 +1,5 @@
-//! Counts the instructions that zab-server spends on a pipelined write, with Valgrind's callgrind.
+//! Counts the instructions that zab-server spends on a pipelined request, with Valgrind's
+//! callgrind.
 //!
 //! Unlike a time, the count hardly depends on what else the machine does. It excludes the kernel
 //! and snapshots.
@@ -12,6 +13,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use testkit::Random;
 use testkit::raw_client::RawClient;
 
 use self::stages::{Counts, STAGES};
@@ -26,11 +28,14 @@ const SESSIONS: u32 = 64;
 const IN_FLIGHT: u32 = 16;
 const KEYS: u32 = 10_000;
 
+/// The mixes that are counted. The reads alone show what mixing them with writes adds.
+const MIXES: [&str; 4] = ["set", "create", "get", "90/10"];
+
 /// The rounds before and during the count.
 const WARM_UP_ROUNDS: u32 = 3;
 const COUNTED_ROUNDS: u32 = 12;
 
-/// Returns a Markdown table of the instructions per write, by stage, operation and role.
+/// Returns a Markdown table of the instructions per request, by stage, mix and role.
 /// Callgrind's own files stay below `directory`.
 pub fn run(binary: &Path, directory: &Path) -> Result<String> {
     output_of(Command::new("valgrind").arg("--version")).context("install valgrind")?;
@@ -38,7 +43,7 @@ pub fn run(binary: &Path, directory: &Path) -> Result<String> {
     columns.extend(count(binary, &directory.join("ensemble"), 3)?);
     let (headings, profiles): (Vec<_>, Vec<_>) = columns.into_iter().unzip();
     let columns = Vec::from_iter(headings.into_iter().zip(stages::attribute(&profiles, binary)?));
-    let writes = u64::from(COUNTED_ROUNDS * SESSIONS * IN_FLIGHT);
+    let requests = u64::from(COUNTED_ROUNDS * SESSIONS * IN_FLIGHT);
     let mut table = String::new();
     let mut row = |name: &str, cell: &dyn Fn(&(String, Counts)) -> String| {
         writeln!(table, "| {name} | {} |", Vec::from_iter(columns.iter().map(cell)).join(" | "))
@@ -46,13 +51,14 @@ pub fn run(binary: &Path, directory: &Path) -> Result<String> {
     row("Stage", &|(heading, _)| heading.clone())?;
     row("---", &|_| "---".to_owned())?;
     for (index, stage) in STAGES.iter().enumerate() {
-        row(stage.name, &|(_, counts)| (counts[index] / writes).to_string())?;
+        row(stage.name, &|(_, counts)| (counts[index] / requests).to_string())?;
     }
-    row("Total", &|(_, counts)| (counts.iter().sum::<u64>() / writes).to_string())?;
+    row("Total", &|(_, counts)| (counts.iter().sum::<u64>() / requests).to_string())?;
     Ok(table)
 }
 
-/// Starts `size` servers, and returns a heading and a profile for each operation and role.
+/// Starts `size` servers, and returns a heading and a profile for each mix and role. The
+/// sessions are spread over the servers, so each answers only its share of the reads.
 fn count(binary: &Path, directory: &Path, size: u8) -> Result<Vec<(String, String)>> {
     // On one CPU, a server has one shard. Under Valgrind, it is too slow for the failure timeout.
     let mut prefix = cpu::Split::new()?.server_prefix();
@@ -87,17 +93,18 @@ fn count(binary: &Path, directory: &Path, size: u8) -> Result<Vec<(String, Strin
     let clients = addresses.map(|address| RawClient::connect(*address, 40_000));
     let mut clients = clients.collect::<Result<Vec<_>>>()?;
     let mut columns = Vec::new();
-    for (dump, operation) in (1..).zip([Operation::Set, Operation::Create]) {
+    for (dump, mix) in (1..).zip(MIXES) {
+        let operations = mix.parse::<Mix>()?.weighted_operations();
         for round in 0..WARM_UP_ROUNDS + COUNTED_ROUNDS {
             if round == WARM_UP_ROUNDS {
                 tell_callgrind("zero")?;
             }
-            write_round(&mut clients, &requests, operation, round)?;
+            send_round(&mut clients, &requests, &operations, round)?;
         }
         tell_callgrind("dump")?;
         for (role, process) in &roles {
             let profile = fs::read_to_string(format!("{}.{process}.{dump}", files.display()))?;
-            columns.push((format!("{}, {role}", operation.name()), profile));
+            columns.push((format!("{mix}, {role}"), profile));
         }
     }
     Ok(columns)
@@ -116,27 +123,29 @@ fn workload() -> Workload {
     }
 }
 
-/// Sends the writes of each session at once, and then waits for all replies. The batches are
+/// Sends the requests of each session at once, and then waits for all replies. The batches are
 /// therefore about the same in every run.
-fn write_round(
+fn send_round(
     clients: &mut [RawClient],
     requests: &Requests,
-    operation: Operation,
+    operations: &[Operation],
     round: u32,
 ) -> Result<()> {
     let mut numbers = round * SESSIONS * IN_FLIGHT..;
+    let mut random = Random::new(round.into());
     for client in clients.iter_mut() {
         let mut frames = Vec::new();
         for (xid, number) in (1..).zip(numbers.by_ref().take(IN_FLIGHT as usize)) {
+            let operation = random.pick(operations);
             // The prime factor scatters the keys.
-            let target = if operation == Operation::Set { number * 7919 % KEYS } else { number };
+            let target = if operation == Operation::Create { number } else { number * 7919 % KEYS };
             requests.append(&mut frames, xid, Request { operation, target, stamp: number.into() });
         }
         client.send_bytes(&frames);
     }
     for client in clients {
         for xid in (1..).take(IN_FLIGHT as usize) {
-            client.receive(xid)?.expect_ok(|| operation.name().to_owned())?;
+            client.receive(xid)?.expect_ok(|| format!("request {xid} of round {round}"))?;
         }
     }
     Ok(())
