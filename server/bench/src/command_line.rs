@@ -19,6 +19,7 @@ use bench::results::{Part, Results};
 use bench::smoke;
 use bench::stub::{self, Behaviour, Log};
 use bench::suite::{Sizes, Suite};
+use bench::watchers::Watchers;
 use bench::workload::{Mix, Pace, PathShape, Workload};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use e2e::machine::Machine;
@@ -53,6 +54,8 @@ enum Command {
         #[arg(long)]
         keys: u32,
     },
+    /// Hold sessions with watches on a running server, and resume them after each restart.
+    Watch(Watchers),
     /// Run a stub server that responds to requests without doing any work, until it is killed.
     Stub {
         /// Address to listen on.
@@ -308,6 +311,10 @@ fn execute(command: Command) -> Result<ExitCode> {
             print(&run(&workload.workload()?, &target.target()?)?, json)
         }
         Command::Fill { server, keys } => fill::tree(server, keys).map(|()| ExitCode::SUCCESS),
+        Command::Watch(watchers) => {
+            raise_descriptor_limit()?;
+            watchers.run().map(|()| ExitCode::SUCCESS)
+        }
         Command::Stub { listen, value, cpu, log } => {
             if let Some(cpu) = cpu {
                 cpu::pin_to(cpu)?;
@@ -361,9 +368,7 @@ impl CompareOptions {
         std::fs::create_dir_all(&self.directory)
             .with_context(|| format!("failed to create {}", self.directory.display()))?;
         results.machine = Machine::detect(&self.directory)?;
-        // Each of thousands of sessions needs a file descriptor.
-        let limit = getrlimit(Resource::Nofile);
-        setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })?;
+        raise_descriptor_limit()?;
         for &part in parts {
             suite.run(part, &mut results);
             if let Some(path) = &self.json {
@@ -417,6 +422,12 @@ impl CompareOptions {
         let (server, sizes) = (self.server.clone(), self.sizes.clone());
         Ok(Suite { server, kinds, all_kinds, tuned_kinds, comparison, sizes })
     }
+}
+
+/// Each of thousands of sessions needs a file descriptor.
+fn raise_descriptor_limit() -> Result<()> {
+    let limit = getrlimit(Resource::Nofile);
+    Ok(setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })?)
 }
 
 fn read_results(path: &Path) -> Result<Results> {

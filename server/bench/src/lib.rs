@@ -7,6 +7,7 @@
 //!
 //! - [`load`] runs one [`workload::Workload`] and returns a [`report::Outcome`].
 //! - [`stub`] is a server that does no work, for measuring the generator's own limit.
+//! - [`watchers`] holds many sessions with watches through restarts.
 //! - [`compare`] compares the throughput of zab-server and Apache ZooKeeper.
 //! - [`parts`] has the other measurements, such as failover, memory and restart.
 //! - [`suite`] runs them all, and [`page`] renders their [`results`] as `docs/benchmarks.md`.
@@ -35,6 +36,7 @@ mod session;
 
 pub mod load;
 pub mod stub;
+pub mod watchers;
 
 pub mod process;
 
