@@ -184,10 +184,7 @@ async fn run_member(
     let (reports, reported) = unbounded_channel();
     let identity = EnsembleIdentity::find(store.maintenance());
     let housekeeper = Housekeeper::new(&store, config.process.snap_retain_count);
-    let housekeeping = Housekeeping::start(
-        housekeeper,
-        config.process.snap_count_is_set || config.process.snap_bytes_max_is_set,
-    );
+    let housekeeping = Housekeeping::start(housekeeper, config.process.has_fixed_snapshots());
     let worker = LogWorker::new(store, config.process.link_queue_bytes_max);
     let log = LogThread::start(worker, reports, housekeeping.clone());
     let shards = start_shards(&config, &core, &recovered.tree, &authentication);

@@ -176,6 +176,11 @@ impl FourLetterWords {
 }
 
 impl ProcessConfig {
+    /// Whether a setting decides when a snapshot is due.
+    pub(crate) const fn has_fixed_snapshots(&self) -> bool {
+        self.snap_count_is_set || self.snap_bytes_max_is_set
+    }
+
     /// Returns the `entries` that are Java system properties in Apache ZooKeeper, under those
     /// names.
     #[must_use]
