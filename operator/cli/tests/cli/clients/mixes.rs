@@ -9,7 +9,7 @@ use jute::OpCode;
 use jute::event::AddWatchMode;
 use jute::multi::{MultiOp, MultiRequest};
 use jute::request::ReadRequest;
-use testkit::random::Random;
+use testkit::Random;
 
 use super::{Application, OPEN, connect, create, create_op, delete_op, set_op};
 use crate::server::Server;
