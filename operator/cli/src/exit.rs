@@ -1,5 +1,6 @@
 //! Exit codes, and the errors that carry one.
 
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use client::ErrorCode;
 
 /// The exit code of a failed command. `docs/cli.md` lists them, and scripts rely on the numbers.
@@ -77,7 +78,18 @@ impl Code {
 
 /// Converts an error of clap. Its text always starts with `error: `, which the console adds again.
 pub(crate) fn from_clap(error: &clap::Error) -> anyhow::Error {
-    Code::Usage.error(error.to_string().trim_start_matches("error: ").trim_end())
+    let mut message = error.to_string().trim_start_matches("error: ").trim_end().to_owned();
+    // A stray word with a colon may be USER:PASSWORD.
+    let is_stray = matches!(error.kind(), ErrorKind::UnknownArgument | ErrorKind::TooManyValues);
+    for kind in [ContextKind::InvalidArg, ContextKind::InvalidValue, ContextKind::InvalidSubcommand]
+    {
+        if let Some(ContextValue::String(word)) = error.get(kind)
+            && (tls::redact::looks_secret(word) || (is_stray && word.contains(':')))
+        {
+            message = message.replace(&format!("{word}'"), "<hidden>'");
+        }
+    }
+    Code::Usage.error(message)
 }
 
 #[derive(Debug, thiserror::Error)]

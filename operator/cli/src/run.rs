@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::Result;
-use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::error::ErrorKind;
 use clap::{ArgMatches, FromArgMatches};
 use clap_complete::CompleteEnv;
 
@@ -57,18 +57,7 @@ fn usage_error(error: &clap::Error) -> anyhow::Error {
     if !error.use_stderr() || error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
         error.exit();
     }
-    let mut message = exit::from_clap(error).to_string();
-    // A stray word with a colon may be USER:PASSWORD.
-    let is_stray = matches!(error.kind(), ErrorKind::UnknownArgument | ErrorKind::TooManyValues);
-    for kind in [ContextKind::InvalidArg, ContextKind::InvalidValue, ContextKind::InvalidSubcommand]
-    {
-        if let Some(ContextValue::String(word)) = error.get(kind)
-            && (tls::redact::looks_secret(word) || (is_stray && word.contains(':')))
-        {
-            message = message.replace(&format!("{word}'"), "<hidden>'");
-        }
-    }
-    Code::Usage.error(message)
+    exit::from_clap(error)
 }
 
 /// Runs the command. One that omits its STORE cannot be parsed as [`Arguments`].

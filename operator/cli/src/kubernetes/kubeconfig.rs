@@ -66,16 +66,32 @@ fn settings(file: &Kubeconfig, context: &str) -> Result<Config> {
     config.default_namespace = context.namespace.clone().unwrap_or(config.default_namespace);
     let user = file.auth_infos.iter().find(|it| Some(&it.name) == context.user.as_ref());
     config.auth_info = user.and_then(|it| it.auth_info.clone()).unwrap_or_default();
+    let login = &mut config.auth_info;
+    // The client quotes a file that it cannot read, and fails in the same way on the replacement.
+    for file in [&mut login.client_key, &mut login.client_certificate, &mut login.token_file] {
+        *file = file.as_deref().map(shown);
+    }
     if let Some(plugin) = config.auth_info.exec.as_mut().filter(|it| it.provide_cluster_info) {
         plugin.cluster = Some(cluster.try_into()?);
     }
     Ok(config)
 }
 
+/// Returns the name of a file, unless it may be the key or the token that the file should hold.
+fn shown(file: &str) -> String {
+    // The kubeconfig's directory precedes the value, so any value looks like a path.
+    let path = Path::new(file);
+    let name = path.file_name().filter(|_| !path.exists()).map(Path::new);
+    match name.is_some_and(|name| !tls::redact::is_path(name)) || !tls::redact::is_path(path) {
+        true => "<hidden: the kubeconfig names no existing file>".to_owned(),
+        false => file.to_owned(),
+    }
+}
+
 fn authorities(cluster: &Cluster) -> Result<Option<Vec<Vec<u8>>>> {
     let text = match (&cluster.certificate_authority_data, &cluster.certificate_authority) {
         (Some(data), _) => STANDARD.decode(data)?,
-        (None, Some(file)) => std::fs::read(file).with_context(|| file.clone())?,
+        (None, Some(file)) => std::fs::read(file).with_context(|| shown(file))?,
         (None, None) => return Ok(None),
     };
     let certificates = pem::parse_many(text)?.into_iter().filter(|it| it.tag() == "CERTIFICATE");

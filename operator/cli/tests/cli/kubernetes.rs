@@ -145,3 +145,15 @@ fn plugin_takes_the_ensemble_of_top_and_rebalance_as_an_argument() {
         assert!(error.contains("example"), "{error}");
     }
 }
+
+#[test]
+fn token_in_the_place_of_a_file_is_not_quoted() {
+    let content = kubeconfig(&closing_server());
+    let as_authority = format!("{{certificate-authority: {TOKEN}, server:");
+    for content in
+        [content.replace("token:", "tokenFile:"), content.replace("{server:", &as_authority)]
+    {
+        let error = with_kubeconfig(&content, &["status"]).stderr;
+        assert!(error.contains("names no existing file"), "{error}");
+    }
+}

@@ -46,6 +46,13 @@ impl Variables {
             *value = value.trim_start_matches('\u{feff}').trim().to_owned();
         }
         values.retain(|_, value| !value.is_empty());
+        // The client panics on a header with a line break.
+        let is_broken = |(name, value): &(&String, &String)| {
+            name.starts_with("AWS_") && is_secret(name) && value.contains(char::is_control)
+        };
+        if let Some((name, _)) = values.iter().find(is_broken) {
+            return Err(Error::Config(format!("{name} has a line break; expected one line")));
+        }
         // The client quotes a path that it cannot open. It fails in the same way on this text.
         for (name, value) in &mut values {
             let takes_path = PATH_ENDINGS.iter().any(|ending| name.ends_with(ending));
