@@ -24,38 +24,37 @@ ZOOCFGDIR=${ZOOCFGDIR:-$bin/../etc/zookeeper}
 zab_refuse() { # PROBLEM
   # A running server must still pass its probes, and be able to stop.
   if [[ ${zab_saved[4]:-} =~ ^(stop|status|ruok|version)$ ]]; then echo "Warning: $1" >&2 && return; fi
-  set +eu && trap - EXIT ERR && failure_code=${NOTIFY_SOCKET:+2} && fail "$1"
+  set +eu && trap - EXIT && failure_code=${NOTIFY_SOCKET:+2} && fail "$1"
 }
 
-# Bash's own message is not passed on, because it quotes the line, which may have a password.
-zab_check_file() { # FILE
-  local text extglob=+O
-  [[ -r $1 ]] || { zab_refuse "cannot read $1" && return; }
-  [[ -f $1 ]] || return 0
-  if shopt -q extglob || grep -q extglob "$1"; then extglob=-O; fi
-  # An unclosed here-document causes only a warning.
-  if ! text=$(LC_ALL=C "$BASH" "$extglob" extglob -n "$1" 2>&1) || [[ $text = *here-document* ]]; then
-    [[ $text =~ line\ ([0-9]+): ]] || true
-    zab_refuse "$1:${BASH_REMATCH[1]:-1}: syntax error. 'bash -n $1' shows it."
-  # Bash finds this error only when it runs the line, and then skips the line without calling a trap.
-  elif text=$(grep -nE -m 1 '^[^#]*(FLAGS|OPTS)\+?=[^\#'"'"']*\$\{\w+[ .]' "$1"); then
-    zab_refuse "$1:${text%%:*}: syntax error. A variable's name in braces has a space or a dot."
+# Reads what a sourced file has printed to standard error. A command in it may fail, but an error that loses flags stops
+# the start. Bash's message about such an error is not passed on, because it quotes the line, which may have a password.
+zab_check_errors() {
+  local text at='([^[:cntrl:]]*): line ([0-9]+): '
+  local broken="$at(syntax error|unexpected EOF|warning: here-document|[^:]*: (arithmetic )?syntax error)"
+  local unassigned="$at(-[DX].*|[[:alnum:]_]*(FLAGS|OPTS)): (command not found|No such file)"
+  printf '\0' >&"$zab_pipe"
+  IFS= read -r -d '' -u "$zab_pipe" text
+  if [[ $text =~ $broken || $text =~ $at.*bad\ substitution ]]; then
+    zab_refuse "${BASH_REMATCH[1]}:${BASH_REMATCH[2]}: syntax error. 'bash ${BASH_REMATCH[1]}' shows it."
+  elif [[ $text =~ $unassigned || $text =~ ${at}export:.*-D.*not\ a\ valid\ identifier ]]; then
+    zab_refuse "${BASH_REMATCH[1]}:${BASH_REMATCH[2]}: the flags are not assigned. Expected NAME=\"FLAGS\", with no space around =."
+  else
+    printf %s "$text" >&2
   fi
 }
 
-# A command of a sourced file may fail, unless it sources a broken file or takes a flag for a name.
-zab_check_failure() { # CODE LAST_ARGUMENT COMMAND FILE LINE
-  if [[ $3 =~ ^(\.|source)\  ]]; then
-    [[ ! -e $2 || -d $2 || $2 = "$zab_file" ]] || zab_check_file "$2"
-  elif [[ -n $2 && $2 != "$zab_file" && $3 =~ -D(zookeeper|java\.security)\. && ($1 = 127 || $3 = export\ *) ]]; then
-    zab_refuse "$4:$5: the flags are not assigned. Expected NAME=\"FLAGS\", with no space around =."
-  fi
+zab_on_exit() { # CODE
+  zab_check_errors
+  echo "Failed to load $zab_file: exit code $1. With set -e, its last command must succeed too." >&2
 }
 
 # These files often set JVMFLAGS without exporting it, and may use these variables of Apache ZooKeeper's script.
 export ZOOBINDIR=$bin ZOOKEEPER_PREFIX=$bin/..
 zab_saved=("$bin" "$ZOOCFGDIR" "$ZOOCFG" "$ZOO_LOG_DIR" "$@")
-trap 'echo "Failed to load $zab_file: exit code $?. With set -e, its last command must succeed too." >&2' EXIT
+# A pipe needs no writable directory.
+exec {zab_pipe}<> <(:) {zab_stderr}>&2
+trap 'zab_on_exit $? 2>&"$zab_stderr"' EXIT
 for zab_step in debian-package debian-defaults zookeeper-env.sh java.env; do
   case $zab_step in
     debian-package) zab_file=$ZOOCFGDIR/environment ;;
@@ -67,19 +66,24 @@ for zab_step in debian-package debian-defaults zookeeper-env.sh java.env; do
     *) zab_file=$ZOOCFGDIR/$zab_step && export ZAB_SOURCED_DIRECTORY=$ZOOCFGDIR ;;
   esac
   [[ (-e $zab_file || -L $zab_file) && ! -d $zab_file ]] || continue
-  zab_check_file "$zab_file"
-  trap 'zab_check_failure $? "$_" "$BASH_COMMAND" "${BASH_SOURCE[0]}" $LINENO' ERR
+  if [[ ! -r $zab_file ]]; then
+    # systemd may have read Debian's files as root, and passed their variables on.
+    if [[ $zab_step = debian-* ]]; then echo "Warning: cannot read $zab_file" >&2; else zab_refuse "cannot read $zab_file"; fi
+    continue
+  fi
   set -a
   # shellcheck source=/dev/null
-  . "$zab_file"
+  LANGUAGE=C . "$zab_file" 2>&"$zab_pipe"
   # The options of that file are not meant for this script.
   set +aeuC +o pipefail
+  zab_check_errors
   if [[ $zab_step = debian-* ]]; then
     # Debian's files count only for their flags. Their paths would override --config.
     zab_debian_flags=$JAVA_OPTS ZOOCFGDIR=${zab_saved[1]} ZOOCFG=${zab_saved[2]} ZOO_LOG_DIR=${zab_saved[3]}
   fi
 done
-trap - EXIT ERR
+trap - EXIT
+exec {zab_pipe}>&- {zab_stderr}>&-
 bin=${zab_saved[0]}
 set -- "${zab_saved[@]:4}"
 [[ -z $zab_debian_flags ]] || export SERVER_JVMFLAGS="$zab_debian_flags $SERVER_JVMFLAGS"

@@ -39,8 +39,7 @@ const SWITCHES: [(&str, &str); 4] = [
 /// Returns a warning for each setting that is not read.
 ///
 /// # Errors
-/// If such a setting concerns security, and `config` does not have it from elsewhere. Also
-/// if a file that may have one cannot be read.
+/// If such a setting concerns security, and `config` does not have it from elsewhere.
 pub fn check(
     config: &Config,
     environment: &BTreeMap<String, String>,
@@ -74,13 +73,13 @@ fn check_options(
     for name in FILES.into_iter().chain(OTHER_FILES).chain(defaults) {
         let file = config.process.file.with_file_name(name);
         if !(FILES.contains(&name) && is_sourced(&file, environment)) {
-            sources.push((read(&file, &mut warnings)?, Location::File(file)));
+            sources.push((read(&file, &mut warnings), Location::File(file)));
         }
     }
     let variables = environment.iter().filter(|it| OTHER_FLAGS.contains(&it.0.as_str()));
     sources.extend(variables.map(|(name, text)| (text.clone(), Location::Variable(name.clone()))));
     for file in Vec::from_iter(sources.iter().flat_map(|(text, _)| files_of_options(text))) {
-        sources.push((read(&file, &mut warnings)?, Location::File(file)));
+        sources.push((read(&file, &mut warnings), Location::File(file)));
     }
     for (text, source) in &sources {
         for (line, property, value) in options(text) {
@@ -125,23 +124,13 @@ fn is_sourced(file: &Path, environment: &BTreeMap<String, String>) -> bool {
     sourced.is_some_and(|it| it.canonicalize().is_ok_and(|it| file.canonicalize().ok() == Some(it)))
 }
 
-/// Returns the text of a file, which is empty if the file does not exist.
-fn read(file: &Path, warnings: &mut Vec<String>) -> Result<String, Error> {
-    match fs::read(file) {
-        Ok(bytes) => return Ok(String::from_utf8_lossy(&bytes).into_owned()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) if file.symlink_metadata().is_ok() && !file.is_dir() => {
-            let problem = format!(
-                "cannot read the file, which may have security settings: {error}. Make it \
-                 readable, or remove it"
-            );
-            return Err(Error::new(Location::File(file.to_owned()), problem));
-        }
-        Err(error) => {
+fn read(file: &Path, warnings: &mut Vec<String>) -> String {
+    let bytes = fs::read(file).inspect_err(|error| {
+        if error.kind() != io::ErrorKind::NotFound {
             warnings.push(format!("{}: failed to look for settings: {error}", file.display()));
         }
-    }
-    Ok(String::new())
+    });
+    String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned()
 }
 
 /// Returns the line, the name and the value of each `-D` option in a shell script, except those
@@ -259,16 +248,6 @@ mod tests {
             let error = run("", &format!("JVMFLAGS=-Dzookeeper.{option}"), &[]).unwrap_err();
             assert!(!error.contains("hunter2"), "{error}");
         }
-    }
-
-    #[test]
-    fn unreadable_script_is_refused() {
-        let home = tempfile::tempdir().unwrap();
-        let file = home.path().join("java.env");
-        // Even root cannot read a link to itself.
-        std::os::unix::fs::symlink(&file, &file).unwrap();
-        let error = read(&file, &mut Vec::new()).unwrap_err().to_string();
-        assert!(error.contains("java.env: cannot read the file"), "{error}");
     }
 
     #[test]

@@ -25,10 +25,10 @@ struct Rates {
 }
 
 impl Rates {
-    /// Returns the growth that the samples prove.
-    fn proven(&self) -> f64 {
+    /// Returns the least and the most growth that the samples allow.
+    fn bounds(&self) -> [f64; 2] {
         let margin = if self.deletes > 0.0 { 3.0 * self.variance.sqrt() } else { 0.0 };
-        (self.creates - self.deletes - margin).clamp(0.0, self.lasting)
+        [-margin, margin].map(|it| (self.creates - self.deletes + it).clamp(0.0, self.lasting))
     }
 }
 
@@ -65,9 +65,14 @@ fn divide(growth: f64, samples: &[&Sample]) -> Vec<f64> {
         rates.lasting += if is_lasting(sample) { sample.weight } else { 0.0 };
         rates.variance += sample.weight.powi(2) * (1.0 - 1.0 / f64::from(sample.count.max(1)));
     }
-    // The only session that creates needs no proof.
-    let is_alone = sessions.values().filter(|rates| rates.creates > 0.0).count() == 1;
-    let rate = |rates: &Rates| if is_alone { rates.lasting } else { rates.proven() };
+    // Growth that no samples prove comes from a session that deletes almost as much as it creates.
+    let sum = |bound: usize| sessions.values().map(|rates| rates.bounds()[bound]).sum::<f64>();
+    let unproven =
+        ((growth.abs() - sum(0)) / (sum(1) - sum(0)).max(f64::MIN_POSITIVE)).clamp(0.0, 1.0);
+    let rate = |rates: &Rates| {
+        let [least, most] = rates.bounds();
+        least + unproven * (most - least)
+    };
     let total: f64 = sessions.values().map(rate).sum();
     let multiple = (growth / total).clamp(-RATE_MULTIPLE_MAX, RATE_MULTIPLE_MAX);
     let share = |sample: &&Sample| {

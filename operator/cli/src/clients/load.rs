@@ -240,6 +240,19 @@ mod tests {
     }
 
     #[test]
+    fn lock_client_that_leaks_a_tenth_ranks_above_a_slow_creator() {
+        let mut lock = creation("0xa", "/jobs/lock", 10.0);
+        lock["count"] = json!(100);
+        let (mut undone, mut delete) = (lock.clone(), lock.clone());
+        (undone["isUndone"], delete["kind"]) = (json!(true), json!("deletion"));
+        let slow = vec![creation("0xb", "/jobs/new", 5.0)];
+        let samples = [vec![lock; 10], vec![undone; 90], vec![delete; 90], slow].concat();
+        let items = items(&report(1000, 0, Vec::new()), &report(3000, 210, samples));
+        let first = rows(&items, GroupBy::Client, Column::Growth, 1).remove(0);
+        assert_eq!((&*first.session, first.load.growth_per_second.round()), ("0xa", 100.0));
+    }
+
+    #[test]
     fn growth_is_not_charged_to_a_client_that_deletes_as_much_in_the_same_subtree() {
         let sampled = |key: &'static str, value: Value, count: usize| {
             let mut sample = creation("0xb", "/jobs/old", 10.0);

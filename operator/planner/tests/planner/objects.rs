@@ -305,6 +305,26 @@ fn super_digest_of_the_spec_is_not_overridden_by_the_secret() {
     assert!(is_overridden(key, ""));
 }
 
+/// Conditions, events and the operator's log all take their text from these two sources.
+#[test]
+fn problems_and_warnings_quote_no_secret_of_the_config() {
+    for key in [
+        "DigestAuthenticationProvider.superDigest",
+        "ssl.keyStore.password",
+        "ssl.keyStore.pasword",
+        "ssl.keyStore.passwordPath",
+        "ssl.quorum.trustStore.location",
+        "java.security.auth.login.config",
+    ] {
+        for value in ["kestrel", "-----BEGIN PRIVATE KEY-----\nkestrel"] {
+            let desired = desired(json!({ "config": { key: value } }));
+            let text =
+                format!("{:?} {:?}", desired.problem.map(|it| it.message()), desired.warnings);
+            assert!(!text.contains("kestrel"), "{text}");
+        }
+    }
+}
+
 #[test]
 fn config_value_with_a_line_break_is_rejected() {
     let smuggled = desired(json!({ "config": { "snapCount": "9\nserver.9=evil:2888:3888" } }));

@@ -225,7 +225,14 @@ fn error_in_a_sourced_file_stops_the_start_if_it_loses_flags() {
         ("environment", "cat <<END", "environment:2: syntax error"),
         ("java.env", "JVMFLAGS=\"${JVMFLAGS -Dhunter2}\"", "java.env:2: syntax error"),
         ("java.env", ". $ZOOCFGDIR/nested; true", "nested:1: syntax error"),
-        ("java.env", "JVMFLAGS=-Xmx1g -Dzookeeper.a=b", "java.env:2: the flags are not assigned"),
+        (
+            "java.env",
+            "JVMFLAGS=-Xmx1g -Dzookeeper.a=hunter2",
+            "java.env:2: the flags are not assigned",
+        ),
+        ("java.env", "export JVMFLAGS = \"-Dhunter2\"", "java.env:2: the flags are not assigned"),
+        ("java.env", "JVMFLAGS=\"-Dhunter2 \\\n-Dx=${zookeeper.log.dir}\"", "syntax error"),
+        ("java.env", "JVMFLAGS=\"-Dhunter2 -Xmx$(($UNSET / 2))m\"", "java.env:2: syntax error"),
     ] {
         let installation = Installation::serving("");
         installation.write("conf/nested", "fi");
