@@ -9,6 +9,7 @@ pub(crate) mod retention;
 pub(crate) mod spool_file;
 
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tree::{FrozenTree, MemoryPressure};
@@ -27,15 +28,27 @@ use crate::snapshots::snapshot_file;
 use crate::snapshots::snapshot_file::{PendingSnapshot, SnapshotOrigin};
 use crate::snapshots::snapshot_reader::SnapshotReader;
 
-/// The number of times that the history was truncated or replaced, behind a lock.
+/// The number of times that the history was truncated or replaced, and a lock.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct HistoryGeneration(Arc<Mutex<u64>>);
+pub(crate) struct HistoryGeneration(Arc<(Mutex<()>, AtomicU64)>);
 
 impl HistoryGeneration {
     /// Takes the lock, which must be held while snapshots are published or removed.
-    pub(crate) fn lock(&self) -> MutexGuard<'_, u64> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, ()> {
         // The counter stays valid even if a holder of the lock panicked.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Takes the lock, and starts the next generation.
+    pub(crate) fn advance(&self) -> MutexGuard<'_, ()> {
+        let guard = self.lock();
+        self.0.1.fetch_add(1, Ordering::SeqCst);
+        guard
+    }
+
+    /// Returns the generation without waiting for the lock. It changes only under the lock.
+    pub(crate) fn get(&self) -> u64 {
+        self.0.1.load(Ordering::SeqCst)
     }
 }
 
@@ -146,13 +159,14 @@ impl SnapshotWriter {
                 self.writing.insert(Box::new(writing))
             }
         };
-        if !writing.is_written() {
+        // The snapshot that replaces the history may need the space of this one.
+        if !writing.is_written() && self.history_generation.get() == self.generation {
             let before = writing.offset();
             writing.step(bytes)?;
             return Ok(SnapshotProgress::More { bytes: (writing.offset() - before) as usize });
         }
-        let generation = self.history_generation.lock();
-        if *generation != self.generation {
+        let _guard = writing.is_written().then(|| self.history_generation.lock());
+        if self.history_generation.get() != self.generation {
             self.files.remove(Dir::Data, &writing.name)?;
             return Ok(SnapshotProgress::Done(SnapshotOutcome::Outdated));
         }

@@ -275,8 +275,7 @@ impl Store {
                 return Ok(());
             }
             let history_generation = store.history_generation.clone();
-            let mut generation = history_generation.lock();
-            *generation += 1;
+            let _guard = history_generation.advance();
             store.cursors.clear();
             store.check_can_truncate_to(after)?;
             // Remove the snapshots before the log records, so that the remaining log always covers
@@ -336,8 +335,7 @@ impl Store {
         );
         self.unless_poisoned(|store| {
             let history_generation = store.history_generation.clone();
-            let mut generation = history_generation.lock();
-            *generation += 1;
+            let _guard = history_generation.advance();
             store.cursors.clear();
             store.log.reset(store.log.durable());
             // Remove the records after `zxid` first, or recovery would replay them on top of the
@@ -393,7 +391,7 @@ impl Store {
             // Old log files are purged after a snapshot, and open cursors would keep their space in
             // use.
             store.cursors.keep_only(store.log.active_path());
-            let generation = *store.history_generation.lock();
+            let generation = store.history_generation.get();
             Ok(SnapshotWriter {
                 files: store.files.clone(),
                 history_generation: store.history_generation.clone(),

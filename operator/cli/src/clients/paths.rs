@@ -16,6 +16,9 @@ const SHARE_OF_PARENT_MIN: f64 = 0.25;
 /// The samples that such a path needs too. Fewer may have been chosen by chance.
 const SAMPLES_MIN: usize = 3;
 
+/// The share of a group that one znode needs to give it its path, although others are below it.
+const OWN_SHARE_MIN: f64 = 0.75;
+
 /// The length of a sequence number.
 const SEQUENCE_DIGITS: usize = 10;
 
@@ -54,8 +57,11 @@ pub(super) fn group(samples: &[(&str, f64)]) -> Vec<(String, Vec<usize>)> {
             && ancestors(path).find(has_others).is_none_or(|ancestor| {
                 load >= SHARE_OF_PARENT_MIN * subtrees[ancestor] && members.len() >= SAMPLES_MIN
             });
+        let own = members.iter().map(|index| samples[*index]).filter(|it| it.0 == path);
+        let is_own = own.map(|it| it.1).sum::<f64>() > OWN_SHARE_MIN * load;
         match parent(path).filter(|_| !stands_out) {
             Some(parent) => open.entry((parent.len(), parent)).or_default().extend(members),
+            None if is_own => groups.push((path.to_owned(), members)),
             None => groups.push((label(members.iter().map(|index| samples[*index].0)), members)),
         }
     }

@@ -199,7 +199,8 @@ fn top_shows_refused_reconnects_and_the_bytes_of_events() {
         let expired = SessionState { id: 7, ..SessionState::new(4000) };
         while is_running() {
             writer.set_data(&path, b"", -1).await.unwrap();
-            assert!(RawClient::dial(address, WAIT).unwrap().handshake(&expired).unwrap().is_none());
+            let refusal = RawClient::dial(address, WAIT).unwrap().handshake(&expired).unwrap();
+            assert_eq!(refusal.unwrap().timeout_ms, 0);
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     });

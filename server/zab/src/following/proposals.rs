@@ -77,7 +77,8 @@ impl Following {
                 if zxid <= server.log.last() {
                     return Ok(());
                 }
-                match buffered.iter_mut().find(|buffered| !buffered.committed) {
+                // Writing a large snapshot takes long, so the buffer may be too long for a scan.
+                match buffered.get_mut(buffered.partition_point(|buffered| buffered.committed)) {
                     Some(head) if head.zxid == zxid => {
                         head.committed = true;
                         Ok(())

@@ -89,12 +89,16 @@ impl Leading {
         debug_assert!(self.log_lookups.len() <= LOG_LOOKUPS_MAX, "the log lookups are bounded");
     }
 
-    /// Restarts a learner's timeout after it has received part of a snapshot.
+    /// Restarts a learner's timeout after it has received part of a snapshot. A leader that needs
+    /// this voter for its first quorum waits too, or every attempt would start the transfer again.
     pub(crate) fn on_link_progress(&mut self, now: Millis, link: LinkId) {
         if let Some(progress) = self.learners.at_link(link)
             && matches!(progress.stage, progress::Stage::CatchingUp { .. })
         {
             progress.since = now;
+            if progress.was_sent_snapshot && progress.membership == Membership::Voter {
+                self.stage_since = now;
+            }
         }
     }
 
