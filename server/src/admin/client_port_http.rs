@@ -3,7 +3,7 @@
 //!
 //! The client ports already have TLS, connection limits and network policies, and they exist on
 //! every server. A connection serves one request. No write pays for these routes: a stream reads
-//! the log files, and a snapshot is a frozen tree.
+//! the log files, and a snapshot is a frozen tree. [`store::formats::stream`] has their formats.
 
 mod request;
 mod response;
@@ -11,7 +11,8 @@ mod response;
 mod access;
 mod history;
 
-mod backups;
+mod backup_snapshot;
+mod backup_transactions;
 mod clients;
 
 mod routes;

@@ -27,7 +27,12 @@ pub(super) fn is_known_property(name: &str) -> bool {
 
 /// Whether logs and responses may show that `key` has `value`.
 pub(super) fn is_public(key: &str, value: &str) -> bool {
-    if !is_known(key) {
+    // A prefix such as `ssl.` also matches every misspelled key that starts with it.
+    let name = key.strip_prefix("zookeeper.").unwrap_or(key);
+    let is_in_table = keys::find(name).or(keys::find_by_property(key)).is_some()
+        || keys::is_membership_key(name)
+        || unsupported_keys::exact_keys().any(|it| it == name);
+    if !is_in_table {
         let key = key.to_lowercase();
         return !SUSPECT_PARTS.iter().any(|part| key.contains(part))
             && !redact::looks_secret(value);

@@ -92,13 +92,15 @@ impl ShardState {
         let not_at_fault = [0, ErrorCode::RuntimeInconsistency.code()];
         for (member, result) in pair(request, results) {
             let (subject, created) = effect(member.op(), Some(result));
+            let is_error =
+                matches!(result, TxnResult::Error { code } if !not_at_fault.contains(code));
             let (path, value) = path_and_value(member);
+            let bytes = MEMBER_BYTES + path.or_empty().len() + value.map_or(0, <[u8]>::len);
             let exchange = Exchange {
-                bytes_in: (MEMBER_BYTES + path.or_empty().len() + value.map_or(0, <[u8]>::len))
-                    as u64,
+                bytes_in: bytes as u64,
                 bytes_out: whole.bytes_out / results.len() as u64,
                 latency_us: whole.latency_us,
-                is_error: matches!(result, TxnResult::Error { code } if !not_at_fault.contains(code)),
+                is_error,
             };
             self.sample(connection, subject, exchange, || created.map_or(path, Text::new));
         }

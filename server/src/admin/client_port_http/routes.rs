@@ -13,8 +13,8 @@ use serde_json::json;
 use store::formats::stream::{INFO_PATH, SNAPSHOT_PATH, TRANSACTIONS_PATH};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
-use super::backups::snapshot::Snapshot;
-use super::backups::transactions::Transactions;
+use super::backup_snapshot::Snapshot;
+use super::backup_transactions::Transactions;
 use super::history::History;
 use super::request::Request;
 use super::response::{Headers, Refusal, Response};

@@ -10,8 +10,8 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tree::FrozenTree;
 use zab::Zxid;
 
-use crate::admin::client_port_http::history::History;
-use crate::admin::client_port_http::response::{Headers, Refusal, Response};
+use super::history::History;
+use super::response::{Headers, Refusal, Response};
 use crate::clients::socket::Socket;
 use crate::runtime::thread_priority::lower_priority;
 use crate::storage::spool::Spool;
@@ -20,37 +20,28 @@ use crate::storage::spool::Spool;
 /// old versions of changed znodes in memory for long.
 const NICENESS: i32 = 10;
 
-/// The bytes of a znode in a snapshot, without its path and data.
-const ZNODE_BYTES: u64 = 76;
-
 /// A snapshot that is ready to be sent. It stays valid if the server loses its leader.
-pub(in crate::admin::client_port_http) struct Snapshot {
+pub(super) struct Snapshot {
     tree: FrozenTree,
     headers: Headers,
     files: Maintenance,
 }
 
 impl Snapshot {
-    pub(in crate::admin::client_port_http) async fn take(
-        history: History,
-    ) -> Result<Self, Refusal> {
-        let frozen = history.read_current(|tree| (tree.freeze(), tree.data_size())).await?;
-        let ((tree, data_bytes), time_ms) = frozen;
+    pub(super) async fn take(history: History) -> Result<Self, Refusal> {
+        let frozen = history.read_current(|tree| (tree.freeze(), tree.snapshot_bytes())).await?;
+        let ((tree, bytes), time_ms) = frozen;
         let headers = history
             .headers
             .with(header::ZXID, format_args!("{:#x}", tree.last_zxid()))
             .with(header::TIME, time_ms)
             .with(header::ZNODES, tree.node_count())
-            .with(header::ESTIMATED_BYTES, data_bytes + tree.node_count() as u64 * ZNODE_BYTES);
+            .with(header::ESTIMATED_BYTES, bytes);
         Ok(Self { tree, headers, files: history.files })
     }
 
     /// Sends the response. Dropping the future closes the connection.
-    pub(in crate::admin::client_port_http) async fn send(
-        self,
-        socket: Socket,
-        permit: OwnedSemaphorePermit,
-    ) -> io::Result<()> {
+    pub(super) async fn send(self, socket: Socket, permit: OwnedSemaphorePermit) -> io::Result<()> {
         let (tcp, tls) = (socket.tcp.into_std()?, socket.tls);
         let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build();
         let (mut done, result) = oneshot::channel();

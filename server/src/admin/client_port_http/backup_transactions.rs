@@ -9,9 +9,9 @@ use store::formats::stream;
 use store::{Fingerprint, FollowError, LogFollower};
 use zab::Zxid;
 
-use crate::admin::client_port_http::history::History;
-use crate::admin::client_port_http::request::Request;
-use crate::admin::client_port_http::response::{Refusal, Response};
+use super::history::History;
+use super::request::Request;
+use super::response::{Refusal, Response};
 use crate::admin::sources::blocking;
 
 /// The pause between two rounds. Each round costs one `sync`.
@@ -22,7 +22,7 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 const BATCH_BYTES: usize = 128 * 1024;
 
 /// A stream in one round. The round ends with the transaction `until`.
-pub(in crate::admin::client_port_http) struct Transactions {
+pub(super) struct Transactions {
     history: History,
     /// `None` while another thread reads from it.
     follower: Option<LogFollower>,
@@ -36,10 +36,7 @@ pub(in crate::admin::client_port_http) struct Transactions {
 impl Transactions {
     /// Checks the position in `request`. It also reads the first records, so that a gap is
     /// reported in the status of the response.
-    pub(in crate::admin::client_port_http) async fn open(
-        history: History,
-        request: &Request,
-    ) -> Result<Self, Refusal> {
+    pub(super) async fn open(history: History, request: &Request) -> Result<Self, Refusal> {
         let (after, expected) = position(request)?;
         let current = history.read_current(|tree| (Zxid(tree.last_zxid()), tree.digest()));
         let ((applied, time_ms), files) = (current.await?, history.files.clone());
@@ -52,10 +49,7 @@ impl Transactions {
     }
 
     /// Sends the response until the stream cannot continue. Returns the reason.
-    pub(in crate::admin::client_port_http) async fn send(
-        mut self,
-        mut response: Response,
-    ) -> io::Result<Refusal> {
+    pub(super) async fn send(mut self, mut response: Response) -> io::Result<Refusal> {
         response.begin(self.history.headers.clone()).await?;
         let Err(end) = self.send_rounds(&mut response).await?;
         response.finish().await?;
