@@ -32,7 +32,7 @@ zab_refuse() { # PROBLEM
 zab_check_errors() {
   local text at='([^[:cntrl:]]*): line ([0-9]+): '
   local broken="$at(syntax error|unexpected EOF|warning: here-document|[^:]*: (arithmetic )?syntax error)"
-  local unassigned="$at(-[DX].*|[[:alnum:]_]*(FLAGS|OPTS)): (command not found|No such file)"
+  local unassigned="$at(-[DX].*|[^:]*(FLAGS|OPTS)|.*=.*-D.*): (command not found|No such file)"
   printf '\0' >&"$zab_pipe"
   IFS= read -r -d '' -u "$zab_pipe" text
   if [[ $text =~ $broken || $text =~ $at.*bad\ substitution ]]; then
@@ -41,12 +41,15 @@ zab_check_errors() {
     zab_refuse "${BASH_REMATCH[1]}:${BASH_REMATCH[2]}: the flags are not assigned. Expected NAME=\"FLAGS\", with no space around =."
   else
     printf %s "$text" >&2
+    # The server then refuses to start if it lacks a security setting that the files mention.
+    [[ ! $text =~ $at ]] || zab_has_errors=yes
   fi
 }
 
 zab_on_exit() { # CODE
   zab_check_errors
   echo "Failed to load $zab_file: exit code $1. With set -e, its last command must succeed too." >&2
+  exit $(($1 == 0 ? 1 : $1))
 }
 
 # These files often set JVMFLAGS without exporting it, and may use these variables of Apache ZooKeeper's script.
@@ -83,6 +86,7 @@ for zab_step in debian-package debian-defaults zookeeper-env.sh java.env; do
   fi
 done
 trap - EXIT
+[[ -z $zab_has_errors ]] || unset ZAB_SOURCED_DIRECTORY
 exec {zab_pipe}>&- {zab_stderr}>&-
 bin=${zab_saved[0]}
 set -- "${zab_saved[@]:4}"

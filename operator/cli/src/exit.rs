@@ -84,7 +84,8 @@ pub(crate) fn from_clap(error: &clap::Error) -> anyhow::Error {
     for kind in [ContextKind::InvalidArg, ContextKind::InvalidValue, ContextKind::InvalidSubcommand]
     {
         if let Some(ContextValue::String(word)) = error.get(kind)
-            && (tls::redact::looks_secret(word) || (is_stray && word.contains(':')))
+            && (tls::redact::looks_secret(word)
+                || word.contains(if is_stray { ":" } else { "digest:" }))
         {
             message = message.replace(&format!("{word}'"), "<hidden>'");
         }

@@ -74,6 +74,14 @@ fn check_options(
         let file = config.process.file.with_file_name(name);
         if !(FILES.contains(&name) && is_sourced(&file, environment)) {
             sources.push((read(&file, &mut warnings), Location::File(file)));
+            continue;
+        }
+        // A condition in the script may have left the option out on purpose.
+        for (line, property, value) in options(&read(&file, &mut Vec::new())) {
+            if missing_key(config, property, value).is_some_and(concerns_security) {
+                let place = Location::Line(file.clone(), line);
+                warnings.push(format!("{place}: -D{property} has not reached the server"));
+            }
         }
     }
     let variables = environment.iter().filter(|it| OTHER_FLAGS.contains(&it.0.as_str()));
@@ -83,9 +91,7 @@ fn check_options(
     }
     for (text, source) in &sources {
         for (line, property, value) in options(text) {
-            let is_applied = config.process.auth.jvm_properties.contains_key(property);
-            let key = key_of(property, value).filter(|key| !is_applied && !is_set(config, key));
-            let Some(key) = key else { continue };
+            let Some(key) = missing_key(config, property, value) else { continue };
             let (location, is_for_zookeeper) = match source {
                 Location::File(file) => (Location::Line(file.clone(), line), true),
                 // A variable such as `KAFKA_OPTS` may name the JAAS file of another program.
@@ -103,6 +109,12 @@ fn check_options(
         }
     }
     Ok(warnings)
+}
+
+/// Returns the key of a `-D` option that the server has not got.
+fn missing_key<'a>(config: &Config, property: &'a str, value: &str) -> Option<&'a str> {
+    let is_applied = config.process.auth.jvm_properties.contains_key(property);
+    key_of(property, value).filter(|key| !is_applied && !is_set(config, key))
 }
 
 /// Returns the files of options that a script names by an absolute path.

@@ -9,9 +9,9 @@ use api::top::{Kind, Report, Sample};
 
 use super::paths;
 
-/// A client that has just begun has a low rate in the samples, which cover five times as long as
-/// the growth. Growth beyond this multiple of that rate comes from a client without a sample.
-const RATE_MULTIPLE_MAX: f64 = 10.0;
+/// Sampling may underestimate a client's rate by this factor. Growth beyond that comes from a client
+/// without a sample, or from znodes that happened to exist at the second report, such as locks.
+const RATE_MULTIPLE_MAX: f64 = 1.5;
 
 /// The sampled rates of one session in one subtree. In a shrinking one, deletes and creates swap.
 #[derive(Default)]

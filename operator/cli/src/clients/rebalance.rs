@@ -42,8 +42,9 @@ impl<'a> Balance<'a> {
     async fn read(servers: &'a Servers) -> Result<Self> {
         let reports = try_join_all(servers.all.iter().map(|it| servers.report(it, "none"))).await?;
         if !servers.missing.is_empty() || reports.iter().any(|it| it.role == "looking") {
-            return Err(Code::Unhealthy
-                .error("a server is down or has no leader. Try again when all serve"));
+            return Err(Code::Unhealthy.error(
+                "a server is down, was not found, or has no leader. Try again when all serve",
+            ));
         }
         let voters = servers.all.iter().zip(reports).filter(|(_, it)| it.role != "observer");
         Ok(Self(voters.collect()))

@@ -338,7 +338,7 @@ fn large_value_and_large_response_are_logged_with_their_path() {
 
 #[test]
 fn paths_and_users_stay_text() {
-    let server = Server::start(OPEN);
+    let server = Server::start(&with_superuser(OPEN));
     let _culprit = Application::start({
         let address = server.address.clone();
         async move |is_running| {
@@ -349,7 +349,7 @@ fn paths_and_users_stay_text() {
         }
     });
     let table = poll_for(WAIT, "a row", || {
-        Ok(Some(server.run(&["top"]).success()).filter(|it| it.contains("title")))
+        Ok(Some(as_superuser(&server, &["top"]).success()).filter(|it| it.contains("title")))
     });
     let table = table.unwrap();
     assert!(table.contains(r"digest:\u001b[2Juser") && !table.contains('\u{1b}'), "{table}");

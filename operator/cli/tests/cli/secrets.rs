@@ -72,6 +72,7 @@ fn parsers_and_the_help_quote_no_secret() {
         (google("GOOGLE_APPLICATION_CREDENTIALS"), file.path().to_str().unwrap(), "invalid type"),
         (google("GOOGLE_SERVICE_ACCOUNT_KEY"), encoded_twice.as_str(), "invalid type"),
         (format!("{S3} AWS_SESSION_TOKEN=%"), "a\nkestrel", "line break"),
+        ("acl set /a digest:alice:%".to_owned(), MARK, "invalid value"),
         ("backup list %".to_owned(), CONNECTION_STRING, "connection string"),
         ("backup list --help ZABCLI_STORE_CA=% ZABCLI_STORE_CREDENTIALS=%".to_owned(), PEM, "CAs"),
         (format!("{LIST} / --tls-key %"), PEM, "unexpected argument"),

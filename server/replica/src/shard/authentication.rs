@@ -139,6 +139,8 @@ impl ShardState {
                 Err(Refusal("the scheme x509 needs a TLS client certificate".to_owned()))
             }
             (scheme, _) => {
+                // Swapped arguments put `user:password` here.
+                let scheme = if scheme.contains(':') { "<hidden>" } else { scheme };
                 let scheme: String = scheme.chars().take(SCHEME_CHARACTERS_MAX).collect();
                 Err(Refusal(format!(
                     "addauth has the scheme {scheme:?}; expected digest, ip or x509"

@@ -230,6 +230,7 @@ fn error_in_a_sourced_file_stops_the_start_if_it_loses_flags() {
             "JVMFLAGS=-Xmx1g -Dzookeeper.a=hunter2",
             "java.env:2: the flags are not assigned",
         ),
+        ("java.env", "\u{feff}JVMFLAGS=\"-Dhunter2\"", "java.env:2: the flags are not assigned"),
         ("java.env", "export JVMFLAGS = \"-Dhunter2\"", "java.env:2: the flags are not assigned"),
         ("java.env", "JVMFLAGS=\"-Dhunter2 \\\n-Dx=${zookeeper.log.dir}\"", "syntax error"),
         ("java.env", "JVMFLAGS=\"-Dhunter2 -Xmx$(($UNSET / 2))m\"", "java.env:2: syntax error"),
@@ -241,6 +242,11 @@ fn error_in_a_sourced_file_stops_the_start_if_it_loses_flags() {
         assert!(!installation.run("check").1.contains("hunter2"));
         installation.expect("stop", true, problem);
     }
+    for line in ["if [ -d /]; then JVMFLAGS=%; fi", "exprot JVMFLAGS=%", "JVMFLAGS=% true2"] {
+        let installation = Installation::serving(&line.replace('%', REQUIRE_SASL));
+        installation.expect("check", false, "is not applied");
+    }
+    Installation::serving("exit 0").expect("start", false, "Failed to load");
     let ordinary = format!("JVMFLAGS=\"$UNSET {REQUIRE_SASL} $(missing)\"\n[ -f /none ] && A=1");
     let installation = Installation::serving(&ordinary);
     let _server = start_in_foreground(&installation);

@@ -50,8 +50,10 @@ fn caller_sees_only_the_paths_that_it_may_list() {
     runtime().block_on(async {
         let owner = connect(&server.address, "owner").await;
         create(&owner, "/team/heron/lock", CreateMode::Ephemeral).await;
+        owner.exists("/gone/heron", Watch::No).await.unwrap();
         let report = testkit::raw_client::exchange(address, &request, super::WAIT).unwrap();
         assert!(report.contains("/team/*") && !report.contains("/team/heron"), "{report}");
+        assert!(!report.contains(r#""exists","path":"/gone/heron""#), "{report}");
     });
 }
 

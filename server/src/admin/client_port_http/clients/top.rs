@@ -54,7 +54,11 @@ pub(super) async fn report(sources: &Sources, detail: &str, ids: Option<Vec<Owne
     if let Some(ids) = ids.filter(|_| !entries.is_empty()) {
         let visibility = Visibility { ids, tree: freeze(sources).await };
         entries = blocking(move || {
-            entries.iter_mut().for_each(|it| it.sample.path = visibility.shorten(&it.sample.path));
+            for Entry { sample, .. } in &mut entries {
+                let has_existed =
+                    matches!(sample.subject, Subject::Creation(_) | Subject::Deletion(_));
+                sample.path = visibility.shorten(&sample.path, has_existed);
+            }
             entries
         })
         .await;

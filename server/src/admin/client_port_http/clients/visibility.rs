@@ -11,9 +11,12 @@ pub(super) struct Visibility {
 }
 
 impl Visibility {
-    /// Returns `path`, or else the first ancestor that the caller may not list and `/*`.
-    pub(super) fn shorten(&self, path: &str) -> String {
-        match ancestors(path).find(|it| self.created(it).is_err()) {
+    /// Returns `path`, or else the first ancestor that the caller may not list and `/*`. A missing
+    /// znode is in no list, so its name is shown only if it `has_existed` lately.
+    pub(super) fn shorten(&self, path: &str, has_existed: bool) -> String {
+        let is_missing = || !has_existed && self.created(path) == Err(ErrorCode::NoNode);
+        let hidden = ancestors(path).find(|it| self.created(it).is_err());
+        match hidden.or_else(|| ancestors(path).last().filter(|_| is_missing())) {
             Some(hidden) => format!("{}/*", hidden.trim_end_matches('/')),
             None => path.to_owned(),
         }
