@@ -13,11 +13,14 @@ const FULL_STEP_BYTES: usize = 1024 * 1024;
 /// The size of a step while clients write. A disk that writes 125 MB/s takes 1 ms for it.
 const PACED_STEP_BYTES: usize = 128 * 1024;
 
-/// A pause takes this many times as long as the step before it.
+/// The shortest pause after such a step.
+const PAUSE_MIN: Duration = Duration::from_millis(2);
+
+/// The pauses also take this many times as long as the steps, so a slow disk gets longer ones.
 const PAUSE_FACTOR: u32 = 3;
 
-/// The longest pause. A disk that stalled in one step need not be slow in the next.
-const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// Only a step with a sync shows the disk's speed, so its pause is spread over this many steps.
+const SPREAD_STEPS: u32 = 32;
 
 /// The time without a write after which the log counts as idle.
 const IDLE_TIME: Duration = Duration::from_secs(1);
@@ -33,6 +36,8 @@ pub(super) struct SnapshotPace {
     log_bytes: u64,
     /// The time for which the log still counts as in use.
     until_idle: Duration,
+    /// The pauses that earlier steps still call for.
+    owed: Duration,
 }
 
 impl SnapshotPace {
@@ -47,14 +52,13 @@ impl SnapshotPace {
         if std::mem::replace(&mut self.log_bytes, log_bytes) < log_bytes {
             self.until_idle = IDLE_TIME;
         }
-        let is_urgent = pressure != MemoryPressure::Low
-            || self.snapshot_bytes < LEAD_FACTOR_MIN * log_bytes / 2;
-        let (pause, bytes) = if is_urgent || self.until_idle.is_zero() {
+        self.owed = self.owed - self.owed / SPREAD_STEPS + took * PAUSE_FACTOR;
+        let (pause, bytes) = if pressure != MemoryPressure::Low || self.until_idle.is_zero() {
             (Duration::ZERO, FULL_STEP_BYTES)
         } else if self.snapshot_bytes < LEAD_FACTOR_MIN * log_bytes {
             (Duration::ZERO, PACED_STEP_BYTES)
         } else {
-            ((took * PAUSE_FACTOR).min(PAUSE_MAX), PACED_STEP_BYTES)
+            (PAUSE_MIN + self.owed / SPREAD_STEPS, PACED_STEP_BYTES)
         };
         self.snapshot_bytes += bytes as u64;
         self.until_idle = self.until_idle.saturating_sub(took + pause);
@@ -71,11 +75,12 @@ mod tests {
         let (took, mut pace) = (Duration::from_millis(2), SnapshotPace::default());
         let (full, low) = ((Duration::ZERO, FULL_STEP_BYTES), MemoryPressure::Low);
         assert_eq!(pace.next(took, 0, low), full);
-        assert_eq!(pace.next(took, 100, low), (3 * took, PACED_STEP_BYTES));
+        let (pause, bytes) = pace.next(took, 100, low);
+        assert!(pause >= PAUSE_MIN && bytes == PACED_STEP_BYTES);
+        assert!(pace.next(100 * took, 101, low).0 > 5 * pause, "a slow disk gets longer pauses");
         assert_eq!(pace.next(took, 200, MemoryPressure::High), full);
         assert_eq!(pace.next(took, 400_000, low), (Duration::ZERO, PACED_STEP_BYTES));
-        assert_eq!(pace.next(took, 700_000, low), full);
         let mut idle = SnapshotPace::default();
-        assert!((0..200).map(|_| idle.next(took, 100, low)).last().is_some_and(|it| it == full));
+        assert!((0..300).map(|_| idle.next(took, 100, low)).last().is_some_and(|it| it == full));
     }
 }

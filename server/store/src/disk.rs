@@ -143,6 +143,10 @@ pub trait File: fmt::Debug + Send {
     /// Any error from the operating system.
     fn truncate(&mut self, size: u64) -> io::Result<()>;
 
+    /// Starts to write `bytes` bytes at `offset` to the disk. This neither waits nor makes anything
+    /// durable, and a disk may ignore it.
+    fn start_writeback(&mut self, _offset: u64, _bytes: u64) {}
+
     /// Makes the file's contents and length durable (`fdatasync`).
     ///
     /// # Errors

@@ -192,6 +192,10 @@ impl OpenFile {
         cut.map_err(self.io_error("truncate"))
     }
 
+    pub(crate) fn start_writeback(&mut self, offset: u64, bytes: u64) {
+        self.file.start_writeback(offset, bytes);
+    }
+
     pub(crate) fn sync(&mut self) -> Result<()> {
         let synced = self.file.sync();
         synced.map_err(self.io_error("sync"))

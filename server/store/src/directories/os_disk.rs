@@ -316,6 +316,18 @@ impl File for OsFile {
         self.for_change()?.set_len(size)
     }
 
+    /// Linux starts to write the dirty pages of a range that is not needed, and keeps them cached.
+    #[cfg(target_os = "linux")]
+    fn start_writeback(&mut self, offset: u64, bytes: u64) {
+        // The next sync reports any error.
+        let _ = rustix::fs::fadvise(
+            &self.file,
+            offset,
+            bytes.try_into().ok(),
+            rustix::fs::Advice::DontNeed,
+        );
+    }
+
     fn sync(&mut self) -> io::Result<()> {
         // On macOS the standard library uses `F_FULLFSYNC`, which also flushes the drive's cache.
         self.file.sync_data()

@@ -44,8 +44,9 @@ const CHUNK_BYTES: usize = 1024 * 1024;
 /// a disk that writes 125 MB/s takes 8 ms for this many.
 const SYNC_BYTES: usize = 1024 * 1024;
 
-/// A step of at least this size ends with a sync, so that its caller may choose a shorter wait.
-const SYNCED_STEP_BYTES_MIN: usize = 64 * 1024;
+/// The bytes between two syncs of a snapshot whose caller pauses between small steps. Each sync of
+/// a growing file commits the file system's journal, which delays the log more than the data does.
+const PAUSED_SYNC_BYTES: usize = 4 * 1024 * 1024;
 
 /// The bytes between two syncs while the log waits for the whole snapshot anyway.
 const UNPACED_SYNC_BYTES: usize = 64 * 1024 * 1024;
@@ -213,8 +214,7 @@ impl PendingSnapshot {
 
     /// Like [`advance`](Self::advance), beside a log that is in use.
     pub(crate) fn step(&mut self, bytes: usize) -> Result<Progress> {
-        let is_synced = (SYNCED_STEP_BYTES_MIN..SYNC_BYTES).contains(&bytes);
-        self.sink.file.sync_bytes = if is_synced { bytes } else { SYNC_BYTES };
+        self.sink.file.sync_bytes = if bytes < SYNC_BYTES { PAUSED_SYNC_BYTES } else { SYNC_BYTES };
         self.advance(bytes)
     }
 
@@ -271,6 +271,9 @@ impl PacedFile {
             return Ok(());
         }
         self.file.write_at(self.offset, bytes)?;
+        if self.sync_bytes > SYNC_BYTES {
+            self.file.start_writeback(self.offset, bytes.len() as u64);
+        }
         self.offset += bytes.len() as u64;
         self.unsynced += bytes.len();
         if self.unsynced >= self.sync_bytes { self.sync() } else { Ok(()) }
