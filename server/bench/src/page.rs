@@ -69,14 +69,14 @@ pub fn render(results: &Results, directory: &str) -> Result<Page> {
 fn introduction(results: &Results, directory: &str) -> String {
     format!(
         "# Benchmarks\n\n\
-         This page compares zab-server {} (*zab* in the tables) with Apache ZooKeeper {} \
+         This page compares zab-server (*zab* in the tables) with Apache ZooKeeper {} \
          (*Java*). zab-server is no better in [tail latency](#one-server), or \
          when the [leader freezes](#failover).\n\n\
          `make bench` generates the page and its [raw results]({directory}/results.json), which \
          name the build of each part. `zab-bench compare --help` lists further parts, and \
          `make bench-backup` measures backups. `make profile` counts the instructions of a \
          request.\n",
-        results.machine.zab_server, results.machine.zookeeper,
+        results.machine.zookeeper,
     )
 }
 
