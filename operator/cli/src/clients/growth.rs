@@ -9,7 +9,7 @@ use api::top::{Kind, Report, Sample};
 
 use super::paths;
 
-/// Sampling may underestimate a client's rate by this factor. Growth beyond that comes from a client
+/// Sampling may underestimate a rate by this factor. Growth beyond that comes from a client
 /// without a sample, or from znodes that happened to exist at the second report, such as locks.
 const RATE_MULTIPLE_MAX: f64 = 1.5;
 

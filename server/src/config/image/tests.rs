@@ -25,8 +25,13 @@ impl Container {
             pairs.map(|(name, value)| (name.into(), value.replace('~', &home))).collect();
         let file = self.0.path().join("conf/zoo.cfg");
         environment.insert("ZAB_SOURCED_DIRECTORY".into(), format!("{home}/conf"));
-        let checked = prepare(&file, &environment)
-            .and_then(|()| unread::check(&Config::load(&file, &environment)?, &environment));
+        let checked = prepare(&file, &environment).and_then(|()| {
+            // `zkServer.sh` passes on the options of `java.env`.
+            let script = self.read("conf/java.env").unwrap_or_default();
+            let options = script.split([' ', '\n', '"', '\'']).filter(|it| it.starts_with("-D"));
+            environment.insert("SERVER_JVMFLAGS".into(), Vec::from_iter(options).join(" "));
+            unread::check(&Config::load(&file, &environment)?, &environment)
+        });
         assert_eq!(checked.map_err(|error| error.to_string())?, [""; 0]);
         Ok(())
     }
