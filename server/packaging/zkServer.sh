@@ -33,6 +33,9 @@ zab_check_errors() {
   local text at='([^[:cntrl:]]*): line ([0-9]+): '
   local broken="$at(syntax error|unexpected EOF|warning: here-document|[^:]*: (arithmetic )?syntax error)"
   local unassigned="$at(-[DX].*|[^:]*(FLAGS|OPTS)|.*=.*-D.*): (command not found|No such file)"
+  # A file may have redirected standard error for the server.
+  if [[ /dev/fd/2 -ef /dev/fd/$zab_pipe ]]; then exec 2>&"$zab_stderr"; fi
+  exec {zab_stderr}>&-
   printf '\0' >&"$zab_pipe"
   IFS= read -r -d '' -u "$zab_pipe" text
   if [[ $text =~ $broken || $text =~ $at.*bad\ substitution ]]; then
@@ -56,8 +59,8 @@ zab_on_exit() { # CODE
 export ZOOBINDIR=$bin ZOOKEEPER_PREFIX=$bin/..
 zab_saved=("$bin" "$ZOOCFGDIR" "$ZOOCFG" "$ZOO_LOG_DIR" "$@")
 # A pipe needs no writable directory.
-exec {zab_pipe}<> <(:) {zab_stderr}>&2
-trap 'zab_on_exit $? 2>&"$zab_stderr"' EXIT
+exec {zab_pipe}<> <(:)
+trap 'zab_on_exit $?' EXIT
 for zab_step in debian-package debian-defaults zookeeper-env.sh java.env; do
   case $zab_step in
     debian-package) zab_file=$ZOOCFGDIR/environment ;;
@@ -74,9 +77,10 @@ for zab_step in debian-package debian-defaults zookeeper-env.sh java.env; do
     if [[ $zab_step = debian-* ]]; then echo "Warning: cannot read $zab_file" >&2; else zab_refuse "cannot read $zab_file"; fi
     continue
   fi
+  exec {zab_stderr}>&2 2>&"$zab_pipe"
   set -a
   # shellcheck source=/dev/null
-  LANGUAGE=C . "$zab_file" 2>&"$zab_pipe"
+  LANGUAGE=C . "$zab_file"
   # The options of that file are not meant for this script.
   set +aeuC +o pipefail
   zab_check_errors
@@ -87,7 +91,7 @@ for zab_step in debian-package debian-defaults zookeeper-env.sh java.env; do
 done
 trap - EXIT
 [[ -z $zab_has_errors ]] || unset ZAB_SOURCED_DIRECTORY
-exec {zab_pipe}>&- {zab_stderr}>&-
+exec {zab_pipe}>&-
 bin=${zab_saved[0]}
 set -- "${zab_saved[@]:4}"
 [[ -z $zab_debian_flags ]] || export SERVER_JVMFLAGS="$zab_debian_flags $SERVER_JVMFLAGS"
