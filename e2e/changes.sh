@@ -59,8 +59,8 @@ is_affected() { # STAGE...: whether one of them is
   local stage paths changed
   for stage in "$@"; do
     [[ -n $(paths_of "$stage") ]] || return 0
-    # The dependencies and the stages themselves affect every stage.
-    read -ra paths <<< "Cargo.toml Cargo.lock e2e/stages.sh e2e/tool $(paths_of "$stage")"
+    # The dependencies and the stages themselves affect every stage. The page about the lab affects none.
+    read -ra paths <<< "Cargo.toml Cargo.lock e2e/stages.sh e2e/tool :!e2e/lab/README.md $(paths_of "$stage")"
     changed=$(changed_files "$stage" "${paths[@]}") || return 0
     [[ -z $changed ]] || return 0
   done
