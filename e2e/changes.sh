@@ -17,7 +17,7 @@ paths_of() { # STAGE
     scripts) echo ". :!*.rs :!*.md :!*/testdata/*" ;;
     dependencies) echo "deny.toml *Cargo.toml" ;;
     namespaces) echo "$server_core server/src server/tls server/client server/tests server/testdata server/testkit server/packaging" ;;
-    examples) echo "server/client server/jute server/zab" ;;
+    examples) echo "server/client server/jute" ;;
     simulator) echo "$server_core server/sim server/testkit" ;;
     histories) echo "operator/planner server/api server/shell" ;;
     chart) echo "charts crds e2e/monitoring e2e/gitops e2e/check-chart-upgrades docs/examples docs/monitoring.md docs/runbooks docs/kubernetes/gitops.md" ;;

@@ -26,6 +26,9 @@ pub(super) fn check(workspace: &Workspace, policy: &Policy, findings: &mut BTree
         if has_no_harness(workspace, &file.path) && has_tests(workspace, &file.path) {
             report(0, "this crate has no test harness: move its tests to `tests/`".to_owned());
         }
+        if has_example(file) && is_off(workspace, &file.path, "doctest") {
+            report(0, "this example never runs: remove `doctest = false` of its crate".to_owned());
+        }
         if !policy.unchecked_text.iter().any(|it| file.path.contains(it)) {
             check_text(file, policy, &mut report);
         }
@@ -34,9 +37,20 @@ pub(super) fn check(workspace: &Workspace, policy: &Policy, findings: &mut BTree
 
 /// Whether a file is the root of a binary, or of a library with `test = false`.
 fn has_no_harness(workspace: &Workspace, path: &str) -> bool {
-    let setting = || workspace.owner(path)?.manifest.get("lib")?.get("test")?.as_bool();
     let is_binary = path.ends_with("/src/main.rs") || path.contains("/src/bin/");
-    is_binary || (path.ends_with("/src/lib.rs") && setting() == Some(false))
+    is_binary || (path.ends_with("/src/lib.rs") && is_off(workspace, path, "test"))
+}
+
+/// Whether the package of a file sets `key` of its library to false.
+fn is_off(workspace: &Workspace, path: &str, key: &str) -> bool {
+    workspace.owner(path).and_then(|it| it.manifest.get("lib")?.get(key)?.as_bool()) == Some(false)
+}
+
+/// Whether a doc comment has a block of Rust code. Every second fence opens a block.
+fn has_example(file: &File) -> bool {
+    let lines = file.text.lines().map(str::trim);
+    let fences = lines.filter_map(|it| it.strip_prefix("/// ```").or(it.strip_prefix("//! ```")));
+    fences.step_by(2).any(|language| ["", "rust", "no_run"].contains(&language))
 }
 
 fn has_tests(workspace: &Workspace, root: &str) -> bool {
