@@ -262,7 +262,7 @@ stage_lints() { # clippy, with warnings as errors
 stage_dependencies() { # the licenses and sources of the Rust dependencies; the advisories need a download, so a workflow checks them
   e2e/tool cargo-deny --locked check bans licenses sources
 }
-stage_components() { # download or compile the programs of the lab
+stage_components() { # compile the lab's volume provisioner
   "$lab" provisioner
 }
 stage_binaries() { # compile what the lab and the short end-to-end tests need
@@ -388,7 +388,8 @@ stage_demo_long() { # a first `make demo`, the lab's download, and the demo on a
   return "$status"
 }
 stage_lab() { # start the lab's Kubernetes and import the product's images
-  "$lab" up --images
+  # `make test` needs only five volumes, so it does not compile the provisioner.
+  if [[ ${plan:-} = plan_test ]]; then "$lab" up --fixed-volumes; else "$lab" up --images; fi
 }
 stage_main_job() { # install with Helm, scale, lose a zone and restart, under a writing client
   test_in_lab cluster main_job:: --nocapture

@@ -134,7 +134,7 @@ build_components() {
   mv "$partial" "$target"
 }
 
-# Neither conda-forge nor Debian has a volume provisioner. It takes minutes to compile, so the demo does without it.
+# Neither conda-forge nor Debian has a volume provisioner. It takes minutes to compile, so `make demo` and `make test` do without it.
 build_provisioner() {
   local target
   build_components

@@ -57,7 +57,7 @@ up() {
   esac
   install_packages
   build_all
-  [[ $is_demo == yes ]] || build_provisioner
+  [[ $has_fixed_volumes == yes ]] || build_provisioner
   trap 'warn "the lab did not come up. Its logs are below $state_dir (log, machines/*/log); remove it with: make lab-down"' EXIT
   make_state_folder
   run_logged "$log_dir/certificates.log" "creating the certificates" make_certificates

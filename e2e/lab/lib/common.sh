@@ -17,6 +17,7 @@ provisioner=$state_dir/provisioner # a link into the cache
 
 # With `lab up --demo`, the lab compiles only what the demo needs.
 is_demo=no
+has_fixed_volumes=no
 
 control_plane=control-plane
 zones=(zone-a zone-b zone-c)

@@ -1,15 +1,15 @@
 # shellcheck shell=bash disable=SC2154 # the directories are set in common.sh
-# The lab's persistent volumes: a provisioner for the tests, and a fixed set for the demo.
+# The lab's persistent volumes: a provisioner, or a fixed set for `make demo` and `make test`.
 
 provide_volumes() {
-  if [[ $is_demo == no ]]; then
+  if [[ $has_fixed_volumes == no ]]; then
     start_provisioner
   elif [[ ! -e $provisioner ]]; then
     create_fixed_volumes
   fi
 }
 
-# The control plane runs the provisioner once this link exists. A claim would still prefer an unused volume of the demo.
+# The control plane runs the provisioner once this link exists. A claim would still prefer an unused fixed volume.
 start_provisioner() {
   [[ ! -e $provisioner ]] || return 0
   build_provisioner
@@ -18,22 +18,23 @@ start_provisioner() {
     while read -r volume; do kubectl delete pv "$volume" > /dev/null; done
 }
 
+# A used volume keeps its data and is never bound again, so each call adds new ones.
 create_fixed_volumes() {
   local zone number
   for zone in "${zones[@]}"; do
-    for number in 1 2 3 4; do
-      install -d -m 777 "$(machine_dir "$zone")/volumes/demo-$number"
+    for number in "$EPOCHSECONDS"-{1..4}; do
+      install -d -m 777 "$(machine_dir "$zone")/volumes/fixed-$number"
       cat << END
 ---
 apiVersion: v1
 kind: PersistentVolume
 metadata:
-  name: demo-$zone-$number
+  name: fixed-$zone-$number
 spec:
   storageClassName: local-path
   accessModes: [ReadWriteOnce]
   capacity: {storage: 100Gi}
-  hostPath: {path: /run/lab/volumes/demo-$number}
+  hostPath: {path: /run/lab/volumes/fixed-$number}
   nodeAffinity:
     required:
       nodeSelectorTerms:
