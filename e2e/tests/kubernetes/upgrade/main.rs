@@ -99,11 +99,17 @@ fn upgrade_and_roll_back(commit: &str) {
         change(kubectl, &[ZONED], &json!({ "replicas": 5 }))?;
         if ["5455eba", "f96aa6b"].contains(&commit) {
             advertise_pods(kubectl)?;
-            // The rollback removes that field before it stops this operator.
+        }
+        // `docs/upgrading.md` gives this order.
+        upgrade_servers(kubectl, commit)?;
+        without_restarts(kubectl, || helm(&["rollback", "zab-operator"]))?;
+        if commit == "c668243" {
+            // The other order leaves the old operator with new servers to downgrade.
+            without_restarts(kubectl, release::upgrade)?;
+            upgrade_servers(kubectl, CURRENT)?;
+            without_restarts(kubectl, || helm(&["rollback", "zab-operator"]))?;
             upgrade_servers(kubectl, commit)?;
         }
-        without_restarts(kubectl, || helm(&["rollback", "zab-operator"]))?;
-        upgrade_servers(kubectl, commit)?;
         change(kubectl, &[ZONED], &json!({ "replicas": 3 }))
     });
 }
