@@ -91,6 +91,9 @@ fn measure(api: &ApiServer, operator: &mut Process, directory: &Path, size: usiz
          {start_cpu:.1?} |"
     );
     ensure!(requests == 0, "the operator sent API requests in steady state");
+    wait_for(RESYNC_PERIOD, "an open request to each voter", || {
+        Ok((pods::open_requests() == 3 * size).then_some(()))
+    })?;
     let after = versions()?;
     ensure!(
         after == before,

@@ -2,10 +2,13 @@
 //! recorded from three real servers.
 
 use std::net::Ipv4Addr;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use api::lost_servers::{LOST_SERVERS_PATH, Query};
 use axum::Router;
+use axum::http::Uri;
 use axum::routing::get;
 use e2e::background::Background;
 use e2e::kubernetes::fixture::TIMEOUT;
@@ -18,12 +21,15 @@ use crate::api_server::ApiServer;
 
 const SERVERS: [u8; 3] = [1, 2, 3];
 
+/// Each open request holds a clone.
+static OPEN_REQUESTS: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
+
 /// Returns the pod IP of the server `id`. All ensembles share these IPs.
 fn address(id: u8) -> Ipv4Addr {
     Ipv4Addr::new(127, 0, 1, id)
 }
 
-/// Records `/metrics` and `/status` from a real ensemble of three, and serves the recordings on the
+/// Records the HTTP responses of a real ensemble of three, and serves the recordings on the
 /// pod IPs. Their client ports lead to that ensemble, in which the operator looks for stored users.
 pub(crate) fn serve_recorded_endpoints(background: &Background) -> Result<Ensemble> {
     let mut ensemble = Ensemble::new("fleet-servers", &[Kind::Zab; 3])?;
@@ -34,11 +40,28 @@ pub(crate) fn serve_recorded_endpoints(background: &Background) -> Result<Ensemb
         for path in ["/metrics", "/status"] {
             router = router.route(path, get(ensemble.running(id)?.http_get(path)?.1));
         }
+        let lost = ensemble.running(id)?.http_get(LOST_SERVERS_PATH)?.1;
+        router = router.route(LOST_SERVERS_PATH, get(move |uri| respond_after_wait(uri, lost)));
         let bind = |port| background.runtime().block_on(TcpListener::bind((address(id), port)));
         background.runtime().spawn(axum::serve(bind(7000)?, router).into_future());
         background.runtime().spawn(forward(bind(2181)?, ensemble.address(id)));
     }
     Ok(ensemble)
+}
+
+/// Keeps a request open, as a server does while the operator knows its `response` already.
+async fn respond_after_wait(uri: Uri, response: String) -> String {
+    let query = Query::parse(uri.query().unwrap_or_default()).unwrap();
+    if query.known == response.trim() {
+        let _open = Arc::clone(&OPEN_REQUESTS);
+        tokio::time::sleep(query.wait).await;
+    }
+    response
+}
+
+/// Returns the number of requests that wait for a change of the lost servers.
+pub(crate) fn open_requests() -> usize {
+    Arc::strong_count(&OPEN_REQUESTS) - 1
 }
 
 async fn forward(listener: TcpListener, server: String) -> Result<()> {
