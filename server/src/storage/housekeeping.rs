@@ -34,7 +34,7 @@ pub struct SnapshotCounters {
     /// The number of failed snapshots. A failure loses no data, because the log is kept.
     pub failures: AtomicU64,
     /// The bytes that the log has been given, by which snapshots are paced.
-    pub(super) log_bytes: AtomicU64,
+    pub(super) log_bytes: Arc<AtomicU64>,
 }
 
 /// The end of one attempt to write a snapshot.

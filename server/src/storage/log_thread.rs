@@ -27,7 +27,7 @@ pub struct LogCounters {
     /// The number and durations of log syncs.
     pub sync: Mutex<Timing>,
     /// The number of bytes appended.
-    pub bytes: AtomicU64,
+    pub bytes: Arc<AtomicU64>,
     /// Times the running log sync or epoch write, for the liveness check. Tasks that handle a whole
     /// tree are excluded, because they can legitimately take long.
     pub task: TaskTimer,
@@ -63,7 +63,8 @@ impl LogThread {
         housekeeping: Housekeeping,
     ) -> Self {
         let shared = Arc::new(Shared::default());
-        let counters = Arc::new(LogCounters::default());
+        let bytes = housekeeping.counters().log_bytes.clone();
+        let counters = Arc::new(LogCounters { bytes, ..LogCounters::default() });
         let (own, counted) = (shared.clone(), counters.clone());
         let thread = Thread { worker, core, housekeeping, shared: own, counters: counted };
         let thread = std::thread::Builder::new()
@@ -122,8 +123,6 @@ impl Thread {
                     self.counters.sync.lock().record(start.elapsed());
                 }
                 self.dispatch(outcome);
-                let bytes = self.counters.bytes.load(Ordering::Relaxed);
-                self.housekeeping.counters().log_bytes.store(bytes, Ordering::Relaxed);
             }
             // The core has just been notified of a sync and will respond with more appends. On a
             // shared CPU, let it run first, so that the next sync includes them. On an idle CPU
