@@ -61,12 +61,6 @@ impl Timing {
         Duration::from_micros(self.micros.totals().max)
     }
 
-    /// Returns the sum of all measurements in milliseconds.
-    #[must_use]
-    pub fn sum_ms(&self) -> f64 {
-        self.micros.totals().sum as f64 / 1000.0
-    }
-
     /// Returns the minimum in whole milliseconds, or 0 if there are no measurements.
     #[must_use]
     pub fn min_ms(&self) -> u64 {

@@ -328,11 +328,6 @@ impl DataTree {
         self.ephemerals.iter().map(|(id, it)| (*id, it.iter().map(|path| &**path)))
     }
 
-    /// Iterates over the paths of a session's ephemeral znodes, in order.
-    pub fn ephemerals_of(&self, session: i64) -> impl Iterator<Item = &Arc<str>> + '_ {
-        self.ephemerals.get(&session).into_iter().flat_map(PathSet::iter)
-    }
-
     /// Removes and returns a session's whole set of ephemeral paths. The caller must delete the
     /// znodes.
     pub(crate) fn take_ephemerals(&mut self, session: i64) -> PathSet {

@@ -64,11 +64,6 @@ impl Sites {
         self.named(&self.own)
     }
 
-    /// Returns the other sites that should have voters.
-    pub fn active_others(&self) -> impl Iterator<Item = &Site> {
-        self.all.iter().filter(|site| site.name != self.own && site.state == SiteState::Active)
-    }
-
     /// Whether the spec declares this site permanently lost.
     pub fn is_lost(&self, name: &str) -> bool {
         self.named(name).is_some_and(|site| site.state == SiteState::Lost)
