@@ -18,8 +18,9 @@ use rustix::net::sockopt::set_socket_linger;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 
+use crate::background::Background;
 use crate::scratch::free_port;
 
 /// The delay between two attempts to bind or connect.
@@ -51,10 +52,10 @@ enum Port {
 /// The links between all members of an ensemble.
 #[derive(Debug)]
 pub struct Links {
+    /// Runs the relays. It is the first field, so that they stop before their states are dropped.
+    _background: Background,
     states: BTreeMap<(u8, u8), watch::Sender<Link>>,
     relays: BTreeMap<(u8, u8, Port), u16>,
-    stop: Option<oneshot::Sender<()>>,
-    thread: Option<std::thread::JoinHandle<()>>,
 }
 
 impl Links {
@@ -73,7 +74,7 @@ impl Links {
                 }
             }
         }
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let background = Background::new()?;
         for ((from, to, port), own) in &relays {
             let (quorum, election) = members[to];
             let relay = Relay {
@@ -84,14 +85,9 @@ impl Links {
                 outbound: states[&(*from, *to)].subscribe(),
                 inbound: states[&(*to, *from)].subscribe(),
             };
-            runtime.spawn(relay.run());
+            background.runtime().spawn(relay.run());
         }
-        let (stop, stopped) = oneshot::channel::<()>();
-        let thread = std::thread::spawn(move || {
-            // Returns when the sender is dropped.
-            let _ = runtime.block_on(stopped);
-        });
-        Ok(Self { states, relays, stop: Some(stop), thread: Some(thread) })
+        Ok(Self { _background: background, states, relays })
     }
 
     /// Returns the quorum port and election port through which `from` reaches `to`.
@@ -118,16 +114,6 @@ impl Links {
     pub fn heal(&self) {
         for state in self.states.values() {
             state.send_replace(Link::Healthy);
-        }
-    }
-}
-
-impl Drop for Links {
-    fn drop(&mut self) {
-        drop(self.stop.take());
-        if let Some(thread) = self.thread.take() {
-            // The thread only drives the runtime, so it does not panic.
-            let _ = thread.join();
         }
     }
 }
