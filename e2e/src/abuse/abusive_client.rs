@@ -9,8 +9,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use bytes::{Bytes, BytesMut};
 use jute::data::CreateMode;
+use jute::event::AddWatchMode;
 use jute::multi::{MultiOp, MultiRequest};
-use jute::request::{CreateRequest, GivenAcl, RequestHeader, xid};
+use jute::request::{AddWatchRequest, CreateRequest, GivenAcl, RequestHeader, xid};
 use jute::response::ReplyHeader;
 use jute::{Decode, Encode, ErrorCode, OpCode};
 pub use testkit::raw_client::SessionState as SessionCredentials;
@@ -56,6 +57,13 @@ pub type Request = (OpCode, Bytes);
 /// Encodes a request.
 pub fn request(op: OpCode, record: &impl Encode) -> Request {
     (op, record.to_bytes())
+}
+
+/// Returns a request that adds a persistent recursive watch on `path`.
+#[must_use]
+pub fn watch_recursively(path: &str) -> Request {
+    let mode = AddWatchMode::PersistentRecursive.code();
+    request(OpCode::AddWatch, &AddWatchRequest { path: path.into(), mode })
 }
 
 /// One connection of the abusive client.

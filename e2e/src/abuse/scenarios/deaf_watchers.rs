@@ -3,11 +3,10 @@
 use anyhow::Result;
 use jute::OpCode;
 use jute::data::CreateMode;
-use jute::event::AddWatchMode;
 use jute::multi::{MultiOp, MultiRequest};
-use jute::request::{AddWatchRequest, SetDataRequest};
+use jute::request::SetDataRequest;
 
-use crate::abuse::abusive_client::{AbusiveClient, LONG_NAME, request};
+use crate::abuse::abusive_client::{AbusiveClient, LONG_NAME, request, watch_recursively};
 use crate::abuse::scenario::{Length, Scenario, Target};
 use crate::abuse::tally::Tally;
 
@@ -39,8 +38,7 @@ async fn run(
     changes_per_write: usize,
 ) -> Result<Tally> {
     let path = format!("/{}", "x".repeat(name_bytes));
-    let mode = AddWatchMode::PersistentRecursive.code();
-    let watch = request(OpCode::AddWatch, &AddWatchRequest { path: "/".into(), mode });
+    let watch = watch_recursively("/");
     let mut slow_consumers = AbusiveClient::open_many(target.leader, watchers).await?;
     for watcher in &mut slow_consumers {
         watcher.call_ok(&watch).await?;

@@ -3,10 +3,9 @@
 use anyhow::Result;
 use jute::OpCode;
 use jute::data::CreateMode;
-use jute::event::AddWatchMode;
-use jute::request::{AddWatchRequest, SetDataRequest};
+use jute::request::SetDataRequest;
 
-use crate::abuse::abusive_client::{AbusiveClient, create, request};
+use crate::abuse::abusive_client::{AbusiveClient, create, request, watch_recursively};
 use crate::abuse::scenario::{Length, Scenario, Target};
 use crate::abuse::tally::Tally;
 
@@ -20,8 +19,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 async fn run(target: Target) -> Result<Tally> {
-    let mode = AddWatchMode::PersistentRecursive.code();
-    let watch = request(OpCode::AddWatch, &AddWatchRequest { path: "/".into(), mode });
+    let watch = watch_recursively("/");
     let mut watchers = AbusiveClient::open_many(target.leader, 20).await?;
     for watcher in &mut watchers {
         watcher.call_ok(&watch).await?;

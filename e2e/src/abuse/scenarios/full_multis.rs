@@ -3,11 +3,10 @@
 use anyhow::Result;
 use jute::OpCode;
 use jute::data::CreateMode;
-use jute::event::AddWatchMode;
 use jute::multi::{MultiOp, MultiRequest};
-use jute::request::{AddWatchRequest, DeleteRequest};
+use jute::request::DeleteRequest;
 
-use crate::abuse::abusive_client::{AbusiveClient, open_create, request};
+use crate::abuse::abusive_client::{AbusiveClient, open_create, request, watch_recursively};
 use crate::abuse::scenario::{Length, Scenario, Target};
 use crate::abuse::tally::Tally;
 
@@ -30,8 +29,7 @@ pub(super) const WATCHED: Scenario = Scenario {
 };
 
 async fn run(target: Target, watchers: usize) -> Result<Tally> {
-    let mode = AddWatchMode::PersistentRecursive.code();
-    let watch = request(OpCode::AddWatch, &AddWatchRequest { path: "/".into(), mode });
+    let watch = watch_recursively("/");
     let mut watchers = AbusiveClient::open_many(target.leader, watchers).await?;
     for watcher in &mut watchers {
         watcher.call_ok(&watch).await?;

@@ -3,10 +3,9 @@
 use anyhow::Result;
 use jute::OpCode;
 use jute::data::permission;
-use jute::event::AddWatchMode;
-use jute::request::{AddWatchRequest, CreateRequest, GivenAcl, GivenId, SetDataRequest};
+use jute::request::{CreateRequest, GivenAcl, GivenId, SetDataRequest};
 
-use crate::abuse::abusive_client::{AbusiveClient, request};
+use crate::abuse::abusive_client::{AbusiveClient, request, watch_recursively};
 use crate::abuse::scenario::{Length, Scenario, Target};
 use crate::abuse::tally::{Received, Tally};
 
@@ -20,8 +19,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 async fn run(target: Target) -> Result<Tally> {
-    let mode = AddWatchMode::PersistentRecursive.code();
-    let watch = request(OpCode::AddWatch, &AddWatchRequest { path: "/".into(), mode });
+    let watch = watch_recursively("/");
     for mut watcher in AbusiveClient::open_many(target.leader, 50).await? {
         watcher.call_ok(&watch).await?;
         tokio::spawn(async move { while watcher.receive().await != Received::Closed {} });

@@ -5,10 +5,9 @@ use anyhow::{Result, ensure};
 use bytes::Bytes;
 use jute::OpCode;
 use jute::data::CreateMode;
-use jute::event::AddWatchMode;
-use jute::request::{AddWatchRequest, PathRequest};
+use jute::request::PathRequest;
 
-use crate::abuse::abusive_client::{AbusiveClient, Request, create, request};
+use crate::abuse::abusive_client::{AbusiveClient, create, request, watch_recursively};
 use crate::abuse::scenario::{Length, Scenario, Target};
 use crate::abuse::tally::{Received, Tally};
 
@@ -39,7 +38,7 @@ async fn run(target: Target, watchers: usize, levels: usize, ephemerals: u32) ->
     let creates: Vec<_> = paths.iter().map(|it| create(it, b"", CreateMode::Persistent)).collect();
     let mut responses = owner.pipeline(&creates).await;
     owner.create_many(&paths[levels - 1], ephemerals, CreateMode::Ephemeral).await?;
-    let watches: Vec<_> = paths.iter().map(|path| watch(path)).collect();
+    let watches: Vec<_> = paths.iter().map(|path| watch_recursively(path)).collect();
     for follower in &target.followers {
         for mut watcher in AbusiveClient::open_many(*follower, watchers).await? {
             responses.add(&watcher.pipeline(&watches).await);
@@ -64,9 +63,4 @@ async fn run(target: Target, watchers: usize, levels: usize, ephemerals: u32) ->
         ensure!(synced == Received::Response(0), "sync failed: {synced:?}");
     }
     Ok(responses)
-}
-
-fn watch(path: &str) -> Request {
-    let mode = AddWatchMode::PersistentRecursive.code();
-    request(OpCode::AddWatch, &AddWatchRequest { path: path.into(), mode })
 }

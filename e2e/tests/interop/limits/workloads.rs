@@ -5,16 +5,16 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use e2e::abuse::abusive_client::{Request, create, open_create, request};
+use e2e::abuse::abusive_client::{Request, create, open_create, request, watch_recursively};
 use e2e::local::java;
 use e2e::local::server::{Kind, Program, Server, Setup};
 use e2e::scratch::{Scratch, free_port};
 use e2e::{commands, repository};
 use futures::future::join_all;
 use jute::data::{Acl, CreateMode, Id, permission};
-use jute::event::{AddWatchMode, EventType, WatcherEvent};
+use jute::event::{EventType, WatcherEvent};
 use jute::multi::{MultiOp, MultiRequest, MultiResponse, MultiResult};
-use jute::request::{AddWatchRequest, CreateRequest, PathRequest, ReadRequest, SetWatches, xid};
+use jute::request::{CreateRequest, PathRequest, ReadRequest, SetWatches, xid};
 use jute::response::GetDataResponse;
 use jute::{Decode, ErrorCode, OpCode};
 use tokio::time::sleep;
@@ -92,11 +92,6 @@ async fn connect_many(server: SocketAddr, count: usize, options: Options) -> Vec
 
 fn read(op: OpCode, path: &str, watch: bool) -> Request {
     request(op, &ReadRequest { path: path.into(), watch })
-}
-
-fn watch_recursively(path: &str) -> Request {
-    let mode = AddWatchMode::PersistentRecursive.code();
-    request(OpCode::AddWatch, &AddWatchRequest { path: path.into(), mode })
 }
 
 fn paths(prefix: &str, count: usize) -> Vec<String> {
