@@ -15,10 +15,16 @@ const FRAME_BYTES_MAX: usize = 1 << 30;
 /// Returns the connect request frame for a new session with a timeout of 5 seconds.
 #[must_use]
 pub fn connect() -> BytesMut {
+    connect_with_timeout(5000)
+}
+
+/// Like [`connect`], with the given session timeout.
+#[must_use]
+pub fn connect_with_timeout(timeout_ms: i32) -> BytesMut {
     let request = ConnectRequest {
         protocol_version: 0,
         last_zxid_seen: 0,
-        timeout_ms: 5000,
+        timeout_ms,
         session_id: 0,
         password: None,
         read_only: Trailing(None),
@@ -47,7 +53,7 @@ pub fn push_long_request(xid: i64, op: OpCode, body: &impl Encode, out: &mut Byt
 }
 
 /// Appends a request frame to `out`.
-pub fn push_request(xid: i32, op: OpCode, body: &impl Encode, out: &mut BytesMut) {
+pub fn push_request(xid: i32, op: OpCode, body: &(impl Encode + ?Sized), out: &mut BytesMut) {
     jute::frame::write(out, |out| {
         RequestHeader { xid, op: op.code() }.encode(out);
         body.encode(out);

@@ -7,8 +7,7 @@ use jute::codec::Encode;
 use jute::event::{EventType, KeeperState, WatcherEvent};
 use jute::multi::{MultiOp, MultiRequest};
 use jute::request::{
-    AddWatchRequest, AuthPacket, PathRequest, ReadRequest, RequestHeader, SetDataRequest,
-    SetWatches, xid,
+    AddWatchRequest, AuthPacket, PathRequest, ReadRequest, SetDataRequest, SetWatches, xid,
 };
 use jute::txn::{SetDataTxn, Txn, TxnHeader};
 use jute::{ErrorCode, OpCode};
@@ -163,10 +162,8 @@ fn receive_consumes_a_bounded_number_of_bytes() {
     let path = format!("/{}", "a".repeat(100 << 10));
     let mut bytes = BytesMut::new();
     for xid in 0..5 {
-        jute::frame::write(&mut bytes, |out| {
-            RequestHeader { xid, op: OpCode::Exists.code() }.encode(out);
-            ReadRequest { path: path.as_str().into(), watch: false }.encode(out);
-        });
+        let read = ReadRequest { path: path.as_str().into(), watch: false };
+        frames::push_request(xid, OpCode::Exists, &read, &mut bytes);
     }
     let mut receive = || shard.receive(Micros(0), &tree, CLIENT.connection, &mut bytes).unwrap();
     for _ in 0..5 {

@@ -7,13 +7,10 @@ use bytes::BytesMut;
 use jute::codec::Encode;
 use jute::data::Acl;
 use jute::multi::{MultiOp, MultiRequest};
-use jute::request::{
-    AddWatchRequest, ConnectRequest, PathRequest, ReadRequest, RequestHeader, SetDataRequest,
-    SetWatches,
-};
+use jute::request::{AddWatchRequest, PathRequest, ReadRequest, SetDataRequest, SetWatches};
 use jute::response::ReplyHeader;
 use jute::txn::{CreateTxn, DeleteTxn, SetDataTxn, Txn, TxnHeader};
-use jute::{Decode, OpCode, Reader, Trailing};
+use jute::{Decode, OpCode, Reader};
 use replica::shard::{Limits, Load, Micros};
 use replica::{Changes, Client, Input, Outcome, SessionId, ShardId, ShardOutput};
 use shell::{ShardDriver, Stream, Wait};
@@ -48,15 +45,7 @@ impl Fixture {
         let client = Client { shard: ShardId(0), connection };
         let stream = Stream::new(connection, BytesMut::new());
         let mut fixture = Self { driver, tree, stream, client, written: BytesMut::new(), now: NOW };
-        let request = ConnectRequest {
-            protocol_version: 0,
-            last_zxid_seen: 0,
-            timeout_ms: 1000,
-            session_id: 0,
-            password: None,
-            read_only: Trailing(None),
-        };
-        jute::frame::write(&mut fixture.stream.input, |out| request.encode(out));
+        fixture.stream.input = frames::connect_with_timeout(1000);
         assert_eq!(fixture.run_slice(usize::MAX), Wait::Core);
         let (session, timeout_ms, password) = (SessionId(5), 1000, [0; 16]);
         let established = ShardOutput::Established { client, session, timeout_ms, password };
@@ -67,10 +56,7 @@ impl Fixture {
     }
 
     fn request(&mut self, xid: i32, op: OpCode, body: &impl Encode) {
-        jute::frame::write(&mut self.stream.input, |out| {
-            RequestHeader { xid, op: op.code() }.encode(out);
-            body.encode(out);
-        });
+        frames::push_request(xid, op, body, &mut self.stream.input);
     }
 
     fn get(&mut self, xid: i32) {

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::BytesMut;
-use jute::request::{ConnectRequest, ReadRequest, RequestHeader};
+use jute::OpCode;
+use jute::request::ReadRequest;
 use jute::txn::{SetDataTxn, Txn, TxnHeader};
-use jute::{Encode, OpCode, Trailing};
 use replica::shard::Limits;
 use replica::{Changes, Client, Input, SessionId, ShardId, ShardOutput};
 use shell::ShardDriver;
+use testkit::frames;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::LocalSet;
@@ -110,17 +111,7 @@ async fn established_among(
     slots: &HandshakeSlots,
 ) -> (TcpStream, Serving) {
     let (mut client, serving) = connected(shard, slots).await;
-    let request = ConnectRequest {
-        protocol_version: 0,
-        last_zxid_seen: 0,
-        timeout_ms,
-        session_id: 0,
-        password: None,
-        read_only: Trailing(None),
-    };
-    let mut out = BytesMut::new();
-    jute::frame::write(&mut out, |out| request.encode(out));
-    client.write_all(&out).await.unwrap();
+    client.write_all(&frames::connect_with_timeout(timeout_ms)).await.unwrap();
     // Yielding runs the task that serves the sockets.
     while !has_session(shard) {
         tokio::task::yield_now().await;
@@ -145,10 +136,8 @@ fn reads(count: i32) -> BytesMut {
 fn requests(op: OpCode, count: i32) -> BytesMut {
     let mut out = BytesMut::new();
     for xid in 0..count {
-        jute::frame::write(&mut out, |out| {
-            RequestHeader { xid, op: op.code() }.encode(out);
-            ReadRequest { path: "/".into(), watch: false }.encode(out);
-        });
+        let read = ReadRequest { path: "/".into(), watch: false };
+        frames::push_request(xid, op, &read, &mut out);
     }
     out
 }
@@ -364,10 +353,8 @@ async fn event_queued_while_the_socket_is_full_is_sent_later() {
         let shard = shard();
         let (mut client, _serving) = established(&shard, 60_000).await;
         let mut out = BytesMut::new();
-        jute::frame::write(&mut out, |out| {
-            RequestHeader { xid: 99, op: OpCode::Exists.code() }.encode(out);
-            ReadRequest { path: "/x".into(), watch: true }.encode(out);
-        });
+        let read = ReadRequest { path: "/x".into(), watch: true };
+        frames::push_request(99, OpCode::Exists, &read, &mut out);
         out.extend_from_slice(&reads(40));
         client.write_all(&out).await.unwrap();
         wait_until_socket_is_full(&shard).await;

@@ -7,12 +7,13 @@ use jute::event::WatcherEvent;
 use jute::multi::{MultiOp, MultiRequest, MultiResponse, MultiResult};
 use jute::request::{
     AuthPacket, CreateRequest, CreateTtlRequest, DeleteRequest, GivenAcl, PathRequest, ReadRequest,
-    ReconfigRequest, RequestHeader, SetAclRequest, SetDataRequest, SetWatches, xid,
+    ReconfigRequest, SetAclRequest, SetDataRequest, SetWatches, xid,
 };
 use jute::response::{
     GetChildren2Response, GetDataResponse, ListResponse, PathResponse, ReplyHeader, StatResponse,
 };
 use jute::{Decode, Encode, ErrorCode, OpCode, Reader};
+use testkit::frames::push_request;
 use zab::Zxid;
 
 /// The superuser: the digest that servers are configured with, and the credentials that a client
@@ -49,7 +50,8 @@ pub(crate) fn request(
         "multi" => {
             let paths: Vec<_> = words[2..].iter().map(|word| self::path(word)).collect();
             let ops = paths.iter().map(|path| create(Text::new(path), None, words[1]));
-            write(xid, OpCode::Multi, &MultiRequest { ops: ops.collect::<Result<_, _>>()? }, out);
+            let request = MultiRequest { ops: ops.collect::<Result<_, _>>()? };
+            push_request(xid, OpCode::Multi, &request, out);
             return Ok(OpCode::Multi);
         }
         "set-acl" => {
@@ -73,13 +75,13 @@ pub(crate) fn request(
             let (joining, leaving) = (Text::from(&joining), Text::from(&leaving));
             let (new_members, current_config_id) = (Text::NULL, -1);
             let request = ReconfigRequest { joining, leaving, new_members, current_config_id };
-            write(xid, OpCode::Reconfig, &request, out);
+            push_request(xid, OpCode::Reconfig, &request, out);
             return Ok(OpCode::Reconfig);
         }
         "close" => (OpCode::CloseSession, &EmptyBody),
         other => return Err(format!("unknown request {other}")),
     };
-    write(xid, op, body, out);
+    push_request(xid, op, body, out);
     Ok(op)
 }
 
@@ -132,14 +134,7 @@ pub(crate) fn set_watches(seen: i64, words: &[&str], out: &mut BytesMut) {
     let data = Some(paths.iter().map(Text::from).collect());
     let (exist, child) = (Some(Vec::new()), Some(Vec::new()));
     let watches = SetWatches { relative_zxid: seen, data, exist, child };
-    write(xid::SET_WATCHES, OpCode::SetWatches, &watches, out);
-}
-
-fn write(xid: i32, op: OpCode, body: &dyn Encode, out: &mut BytesMut) {
-    jute::frame::write(out, |out| {
-        RequestHeader { xid, op: op.code() }.encode(out);
-        body.encode(out);
-    });
+    push_request(xid::SET_WATCHES, OpCode::SetWatches, &watches, out);
 }
 
 /// An empty request body.
