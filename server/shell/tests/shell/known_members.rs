@@ -1,5 +1,6 @@
 //! Checks which membership a server uses at startup.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -7,8 +8,12 @@ use jute::txn::{LogPayload, SetDataTxn, Txn, TxnHeader};
 use jute::{Encode, OpCode};
 use membership::TextCodec;
 use shell::{known_members, missed_change, open_store};
-use store::{EmptyDir, Options, OsDisk, SavedMembers, Store};
+use store::{EmptyDir, Options, OsDisk, Recovered, SavedMembers, Store};
 use zab::{ConfigurationCodec as _, Configurations, Epoch, Epochs, ServerId, Zxid};
+
+fn open_in(directory: &Path, options: Options) -> (Store, Recovered) {
+    Store::open(Arc::new(OsDisk::open(directory, directory).unwrap()), options).unwrap()
+}
 
 /// Starts a server whose file lists only server 3 and whose saved membership lists only server 1.
 fn started(empty: EmptyDir) -> Configurations {
@@ -17,10 +22,7 @@ fn started(empty: EmptyDir) -> Configurations {
 
 fn started_with(file: &'static str, empty: EmptyDir) -> Configurations {
     let directory = tempfile::tempdir().unwrap();
-    let open = || {
-        let disk = OsDisk::open(directory.path(), directory.path()).unwrap();
-        Store::open(Arc::new(disk), Options { empty, ..Options::default() }).unwrap()
-    };
+    let open = || open_in(directory.path(), Options { empty, ..Options::default() });
     let (mut store, _) = open();
     let current = Bytes::from("server.1=s1:2888:3888:participant\nversion=100000001");
     store.save_members(&SavedMembers { current, next: None }).unwrap();
@@ -44,10 +46,7 @@ fn change(zxid: Zxid, members: &str) -> Bytes {
 #[test]
 fn log_with_two_changes_gives_the_committed_members_when_none_are_saved() {
     let directory = tempfile::tempdir().unwrap();
-    let open = || {
-        let disk = OsDisk::open(directory.path(), directory.path()).unwrap();
-        Store::open(Arc::new(disk), Options::default()).unwrap()
-    };
+    let open = || open_in(directory.path(), Options::default());
     let (mut store, _) = open();
     store.save_epochs(Epochs { accepted: Epoch(1), current: Epoch(1) }).unwrap();
     for (counter, id) in [(1, 2), (2, 3)] {
@@ -71,10 +70,7 @@ fn log_with_two_changes_gives_the_committed_members_when_none_are_saved() {
 #[test]
 fn saved_change_is_dropped_when_the_log_has_passed_it_without_containing_it() {
     let directory = tempfile::tempdir().unwrap();
-    let open = || {
-        let disk = OsDisk::open(directory.path(), directory.path()).unwrap();
-        Store::open(Arc::new(disk), Options::default()).unwrap()
-    };
+    let open = || open_in(directory.path(), Options::default());
     let current = Bytes::from("server.1=s1:1:2\nversion=100000000");
     let next = Some(Bytes::from("server.1=s1:3:4\nversion=100000001"));
     let file = TextCodec.decode_text(&current).unwrap();
@@ -112,10 +108,7 @@ fn saved_members_override_a_different_file_of_the_same_version() {
 #[test]
 fn edited_file_needs_a_higher_version_than_the_saved_members() {
     let directory = tempfile::tempdir().unwrap();
-    let open = || {
-        let disk = OsDisk::open(directory.path(), directory.path()).unwrap();
-        Store::open(Arc::new(disk), Options::default()).unwrap()
-    };
+    let open = || open_in(directory.path(), Options::default());
     let current = Bytes::from("server.1=s1:1:2\nversion=100000000");
     open().0.save_members(&SavedMembers { current, next: None }).unwrap();
     let is_refused = ["0", "100000000", "100000001"].map(|version| {
