@@ -11,6 +11,7 @@ use testkit::s3::{ACCESS_KEY_ID, BUCKET, S3Server, SECRET_ACCESS_KEY};
 use crate::examples::example_spec;
 use crate::plugin::Plugin;
 use crate::relay::Relay;
+use crate::users::apply_secret;
 
 /// The store of the examples, as the command line names it.
 pub(crate) const STORE: &str = "s3://backups/example";
@@ -29,13 +30,10 @@ impl Bucket {
 
     /// Creates the Secret that the examples name.
     pub(crate) fn create_secret(kubectl: &Kubectl) -> Result<()> {
-        let secret = json!({
-            "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "backup-store" },
-            "stringData": {
-                "AWS_ACCESS_KEY_ID": ACCESS_KEY_ID, "AWS_SECRET_ACCESS_KEY": SECRET_ACCESS_KEY,
-            },
+        let keys = json!({
+            "AWS_ACCESS_KEY_ID": ACCESS_KEY_ID, "AWS_SECRET_ACCESS_KEY": SECRET_ACCESS_KEY,
         });
-        kubectl.apply(&secret.to_string()).map(drop)
+        apply_secret(kubectl, "backup-store", keys)
     }
 
     /// Returns the spec of `backup.yaml`, with this bucket and a short archive interval.

@@ -58,9 +58,13 @@ pub(crate) fn servers(kubectl: &Kubectl) -> Result<String> {
 }
 
 pub(crate) fn write_marker(kubectl: &Kubectl) -> Result<()> {
+    create_znode(kubectl, MARKER_PATH)
+}
+
+pub(crate) fn create_znode(kubectl: &Kubectl, path: &str) -> Result<()> {
     let clients = Clients::new()?;
     let (client, _events) = clients.connect(&servers(kubectl)?)?;
-    clients.wait(client.create(MARKER_PATH, b"", &[Acl::OPEN], CreateMode::Persistent))?;
+    clients.wait(client.create(path, b"", &[Acl::OPEN], CreateMode::Persistent))?;
     clients.wait(client.close())
 }
 

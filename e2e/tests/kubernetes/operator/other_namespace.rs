@@ -3,14 +3,14 @@
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use client::{Acl, CreateMode};
 use e2e::commands::Kubectl;
 use e2e::kubernetes::fixture::OperatorFixture;
 use e2e::kubernetes::lab::{http_get, pods};
-use e2e::local::clients::Clients;
 use serde_json::{Value, json};
 
-use crate::common::{NAME, has_marker, in_zones, servers, volume, with_operator, write_marker};
+use crate::common::{
+    NAME, create_znode, has_marker, in_zones, volume, with_operator, write_marker,
+};
 
 #[test]
 fn restored_pvcs_come_up_in_another_namespace_under_a_new_ensemble_id() {
@@ -37,8 +37,8 @@ fn restore_beside_the_original(name: &str, kinds: &[&str]) {
             ensure!(has_marker(copy.kubectl)?, "the copy lacks the original's znode");
             ensure!(ensemble_id(copy.kubectl)? != original_id, "the copy has the original's id");
             // A create fails if the other ensemble's write has arrived.
-            create_new(original.kubectl, "/after-the-restore")?;
-            create_new(copy.kubectl, "/after-the-restore")?;
+            create_znode(original.kubectl, "/after-the-restore")?;
+            create_znode(copy.kubectl, "/after-the-restore")?;
             copy.apply(NAME, &in_zones(5))?;
             copy.wait_until_done(NAME)
         });
@@ -118,11 +118,4 @@ fn ensemble_id(kubectl: &Kubectl) -> Result<Value> {
             Ok(ids.pop().filter(|id| id.is_string() && ids.is_empty()))
         },
     )
-}
-
-fn create_new(kubectl: &Kubectl, path: &str) -> Result<()> {
-    let clients = Clients::new()?;
-    let (client, _events) = clients.connect(&servers(kubectl)?)?;
-    clients.wait(client.create(path, b"", &[Acl::OPEN], CreateMode::Persistent))?;
-    clients.wait(client.close())
 }
