@@ -13,10 +13,13 @@ const SUSPECT_PARTS: [&str; 5] = ["store", "super", "login", "user_", "<hidden"]
 
 /// Whether zab-server or Apache ZooKeeper has `key`, with or without the prefix `zookeeper.`.
 pub(super) fn is_known(key: &str) -> bool {
+    is_supported(key) || is_known_property(key.strip_prefix("zookeeper.").unwrap_or(key))
+}
+
+/// Whether `key` is in the table of keys or describes the membership.
+fn is_supported(key: &str) -> bool {
     let name = key.strip_prefix("zookeeper.").unwrap_or(key);
-    keys::find(name).or(keys::find_by_property(key)).is_some()
-        || keys::is_membership_key(name)
-        || is_known_property(name)
+    keys::find(name).or(keys::find_by_property(key)).is_some() || keys::is_membership_key(name)
 }
 
 /// Whether `name` is a key of Apache ZooKeeper that the table of keys lacks.
@@ -29,9 +32,7 @@ pub(super) fn is_known_property(name: &str) -> bool {
 pub(super) fn is_public(key: &str, value: &str) -> bool {
     // A prefix such as `ssl.` also matches every misspelled key that starts with it.
     let name = key.strip_prefix("zookeeper.").unwrap_or(key);
-    let is_in_table = keys::find(name).or(keys::find_by_property(key)).is_some()
-        || keys::is_membership_key(name)
-        || unsupported_keys::exact_keys().any(|it| it == name);
+    let is_in_table = is_supported(key) || unsupported_keys::exact_keys().any(|it| it == name);
     if !is_in_table {
         let key = key.to_lowercase();
         return !SUSPECT_PARTS.iter().any(|part| key.contains(part))
