@@ -4,7 +4,6 @@
 use std::net::IpAddr;
 
 use jute::OpCode;
-use jute::diagnostics::is_expiry;
 use jute::txn::{LogPayload, Txn, TxnHeader};
 use serde::{Deserialize, Serialize};
 
@@ -109,7 +108,7 @@ fn changes(header: &TxnHeader, txn: &Txn<'_>, visit: &mut impl FnMut(&'static st
         Txn::SetData(txn) => visit("setData", txn.path),
         Txn::SetAcl(txn) => visit("setAcl", txn.path),
         Txn::CloseSession { paths } => {
-            let action = if is_expiry(header) { "expireSession" } else { "closeSession" };
+            let action = if header.is_expiry() { "expireSession" } else { "closeSession" };
             paths.iter().flatten().for_each(|path| visit(action, path));
         }
         Txn::Check(_) | Txn::CreateSession { .. } | Txn::Error { .. } | Txn::Multi(_) => {}

@@ -47,8 +47,6 @@ pub mod election;
 pub mod quorum;
 pub mod txn;
 
-pub mod diagnostics;
-
 pub mod password;
 
 pub use codec::{Decode, DecodeError, Encode, Reader, Text, Trailing};

@@ -30,6 +30,13 @@ record! {
 impl TxnHeader {
     /// The encoded size in bytes.
     pub const SIZE: usize = 32;
+
+    /// Whether the leader has closed a session on its own initiative. A client's request has an
+    /// xid.
+    #[must_use]
+    pub fn is_expiry(&self) -> bool {
+        self.op == OpCode::CloseSession && self.cxid == 0
+    }
 }
 
 record! {

@@ -236,7 +236,7 @@ impl Replica {
         self.answer(now, header, result, outputs);
         if header.op == OpCode::CloseSession {
             let session = SessionId(header.client_id);
-            if jute::diagnostics::is_expiry(header) {
+            if header.is_expiry() {
                 outputs.push(Output::Shard(ShardOutput::SessionExpired { session }));
             }
             outputs.push(Output::Shard(ShardOutput::SessionClosed { session }));
