@@ -2,6 +2,7 @@
 
 pub mod failure;
 mod snapshot_pace;
+pub(crate) mod snapshot_receiver;
 pub(crate) mod spool;
 
 pub mod housekeeping;

@@ -51,7 +51,7 @@ pub use ensemble_id_check::EnsembleIdCheck;
 pub use housekeeping::{Housekeeper, SnapshotJob, SnapshotResult, SnapshotStep};
 pub use known_members::{known_members, missed_change};
 pub use link_queue::{LinkQueue, Outgoing, history_bytes_max, proposed_bytes_max};
-pub use link_reader::{LinkDecodeError, LinkReader};
+pub use link_reader::{LinkDecodeError, LinkReader, SnapshotPart};
 pub use log_worker::{LogWorker, Step, StepOutcome};
 pub use shard_driver::{ShardDriver, shard_timer_interval_ms};
 pub use standby::{

@@ -1,7 +1,7 @@
 //! Incrementally decodes the packets and snapshots received on a link between a leader and a
 //! learner.
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use jute::quorum::{self, NO_AUTHINFO, PacketType, QuorumPacket};
 use jute::{Decode, Encode};
 use replica::{AuthIds, Input, PeerMessage};
@@ -29,6 +29,21 @@ pub struct LinkReader {
     auth: AuthIds,
     /// The encoding of `auth`.
     encoded_auth: BytesMut,
+    snapshot_parts: Vec<SnapshotPart>,
+}
+
+/// A part of a snapshot, for a caller that writes it to the disk while it arrives.
+#[derive(Debug)]
+pub enum SnapshotPart {
+    /// The snapshot as of this zxid starts.
+    Start(Zxid),
+    /// The next bytes of the serialized tree.
+    Bytes(Bytes),
+    /// The tree is complete and valid.
+    End {
+        /// The digest of the tree.
+        digest: i64,
+    },
 }
 
 /// What the reader expects next.
@@ -79,6 +94,7 @@ impl LinkReader {
             ensemble: None,
             auth,
             encoded_auth,
+            snapshot_parts: Vec::new(),
         }
     }
 
@@ -86,6 +102,11 @@ impl LinkReader {
     #[must_use]
     pub fn ensemble(&self) -> Option<EnsembleId> {
         self.ensemble
+    }
+
+    /// Returns the parts of a snapshot that the last call of [`decode`](Self::decode) consumed.
+    pub fn take_snapshot_parts(&mut self) -> Vec<SnapshotPart> {
+        std::mem::take(&mut self.snapshot_parts)
     }
 
     /// Decodes all complete messages in `buffer` into `inputs`, and consumes any partial snapshot
@@ -99,6 +120,7 @@ impl LinkReader {
         buffer: &mut BytesMut,
         inputs: &mut Vec<Input>,
     ) -> Result<bool, LinkDecodeError> {
+        self.snapshot_parts.clear();
         let mut has_snapshot_progress = false;
         loop {
             has_snapshot_progress |= matches!(self.expecting, Expecting::Tree { .. });
@@ -118,12 +140,13 @@ impl LinkReader {
             Expecting::Packets => self.packet(buffer, inputs),
             Expecting::Tree { to, mut reader } => match reader.feed(buffer)? {
                 FeedStatus::NeedMore => {
-                    buffer.clear();
+                    self.snapshot_parts.push(SnapshotPart::Bytes(buffer.split().freeze()));
                     self.expecting = Expecting::Tree { to, reader };
                     Ok(Step::NeedMore)
                 }
                 FeedStatus::Done { consumed } => {
-                    buffer.advance(consumed);
+                    let rest = buffer.split_to(consumed).freeze();
+                    self.snapshot_parts.push(SnapshotPart::Bytes(rest));
                     let tree = Box::new(reader.finish(to.0)?);
                     self.expecting = Expecting::TreeEnd { to, tree };
                     Ok(Step::Again)
@@ -138,6 +161,7 @@ impl LinkReader {
                 if <&str>::decode_all(&mark) != Ok(SNAPSHOT_END) {
                     return Err(LinkDecodeError::NoEndMark);
                 }
+                self.snapshot_parts.push(SnapshotPart::End { digest: tree.digest() });
                 let message = PeerMessage::Snapshot { to, tree };
                 inputs.push(Input::Message { link: self.link, message });
                 Ok(Step::Again)
@@ -210,6 +234,7 @@ impl LinkReader {
                 inputs.push(Input::Message { link: self.link, message });
             }
             Received::Snapshot { to } if self.remote == RemoteRole::Leader => {
+                self.snapshot_parts.push(SnapshotPart::Start(to));
                 let reader = Box::new(TreeReader::new(self.hash_seed));
                 self.expecting = Expecting::Tree { to, reader };
             }

@@ -25,6 +25,7 @@ use crate::monitoring::status;
 use crate::peers::sasl_exchange;
 use crate::peers::security::{Channel, Proof, explain_read_error};
 use crate::peers::stream::PeerStream;
+use crate::storage::snapshot_receiver::SnapshotReceiver;
 use crate::storage::spool::Spool;
 
 /// The size of a read buffer. It holds many small packets, or a snapshot chunk that decodes in well
@@ -264,6 +265,10 @@ impl Link {
         self.state.get() == State::Closed
     }
 
+    fn ignores_input(&self) -> bool {
+        matches!(self.state.get(), State::Closed | State::Revoked)
+    }
+
     /// Waits until the core closes the link.
     pub(super) async fn closed(&self) {
         while !self.is_closed() {
@@ -345,7 +350,7 @@ async fn serve_halves(
 ) -> io::Error {
     tokio::select! {
         end = send(link, writer, limits.stall_timeout, files, deliver) => end,
-        end = receive(link, reader, read, limits, deliver) => end,
+        end = receive(link, reader, read, limits, files, deliver) => end,
         end = link.dropped() => end,
     }
 }
@@ -499,12 +504,14 @@ async fn receive(
     mut reader: impl AsyncRead + Unpin,
     mut buffer: BytesMut,
     limits: &LinkLimits,
+    files: &Maintenance,
     deliver: &Deliver,
 ) -> io::Error {
     buffer.reserve(READ_LEN);
     let LinkLimits { packet_bytes_max, hash_seed, .. } = *limits;
     let mut packets = LinkReader::new(link.id, link.remote, packet_bytes_max, hash_seed);
     let mut inputs = Vec::new();
+    let mut snapshot = SnapshotReceiver::default();
     let mut has_buffered = !buffer.is_empty();
     loop {
         // Decode the bytes that arrived with the handshake before reading more.
@@ -516,7 +523,7 @@ async fn receive(
                 Err(error) => return explain_read_error(error),
             }
         }
-        if matches!(link.state.get(), State::Closed | State::Revoked) {
+        if link.ignores_input() {
             buffer.clear();
             continue;
         }
@@ -524,6 +531,13 @@ async fn receive(
         // must yield explicitly.
         let was_filled = buffer.len() == buffer.capacity();
         let taken = packets.decode(&mut buffer, &mut inputs);
+        for part in packets.take_snapshot_parts() {
+            snapshot.write(part, files).await;
+        }
+        // The link may have been closed during the wait for the disk.
+        if link.ignores_input() {
+            continue;
+        }
         if packets.ensemble().is_some() {
             link.ensemble.set(packets.ensemble());
         }

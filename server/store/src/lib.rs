@@ -73,6 +73,7 @@ mod maintenance;
 mod recovery;
 
 mod backup;
+mod received_snapshot;
 
 mod store;
 
@@ -92,6 +93,7 @@ pub use maintenance::retention::SNAPSHOTS_MIN;
 pub use maintenance::spool_file::SpoolFile;
 pub use maintenance::{Maintenance, Removed, SnapshotOutcome, SnapshotProgress, SnapshotWriter};
 pub use options::{EmptyDir, Options};
+pub use received_snapshot::{OfferedSnapshot, ReceivedSnapshot};
 pub use recovery::quarantine::quarantine_history;
 pub use recovery::{LoadTimes, Report, TornTail};
 pub use small_files::ensemble_file::EnsembleId;

@@ -1,7 +1,7 @@
 //! Background work that runs on other threads than the log: writing snapshots, preallocating log
 //! files, and purging old files.
 //!
-//! The only synchronization with the owner of the store is the [`HistoryGeneration`] lock, which is
+//! This work synchronizes with the owner of the store by the [`HistoryGeneration`] lock, which is
 //! held while the set of snapshots changes. A snapshot that was started before a truncation must
 //! not be published after it, because it would restore the truncated transactions (ZOOKEEPER-4837).
 
@@ -10,7 +10,7 @@ pub(crate) mod spool_file;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use tree::{FrozenTree, MemoryPressure};
 use zab::Zxid;
@@ -25,7 +25,7 @@ use crate::small_files::ensemble_file::{self, EnsembleId};
 use crate::small_files::standby_file::{self, StandbyState};
 use crate::snapshots::compression::Compression;
 use crate::snapshots::snapshot_file;
-use crate::snapshots::snapshot_file::{PendingSnapshot, SnapshotOrigin};
+use crate::snapshots::snapshot_file::{PendingSnapshot, SnapshotOrigin, TemporaryFile};
 use crate::snapshots::snapshot_reader::SnapshotReader;
 
 /// The number of times that the history was truncated or replaced, and a lock.
@@ -49,6 +49,28 @@ impl HistoryGeneration {
     /// Returns the generation without waiting for the lock. It changes only under the lock.
     pub(crate) fn get(&self) -> u64 {
         self.0.1.load(Ordering::SeqCst)
+    }
+}
+
+/// The zxid, the digest and the compression of a snapshot.
+type Contents = (Zxid, i64, Compression);
+
+type Offer = (Contents, Weak<TemporaryFile>);
+
+/// The last snapshot that was written while it arrived, until the store installs one.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LastReceived(Arc<Mutex<Option<Offer>>>);
+
+impl LastReceived {
+    pub(crate) fn offer(&self, contents: Contents, file: &Arc<TemporaryFile>) {
+        let offer = (contents, Arc::downgrade(file));
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(offer);
+    }
+
+    /// Ends the offer. Returns its file, if that still exists and has these contents.
+    pub(crate) fn take(&self, wanted: Contents) -> Option<Arc<TemporaryFile>> {
+        let (contents, file) = self.0.lock().unwrap_or_else(PoisonError::into_inner).take()?;
+        file.upgrade().filter(|_| contents == wanted)
     }
 }
 
@@ -190,9 +212,18 @@ pub struct Maintenance {
     pub(crate) files: Files,
     pub(crate) history_generation: HistoryGeneration,
     pub(crate) segment_bytes: u64,
+    pub(crate) compression: Compression,
+    pub(crate) received: LastReceived,
 }
 
 impl Maintenance {
+    /// Returns the space that the log and the next snapshot need. Optional files leave it free.
+    pub(crate) fn reserved_bytes(&self) -> Result<u64> {
+        // A purge may remove the snapshot that is being measured.
+        let _guard = self.history_generation.lock();
+        Ok(snapshot_file::estimate_next_bytes(&self.files)? + LOG_HEADROOM_BYTES)
+    }
+
     /// Preallocates the next log file, unless one is ready. Call it at startup and whenever
     /// `Store::rolls` increases. The log also works without preallocation, but its syncs are
     /// slower.

@@ -18,7 +18,7 @@ use crate::log::log_cursors::LogCursors;
 use crate::log::reader::logs;
 use crate::log::txn_log::TxnLog;
 use crate::log::{log_marker, segment};
-use crate::maintenance::{self, HistoryGeneration, Maintenance, SnapshotWriter};
+use crate::maintenance::{self, HistoryGeneration, LastReceived, Maintenance, SnapshotWriter};
 use crate::options::{EmptyDir, Options};
 use crate::recovery::{self, LoadTimes, RecoveredHistory, Report, log_repair, quarantine};
 use crate::small_files::members_file::{self, SavedMembers};
@@ -77,6 +77,7 @@ pub struct Store {
     trusted: bool,
     options: Options,
     compression: Compression,
+    received: LastReceived,
     failed: Option<String>,
 }
 
@@ -125,6 +126,7 @@ impl Store {
             trusted,
             options,
             compression: Compression::None,
+            received: LastReceived::default(),
             failed: None,
         };
         let recovered = Recovered {
@@ -344,8 +346,11 @@ impl Store {
             // The old files are removed below anyway, and the new snapshot may need their space.
             maintenance::purge_all_but_newest(&store.files)?;
             let (files, compression) = (&store.files, store.compression);
-            let temporary =
-                write_temporary(files, SnapshotOrigin::Leader, zxid, tree, compression)?;
+            let received = store.received.take((zxid, tree.digest(), compression));
+            let temporary = match &received {
+                Some(file) => file.name.clone(),
+                None => write_temporary(files, SnapshotOrigin::Leader, zxid, tree, compression)?,
+            };
             let name = snapshot_file::name(zxid, compression);
             // Clear the marker before the snapshot is published. Recovery accepts a snapshot that
             // is newer than the log only if the marker names no file.
@@ -431,6 +436,8 @@ impl Store {
             files: self.files.clone(),
             history_generation: self.history_generation.clone(),
             segment_bytes: self.options.segment_bytes,
+            compression: self.compression,
+            received: self.received.clone(),
         }
     }
 

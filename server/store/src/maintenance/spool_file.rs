@@ -1,17 +1,10 @@
 //! A file without a name on the data volume. It holds the unsent part of a snapshot.
 
-use std::sync::atomic::{AtomicI64, Ordering};
-
-use zab::Zxid;
-
 use crate::disk::Dir;
 use crate::error::Result;
 use crate::files::Files;
-use crate::maintenance::{LOG_HEADROOM_BYTES, Maintenance};
-use crate::snapshots::snapshot_file::{self, PacedFile, SnapshotOrigin};
-
-/// Gives each file of this process another name for the moment in which it has one.
-static CREATED: AtomicI64 = AtomicI64::new(0);
+use crate::maintenance::Maintenance;
+use crate::snapshots::snapshot_file::{PacedFile, SnapshotOrigin};
 
 /// A queue of bytes on disk. Dropping it frees its space, and so does a crash.
 pub struct SpoolFile {
@@ -30,13 +23,8 @@ impl SpoolFile {
     /// If the file cannot be created.
     pub fn create(maintenance: &Maintenance) -> Result<Self> {
         let files = maintenance.files.clone();
-        // A purge may remove the snapshot that is being measured.
-        let guard = maintenance.history_generation.lock();
-        let reserved_bytes = snapshot_file::estimate_next_bytes(&files)? + LOG_HEADROOM_BYTES;
-        drop(guard);
-        // Every release removes a file with such a name at startup. No snapshot has such a zxid.
-        let unused = Zxid(i64::MAX - CREATED.fetch_add(1, Ordering::Relaxed));
-        let name = SnapshotOrigin::Own.temporary_name(unused);
+        let reserved_bytes = maintenance.reserved_bytes()?;
+        let name = SnapshotOrigin::Own.unique_name();
         let file = PacedFile::new(files.create(Dir::Data, &name)?);
         files.remove(Dir::Data, &name)?;
         Ok(Self { files, file, reserved_bytes, is_empty: true, read_bytes: 0 })

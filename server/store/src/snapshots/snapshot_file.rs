@@ -17,6 +17,7 @@
 //! A compressed snapshot holds the same bytes, and its name has an extension.
 
 use std::fmt;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use bytes::BytesMut;
 use simd_adler32::Adler32;
@@ -38,7 +39,7 @@ pub(crate) const SEAL_END: [u8; 5] = [0, 0, 0, 1, b'/'];
 pub(crate) const DIGEST_BYTES: usize = 20;
 
 /// The write size in bytes.
-const CHUNK_BYTES: usize = 1024 * 1024;
+pub(crate) const CHUNK_BYTES: usize = 1024 * 1024;
 
 /// The number of bytes written between two syncs. A sync of the log can wait for all of them, and
 /// a disk that writes 125 MB/s takes 8 ms for this many.
@@ -148,6 +149,26 @@ impl SnapshotOrigin {
             Self::Leader => format!("received-{}.tmp", name(zxid, Compression::None)),
         }
     }
+
+    /// Returns a temporary name that no other file of this process has.
+    pub(crate) fn unique_name(self) -> String {
+        static CREATED: AtomicI64 = AtomicI64::new(0);
+        // Every release removes a file with such a name at startup. No snapshot has such a zxid.
+        self.temporary_name(Zxid(i64::MAX - CREATED.fetch_add(1, Ordering::Relaxed)))
+    }
+}
+
+/// A file with a unique name. Dropping it removes the file, unless that has been renamed.
+#[derive(Debug)]
+pub(crate) struct TemporaryFile {
+    pub(crate) files: Files,
+    pub(crate) name: String,
+}
+
+impl Drop for TemporaryFile {
+    fn drop(&mut self) {
+        self.files.discard(Dir::Data, &self.name);
+    }
 }
 
 /// Writes and syncs a snapshot under a temporary name, and returns that name.
@@ -159,7 +180,6 @@ pub(crate) fn write_temporary(
     compression: Compression,
 ) -> Result<String> {
     let mut writing = PendingSnapshot::begin(files, origin, zxid, tree.clone(), compression)?;
-    writing.sink.file.sync_bytes = UNPACED_SYNC_BYTES;
     while writing.advance(CHUNK_BYTES)? == Progress::More {}
     Ok(writing.name)
 }
@@ -188,12 +208,7 @@ impl PendingSnapshot {
         let mut buffer = BytesMut::with_capacity(CHUNK_BYTES + 4096);
         buffer.extend_from_slice(&header());
         let (digest, writer) = (tree.digest(), TreeWriter::new(tree));
-        let sink = ChecksumWriter {
-            file: PacedFile::new(file),
-            encoder: Encoder::new(compression),
-            encoded: Vec::new(),
-            adler: Adler32::new(),
-        };
+        let sink = ChecksumWriter::new(file, compression);
         Ok(Self { name, zxid, digest, writer, buffer, sink, is_written: false })
     }
 
@@ -224,20 +239,10 @@ impl PendingSnapshot {
         self.sink.put(&self.buffer)?;
         self.buffer.clear();
         if progress == Progress::Done {
-            self.finish()?;
+            self.sink.finish(self.zxid, self.digest)?;
             self.is_written = true;
         }
         Ok(progress)
-    }
-
-    fn finish(&mut self) -> Result<()> {
-        let sink = &mut self.sink;
-        // The last seal is a piece of its own, so that Snappy stores it unchanged.
-        for piece in pieces_after_tree(sink.adler.finish(), self.zxid, self.digest) {
-            sink.put(&piece)?;
-        }
-        sink.file.append(&sink.encoder.finish())?;
-        sink.file.sync()
     }
 }
 
@@ -286,7 +291,7 @@ impl PacedFile {
 }
 
 /// A compressing file writer that keeps a running checksum of the uncompressed bytes.
-struct ChecksumWriter {
+pub(crate) struct ChecksumWriter {
     file: PacedFile,
     encoder: Encoder,
     encoded: Vec<u8>,
@@ -294,7 +299,27 @@ struct ChecksumWriter {
 }
 
 impl ChecksumWriter {
-    fn put(&mut self, bytes: &[u8]) -> Result<()> {
+    pub(crate) fn new(file: OpenFile, compression: Compression) -> Self {
+        let file = PacedFile { sync_bytes: UNPACED_SYNC_BYTES, ..PacedFile::new(file) };
+        Self {
+            file,
+            encoder: Encoder::new(compression),
+            encoded: Vec::new(),
+            adler: Adler32::new(),
+        }
+    }
+
+    /// Writes what follows the tree, and syncs the file.
+    pub(crate) fn finish(&mut self, zxid: Zxid, digest: i64) -> Result<()> {
+        // The last seal is a piece of its own, so that Snappy stores it unchanged.
+        for piece in pieces_after_tree(self.adler.finish(), zxid, digest) {
+            self.put(&piece)?;
+        }
+        self.file.append(&self.encoder.finish())?;
+        self.file.sync()
+    }
+
+    pub(crate) fn put(&mut self, bytes: &[u8]) -> Result<()> {
         self.adler.write(bytes);
         self.file.append(self.encoder.encode(bytes, &mut self.encoded))
     }

@@ -7,5 +7,6 @@ mod crash;
 mod damage;
 mod log_cursors;
 mod os_disk;
+mod received;
 mod space;
 mod start_stamp;
