@@ -1,7 +1,7 @@
 //! The thread that writes a leader's snapshot while the core builds the tree from the same bytes.
 //!
 //! The link is read only as fast as the disk writes. The leader therefore sees progress until the
-//! snapshot is on the disk, and `initLimit` does not limit the size of the tree.
+//! snapshot is on the disk.
 
 use std::thread;
 use std::time::Duration;

@@ -217,13 +217,6 @@ pub struct Maintenance {
 }
 
 impl Maintenance {
-    /// Returns the space that the log and the next snapshot need. Optional files leave it free.
-    pub(crate) fn reserved_bytes(&self) -> Result<u64> {
-        // A purge may remove the snapshot that is being measured.
-        let _guard = self.history_generation.lock();
-        Ok(snapshot_file::estimate_next_bytes(&self.files)? + LOG_HEADROOM_BYTES)
-    }
-
     /// Preallocates the next log file, unless one is ready. Call it at startup and whenever
     /// `Store::rolls` increases. The log also works without preallocation, but its syncs are
     /// slower.

@@ -9,7 +9,7 @@ use zab::Zxid;
 
 use crate::disk::Dir;
 use crate::error::Result;
-use crate::maintenance::Maintenance;
+use crate::maintenance::{LOG_HEADROOM_BYTES, Maintenance, purge_if_low_on_space};
 use crate::snapshots::snapshot_file::{
     CHUNK_BYTES, ChecksumWriter, SnapshotOrigin, TemporaryFile, header,
 };
@@ -21,22 +21,23 @@ pub struct ReceivedSnapshot {
     file: Arc<TemporaryFile>,
     sink: ChecksumWriter,
     buffer: Vec<u8>,
-    reserved_bytes: u64,
 }
 
 impl ReceivedSnapshot {
-    /// Starts the snapshot as of `zxid`.
+    /// Starts the snapshot as of `zxid`. Older files are purged as for a snapshot of the own tree.
     ///
     /// # Errors
     /// If the file cannot be created.
     pub fn create(maintenance: Maintenance, zxid: Zxid) -> Result<Self> {
-        let reserved_bytes = maintenance.reserved_bytes()?;
+        let guard = maintenance.history_generation.lock();
+        purge_if_low_on_space(&maintenance.files)?;
+        drop(guard);
         // The writer of a broken link may still have a file for the same zxid.
         let name = SnapshotOrigin::Leader.unique_name();
         let files = maintenance.files.clone();
         let sink = ChecksumWriter::new(files.create(Dir::Data, &name)?, maintenance.compression);
         let file = Arc::new(TemporaryFile { files, name });
-        Ok(Self { maintenance, zxid, file, sink, buffer: header(), reserved_bytes })
+        Ok(Self { maintenance, zxid, file, sink, buffer: header() })
     }
 
     /// Appends the next bytes of the serialized tree. Returns `None` if the volume is too full.
@@ -47,7 +48,7 @@ impl ReceivedSnapshot {
         self.buffer.extend_from_slice(bytes);
         if self.buffer.len() >= CHUNK_BYTES {
             let free_bytes = self.maintenance.files.free_bytes(Dir::Data)?;
-            if free_bytes.is_some_and(|free| free <= self.reserved_bytes) {
+            if free_bytes.is_some_and(|free| free <= LOG_HEADROOM_BYTES) {
                 return Ok(None);
             }
             self.sink.put(&self.buffer)?;

@@ -335,6 +335,7 @@ impl Store {
              epoch is {}",
             self.epochs.accepted
         );
+        let received = self.received.take((zxid, tree.digest(), self.compression));
         self.unless_poisoned(|store| {
             let history_generation = store.history_generation.clone();
             let _guard = history_generation.advance();
@@ -346,7 +347,6 @@ impl Store {
             // The old files are removed below anyway, and the new snapshot may need their space.
             maintenance::purge_all_but_newest(&store.files)?;
             let (files, compression) = (&store.files, store.compression);
-            let received = store.received.take((zxid, tree.digest(), compression));
             let temporary = match &received {
                 Some(file) => file.name.clone(),
                 None => write_temporary(files, SnapshotOrigin::Leader, zxid, tree, compression)?,

@@ -3,8 +3,8 @@
 use crate::disk::Dir;
 use crate::error::Result;
 use crate::files::Files;
-use crate::maintenance::Maintenance;
-use crate::snapshots::snapshot_file::{PacedFile, SnapshotOrigin};
+use crate::maintenance::{LOG_HEADROOM_BYTES, Maintenance};
+use crate::snapshots::snapshot_file::{self, PacedFile, SnapshotOrigin};
 
 /// A queue of bytes on disk. Dropping it frees its space, and so does a crash.
 pub struct SpoolFile {
@@ -23,7 +23,10 @@ impl SpoolFile {
     /// If the file cannot be created.
     pub fn create(maintenance: &Maintenance) -> Result<Self> {
         let files = maintenance.files.clone();
-        let reserved_bytes = maintenance.reserved_bytes()?;
+        // A purge may remove the snapshot that is being measured.
+        let guard = maintenance.history_generation.lock();
+        let reserved_bytes = snapshot_file::estimate_next_bytes(&files)? + LOG_HEADROOM_BYTES;
+        drop(guard);
         let name = SnapshotOrigin::Own.unique_name();
         let file = PacedFile::new(files.create(Dir::Data, &name)?);
         files.remove(Dir::Data, &name)?;

@@ -67,6 +67,18 @@ fn received_file_leaves_the_space_of_the_log() {
 }
 
 #[test]
+fn received_file_gets_the_space_of_older_snapshots() {
+    let disk = CrashDisk::default();
+    let (mut store, Recovered { mut tree, .. }) = open(&disk);
+    for zxid in [1, 2, 3].map(Zxid) {
+        store.append(zxid, &txns::create(&mut tree, zxid, 500_000)).unwrap();
+        store.begin_snapshot(tree.freeze()).unwrap().write(&mut |_| {}).unwrap();
+    }
+    disk.set_free_bytes(Some(16 << 20));
+    assert!(receive(&store, &tree_with(150_000)).is_some());
+}
+
+#[test]
 fn power_cut_leaves_the_old_history_or_the_received_one() {
     let received = tree_with(50);
     for operations in 0.. {
