@@ -34,5 +34,5 @@ metadata:
   name: nightly
 spec:
   cluster: example
-  schedule: "30 2 * * *"
+  schedule: "30 4 * * *"
   timeZone: Europe/Berlin
