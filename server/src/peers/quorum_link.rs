@@ -514,6 +514,9 @@ async fn receive(
     let mut snapshot = SnapshotReceiver::default();
     let mut has_buffered = !buffer.is_empty();
     loop {
+        if buffer.capacity() - buffer.len() < READ_LEN_MIN {
+            buffer.reserve(READ_LEN);
+        }
         // Decode the bytes that arrived with the handshake before reading more.
         if !std::mem::take(&mut has_buffered) {
             match reader.read_buf(&mut buffer).await {
@@ -554,9 +557,6 @@ async fn receive(
         }
         if let Err(reason) = taken {
             return invalid(reason);
-        }
-        if buffer.capacity() - buffer.len() < READ_LEN_MIN {
-            buffer.reserve(READ_LEN);
         }
         if was_filled {
             yield_now().await;

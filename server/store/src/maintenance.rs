@@ -24,8 +24,9 @@ use crate::log::{segment, txn_log};
 use crate::small_files::ensemble_file::{self, EnsembleId};
 use crate::small_files::standby_file::{self, StandbyState};
 use crate::snapshots::compression::Compression;
-use crate::snapshots::snapshot_file;
-use crate::snapshots::snapshot_file::{PendingSnapshot, SnapshotOrigin, TemporaryFile};
+use crate::snapshots::snapshot_file::{
+    self, CHUNK_BYTES, PendingSnapshot, SnapshotOrigin, TemporaryFile,
+};
 use crate::snapshots::snapshot_reader::SnapshotReader;
 
 /// The number of times that the history was truncated or replaced, and a lock.
@@ -95,9 +96,6 @@ pub struct SnapshotWriter {
     pub(crate) compression: Compression,
     pub(crate) writing: Option<Box<PendingSnapshot>>,
 }
-
-/// The step size of [`SnapshotWriter::write`], in bytes.
-const CHUNK_BYTES: usize = 1024 * 1024;
 
 /// The result of one [`SnapshotWriter::step`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
