@@ -4,7 +4,8 @@
 #   kubectl apply -f move-in.yaml
 #   kubectl wait zab/example --for=condition=Ready --timeout=5m
 #
-# Point all clients at example-client:2181. Then request the promotion, and stop the source:
+# Give all clients the connect-string of the Secret example-connection.
+# Then request the promotion, and stop the source:
 #
 #   kubectl patch zab example --type=merge --patch '{"spec":{"bootstrap":{"fromZooKeeper":{"promote":true}}}}'
 #   kubectl scale statefulset zookeeper --replicas=0
