@@ -49,6 +49,9 @@ const ROUTES: &[&str] =
 const WORDS: &str =
     "conf cons crst dirs dump envi gtmk hash isro mntr ruok srst srvr stat stmk wchc wchp wchs";
 
+/// An ensemble generates its id a few seconds after the election.
+const ENSEMBLE_ID_WAIT: Duration = Duration::from_secs(3);
+
 /// Returns the lines of all releases.
 fn released() -> BTreeSet<String> {
     let read = |release: &Path| fs::read_to_string(release.join("interfaces.txt")).unwrap();
@@ -138,14 +141,25 @@ fn record_interfaces() {
     let others = OTHER_VARIABLES.iter().filter(|setting| accepts(&binary, "variable", setting));
     lines.extend(others.map(|setting| format!("variable {setting}")));
     in_every_role(&binary, |role, id| {
-        // An ensemble generates its id a few seconds after the election.
-        std::thread::sleep(Duration::from_secs(3));
+        std::thread::sleep(ENSEMBLE_ID_WAIT);
         lines.append(&mut observe(role, id));
     });
     write(
         &release.join("interfaces.txt"),
         String::from_iter(lines.into_iter().map(|it| it + "\n")),
     );
+}
+
+#[test]
+#[ignore = "needs the binary of a release: testdata/releases/record runs it"]
+fn record_status() {
+    let (binary, release) = to_record();
+    let mut bodies = String::new();
+    in_every_role(&binary, |_, id| {
+        std::thread::sleep(ENSEMBLE_ID_WAIT);
+        bodies += &format!("{}\n", status(id).unwrap());
+    });
+    write(&release.join("status.jsonl"), bodies);
 }
 
 fn output(binary: &Path, flag: &str) -> String {
