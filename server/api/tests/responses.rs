@@ -30,31 +30,6 @@ fn assert_round_trip<T: Serialize + DeserializeOwned>(body: &str, name: &str) {
     assert_keeps(&json!(parsed), &serde_json::from_str::<Value>(body).expect(name), name);
 }
 
-/// Returns a `/status` response with the fields that a release had in `role`. The recording has
-/// their types but not their values.
-fn recorded_status(interfaces: &str, role: &str) -> Value {
-    let prefix = format!("{role} field /status .");
-    let mut status = Value::Null;
-    for line in interfaces.lines().filter_map(|line| line.strip_prefix(prefix.as_str())) {
-        let (path, kind) = line.split_once(' ').expect("a path and a type");
-        let field = path.split('.').fold(&mut status, |at, name| match name.strip_suffix("[]") {
-            Some(name) if at[name].is_null() => {
-                at[name] = json!([null]);
-                &mut at[name][0]
-            }
-            Some(name) => &mut at[name][0],
-            None => &mut at[name],
-        });
-        *field = match kind {
-            "string" => json!("0x1"),
-            "number" => json!(1),
-            "boolean" => json!(true),
-            _ => Value::Null,
-        };
-    }
-    status
-}
-
 #[test]
 fn status_of_every_release_is_read() {
     let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/releases");
@@ -62,10 +37,10 @@ fn status_of_every_release_is_read() {
     let releases = Vec::from_iter(releases.filter(|path| path.is_dir()));
     assert!(!releases.is_empty());
     for release in releases {
-        let interfaces = fs::read_to_string(release.join("interfaces.txt")).unwrap();
-        for role in ["leader", "follower", "observer", "looking", "standalone"] {
-            let body = recorded_status(&interfaces, role).to_string();
-            assert_round_trip::<Status>(&body, &format!("{} {role}", release.display()));
+        let bodies = fs::read_to_string(release.join("status.jsonl")).unwrap();
+        assert_eq!(bodies.lines().count(), 5, "a response for each role");
+        for body in bodies.lines() {
+            assert_round_trip::<Status>(body, &release.display().to_string());
         }
     }
 }
