@@ -86,9 +86,10 @@ impl StartupMembers {
         }
     }
 
-    /// Returns a warning if the files list other members than the current configuration.
+    /// Returns a warning if the files list other members than the current configuration. The
+    /// operator's file has no manual edits, and usually lacks the committed client addresses.
     fn mismatch_warning(&self, config: &Config) -> Option<String> {
-        let files = config.ensemble.members.as_ref()?;
+        let files = config.ensemble.members.as_ref().filter(|_| config.directives.is_none())?;
         let current = &self.configurations.current;
         (files.dynamic_file_text() != Members::read(&current.text).ok()?.dynamic_file_text()).then(
             || {
@@ -384,8 +385,12 @@ mod tests {
         assert!(start(home.path(), &format!("{TWO}\nserver.3=c:1:2:observer;3")).is_ok());
     }
 
-    /// Returns the host of server 1 if its data has host `old` and its file has host `new`.
-    fn host_in_use(saved_version: &str, next_version: Option<&str>, more: &str) -> String {
+    /// Starts server 1, whose data has host `old` and whose file has host `new`.
+    fn start_with_new_host(
+        saved_version: &str,
+        next_version: Option<&str>,
+        more: &str,
+    ) -> (StartupMembers, Config) {
         let home = tempfile::tempdir().unwrap();
         let open = || {
             let disk = OsDisk::open(home.path(), home.path()).unwrap();
@@ -400,8 +405,19 @@ mod tests {
         let keys = "dataDir=/d\ninitLimit=5\nsyncLimit=2\nreconfigEnabled=true\ndynamicConfigFile";
         fs::write(&file, format!("{keys}={}", dynamic.display())).unwrap();
         let config = Config::load(&file, &[].into()).unwrap();
-        let found = StartupMembers::find(&config, ServerId(1), &open().1).unwrap().unwrap();
-        found.own.addresses[0].host.clone()
+        (StartupMembers::find(&config, ServerId(1), &open().1).unwrap().unwrap(), config)
+    }
+
+    fn host_in_use(saved_version: &str, next_version: Option<&str>, more: &str) -> String {
+        start_with_new_host(saved_version, next_version, more).0.own.addresses[0].host.clone()
+    }
+
+    #[test]
+    fn ignored_list_causes_a_warning_unless_the_operator_wrote_it() {
+        for (more, warns) in [("", true), ("# operator:\n", false)] {
+            let (found, config) = start_with_new_host("100000001", None, more);
+            assert_eq!(found.mismatch_warning(&config).is_some(), warns, "{more}");
+        }
     }
 
     #[test]
