@@ -396,6 +396,17 @@ fn test_in_a_binary_is_reported() {
 }
 
 #[test]
+fn example_in_a_crate_without_doctests_is_reported() {
+    let example = ("logic/src/low.rs", "/// Numbers.", "/// ```\n/// assert!(true);\n/// ```");
+    expect(&[example], &[]);
+    expect(
+        &[example, ("logic/Cargo.toml", "[lib]", "[lib]\ndoctest = false")],
+        &["logic/src/low.rs: leftovers: this example never runs: remove `doctest = false` of its \
+           crate"],
+    );
+}
+
+#[test]
 fn missing_paths_and_modules_in_documents_are_reported() {
     let map = "ARCHITECTURE.md";
     expect(
