@@ -54,8 +54,8 @@ fn one_operator_manages_many_ensembles() {
     let mut created = 0;
     for size in std::env::var("FLEET").as_deref().unwrap_or("20").split(',') {
         let size: usize = size.parse().expect("FLEET=1,100,1000");
-        let creating =
-            stream::iter(created..size).map(|nth| pods::create_ensemble(&api, format!("e{nth}")));
+        pods::create_namespaces(&api, created..size).unwrap();
+        let creating = stream::iter(created..size).map(|nth| pods::create_ensemble(&api, nth));
         background
             .runtime()
             .block_on(creating.buffer_unordered(CONCURRENT_CREATES).try_collect::<()>())
@@ -68,12 +68,12 @@ fn one_operator_manages_many_ensembles() {
 fn measure(api: &ApiServer, operator: &mut Process, directory: &Path, size: usize) -> Result<()> {
     wait_for(TIMEOUT, "all ensembles to be ready", || {
         wait_until_quiet(api)?;
-        let table = api.kubectl(&["get", "zab", "--no-headers"])?;
+        let table = api.kubectl(&["get", "zab", "--all-namespaces", "--no-headers"])?;
         ensure!(table.lines().filter(|line| line.contains(" Ready ")).count() == size, "{table}");
         Ok(Some(()))
     })?;
     let columns = "--output=custom-columns=:.metadata.name,:.metadata.resourceVersion";
-    let versions = || api.kubectl(&["get", "zab", columns]);
+    let versions = || api.kubectl(&["get", "zab", "--all-namespaces", columns]);
     let (before, bootstrap_mib) = (versions()?, peak_mib(operator)?);
     operator.signal(Signal::TERM)?;
     operator.wait_for_exit(TIMEOUT)?;

@@ -2,6 +2,7 @@
 //! recorded from three real servers.
 
 use std::net::Ipv4Addr;
+use std::ops::Range;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
@@ -20,6 +21,10 @@ use tokio::net::{TcpListener, TcpStream};
 use crate::api_server::ApiServer;
 
 const SERVERS: [u8; 3] = [1, 2, 3];
+
+/// With the lab's etcd 3.4, the API server decodes a whole namespace for each list request. A few
+/// hundred ensembles in one namespace overload it.
+const ENSEMBLES_PER_NAMESPACE: usize = 20;
 
 /// Each open request holds a clone.
 static OPEN_REQUESTS: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
@@ -72,14 +77,28 @@ async fn forward(listener: TcpListener, server: String) -> Result<()> {
     }
 }
 
+fn namespace_of(nth: usize) -> String {
+    format!("fleet-{}", nth / ENSEMBLES_PER_NAMESPACE)
+}
+
+/// Creates the namespaces whose first ensemble is among `ensembles`.
+pub(crate) fn create_namespaces(api: &ApiServer, ensembles: Range<usize>) -> Result<()> {
+    for nth in ensembles.filter(|nth| nth % ENSEMBLES_PER_NAMESPACE == 0) {
+        api.kubectl(&["create", "namespace", &namespace_of(nth)])?;
+    }
+    Ok(())
+}
+
 /// Creates a `ZabCluster` with three voters, and then does the work of the StatefulSet controller
 /// and the kubelets for it.
-pub(crate) async fn create_ensemble(api: &ApiServer, name: String) -> Result<()> {
+pub(crate) async fn create_ensemble(api: &ApiServer, nth: usize) -> Result<()> {
+    let (namespace, name) = (namespace_of(nth), format!("e{nth}"));
     let cluster = json!({
         "apiVersion": "zab.dev/v1", "kind": "ZabCluster", "metadata": { "name": name }, "spec": {},
     });
-    api.request("POST", "/apis/zab.dev/v1/namespaces/default/zabclusters", &cluster).await?;
-    let path = format!("/apis/apps/v1/namespaces/default/statefulsets/{name}");
+    let path = format!("/apis/zab.dev/v1/namespaces/{namespace}/zabclusters");
+    api.request("POST", &path, &cluster).await?;
+    let path = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}");
     let start = Instant::now();
     let set = loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -88,18 +107,25 @@ pub(crate) async fn create_ensemble(api: &ApiServer, name: String) -> Result<()>
             set => break set?,
         }
     };
-    let pods = SERVERS.map(|id| create_pod(api, &set["spec"], format!("{name}-{}", id - 1), id));
+    let pods = SERVERS
+        .map(|id| create_pod(api, &namespace, &set["spec"], format!("{name}-{}", id - 1), id));
     futures::future::try_join_all(pods).await?;
     let status = json!({ "status": { "observedGeneration": 1, "replicas": 3 } });
     api.request("PATCH", &format!("{path}/status"), &status).await.map(drop)
 }
 
-async fn create_pod(api: &ApiServer, set: &Value, name: String, id: u8) -> Result<()> {
+async fn create_pod(
+    api: &ApiServer,
+    namespace: &str,
+    set: &Value,
+    name: String,
+    id: u8,
+) -> Result<()> {
     let claim_name = format!("data-{name}");
     let mut claim = set["volumeClaimTemplates"][0].clone();
     claim["spec"]["volumeName"] = json!(claim_name);
     let status = json!({ "phase": "Bound", "capacity": claim["spec"]["resources"]["requests"] });
-    create_object(api, "persistentvolumeclaims", &claim_name, claim, status).await?;
+    create_object(api, namespace, "persistentvolumeclaims", &claim_name, claim, status).await?;
 
     let mut pod = set["template"].clone();
     pod["spec"]["nodeName"] = json!(format!("node-{id}"));
@@ -110,17 +136,18 @@ async fn create_pod(api: &ApiServer, set: &Value, name: String, id: u8) -> Resul
         "conditions": [{ "type": "Ready", "status": "True" }],
         "containerStatuses": [{ "name": "server", "ready": true, "state": { "running": {} } }],
     });
-    create_object(api, "pods", &name, pod, status).await
+    create_object(api, namespace, "pods", &name, pod, status).await
 }
 
 async fn create_object(
     api: &ApiServer,
+    namespace: &str,
     kind: &str,
     name: &str,
     mut object: Value,
     status: Value,
 ) -> Result<()> {
-    let path = format!("/api/v1/namespaces/default/{kind}");
+    let path = format!("/api/v1/namespaces/{namespace}/{kind}");
     object["metadata"]["name"] = json!(name);
     api.request("POST", &path, &object).await?;
     api.request("PATCH", &format!("{path}/{name}/status"), &json!({ "status": status }))
