@@ -17,6 +17,7 @@ pub use workload::writer_pod::stop_writing;
 use crate::commands::{Kubectl, run};
 use crate::http;
 use crate::repository;
+use crate::wait::wait_for;
 
 /// The namespace of the operator.
 const OPERATOR_NAMESPACE: &str = "zab-system";
@@ -188,6 +189,22 @@ pub struct Pod {
     pub is_ready: bool,
     /// The pod UID.
     pub uid: String,
+}
+
+/// Deletes pods at once, and waits until each is gone or replaced. kubectl's own wait can hang if a
+/// StatefulSet recreates a pod under the same name, so this compares UIDs.
+///
+/// # Errors
+/// Fails if kubectl fails, or if one of the pods still exists after `timeout`.
+pub fn delete_pods(kubectl: &Kubectl, timeout: Duration, names: &[&str]) -> anyhow::Result<()> {
+    let get =
+        ["get", "pod", "--ignore-not-found", "--no-headers", "-ocustom-columns=:.metadata.uid"];
+    let uids = || kubectl.run(&[&get, names].concat());
+    let old = uids()?;
+    kubectl.run(&[&["delete", "pod", "--wait=false"], names].concat())?;
+    wait_for(timeout, &format!("the pods {names:?} to stop"), || {
+        Ok(uids()?.split_whitespace().all(|uid| !old.contains(uid)).then_some(()))
+    })
 }
 
 /// Returns the server pods of the namespace, ordered by name.

@@ -206,7 +206,7 @@ fn bad_image(kubectl: &Kubectl) -> anyhow::Result<Outcome> {
         .into_iter()
         .find(|pod| !is_bad(pod))
         .context("no server has the old image")?;
-    kubectl.run_for(Duration::from_secs(100), &["delete", "pod", &lost.name])?;
+    lab::delete_pods(kubectl, Duration::from_secs(100), &[&lost.name])?;
     wait_for(
         TIMEOUT,
         "the deleted pod to return with the old image, and the rollout to halt",

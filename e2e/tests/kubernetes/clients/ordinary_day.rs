@@ -199,7 +199,7 @@ fn without_operator(action: impl FnOnce() -> Result<()>) -> Result<()> {
 fn recreate(kubectl: &Kubectl, pods: &[Pod]) -> Result<()> {
     let names = pods.iter().map(|pod| pod.name.as_str());
     let deletion = Instant::now();
-    kubectl.run_for(TIMEOUT, &Vec::from_iter(["delete", "pod"].into_iter().chain(names)))?;
+    lab::delete_pods(kubectl, TIMEOUT, &Vec::from_iter(names))?;
     eprintln!("  the pods stopped in {:.1?}", deletion.elapsed());
     let answer = |count, path| {
         let addresses = lab::pods(kubectl)?.into_iter().filter_map(|pod| pod.address);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use e2e::kubernetes::api_proxy::Fault;
 use e2e::kubernetes::fixture::{OperatorFixture, TIMEOUT};
-use e2e::kubernetes::lab::{lab_fault, pods};
+use e2e::kubernetes::lab::{delete_pods, lab_fault, pods};
 use e2e::wait::wait_for;
 use serde_json::{Value, json};
 
@@ -88,7 +88,7 @@ fn scale_down_removes_the_leader() {
                 .as_str()
                 .context("the status names no leader")?;
             if stays.iter().any(|pod| pod == leader) {
-                fixture.kubectl.run(&["delete", "pod", leader])?;
+                delete_pods(fixture.kubectl, Duration::from_secs(30), &[leader])?;
                 fixture.wait_until_done(NAME)?;
                 return Ok(None);
             }

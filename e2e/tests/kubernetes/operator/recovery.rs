@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use e2e::commands::Kubectl;
+use e2e::kubernetes::lab::delete_pods;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde_json::json;
 
@@ -79,7 +80,7 @@ fn servers_with_swapped_volumes_resync_automatically() {
         under_load(kubectl, "/volumes-exchanged", || {
             // Running pods keep their old mounts until they are deleted.
             renameat_with(CWD, &one, CWD, &other, RenameFlags::EXCHANGE)?;
-            kubectl.run(&["delete", "pod", &pods[0], &pods[1]])?;
+            delete_pods(kubectl, Duration::from_secs(30), &[&pods[0], &pods[1]])?;
             wait_for_events(kubectl, "VolumeReplaced", 2)?;
             fixture.wait_until_done(NAME)
         })?;

@@ -176,7 +176,7 @@ fn lost_pod_comes_back_unchanged(kubectl: &Kubectl, version: &str) -> Result<()>
         Ok(kubectl.get(&["pod", &pod])?["metadata"]["annotations"]["zab.dev/revision"].clone())
     };
     let before = revision()?;
-    kubectl.run_for(Duration::from_secs(100), &["delete", "pod", &pod])?;
+    lab::delete_pods(kubectl, Duration::from_secs(100), &[&pod])?;
     wait_for(TIMEOUT, "the pod to be ready again", || {
         Ok(pods(kubectl)?.iter().any(|it| it.name == pod && it.is_ready).then_some(()))
     })?;
@@ -204,7 +204,7 @@ fn downgrade_by_resync(kubectl: &Kubectl) -> Result<()> {
             Ok(kubectl.run(&["logs", &pod.name])?.contains("is damaged").then_some(pod.name))
         })?;
         kubectl.run(&["delete", "pvc", &format!("data-{pod}"), "--wait=false"])?;
-        kubectl.run_for(TIMEOUT, &["delete", "pod", &pod])?;
+        lab::delete_pods(kubectl, TIMEOUT, &[&pod])?;
         emptied.push(pod);
     }
     change(kubectl, &[ZONED], &json!({}))?;
