@@ -83,6 +83,7 @@ impl Policy {
                 "e2e/tidy/",
                 "tests/released/5455eba/",
                 "tests/released/c668243/",
+                "tests/released/8cfa09b/",
                 "tests/released/eb5989e/",
                 "tests/released/ee01cbe/",
                 "tests/released/f96aa6b/",

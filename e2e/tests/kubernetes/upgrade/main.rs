@@ -58,6 +58,11 @@ fn upgrade_from_c668243_and_rollback_restart_no_server_and_lose_no_write() {
 }
 
 #[test]
+fn upgrade_from_8cfa09b_and_rollback_restart_no_server_and_lose_no_write() {
+    upgrade_and_roll_back("8cfa09b");
+}
+
+#[test]
 fn operator_is_upgraded_and_replaced_while_its_zone_is_lost() {
     let in_lost_zone = |action: &dyn Fn() -> Result<()>| {
         let (lost, zone) = active_operator()?;
@@ -103,7 +108,7 @@ fn upgrade_and_roll_back(commit: &str) {
         // `docs/upgrading.md` gives this order.
         upgrade_servers(kubectl, commit)?;
         without_restarts(kubectl, || helm(&["rollback", "zab-operator"]))?;
-        if commit == "c668243" {
+        if ["c668243", "8cfa09b"].contains(&commit) {
             // The other order leaves the old operator with new servers to downgrade.
             without_restarts(kubectl, release::upgrade)?;
             upgrade_servers(kubectl, CURRENT)?;

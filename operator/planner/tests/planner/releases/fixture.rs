@@ -22,7 +22,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 /// The releases that have fixtures.
-pub(crate) const RELEASES: [&str; 5] = ["eb5989e", "5455eba", "f96aa6b", "ee01cbe", "c668243"];
+pub(crate) const RELEASES: [&str; 6] =
+    ["eb5989e", "5455eba", "f96aa6b", "ee01cbe", "c668243", "8cfa09b"];
 
 #[derive(Deserialize)]
 pub(crate) struct Fixture {
