@@ -2,8 +2,9 @@
 //! files, and purging old files.
 //!
 //! This work synchronizes with the owner of the store by the [`HistoryGeneration`] lock, which is
-//! held while the set of snapshots changes. A snapshot that was started before a truncation must
-//! not be published after it, because it would restore the truncated transactions (ZOOKEEPER-4837).
+//! held while the set of snapshots changes, and while the tree is reloaded from them. A snapshot
+//! that was started before a truncation must not be published after it, because it would restore
+//! the truncated transactions (ZOOKEEPER-4837).
 
 pub(crate) mod retention;
 pub(crate) mod spool_file;
@@ -19,6 +20,7 @@ use self::retention::SNAPSHOTS_MIN;
 use crate::disk::Dir;
 use crate::error::Result;
 use crate::files::Files;
+use crate::log::log_cursors::LogCursors;
 use crate::log::reader::logs;
 use crate::log::{segment, txn_log};
 use crate::small_files::ensemble_file::{self, EnsembleId};
@@ -29,19 +31,23 @@ use crate::snapshots::snapshot_file::{
 };
 use crate::snapshots::snapshot_reader::SnapshotReader;
 
+/// The snapshots that failed to load, each with the reason. They may look complete, but a purge
+/// must keep an older one.
+type Damaged = Vec<(PathBuf, String)>;
+
 /// The number of times that the history was truncated or replaced, and a lock.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct HistoryGeneration(Arc<(Mutex<()>, AtomicU64)>);
+pub(crate) struct HistoryGeneration(Arc<(Mutex<Damaged>, AtomicU64)>);
 
 impl HistoryGeneration {
     /// Takes the lock, which must be held while snapshots are published or removed.
-    pub(crate) fn lock(&self) -> MutexGuard<'_, ()> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Damaged> {
         // The counter stays valid even if a holder of the lock panicked.
         self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Takes the lock, and starts the next generation.
-    pub(crate) fn advance(&self) -> MutexGuard<'_, ()> {
+    pub(crate) fn advance(&self) -> MutexGuard<'_, Damaged> {
         let guard = self.lock();
         self.0.1.fetch_add(1, Ordering::SeqCst);
         guard
@@ -95,6 +101,8 @@ pub struct SnapshotWriter {
     pub(crate) tree: Option<Box<FrozenTree>>,
     pub(crate) compression: Compression,
     pub(crate) writing: Option<Box<PendingSnapshot>>,
+    /// Whether a step has purged. No further file becomes obsolete until this snapshot is complete.
+    pub(crate) has_purged: bool,
 }
 
 /// The result of one [`SnapshotWriter::step`].
@@ -165,9 +173,7 @@ impl SnapshotWriter {
         let writing = match &mut self.writing {
             Some(writing) => writing,
             None => {
-                let guard = self.history_generation.lock();
-                purge_if_low_on_space(&self.files)?;
-                drop(guard);
+                purge_if_low_on_space(&self.files, &self.history_generation)?;
                 let tree = *self.tree.take().expect("no step follows a failed one");
                 let writing = PendingSnapshot::begin(
                     &self.files,
@@ -181,6 +187,11 @@ impl SnapshotWriter {
         };
         // The snapshot that replaces the history may need the space of this one.
         if !writing.is_written() && self.history_generation.get() == self.generation {
+            // A tree that grows quickly exceeds the estimate of the first step.
+            if !self.has_purged && is_nearly_full(&self.files, Dir::Data, 0)? {
+                self.has_purged = true;
+                purge_all_but_newest(&self.files, &self.history_generation.lock())?;
+            }
             let before = writing.offset();
             writing.step(bytes)?;
             return Ok(SnapshotProgress::More { bytes: (writing.offset() - before) as usize });
@@ -277,9 +288,9 @@ impl Maintenance {
     /// # Errors
     /// If a file cannot be read or deleted.
     pub fn remove_old(&self, keep: usize, retain_after: Option<Zxid>) -> Result<Removed> {
-        let _guard = self.history_generation.lock();
+        let damaged = self.history_generation.lock();
         let retain_after = retain_after.filter(|_| may_log_double(&self.files).unwrap_or(false));
-        remove_old(&self.files, keep.max(SNAPSHOTS_MIN), retain_after)
+        remove_old(&self.files, &damaged, keep.max(SNAPSHOTS_MIN), retain_after)
     }
 }
 
@@ -298,12 +309,43 @@ fn log_bytes_after(files: &Files, zxid: Zxid) -> Result<u64> {
 }
 
 /// The space to keep free for the log, in addition to the space for the next snapshot.
-pub(crate) const LOG_HEADROOM_BYTES: u64 = 16 * 1024 * 1024;
+const LOG_HEADROOM_BYTES: u64 = 16 * 1024 * 1024;
+
+/// Whether writing `bytes` more would leave no more than the space that is kept free for the log.
+pub(crate) fn is_nearly_full(files: &Files, dir: Dir, bytes: u64) -> Result<bool> {
+    Ok(files.free_bytes(dir)?.is_some_and(|free| free <= bytes + LOG_HEADROOM_BYTES))
+}
+
+/// Purges all but the newest complete snapshot and its log, if the log is about to grow by `bytes`
+/// on a nearly full volume. The regular purge follows a snapshot, which can take any time.
+pub(crate) fn purge_for_log(
+    files: &Files,
+    history: &HistoryGeneration,
+    cursors: &mut LogCursors,
+    bytes: u64,
+) -> Result<()> {
+    if is_nearly_full(files, Dir::Log, bytes)? {
+        cursors.clear();
+        remove_old(files, &history.lock(), 1, None)?;
+    }
+    Ok(())
+}
 
 /// Purges all but the newest complete snapshot and its log if the next snapshot may not fit. A
-/// volume of three times the data size is then sufficient. Must not run while a snapshot is being
-/// published.
-pub(crate) fn purge_if_low_on_space(files: &Files) -> Result<()> {
+/// volume of three times the data size is then sufficient.
+pub(crate) fn purge_if_low_on_space(files: &Files, history: &HistoryGeneration) -> Result<()> {
+    // A reload holds the lock for seconds, so check without it first. That check fails if another
+    // thread removes a file.
+    if is_low_on_space(files).unwrap_or(true) {
+        let damaged = history.lock();
+        if is_low_on_space(files)? {
+            purge_all_but_newest(files, &damaged)?;
+        }
+    }
+    Ok(())
+}
+
+fn is_low_on_space(files: &Files) -> Result<bool> {
     let lacks = |dir, bytes| Ok(files.free_bytes(dir)?.is_some_and(|free| free < bytes));
     let next = snapshot_file::estimate_next_bytes(files)?;
     // The log of a large tree grows by up to three quarters of a snapshot before the next check.
@@ -313,26 +355,31 @@ pub(crate) fn purge_if_low_on_space(files: &Files) -> Result<()> {
     {
         log = log.max(log_bytes_after(files, last.zxid)?.min(next / 5 * 3));
     }
-    if next > 0 && (lacks(Dir::Data, next + log)? || lacks(Dir::Log, log)?) {
-        purge_all_but_newest(files)?;
-    }
-    Ok(())
+    Ok(next > 0 && (lacks(Dir::Data, next + log)? || lacks(Dir::Log, log)?))
 }
 
 /// Deletes all snapshots except the newest complete one, the log files before that snapshot, and
 /// the preallocated log file.
-pub(crate) fn purge_all_but_newest(files: &Files) -> Result<()> {
+pub(crate) fn purge_all_but_newest(files: &Files, damaged: &Damaged) -> Result<()> {
     txn_log::remove_prepared(files)?;
-    remove_old(files, 1, None)?;
+    remove_old(files, damaged, 1, None)?;
     Ok(())
 }
 
-fn remove_old(files: &Files, keep: usize, retain_after: Option<Zxid>) -> Result<Removed> {
+fn remove_old(
+    files: &Files,
+    damaged: &Damaged,
+    keep: usize,
+    retain_after: Option<Zxid>,
+) -> Result<Removed> {
     let snapshots = snapshot_file::list(files)?;
     let mut all = Vec::new();
     let mut complete = Vec::new();
     for snapshot in &snapshots {
         all.push(snapshot.zxid);
+        if damaged.iter().any(|(path, _)| *path == files.path(Dir::Data, &snapshot.name)) {
+            continue;
+        }
         // Treat an unreadable snapshot as damaged, so that it does not block the purge.
         let reader = SnapshotReader::open(files, snapshot);
         if reader.is_ok_and(|reader| reader.looks_complete().unwrap_or(false)) {

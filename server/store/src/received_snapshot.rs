@@ -9,7 +9,9 @@ use zab::Zxid;
 
 use crate::disk::Dir;
 use crate::error::Result;
-use crate::maintenance::{LOG_HEADROOM_BYTES, Maintenance, purge_if_low_on_space};
+use crate::maintenance::{
+    Maintenance, is_nearly_full, purge_all_but_newest, purge_if_low_on_space,
+};
 use crate::snapshots::snapshot_file::{
     CHUNK_BYTES, ChecksumWriter, SnapshotOrigin, TemporaryFile, header,
 };
@@ -29,9 +31,7 @@ impl ReceivedSnapshot {
     /// # Errors
     /// If the file cannot be created.
     pub fn create(maintenance: Maintenance, zxid: Zxid) -> Result<Self> {
-        let guard = maintenance.history_generation.lock();
-        purge_if_low_on_space(&maintenance.files)?;
-        drop(guard);
+        purge_if_low_on_space(&maintenance.files, &maintenance.history_generation)?;
         // The writer of a broken link may still have a file for the same zxid.
         let name = SnapshotOrigin::Leader.unique_name();
         let files = maintenance.files.clone();
@@ -47,9 +47,13 @@ impl ReceivedSnapshot {
     pub fn append(mut self, bytes: &[u8]) -> Result<Option<Self>> {
         self.buffer.extend_from_slice(bytes);
         if self.buffer.len() >= CHUNK_BYTES {
-            let free_bytes = self.maintenance.files.free_bytes(Dir::Data)?;
-            if free_bytes.is_some_and(|free| free <= LOG_HEADROOM_BYTES) {
-                return Ok(None);
+            let Maintenance { files, history_generation, .. } = &self.maintenance;
+            if is_nearly_full(files, Dir::Data, 0)? {
+                // The leader's tree may be much larger than this server's last snapshot.
+                purge_all_but_newest(files, &history_generation.lock())?;
+                if is_nearly_full(files, Dir::Data, 0)? {
+                    return Ok(None);
+                }
             }
             self.sink.put(&self.buffer)?;
             self.buffer.clear();

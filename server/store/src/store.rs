@@ -103,11 +103,9 @@ impl Store {
         let passwords = passwords_file::read(&files)?;
         // Do this before any write, because the writes may need the space.
         remove_leftovers(&files)?;
-        // The loaded snapshot is known to be intact. If it is not the newest one, no snapshot is
-        // safe to purge.
-        if snapshot_file::list(&files)?.last().is_some_and(|it| it.zxid == report.snapshot) {
-            maintenance::purge_if_low_on_space(&files)?;
-        }
+        let history_generation = HistoryGeneration::default();
+        history_generation.lock().clone_from(&report.snapshots_skipped);
+        maintenance::purge_if_low_on_space(&files, &history_generation)?;
         make_durable(&files)?;
         if history.report.log_replaced {
             log_marker::record_newest_up_to(&files, Zxid::ZERO)?;
@@ -121,7 +119,7 @@ impl Store {
             log: TxnLog::new(files.clone(), options.segment_bytes, history.last),
             files,
             cursors: LogCursors::default(),
-            history_generation: HistoryGeneration::default(),
+            history_generation,
             epochs,
             trusted,
             options,
@@ -212,6 +210,11 @@ impl Store {
     /// If the disk fails. The error is fatal.
     pub fn sync(&mut self) -> Result<Zxid> {
         self.unless_poisoned(|store| {
+            if let Some(bytes) = store.log.bytes_to_allocate() {
+                let Self { files, history_generation, cursors, .. } = store;
+                // The write may still fit. The purge after the next snapshot reports a failure.
+                let _ = maintenance::purge_for_log(files, history_generation, cursors, bytes);
+            }
             store.log.sync()?;
             Ok(store.log.durable())
         })
@@ -301,7 +304,9 @@ impl Store {
     pub fn reload(&mut self) -> Result<DataTree> {
         self.unless_poisoned(|store| {
             store.log.sync()?;
+            let mut damaged = store.history_generation.lock();
             let history = recovery::recover(&store.files, 0, store.options.hash_seed)?;
+            damaged.extend(history.iter().flat_map(|it| it.report.snapshots_skipped.clone()));
             let last = history.as_ref().map(|history| history.last);
             match history {
                 Some(history) if history.last == store.log.last() => Ok(history.tree),
@@ -338,14 +343,14 @@ impl Store {
         let received = self.received.take((zxid, tree.digest(), self.compression));
         self.unless_poisoned(|store| {
             let history_generation = store.history_generation.clone();
-            let _guard = history_generation.advance();
+            let guard = history_generation.advance();
             store.cursors.clear();
             store.log.reset(store.log.durable());
             // Remove the records after `zxid` first, or recovery would replay them on top of the
             // new snapshot.
             log_repair::truncate_log(&store.files, zxid)?;
             // The old files are removed below anyway, and the new snapshot may need their space.
-            maintenance::purge_all_but_newest(&store.files)?;
+            maintenance::purge_all_but_newest(&store.files, &guard)?;
             let (files, compression) = (&store.files, store.compression);
             let temporary = match &received {
                 Some(file) => file.name.clone(),
@@ -405,6 +410,7 @@ impl Store {
                 tree: Some(Box::new(tree)),
                 compression: store.compression,
                 writing: None,
+                has_purged: false,
             })
         })
     }

@@ -91,12 +91,22 @@ pub(crate) fn remove_prepared(files: &Files) -> Result<()> {
 #[derive(Debug)]
 struct ActiveSegment {
     file: OpenFile,
-    /// The preallocated size of the file.
+    /// The size at which the file is full.
     size: u64,
+    /// The preallocated part of `size`. It is smaller only if the volume was full.
+    allocated: u64,
     /// The offset of the next record. Everything before it is durable.
     end: u64,
     /// The offset up to which whole pages have been written, and are therefore in the page cache.
     cached_end: u64,
+}
+
+impl ActiveSegment {
+    /// Returns the size that the file needs for `bytes` more of records.
+    fn size_with(&self, bytes: u64) -> u64 {
+        let page_bytes = self.file.page_bytes();
+        segment::guard_offset(self.end + bytes, page_bytes) + page_bytes
+    }
 }
 
 /// Encoded records that have not been written yet.
@@ -180,6 +190,14 @@ impl TxnLog {
         self.last = zxid;
     }
 
+    /// Returns the bytes that the next sync writes, unless the active file surely has that space.
+    pub(crate) fn bytes_to_allocate(&self) -> Option<u64> {
+        let bytes: u64 = self.batches.iter().map(|batch| batch.bytes.len() as u64).sum();
+        let fits =
+            |it: &ActiveSegment| bytes <= BATCH_BYTES_MAX && it.size_with(bytes) <= it.allocated;
+        (bytes > 0 && !self.active.as_ref().is_some_and(fits)).then_some(bytes)
+    }
+
     /// Makes everything appended durable.
     pub(crate) fn sync(&mut self) -> Result<()> {
         for batch in std::mem::take(&mut self.batches) {
@@ -228,9 +246,7 @@ impl TxnLog {
     fn write(&mut self, mut batch: Batch) -> Result<()> {
         let length = batch.bytes.len() as u64;
         let fits = |active: &ActiveSegment| {
-            let page_bytes = active.file.page_bytes();
-            let guard_offset = segment::guard_offset(active.end + length, page_bytes);
-            length <= BATCH_BYTES_MAX && guard_offset + page_bytes <= active.size
+            length <= BATCH_BYTES_MAX && active.size_with(length) <= active.size
         };
         if !self.active.as_ref().is_some_and(fits) {
             self.roll()?;
@@ -281,8 +297,9 @@ impl TxnLog {
         self.files.sync_dir(Dir::Log)?;
         let file = self.files.open(Dir::Log, &name)?;
         self.rolls += 1;
-        let size = file.size()?.max(self.fallback_bytes());
-        Ok(ActiveSegment { size, file, end: HEADER_BYTES, cached_end: 0 })
+        let allocated = file.size()?;
+        let size = allocated.max(self.fallback_bytes());
+        Ok(ActiveSegment { size, allocated, file, end: HEADER_BYTES, cached_end: 0 })
     }
 
     fn fallback_bytes(&self) -> u64 {

@@ -1,8 +1,12 @@
 //! Tests small and full volumes. Background work must not take the space that the log needs.
 
-use std::sync::Arc;
+use std::io;
+use std::path::PathBuf;
+use std::sync::mpsc::{Sender, channel};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use store::{Dir, Disk, Options, Recovered, SnapshotOutcome, Store};
+use store::{Dir, Disk, File, Options, ReceivedSnapshot, Recovered, SnapshotOutcome, Store};
 use testkit::disk::{AfterFailedSync, Corruption, DiskLocation, Unsynced};
 use testkit::{CrashDisk, txns};
 use tree::DataTree;
@@ -293,4 +297,133 @@ fn log_is_retained_for_a_learner_while_space_allows() {
     assert_eq!(remove(), 0);
     disk.set_free_bytes(Some(4096));
     assert!(remove() > 0);
+}
+
+/// Appends a transaction of half a megabyte.
+fn append_large(store: &mut Store, tree: &mut DataTree) -> store::Result<Zxid> {
+    let zxid = Zxid::new(Epoch(1), store.last().counter() + 1);
+    store.append(zxid, &txns::create(tree, zxid, 500_000)).unwrap();
+    store.sync()
+}
+
+/// Returns a store with three snapshots, of which the older two and their log take over 2 MB.
+fn begin_with_old_files(disk: &CrashDisk) -> (Store, DataTree) {
+    let (mut store, mut tree) = begin(disk);
+    for _ in 0..3 {
+        append_large(&mut store, &mut tree).unwrap();
+        snapshot(&mut store, &tree);
+    }
+    store.maintenance().remove_old(3, None).unwrap();
+    (store, tree)
+}
+
+#[test]
+fn log_gets_the_space_of_old_files_while_a_snapshot_is_slow() {
+    let disk = CrashDisk::default();
+    let (mut store, mut tree) = begin_with_old_files(&disk);
+    let mut slow = store.begin_snapshot(tree.freeze()).unwrap();
+    slow.step(1).unwrap();
+    disk.set_free_bytes(Some(100_000));
+    for _ in 0..3 {
+        append_large(&mut store, &mut tree).unwrap();
+    }
+    assert_eq!(open(&disk.after_crash(Unsynced::Lost)).unwrap().1.tree.digest(), tree.digest());
+}
+
+#[test]
+fn snapshot_gets_the_space_of_old_files_after_it_has_started() {
+    let disk = CrashDisk::default();
+    let (mut store, tree) = begin_with_old_files(&disk);
+    let mut writer = store.begin_snapshot(tree.freeze()).unwrap();
+    writer.step(1).unwrap();
+    disk.set_free_bytes(Some(100_000));
+    assert_eq!(writer.write(&mut |_| {}).unwrap(), SnapshotOutcome::Durable);
+}
+
+#[test]
+fn received_snapshot_gets_the_space_of_old_files_after_it_has_started() {
+    let disk = CrashDisk::default();
+    let (store, _) = begin_with_old_files(&disk);
+    let file = ReceivedSnapshot::create(store.maintenance(), store.last()).unwrap();
+    disk.set_free_bytes(Some(16 << 20));
+    assert!(file.append(&vec![0; 1 << 20]).unwrap().is_some());
+}
+
+#[test]
+fn purge_keeps_the_snapshot_before_one_that_failed_to_load() {
+    let disk = CrashDisk::default();
+    drop(begin_with_old_files(&disk));
+    disk.open(Dir::Data, "snapshot.100000003").unwrap().write_at(9000, b"damage").unwrap();
+    let (mut store, Recovered { mut tree, .. }) = open(&disk).unwrap();
+    disk.set_free_bytes(Some(4 << 20));
+    append_large(&mut store, &mut tree).unwrap();
+    store.begin_snapshot(tree.freeze()).unwrap().step(1).unwrap();
+    assert_eq!(snapshots(&disk).len(), 2);
+    assert_eq!(open(&disk.after_crash(Unsynced::Lost)).unwrap().1.tree.digest(), tree.digest());
+}
+
+/// The reload skips the damaged snapshot, and needs the files that the purge would remove.
+#[test]
+fn purge_waits_for_a_reload() {
+    let disk = CrashDisk::default();
+    drop(begin_with_old_files(&disk));
+    let pausing = Arc::new(PausingDisk { disk: disk.clone(), pause: Mutex::default() });
+    let (mut store, found) = Store::open(pausing.clone(), Options::default()).unwrap();
+    disk.open(Dir::Data, "snapshot.100000003").unwrap().write_at(9000, b"damage").unwrap();
+    disk.set_free_bytes(Some(1 << 20));
+    let (files, (pause, paused)) = (store.maintenance(), channel());
+    *pausing.pause.lock().unwrap() = Some(pause);
+    let purge = std::thread::spawn(move || {
+        paused.recv().unwrap();
+        ReceivedSnapshot::create(files, Zxid(9)).map(drop)
+    });
+    assert_eq!(store.reload().unwrap().digest(), found.tree.digest());
+    purge.join().unwrap().unwrap();
+    assert_eq!(snapshots(&disk).len(), 2);
+}
+
+/// A disk that lets another thread run before it opens the next file.
+#[derive(Debug)]
+struct PausingDisk {
+    disk: CrashDisk,
+    pause: Mutex<Option<Sender<()>>>,
+}
+
+impl Disk for PausingDisk {
+    fn open(&self, dir: Dir, name: &str) -> io::Result<Box<dyn File>> {
+        let pause = self.pause.lock().unwrap().take();
+        if let Some(pause) = pause {
+            pause.send(()).unwrap();
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        self.disk.open(dir, name)
+    }
+
+    fn path(&self, dir: Dir, name: &str) -> PathBuf {
+        self.disk.path(dir, name)
+    }
+
+    fn list(&self, dir: Dir) -> io::Result<Vec<String>> {
+        self.disk.list(dir)
+    }
+
+    fn create(&self, dir: Dir, name: &str) -> io::Result<Box<dyn File>> {
+        self.disk.create(dir, name)
+    }
+
+    fn free_bytes(&self, dir: Dir) -> io::Result<Option<u64>> {
+        self.disk.free_bytes(dir)
+    }
+
+    fn rename(&self, dir: Dir, from: &str, to: &str) -> io::Result<()> {
+        self.disk.rename(dir, from, to)
+    }
+
+    fn remove(&self, dir: Dir, name: &str) -> io::Result<()> {
+        self.disk.remove(dir, name)
+    }
+
+    fn sync_dir(&self, dir: Dir) -> io::Result<()> {
+        self.disk.sync_dir(dir)
+    }
 }
