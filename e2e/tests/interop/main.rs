@@ -10,6 +10,7 @@ mod abuse;
 mod admin_server;
 mod auth_providers;
 mod backup;
+mod catching_up;
 mod clickhouse;
 mod client_tls;
 mod curator;

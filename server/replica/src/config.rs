@@ -3,6 +3,7 @@
 use membership::ReconfigRules;
 use tree::acl::{Providers, Superuser};
 use tree::keeper::KeeperInfo;
+use zab::ReadPurpose;
 
 use crate::password::{PasswordState, SessionKey};
 
@@ -80,6 +81,9 @@ pub struct Features {
     /// Whether the log between two snapshots grows with the tree. [`Config::snapshot_txns`] is then
     /// only the minimum, and a new leader takes no snapshot of a large tree.
     pub proportional_snapshots: bool,
+    /// The bytes that a learner with other settings may miss and still hold its connections. A
+    /// leader replaces only a larger DIFF with a snapshot. With `None`, it replaces none.
+    pub learner_missed_bytes_max: Option<usize>,
     /// The settings of secret session passwords. With `None`, the replica knows only derived
     /// passwords, like Apache ZooKeeper.
     pub passwords: Option<PasswordConfig>,
@@ -144,6 +148,28 @@ impl Config {
     /// Whether the server grants and requests leases.
     pub(crate) fn has_leases(&self) -> bool {
         self.mode == Mode::Ensemble && self.zab.capabilities.contains(zab::Capabilities::LEASES)
+    }
+
+    /// Returns the bytes of transactions that this server may miss and still hold its connections.
+    pub(crate) fn missed_bytes_max(&self) -> usize {
+        self.zab.history_bytes_max.max(self.proposed_bytes_max)
+    }
+
+    /// Returns the size of the log above which a learner gets a snapshot of `snapshot_bytes`.
+    pub(crate) fn diff_bytes_max(&self, purpose: ReadPurpose, snapshot_bytes: u64) -> Option<u64> {
+        let held_bytes = self.features.learner_missed_bytes_max?.max(self.missed_bytes_max());
+        match purpose {
+            // The learner's heap was sized under Apache ZooKeeper leaders, whose default
+            // `snapshotSizeFactor` is a third.
+            ReadPurpose::StartDiff { is_buffered: true } => {
+                Some((snapshot_bytes / 3).max(zab::SMALL_DIFF_BYTES as u64))
+            }
+            // A snapshot ends a hold. The factor also covers the framing of the log's records.
+            ReadPurpose::StartDiff { is_buffered: false } => {
+                Some(snapshot_bytes.max(held_bytes as u64).saturating_mul(2))
+            }
+            ReadPurpose::Continue => None,
+        }
     }
 
     /// Returns the session timeout that is granted to a client that requests `requested_ms`.

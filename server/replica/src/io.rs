@@ -297,6 +297,8 @@ pub enum LogTask {
         link: LinkId,
         /// The zxid after which to start reading.
         after: Zxid,
+        /// The read must fail if the whole log after `after` is larger than this.
+        diff_bytes_max: Option<u64>,
     },
     /// Starts a snapshot in the background. Everything in the tree is committed, and
     /// nothing waits for the snapshot.

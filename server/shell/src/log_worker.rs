@@ -180,9 +180,11 @@ impl LogWorker {
                 self.store.install_snapshot(zxid, &tree)?;
                 StepOutcome::Report(Input::SnapshotInstalled { zxid })
             }
-            LogTask::Read { link, after } => {
+            LogTask::Read { link, after, diff_bytes_max } => {
                 // A failed read for a learner is not fatal.
-                let entries = self.store.read_after(after, self.read_bytes_max);
+                let fits =
+                    diff_bytes_max.map_or(Ok(()), |it| self.store.check_size_after(after, it));
+                let entries = fits.and_then(|()| self.store.read_after(after, self.read_bytes_max));
                 let entries = entries.map_err(|error| LogReadError(error.to_string()));
                 StepOutcome::Report(Input::LogRead { link, entries })
             }

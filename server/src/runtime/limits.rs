@@ -13,6 +13,10 @@ use crate::runtime::random::random_u64;
 /// one second at the next start.
 pub(crate) const SNAPSHOT_GAP_MS_MIN: u64 = 5_000;
 
+/// The largest default of `zab.historyBytes`. A learner may have more memory than its leader, for
+/// example while the servers are resized.
+pub(crate) const LEARNER_MISSED_BYTES_MAX: usize = 64 << 20;
+
 /// The number of tree operations between two clock checks, which takes about 0.1 ms.
 pub(crate) const CHUNK_OPERATIONS: usize = 64;
 

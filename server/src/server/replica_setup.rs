@@ -81,6 +81,7 @@ fn features(config: &Config, zab: &zab::Config, mode: Mode, saved: PasswordState
         audit: given.audit,
         snapshot_on_leading: true,
         proportional_snapshots: !process.snap_count_is_set,
+        learner_missed_bytes_max: Some(limits::LEARNER_MISSED_BYTES_MAX),
         passwords: Some(PasswordConfig {
             // A standby that needed them would change the source's kind at each reconnection.
             needs_derived: auth.derived_session_passwords && !standby,

@@ -199,6 +199,9 @@ fn log_report(report: &Input) {
         Input::SnapshotInstalled { zxid } => {
             tracing::info!(%zxid, "replaced the local history with the leader's snapshot");
         }
+        Input::LogRead { entries: Err(reason), .. } => {
+            tracing::info!(%reason, "a learner needs a snapshot instead of the log");
+        }
         _ => {}
     }
 }

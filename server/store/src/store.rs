@@ -267,6 +267,14 @@ impl Store {
         self.cursors.read_after(&self.files, after, bytes_max)
     }
 
+    /// Checks that the log after `after` has at most `bytes_max` bytes, without reading all of it.
+    ///
+    /// # Errors
+    /// `Refused` if it is larger, and otherwise the same as [`Store::read_after`].
+    pub fn check_size_after(&mut self, after: Zxid, bytes_max: u64) -> Result<()> {
+        self.cursors.check_size_after(&self.files, &self.log, after, bytes_max)
+    }
+
     /// Durably removes every transaction and snapshot after `after`. Call `reload` to get the
     /// resulting tree.
     ///

@@ -62,6 +62,22 @@ pub struct Recovered {
     pub trusted: bool,
 }
 
+/// The reason for an `Output::ReadLog`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadPurpose {
+    /// A DIFF would start. If the caller reports an error, the learner gets a snapshot instead.
+    StartDiff {
+        /// Whether the learner keeps the whole DIFF in memory, as Apache ZooKeeper does.
+        is_buffered: bool,
+    },
+    /// The learner needs its next chunk. An error disconnects it.
+    Continue,
+}
+
+/// The size of a DIFF that is harmless to a learner that keeps it in memory. Small transactions
+/// take several times their size in a Java heap.
+pub const SMALL_DIFF_BYTES: usize = 4 << 20;
+
 /// The store's message about why it could not serve an `Output::ReadLog`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogReadError(pub String);
@@ -206,6 +222,8 @@ pub enum Output {
         link: LinkId,
         /// The zxid after which to start reading.
         after: Zxid,
+        /// Whether the learner can still get a snapshot instead.
+        purpose: ReadPurpose,
     },
     /// Close a link after sending its queued packets.
     Close {

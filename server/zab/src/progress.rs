@@ -17,8 +17,8 @@ pub(crate) enum Stage {
     /// `committed` is the leader's committed zxid at that time, which may rely on ACKs that the
     /// learner sent over an earlier link.
     Promised { last: Zxid, committed: Zxid },
-    /// The learner's log ends before the in-memory window, and the leader is looking that zxid up
-    /// on disk. `committed` is carried over from `Promised`.
+    /// The learner is far behind, and the leader is looking its last zxid up on disk.
+    /// `committed` is carried over from `Promised`.
     AwaitingLookup { committed: Zxid },
     /// The history is being sent in chunks, so far up to `sent`. No other packets are sent.
     CatchingUp { sent: Zxid },

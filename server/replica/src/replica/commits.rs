@@ -63,7 +63,11 @@ impl Replica {
                 PeerTask::Dial { link, leader, address }.into()
             }
             zab::Output::Flush { link } => PeerTask::Flush { link }.into(),
-            zab::Output::ReadLog { link, after } => LogTask::Read { link, after }.into(),
+            zab::Output::ReadLog { link, after, purpose } => {
+                let snapshot_bytes = self.tree.read().snapshot_bytes();
+                let diff_bytes_max = self.config.diff_bytes_max(purpose, snapshot_bytes);
+                LogTask::Read { link, after, diff_bytes_max }.into()
+            }
             zab::Output::Close { link, reason } => {
                 self.forget_link(link);
                 self.decide_passwords_for_members(now, outputs);

@@ -77,8 +77,7 @@ impl Replica {
     pub(super) fn count_missed(&mut self, bytes: usize, outputs: &mut Vec<Output>) {
         let Some(hold) = &mut self.holding.current else { return };
         hold.applied_bytes += bytes;
-        let config = &self.config;
-        if hold.applied_bytes > config.zab.history_bytes_max.max(config.proposed_bytes_max) {
+        if hold.applied_bytes > self.config.missed_bytes_max() {
             self.abandon_hold(HoldFailure::TooFarBehind, outputs);
         }
     }

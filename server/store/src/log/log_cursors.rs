@@ -9,7 +9,7 @@ use zab::Zxid;
 use crate::error::{Error, Result};
 use crate::files::Files;
 use crate::log::reader::{Reader, Tail, logs};
-use crate::log::txn_log::may_follow;
+use crate::log::txn_log::{TxnLog, may_follow};
 use crate::log::{epoch_boundary, segment};
 
 /// The number of cursors to cache, which is more than the number of learners that normally lag at
@@ -37,10 +37,7 @@ impl LogCursors {
         after: Zxid,
         bytes_max: usize,
     ) -> Result<Vec<(Zxid, Bytes)>> {
-        let mut cursor = match self.0.iter().position(|cursor| cursor.last == after) {
-            Some(index) => self.0.remove(index),
-            None => seek(files, after)?,
-        };
+        let mut cursor = self.take(files, after)?;
         let (mut entries, mut bytes) = (Vec::new(), 0);
         while bytes < bytes_max {
             if let Some(record) = cursor.reader.next()? {
@@ -58,9 +55,47 @@ impl LogCursors {
                 return Ok(entries);
             }
         }
+        self.keep(cursor);
+        Ok(entries)
+    }
+
+    /// Fails if the records after `after` take more than `bytes_max`. Preallocated space does not
+    /// count.
+    pub(crate) fn check_size_after(
+        &mut self,
+        files: &Files,
+        log: &TxnLog,
+        after: Zxid,
+        bytes_max: u64,
+    ) -> Result<()> {
+        let cursor = self.take(files, after)?;
+        let current = segment::zxid_of(cursor.reader.name());
+        let mut bytes = 0_u64;
+        for first in logs(files)?.into_iter().filter(|first| Some(*first) >= current) {
+            let mut file = Reader::open(files, &segment::name(first))?;
+            let start = if Some(first) == current { cursor.reader.offset() } else { file.offset() };
+            let known_end = file.closed_at().or(log.end_of(file.path()));
+            bytes += known_end.map_or_else(|| file.data_end(), Ok)?.saturating_sub(start);
+            if bytes > bytes_max {
+                let what =
+                    format!("the log after {after} exceeds the DIFF limit of {bytes_max} bytes");
+                return refuse(&cursor.reader, what);
+            }
+        }
+        self.keep(cursor);
+        Ok(())
+    }
+
+    fn take(&mut self, files: &Files, after: Zxid) -> Result<LogCursor> {
+        match self.0.iter().position(|cursor| cursor.last == after) {
+            Some(index) => Ok(self.0.remove(index)),
+            None => seek(files, after),
+        }
+    }
+
+    fn keep(&mut self, cursor: LogCursor) {
         self.0.truncate(CURSORS_MAX - 1);
         self.0.insert(0, cursor);
-        Ok(entries)
     }
 
     /// Drops the cursors in all other files than `path`.

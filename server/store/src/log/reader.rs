@@ -418,7 +418,7 @@ impl Reader {
     }
 
     /// Returns the offset just after the last non-zero byte of the file.
-    fn data_end(&mut self) -> Result<u64> {
+    pub(crate) fn data_end(&mut self) -> Result<u64> {
         let end = self.data_end.map_or_else(|| self.find_data_end(), Ok)?;
         self.data_end = Some(end);
         Ok(end)

@@ -234,6 +234,11 @@ impl TxnLog {
         self.active.as_ref().map(|active| active.file.path())
     }
 
+    /// Returns the end of the records in the file `path`, if records are appended to it.
+    pub(crate) fn end_of(&self, path: &Path) -> Option<u64> {
+        self.active.as_ref().filter(|active| active.file.path() == path).map(|active| active.end)
+    }
+
     /// Discards the unwritten records and continues after `last`, which must be the last durable
     /// transaction on disk.
     pub(crate) fn reset(&mut self, last: Zxid) {

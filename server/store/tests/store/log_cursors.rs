@@ -58,6 +58,24 @@ fn log_is_read_in_chunks_across_files_and_epochs() {
 }
 
 #[test]
+fn size_of_the_log_counts_only_the_records_after_the_transaction() {
+    let disk = CrashDisk::default();
+    // Each start leaves a file that was not closed, and is mostly preallocated space.
+    for counters in [1..=25, 26..=27] {
+        let (mut store, mut tree) = open(&disk);
+        counters.for_each(|counter| append(&mut store, &mut tree, zxid(1, counter)));
+    }
+    let (mut store, mut tree) = open(&disk);
+    (28..=30).for_each(|counter| append(&mut store, &mut tree, zxid(1, counter)));
+    for counter in [1, 15, 25, 29] {
+        let (after, count) = (zxid(1, counter), u64::from(30 - counter));
+        store.check_size_after(after, count * 3000).unwrap_err();
+        store.check_size_after(after, count * 4000).unwrap();
+        assert_eq!(store.read_after(after, 1).unwrap()[0].0, after.next());
+    }
+}
+
+#[test]
 fn missing_transaction_is_an_error_that_does_not_poison_the_store() {
     let disk = CrashDisk::default();
     let (mut store, mut tree) = open(&disk);

@@ -9,8 +9,9 @@
 use bytes::Bytes;
 
 use super::{Leading, Stage};
+use crate::capabilities::Capabilities;
 use crate::ensemble::Membership;
-use crate::io::{LinkId, LogReadError, Output};
+use crate::io::{LinkId, LogReadError, Output, ReadPurpose, SMALL_DIFF_BYTES};
 use crate::message::Message;
 use crate::progress::{self, Progress};
 use crate::server::{Server, send};
@@ -65,15 +66,23 @@ impl Leading {
         let current_version = server.configurations.current.version.0;
         for progress in self.learners.iter_mut() {
             let progress::Stage::Promised { last, committed } = progress.stage else { continue };
-            match plan_sync(&server.log, target.committed, last) {
+            let plan = plan_sync(&server.log, target.committed, last);
+            let is_buffered = progress.capabilities == Capabilities::NONE;
+            // The lookup also compares the size of the DIFF with that of a snapshot.
+            let needs_lookup = match plan {
+                SyncPlan::Snap => is_before_window(server, last),
+                SyncPlan::Diff { after } | SyncPlan::Trunc { to: after } => {
+                    is_buffered && is_large_diff(server, after, target.committed)
+                }
+            };
+            match plan {
                 // Wait for a free lookup slot. Even a learner that disconnects at once costs a disk
                 // read.
-                SyncPlan::Snap
-                    if is_before_window(server, last)
-                        && self.log_lookups.len() >= LOG_LOOKUPS_MAX => {}
-                SyncPlan::Snap if is_before_window(server, last) => {
+                _ if needs_lookup && self.log_lookups.len() >= LOG_LOOKUPS_MAX => {}
+                _ if needs_lookup => {
                     self.log_lookups.insert(progress.link);
-                    outputs.push(Output::ReadLog { link: progress.link, after: last });
+                    let purpose = ReadPurpose::StartDiff { is_buffered };
+                    outputs.push(Output::ReadLog { link: progress.link, after: last, purpose });
                     progress.enter(progress::Stage::AwaitingLookup { committed }, now);
                 }
                 // Wait until the local disk has caught up with the commits. A snapshot taken now
@@ -158,6 +167,12 @@ fn is_before_window(server: &Server, last: Zxid) -> bool {
     last > Zxid::ZERO && last.counter() > 0 && server.log.newest_up_to(last).is_none()
 }
 
+/// Whether the entries of the window between `after` and `to` exceed [`SMALL_DIFF_BYTES`].
+fn is_large_diff(server: &Server, after: Zxid, to: Zxid) -> bool {
+    let mut entries = server.log.entries_after(after).take_while(|entry| entry.zxid <= to);
+    entries.try_fold(SMALL_DIFF_BYTES, |left, it| left.checked_sub(it.payload.len())).is_none()
+}
+
 /// Sends DIFF, TRUNC or SNAP, and the first chunk after DIFF or TRUNC.
 fn begin(
     server: &Server,
@@ -210,7 +225,7 @@ fn send_more(
     assert!(sent <= target.committed, "a learner keeps nothing beyond the history to be adopted");
     if server.log.newest_up_to(sent) != Some(sent) {
         progress.enter(progress::Stage::CatchingUp { sent }, now);
-        return outputs.push(Output::ReadLog { link, after: sent });
+        return outputs.push(Output::ReadLog { link, after: sent, purpose: ReadPurpose::Continue });
     }
     let bytes_max = server.config.history_bytes_max / CHUNKS_PER_WINDOW;
     let (mut bytes, mut end) = (0, sent);
@@ -257,7 +272,7 @@ fn send_outstanding(
 }
 
 /// Sends the committed part of the entries that were read from disk. The first entry is always
-/// committed, or it would still be in memory.
+/// committed, because the disk is read only for a learner that lacks committed entries.
 fn send_entries(
     target: &Target,
     progress: &mut Progress,
@@ -273,7 +288,7 @@ fn send_entries(
     }
     await_flush(
         progress,
-        sent.expect("entries that were evicted from memory are committed"),
+        sent.expect("the first entry that is read for a learner is committed"),
         now,
         outputs,
     );

@@ -274,7 +274,9 @@ impl Cluster {
                     message.into_packets().for_each(|packet| self.send(id, link, packet));
                 }
                 Output::Flush { link } => self.flushes.push((id, link)),
-                Output::ReadLog { link, after } => self.store(id, Operation::Read { link, after }),
+                Output::ReadLog { link, after, .. } => {
+                    self.store(id, Operation::Read { link, after })
+                }
                 Output::Close { link, .. } => self.hang_up((id, link)),
                 Output::Append { append, zxid, payload } => {
                     self.store(id, Operation::Append { append, zxid, payload });
