@@ -125,7 +125,7 @@ sim: ## simulate RUNS seeds starting at FROM; SEED=n replays one with its trace
 	@cargo run -q -p zab-sim -- $(if $(SEED),$(SEED),--runs $(RUNS) --from $(FROM) --keep-going)
 
 .PHONY: seeds
-seeds: ## simulate RUNS seeds with a fully optimized simulator
+seeds: ## simulate RUNS seeds with an optimized simulator and all assertions
 	cargo run --profile seeds -p zab-sim -- --runs $(RUNS) --from $(FROM) --keep-going
 
 .PHONY: injected-bugs

@@ -15,6 +15,7 @@
 //! | [`LogWorker`] | the store | the log thread |
 //! | [`EnsembleIdCheck`] | the ensemble id | the core thread |
 //! | [`Housekeeper`] | snapshots and spare log files | the snapshot and segment threads |
+//! | [`IncomingSnapshot`] | the file of a leader's snapshot | the receiver thread |
 //!
 //! No driver waits for an event, reads a clock or starts a thread. A driver returns any work that
 //! it has for another one.
@@ -28,6 +29,7 @@ mod ensemble_id_check;
 
 mod election_link;
 mod housekeeping;
+mod incoming_snapshot;
 mod known_members;
 
 mod log_worker;
@@ -49,6 +51,7 @@ pub use core_driver::{CoreDriver, RoutedOutputs};
 pub use election_link::{ElectionLinkError, ElectionPeer, ElectionQueue};
 pub use ensemble_id_check::EnsembleIdCheck;
 pub use housekeeping::{Housekeeper, SnapshotJob, SnapshotResult, SnapshotStep};
+pub use incoming_snapshot::IncomingSnapshot;
 pub use known_members::{known_members, missed_change};
 pub use link_queue::{LinkQueue, Outgoing, history_bytes_max, proposed_bytes_max};
 pub use link_reader::{LinkDecodeError, LinkReader, SnapshotPart};

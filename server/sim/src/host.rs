@@ -7,8 +7,8 @@ use bytes::Bytes;
 use replica::shard::Micros;
 use replica::{ConnectionId, Input, ShardOutput};
 use shell::{
-    CoreDriver, Housekeeper, MarkerFile, RoutedOutputs, ShardDriver, SnapshotJob, Stream,
-    VolumeCheck,
+    CoreDriver, Housekeeper, IncomingSnapshot, MarkerFile, RoutedOutputs, ShardDriver, SnapshotJob,
+    SnapshotPart, Stream, VolumeCheck,
 };
 use testkit::CrashDisk;
 use tree::SharedTree;
@@ -27,6 +27,8 @@ pub(crate) enum HostEvent {
     Input(Input),
     /// The next poll of the volume check is due.
     PollVolume,
+    /// The receiver thread gets a part of a snapshot.
+    SnapshotPart(LinkId, SnapshotPart),
     /// A complete snapshot has arrived.
     Snapshot {
         input: Input,
@@ -126,6 +128,8 @@ pub(crate) struct Process {
     pub(crate) links: BTreeMap<LinkId, (usize, usize)>,
     pub(crate) links_accepted: u64,
     pub(crate) snapshot: Option<SnapshotJob>,
+    /// The files of the snapshots that leaders have sent or are sending.
+    pub(crate) incoming: BTreeMap<LinkId, IncomingSnapshot>,
     /// The state of the injected bug.
     pub(crate) bug_state: BugState,
     /// Whether a hand-off was requested.

@@ -78,7 +78,7 @@ pub(crate) struct Channel {
     /// The number of arrivals in the event queue.
     pub(crate) scheduled: usize,
     last_at: Time,
-    reader: LinkReader,
+    pub(crate) reader: LinkReader,
     /// The received bytes that do not form a complete packet yet.
     arrived: BytesMut,
     /// The histories of the snapshots that have not arrived yet.

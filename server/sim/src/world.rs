@@ -9,6 +9,7 @@ mod failure_timeouts;
 mod holding;
 mod mixed;
 mod passwords;
+mod snapshots;
 
 mod servers;
 
@@ -188,6 +189,8 @@ pub(crate) struct World {
     answers_volume_checks: bool,
     /// Whether no connection may be closed, because the run has no fault.
     is_without_faults: bool,
+    /// Whether learners write a leader's snapshot while it arrives.
+    writes_arriving_snapshots: bool,
     standby: Option<Standby>,
     pub(crate) trace: Trace,
     network: Network,
@@ -272,6 +275,7 @@ impl World {
             mixes_passwords: false,
             mixes_failure_timeouts: false,
             is_without_faults: false,
+            writes_arriving_snapshots: false,
             has_pods: options.runs_pods(),
             answers_volume_checks: false,
             standby,
@@ -308,6 +312,7 @@ impl World {
             self.draw_failure_timeouts(random);
         }
         self.draw_pods(random);
+        self.draw_snapshots(random);
         self.check.model.features = features;
     }
 

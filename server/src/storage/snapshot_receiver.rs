@@ -6,8 +6,8 @@
 use std::thread;
 use std::time::Duration;
 
-use shell::SnapshotPart;
-use store::{Maintenance, OfferedSnapshot, ReceivedSnapshot};
+use shell::{IncomingSnapshot, SnapshotPart};
+use store::Maintenance;
 use tokio::sync::mpsc::{self, Receiver, Sender};
 use tokio::sync::oneshot;
 use zab::Zxid;
@@ -49,35 +49,38 @@ impl SnapshotReceiver {
         *self = Self { parts: Some(sender), written: Some(written) };
         // Without the thread, the store writes the snapshot after the transfer.
         drop(thread::Builder::new().name("receiver".to_owned()).spawn(move || {
-            let file = write_file(zxid, files, &mut parts).unwrap_or_else(|error| {
+            let file = write_file(zxid, &files, &mut parts).unwrap_or_else(|error| {
                 tracing::warn!(%error, "failed to write the snapshot; retrying after the transfer");
-                None
+                IncomingSnapshot::Absent
             });
             drop(writing);
             // This thread drops the file, because removing it could block the core.
-            while file.as_ref().is_some_and(OfferedSnapshot::is_pending) && !parts.is_closed() {
+            while file.is_pending() && !parts.is_closed() {
                 thread::sleep(CHECK_INTERVAL);
             }
         }));
     }
 }
 
-/// Returns `None` if the link has ended or the volume is too full.
+/// Writes parts until the file is complete, the link has ended or the volume is too full.
 fn write_file(
     zxid: Zxid,
-    files: Maintenance,
+    files: &Maintenance,
     parts: &mut Receiver<SnapshotPart>,
-) -> store::Result<Option<OfferedSnapshot>> {
-    let mut next = Some(ReceivedSnapshot::create(files, zxid)?);
-    while let Some(file) = next {
-        match parts.blocking_recv() {
-            Some(SnapshotPart::Bytes(bytes)) => next = file.append(&bytes)?,
-            Some(SnapshotPart::End { digest }) => return file.finish(digest).map(Some),
-            Some(SnapshotPart::Start(_)) | None => return Ok(None),
-        }
+) -> store::Result<IncomingSnapshot> {
+    let mut file = IncomingSnapshot::Absent;
+    file.write(SnapshotPart::Start(zxid), files)?;
+    while matches!(file, IncomingSnapshot::Writing(_))
+        && let Some(part) = parts.blocking_recv()
+    {
+        file.write(part, files)?;
     }
-    tracing::info!("the data volume is short of space; writing the snapshot after the transfer");
-    Ok(None)
+    if matches!(file, IncomingSnapshot::Absent) {
+        tracing::info!(
+            "the data volume is short of space; writing the snapshot after the transfer"
+        );
+    }
+    Ok(file)
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! The file has a temporary name until `Store::install_snapshot` publishes it. Without a complete
 //! file, that call writes the tree itself. A failure here therefore costs only time.
 
+use std::fmt;
 use std::sync::Arc;
 
 use zab::Zxid;
@@ -23,6 +24,12 @@ pub struct ReceivedSnapshot {
     file: Arc<TemporaryFile>,
     sink: ChecksumWriter,
     buffer: Vec<u8>,
+}
+
+impl fmt::Debug for ReceivedSnapshot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("ReceivedSnapshot").field(&self.zxid).finish()
+    }
 }
 
 impl ReceivedSnapshot {
@@ -75,6 +82,7 @@ impl ReceivedSnapshot {
 }
 
 /// A complete file. Dropping it removes the file, unless the store has taken it.
+#[derive(Debug)]
 pub struct OfferedSnapshot(Arc<TemporaryFile>);
 
 impl OfferedSnapshot {

@@ -81,6 +81,10 @@ impl SnapshotSchedule {
         self.transactions > 0 && self.proportion.is_none()
     }
 
+    pub(crate) fn is_proportional(&self) -> bool {
+        self.proportion.is_some()
+    }
+
     /// Makes a snapshot due at once.
     pub(crate) fn request(&mut self) {
         self.is_requested = true;

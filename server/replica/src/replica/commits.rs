@@ -455,6 +455,12 @@ impl Replica {
         }
     }
 
+    /// Whether the size of the tree decides when the next snapshot is due.
+    #[must_use]
+    pub fn has_proportional_snapshots(&self) -> bool {
+        self.snapshots.is_proportional()
+    }
+
     /// Takes a snapshot now, or after the transaction that is partly applied.
     pub(super) fn request_snapshot(&mut self, now: Now, outputs: &mut Vec<Output>) {
         if !matches!(self.role, Role::Looking) {

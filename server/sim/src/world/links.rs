@@ -193,6 +193,7 @@ impl World {
         let channel = &mut it.channels[side];
         match channel.arrive(&bytes) {
             Ok(inputs) => {
+                self.pass_snapshot_parts(connection, side);
                 for input in inputs {
                     let event = match input {
                         Input::Message { message: PeerMessage::Snapshot { .. }, .. } => {

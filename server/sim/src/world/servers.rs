@@ -119,6 +119,7 @@ impl World {
             links: std::collections::BTreeMap::new(),
             links_accepted: 0,
             snapshot: None,
+            incoming: std::collections::BTreeMap::new(),
             bug_state: BugState::default(),
             is_leaving: false,
         });
@@ -213,7 +214,8 @@ impl World {
     pub(crate) fn stop(&mut self, host: usize, end: StopKind) {
         self.trace.line(self.now, || format!("{} {end:?}", name(host)));
         let it = &mut self.hosts[host];
-        it.process = None;
+        // Dropping these files removes them, which must not reach the disk after a power cut.
+        let _incoming = it.process.take().map(|process| process.incoming);
         it.incarnation += 1;
         it.is_paused = false;
         it.inbox.clear();
@@ -303,6 +305,10 @@ impl World {
                 self.check.servers[host].incoming = node;
                 self.inputs(host, vec![input]);
             }
+            HostEvent::SnapshotPart(link, part) => {
+                let error = self.write_snapshot_part(host, link, part).err();
+                self.housekeeping_failed(host, error);
+            }
             HostEvent::Timer(at) => self.timer(host, at),
             HostEvent::Resume => self.resume_core(host),
             HostEvent::LogStep => self.log_step(host),
@@ -374,6 +380,7 @@ impl World {
         }
         let Some(process) = &mut self.hosts[host].process else { return };
         process.log.is_scheduled = false;
+        process.incoming.retain(|link, _| process.links.contains_key(link));
         let done = match process.log.step(&mut self.check) {
             Ok(done) => done,
             Err(error) => return self.storage_failed(host, &error),
@@ -382,6 +389,7 @@ impl World {
             let at = self.after((MS, 20 * MS));
             self.schedule_host(at, host, HostEvent::PrepareSegment);
         }
+        self.count_snapshots(host, &done);
         match done {
             StepOutcome::Report(input) => {
                 self.report(host, input);
