@@ -59,7 +59,9 @@ impl Credentials {
         key_store: &[u8],
     ) -> anyhow::Result<Self> {
         let chain = tls::Certificate::all_from_pem(key_store).unwrap_or_default();
-        let mut tls = Tls::from_rustls(tls::client_trusting(trusted, &[])?.into());
+        // The servers' own rules apply, so that the operator reaches every ensemble that runs.
+        let context = tls::Context::from_pem(&tls::Settings::default(), None, trusted)?;
+        let mut tls = Tls::from_rustls(context.client_config());
         if !chain.iter().any(tls::Certificate::excludes_clients) {
             tls = tls.with_certificate(key_store, key_store)?;
         }

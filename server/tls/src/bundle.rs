@@ -3,12 +3,13 @@
 //! webpki alone refuses some certificates that curl and Java accept. One of them is what a plain
 //! `openssl req -x509` makes: it is marked as a CA, and has its host only in the common name.
 
+use crate::bundle_trust;
 use crate::certificate::Certificate;
 use crate::error::Error;
 use crate::settings::Settings;
 use crate::suites;
 use crate::trust::Trust;
-use crate::verifiers::{Expected, ServerVerifier};
+use crate::verifiers::{verify_tls12, verify_tls13};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::pki_types::pem::PemObject as _;
@@ -35,33 +36,31 @@ pub fn client_trusting(
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(public.iter().cloned());
     for certificate in &bundle {
-        let added = roots.add(certificate.clone());
-        added.map_err(|error| Error::new(format!("a certificate is unusable: {error}")))?;
+        let anchor = RootCertStore::empty().add(certificate.clone());
+        anchor.map_err(|error| Error::new(format!("a certificate is unusable: {error}")))?;
     }
     let provider = Arc::new(suites::enabled(&Settings::default())?.provider);
-    let standard = WebPkiServerVerifier::builder_with_provider(roots.into(), provider.clone());
-    let standard = standard.build().map_err(|error| Error::new(error.to_string()))?;
+    // This fails only if there are no public CAs.
+    let public =
+        WebPkiServerVerifier::builder_with_provider(roots.into(), provider.clone()).build().ok();
     let certificates = bundle.iter().filter_map(|der| Certificate::from_der(der).ok()).collect();
-    let trust = Arc::new(Trust::new(certificates, provider.clone()));
-    let private = ServerVerifier { trust, expected: Expected::ServerName, prefix: None };
+    let bundle = Trust::new(certificates, provider.clone());
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| Error::new(error.to_string()))?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(BundleVerifier { standard, private }))
+        .with_custom_certificate_verifier(Arc::new(BundleVerifier { public, bundle }))
         .with_no_client_auth();
     // A resumed session would skip the check of the server's certificate.
     config.resumption = Resumption::disabled();
     Ok(config)
 }
 
-/// Accepts a certificate that one of two verifiers accepts.
+/// Accepts a certificate from a public CA by webpki's rules, or from the bundle by curl's.
 #[derive(Debug)]
 struct BundleVerifier {
-    /// Knows the public CAs and the bundle.
-    standard: Arc<WebPkiServerVerifier>,
-    /// Knows only the bundle, so its wider rules never apply to a public CA.
-    private: ServerVerifier,
+    public: Option<Arc<WebPkiServerVerifier>>,
+    bundle: Trust,
 }
 
 impl ServerCertVerifier for BundleVerifier {
@@ -73,15 +72,20 @@ impl ServerCertVerifier for BundleVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let verify = |verifier: &dyn ServerCertVerifier| {
-            verifier.verify_server_cert(leaf, intermediates, server_name, ocsp_response, now)
+        let by_bundle = || -> Result<_, rustls::Error> {
+            let leaf = Certificate::from_der(leaf)?;
+            bundle_trust::verify(&self.bundle, (&leaf, intermediates), &server_name.to_str(), now)?;
+            Ok(ServerCertVerified::assertion())
         };
-        verify(&*self.standard).or_else(|refusal| match refusal {
-            // The chain is valid, but the second verifier would call a public CA unknown.
+        let Some(public) = &self.public else { return by_bundle() };
+        let verified =
+            public.verify_server_cert(leaf, intermediates, server_name, ocsp_response, now);
+        verified.or_else(|refusal| match refusal {
+            // The chain is valid, but the bundle's error would call a public CA unknown.
             rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext {
                 ..
-            }) => verify(&self.private).or(Err(refusal)),
-            _ => verify(&self.private),
+            }) => by_bundle().or(Err(refusal)),
+            _ => by_bundle(),
         })
     }
 
@@ -91,7 +95,7 @@ impl ServerCertVerifier for BundleVerifier {
         leaf: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.private.verify_tls12_signature(message, leaf, signature)
+        verify_tls12(&self.bundle, message, leaf, signature)
     }
 
     fn verify_tls13_signature(
@@ -100,10 +104,10 @@ impl ServerCertVerifier for BundleVerifier {
         leaf: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.private.verify_tls13_signature(message, leaf, signature)
+        verify_tls13(&self.bundle, message, leaf, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.private.supported_verify_schemes()
+        self.bundle.provider.signature_verification_algorithms.supported_schemes()
     }
 }

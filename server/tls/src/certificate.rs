@@ -187,8 +187,8 @@ impl Certificate {
         SUPPORTED.all.iter().copied().filter(move |it| Some(&*it.signature_alg_id()) == id)
     }
 
-    pub(crate) fn relies_on_common_name(&self) -> bool {
-        self.0.names.common.is_some()
+    pub(crate) fn host_names(&self) -> &Names {
+        &self.0.names
     }
 
     /// Parses the certificate again, for the fields that only loading and handshakes need.
@@ -294,6 +294,5 @@ fn names(certificate: &X509Certificate<'_>) -> Names {
 
 fn address(bytes: &[u8]) -> Option<IpAddr> {
     let short = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
-    let address = short.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
-    address.ok().map(|address| address.to_canonical())
+    short.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
 }

@@ -33,6 +33,9 @@ const CRITICAL: [u8; 4] = [1, 1, 0xff, 4];
 /// The error by which the check of the policies refuses a chain. webpki has no other use for it.
 const NO_POLICY: webpki::Error = webpki::Error::CertDistrusted;
 
+/// A further condition for a chain.
+pub(crate) type CheckPath<'a> = &'a dyn Fn(&VerifiedPath<'_>) -> Result<(), webpki::Error>;
+
 /// The signed part of a copy, and that of its original.
 type Replaced = (Vec<u8>, Vec<u8>);
 
@@ -66,6 +69,7 @@ pub(crate) fn verify(
     roots: &[TrustAnchor<'_>],
     usage: KeyUsage,
     now: UnixTime,
+    check_path: CheckPath<'_>,
 ) -> Result<(), Error> {
     let mut replaced = Vec::new();
     let own = without_marks(leaf.der(), &mut replaced);
@@ -73,6 +77,7 @@ pub(crate) fn verify(
     let algorithms = Vec::from_iter(SUPPORTED.all.iter().map(|it| ForOriginals(*it, &replaced)));
     let algorithms = Vec::from_iter(algorithms.iter().map(|it| it as _));
     let check = |path: &VerifiedPath<'_>| {
+        check_path(path)?;
         let mut path = Vec::from_iter(path.intermediate_certificates().map(webpki::Cert::der));
         path.reverse();
         let parsed =

@@ -1,4 +1,5 @@
-//! Decides whether a certificate names a host, by Apache ZooKeeper's rules. It never asks DNS.
+//! Decides whether a certificate names a host, by the rules of Apache ZooKeeper or of curl. It
+//! never asks DNS.
 
 use rustls::pki_types::ServerName;
 use std::io;
@@ -16,11 +17,26 @@ pub(crate) struct Names {
 impl Names {
     pub(crate) fn contains(&self, host: &str) -> bool {
         if let Some(address) = address(host) {
-            return self.addresses.contains(&address)
+            return self.addresses.iter().any(|it| it.to_canonical() == address)
                 || self.common.as_deref().and_then(self::address) == Some(address);
         }
         let host = host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase();
         !host.is_empty() && self.dns.iter().chain(&self.common).any(|name| matches(name, &host))
+    }
+
+    /// Like [`Self::contains`], by curl's rules. A `*` stands only for the whole first label of at
+    /// least three, and an IPv4 address differs from its IPv6 form.
+    pub(crate) fn contains_strictly(&self, host: &str) -> bool {
+        if let Ok(address) = host.parse::<IpAddr>() {
+            return self.addresses.contains(&address)
+                || self.common.as_ref().is_some_and(|it| it.parse() == Ok(address));
+        }
+        let host = host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase();
+        let is_valid = |name: &&String| match name.strip_prefix("*.") {
+            Some(domain) => domain.trim_end_matches('.').contains('.'),
+            None => !name.contains('*'),
+        };
+        self.dns.iter().chain(&self.common).filter(is_valid).any(|name| matches(name, &host))
     }
 
     pub(crate) fn list(&self) -> Vec<String> {

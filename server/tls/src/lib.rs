@@ -39,6 +39,8 @@ mod verifiers;
 
 mod suites;
 
+mod bundle_trust;
+
 mod bundle;
 
 mod files;

@@ -38,10 +38,18 @@ pub(crate) struct Trust {
 
 impl Trust {
     pub(crate) fn new(certificates: Vec<Certificate>, provider: Arc<CryptoProvider>) -> Self {
-        let authorities: Vec<_> = certificates.iter().filter(|it| may_sign(it)).cloned().collect();
+        let authorities = certificates.iter().filter(|it| may_sign(it)).cloned().collect();
+        Self { certificates, ..Self::of_authorities(authorities, provider) }
+    }
+
+    /// Trusts only what `authorities` have signed. The caller has checked that they may sign.
+    pub(crate) fn of_authorities(
+        authorities: Vec<Certificate>,
+        provider: Arc<CryptoProvider>,
+    ) -> Self {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(authorities.iter().map(|it| it.der().into()));
-        Self { certificates, provider, authorities, roots }
+        Self { certificates: Vec::new(), provider, authorities, roots }
     }
 
     /// Returns the parsed `leaf` if it is trusted.
@@ -66,14 +74,29 @@ impl Trust {
                     Usage::Server => KeyUsage::server_auth(),
                     Usage::Client => KeyUsage::client_auth(),
                 };
-                chain::verify((&certificate, intermediates), &self.roots.roots, usage, now)?;
-                self.check_common_name(&certificate, intermediates)?;
+                self.verify_chain((&certificate, intermediates), usage, now, &|_| Ok(()))?;
+                self.check_addresses(&certificate, intermediates)?;
             }
         }
         Ok(certificate)
     }
 
-    fn verify_directly(&self, certificate: &Certificate, form: &str) -> Result<(), Error> {
+    pub(crate) fn verify_chain(
+        &self,
+        (leaf, sent): (&Certificate, &[CertificateDer<'_>]),
+        usage: KeyUsage,
+        now: UnixTime,
+        check_path: chain::CheckPath<'_>,
+    ) -> Result<(), Error> {
+        chain::verify((leaf, sent), &self.roots.roots, usage, now, check_path)?;
+        self.check_common_name(leaf, sent)
+    }
+
+    pub(crate) fn verify_directly(
+        &self,
+        certificate: &Certificate,
+        form: &str,
+    ) -> Result<(), Error> {
         let leaf = certificate.parsed();
         chain::check_extensions(certificate)?;
         let sha1 = [oids::OID_PKCS1_SHA1WITHRSA, oids::OID_SHA1_WITH_RSA];
@@ -107,22 +130,43 @@ impl Trust {
         leaf: &Certificate,
         intermediates: &[CertificateDer<'_>],
     ) -> Result<(), Error> {
-        if !leaf.relies_on_common_name() {
-            return Ok(());
-        }
-        let sent: Vec<_> =
-            intermediates.iter().map(|der| Certificate::from_der(der)).collect::<Result<_, _>>()?;
-        let is_issuer = |authority: &&Certificate| {
-            sent.iter().chain([leaf]).any(|link| link.issuer() == authority.subject())
-        };
-        let mut issuers = sent.iter().chain(&self.authorities).filter(is_issuer);
-        if issuers.any(|issuer| limits_names(&issuer.parsed())) {
+        if leaf.host_names().common.is_some() && self.is_constrained(leaf, intermediates)? {
             return Err(leaf.error(
                 "has no alternative name, but its CA has name constraints. Issue it again with a \
                  subjectAltName",
             ));
         }
         Ok(())
+    }
+
+    /// `::ffff:10.0.0.1` names the host 10.0.0.1, but constraints for IPv4 do not apply to it.
+    fn check_addresses(
+        &self,
+        leaf: &Certificate,
+        sent: &[CertificateDer<'_>],
+    ) -> Result<(), Error> {
+        let is_mapped = leaf.host_names().addresses.iter().any(|it| it.to_canonical() != *it);
+        if is_mapped && self.is_constrained(leaf, sent)? {
+            return Err(leaf.error(
+                "has an IPv4 address in IPv6 form, but its CA has name constraints. Issue it again \
+                 with the plain IPv4 address",
+            ));
+        }
+        Ok(())
+    }
+
+    fn is_constrained(
+        &self,
+        leaf: &Certificate,
+        intermediates: &[CertificateDer<'_>],
+    ) -> Result<bool, Error> {
+        let sent: Vec<_> =
+            intermediates.iter().map(|der| Certificate::from_der(der)).collect::<Result<_, _>>()?;
+        let is_issuer = |authority: &&Certificate| {
+            sent.iter().chain([leaf]).any(|link| link.issuer() == authority.subject())
+        };
+        let mut issuers = sent.iter().chain(&self.authorities).filter(is_issuer);
+        Ok(issuers.any(|issuer| limits_names(&issuer.parsed())))
     }
 }
 
@@ -142,7 +186,7 @@ fn limits_names(authority: &X509Certificate<'_>) -> bool {
 }
 
 /// Describes the form of a certificate that Java accepts from a peer and webpki does not.
-fn unusual_form(leaf: &X509Certificate<'_>) -> Option<&'static str> {
+pub(crate) fn unusual_form(leaf: &X509Certificate<'_>) -> Option<&'static str> {
     let purposes = leaf.extended_key_usage().ok().flatten().map(|extension| extension.value);
     if leaf.version() == X509Version::V1 {
         Some("has X.509 version 1")

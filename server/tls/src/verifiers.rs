@@ -178,7 +178,7 @@ impl ClientCertVerifier for ClientVerifier {
 }
 
 /// Verifies with the bare public key, because rustls cannot take it from a version 1 certificate.
-fn verify_tls13(
+pub(crate) fn verify_tls13(
     trust: &Trust,
     message: &[u8],
     leaf: &CertificateDer<'_>,
@@ -191,7 +191,7 @@ fn verify_tls13(
 }
 
 /// In TLS 1.2 a scheme does not name the curve, so the key's type selects among its algorithms.
-fn verify_tls12(
+pub(crate) fn verify_tls12(
     trust: &Trust,
     message: &[u8],
     leaf: &CertificateDer<'_>,

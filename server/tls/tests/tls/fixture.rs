@@ -13,6 +13,12 @@ pub(crate) fn path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(name)
 }
 
+/// Returns a certificate that `testdata/curl/record` made, as PEM.
+pub(crate) fn recorded(name: &str) -> String {
+    let all = std::fs::read_to_string(path("curl/certificates.pem")).unwrap();
+    all.split("# ").find_map(|it| it.strip_prefix(name)?.strip_prefix('\n')).unwrap().to_owned()
+}
+
 pub(crate) fn store(name: &str) -> Store {
     Store { password: Some(Password::text("changeit")), ..Store::new(path(name)) }
 }
@@ -76,8 +82,16 @@ pub(crate) fn connect(client: &Context, server: &Context) -> Outcome {
 /// Makes a handshake between configurations that [`Context`] would refuse to build. Returns the
 /// error of the side that failed first.
 pub(crate) fn handshake(client: ClientConfig, server: ServerConfig) -> Result<(), String> {
+    handshake_with("localhost", client, server)
+}
+
+pub(crate) fn handshake_with(
+    host: &str,
+    client: ClientConfig,
+    server: ServerConfig,
+) -> Result<(), String> {
     use tls::rustls::{ClientConnection, Connection, ServerConnection};
-    let name = tls::server_name("localhost").unwrap();
+    let name = tls::server_name(host).unwrap();
     let mut from = Connection::from(ClientConnection::new(client.into(), name).unwrap());
     let mut to = Connection::from(ServerConnection::new(server.into()).unwrap());
     while from.is_handshaking() || to.is_handshaking() || from.wants_write() {

@@ -6,6 +6,7 @@
 
 mod fixture;
 
+mod bundle;
 mod names;
 mod options;
 mod reload;

@@ -11,7 +11,7 @@ use tls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tls::{Certificate, Context, Settings};
 
 use crate::fixture::{
-    PROTOCOLS, assert_error, block_on, connect, handshake, issued, load, path, settings,
+    PROTOCOLS, assert_error, block_on, connect, handshake, issued, load, path, recorded, settings,
 };
 
 fn text(name: &str) -> String {
@@ -182,6 +182,13 @@ fn name_constraints_cannot_be_avoided_with_a_common_name() {
             assert_refused(&(text(name) + sent), &trusted, "name constraints");
         }
     }
+}
+
+#[test]
+fn name_constraints_cannot_be_avoided_with_the_ipv6_form_of_an_address() {
+    let store = |name| text("curl/server.key") + &recorded(name);
+    assert_accepted(&store("root:IP:::ffff:127.0.0.1"), &recorded("root"));
+    assert_refused(&store("no-ipv4:IP:::ffff:127.0.0.1"), &recorded("no-ipv4"), "name constraints");
 }
 
 #[test]
