@@ -37,9 +37,9 @@ use crate::objects;
 use crate::observed::inventory::{Inventory, Kind, ObjectKey};
 use crate::observed::other_sites;
 use crate::observed::server::Server;
-use crate::plan::Report;
 use crate::plan::step::{PlanBuilder, Step, Wait};
 use crate::plan::storage::volume_probe;
+use crate::plan::{Report, final_check};
 use pool_state::PoolState;
 
 /// The plan for all observer pools of an ensemble.
@@ -107,6 +107,12 @@ pub fn plan(voters: &Report, inventory: &Inventory) -> Plan {
     if let Some(Wait { reason, message, .. }) = voters.wait(&Reason::SUSPENDED) {
         for state in &mut pools {
             state.wait(*reason, format!("In ZabCluster {name}, {message}"));
+        }
+    }
+    if let Some(bug) = final_check::enforce(voters, inventory, &mut builder.steps) {
+        for state in &mut pools {
+            state.steps.retain(|step| builder.steps.contains(step));
+            state.waits.insert(0, bug.clone());
         }
     }
     Plan { steps: builder.steps, pools }

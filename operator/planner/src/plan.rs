@@ -38,6 +38,10 @@ pub mod provision;
 
 pub mod maintenance;
 
+mod report;
+
+pub mod final_check;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -46,13 +50,12 @@ use jiff::Timestamp;
 use crate::crd::spec::Mode;
 use crate::error::SpecError;
 use crate::model::desired::Desired;
-use crate::model::ensemble::Ensemble;
 use crate::model::quorum::ServerId;
 use crate::model::reasons::Reason;
-use crate::model::standby_json::{Directive, Standby};
+use crate::model::standby_json::Directive;
 use crate::objects::pods;
 use crate::observed::inventory::Inventory;
-use crate::observed::memory::{Age, History, LeaderRefusal, Memory};
+use crate::observed::memory::{History, LeaderRefusal, Memory};
 use crate::observed::other_sites::{self, OtherSites, are_used};
 use crate::observed::quorum_view::{self, QuorumView};
 use crate::observed::server::Server;
@@ -65,6 +68,7 @@ use members::{
 use membership::Membership;
 use provision::Provisioned;
 use recovery::restore;
+pub use report::Report;
 use revisions::{LastGood, spec_check};
 use rollout::{RolloutState, password, phase, restart_requests, restarting, stalled};
 use step::{PlanBuilder, Step, Wait};
@@ -128,53 +132,16 @@ impl Plan {
     }
 }
 
-/// The assessed state of an ensemble, from which the status is computed.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Report {
-    /// The desired state, adjusted for what the existing ensemble cannot change.
-    pub desired: Desired,
-    /// The ensemble, or `None` if bootstrap cannot begin or its state is unknown.
-    pub ensemble: Option<Ensemble>,
-    /// Whether the ensemble has completed bootstrap.
-    pub formed: bool,
-    /// The source and the promotion, if the ensemble started as a standby.
-    pub standby: Option<Standby>,
-    /// The state of the quorum.
-    pub view: QuorumView,
-    /// The state of the rollout.
-    pub rollout: RolloutState,
-    /// The voters and the servers that are joining or leaving, ordered by id.
-    pub servers: Vec<Server>,
-    /// The other sites.
-    pub sites: OtherSites,
-    /// The observers of all pools.
-    pub observers: Vec<Server>,
-    /// How the members compare with the spec.
-    pub membership: Membership,
-    /// The TLS stage and the certificates.
-    pub tls: TlsState,
-    /// How the volume sizes compare with the spec.
-    pub volumes: volumes::Resize,
-    /// How long each server, including observers, has been observed in its current state.
-    pub ages: BTreeMap<ServerId, Age>,
-    /// The reasons why the plan does not do more.
-    pub waits: Vec<Wait>,
-}
-
-impl Report {
-    /// Returns `servers`, and the voters of the other sites.
-    pub fn all_servers(&self) -> impl Iterator<Item = &Server> + Clone {
-        self.sites.after(&self.servers)
-    }
-
-    /// Returns the first wait that has one of `reasons`.
-    pub fn wait(&self, reasons: &[Reason]) -> Option<&Wait> {
-        self.waits.iter().find(|wait| reasons.contains(&wait.reason))
-    }
-}
-
 /// Plans one reconcile of the voters.
 pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Clock) -> Plan {
+    let mut plan = draft(desired, inventory, memory, clock);
+    let bug = final_check::enforce(&plan.report, inventory, &mut plan.steps);
+    plan.report.waits.splice(..0, bug);
+    plan
+}
+
+/// Returns the plan before its final check.
+fn draft(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Clock) -> Plan {
     let (desired, mut builder) = (&checked(desired, inventory), PlanBuilder::default());
     let Some(state) = plan_bootstrap(desired, inventory, &mut builder) else {
         let (_, memory) = memory.observe(desired, &[], None, clock.uptime);

@@ -82,7 +82,8 @@ impl Reason {
             | Self::StorageElsewhere
             | Self::UnmarkedVolumes
             | Self::Unreachable
-            | Self::Unreadable => NeedsAdministrator,
+            | Self::Unreadable
+            | Self::UnsafeStep => NeedsAdministrator,
             // A wait gets this reason only after its own deadline: see `restarting::down_reason`.
             Self::CannotStart => After(Duration::ZERO, CHECK_POD),
             Self::InvalidSpec | Self::SizeUnknown => After(Duration::ZERO, "correct the spec"),

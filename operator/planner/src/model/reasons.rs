@@ -288,6 +288,8 @@ string_enum! {
         Unreachable,
         /// The resource cannot be parsed.
         Unreadable,
+        /// The operator has dropped a step of its own that would have put the majority at risk.
+        UnsafeStep,
         /// The image matches the spec and the operator's defaults.
         UpToDate,
         /// All servers have a valid certificate.

@@ -67,6 +67,8 @@ pub struct Server {
     pub wait_reason: Option<WaitReason>,
     /// The node that has a volume of the server, if that node is gone and the pod has no other.
     pub gone_node: Option<String>,
+    /// Whether a PVC of the server is being deleted. Its data then lasts only as long as its pod.
+    pub is_losing_volumes: bool,
     /// The state derived from the other fields.
     pub state: ServerState,
 }
@@ -117,6 +119,7 @@ impl Server {
         let pending_revision = pending_revision.map(str::to_owned);
         let claims = inventory.group.volumes.iter().flatten();
         let mut claims = claims.filter(|(name, _)| names::pod(name) == Some(&member.pod));
+        let is_losing_volumes = claims.clone().any(|(_, claim)| claim.terminating);
         let gone_node = claims.find_map(|(_, claim)| inventory.nodes.gone.get(&claim.uid).cloned());
         let gone_node = gone_node.filter(|_| pod.as_ref().is_some_and(|pod| pod.node.is_none()));
         let member = member.clone();
@@ -132,6 +135,7 @@ impl Server {
             other_ensemble,
             wait_reason,
             gone_node,
+            is_losing_volumes,
             state,
         }
     }
@@ -168,6 +172,7 @@ impl Server {
             other_ensemble: None,
             wait_reason: None,
             gone_node: None,
+            is_losing_volumes: false,
         }
     }
 
@@ -541,6 +546,11 @@ impl Server {
             (_, None) => !self.is_remote,
             (_, Some(pod)) => pod.process != ContainerState::Running || self.wait_reason.is_some(),
         }
+    }
+
+    /// Whether the server is inactive, and no report of its own contradicts the kubelet.
+    pub fn is_known_down(&self) -> bool {
+        self.is_inactive() && self.report.is_none()
     }
 
     /// Whether the server reports that its ensemble has bootstrapped, or may be running without a

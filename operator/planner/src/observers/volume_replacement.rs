@@ -11,10 +11,10 @@ use crate::model::revision::Revision;
 use crate::names;
 use crate::objects::volume_probe;
 use crate::observed::inventory::Inventory;
-use crate::observed::quorum_view::QuorumView;
 use crate::observed::server::Server;
 use crate::plan::Report;
 use crate::plan::rollout::gates::Blocker;
+use crate::plan::rollout::majority;
 use crate::plan::step::PlanBuilder;
 use crate::plan::storage::lost_volumes::Group;
 use crate::plan::storage::storage_class::{ClassChange, Next};
@@ -103,10 +103,7 @@ pub(super) fn plan_lost(
 }
 
 fn check_voters(voters: &Report) -> Result<(), Blocker> {
-    match matches!(voters.view, QuorumView::Healthy(_)) && !voters.rollout.suspects_write_loss() {
-        true => Ok(()),
-        false => Err(Blocker::new("waiting until the voters have a quorum and all their writes")),
-    }
+    Ok(majority::check_deletion(&voters.view, &voters.rollout, voters.all_servers(), &[])?)
 }
 
 /// Whether every observer in the spec is known. Some are not while the pool grows, or while the

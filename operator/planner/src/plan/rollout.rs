@@ -8,6 +8,8 @@ pub mod stalled;
 
 pub mod phase;
 
+pub mod majority;
+
 pub mod gates;
 pub mod restart_order;
 

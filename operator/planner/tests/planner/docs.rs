@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use planner::model::reasons::{ConditionType, EventReason, Reason};
+use planner::plan::final_check::Exception;
 
-/// Returns the names in backticks in the first column of the table under `heading`, on the
-/// reference page for conditions and events.
-fn documented_names(heading: &str) -> BTreeSet<String> {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/conditions-events.md");
+const REFERENCE: &str = "reference/conditions-events.md";
+
+/// Returns the names in backticks in the first column of the table under `heading` on `page`.
+fn documented_names(page: &str, heading: &str) -> BTreeSet<String> {
+    let path = format!("{}/../../docs/{page}", env!("CARGO_MANIFEST_DIR"));
     let text = std::fs::read_to_string(path).unwrap();
     let section = text.split(&format!("\n{heading}\n")).nth(1).expect(heading);
     let section = section.split("\n#").next().unwrap();
@@ -24,17 +26,23 @@ fn names<T: ToString>(values: impl IntoIterator<Item = T>) -> BTreeSet<String> {
 
 #[test]
 fn documented_conditions_match_the_code() {
-    assert_eq!(documented_names("## Conditions"), names(ConditionType::ALL));
+    assert_eq!(documented_names(REFERENCE, "## Conditions"), names(ConditionType::ALL));
 }
 
 #[test]
 fn documented_reasons_match_the_code() {
-    assert_eq!(documented_names("## Reasons"), names(Reason::ALL));
+    assert_eq!(documented_names(REFERENCE, "## Reasons"), names(Reason::ALL));
 }
 
 #[test]
 fn documented_events_match_the_code() {
-    assert_eq!(documented_names("## Events"), names(EventReason::all()));
+    assert_eq!(documented_names(REFERENCE, "## Events"), names(EventReason::all()));
+}
+
+#[test]
+fn documented_exceptions_from_the_majority_rule_match_the_code() {
+    let documented = documented_names("guarantees.md", "## The operator keeps the majority");
+    assert_eq!(documented, names(Exception::ALL));
 }
 
 /// Adds the name of every function in the Rust files under `directory` to `functions`.

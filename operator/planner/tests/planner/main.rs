@@ -43,6 +43,7 @@ mod drift;
 mod inventory;
 mod jobs;
 mod lost_servers;
+mod majority;
 mod network_policy;
 mod objects;
 mod outcome;

@@ -29,6 +29,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use planner::crd::{ZabCluster, ZabClusterStatus, ZabObserverPool};
 use planner::events::{EventType, events_for};
 use planner::model::desired::{Desired, Settings};
+use planner::model::reasons::Reason;
 use planner::model::revision::Revision;
 use planner::names;
 use planner::objects::{config_map, stateful_set};
@@ -40,7 +41,7 @@ use planner::observed::memory::Memory;
 use planner::observed::server_report::TreeMemory;
 use planner::observers;
 use planner::outcome::Outcome;
-use planner::plan::step::Step;
+use planner::plan::step::{Step, Wait};
 use planner::plan::{Clock, Plan, plan};
 use planner::status::stalls::memory_after;
 use planner::status::status;
@@ -311,12 +312,14 @@ impl World {
         let desired = self.desired();
         let clock = self.clock();
         let mut plan = plan(&desired, inventory, memory, clock);
+        assert_no_step_was_dropped(&plan.report.waits);
         let again;
         let mut inventory = inventory;
         if plan.has_irreversible_step() {
             again = self.inventory();
             inventory = &again;
             plan = planner::plan::plan(&desired, inventory, memory, clock).confirmed_by(&plan);
+            assert_no_step_was_dropped(&plan.report.waits);
         }
         // A quorum write leaves no state for the restarted operator to find, so it does not count
         // as the one step.
@@ -475,6 +478,11 @@ impl World {
     pub(crate) fn status(&self) -> ZabClusterStatus {
         self.cluster.status.clone().unwrap_or_default()
     }
+}
+
+/// Fails if the final check has dropped a step. It would otherwise hide that bug from the model.
+pub(crate) fn assert_no_step_was_dropped(waits: &[Wait]) {
+    assert_eq!(waits.iter().find(|wait| wait.reason == Reason::UnsafeStep), None);
 }
 
 pub(crate) fn key(kind: Kind, name: &str) -> ObjectKey {

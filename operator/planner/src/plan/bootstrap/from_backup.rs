@@ -104,7 +104,7 @@ fn has_ensemble(desired: &Desired, inventory: &Inventory, volumes: &Volumes) -> 
 }
 
 /// Whether the operator created the PVC for a restore that has not succeeded.
-fn is_pending(volume: &Volume) -> bool {
+pub fn is_pending(volume: &Volume) -> bool {
     volume.ensemble_id.is_none()
         && volume.annotations.contains_key(names::RESTORE_PENDING_ANNOTATION)
 }

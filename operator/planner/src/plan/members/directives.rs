@@ -8,14 +8,14 @@
 //! that majority is lost before the directive takes effect.
 
 use crate::crd::spec::Mode;
-use crate::model::quorum::{ServerId, majority};
+use crate::model::quorum::ServerId;
 use crate::model::reasons::Reason;
 use crate::observed::inventory::Readiness;
 use crate::observed::quorum_view::QuorumView;
 use crate::observed::server::Server;
 use crate::plan::context::PlanContext;
 use crate::plan::membership::Membership;
-use crate::plan::rollout::RolloutState;
+use crate::plan::rollout::{RolloutState, majority};
 use crate::plan::step::{PlanBuilder, Step};
 use crate::plan::timing::{self, START_SECONDS_MAX, STUCK_SECONDS, display_name};
 use crate::plan::{site_gate, templates};
@@ -56,13 +56,15 @@ pub fn restart(context: &PlanContext<'_>, rollout: &RolloutState) -> Option<Step
         let (id, pod) = (Some(server.member.id), server.live_pod()?);
         let predates_fence =
             directives.fence.iter().any(|it| it.stale_pod_uid.as_ref() == Some(&pod.uid));
+        let is_spare =
+            is_healthy && majority::check_stop(context.view, &[server.member.id]).is_ok();
         let detail = if server.is_fenced() && directives.fenced() != id {
             "its fence was lifted"
-        } else if is_healthy && predates_fence && responds(server) {
+        } else if is_spare && predates_fence && responds(server) {
             "it must start fenced (spec.maintenance.fenced)"
-        } else if is_healthy && directives.resync == id && server.is_misplaced() {
+        } else if is_spare && directives.resync == id && server.is_misplaced() {
             "it must quarantine another server's data on its volume and resync"
-        } else if is_healthy && site_gate::is_left_behind(context, server) {
+        } else if is_spare && site_gate::is_left_behind(context, server) {
             "it must read the current voters, because it does not find their leader"
         } else {
             return None;
@@ -172,14 +174,8 @@ fn fence_blocker(context: &PlanContext<'_>, server: &Server) -> Option<String> {
     if matches!(context.membership, Membership::Foreign(_)) {
         return Some("the configuration has voters that the operator does not know".to_owned());
     }
-    let (left, needed) = (
-        leader_view.synced.iter().filter(|it| **it != id).count(),
-        majority(leader_view.voters.len()),
-    );
-    if left < needed {
-        return Some(format!(
-            "only {left} of the {needed} voters needed for a majority would be in sync without it"
-        ));
+    if let Err(shortfall) = majority::check_stop(context.view, &[id]) {
+        return Some(shortfall.to_string());
     }
     if !site_gate::has_turn(context) && leader_view.synced.contains(&id) {
         let lock = "this site has yet to take the restart lock";

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::RolloutState;
-use crate::model::quorum::majority;
+use super::majority::{self, Shortfall};
 use crate::observed::quorum_view::QuorumView;
 use crate::observed::server::Server;
 use crate::plan::context::PlanContext;
@@ -26,6 +26,12 @@ impl Blocker {
     }
 }
 
+impl From<Shortfall> for Blocker {
+    fn from(shortfall: Shortfall) -> Self {
+        Self::new(format!("waiting because {shortfall}"))
+    }
+}
+
 /// Checks that `next` may be restarted now.
 ///
 /// # Errors
@@ -40,13 +46,10 @@ pub fn check_restart(
     if let Some(down) = voters().find(|server| !server.is_up() && server.member != next.member) {
         return Err(Blocker::new(format!("waiting for server {} to come up", down.member.id)));
     }
-    let QuorumView::Healthy(leader_view) = context.view else {
+    if !matches!(context.view, QuorumView::Healthy(_)) {
         return Err(Blocker::new("waiting for the quorum to be confirmed"));
-    };
-    let remaining = leader_view.synced.iter().filter(|id| **id != next.member.id).count();
-    if leader_view.voters.len() > 1 && remaining < majority(leader_view.voters.len()) {
-        return Err(Blocker::new("waiting until the other voters are a majority without it"));
     }
+    majority::check_restart(context.view, next.member.id)?;
     check_template(context, rollout, next)?;
     let seconds = context.desired.rollout.min_ready_seconds;
     let up = voters().filter(|server| server.is_up());

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::RolloutState;
 use super::gates::{self, Blocker};
+use super::majority;
 use super::phase::Phase;
 use crate::model::reasons::Reason;
 use crate::names::{IGNORED_RESTART_ANNOTATION, RESTARTED_AT_ANNOTATION};
@@ -67,8 +68,10 @@ pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
     if let Some(pause) = gates::pause(context) {
         return builder.wait(Reason::RolloutPaused, format!("{due}, but {pause}."));
     }
-    // A quorum that serves without a stopped server does not need it.
-    let checked = match next.is_stopped() && leader.is_some() {
+    // A quorum that serves without a stopped server does not need it. The kubelet's report alone
+    // is no proof, because the server may have started since.
+    let is_spare = majority::check_restart(context.view, next.member.id).is_ok();
+    let checked = match next.is_stopped() && is_spare {
         true => gates::check_template(context, rollout, next),
         false => gates::check_restart(context, rollout, next),
     };

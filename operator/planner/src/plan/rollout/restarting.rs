@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use super::RolloutState;
+use super::majority;
 use super::phase::Phase;
 use crate::model::deadlines::NEW_NODE;
 use crate::model::drift;
-use crate::model::quorum::{ServerId, majority};
+use crate::model::quorum::ServerId;
 use crate::model::reasons::Reason;
 use crate::model::revision::template_revision;
 use crate::objects;
@@ -154,16 +155,9 @@ fn restart_next(
     if let Some((left, message)) = recently_started(context, id) {
         return builder.wait_until(left, Reason::Settling, message);
     }
-    let remaining = leader_view.synced.iter().filter(|synced| **synced != id).count();
-    if remaining < majority(voters) && voters > 1 {
-        return builder.wait(
-            Reason::MajorityAtRisk,
-            format!(
-                "Cannot restart server {id}: only {remaining} of {voters} voters would be in \
-                 sync, but a majority is {}.",
-                majority(voters)
-            ),
-        );
+    if let Err(shortfall) = majority::check_restart(context.view, id) {
+        let message = format!("Cannot restart server {id}: {shortfall}.");
+        return builder.wait(Reason::MajorityAtRisk, message);
     }
     let note = match (id == leader_view.leader, voters) {
         (true, 1) => " (it is the only voter, so clients wait until it is back)",

@@ -10,17 +10,17 @@ use std::time::Duration;
 use super::storage_class::name_other_claim;
 use crate::crd::spec::Storage;
 use crate::model::desired::Desired;
-use crate::model::quorum::{ServerId, majority};
+use crate::model::quorum::ServerId;
 use crate::model::reasons::Reason;
 use crate::names::OTHER_CLAIM_ANNOTATION;
 use crate::observed::inventory::{Inventory, Volume};
 use crate::observed::memory::Age;
-use crate::observed::quorum_view::QuorumView;
 use crate::observed::server::Server;
 use crate::plan::context::PlanContext;
 use crate::plan::membership::Membership;
 use crate::plan::rollout::RolloutState;
 use crate::plan::rollout::gates::{self, Blocker};
+use crate::plan::rollout::majority;
 use crate::plan::rollout::phase::Phase;
 use crate::plan::step::{PlanBuilder, Step};
 use crate::plan::timing::{self, LOST_SECONDS};
@@ -121,17 +121,13 @@ impl<'a> Group<'a> {
         claims.filter_map(move |(name, _)| volumes?.get(&name).map(|volume| (name, volume)))
     }
 
-    fn is_losing_volumes(&self, server: &Server) -> bool {
-        self.claims(server).any(|(_, volume)| volume.terminating)
-    }
-
     /// Whether `other` must come up before the next replacement. It may be the previous one. A
     /// server that does not even start must not keep the others from being repaired.
     fn comes_first(&self, other: &Server) -> bool {
         let has_given_up = other.report.is_none()
             && self.age(other).stage.as_secs() >= LOST_SECONDS.unsigned_abs();
         let is_waiting_too = other.is_stopped() && self.cause(other).is_some();
-        self.is_losing_volumes(other) && !has_given_up
+        other.is_losing_volumes && !has_given_up
             || !(other.is_up() || has_given_up || is_waiting_too)
     }
 
@@ -183,7 +179,12 @@ pub fn plan(
     let PlanContext { desired, inventory, servers, ages, .. } = *context;
     let group = Group { desired, storage: &desired.storage, inventory, servers, ages };
     let gate = |server: &Server| {
-        check_copies(context, rollout, &group, server)?;
+        majority::check_deletion(
+            context.view,
+            rollout,
+            context.all_servers(),
+            &[server.member.id],
+        )?;
         if context.fenced().is_some() {
             return Err(Blocker::new("waiting until no server is fenced"));
         }
@@ -191,33 +192,12 @@ pub fn plan(
         if !server.is_stopped() {
             check_running(context, rollout, server)?;
         }
-        match is_idle && desired.problem.is_none() {
+        match is_idle && context.formed && desired.problem.is_none() {
             true => Ok(()),
             false => Err(Blocker::new("waiting for other changes")),
         }
     };
     group.plan(gate, builder);
-}
-
-/// Checks that a majority of the voters has all writes, and keeps them, without `server`.
-fn check_copies(
-    context: &PlanContext<'_>,
-    rollout: &RolloutState,
-    group: &Group<'_>,
-    server: &Server,
-) -> Result<(), Blocker> {
-    let blocker = Blocker::new("waiting until the other voters are a majority in sync");
-    let QuorumView::Healthy(view) = context.view else { return Err(blocker) };
-    let copies = context.all_servers().filter(|other| {
-        other.member.id != server.member.id
-            && view.synced.contains(&other.member.id)
-            && other.is_up()
-            && !group.is_losing_volumes(other)
-    });
-    let is_safe = copies.count() >= majority(view.voters.len())
-        && context.formed
-        && !rollout.suspects_write_loss();
-    is_safe.then_some(()).ok_or(blocker)
 }
 
 /// A server that may be running also needs the checks of a restart.

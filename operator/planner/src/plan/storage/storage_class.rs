@@ -181,7 +181,8 @@ impl<'a> ClassChange<'a> {
             let before = steps.len();
             let wrong = unbound().filter(|(_, claim, volume)| has_other_class(volume, claim));
             steps.extend(wrong.map(|(name, _, volume)| Step::delete_claim(&name, volume)));
-            if let Some(pod) = server.live_pod().filter(|_| may_restart && steps.len() > before) {
+            let is_due = may_restart && steps.len() > before && server.is_known_down();
+            if let Some(pod) = server.live_pod().filter(|_| is_due) {
                 let cause = "its PVC was never bound, and has another storage class";
                 steps.push(Step::replace_idle(&server.member, pod, cause));
             }

@@ -19,6 +19,7 @@ use crate::plan::context::PlanContext;
 use crate::plan::membership::Membership;
 use crate::plan::rollout::RolloutState;
 use crate::plan::rollout::gates::{self, Blocker};
+use crate::plan::rollout::majority;
 use crate::plan::rollout::phase::Phase;
 use crate::plan::rollout::restart_requests;
 use crate::plan::step::{PlanBuilder, Step};
@@ -153,7 +154,6 @@ fn movable_server<'a>(
     if rollout.phase != Phase::Complete && !is_urgent {
         return Err(Blocker::new("waiting for the rollout"));
     }
-    // In sync, the voters are one or at least three, so the majority below is one of other voters.
     if *context.membership != Membership::InSync {
         return Err(Blocker::new("waiting for the membership change"));
     }
@@ -167,6 +167,9 @@ fn movable_server<'a>(
     let is_requested = context.servers.iter().any(|it| restart_requests::is_pending(context, it));
     if !is_idle || (is_requested && !is_urgent) {
         return Err(Blocker::new("waiting for other changes"));
+    }
+    if change.needs_new_volumes(next) {
+        majority::check_deletion(context.view, rollout, context.all_servers(), &[next.member.id])?;
     }
     Ok(next)
 }

@@ -21,6 +21,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::world::assert_no_step_was_dropped;
+
 /// The releases that have fixtures.
 pub(crate) const RELEASES: [&str; 6] =
     ["eb5989e", "5455eba", "f96aa6b", "ee01cbe", "c668243", "8cfa09b"];
@@ -122,6 +124,7 @@ impl Fixture {
             let clock = Clock { now: start + uptime, uptime };
             let inventory = self.inventory();
             let plan = plan(&self.desired(), &inventory, &memory, clock);
+            assert_no_step_was_dropped(&plan.report.waits);
             plan.steps.iter().for_each(|step| self.store(step));
             let outcome = Outcome { done: plan.steps.clone(), ..Outcome::default() };
             let status = planner::status::status(&inventory, &plan, &outcome, clock.now);

@@ -68,6 +68,7 @@ impl World {
         // A pool that owns an observer change must also own the ConfigMap update, so that it
         // reports a failure of either.
         for state in &plan.pools {
+            super::assert_no_step_was_dropped(&state.waits);
             let changes = |step: &&Step| matches!(step, Step::ChangeObservers(_));
             if plan.steps.iter().filter(changes).any(|step| state.owns_step(step)) {
                 let mut updates = plan.steps.iter().filter(|it| matches!(it, Step::Replace { .. }));
