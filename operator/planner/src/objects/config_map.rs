@@ -151,6 +151,8 @@ fn dynamic_config(desired: &Desired, table: &MemberTable) -> String {
     let answers = table.volume_answers.iter();
     let answers =
         answers.map(|it| format!(" volume.{}={}:{}", it.server, it.kind.as_str(), it.pod_uid));
+    let id = table.id_for_empty_servers(&desired.namespace);
+    let all = all.chain(id.map(|id| format!(" ensemble={id}")));
     let check = table.checks_volumes.then(|| " check-volumes=true".to_owned());
     let _ = writeln!(text, "# operator:{}", all.chain(answers).chain(check).collect::<String>());
     text

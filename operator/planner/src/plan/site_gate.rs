@@ -110,7 +110,8 @@ pub fn restarts_last(context: &PlanContext<'_>, server: &Server) -> bool {
 }
 
 /// Whether `server` keeps looking for a leader with an outdated list of voters. The sites in that
-/// list may be gone, and a server reads the members ConfigMap only at startup.
+/// list may be gone, and a server reads the members ConfigMap only at startup. An empty server
+/// that started before a restore also has an outdated ensemble id.
 pub fn is_left_behind(context: &PlanContext<'_>, server: &Server) -> bool {
     let recorded = context.inventory.members().and_then(|it| it.table.configuration.as_ref());
     // Servers are given the version minus one: see `config_map::dynamic_config`.
@@ -119,8 +120,9 @@ pub fn is_left_behind(context: &PlanContext<'_>, server: &Server) -> bool {
             && report.loading().is_none()
             && report.configuration < recorded.version - 1
     });
+    let is_restoring = context.inventory.members().is_some_and(|it| it.table.restored.is_some());
     is_outdated
-        && !context.sites.voters.is_empty()
+        && (!context.sites.voters.is_empty() || is_restoring && server.is_empty())
         && context.agreed_for >= OUTDATED
         && timing::not_ready_seconds(context, server) >= Some(timing::STUCK_SECONDS)
 }

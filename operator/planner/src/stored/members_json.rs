@@ -36,6 +36,10 @@ pub struct MemberTable {
     /// The ensemble id that the servers use among themselves, once a majority agrees on it.
     #[serde(rename = "serverEnsembleId", default, skip_serializing_if = "Option::is_none")]
     pub server_ensemble_id: Option<String>,
+    /// The namespace in which a leader has reported that id. A backup may restore this ConfigMap
+    /// into another one. Earlier releases drop this field together with the directive `ensemble=`.
+    #[serde(rename = "idConfirmedIn", default, skip_serializing_if = "Option::is_none")]
+    pub id_confirmed_in: Option<String>,
     /// The last revision on which all servers were healthy.
     #[serde(rename = "lastGood", default, skip_serializing_if = "Option::is_none")]
     pub last_good: Option<String>,
@@ -180,6 +184,7 @@ impl MemberTable {
             former: Vec::new(),
             configuration: None,
             server_ensemble_id: None,
+            id_confirmed_in: None,
             last_good: None,
             halted: None,
             recovered: None,
@@ -192,6 +197,17 @@ impl MemberTable {
             volume_answers: Vec::new(),
             directives: StartupDirectives::default(),
         }
+    }
+
+    /// Returns the ensemble id that empty servers in `namespace` are told. It is never a guess,
+    /// because a server that is told a wrong id refuses its own ensemble.
+    pub fn id_for_empty_servers(&self, namespace: &str) -> Option<&str> {
+        let (id, valid_in) = match (&self.server_ensemble_id, &self.restored) {
+            (Some(id), _) => (id, self.id_confirmed_in.as_ref()?),
+            (None, Some(restored)) => (&restored.to, &restored.namespace),
+            (None, None) => return None,
+        };
+        (valid_in == namespace).then_some(id)
     }
 
     /// Returns an id that appears twice, which can only result from a manual edit.

@@ -40,6 +40,7 @@ mod connection;
 mod crd;
 mod docs;
 mod drift;
+mod ensemble_id;
 mod inventory;
 mod jobs;
 mod lost_servers;

@@ -173,8 +173,10 @@ fn record_quorum(
         purposes.push("record that the restore is complete".to_owned());
         table.restored = None;
     }
-    if table.server_ensemble_id.is_none() {
-        table.server_ensemble_id = agreed_id(context.all_servers(), leader_view);
+    if let Some(id) = agreed_id(context.all_servers(), leader_view)
+        && *table.server_ensemble_id.get_or_insert_with(|| id.clone()) == id
+    {
+        table.id_confirmed_in = Some(context.desired.namespace.clone());
     }
     purposes
 }

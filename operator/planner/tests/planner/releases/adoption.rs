@@ -9,7 +9,7 @@ use planner::plan::secret_owners;
 use planner::plan::step::Step;
 use serde_json::{Value, json};
 
-use super::fixture::{Fixture, RELEASES};
+use super::fixture::{Fixture, RELEASES, member_list};
 
 fn healthy_fixtures() -> impl Iterator<Item = Fixture> {
     healthy_fixtures_of(&RELEASES)
@@ -42,6 +42,17 @@ fn adoption_restarts_no_server_and_keeps_the_revision_and_the_image_defaults() {
         assert_eq!(after.image_defaults, before.image_defaults);
         let rollout = after.rollout.unwrap();
         assert_eq!((&rollout.target, &rollout.last_good.unwrap()), (&running, &running));
+    }
+}
+
+#[test]
+fn adoption_tells_the_ensemble_id_that_the_servers_report() {
+    for mut fixture in healthy_fixtures() {
+        fixture.settle();
+        let (_, report) = fixture.inventory().group.reports.pop_first().unwrap();
+        let mut words = member_list(&fixture).split_whitespace();
+        let told = words.find_map(|word| word.strip_prefix("ensemble="));
+        assert_eq!(told, report.unwrap().ensemble_id.as_deref());
     }
 }
 

@@ -164,6 +164,12 @@ impl Fixture {
     }
 }
 
+/// Returns the dynamic configuration file of the servers.
+pub(crate) fn member_list(fixture: &Fixture) -> &str {
+    let mut maps = fixture.of_kind(Kind::ConfigMap);
+    maps.find_map(|map| map["data"][names::DYNAMIC_CFG_KEY].as_str()).unwrap()
+}
+
 /// Applies a JSON merge patch.
 fn merge(stored: &mut Value, change: &Value) {
     let (Value::Object(stored), Value::Object(change)) = (&mut *stored, change) else {

@@ -1,10 +1,9 @@
 //! Volumes that were restored into another namespace get a new ensemble id.
 
 use planner::model::reasons::Reason;
-use planner::names;
-use planner::observed::inventory::Kind;
+use planner::objects::config_map;
 
-use super::fixture::Fixture;
+use super::fixture::{Fixture, member_list};
 
 const OLD_ID: &str = "000000000000000000000000000000a1";
 const PODS: [&str; 3] = ["zoned-a-0", "zoned-b-0", "zoned-c-0"];
@@ -33,11 +32,6 @@ fn restored_from_pvcs() -> Fixture {
     fixture
 }
 
-fn member_list(fixture: &Fixture) -> &str {
-    let mut maps = fixture.of_kind(Kind::ConfigMap);
-    maps.find_map(|map| map["data"][names::DYNAMIC_CFG_KEY].as_str()).unwrap()
-}
-
 #[test]
 fn restored_majority_gets_a_new_id_new_addresses_and_an_unused_epoch() {
     let mut with_config_maps = Fixture::load("5455eba", "zoned");
@@ -54,10 +48,26 @@ fn restored_majority_gets_a_new_id_new_addresses_and_an_unused_epoch() {
         let list = member_list(&fixture);
         assert_eq!(list.matches(".zoned-peers.copy.svc:2888:3888:participant").count(), 3);
         let end = format!(
-            "version=2718ffffffff\n# operator: restore={OLD_ID}:{}:10009 check-volumes=true\n",
+            "version=2718ffffffff\n# operator: restore={OLD_ID}:{0}:10009 ensemble={0} \
+             check-volumes=true\n",
             restored.to
         );
         assert!(list.ends_with(&end), "{list}");
+    }
+}
+
+#[test]
+fn copied_config_map_never_tells_the_id_of_its_original() {
+    let mut serving = Fixture::load("5455eba", "zoned");
+    let mut restoring = restored_from_pvcs();
+    (1..=3).for_each(|id| set_restored(&mut restoring, id, 7));
+    for fixture in [&mut serving, &mut restoring] {
+        fixture.settle();
+        assert!(member_list(fixture).contains(" ensemble="));
+        fixture.cluster.metadata.namespace = Some("elsewhere".to_owned());
+        let inventory = fixture.inventory();
+        let map = config_map::members(&fixture.desired(), &inventory.members().unwrap().table);
+        assert!(!map.value.to_string().contains(" ensemble="));
     }
 }
 
@@ -106,6 +116,7 @@ fn second_restore_into_the_same_resource_gets_another_id_and_a_later_epoch() {
         fixture.metrics = pages.collect();
         fixture.settle();
         assert!(!member_list(&fixture).contains(" restore="));
+        assert!(member_list(&fixture).contains(&format!(" ensemble={} ", restored.to)));
         restored
     };
     let (first, second) = (restore(), restore());
