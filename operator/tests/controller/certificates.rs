@@ -204,6 +204,8 @@ async fn sends_request_to(identity: Option<Identity>, ca: &Authority) -> bool {
 async fn operator_sends_nothing_to_a_server_that_it_cannot_verify() {
     let (ca, other) = (Authority::new("Mine"), Authority::new("Other"));
     assert!(sends_request_to(Some(ca.issue("CN=x", &NAMES)), &ca).await);
+    // The servers accept a partial wildcard, which curl refuses.
+    assert!(sends_request_to(Some(ca.issue("CN=x", &["x-*.ns.svc"])), &ca).await);
     assert!(!sends_request_to(Some(other.issue("CN=x", &NAMES)), &ca).await);
     assert!(!sends_request_to(Some(ca.issue("CN=x", &["y-client.ns.svc"])), &ca).await);
     assert!(!sends_request_to(None, &ca).await);
