@@ -249,9 +249,12 @@ impl<S: CoreSink> Peers<S> {
             }
             MemberStatus::Leading { .. }
                 if before == status.member_status
-                    && self.voters.borrow().iter().all(|id| is_synced(*id)) =>
+                    && self.voters.borrow().iter().all(|id| is_synced(*id))
+                    && status.learners.iter().all(|it| it.synced) =>
             {
-                let others = self.quorum.reported_ensemble_ids(|id| !is_voter(id));
+                // A learner that has not accepted this history may have the id of another one.
+                let is_other = |id: Option<ServerId>| !is_voter(id) && id.is_some_and(is_synced);
+                let others = self.quorum.reported_ensemble_ids(is_other);
                 self.identity.decide_as_leader(self.quorum.reported_ensemble_ids(is_voter), others);
             }
             MemberStatus::Leading { .. } | MemberStatus::Looking => {}

@@ -182,7 +182,7 @@ async fn run_member(
     let check = VolumeTask::begin(&config, id, &recovered, &core);
     let recovered = replica_state(recovered, check.as_ref());
     let (reports, reported) = unbounded_channel();
-    let identity = EnsembleIdentity::find(store.maintenance());
+    let identity = ensemble_identity(&config, &store);
     let housekeeper = Housekeeper::new(&store, config.process.snap_retain_count);
     let housekeeping = Housekeeping::start(housekeeper, config.process.has_fixed_snapshots());
     let worker = LogWorker::new(store, config.process.link_queue_bytes_max);
@@ -272,6 +272,14 @@ async fn load(
     monitor.loaded(startup(&loaded.1));
     let config = standby::wait_for_start(config, environment, id, &loaded, monitor).await?;
     Ok((config, loaded.0, loaded.1))
+}
+
+/// Loads the ensemble id. A standby follows another ensemble than the one that the operator names.
+fn ensemble_identity(config: &Config, store: &store::Store) -> EnsembleIdentity {
+    let identity = EnsembleIdentity::find(store.maintenance());
+    let directives = config.directives.filter(|_| !config.follows_source());
+    identity.tell(directives.and_then(|it| it.ensemble), store.last());
+    identity
 }
 
 fn peer_security(

@@ -329,12 +329,17 @@ impl Ensemble {
         Ok(())
     }
 
+    /// Sets the implementation with which a member starts.
+    pub fn set_kind(&mut self, id: u8, kind: Kind) {
+        self.member_mut(id).kind = kind;
+    }
+
     /// Switches a member to the implementation `kind` and starts it.
     ///
     /// # Errors
     /// As [`start`](Self::start).
     pub fn start_as(&mut self, id: u8, kind: Kind) -> Result<()> {
-        self.member_mut(id).kind = kind;
+        self.set_kind(id, kind);
         self.start(id)
     }
 

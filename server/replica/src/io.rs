@@ -276,6 +276,8 @@ pub enum LogTask {
         /// The state to write.
         state: Box<PasswordState>,
     },
+    /// Keeps a copy of what the following `Truncate` or `InstallSnapshot` removes.
+    SetAside(zab::SetAside),
     /// Removes all log entries and snapshots after `after`. `Input::Truncated` signals completion.
     Truncate {
         /// The last zxid to keep.

@@ -5,3 +5,4 @@ pub(crate) mod peer_passwords;
 pub(crate) mod source_check;
 
 pub(crate) mod standby;
+pub(crate) mod tree_summary;

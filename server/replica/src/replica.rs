@@ -69,6 +69,7 @@ use crate::io::{HoldFailure, Input, Now, Output, ShardOutput};
 use crate::other_servers::keeper_support::KeeperSupport;
 use crate::other_servers::peer_passwords::Passwords;
 use crate::other_servers::standby::SourceView;
+use crate::other_servers::tree_summary::TreeSummary;
 use crate::request::{Origin, Request, SessionId};
 use crate::roles::leader_state::LeaderState;
 use crate::roles::learner_state::LearnerState;
@@ -179,6 +180,8 @@ pub struct Replica {
     incoming: IncomingTrees,
     /// Whether the tree is an empty stand-in for one that is being received or rebuilt.
     is_tree_unloaded: bool,
+    /// The summary of the unloaded tree, if a snapshot must be compared with it.
+    unloaded_summary: TreeSummary,
     session_ids: SessionIds,
     passwords: Passwords,
     /// The source, if this server is a standby.
@@ -256,6 +259,7 @@ impl Replica {
             dialed: None,
             incoming: IncomingTrees::default(),
             is_tree_unloaded: false,
+            unloaded_summary: TreeSummary::default(),
             session_ids,
             snapshots,
             last_tick: now.monotonic,
@@ -460,6 +464,7 @@ impl Replica {
         tree.set_keeper(self.keeper_info());
         *self.tree.write() = tree;
         self.is_tree_unloaded = false;
+        self.unloaded_summary = TreeSummary::default();
     }
 
     /// Stops each shard from reading the tree until it is told to serve the new generation.

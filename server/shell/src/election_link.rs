@@ -155,7 +155,7 @@ impl ElectionPeer {
                 return Err(ElectionLinkError::OtherServer(history.sender));
             }
             check_configuration(&notification.configuration)?;
-            if theirs.is_some() && theirs == ours.id() {
+            if ours.is_same(theirs) {
                 notification.affiliation = Affiliation::SameEnsemble;
             } else if !self.is_address_verified {
                 notification.configuration = Bytes::new();

@@ -12,41 +12,85 @@
 //!   with an id can then be absent, not even a previous leader that has just lost its vote. The
 //!   leader adopts the id that its learners report, and generates one only if there is none.
 //! - A server never changes its id.
+//!
+//! An empty server has no data by which to recognize its ensemble, so the operator tells it the id.
+//! The server reports that id and checks its peers against it. It stores the id by the rules above.
 
+use replica::PeerMessage;
 use store::EnsembleId;
+use zab::{Capabilities, Message, Zxid};
 
 /// A server's ensemble id, if known, with the rules for checking and adopting one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct EnsembleIdCheck(Option<EnsembleId>);
+pub struct EnsembleIdCheck {
+    stored: Option<EnsembleId>,
+    /// The id that the operator gave to an empty server.
+    told: Option<EnsembleId>,
+}
 
 impl EnsembleIdCheck {
     /// Creates the check from the id found on disk.
     #[must_use]
     pub fn new(found: Option<EnsembleId>) -> Self {
-        Self(found)
+        Self { stored: found, told: None }
     }
 
-    /// Returns the ensemble id, if it is known.
+    /// Adds the operator's id, for a server whose log ends at `last`. A server with data ignores
+    /// it, because its peers would take the id for proof of where that data came from.
+    #[must_use]
+    pub fn with_told(self, told: Option<EnsembleId>, last: Zxid) -> Self {
+        Self { told: told.filter(|_| last == Zxid::ZERO), ..self }
+    }
+
+    /// Returns the ensemble id to report to peers, if it is known.
     #[must_use]
     pub fn id(self) -> Option<EnsembleId> {
-        self.0
+        self.stored.or(self.told)
+    }
+
+    /// Returns the ensemble id that belongs on the disk.
+    #[must_use]
+    pub fn stored(self) -> Option<EnsembleId> {
+        self.stored
+    }
+
+    /// Whether a peer that reports the id `reported` is known to belong to this ensemble.
+    #[must_use]
+    pub fn is_same(self, reported: Option<EnsembleId>) -> bool {
+        reported.is_some() && reported == self.id()
     }
 
     /// Returns the reason to refuse a peer that reports the id `reported`, or `None` to admit it.
     #[must_use]
     pub fn refusal(self, reported: Option<EnsembleId>) -> Option<String> {
-        let (ours, theirs) = (self.0?, reported?);
-        (ours != theirs).then(|| {
-            format!(
-                "the peer belongs to ensemble {theirs}, but this server belongs to {ours}; check \
-                 for an address or a volume of another ensemble"
-            )
-        })
+        let ours = self.id()?;
+        let theirs = match reported {
+            Some(theirs) if theirs != ours => format!("belongs to ensemble {theirs}"),
+            None if self.stored.is_none() => "has no ensemble id".to_owned(),
+            _ => return None,
+        };
+        Some(format!(
+            "the peer {theirs}, but this server belongs to {ours}; check for an address or a \
+             volume of another ensemble"
+        ))
+    }
+
+    /// Records in a learner's handshake that the learner has this server's id, if it does.
+    pub fn mark_learner(self, reported: Option<EnsembleId>, message: &mut PeerMessage) {
+        if let PeerMessage::Zab(Message::LearnerInfo { extensions, .. }) = message
+            && self.is_same(reported)
+        {
+            extensions.capabilities = extensions.capabilities.union(Capabilities::SAME_ENSEMBLE);
+        }
     }
 
     /// Adopts the leader's id if this server has none.
     pub fn adopt_from_leader(&mut self, reported: EnsembleId) {
-        self.0.get_or_insert(reported);
+        self.adopt(reported);
+    }
+
+    fn adopt(&mut self, id: EnsembleId) {
+        self.stored = Some(self.id().unwrap_or(id));
     }
 
     /// Chooses the id on a leader that has none. Call this only while all other voters are
@@ -68,7 +112,7 @@ impl EnsembleIdCheck {
         else {
             return;
         };
-        self.0.get_or_insert(reported.unwrap_or(generated));
+        self.adopt(reported.unwrap_or(generated));
     }
 }
 

@@ -8,11 +8,12 @@
 //! runs at the next startup.
 
 use std::collections::VecDeque;
+use std::path::PathBuf;
 
 use bytes::Bytes;
 use replica::{Input, LogTask, Rebuild};
 use store::{Error, SavedMembers, Store};
-use zab::{AppendId, Configurations, LogReadError, Zxid};
+use zab::{AppendId, Configurations, LogReadError, SetAside, Zxid};
 
 use crate::housekeeping::{SnapshotJob, SnapshotTracker};
 use crate::link_queue::read_bytes_max;
@@ -45,6 +46,8 @@ pub enum StepOutcome {
     /// A snapshot was skipped because the previous one is still being written. A frozen tree uses
     /// more memory as the live tree changes, so only one is kept at a time.
     SnapshotSkipped,
+    /// A part of the history was set aside under this name, unless the volume had no space for it.
+    SetAside(SetAside, Option<PathBuf>),
     /// The next log file should be preallocated.
     Segment,
     /// Nothing to report.
@@ -168,6 +171,7 @@ impl LogWorker {
                 self.store.save_passwords(&state.to_line())?;
                 StepOutcome::Nothing
             }
+            LogTask::SetAside(part) => StepOutcome::SetAside(part, self.store.set_aside(part)?),
             LogTask::Truncate { after, rebuild } => {
                 self.store.truncate(after)?;
                 let tree = match rebuild {

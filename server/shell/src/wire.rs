@@ -124,6 +124,9 @@ pub fn encode(message: &PeerMessage, to: RemoteRole, out: &mut BytesMut) {
 /// the number of the [`LeaseId`], and the zxid field is its link name.
 const LEASE_SCHEME: &str = "lease";
 
+/// The auth scheme that makes a PING a [`Message::Common`].
+const COMMON_SCHEME: &str = "common-transaction";
+
 /// The auth scheme under which ACKEPOCH and a leader's PING carry a [`PasswordState`].
 const PASSWORDS_SCHEME: &str = "session-passwords";
 
@@ -206,6 +209,10 @@ fn encode_zab(message: &Message, to: RemoteRole, out: &mut BytesMut) {
         Message::AckEpoch { current, last } => {
             let data = current.map_or(-1, |epoch| epoch.0.cast_signed()).to_be_bytes();
             return QuorumPacket::with_data(PacketType::AckEpoch, last.0, &data).encode(out);
+        }
+        Message::Common { zxid, header } => {
+            QuorumPacket::with_data(PacketType::Ping, zxid.0, header).encode(out);
+            return add_identity(COMMON_SCHEME, "", out);
         }
         Message::Diff { to } => bare(PacketType::Diff, *to),
         Message::Trunc { to } => bare(PacketType::Trunc, *to),
@@ -404,6 +411,9 @@ fn decode_ping(
     if let Some(lease) = identities.iter().flatten().find(|it| it.scheme == LEASE_SCHEME) {
         let id = lease.id.parse().ok().map(|number| LeaseId { link_name: zxid.0, number });
         return Ok(PeerMessage::Lease { id, sessions });
+    }
+    if identities.iter().flatten().any(|it| it.scheme == COMMON_SCHEME) {
+        return Ok(PeerMessage::Zab(Message::Common { zxid, header: sessions }));
     }
     Ok(match decode_passwords(PacketType::Ping, identities)? {
         Some(passwords) => PeerMessage::Passwords(passwords),

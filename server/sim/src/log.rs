@@ -194,6 +194,8 @@ impl BugInjector {
                 self.reports.push_back(Input::SnapshotInstalled { zxid });
                 LogTask::Truncate { after: NO_TRUNCATION, rebuild: Rebuild::Keep }
             }
+            // No injected bug needs the copy, whose disk operations would outdate the saved seeds.
+            (Some(_), LogTask::SetAside(_)) => return,
             (_, task) => task,
         };
         queue.push_back(task);

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use bytes::{Bytes, BytesMut};
 use replica::Input;
 use shell::wire::RemoteRole;
-use shell::{ElectionQueue, LinkDecodeError, LinkQueue, LinkReader, Outgoing};
+use shell::{ElectionQueue, EnsembleIdCheck, LinkDecodeError, LinkQueue, LinkReader, Outgoing};
 use tree::snapshot::{Progress, TreeWriter};
 use zab::LinkId;
 
@@ -223,10 +223,17 @@ impl Channel {
     }
 
     /// Decodes arriving bytes into inputs for the core.
-    pub(crate) fn arrive(&mut self, bytes: &[u8]) -> Result<Vec<Input>, LinkDecodeError> {
+    pub(crate) fn arrive(
+        &mut self,
+        bytes: &[u8],
+        receiver: EnsembleIdCheck,
+    ) -> Result<Vec<Input>, LinkDecodeError> {
         let mut inputs = Vec::new();
         self.arrived.extend_from_slice(bytes);
         self.reader.decode(&mut self.arrived, &mut inputs)?;
+        if let Some(Input::Message { message, .. }) = inputs.first_mut() {
+            receiver.mark_learner(self.reader.ensemble(), message);
+        }
         Ok(inputs)
     }
 }

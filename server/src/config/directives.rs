@@ -33,6 +33,8 @@ pub struct StartupDirectives {
     pub resync: Option<ServerId>,
     /// `restore=…`: data restored from another `ZabCluster` gets a new ensemble id.
     pub restore: Option<Restore>,
+    /// `ensemble=<id>`: an empty server joins only the ensemble with this id.
+    pub ensemble: Option<EnsembleId>,
     /// `follow=A`, `detach=A` or `promote=A`: what a standby does.
     pub standby: Option<StandbyDirective>,
 }
@@ -78,6 +80,9 @@ impl StartupDirectives {
             let expected = "<old ensemble id>:<new ensemble id>:<epoch>";
             Restore::parse(value).ok_or_else(|| malformed("restore=", expected, value))
         });
+        let parse =
+            |id: &str| id.parse().map_err(|_| malformed("ensemble=", "hexadecimal digits", id));
+        let ensemble = value("ensemble=").map(parse).transpose()?;
         let (fenced, resync) = (server("fenced=")?, server("anew=")?);
         let mut standby = None;
         for (key, directive) in STANDBY_KEYS {
@@ -91,7 +96,7 @@ impl StartupDirectives {
                 ));
             }
         }
-        Ok(Some(Self { fenced, resync, restore: restore.transpose()?, standby }))
+        Ok(Some(Self { fenced, resync, restore: restore.transpose()?, ensemble, standby }))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Writes the replica's reports to the log.
 
 use replica::{HoldFailure, KeeperStatus, PasswordMode, Report};
-use zab::{FailoverEvent, MemberStatus};
+use zab::{FailoverEvent, MemberStatus, ServerId};
 
 use crate::logging::audit_log;
 
@@ -23,6 +23,7 @@ pub(crate) fn log_report(report: Report) {
              committed transactions after {after} up to {committed}, and loading the \
              leader's snapshot"
         ),
+        Report::LeaderRefused { leader, reason } => log_refused_leader(leader, &reason),
         Report::ReconfigRefused { session, reason } => {
             let reason = truncate_for_log(&reason);
             tracing::warn!(%session, why = reason, "refused a reconfig request");
@@ -76,6 +77,17 @@ pub(crate) fn log_report(report: Report) {
         Report::Audit(event) => audit_log::log_event(&event),
         Report::ConfigurationsChanged { .. } | Report::HandedOff | Report::Synced { .. } => {}
     }
+}
+
+fn log_refused_leader(leader: ServerId, reason: &str) {
+    tracing::error!(
+        %leader,
+        "refused to follow the leader, because {reason}. This server keeps its data, which may be \
+         the last copy. Check that the leader's address does not belong to another ensemble. To \
+         continue from this server's data, stop the others, move their version-2 directories away, \
+         and start only as many as a majority with this server needs; start the rest when it \
+         leads. To give up this server's data, stop it and run `zab repair --resync`"
+    );
 }
 
 fn log_hold_failure(failure: HoldFailure) {

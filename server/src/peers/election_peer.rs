@@ -178,7 +178,7 @@ async fn serve(peer: &Peer, channel: Channel, sink: impl CoreSink) -> io::Error 
 async fn send(peer: &Peer, mut writer: WriteHalf<PeerStream>) -> io::Error {
     peer.queue.borrow_mut().resend_last();
     loop {
-        let next = peer.queue.borrow_mut().take_next(peer.identity.id());
+        let next = peer.queue.borrow_mut().take_next(peer.identity.check().id());
         match next {
             Some(message) => {
                 if let Err(error) = send_now(&mut writer, &message).await {

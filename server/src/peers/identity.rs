@@ -33,10 +33,15 @@ impl EnsembleIdentity {
         Self(Rc::new(Inner { check, files: Some(files) }))
     }
 
-    /// Returns the ensemble id, if it is known.
+    /// Calls [`EnsembleIdCheck::with_told`].
+    pub fn tell(&self, told: Option<EnsembleId>, last: zab::Zxid) {
+        self.0.check.set(self.check().with_told(told, last));
+    }
+
+    /// Returns the ensemble id of this server's data, if it is known.
     #[must_use]
     pub fn id(&self) -> Option<EnsembleId> {
-        self.check().id()
+        self.check().stored()
     }
 
     /// Returns a copy of the current check.
@@ -63,7 +68,7 @@ impl EnsembleIdentity {
         let (before, mut check) = (self.id(), self.0.check.get());
         change(&mut check);
         self.0.check.set(check);
-        if let Some(id) = check.id().filter(|_| before.is_none()) {
+        if let Some(id) = check.stored().filter(|_| before.is_none()) {
             tracing::info!(ensemble = %id, "determined the ensemble id");
             if let Some(files) = self.0.files.clone() {
                 // Nothing waits for this write. If it is lost, the server adopts the id again after

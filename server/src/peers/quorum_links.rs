@@ -178,7 +178,7 @@ impl QuorumLinks {
     /// the core.
     pub fn send(&self, link: LinkId, message: &PeerMessage) {
         if let Some(link) = self.shared.links.borrow().get(&link) {
-            link.push_message(message, self.shared.settings.identity.id());
+            link.push_message(message, self.shared.settings.identity.check().id());
         }
     }
 
@@ -292,7 +292,7 @@ impl Shared {
             return Ok(());
         };
         // Without DNS, a member's address cannot be verified, so a matching ensemble id is enough.
-        let is_ours = ensemble.is_some() && ensemble == self.settings.identity.id();
+        let is_ours = self.settings.identity.check().is_same(ensemble);
         if is_ours && net::is_unresolved(&quorum).await {
             return Ok(());
         }
@@ -397,7 +397,8 @@ async fn accept_handshake(
     link.is_observer.set(handshake.membership == Membership::Observer);
     link.ensemble.set(ensemble);
     shared.links.borrow_mut().insert(link.id, Rc::clone(&link));
-    let message = handshake.message;
+    let mut message = handshake.message;
+    shared.settings.identity.check().mark_learner(ensemble, &mut message);
     let first_inputs =
         vec![Input::LinkAccepted { link: link.id }, Input::Message { link: link.id, message }];
     run(shared, link, channel, first_inputs).await;

@@ -151,6 +151,7 @@ impl Thread {
                     "skipped a snapshot because the previous one is still being written"
                 );
             }
+            StepOutcome::SetAside(part, files) => log_set_aside(part, files.as_deref()),
             StepOutcome::Segment => self.housekeeping.prepare_segment(),
             StepOutcome::Nothing => {}
         }
@@ -203,5 +204,23 @@ fn log_report(report: &Input) {
             tracing::info!(%reason, "a learner needs a snapshot instead of the log");
         }
         _ => {}
+    }
+}
+
+fn log_set_aside(part: zab::SetAside, files: Option<&std::path::Path>) {
+    match (part, files.map(std::path::Path::display)) {
+        (zab::SetAside::After(after), Some(files)) => tracing::info!(
+            %after, %files,
+            "set aside the end of the log, which the leader lacks; this is usual after a crash"
+        ),
+        (zab::SetAside::All(_), Some(files)) => tracing::warn!(
+            %files,
+            "set aside this server's data, because the leader's snapshot is not known to contain \
+             it. If the ensemble lacks writes, copy these files now: the next such copy or a full \
+             volume deletes them"
+        ),
+        (_, None) => tracing::warn!(
+            "the volume has no space to set aside the data that the leader's history replaces"
+        ),
     }
 }

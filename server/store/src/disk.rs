@@ -99,6 +99,14 @@ pub trait Disk: fmt::Debug + Send + Sync {
     /// `NotFound` if `from` does not exist.
     fn rename(&self, dir: Dir, from: &str, to: &str) -> io::Result<()>;
 
+    /// Gives a file the second name `to`, which must not exist.
+    ///
+    /// # Errors
+    /// Any error from the operating system. Not every file system has hard links.
+    fn hard_link(&self, _dir: Dir, _from: &str, _to: &str) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Removes a file.
     ///
     /// # Errors

@@ -78,6 +78,11 @@ impl Files {
         self.disk.rename(dir, from, to).map_err(self.io_error("rename", dir, from))
     }
 
+    /// Returns whether [`Disk::hard_link`] succeeded.
+    pub(crate) fn try_hard_link(&self, dir: Dir, from: &str, to: &str) -> bool {
+        self.disk.hard_link(dir, from, to).is_ok()
+    }
+
     /// Removes a file. It is not an error if the file does not exist.
     pub(crate) fn remove(&self, dir: Dir, name: &str) -> Result<()> {
         match self.disk.remove(dir, name) {

@@ -69,6 +69,8 @@ mod log;
 mod directories;
 pub mod formats;
 
+mod set_aside;
+
 mod maintenance;
 mod recovery;
 

@@ -23,6 +23,7 @@ use crate::files::Files;
 use crate::log::log_cursors::LogCursors;
 use crate::log::reader::logs;
 use crate::log::{segment, txn_log};
+use crate::set_aside;
 use crate::small_files::ensemble_file::{self, EnsembleId};
 use crate::small_files::standby_file::{self, StandbyState};
 use crate::snapshots::compression::Compression;
@@ -192,6 +193,7 @@ impl SnapshotWriter {
                 self.has_purged = true;
                 purge_all_but_newest(&self.files, &self.history_generation.lock())?;
             }
+            purge_set_aside(&self.files, Dir::Data, 0)?;
             let before = writing.offset();
             writing.step(bytes)?;
             return Ok(SnapshotProgress::More { bytes: (writing.offset() - before) as usize });
@@ -326,7 +328,9 @@ pub(crate) fn purge_for_log(
 ) -> Result<()> {
     if is_nearly_full(files, Dir::Log, bytes)? {
         cursors.clear();
-        remove_old(files, &history.lock(), 1, None)?;
+        let damaged = history.lock();
+        remove_old(files, &damaged, 1, None)?;
+        purge_set_aside(files, Dir::Log, bytes)?;
     }
     Ok(())
 }
@@ -341,6 +345,15 @@ pub(crate) fn purge_if_low_on_space(files: &Files, history: &HistoryGeneration) 
         if is_low_on_space(files)? {
             purge_all_but_newest(files, &damaged)?;
         }
+    }
+    Ok(())
+}
+
+/// Deletes the history that was set aside, if `bytes` more would nearly fill the volume. It may be
+/// the last copy of its data, so everything else must have been purged.
+fn purge_set_aside(files: &Files, dir: Dir, bytes: u64) -> Result<()> {
+    if is_nearly_full(files, dir, bytes)? {
+        set_aside::remove(files, set_aside::is_set_aside)?;
     }
     Ok(())
 }

@@ -1,15 +1,18 @@
 //! [`Store`], the entry point for recovery and for all writes to the log and the epoch files.
 
+mod opening;
+
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
 use secrecy::SecretString;
 use tree::{DataTree, FrozenTree};
-use zab::{Epoch, Epochs, Zxid};
+use zab::{Epoch, Epochs, SetAside, Zxid};
 
-use crate::directories::placement::{
-    QUARANTINED, REPAIRING, RESTORING, UNTRUSTED, is_store_file, is_temporary,
+use self::opening::{
+    check_not_interrupted, initialize, make_durable, mark_trusted, remove_leftovers, resolve_trust,
 };
 use crate::disk::{Dir, Disk};
 use crate::error::{Error, Result};
@@ -19,17 +22,14 @@ use crate::log::reader::logs;
 use crate::log::txn_log::TxnLog;
 use crate::log::{log_marker, segment};
 use crate::maintenance::{self, HistoryGeneration, LastReceived, Maintenance, SnapshotWriter};
-use crate::options::{EmptyDir, Options};
-use crate::recovery::{self, LoadTimes, RecoveredHistory, Report, log_repair, quarantine};
+use crate::options::Options;
+use crate::recovery::{self, LoadTimes, Report, log_repair, quarantine};
+use crate::set_aside;
 use crate::small_files::members_file::{self, SavedMembers};
-use crate::small_files::{epoch_file, passwords_file, slot_file, start_stamp};
+use crate::small_files::{epoch_file, passwords_file, start_stamp};
 use crate::snapshots::compression::Compression;
 use crate::snapshots::snapshot_file;
 use crate::snapshots::snapshot_file::{SnapshotOrigin, write_temporary};
-
-/// The file that confirms that an empty data directory is intended. Apache ZooKeeper's
-/// `zookeeper-server-initialize` creates it.
-const INITIALIZE: &str = "initialize";
 
 /// The state that [`Store::open`] recovered from disk.
 #[derive(Debug)]
@@ -275,6 +275,22 @@ impl Store {
         self.cursors.check_size_after(&self.files, &self.log, after, bytes_max)
     }
 
+    /// Durably copies the part of the history that is about to be removed. Returns the pattern of
+    /// the copy's names, or `None` if the volume has no space for it.
+    ///
+    /// # Errors
+    /// If the disk fails. The error is fatal.
+    pub fn set_aside(&mut self, part: SetAside) -> Result<Option<PathBuf>> {
+        self.unless_poisoned(|store| {
+            store.log.sync()?;
+            let damaged = store.history_generation.advance();
+            if let SetAside::All(_) = part {
+                maintenance::purge_all_but_newest(&store.files, &damaged)?;
+            }
+            set_aside::keep(&store.files, part, store.log.last())
+        })
+    }
+
     /// Durably removes every transaction and snapshot after `after`. Call `reload` to get the
     /// resulting tree.
     ///
@@ -360,9 +376,16 @@ impl Store {
             // The old files are removed below anyway, and the new snapshot may need their space.
             maintenance::purge_all_but_newest(&store.files, &guard)?;
             let (files, compression) = (&store.files, store.compression);
+            let write = || write_temporary(files, SnapshotOrigin::Leader, zxid, tree, compression);
             let temporary = match &received {
                 Some(file) => file.name.clone(),
-                None => write_temporary(files, SnapshotOrigin::Leader, zxid, tree, compression)?,
+                None => write().or_else(|error| {
+                    if !error.is_storage_full() {
+                        return Err(error);
+                    }
+                    set_aside::remove(files, set_aside::is_set_aside)?;
+                    write()
+                })?,
             };
             let name = snapshot_file::name(zxid, compression);
             // Clear the marker before the snapshot is published. Recovery accepts a snapshot that
@@ -483,105 +506,4 @@ impl Store {
         }
         refuse(format!("failed to truncate the history after {after}: no such transaction"))
     }
-}
-
-/// Refuses the files of an interrupted repair or restore, which may look like a complete history.
-fn check_not_interrupted(files: &Files) -> Result<()> {
-    let repair = "a repair was interrupted. Run `zab repair` again to finish it";
-    let restore = "a restore did not finish. Run `zab restore` again, or remove this directory to \
-                   start without its data";
-    for (name, what) in [(REPAIRING, repair), (RESTORING, restore)] {
-        if files.exists(Dir::Data, name)? {
-            return Err(Error::Refused { path: files.path(Dir::Data, name), what: what.into() });
-        }
-    }
-    Ok(())
-}
-
-/// Initializes an empty directory with a snapshot of the empty tree. From then on, a log without a
-/// snapshot indicates data loss.
-fn initialize(files: &Files, options: &Options) -> Result<RecoveredHistory> {
-    let epochs = epoch_file::read(files, Epoch(0))?;
-    let is_quarantined = epochs.current == Epoch(0) && files.exists(Dir::Data, QUARANTINED)?;
-    if epochs != Epochs::default() && !is_quarantined {
-        return Err(Error::NeedsRepair {
-            path: files.path(Dir::Data, ""),
-            what: format!(
-                "epoch {} was accepted in this directory, but it has neither snapshot nor log, so \
-                 the data was lost",
-                epochs.accepted
-            ),
-        });
-    }
-    if options.empty == EmptyDir::IsSuspect && !is_quarantined {
-        files.create(Dir::Data, UNTRUSTED)?.sync()?;
-        files.sync_dir(Dir::Data)?;
-    }
-    let (tree, plain) = (DataTree::new(options.hash_seed).freeze(), Compression::None);
-    let temporary = write_temporary(files, SnapshotOrigin::Own, Zxid::ZERO, &tree, plain)?;
-    snapshot_file::publish(files, &temporary, &snapshot_file::name(Zxid::ZERO, plain))?;
-    let mut history =
-        recovery::recover(files, 0, options.hash_seed)?.expect("a snapshot was just published");
-    history.report.initialized = true;
-    Ok(history)
-}
-
-/// Syncs every file that recovery may have read. After a process crash, the page cache still serves
-/// unsynced writes. The server must not rely on them while a power cut could still lose them.
-fn make_durable(files: &Files) -> Result<()> {
-    for dir in [Dir::Data, Dir::Log] {
-        for name in files.list(dir)? {
-            match files.open(dir, &name) {
-                // An unreadable file that does not belong to the store need not be durable.
-                Err(_) if !is_store_file(&name) => {}
-                file => file?.sync()?,
-            }
-        }
-        files.sync_dir(dir)?;
-    }
-    slot_file::rewrite(files, Dir::Log, log_marker::MARKER)?;
-    slot_file::rewrite(files, Dir::Data, start_stamp::NAME)
-}
-
-/// Returns whether the server may vote, and updates the files that record this.
-///
-/// A server with a suspect empty directory becomes trusted through an administrator's setting or
-/// `initialize` file, or by adopting a leader's history. A server with a quarantined history
-/// becomes trusted only by adopting a leader's history.
-fn resolve_trust(files: &Files, empty: EmptyDir, last: Zxid, epochs: Epochs) -> Result<bool> {
-    let initialize = files.exists(Dir::Home, INITIALIZE)?;
-    let is_quarantined = files.exists(Dir::Data, QUARANTINED)?;
-    let mut trusted = !is_quarantined && !files.exists(Dir::Data, UNTRUSTED)?;
-    // The server may have crashed after it adopted a leader's history and before it was marked as
-    // trusted.
-    let has_adopted = epochs.current > Epoch(0);
-    let may_be_empty =
-        !is_quarantined && last == Zxid::ZERO && (initialize || empty == EmptyDir::IsNew);
-    if !trusted && (has_adopted || may_be_empty) {
-        mark_trusted(files)?;
-        trusted = true;
-    }
-    if initialize {
-        files.remove(Dir::Home, INITIALIZE)?;
-        files.sync_dir(Dir::Home)?;
-    }
-    Ok(trusted)
-}
-
-fn mark_trusted(files: &Files) -> Result<()> {
-    files.remove(Dir::Data, UNTRUSTED)?;
-    files.remove(Dir::Data, QUARANTINED)?;
-    files.sync_dir(Dir::Data)
-}
-
-/// Removes temporary files. The removals need not be durable.
-fn remove_leftovers(files: &Files) -> Result<()> {
-    for dir in [Dir::Data, Dir::Log] {
-        for name in files.list(dir)? {
-            if is_temporary(&name) {
-                files.remove(dir, &name)?;
-            }
-        }
-    }
-    Ok(())
 }

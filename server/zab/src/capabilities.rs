@@ -24,12 +24,22 @@ impl Capabilities {
     /// The election connection carries the leases too, so that they do not wait behind data.
     pub const LEASE_UPDATES: Self = Self(8);
 
+    /// The link carries [`Message::Common`](crate::Message::Common), and LEADERINFO has
+    /// [`Self::SAME_ENSEMBLE`] whenever that is true.
+    pub const HISTORY_CHECK: Self = Self(16);
+
+    /// Both ends have the same ensemble id. No server offers this. The leader's shell compares the
+    /// ids, and adds it to the learner's handshake.
+    pub const SAME_ENSEMBLE: Self = Self(32);
+
     /// Each capability with its name on the wire.
     const NAMED: &[(Self, &str)] = &[
         (Self::HEARTBEATS, "heartbeats"),
         (Self::LEASES, "leases"),
         (Self::KEEPER, "keeper"),
         (Self::LEASE_UPDATES, "lease-updates"),
+        (Self::HISTORY_CHECK, "history-check"),
+        (Self::SAME_ENSEMBLE, "same-ensemble"),
     ];
 
     /// Returns the set with these names. It ignores unknown names, which later releases may send.
@@ -54,6 +64,11 @@ impl Capabilities {
     #[must_use]
     pub fn union(self, other: Self) -> Self {
         Self(self.0 | other.0)
+    }
+
+    /// Returns the capabilities of a link, if this server has `self` and the peer sent `received`.
+    pub(crate) fn negotiate(self, received: Self) -> Self {
+        self.union(Self::SAME_ENSEMBLE).intersection(received)
     }
 
     /// Returns the capabilities that are in both sets.

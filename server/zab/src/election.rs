@@ -25,7 +25,7 @@
 //!   to a minute. A repeated vote would keep it silent, whereas a new round makes it broadcast.
 //! - A server that was elected but failed to lead backs off (see `election_backoff`).
 //! - A voter that finds no quorum behind a leader joins it anyway if it completes that quorum. Both
-//!   would otherwise wait until the leader steps down after `syncLimit`.
+//!   would otherwise wait for `syncLimit`. They must have the same ensemble id.
 //! - A database that may be an old copy votes if all voters are present (see `history_comparison`).
 
 mod invariants;
@@ -108,6 +108,7 @@ impl Looking {
         let has_round = server.has_vote() && !server.declines_leadership();
         server.round = if has_round { next_round(server.round) } else { 0 };
         server.elections += 1;
+        server.same_ensemble.clear();
         let initial = target.unwrap_or_else(|| server.own_vote());
         let mut looking = Self {
             proposal: initial,
@@ -269,6 +270,10 @@ impl Looking {
             // be newer, so a voter's candidate is accepted there.
             return None;
         }
+        if server.rejoin.ignores(now, &notification) {
+            self.settled.remove(&from);
+            return None;
+        }
         match notification.state {
             ServerState::Looking => self.on_looking(server, now, from, notification, outputs),
             ServerState::Following | ServerState::Leading => {
@@ -388,6 +393,7 @@ impl Looking {
             self.settled.iter().filter(|(_, other)| agrees(other)).map(|(id, _)| *id).collect();
         // A server without a history may have lost what a later leader committed with its help.
         let counts_itself = server.trusted
+            && server.same_ensemble.contains_key(&notification.vote.leader)
             && server.may_vote()
             && server.epochs.current > Epoch(0)
             && notification.vote.epoch >= server.promised()

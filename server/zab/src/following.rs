@@ -6,11 +6,13 @@
 //! buffered outside the log until UPTODATE (ZOOKEEPER-4394). Their ACKs follow those of NEWLEADER
 //! and UPTODATE (ZOOKEEPER-4685).
 
+mod epoch;
 mod history;
 mod invariants;
 mod pre_vote;
 mod proposals;
 mod reconfiguration;
+mod refusal;
 mod reported_version;
 
 use std::collections::VecDeque;
@@ -24,7 +26,7 @@ use crate::durable::Durable;
 use crate::ensemble::{Membership, ServerId};
 use crate::io::{LinkId, MemberStatus, Output, Phase};
 use crate::leader_monitor::LeaderMonitor;
-use crate::message::Message;
+use crate::message::{Affiliation, Message};
 use crate::run::RunKind;
 use crate::server::{SaveId, Server, Transition, close, send, send_ack, send_ack_of_epoch};
 use crate::violation::LeaderViolation;
@@ -87,6 +89,17 @@ struct BufferedProposal {
     committed: bool,
 }
 
+/// The result of comparing [`Message::Common`] with this server's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Comparison {
+    /// Both logs have the same transaction.
+    Equal,
+    /// Both servers have that zxid only in a snapshot, as they do after a restore.
+    BothInSnapshots,
+    /// Only one log has the transaction.
+    Impossible,
+}
+
 /// The role of a follower or observer.
 #[derive(Debug)]
 pub(crate) struct Following {
@@ -112,9 +125,15 @@ pub(crate) struct Following {
     /// Whether the leader disconnected after committing a reconfiguration that is not delivered
     /// yet.
     leader_disconnected: bool,
-    /// The target of a TRUNC that the log cannot perform. The learner then needs a snapshot that
-    /// reaches at least this zxid.
+    /// The last zxid to keep, after a TRUNC or DIFF that the learner cannot perform or verify. It
+    /// then needs a snapshot that reaches at least this zxid.
     needs_snapshot: Option<Zxid>,
+    /// Whether the leader on this link has this server's ensemble id.
+    affiliation: Affiliation,
+    /// The zxid of [`Message::Common`] on this link, and what it showed.
+    common: Option<(Zxid, Comparison)>,
+    /// Whether this server has found that the leader lacks its history.
+    has_refused: bool,
 }
 
 impl Following {
@@ -143,6 +162,9 @@ impl Following {
             successor: None,
             leader_disconnected: false,
             needs_snapshot: None,
+            affiliation: Affiliation::Unknown,
+            common: None,
+            has_refused: false,
         }
     }
 
@@ -314,10 +336,7 @@ impl Following {
         }
         match self.step(server, now, message, outputs) {
             Ok(()) => self.leave_if_reconfigured(server, outputs),
-            Err(violation) => {
-                close(link, violation.to_string(), outputs);
-                Some(Transition::Look)
-            }
+            Err(violation) => Some(self.on_violation(violation, outputs)),
         }
     }
 
@@ -330,13 +349,11 @@ impl Following {
     ) -> PacketResult {
         match message {
             Message::LeaderInfo { epoch, capabilities } => {
-                self.capabilities = capabilities.intersection(server.failover.capabilities());
+                self.capabilities = server.failover.capabilities().negotiate(capabilities);
                 self.on_leader_info(server, epoch, outputs)
             }
-            Message::Diff { .. } if self.needs_snapshot.is_some() => {
-                Err(LeaderViolation::NeedsSnapshot { packet: "DIFF" })
-            }
-            Message::Diff { .. } => self.on_plan(),
+            Message::Common { zxid, header } => self.on_common(server, zxid, &header),
+            Message::Diff { .. } => self.on_diff(server, outputs),
             Message::Trunc { to } => self.on_trunc(server, to, outputs),
             Message::Snap { to, configuration } => {
                 self.on_snap(server, to, &configuration, outputs)
@@ -385,72 +402,6 @@ impl Following {
             | Message::Ack { .. }
             | Message::Run(_) => Err(LeaderViolation::LearnerPacket),
         }
-    }
-
-    pub(crate) fn avoid_leader(&self, server: &mut Server, link: LinkId) -> bool {
-        if link == self.link {
-            server.avoided_leader = Some((self.leader, self.epoch));
-            server.is_outdated = true;
-        }
-        link == self.link
-    }
-
-    fn on_leader_info(
-        &mut self,
-        server: &mut Server,
-        epoch: Epoch,
-        outputs: &mut Vec<Output>,
-    ) -> PacketResult {
-        if !matches!(self.stage, Stage::AwaitingEpoch) {
-            return Err(LeaderViolation::OutOfOrder { packet: "LEADERINFO" });
-        }
-        let accepted = server.epochs.accepted;
-        if epoch < accepted {
-            return Err(LeaderViolation::StaleEpoch { epoch, accepted });
-        }
-        // Allow a large jump, because a new server may be joining an old ensemble.
-        if !epoch.is_plausible(accepted, u32::MAX) {
-            return Err(LeaderViolation::ImplausibleEpoch { epoch, accepted });
-        }
-        self.epoch = epoch;
-        let (save, promise_counts) = if epoch > accepted {
-            let epochs = Epochs { accepted: epoch, ..server.epochs };
-            let promise_counts = if server.may_support(server.vote) {
-                PromiseCounts::Yes
-            } else {
-                PromiseCounts::No
-            };
-            (server.save_epochs(epochs, outputs), promise_counts)
-        } else {
-            (server.last_save(), PromiseCounts::No)
-        };
-        self.stage = Stage::Promising { save, promise_counts };
-        self.advance_stage(server, outputs);
-        Ok(())
-    }
-
-    fn on_new_leader(
-        &mut self,
-        server: &mut Server,
-        epoch: Epoch,
-        outputs: &mut Vec<Output>,
-    ) -> PacketResult {
-        let Stage::Receiving { buffered } = &mut self.stage else {
-            return Err(LeaderViolation::OutOfOrder { packet: "NEWLEADER" });
-        };
-        if epoch != self.epoch {
-            return Err(LeaderViolation::EpochMismatch { epoch, promised: self.epoch });
-        }
-        assert_eq!(
-            server.durable_epochs().accepted,
-            epoch,
-            "a learner adopts the epoch it promised"
-        );
-        let buffered = std::mem::take(buffered);
-        let epochs = Epochs { current: epoch, ..server.epochs };
-        let save = server.save_epochs(epochs, outputs);
-        self.stage = Stage::Adopting { save, buffered, up_to_date: UpToDate::Awaited };
-        Ok(())
     }
 
     fn on_up_to_date(&mut self, server: &mut Server, outputs: &mut Vec<Output>) -> PacketResult {

@@ -3,9 +3,9 @@
 //! The contract with the caller:
 //! - The caller executes all outputs, in order.
 //! - One store executes all storage outputs (`Append`, `SaveEpochs`, `SaveConfigurations`,
-//!   `Truncate`, `InstallSnapshot`) in order. Each becomes durable before the next one, or together
-//!   with it. The sequence *history → fsync → epoch → ack* therefore follows from the order of the
-//!   outputs.
+//!   `SetAside`, `Truncate`, `InstallSnapshot`) in order. Each becomes durable before the next one,
+//!   or together with it. The sequence *history → fsync → epoch → ack* therefore follows from the
+//!   order of the outputs.
 //! - An output that depends on the disk is emitted only after the matching input (`Durable`,
 //!   `EpochsSaved`, …).
 //! - Links are FIFO. A broken link is reported once, and a lost message is never reported. Inputs
@@ -154,6 +154,12 @@ pub enum Input {
         /// The reason, for the log.
         reason: String,
     },
+    /// The snapshot that arrived from the leader is not a later state of this server's data. The
+    /// peer responds with `Output::LeaderRefused`, unless the link is already gone.
+    RefuseSnapshot {
+        /// The link on which the snapshot arrived.
+        link: LinkId,
+    },
     /// This append and all earlier ones are on stable storage.
     Durable {
         /// The newest append that is durable.
@@ -251,6 +257,8 @@ pub enum Output {
         /// The configurations to write.
         configurations: Box<Configurations>,
     },
+    /// Keep a copy of what the following `Truncate` or `InstallSnapshot` removes.
+    SetAside(SetAside),
     /// Drop every log entry and snapshot after `after`. Rebuild the state machine from disk if it
     /// holds later transactions or was unloaded.
     Truncate {
@@ -285,11 +293,27 @@ pub enum Output {
         /// The last transaction that was committed on this server.
         committed: Zxid,
     },
+    /// This server keeps its history, and does not follow a leader that lacks it. For logging only.
+    LeaderRefused {
+        /// The leader.
+        leader: ServerId,
+        /// The evidence, for the log.
+        reason: String,
+    },
     /// The failure detection made a decision. For logging only.
     Failover(FailoverEvent),
     /// `Input::HandOff` is complete: another server leads, this server was not the leader, or the
     /// transfer failed or timed out.
     HandedOff,
+}
+
+/// The part of its history that a learner removes without proof that it is redundant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SetAside {
+    /// The transactions after this zxid.
+    After(Zxid),
+    /// The whole history, which a snapshot as of this zxid replaces.
+    All(Zxid),
 }
 
 /// A write produces six outputs on the leader of three servers, and each is moved between lists.

@@ -128,6 +128,8 @@ mod log_view;
 
 mod election_backoff;
 
+mod rejoin_backoff;
+
 mod failure_timeout;
 
 mod failover;
@@ -161,7 +163,7 @@ pub use confirmation::ConfirmationRound;
 pub use ensemble::{Ensemble, Group, Membership, ServerId};
 pub use io::{
     AppendId, FailoverCounts, FailoverEvent, Input, LearnerStatus, LinkId, LogReadError,
-    MemberStatus, Output, Phase, ReadPurpose, Recovered, SMALL_DIFF_BYTES, Status,
+    MemberStatus, Output, Phase, ReadPurpose, Recovered, SMALL_DIFF_BYTES, SetAside, Status,
 };
 pub use message::{Affiliation, HistoryReport, Message, Notification, PreVote, ServerState};
 pub use quorum_peer::QuorumPeer;

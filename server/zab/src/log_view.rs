@@ -19,6 +19,14 @@ use crate::durable::Durable;
 use crate::io::{AppendId, Output, Recovered};
 use crate::zxid::Zxid;
 
+/// The part of a transaction that identifies it among all ensembles: its session, request number,
+/// zxid and time. Apache ZooKeeper may encode the rest differently on each server.
+const HEADER_BYTES: usize = 28;
+
+pub(crate) fn header_of(payload: &Bytes) -> Bytes {
+    payload.slice(..HEADER_BYTES.min(payload.len()))
+}
+
 /// One logged transaction.
 #[derive(Clone, Debug)]
 pub(crate) struct LogEntry {
@@ -167,6 +175,12 @@ impl LogView {
             None => self.base,
         };
         known.filter(|known| *known <= zxid)
+    }
+
+    /// Returns the header of the transaction `zxid`, if the window has it.
+    pub(crate) fn header(&self, zxid: Zxid) -> Option<Bytes> {
+        let entry = self.entries.get(self.position_after(zxid).checked_sub(1)?)?;
+        (entry.zxid == zxid).then(|| header_of(&entry.payload))
     }
 
     fn position_after(&self, after: Zxid) -> usize {

@@ -114,6 +114,14 @@ pub enum Message {
         /// The last zxid in the learner's log.
         last: Zxid,
     },
+    /// Leader to learner, before DIFF, TRUNC or SNAP, and only with
+    /// [`Capabilities::HISTORY_CHECK`]: the newest transaction that both logs can have in common.
+    Common {
+        /// The leader's newest zxid that is not after the end of the learner's log.
+        zxid: Zxid,
+        /// The first bytes of that transaction. They are empty if only a snapshot has it.
+        header: Bytes,
+    },
     /// DIFF: the proposals and commits that the learner lacks follow.
     Diff {
         /// The leader's last committed zxid.

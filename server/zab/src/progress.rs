@@ -18,8 +18,9 @@ pub(crate) enum Stage {
     /// learner sent over an earlier link.
     Promised { last: Zxid, committed: Zxid },
     /// The learner is far behind, and the leader is looking its last zxid up on disk.
-    /// `committed` is carried over from `Promised`.
-    AwaitingLookup { committed: Zxid },
+    /// `committed` is carried over from `Promised`. The read starts with `compared`, if the learner
+    /// needs its own last transaction for a comparison.
+    AwaitingLookup { committed: Zxid, compared: Option<Zxid> },
     /// The history is being sent in chunks, so far up to `sent`. No other packets are sent.
     CatchingUp { sent: Zxid },
     /// The history and NEWLEADER were sent. New proposals are forwarded.

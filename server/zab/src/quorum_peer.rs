@@ -20,6 +20,7 @@ use crate::leading::Leading;
 use crate::log_view::Restore;
 use crate::message::{Message, Notification, ServerState};
 use crate::server::{Server, Transition, close};
+use crate::violation::LeaderViolation;
 use crate::zxid::{Epochs, Millis, Zxid};
 
 /// The Zab state machine of one server. The crate documentation describes the protocol, and
@@ -111,6 +112,7 @@ impl QuorumPeer {
             }
             Input::Message { link, message } => self.on_message(now, link, message, outputs),
             Input::Refuse { link, reason } => self.on_refuse(link, &reason, outputs),
+            Input::RefuseSnapshot { link } => self.on_refuse_snapshot(link, outputs),
             Input::Durable { append } => {
                 self.server.log.on_durable(append);
                 self.advance(now, outputs)
@@ -411,6 +413,7 @@ impl QuorumPeer {
     ) -> Option<Transition> {
         let server = &mut self.server;
         server.record_candidate_address(from, &notification);
+        server.record_affiliation(from, &notification);
         server.failover.on_notification(&server.configurations, now, from, &notification);
         let wants_response = notification.pre_vote.is_some_and(|it| it.wants_response)
             && server.failover.timeout.is_enabled()
@@ -527,6 +530,16 @@ impl QuorumPeer {
                 None
             }
         }
+    }
+
+    fn on_refuse_snapshot(
+        &mut self,
+        link: LinkId,
+        outputs: &mut Vec<Output>,
+    ) -> Option<Transition> {
+        let Role::Following(following) = &mut self.role else { return None };
+        (following.link() == link)
+            .then(|| following.on_violation(LeaderViolation::UnrelatedSnapshot, outputs))
     }
 
     fn on_hand_off(&mut self, now: Millis, outputs: &mut Vec<Output>) -> Option<Transition> {

@@ -1,5 +1,6 @@
 //! The state that a peer keeps across roles: its settings, epochs, log and election round.
 
+mod affiliation;
 mod invariants;
 mod vote_right;
 
@@ -7,6 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
+use crate::capabilities::Capabilities;
 use crate::config::{Config, Joiners};
 use crate::configuration::Configurations;
 use crate::durable::Durable;
@@ -17,6 +19,7 @@ use crate::history_comparison::HistoryComparison;
 use crate::io::{LinkId, MemberStatus, Output, Recovered};
 use crate::log_view::LogView;
 use crate::message::{Affiliation, Message, Notification, PreVote, ServerState};
+use crate::rejoin_backoff::RejoinBackoff;
 use crate::run::RunKind;
 use crate::vote::Vote;
 use crate::zxid::{EPOCH_MAX, Epoch, Epochs, Millis, Zxid};
@@ -96,6 +99,10 @@ pub(crate) struct Server {
     /// The other participants of the last election that this server won.
     pub(crate) election_participants: Vec<ServerId>,
     backoff: ElectionBackoff,
+    pub(crate) rejoin: RejoinBackoff,
+    /// The members whose latest notification since the start of the last election had this server's
+    /// ensemble id, each with the capabilities that it showed.
+    pub(crate) same_ensemble: BTreeMap<ServerId, Capabilities>,
     pub(crate) failover: Failover,
     /// A leader and epoch not to rejoin. That leader has stopped committing without stepping down,
     /// or this server cannot follow it.
@@ -142,6 +149,8 @@ impl Server {
             promised_elsewhere: Epoch(0),
             election_participants: Vec::new(),
             backoff: ElectionBackoff::default(),
+            rejoin: RejoinBackoff::default(),
+            same_ensemble: BTreeMap::new(),
             avoided_leader: None,
             is_outdated: false,
             unknown_candidate: None,
@@ -257,6 +266,7 @@ impl Server {
         if member_status != MemberStatus::Looking {
             assert!(!self.is_serving(), "a server stops serving before it serves in another epoch");
             self.backoff = ElectionBackoff::default();
+            self.rejoin = RejoinBackoff::default();
             self.is_outdated = false;
         }
         if self.member_status != member_status {
@@ -440,29 +450,6 @@ impl Server {
         {
             self.unknown_candidate = Some((leader, leader_address.clone()));
         }
-    }
-
-    /// Adopts another server's configuration if it is newer. Returns whether it was adopted.
-    ///
-    /// The sender must have this server's ensemble id, be a member, or be listed in this server's
-    /// configuration files. Any other sender may belong to another ensemble, such as a restored
-    /// copy with a higher version.
-    pub(crate) fn learn_configuration(
-        &mut self,
-        from: ServerId,
-        notification: &Notification,
-        outputs: &mut Vec<Output>,
-    ) -> bool {
-        let is_trusted = notification.affiliation == Affiliation::SameEnsemble
-            || self.configurations.is_member(from)
-            || self.config.configured_ids.contains(&from);
-        if !is_trusted {
-            return false;
-        }
-        self.peer_configurations.insert(from, notification.configuration.clone());
-        self.peer_configurations.retain(|id, _| self.configurations.is_member(*id));
-        let newer = self.configurations.newer(self.config.codec, &notification.configuration);
-        newer.is_some_and(|newer| self.configure(|it| it.adopt(newer), outputs))
     }
 
     /// Rate-limits responses in an exchange where one side is not a voter. An Apache ZooKeeper

@@ -19,6 +19,14 @@ pub(crate) enum LeaderViolation {
     ReconfigDisabled,
     /// The learner has promised to a later epoch than the one in LEADERINFO.
     StaleEpoch { epoch: Epoch, accepted: Epoch },
+    /// A leader without this server's ensemble id is in an earlier epoch than this history.
+    EarlierEpoch { epoch: Epoch, current: Epoch },
+    /// The quorum port belongs to another server than the election connection.
+    OtherServer,
+    /// Both logs have `zxid`, with different transactions.
+    OtherTransaction { zxid: Zxid },
+    /// The snapshot is not a later state of the learner's data.
+    UnrelatedSnapshot,
     /// The epoch in LEADERINFO would use up too many of the remaining epochs.
     ImplausibleEpoch { epoch: Epoch, accepted: Epoch },
     /// NEWLEADER and LEADERINFO have different epochs.
@@ -31,10 +39,8 @@ pub(crate) enum LeaderViolation {
     SnapOutOfRange { to: Zxid, committed: Zxid },
     /// The snapshot ends before the target of the TRUNC that it replaces.
     SnapTooOld { to: Zxid, required: Zxid },
-    /// TRUNC would remove committed transactions.
-    TruncLosesCommitted { to: Zxid, committed: Zxid },
-    /// SNAP would remove committed transactions.
-    SnapLosesCommitted { to: Zxid, committed: Zxid },
+    /// TRUNC or SNAP would remove the committed transactions after `after`.
+    LosesCommitted { after: Zxid, committed: Zxid },
     /// The log already reaches the proposed zxid.
     DuplicateProposal { zxid: Zxid },
     /// The proposal cannot follow `end`, the last zxid that the learner received.
@@ -84,11 +90,24 @@ impl fmt::Display for LeaderViolation {
             Self::SnapTooOld { to, required } => {
                 write!(f, "SNAP of {to} is too old: the log must be kept up to {required}")
             }
-            Self::TruncLosesCommitted { to, committed } => {
-                write!(f, "TRUNC to {to} {}", lacks_committed(committed))
+            Self::LosesCommitted { after, committed } => write!(
+                f,
+                "the leader lacks the transactions after {after}, which are committed up to \
+                 {committed}"
+            ),
+            Self::EarlierEpoch { epoch, current } => write!(
+                f,
+                "the leader is in epoch {epoch}, but this server's data is from epoch {current}"
+            ),
+            Self::OtherServer => f.write_str(
+                "the server at the leader's address lacks the leader's ensemble id; the address \
+                 may be outdated",
+            ),
+            Self::OtherTransaction { zxid } => {
+                write!(f, "the leader's transaction {zxid} differs from this server's")
             }
-            Self::SnapLosesCommitted { to, committed } => {
-                write!(f, "SNAP of {to} {}", lacks_committed(committed))
+            Self::UnrelatedSnapshot => {
+                f.write_str("the leader's snapshot has none of this server's znodes and sessions")
             }
             Self::DuplicateProposal { zxid } => write!(f, "PROPOSAL {zxid} is a duplicate"),
             Self::ProposalGap { zxid, end } => {
@@ -107,12 +126,17 @@ impl fmt::Display for LeaderViolation {
     }
 }
 
-/// Returns the message for refusing a leader that lacks committed transactions, with the remedy.
-fn lacks_committed(committed: Zxid) -> String {
-    format!(
-        "would discard transactions committed up to {committed}, which the leader has lost; to \
-         follow it anyway, back up this server's data and restart it"
-    )
+impl LeaderViolation {
+    /// Whether the leader lacks the learner's history, which no further attempt changes.
+    pub(crate) fn is_refusal(self) -> bool {
+        matches!(
+            self,
+            Self::LosesCommitted { .. }
+                | Self::EarlierEpoch { .. }
+                | Self::OtherTransaction { .. }
+                | Self::UnrelatedSnapshot
+        )
+    }
 }
 
 /// Why a leader rejects a packet from a learner. `id` is the id that the learner claims.

@@ -67,6 +67,13 @@ pub enum Report {
         /// The last transaction that this server had committed.
         committed: Zxid,
     },
+    /// The server keeps its data, and does not follow a leader that lacks it.
+    LeaderRefused {
+        /// The leader.
+        leader: ServerId,
+        /// The evidence, for the log.
+        reason: String,
+    },
     /// The leader is closing a session that was idle for longer than its timeout.
     SessionExpired {
         /// The expired session.

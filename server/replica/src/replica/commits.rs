@@ -83,6 +83,7 @@ impl Replica {
                 self.apply_configurations(&configurations, outputs);
                 return self.decide_passwords_for_members(now, outputs);
             }
+            zab::Output::SetAside(part) => LogTask::SetAside(part).into(),
             zab::Output::Truncate { after } => {
                 let rebuild = self.prepare_truncation(after, outputs);
                 LogTask::Truncate { after, rebuild }.into()
@@ -100,6 +101,11 @@ impl Replica {
             }
             zab::Output::DiscardsCommitted { after, committed } => {
                 Output::Report(Report::DiscardsCommitted { after, committed })
+            }
+            // A standby shows the reason in its status, and has other remedies.
+            zab::Output::LeaderRefused { .. } if self.source.is_some() => return,
+            zab::Output::LeaderRefused { leader, reason } => {
+                Output::Report(Report::LeaderRefused { leader, reason })
             }
             zab::Output::Failover(event) => Output::Report(Report::Failover(event)),
             zab::Output::HandedOff => Output::Report(Report::HandedOff),
@@ -514,6 +520,8 @@ fn needs_applied_tree(output: &zab::Output) -> bool {
         | zab::Output::Close { .. }
         | zab::Output::SaveEpochs { .. }
         | zab::Output::DiscardsCommitted { .. }
+        | zab::Output::SetAside(_)
+        | zab::Output::LeaderRefused { .. }
         | zab::Output::Failover(_)
         | zab::Output::ElectionBackoffStarted { .. } => false,
     }

@@ -4,12 +4,13 @@
 use bytes::Bytes;
 use jute::quorum::{SessionTouch, decode_touches};
 use tree::DataTree;
-use zab::{LinkId, Message, Notification, ServerId};
+use zab::{Capabilities, LinkId, Message, Notification, ServerId};
 
 use super::reconfig::missed_change;
 use super::{Replica, Role};
 use crate::io::{Input, Now, Outcome, Output, PeerMessage, Report, ShardOutput};
 use crate::other_servers::source_check::UNRELATED;
+use crate::other_servers::tree_summary::TreeSummary;
 use crate::request::{Origin, SessionId};
 use crate::roles::deferred::Barrier;
 use crate::sessions::session_tracker::{Owner, ServedBy};
@@ -64,9 +65,8 @@ impl Replica {
             PeerMessage::Zab(message) => self.handle_zab_message(now, link, message, outputs),
             PeerMessage::Lease { id, sessions } => self.on_lease(now, link, id, &sessions, outputs),
             PeerMessage::Snapshot { to, tree } => {
-                if self.refuses_snapshot(link, &tree) {
-                    let reason = UNRELATED.to_owned();
-                    return self.step_zab(now, zab::Input::Refuse { link, reason }, outputs);
+                if let Some(refusal) = self.check_snapshot(link, &tree) {
+                    return self.step_zab(now, refusal, outputs);
                 }
                 let configuration = tree.config().map(Bytes::copy_from_slice).unwrap_or_default();
                 let message = Message::Snap { to, configuration };
@@ -94,17 +94,29 @@ impl Replica {
         }
     }
 
-    /// Returns whether this server is a standby that must not replace its copy with `tree`. It then
-    /// avoids that leader, which would only send the same data again.
-    fn refuses_snapshot(&mut self, link: LinkId, tree: &DataTree) -> bool {
-        self.remember_copy();
-        let Some(source) = &mut self.source else { return false };
-        let is_refused = self.dialed == Some(link) && !source.check.admits_snapshot(tree);
-        if is_refused {
-            source.refusal = Some(UNRELATED);
-            self.zab.avoid_leader(link);
+    /// Returns the input that refuses `tree`, if that must not replace this server's data.
+    fn check_snapshot(&mut self, link: LinkId, tree: &DataTree) -> Option<zab::Input> {
+        if self.dialed != Some(link) || !self.compares_snapshot() {
+            return None;
         }
-        is_refused
+        let own = self.tree_summary();
+        let is_related = TreeSummary::of(tree).may_continue(&own);
+        let Some(source) = &mut self.source else {
+            // An ensemble may lose its first write in a crash. A leader with the history check
+            // would then have shown the transaction before that write.
+            let may_be_uncommitted = own.has_only_new_znodes()
+                && self.zab.committed() < self.zab.last_logged()
+                && !self.zab.leader_capabilities().contains(Capabilities::HISTORY_CHECK);
+            let is_accepted = is_related || may_be_uncommitted;
+            return (!is_accepted).then_some(zab::Input::RefuseSnapshot { link });
+        };
+        if is_related {
+            source.check.on_snapshot_accepted();
+            return None;
+        }
+        source.refusal = Some(UNRELATED);
+        self.zab.avoid_leader(link);
+        Some(zab::Input::Refuse { link, reason: UNRELATED.to_owned() })
     }
 
     /// Completes a learner's handshake with the leader's response to REVALIDATE.

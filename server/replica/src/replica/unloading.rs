@@ -8,6 +8,7 @@ use zab::LinkId;
 
 use super::Replica;
 use crate::io::{Now, Output, Rebuild};
+use crate::other_servers::tree_summary::TreeSummary;
 
 impl Replica {
     /// Frees a large tree when a snapshot starts to arrive on `link`.
@@ -44,20 +45,25 @@ impl Replica {
         bytes_max.is_some_and(|max| self.tree.read().memory_bytes() > max as u64 / 4)
     }
 
-    /// Lets a standby record its newest tree, to compare it with the source's snapshot.
-    pub(super) fn remember_copy(&mut self) {
-        let Some(source) = &mut self.source else { return };
-        if let Some(tree) = self.incoming.newest_installing() {
-            source.check.remember(tree);
-        } else if !self.is_tree_unloaded {
-            source.check.remember(&self.tree.read());
+    /// Whether the next snapshot must be compared with this server's tree.
+    pub(super) fn compares_snapshot(&self) -> bool {
+        self.source.is_some() || self.zab.awaits_unproven_history()
+    }
+
+    /// Returns the summary of this server's newest tree, even while that is not loaded.
+    pub(super) fn tree_summary(&self) -> TreeSummary {
+        match self.incoming.newest_installing() {
+            Some(tree) => TreeSummary::of(tree),
+            None if self.is_tree_unloaded => self.unloaded_summary.clone(),
+            None => TreeSummary::of(&self.tree.read()),
         }
     }
 
     fn unload_tree(&mut self, outputs: &mut Vec<Output>) {
-        self.remember_copy();
+        let summary = self.compares_snapshot().then(|| self.tree_summary());
         // Nothing is ever added to this tree, so its hash seed does not matter.
         self.replace_tree(DataTree::new(0), outputs);
         self.is_tree_unloaded = true;
+        self.unloaded_summary = summary.unwrap_or_default();
     }
 }

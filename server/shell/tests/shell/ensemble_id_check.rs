@@ -1,8 +1,10 @@
 //! Checks that an ensemble never has two ids, whatever the order of joins, crashes and elections.
 
+use replica::PeerMessage;
 use shell::EnsembleIdCheck;
 use store::EnsembleId;
 use testkit::Random;
+use zab::{Capabilities, Epoch, Extensions, Membership, Message, ServerId, Zxid};
 
 /// One server. The id in memory reaches the disk some time later.
 #[derive(Clone, Copy, Default)]
@@ -132,4 +134,38 @@ fn leader_adopts_the_id_of_a_non_voter_when_no_voter_has_one() {
     let mut ours = EnsembleIdCheck::default();
     ours.decide_as_leader([None, Some(EnsembleId(2))], [Some(EnsembleId(1))], EnsembleId(3));
     assert_eq!(ours.id(), Some(EnsembleId(2)));
+}
+
+const OURS: Option<EnsembleId> = Some(EnsembleId(1));
+const OTHER: Option<EnsembleId> = Some(EnsembleId(2));
+
+#[test]
+fn told_id_binds_only_an_empty_server_without_a_stored_one() {
+    let admitted =
+        |check: EnsembleIdCheck| [OURS, OTHER, None].map(|it| check.refusal(it).is_none());
+    let told = |stored, last| EnsembleIdCheck::new(stored).with_told(OURS, Zxid(last));
+    assert_eq!(admitted(told(None, 7)), [true, true, true]);
+    assert_eq!(admitted(told(OTHER, 0)), [false, true, true]);
+    let mut check = told(None, 0);
+    assert_eq!((admitted(check), check.id(), check.stored()), ([true, false, false], OURS, None));
+    check.decide_as_leader([None], [], EnsembleId(9));
+    assert_eq!((admitted(check), check.stored()), ([true, false, true], OURS));
+}
+
+#[test]
+fn learner_is_marked_only_if_both_have_the_same_id() {
+    for (own, reported, expected) in
+        [(OURS, OURS, true), (OURS, OTHER, false), (OURS, None, false), (None, None, false)]
+    {
+        let mut message = PeerMessage::Zab(Message::LearnerInfo {
+            id: ServerId(2),
+            membership: Membership::Voter,
+            accepted: Epoch(1),
+            config_version: 0,
+            extensions: Extensions::default(),
+        });
+        EnsembleIdCheck::new(own).mark_learner(reported, &mut message);
+        let PeerMessage::Zab(Message::LearnerInfo { extensions, .. }) = message else { panic!() };
+        assert_eq!(extensions.capabilities.contains(Capabilities::SAME_ENSEMBLE), expected);
+    }
 }

@@ -73,6 +73,7 @@ fn describe(done: &StepOutcome) -> Option<String> {
         }
         StepOutcome::Report(other) => format!("{other:?}"),
         StepOutcome::Snapshot(job) => format!("snapshot {}", job.zxid()),
+        StepOutcome::SetAside(..) => "set aside".to_owned(),
         StepOutcome::SnapshotSkipped => "skipped".to_owned(),
         StepOutcome::Segment | StepOutcome::Nothing => return None,
     })

@@ -61,7 +61,10 @@ impl Check {
             Message::LeaderInfo { .. } => {
                 sent == HandshakeStage::Nothing && received == HandshakeStage::Epoch
             }
-            Message::Diff { .. } | Message::Trunc { .. } | Message::Snap { .. } => {
+            Message::Common { .. }
+            | Message::Diff { .. }
+            | Message::Trunc { .. }
+            | Message::Snap { .. } => {
                 sent == HandshakeStage::Epoch && received == HandshakeStage::Plan
             }
             Message::NewLeader { .. } => sent == HandshakeStage::Plan,
@@ -207,6 +210,7 @@ fn stage_after(sent: HandshakeStage, message: &Message) -> HandshakeStage {
         | Message::Propose { .. }
         | Message::Commit { .. }
         | Message::Heartbeat { .. }
+        | Message::Common { .. }
         | Message::CommitAndActivate { .. }
         | Message::Inform { .. }
         | Message::InformAndActivate { .. }

@@ -99,6 +99,7 @@ impl World {
                 Output::Log(LogTask::SaveEpochs { epochs }) => check.on_save_epochs(host, *epochs),
                 Output::Log(LogTask::Truncate { after, .. }) => check.on_truncate(host, *after),
                 Output::Log(LogTask::InstallSnapshot { zxid, .. }) => check.on_install(host, *zxid),
+                Output::Log(LogTask::SetAside(_)) => check.coverage.on_run(RunProperty::SetAside),
                 Output::Log(LogTask::SavePasswords { state }) => {
                     check.on_password_state(host, Some(state));
                 }
@@ -352,7 +353,10 @@ impl World {
     }
 
     fn send_packet(&mut self, host: usize, link: LinkId, message: &PeerMessage) {
-        self.send_on(host, link, |channel| channel.queue.push_message(message, None));
+        // Only the handshake needs the id, because the simulator assigns the ids itself.
+        let is_handshake = matches!(message, PeerMessage::Zab(Message::LearnerInfo { .. }));
+        let ensemble = self.ensemble_id(host).filter(|_| is_handshake);
+        self.send_on(host, link, |channel| channel.queue.push_message(message, ensemble));
     }
 
     /// Injected bug: reports the transactions that are applied during a stall as durable.
@@ -455,6 +459,7 @@ fn format_task(task: &LogTask) -> String {
             format!("saves configuration {}", configurations.newest().version)
         }
         LogTask::SavePasswords { state } => format!("saves {state:?}"),
+        LogTask::SetAside(part) => format!("sets aside {part:?}"),
         LogTask::Truncate { after, rebuild } => format!("truncates after {after}, {rebuild:?}"),
         LogTask::InstallSnapshot { zxid, .. } => format!("installs {zxid}"),
         LogTask::Read { after, .. } => format!("reads its log after {after}"),

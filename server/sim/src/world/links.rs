@@ -182,6 +182,7 @@ impl World {
         if self.network.is_cut(from, to) {
             return;
         }
+        let receiver = EnsembleIdCheck::new(self.ensemble_id(to));
         let it = &mut self.network.connections[connection];
         let Some(segment) = it.channels[side].in_flight.pop_front() else { return };
         let end = &it.ends[side];
@@ -191,7 +192,7 @@ impl World {
         }
         let Segment::Bytes(bytes) = segment else { return self.down(connection, side) };
         let channel = &mut it.channels[side];
-        match channel.arrive(&bytes) {
+        match channel.arrive(&bytes, receiver) {
             Ok(inputs) => {
                 self.pass_snapshot_parts(connection, side);
                 for input in inputs {
@@ -410,7 +411,7 @@ impl World {
 
     /// Returns the ensemble id of a host. A joiner, or a host that lost its disk, has none until a
     /// leader has synchronized it.
-    fn ensemble_id(&self, host: usize) -> Option<EnsembleId> {
+    pub(super) fn ensemble_id(&self, host: usize) -> Option<EnsembleId> {
         (!self.check.servers[host].is_untrusted).then_some(EnsembleId(1))
     }
 

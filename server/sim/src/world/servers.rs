@@ -181,6 +181,11 @@ impl World {
                 _ => known,
             };
         }
+        // The comparison would stop some injected bugs before the checks that must catch them.
+        if self.injected_bug.is_none() {
+            let capabilities = &mut config.zab.capabilities;
+            *capabilities = capabilities.union(zab::Capabilities::HISTORY_CHECK);
+        }
         self.draw_reconfig_key(host, &mut config, recovered);
         self.draw_passwords(host, &mut config, recovered);
         if self.injected_bug == Some(InjectedBug::AnswersWithoutLease) {
@@ -414,7 +419,10 @@ impl World {
                     _ => self.schedule_snapshot(host),
                 }
             }
-            StepOutcome::SnapshotSkipped | StepOutcome::Segment | StepOutcome::Nothing => {}
+            StepOutcome::SnapshotSkipped
+            | StepOutcome::SetAside(..)
+            | StepOutcome::Segment
+            | StepOutcome::Nothing => {}
         }
         self.schedule_log(host);
         if self.random.one_in(100) {

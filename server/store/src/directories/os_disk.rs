@@ -215,6 +215,10 @@ impl Disk for OsDisk {
         fs::rename(self.path(dir, from), self.path(dir, to))
     }
 
+    fn hard_link(&self, dir: Dir, from: &str, to: &str) -> io::Result<()> {
+        fs::hard_link(self.path(dir, from), self.path(dir, to))
+    }
+
     fn remove(&self, dir: Dir, name: &str) -> io::Result<()> {
         fs::remove_file(self.path(dir, name))
     }

@@ -1,4 +1,4 @@
-//! Finds and deletes the files that repairs and quarantines have kept.
+//! Finds and deletes the files that repairs, quarantines and synchronizations have kept.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,6 +7,7 @@ use super::directories::{Directories, is_quarantined_file};
 use crate::directories::placement::{QUARANTINE_PENDING, QUARANTINED, REPAIRING};
 use crate::disk::Dir;
 use crate::error::{Error, Result};
+use crate::set_aside::is_set_aside;
 
 /// The name of a backup directory, without its number. It is inside `version-2`, so that moving a
 /// file there never crosses a volume and needs no space.
@@ -32,7 +33,7 @@ impl Backups {
             for path in entries(directories.path(*dir))? {
                 let name = path.file_name().unwrap_or_default().to_string_lossy();
                 let number = name.strip_prefix(BACKUP_PREFIX).and_then(|it| it.parse::<u64>().ok());
-                if number.is_some() || is_quarantined_file(&name) {
+                if number.is_some() || is_quarantined_file(&name) || is_set_aside(&name) {
                     paths.push((path.clone(), bytes(&path)?));
                 }
             }

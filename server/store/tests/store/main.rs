@@ -8,5 +8,6 @@ mod damage;
 mod log_cursors;
 mod os_disk;
 mod received;
+mod set_aside;
 mod space;
 mod start_stamp;

@@ -1,17 +1,88 @@
 //! Handles DIFF, TRUNC and SNAP, which make a learner's log a prefix of its leader's log.
+//!
+//! The leader chooses among them by zxids alone, but every ensemble uses the same zxids. Suppose
+//! that two of three servers start with empty disks, and reach 1:5 again. The third still has 1:9
+//! of the old history. TRUNC to 1:5 would delete the last copy of four writes, and mix two trees.
+//!
+//! A leader is *proven* if it has this server's ensemble id, or one of its transactions.
+//! - The learner refuses a leader that has another transaction under the same zxid, or lacks one
+//!   that the learner knows to be committed.
+//! - It asks an unproven leader for a snapshot, which the caller compares with its own data.
+//! - It sets aside what it removes, unless that is known to be redundant.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::{DIAL_PAUSE_MS, Following, PacketResult, Stage};
-use crate::io::Output;
+use super::{Comparison, DIAL_PAUSE_MS, Following, PacketResult, Stage};
+use crate::capabilities::Capabilities;
+use crate::io::{Output, SetAside};
+use crate::message::Affiliation;
 use crate::server::{Server, close};
 use crate::violation::LeaderViolation;
 use crate::zxid::Zxid;
 
 impl Following {
-    pub(super) fn on_plan(&mut self) -> PacketResult {
+    fn is_leader_proven(&self) -> bool {
+        self.affiliation == Affiliation::SameEnsemble
+            || matches!(self.common, Some((_, Comparison::Equal)))
+    }
+
+    pub(crate) fn awaits_unproven_history(&self) -> bool {
+        matches!(self.stage, Stage::AwaitingPlan) && !self.is_leader_proven()
+    }
+
+    pub(super) fn on_common(
+        &mut self,
+        server: &Server,
+        zxid: Zxid,
+        header: &Bytes,
+    ) -> PacketResult {
+        if !matches!(self.stage, Stage::AwaitingPlan) {
+            return Err(LeaderViolation::OutOfOrder { packet: "the common transaction" });
+        }
+        let comparison = match (server.log.header(zxid), header.is_empty()) {
+            (Some(own), false) if own == header => Comparison::Equal,
+            (Some(_), false) => return Err(LeaderViolation::OtherTransaction { zxid }),
+            (None, true) => Comparison::BothInSnapshots,
+            (Some(_), true) | (None, false) => Comparison::Impossible,
+        };
+        self.common = Some((zxid, comparison));
+        Ok(())
+    }
+
+    pub(super) fn on_diff(&mut self, server: &Server, outputs: &mut Vec<Output>) -> PacketResult {
+        self.on_plan()?;
+        let last = server.log.last();
+        // Apache ZooKeeper can prove nothing, so every restart under it would cost a snapshot.
+        let is_accepted = self.is_leader_proven()
+            || self.common == Some((last, Comparison::BothInSnapshots))
+            || !self.capabilities.contains(Capabilities::HISTORY_CHECK);
+        if is_accepted && self.needs_snapshot.is_none() {
+            return Ok(());
+        }
+        // The log may end with the start of an epoch, which the leader's snapshot need not reach.
+        self.request_snapshot("DIFF", self.common.map_or(last, |(zxid, _)| zxid), outputs)
+    }
+
+    /// Reconnects to the same leader, which already has this server's promise, and requests a
+    /// snapshot that reaches `kept`.
+    fn request_snapshot(
+        &mut self,
+        packet: &'static str,
+        kept: Zxid,
+        outputs: &mut Vec<Output>,
+    ) -> PacketResult {
+        if self.needs_snapshot.replace(kept).is_some() {
+            return Err(LeaderViolation::NeedsSnapshot { packet });
+        }
+        let reason = format!("cannot use {packet} at {kept}; reconnecting to request a snapshot");
+        close(self.link, reason, outputs);
+        self.stage = Stage::Pausing { until: self.last_received_at.plus(DIAL_PAUSE_MS) };
+        Ok(())
+    }
+
+    fn on_plan(&mut self) -> PacketResult {
         if !matches!(self.stage, Stage::AwaitingPlan) {
             return Err(LeaderViolation::OutOfOrder { packet: "DIFF, TRUNC or SNAP" });
         }
@@ -35,27 +106,22 @@ impl Following {
             return Err(LeaderViolation::TruncOutOfRange { to, committed, last });
         }
         if to < committed && !server.may_discard_committed() {
-            return Err(LeaderViolation::TruncLosesCommitted { to, committed });
+            return Err(LeaderViolation::LosesCommitted { after: to, committed });
         }
         if to == last {
             return Ok(());
         }
-        // The store may have no snapshot old enough to roll back a committed transaction.
-        if to < committed || server.log.newest_up_to(to) != Some(to) {
-            if self.needs_snapshot.is_some() {
-                return Err(LeaderViolation::NeedsSnapshot { packet: "TRUNC" });
-            }
-            // The history starts with a snapshot that contains transactions to be truncated. A
-            // leader sent that snapshot and never committed it. Reconnect to the same leader, which
-            // already has this server's promise, and request a full snapshot.
-            self.needs_snapshot = Some(to);
-            close(
-                self.link,
-                format!("cannot truncate the log to {to}; reconnecting to request a snapshot"),
-                outputs,
-            );
-            self.stage = Stage::Pausing { until: self.last_received_at.plus(DIAL_PAUSE_MS) };
-            return Ok(());
+        // A restarted server does not know how much of its log is committed.
+        let has_restarted = committed == Zxid::ZERO;
+        let needs_proof = has_restarted || self.capabilities.contains(Capabilities::HISTORY_CHECK);
+        // The store may have no snapshot old enough to roll back a committed transaction. It has
+        // none either if a leader sent a snapshot and never committed it.
+        let is_possible = to >= committed && server.log.newest_up_to(to) == Some(to);
+        if !is_possible || (needs_proof && !self.is_leader_proven()) {
+            return self.request_snapshot("TRUNC", to, outputs);
+        }
+        if has_restarted {
+            outputs.push(Output::SetAside(SetAside::After(to)));
         }
         server.truncate(to, outputs);
         Ok(())
@@ -73,8 +139,12 @@ impl Following {
         if to.epoch() > self.epoch || to < Zxid::ZERO {
             return Err(LeaderViolation::SnapOutOfRange { to, committed });
         }
-        if to < committed && !server.may_discard_committed() {
-            return Err(LeaderViolation::SnapLosesCommitted { to, committed });
+        // The start of an epoch is no transaction, so no leader lacks it.
+        let is_epoch_start = committed > Zxid::ZERO && committed.counter() == 0;
+        let kept = self.needs_snapshot.or(self.common.map(|(zxid, _)| zxid));
+        let common = kept.filter(|_| !is_epoch_start).map_or(to, |kept| kept.min(to));
+        if common < committed && !server.may_discard_committed() {
+            return Err(LeaderViolation::LosesCommitted { after: common, committed });
         }
         if let Some(required) = self.needs_snapshot
             && to < required
@@ -82,12 +152,12 @@ impl Following {
             // A commit up to that zxid may rely on this server's copy, so the copy must be kept.
             return Err(LeaderViolation::SnapTooOld { to, required });
         }
-        let common = self.needs_snapshot.unwrap_or(to);
+        let last = server.log.last();
+        let maybe_committed = if committed == Zxid::ZERO { last } else { committed };
+        if last > Zxid::ZERO && (common < maybe_committed || !self.is_leader_proven()) {
+            outputs.push(Output::SetAside(SetAside::All(to)));
+        }
         if common < committed {
-            assert!(
-                server.may_discard_committed(),
-                "committed transactions are discarded only after a forced recovery"
-            );
             outputs.push(Output::DiscardsCommitted { after: common, committed });
             server.log.forget_committed();
         }

@@ -12,6 +12,7 @@ use super::{Leading, Stage};
 use crate::capabilities::Capabilities;
 use crate::ensemble::Membership;
 use crate::io::{LinkId, LogReadError, Output, ReadPurpose, SMALL_DIFF_BYTES};
+use crate::log_view::header_of;
 use crate::message::Message;
 use crate::progress::{self, Progress};
 use crate::server::{Server, send};
@@ -82,8 +83,10 @@ impl Leading {
                 _ if needs_lookup => {
                     self.log_lookups.insert(progress.link);
                     let purpose = ReadPurpose::StartDiff { is_buffered };
-                    outputs.push(Output::ReadLog { link: progress.link, after: last, purpose });
-                    progress.enter(progress::Stage::AwaitingLookup { committed }, now);
+                    let compared = (needs_proof(progress) && last.counter() > 1).then_some(last);
+                    let after = compared.map_or(last, |it| Zxid(it.0 - 1));
+                    outputs.push(Output::ReadLog { link: progress.link, after, purpose });
+                    progress.enter(progress::Stage::AwaitingLookup { committed, compared }, now);
                 }
                 // Wait until the local disk has caught up with the commits. A snapshot taken now
                 // would remove transactions from the learner's disk that a commit may rely on, and
@@ -92,7 +95,10 @@ impl Leading {
                 // A snapshot holds only the latest configuration. While that one may still fail,
                 // the learner must already know the previous one.
                 SyncPlan::Snap if may_fail && progress.config_version < current_version => {}
-                plan => begin(server, &target, progress, plan, now, outputs),
+                plan => {
+                    send_common(server, progress, last.min(target.committed), outputs);
+                    begin(server, &target, progress, plan, now, outputs);
+                }
             }
         }
         debug_assert!(self.log_lookups.len() <= LOG_LOOKUPS_MAX, "the log lookups are bounded");
@@ -139,7 +145,17 @@ impl Leading {
         let target = self.target(server);
         let was_lookup = self.log_lookups.remove(&link);
         match self.learners.at_link(link).map(|it| (it.stage, it, entries)) {
-            Some((progress::Stage::AwaitingLookup { committed }, progress, Err(_))) => {
+            Some((progress::Stage::AwaitingLookup { compared, .. }, progress, Ok(mut entries)))
+                if compared.is_none() || compared == entries.first().map(|(zxid, _)| *zxid) =>
+            {
+                if let Some(zxid) = compared {
+                    let header = header_of(&entries.remove(0).1);
+                    send(link, Message::Common { zxid, header }, outputs);
+                }
+                send(link, Message::Diff { to: target.committed }, outputs);
+                send_entries(&target, progress, compared, entries, now, outputs);
+            }
+            Some((progress::Stage::AwaitingLookup { committed, .. }, progress, _)) => {
                 progress.enter(progress::Stage::Promised { last: NO_HISTORY, committed }, now);
             }
             Some((progress::Stage::CatchingUp { .. }, progress, Err(error))) => {
@@ -147,12 +163,8 @@ impl Leading {
                 let id = progress.id;
                 self.learners.drop_learner(id, &error.to_string(), outputs);
             }
-            Some((progress::Stage::AwaitingLookup { .. }, progress, Ok(entries))) => {
-                send(link, Message::Diff { to: target.committed }, outputs);
-                send_entries(&target, progress, entries, now, outputs);
-            }
             Some((progress::Stage::CatchingUp { .. }, progress, Ok(entries))) => {
-                send_entries(&target, progress, entries, now, outputs);
+                send_entries(&target, progress, None, entries, now, outputs);
             }
             _ => {}
         }
@@ -171,6 +183,22 @@ fn is_before_window(server: &Server, last: Zxid) -> bool {
 fn is_large_diff(server: &Server, after: Zxid, to: Zxid) -> bool {
     let mut entries = server.log.entries_after(after).take_while(|entry| entry.zxid <= to);
     entries.try_fold(SMALL_DIFF_BYTES, |left, it| left.checked_sub(it.payload.len())).is_none()
+}
+
+/// Whether a learner accepts a DIFF only after it has compared a transaction.
+fn needs_proof(progress: &Progress) -> bool {
+    progress.capabilities.contains(Capabilities::HISTORY_CHECK)
+        && !progress.capabilities.contains(Capabilities::SAME_ENSEMBLE)
+}
+
+/// Sends the newest transaction up to `last`, for the learner to compare with its own.
+fn send_common(server: &Server, progress: &Progress, last: Zxid, outputs: &mut Vec<Output>) {
+    if progress.capabilities.contains(Capabilities::HISTORY_CHECK)
+        && let Some(zxid) = server.log.newest_up_to(last)
+    {
+        let header = server.log.header(zxid).unwrap_or_default();
+        send(progress.link, Message::Common { zxid, header }, outputs);
+    }
 }
 
 /// Sends DIFF, TRUNC or SNAP, and the first chunk after DIFF or TRUNC.
@@ -276,12 +304,12 @@ fn send_outstanding(
 fn send_entries(
     target: &Target,
     progress: &mut Progress,
+    mut sent: Option<Zxid>,
     entries: Vec<(Zxid, Bytes)>,
     now: Millis,
     outputs: &mut Vec<Output>,
 ) {
     let committed = entries.into_iter().take_while(|(zxid, _)| *zxid <= target.committed);
-    let mut sent = None;
     for (zxid, payload) in committed {
         send_committed(progress.link, zxid, payload, outputs);
         sent = Some(zxid);

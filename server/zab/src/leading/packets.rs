@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::{Leading, Stage};
+use crate::capabilities::Capabilities;
 use crate::ensemble::ServerId;
 use crate::io::{LinkId, Output};
 use crate::learners::counts_toward_quorum;
@@ -51,7 +52,7 @@ impl Leading {
             let grace_ms = extensions.session_grace_ms.min(server.config.sync_limit_ms());
             server.failover.extend_session_grace(now.plus(grace_ms));
         }
-        let capabilities = extensions.capabilities.intersection(server.failover.capabilities());
+        let capabilities = server.failover.capabilities().negotiate(extensions.capabilities);
         let progress =
             Progress::new(id, link, membership, accepted, config_version, capabilities, now);
         if let Some(old) = self.learners.link_to_probe(&progress) {
@@ -71,12 +72,21 @@ impl Leading {
         now: Millis,
         outputs: &mut Vec<Output>,
     ) -> PacketResult {
-        let Progress { id, accepted, .. } = progress;
+        let Progress { id, accepted, capabilities, .. } = progress;
         assert_ne!(id, server.id(), "a leader does not count twice toward its own quorum");
         let voter = counts_toward_quorum(server, &progress);
         if self.stage != Stage::Gathering && accepted > self.epoch {
             let violation = LearnerViolation::LaterPromise { id, accepted };
-            if voter && server.should_step_down_for(now, id, accepted) {
+            if !capabilities.contains(Capabilities::SAME_ENSEMBLE) {
+                // The voter may have the last copy of another history, which a higher epoch would
+                // replace. LEADERINFO lets it report why it stays out.
+                if self.stage == Stage::Broadcast
+                    && capabilities.contains(Capabilities::HISTORY_CHECK)
+                {
+                    let info = Message::LeaderInfo { epoch: self.epoch, capabilities };
+                    send(progress.link, info, outputs);
+                }
+            } else if voter && server.should_step_down_for(now, id, accepted) {
                 // The voter can never follow this epoch. Step down so that a new epoch includes it;
                 // otherwise the ensemble stays one voter short.
                 close(progress.link, violation.to_string(), outputs);

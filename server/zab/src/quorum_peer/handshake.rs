@@ -32,6 +32,12 @@ impl QuorumPeer {
         following.capabilities()
     }
 
+    /// Whether this learner waits for the history of a leader that may belong to another ensemble.
+    #[must_use]
+    pub fn awaits_unproven_history(&self) -> bool {
+        matches!(&self.role, Role::Following(following) if following.awaits_unproven_history())
+    }
+
     /// Returns the learners of this leader, each with the capabilities that both have.
     #[must_use]
     pub fn learner_capabilities(&self) -> Vec<(ServerId, Capabilities)> {

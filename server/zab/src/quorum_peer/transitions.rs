@@ -69,6 +69,7 @@ impl QuorumPeer {
                 }
             }
             Role::Following(following) => {
+                following.delay_next_attempt(&mut self.server, now);
                 let failover = &mut self.server.failover;
                 failover.suspects_leader = false;
                 failover.lost_leader = failover.timeout.is_enabled().then(|| following.leader());

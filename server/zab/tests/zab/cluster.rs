@@ -2,6 +2,7 @@
 //! step.
 
 mod confirmations;
+mod ensemble_ids;
 mod fake_peers;
 mod faults;
 mod timers;
@@ -28,6 +29,8 @@ pub(crate) struct Server {
     /// Whether the test plays this server. A fake server accepts links, and its incoming packets
     /// are only traced.
     pub(crate) fake: bool,
+    /// Whether the server has the ensemble id.
+    pub(crate) has_id: bool,
     /// Whether the process is stopped, so that its inputs wait.
     pub(crate) paused: bool,
     /// The election notifications that a fake server received.
@@ -158,6 +161,7 @@ impl Cluster {
             config,
             peer: None,
             fake: false,
+            has_id: true,
             paused: false,
             received: Vec::new(),
             disk: Disk { trusted: true, ..Disk::default() },
@@ -254,7 +258,8 @@ impl Cluster {
     }
 
     fn execute(&mut self, id: ServerId, outputs: Vec<Output>) {
-        for output in outputs {
+        for mut output in outputs {
+            self.compare_ensemble_ids(id, &mut output);
             self.trace_output(id, &output);
             match output {
                 Output::Notify { to, notification } => {
@@ -304,6 +309,8 @@ impl Cluster {
                 Output::StatusChanged(member_status) => self.on_status_changed(id, member_status),
                 Output::ElectionBackoffStarted { .. }
                 | Output::DiscardsCommitted { .. }
+                | Output::SetAside(_)
+                | Output::LeaderRefused { .. }
                 | Output::Failover(_)
                 | Output::HandedOff => {}
             }

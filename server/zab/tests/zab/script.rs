@@ -126,7 +126,7 @@ impl Runner {
                 cluster.show_pings = shown.contains(&"pings");
             }
             "log" | "epochs" | "snapshot" | "untrusted" | "copied" | "files"
-            | "without-heartbeats" | "fake" => {
+            | "without-heartbeats" | "without-id" | "history-check" | "fake" => {
                 self.prepare(arguments)?;
             }
             "start" => {
@@ -250,6 +250,8 @@ impl Runner {
             "untrusted" => server.disk.trusted = false,
             "copied" => server.disk.is_copy = true,
             "without-heartbeats" => server.config.failure_timeout_ms = 0,
+            "without-id" => server.has_id = false,
+            "history-check" => server.config.capabilities = zab::Capabilities::HISTORY_CHECK,
             "files" => {
                 let version = arguments.zxid("version")?;
                 let members = configuration(version, &rest.join(" "));
@@ -298,21 +300,21 @@ fn message(arguments: &Arguments) -> Result<(Message, History), Box<dyn Error>> 
     let target = || zxid(arguments.at(3)?);
     let epoch = || -> Result<Epoch, Box<dyn Error>> { Ok(Epoch(arguments.at(3)?.parse()?)) };
     let payload = Bytes::from_static(b"payload");
+    let capabilities =
+        zab::Capabilities::from_names(arguments.key("with").unwrap_or("").split(' '));
     let info = |membership| -> Result<Message, Box<dyn Error>> {
         Ok(Message::LearnerInfo {
             id: ServerId(arguments.number("id", arguments.id(0)?.0)?),
             membership,
             accepted: Epoch(arguments.number("accepted", 0)? as u32),
             config_version: arguments.number("config", 0)? as i64,
-            extensions: zab::Extensions::default(),
+            extensions: zab::Extensions { capabilities, session_grace_ms: 0 },
         })
     };
     let message = match arguments.at(2)? {
         "FollowerInfo" => info(Membership::Voter)?,
         "ObserverInfo" => info(Membership::Observer)?,
-        "LeaderInfo" => {
-            Message::LeaderInfo { epoch: epoch()?, capabilities: zab::Capabilities::NONE }
-        }
+        "LeaderInfo" => Message::LeaderInfo { epoch: epoch()?, capabilities },
         "AckEpoch" => Message::AckEpoch {
             current: match arguments.key("current") {
                 Some("none") | None => None,
@@ -337,6 +339,10 @@ fn message(arguments: &Arguments) -> Result<(Message, History), Box<dyn Error>> 
             zxid: target()?,
             leader: ServerId(arguments.number("leader", 0)?),
         },
+        "Common" => {
+            let header = arguments.key("header").unwrap_or_default().to_owned().into();
+            Message::Common { zxid: target()?, header }
+        }
         "UpToDate" => Message::UpToDate,
         "Ping" => Message::Ping { zxid: target()?, sessions: Bytes::new() },
         other => return Err(format!("unknown message {other}").into()),
@@ -453,4 +459,9 @@ fn reconfig_scripts_pass() {
 #[test]
 fn standalone_scripts_pass() {
     run_directory("standalone");
+}
+
+#[test]
+fn other_history_scripts_pass() {
+    run_directory("other_histories");
 }

@@ -31,6 +31,9 @@ pub(crate) fn line(id: ServerId, output: &Output, other: Option<ServerId>) -> St
             let next = next.unwrap_or_default();
             format!("s{id} configuration {}: {}{next}", current.version, members(current))
         }
+        Output::SetAside(zab::SetAside::After(after)) => format!("s{id} set aside after={after}"),
+        Output::SetAside(zab::SetAside::All(_)) => format!("s{id} set aside all"),
+        Output::LeaderRefused { leader, .. } => format!("s{id} refuses s{leader}"),
         Output::Truncate { after } => format!("s{id} truncate after={after}"),
         Output::InstallSnapshot { zxid } => format!("s{id} install snapshot={zxid}"),
         Output::Deliver { zxid, .. } => format!("s{id} deliver {zxid}"),
@@ -99,6 +102,7 @@ pub(crate) fn message_text(message: &Message) -> String {
             format!("Ping round={}", zxid.0.abs_diff(i64::MIN))
         }
         Message::Ping { zxid, .. } => format!("Ping {zxid}"),
+        Message::Common { zxid, .. } => format!("Common {zxid}"),
         Message::Heartbeat { sent_at: Some(_) } => "Heartbeat".to_string(),
         Message::Heartbeat { sent_at: None } => "Heartbeat missing".to_string(),
     }

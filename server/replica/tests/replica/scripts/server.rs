@@ -188,7 +188,10 @@ impl Process {
                 StepOutcome::Report(input) => return Some(input),
                 // Write the snapshot immediately, since nothing waits for it.
                 StepOutcome::Snapshot(job) => drop(self.housekeeper.write(job)),
-                StepOutcome::SnapshotSkipped | StepOutcome::Segment | StepOutcome::Nothing => {}
+                StepOutcome::SnapshotSkipped
+                | StepOutcome::SetAside(..)
+                | StepOutcome::Segment
+                | StepOutcome::Nothing => {}
             }
         }
         None
@@ -272,6 +275,7 @@ fn log_line(task: &LogTask) -> Option<String> {
         | LogTask::SaveEpochs { .. }
         | LogTask::SaveConfigurations { .. }
         | LogTask::SavePasswords { .. }
+        | LogTask::SetAside(_)
         | LogTask::Read { .. } => None,
         LogTask::Truncate { after, rebuild } => {
             Some(format!("truncates its log to {after}, {rebuild:?}"))

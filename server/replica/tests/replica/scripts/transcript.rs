@@ -62,6 +62,7 @@ pub(crate) fn report_text(report: Report) -> String {
         Report::DiscardsCommitted { after, .. } => {
             format!("discards committed transactions after {after}")
         }
+        Report::LeaderRefused { leader, .. } => format!("refuses leader {leader}"),
         Report::ReadOnlyStarted => "⇨ read-only".to_owned(),
         Report::ReadOnlyEnded => "leaves read-only mode".to_owned(),
         Report::LocalSessionExpired { session } => {

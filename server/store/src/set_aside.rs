@@ -1,0 +1,128 @@
+//! Keeps a copy of history that a leader replaces, in case no other server has it.
+//!
+//! A copy consists of ordinary files with a prefix, which makes every server ignore them:
+//!
+//! ```text
+//! replaced-300000009.snapshot.300000002    a whole history that ended with 3:9
+//! replaced-300000009.log.300000001
+//! truncated-300000009.log.300000008        only the transactions 3:8 and 3:9
+//! ```
+//!
+//! A copy is durable before the history changes. It replaces the previous copy of its kind.
+
+use std::path::PathBuf;
+
+use zab::{SetAside, Zxid};
+
+use crate::disk::Dir;
+use crate::error::Result;
+use crate::files::Files;
+use crate::log::reader::{Reader, logs};
+use crate::log::segment;
+use crate::snapshots::snapshot_file::{self, CHUNK_BYTES};
+
+const REPLACED: &str = "replaced-";
+const TRUNCATED: &str = "truncated-";
+
+/// Returns the last zxid of the copy to which a file belongs, if that copy is of this kind.
+fn last_of(kind: &str, name: &str) -> Option<Zxid> {
+    let (last, original) = name.strip_prefix(kind)?.split_once('.')?;
+    segment::zxid_of(original).or_else(|| snapshot_file::zxid_of(original))?;
+    i64::from_str_radix(last, 16).ok().map(Zxid)
+}
+
+pub(crate) fn is_set_aside(name: &str) -> bool {
+    [REPLACED, TRUNCATED].iter().any(|kind| last_of(kind, name).is_some())
+}
+
+/// Removes the files that `selects`.
+pub(crate) fn remove(files: &Files, selects: impl Fn(&str) -> bool) -> Result<()> {
+    for dir in [Dir::Data, Dir::Log] {
+        for name in files.list(dir)?.iter().filter(|name| selects(name)) {
+            files.remove(dir, name)?;
+        }
+    }
+    Ok(())
+}
+
+/// Copies `part` of the history that ends with `last`. Returns the pattern of the copy's names, or
+/// `None` if the volume is full.
+pub(crate) fn keep(files: &Files, part: SetAside, last: Zxid) -> Result<Option<PathBuf>> {
+    let (kind, dir) = match part {
+        SetAside::After(_) => (TRUNCATED, Dir::Log),
+        SetAside::All(_) => (REPLACED, Dir::Data),
+    };
+    let prefix = format!("{kind}{:x}.", last.0);
+    // A copy with a later end stays. A crash may have interrupted the change for which it was made.
+    let is_outdated = |name: &str| last_of(kind, name).is_some_and(|end| end <= last);
+    remove(files, is_outdated)?;
+    let copied = match part {
+        SetAside::After(after) => copy_log(files, &prefix, after, after),
+        SetAside::All(new_end) => copy_history(files, &prefix, new_end),
+    };
+    match copied.and_then(|()| files.sync_dir(Dir::Log)) {
+        Err(error) if error.is_storage_full() => remove(files, is_outdated).map(|()| None),
+        copied => copied.map(|()| Some(files.path(dir, &format!("{prefix}*")))),
+    }
+}
+
+/// Copies the snapshots, and the log after the oldest of them.
+fn copy_history(files: &Files, prefix: &str, new_end: Zxid) -> Result<()> {
+    let snapshots = snapshot_file::list(files)?;
+    for name in snapshots.iter().map(|it| &it.name) {
+        let to = format!("{prefix}{name}");
+        if !files.try_hard_link(Dir::Data, name, &to) {
+            copy_snapshot(files, name, &to)?;
+        }
+    }
+    files.sync_dir(Dir::Data)?;
+    copy_log(files, prefix, snapshots.first().map_or(Zxid::ZERO, |it| it.zxid), new_end)
+}
+
+fn copy_snapshot(files: &Files, from: &str, to: &str) -> Result<()> {
+    let (from, mut to) = (files.open(Dir::Data, from)?, files.create(Dir::Data, to)?);
+    let (mut chunk, mut offset) = (from.chunk_buffer(CHUNK_BYTES)?, 0);
+    while let read @ 1.. = from.read_at(offset, &mut chunk)? {
+        to.write_at(offset, &chunk[..read])?;
+        offset += read as u64;
+    }
+    to.sync()
+}
+
+/// Copies the transactions after `after`. The log is about to be truncated to `new_end`.
+fn copy_log(files: &Files, prefix: &str, after: Zxid, new_end: Zxid) -> Result<()> {
+    let logs = logs(files)?;
+    let file_with = |zxid| logs.iter().rfind(|first| **first <= zxid);
+    for first in logs.iter().filter(|first| Some(*first) >= file_with(after)) {
+        let name = segment::name(*first);
+        // A truncation changes one file in place, and the newest is mostly preallocated space.
+        let may_link = ![file_with(new_end), logs.last()].contains(&Some(first));
+        if !(may_link && files.try_hard_link(Dir::Log, &name, &format!("{prefix}{name}"))) {
+            copy_records(files, &name, prefix, after)?;
+        }
+    }
+    Ok(())
+}
+
+fn copy_records(files: &Files, name: &str, prefix: &str, after: Zxid) -> Result<()> {
+    let mut reader = Reader::open(files, name)?;
+    let first = loop {
+        match reader.next()? {
+            Some(record) if record.zxid > after => break record,
+            Some(_) => {}
+            None => return Ok(()),
+        }
+    };
+    let mut file = files.create(Dir::Log, &format!("{prefix}{}", segment::name(first.zxid)))?;
+    let (mut bytes, mut offset) = (segment::frame(0, false).0.to_vec(), 0);
+    segment::push_record(&mut bytes, &first.payload);
+    while let Some(record) = reader.next()? {
+        if bytes.len() >= CHUNK_BYTES {
+            file.write_at(offset, &bytes)?;
+            offset += std::mem::take(&mut bytes).len() as u64;
+        }
+        segment::push_record(&mut bytes, &record.payload);
+    }
+    file.write_at(offset, &bytes)?;
+    file.sync()
+}

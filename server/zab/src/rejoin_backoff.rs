@@ -1,0 +1,62 @@
+//! Delays the next attempt to follow a leader with which synchronization has failed.
+//!
+//! A learner would otherwise dial again at once, and make the leader send the same snapshot
+//! thousands of times. During the delay, the learner can still elect or follow any other leader.
+
+use std::collections::BTreeMap;
+
+use crate::ensemble::ServerId;
+use crate::message::{Affiliation, Notification, ServerState};
+use crate::zxid::{Epoch, Millis, Zxid};
+
+/// The first and the longest delay after a repeated failure. The cause may be a broken link, so a
+/// server must not stay out for long.
+const FAILED_MS: (u64, u64) = (100, 5_000);
+
+/// The first and the longest delay after a refusal. The first is enough to elect another leader.
+/// The cause lasts until an administrator acts.
+const REFUSED_MS: (u64, u64) = (1_000, 60_000);
+
+/// Why a learner left a leader before it served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The link broke, or a packet was invalid. With another epoch or another end of the learner's
+    /// log, the next failure is not a repetition.
+    Failed { epoch: Epoch, last: Zxid },
+    /// The leader lacks the learner's history.
+    Refused(Affiliation),
+}
+
+#[derive(Debug)]
+struct Delay {
+    cause: Cause,
+    for_ms: u64,
+    until: Millis,
+}
+
+/// The delay of each leader since this server last served.
+#[derive(Debug, Default)]
+pub(crate) struct RejoinBackoff(BTreeMap<ServerId, Delay>);
+
+impl RejoinBackoff {
+    /// Starts a delay, which doubles whenever the cause repeats. A first failure has none.
+    pub(crate) fn begin(&mut self, now: Millis, leader: ServerId, cause: Cause) {
+        let previous_ms = self.0.get(&leader).filter(|it| it.cause == cause).map(|it| it.for_ms);
+        let doubled = |(first, max)| previous_ms.map(|ms| (2 * ms).clamp(first, max));
+        let for_ms = match cause {
+            Cause::Failed { .. } => doubled(FAILED_MS).unwrap_or(0),
+            Cause::Refused(_) => doubled(REFUSED_MS).unwrap_or(REFUSED_MS.0),
+        };
+        self.0.insert(leader, Delay { cause, for_ms, until: now.plus(for_ms) });
+    }
+
+    /// Whether `notification` names a leader whose delay is not over.
+    pub(crate) fn ignores(&self, now: Millis, notification: &Notification) -> bool {
+        let Notification { state, vote, affiliation, .. } = *notification;
+        self.0.get(&vote.leader).filter(|it| now < it.until).is_some_and(|it| match it.cause {
+            Cause::Failed { epoch, .. } => state != ServerState::Looking && vote.epoch == epoch,
+            // The real member may return while another server with its id is refused.
+            Cause::Refused(refused) => refused == affiliation,
+        })
+    }
+}

@@ -1,0 +1,84 @@
+//! Decides what a server believes of a peer that may belong to another ensemble. An address and a
+//! server id prove nothing, because both are reused.
+
+use super::Server;
+use crate::capabilities::Capabilities;
+use crate::configuration::Configuration;
+use crate::ensemble::ServerId;
+use crate::io::Output;
+use crate::message::{Affiliation, Notification};
+use crate::rejoin_backoff::RejoinBackoff;
+use crate::zxid::Zxid;
+
+impl Server {
+    /// Records whether a member's latest notification has this server's ensemble id.
+    pub(crate) fn record_affiliation(&mut self, from: ServerId, notification: &Notification) {
+        let is_same = notification.affiliation == Affiliation::SameEnsemble;
+        if is_same && self.configurations.is_member(from) {
+            let shown = notification.pre_vote.map(|_| Capabilities::HEARTBEATS);
+            self.same_ensemble.insert(from, shown.unwrap_or_default());
+        } else {
+            self.same_ensemble.remove(&from);
+        }
+    }
+
+    /// Returns the affiliation of the server that sent LEADERINFO with the capabilities `link`.
+    /// Returns `None` if that cannot be the server that sent the notifications of `leader`.
+    pub(crate) fn affiliation_of_leader(
+        &self,
+        leader: ServerId,
+        link: Capabilities,
+    ) -> Option<Affiliation> {
+        if link.contains(Capabilities::SAME_ENSEMBLE) {
+            return Some(Affiliation::SameEnsemble);
+        }
+        let Some(shown) = self.same_ensemble.get(&leader) else {
+            return Some(Affiliation::Unknown);
+        };
+        // An earlier release does not confirm the id in LEADERINFO.
+        let is_earlier_release = !link.contains(Capabilities::HISTORY_CHECK)
+            && link.contains(shown.intersection(self.failover.capabilities()));
+        is_earlier_release.then_some(Affiliation::SameEnsemble)
+    }
+
+    /// Adopts another server's configuration if it is newer. Returns whether it was adopted.
+    ///
+    /// The sender must have this server's ensemble id, be a member, or be listed in this server's
+    /// configuration files. Any other sender may belong to another ensemble, such as a restored
+    /// copy with a higher version.
+    pub(crate) fn learn_configuration(
+        &mut self,
+        from: ServerId,
+        notification: &Notification,
+        outputs: &mut Vec<Output>,
+    ) -> bool {
+        let is_same = notification.affiliation == Affiliation::SameEnsemble;
+        let is_trusted = is_same
+            || self.configurations.is_member(from)
+            || self.config.configured_ids.contains(&from);
+        if !is_trusted {
+            return false;
+        }
+        self.peer_configurations.insert(from, notification.configuration.clone());
+        self.peer_configurations.retain(|id, _| self.configurations.is_member(*id));
+        let newer = self.configurations.newer(self.config.codec, &notification.configuration);
+        let newer = newer.filter(|it| is_same || !self.is_foreign(from, it));
+        let is_adopted = newer.is_some_and(|newer| self.configure(|it| it.adopt(newer), outputs));
+        if is_adopted {
+            // A forced recovery makes a refused leader acceptable.
+            self.rejoin = RejoinBackoff::default();
+        }
+        is_adopted
+    }
+
+    /// Whether `theirs` lists further members besides its sender, and this server knows none of
+    /// them. Addresses without a version prove nothing, because each server's file may differ.
+    fn is_foreign(&self, sender: ServerId, theirs: &Configuration) -> bool {
+        let own = &self.configurations.current;
+        let mut others = theirs.quorum_addresses.iter().filter(|(id, _)| **id != sender).peekable();
+        own.version > Zxid::ZERO
+            && self.log.last() > Zxid::ZERO
+            && others.peek().is_some()
+            && others.all(|(id, address)| own.quorum_addresses.get(id) != Some(address))
+    }
+}
