@@ -132,6 +132,13 @@ seeds: ## simulate RUNS seeds with an optimized simulator and all assertions
 injected-bugs: ## find new seeds that expose the simulator's injected bugs, when their test has become slow
 	cargo run --profile seeds -p zab-sim -- --refresh
 
+# Only the command line selects files.
+FILES =
+
+.PHONY: mutants
+mutants: ## break the safety checks in one place at a time, and fail if no test notices; FILES=volume_check.rs selects files
+	@e2e/mutants $(FILES)
+
 .PHONY: fuzz
 fuzz: ## fuzz each parser with up to ten million inputs; PARSER=log selects one, INPUTS=100000 is a short run
 	@server/fuzz/run $(PARSER)

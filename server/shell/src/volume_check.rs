@@ -12,9 +12,6 @@
 //!
 //! The operator's answer overrules both, until the server has a leader.
 
-#[cfg(test)]
-mod tests;
-
 use replica::Now;
 use zab::{Millis, VoteRight, Zxid};
 

@@ -9,3 +9,4 @@ mod log_worker;
 mod routing;
 mod shard_driver;
 mod stream;
+mod volume_check;

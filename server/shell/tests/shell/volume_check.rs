@@ -1,8 +1,9 @@
 //! Tests of the volume check across restarts.
 
-use VoteRight::{AfterSync, Full, WithAllVoters};
-
-use super::*;
+use replica::Now;
+use shell::{MarkerFile, VolumeAnswer, VolumeCheck, VolumeStart, VolumeState};
+use zab::VoteRight::{AfterSync, Full, WithAllVoters};
+use zab::{Millis, Zxid};
 
 const LAST: Zxid = Zxid(7);
 const CREATED_NS: u128 = 5;
@@ -105,4 +106,38 @@ fn only_voter_needs_no_check() {
     let copy = MarkerFile { text: "copy".to_owned(), created_ns: 0 };
     let alone = VolumeStart { has_peers: false, ..found("b", &copy) };
     assert_eq!(VolumeCheck::begin(at(0), alone).state(), None);
+}
+
+#[test]
+fn answer_applies_only_to_its_pod_and_decides_the_vote() {
+    let all = Some("a leader, all other voters, or the operator");
+    for (directive, expected) in [
+        ("original:b", (None, Full, None)),
+        ("copy:b", (Some("copy"), AfterSync, Some("a leader"))),
+        ("restored:b", (Some("restored"), Full, None)),
+        ("original:a", (Some("unchecked"), WithAllVoters, all)),
+        ("original:ab", (Some("unchecked"), WithAllVoters, all)),
+    ] {
+        let mut check = begin(0, "b", &markers()[0]);
+        check.poll(at(1), false, VolumeAnswer::parse(directive, check.pod_uid()));
+        let state = check.state().map(VolumeState::as_str);
+        assert_eq!((state, check.vote_right(), check.waits_for()), expected, "{directive}");
+    }
+}
+
+#[test]
+fn copy_is_marked_once_and_not_at_every_poll() {
+    let mut check = begin(0, "b", &markers()[0]);
+    let markers = [1, 2].map(|seconds| check.poll(at(seconds), false, Some(VolumeAnswer::Copy)));
+    assert_eq!(markers.map(|it| it.is_some()), [true, false]);
+}
+
+/// The operator recognizes an original by these two values.
+#[test]
+fn check_reports_own_files_only_with_proof_and_the_time_of_the_last_check() {
+    let [serving, _] = markers();
+    for (created_ns, has_own_files) in [(CREATED_NS, true), (0, false), (CREATED_NS + 1, false)] {
+        let check = begin(0, "b", &MarkerFile { text: serving.text.clone(), created_ns });
+        assert_eq!((check.has_own_files(), check.checked_ms()), (has_own_files, Some(1000)));
+    }
 }
