@@ -56,6 +56,8 @@ mod host;
 
 mod world;
 
+mod two_ensembles;
+
 mod run;
 
 mod scenario;

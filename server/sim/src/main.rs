@@ -33,6 +33,9 @@ struct Arguments {
     /// Run every ensemble in pods, and often restore a disk from a snapshot.
     #[arg(long)]
     pods: bool,
+    /// Run two ensembles that reach each other's servers, and empty the disks of majorities.
+    #[arg(long)]
+    two_ensembles: bool,
     /// Inject the bug with this name, to find the seeds that expose it.
     #[arg(long, value_parser = parse_bug)]
     planted: Option<InjectedBug>,
@@ -58,6 +61,7 @@ fn main() -> ExitCode {
         mixes_reconfig,
         has_standby,
         has_pods: arguments.pods,
+        has_two_ensembles: arguments.two_ensembles,
         ..Options::default()
     };
     match arguments.seed {

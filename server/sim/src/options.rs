@@ -22,6 +22,10 @@ pub struct Options {
     pub has_standby: bool,
     /// Whether every ensemble runs in pods, with frequent restores of disks.
     pub has_pods: bool,
+    /// Whether two ensembles share addresses, and majorities lose their disks.
+    pub has_two_ensembles: bool,
+    /// Whether those servers compare no transactions, which the checks must notice.
+    pub skips_history_check: bool,
 }
 
 impl Options {
@@ -50,8 +54,9 @@ impl Options {
         let mixed = if self.mixes_reconfig { " --mixed-reconfig" } else { "" };
         let standby = if self.has_standby { " --standby" } else { "" };
         let pods = if self.has_pods { " --pods" } else { "" };
+        let two = if self.has_two_ensembles { " --two-ensembles" } else { "" };
         let bug_flag = self.injected_bug.map(|it| format!(" --planted {it:?}")).unwrap_or_default();
-        format!("make sim SEED='{seed}{fixed}{mixed}{standby}{pods}{bug_flag}'")
+        format!("make sim SEED='{seed}{fixed}{mixed}{standby}{pods}{two}{bug_flag}'")
     }
 }
 
@@ -65,6 +70,8 @@ impl Default for Options {
             mixes_reconfig: false,
             has_standby: false,
             has_pods: false,
+            has_two_ensembles: false,
+            skips_history_check: false,
         }
     }
 }

@@ -14,6 +14,7 @@ use crate::host::Process;
 use crate::options::Options;
 use crate::profile::{MS, SECOND};
 use crate::trace::{Time, Violation};
+use crate::two_ensembles;
 use crate::world::{Phase, World};
 
 /// The time within which an ensemble must serve and commit after all faults end. It exceeds the
@@ -32,6 +33,9 @@ pub(crate) const SIBLING_SEED_STRIDE: u64 = 1_000_000_000_000;
 
 /// One seed in this many has a burst of writes instead of faults.
 const BURST_EVERY: u64 = 12;
+
+/// One seed in this many has two ensembles.
+const TWO_ENSEMBLES_EVERY: u64 = 12;
 
 /// The statistics of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -65,6 +69,10 @@ pub struct Summary {
 pub fn run(seed: u64, options: Options) -> Result<Summary, Violation> {
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         let random = |seed: u64| Random::new(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5eed);
+        if options.has_two_ensembles || (seed % TWO_ENSEMBLES_EVERY == 2 && options.is_plain()) {
+            let (committed, faults, coverage) = two_ensembles::run(random(seed), options)?;
+            return Ok(Summary { committed, faults, coverage, ..Summary::default() });
+        }
         let (recovery_us, world) = if seed % BURST_EVERY == 1 && options.is_plain() {
             let mut world = World::without_faults(random(seed), options);
             world.run_burst();

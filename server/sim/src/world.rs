@@ -483,6 +483,12 @@ fn static_configuration(members: &ModelMembers) -> Configuration {
         .expect("the model's configuration text must be valid")
 }
 
+/// Returns the settings of a server of a typical ensemble of three.
+pub(crate) fn typical_config(id: ServerId, random: &mut Random) -> replica::Config {
+    let (profile, shards) = (Profile::typical(3), ShardProfile::draw(random, None));
+    new_host(id, &initial_members(&profile, random), &profile, &shards, random).config
+}
+
 fn new_host(
     id: ServerId,
     members: &ModelMembers,

@@ -119,6 +119,21 @@ fn restored_disks_lose_no_write() {
     sim::run(1093, options).unwrap();
 }
 
+#[test]
+fn two_ensembles_stay_apart_and_keep_their_last_copies() {
+    let options = Options { has_two_ensembles: true, ..Options::default() };
+    let (failures, _) = run_all(number("SIM_FROM", 0), number("SIM_SEEDS", SEEDS) / 3, options);
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn histories_mix_without_the_comparison_of_transactions() {
+    let options =
+        Options { has_two_ensembles: true, skips_history_check: true, ..Options::default() };
+    let mut violations = (0..1000).filter_map(|seed| sim::run(seed, options).err());
+    assert!(violations.any(|it| it.check == "HistoriesApart"));
+}
+
 /// A lost `CreateIfNotExists` and a later `CheckNotExists` with its xid have the same transaction.
 #[test]
 fn checker_accepts_either_of_two_requests_with_the_same_transaction() {
