@@ -33,7 +33,8 @@ pub fn free_port(host: impl Into<IpAddr>) -> u16 {
         let mut blocks =
             (start..BLOCKS).chain(0..start).map(|block| FIRST_PORT + block * BLOCK_PORTS);
         let first = blocks.find(|first| reserve(*first)).expect("a port is left");
-        *unused = first..first + BLOCK_PORTS;
+        // The lock holds the first port for UDP, which a KDC needs too.
+        *unused = first + 1..first + BLOCK_PORTS;
     }
 }
 
@@ -46,6 +47,13 @@ fn reserve(first: u16) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn port_is_free_for_udp_too() {
+        for _ in 0..2 * BLOCK_PORTS {
+            UdpSocket::bind((Ipv4Addr::LOCALHOST, free_port(Ipv4Addr::LOCALHOST))).unwrap();
+        }
+    }
 
     #[test]
     fn port_stays_reserved_while_nothing_listens_on_it() {
