@@ -42,6 +42,7 @@ pub mod response;
 pub mod multi;
 
 pub mod keeper;
+pub mod moves;
 
 pub mod election;
 pub mod quorum;

@@ -41,6 +41,7 @@ mod authenticator;
 mod core_view;
 mod notices;
 mod outbox;
+mod proxies;
 
 mod state;
 
@@ -56,6 +57,7 @@ mod lease;
 mod watches;
 
 mod large_requests;
+mod moves;
 
 mod enforcement;
 
@@ -163,6 +165,7 @@ impl Shard {
         self.state.large_reads.queue().remove(id);
         self.state.watches.remove_watcher(watcher(id));
         self.state.long_xids.remove(&id);
+        self.state.proxies.remove(id);
         if let Some(session) = removed.session
             && self.sessions.get(&session) == Some(&id)
         {
@@ -527,6 +530,9 @@ impl ShardState {
                     request,
                     reads,
                 });
+            }
+            None if self.is_move(connection, header) => {
+                self.receive_move(tree, connection, frame)?
             }
             _ if connection.pending.is_empty() && large_set_watches_op(&frame).is_none() => {
                 self.read(tree, connection, &frame, header, tree.last_zxid());

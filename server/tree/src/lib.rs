@@ -55,6 +55,7 @@ pub use quota::{Allowance, Quota, QuotaTotals};
 pub use read::EphemeralList;
 pub use snapshot::{TreeReader, TreeWriter};
 pub use tree::{DataTree, FrozenTree, SharedTree};
+pub use watch::recent_changes::{ChangeCursor, RecentChanges};
 pub use watch::watch_acl_cache::WatchAclCache;
 pub use watch::watch_list::{Rearmed, WatchList};
 pub use watch::{WatchKind, WatchTable, WatcherId, WatcherStatus};

@@ -28,6 +28,7 @@ mod path_table;
 mod start_zxids;
 mod watcher_totals;
 
+pub(crate) mod recent_changes;
 pub(crate) mod watch_acl_cache;
 pub(crate) mod watch_list;
 

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use jute::request::{AuthPacket, SaslToken};
 use jute::response::ReplyHeader;
-use jute::{Decode, Encode, ErrorCode, OwnedId, Reader};
+use jute::{Decode, Encode, ErrorCode, OwnedId, Reader, moves};
 use sasl::{Identity, Step, Verifier};
 use tree::acl::{Superuser, authenticate_digest, is_superuser};
 use tree::{Change, ChangeKind, DataTree, users};
@@ -14,7 +14,6 @@ use super::auth_settings::{AuthFailure, AuthSettings};
 use super::connection::Connection;
 use super::io::{ProtocolError, REQUEST_HEADER_BYTES};
 use super::limits::IDENTITY_BYTES_MAX;
-use super::pending::{Pending, Responder};
 use super::state::ShardState;
 use super::stored_users::{lists_certificate, stored_verifiers};
 use crate::cost::{BYTES_PER_COST_UNIT, COST_UNITS_PER_MS};
@@ -132,6 +131,11 @@ impl ShardState {
             }
             ("digest", Some(credentials)) => self.add_digest(tree, connection, credentials),
             ("digest", None) => Err(Refusal("the digest credentials are null".to_owned())),
+            ("ip", token @ Some(moves::REQUEST)) if connection.pending.is_empty() => {
+                self.proxies.connections.insert(connection.id);
+                self.reply(connection, xid, 0, Some(SaslToken { token }));
+                return Ok(());
+            }
             // These identities come from the socket, so the request has no effect.
             ("ip", _) => Ok(()),
             ("x509", _) if connection.auth.iter().any(|id| id.scheme == "x509") => Ok(()),
@@ -196,10 +200,7 @@ impl ShardState {
             connection.pending.overtake(&frame);
             self.answer_sasl(tree, connection, xid, &frame);
         } else {
-            let (bytes, arrived) = (frame.len(), self.now);
-            let request = Pending::Read { frame, arrived, responder: Responder::Shard };
-            self.enqueue(connection, bytes, request);
-            connection.pending.block_until_empty();
+            self.enqueue_alone(connection, frame);
         }
         Ok(())
     }

@@ -174,7 +174,7 @@ impl Shard {
             }
             ShardOutput::Serving { generation } | ShardOutput::ServingReadOnly { generation } => {
                 let is_read_only = matches!(output, ShardOutput::ServingReadOnly { .. });
-                self.state.core.serve(tree, generation, is_read_only);
+                self.serve(tree, generation, is_read_only);
             }
             ShardOutput::Halted => self.halt(),
             ShardOutput::Holding => self.start_holding(),
@@ -184,6 +184,12 @@ impl Shard {
             ShardOutput::Lease(lease) => self.on_lease(lease),
         }
         self.end_stall(tree);
+    }
+
+    fn serve(&mut self, tree: &DataTree, generation: u64, is_read_only: bool) {
+        let state = &mut self.state;
+        state.core.serve(tree, generation, is_read_only);
+        state.proxies.start_recording(tree.last_zxid(), &state.limits, state.usage.shards());
     }
 
     /// Continues the reads that waited for the tree, if it is readable now.

@@ -101,14 +101,24 @@ impl Shard {
 
     /// Closes `count` connections, so that their clients move to other servers. It prefers the
     /// oldest of those that wait for no response. Clients that never resume a session come last,
-    /// and only if it `may_end_sessions`. Returns how many it has closed.
+    /// and only if it `may_end_sessions`. A proxy first gets its last responses. Returns how many
+    /// it has closed.
     pub fn shed(&mut self, count: usize, may_end_sessions: bool) -> usize {
         let is_movable = |connection: &Connection| connection.keeper == KeeperUse::None;
         let ready = self.connections.values_mut().filter(|it| it.state == ConnectionState::Ready);
+        let ready = ready.filter(|it| !self.state.proxies.shed.contains(&it.id));
         let mut chosen = Vec::from_iter(ready.filter(|it| may_end_sessions || is_movable(it)));
         chosen.sort_by_key(|connection| (!is_movable(connection), !connection.pending.is_empty()));
         chosen.truncate(count);
-        chosen.iter_mut().for_each(|connection| self.state.close(connection));
+        for connection in &mut chosen {
+            if self.state.proxies.connections.contains(&connection.id) {
+                self.state.proxies.shed.insert(connection.id);
+                connection.pending.block_until_empty();
+                self.state.close_if_drained(connection);
+            } else {
+                self.state.close(connection);
+            }
+        }
         chosen.len()
     }
 

@@ -31,5 +31,6 @@ impl Shard {
         self.grant_permits();
         self.state.admission.exchange();
         self.state.sampler.on_timer();
+        self.state.proxies.on_timer(&self.state.limits);
     }
 }

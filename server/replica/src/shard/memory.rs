@@ -70,13 +70,15 @@ impl Shard {
     /// Returns the connections that hold any memory, and the total. Watchers share the text of a
     /// path, so the total can be less than the sum.
     fn measure(&self, tree: &DataTree) -> (Vec<(ConnectionId, ConnectionMemory)>, usize) {
-        let ShardState { watches, large_reads, .. } = &self.state;
+        let ShardState { watches, large_reads, proxies, .. } = &self.state;
         let (mut sizes, mut watch_bytes, mut other_bytes) = (Vec::new(), watches.bytes(), 0);
         for (id, connection) in &self.connections {
             let mut memory = ConnectionMemory {
                 watch_bytes: watches.bytes_of(watcher(*id)),
                 output_bytes: connection.output.retained_bytes(tree),
-                input_bytes: connection.input_bytes as usize + connection.transport_bytes as usize,
+                input_bytes: connection.input_bytes as usize
+                    + connection.transport_bytes as usize
+                    + proxies.bytes_of(*id),
             };
             if connection.state == ConnectionState::Closing {
                 // The watches are about to be removed, so no other connection must close for them.

@@ -128,6 +128,7 @@ impl ShardState {
                     }
                     if connection.output.len() >= self.limits.output_bytes_max
                         || self.set_watches_chunk(tree, connection)
+                        || self.continue_move(tree, connection)
                     {
                         return;
                     }

@@ -5,6 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
+use jute::request::RequestHeader;
+use jute::{Encode as _, moves};
 use tree::acl::Superuser;
 use tree::{DataTree, WatchTable};
 
@@ -22,6 +25,7 @@ use super::long_xids::LongXids;
 use super::notices::Notices;
 use super::outbox::Outbox;
 use super::pending::{Pending, Responder};
+use super::proxies::Proxies;
 use super::samples::Sampler;
 use super::stats::{ClosedForMemory, Counters};
 use super::tally::Activity;
@@ -74,6 +78,7 @@ pub(super) struct ShardState {
     pub(super) spare_output: SpareBuffer,
     /// The state of the few connections with 64-bit xids.
     pub(super) long_xids: BTreeMap<ConnectionId, LongXids>,
+    pub(super) proxies: Proxies,
 
     // The limits, and the usage of each limited resource.
     pub(super) limits: Limits,
@@ -117,6 +122,7 @@ impl ShardState {
             now: Micros::default(),
             spare_output: SpareBuffer::default(),
             long_xids: BTreeMap::new(),
+            proxies: Proxies::default(),
             limits,
             admission: Admission::new(&limits, &usage),
             memory_growth: MemoryGrowth::new(limits.connection_bytes, usage.shards()),
@@ -173,14 +179,31 @@ impl ShardState {
         self.outbox.wake(connection);
     }
 
-    /// Closes the connection if it is being drained and all its requests are answered.
+    /// Closes the connection if it is being drained and all its requests are answered. A proxy
+    /// gets a `GoAway` first, which waits for a readable tree.
     pub(super) fn close_if_drained(&mut self, connection: &mut Connection) {
-        if connection.id < self.drain.next
+        let id = connection.id;
+        if (id < self.drain.next || self.proxies.shed.contains(&id))
             && connection.pending.is_empty()
-            && !matches!(connection.state, ConnectionState::Handshaking(..))
         {
-            self.close(connection);
+            match connection.state {
+                ConnectionState::Handshaking(..) => {}
+                ConnectionState::Ready if self.proxies.connections.contains(&id) => {
+                    let header = RequestHeader { xid: moves::XID, op: moves::OP };
+                    self.enqueue_alone(connection, header.to_bytes());
+                    self.wake(connection);
+                }
+                _ => self.close(connection),
+            }
         }
+    }
+
+    /// Queues a request for the shard itself, and reads no other until it is answered.
+    pub(super) fn enqueue_alone(&mut self, connection: &mut Connection, frame: Bytes) {
+        let (bytes, arrived) = (frame.len(), self.now);
+        let request = Pending::Read { frame, arrived, responder: Responder::Shard };
+        self.enqueue(connection, bytes, request);
+        connection.pending.block_until_empty();
     }
 
     /// Appends a request of size `bytes` to the connection's queue and charges it to the shard.

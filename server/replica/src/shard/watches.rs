@@ -80,7 +80,7 @@ impl Shard {
             return None;
         }
         if self.state.watches.path_count() == 0 {
-            self.close_deleted_users(changes.as_slice());
+            self.after_firing(changes.as_slice());
             return None;
         }
         let Self { state, connections, .. } = self;
@@ -102,15 +102,21 @@ impl Shard {
             fired += 1;
         }
         state.watches = watches;
-        self.close_deleted_users(&changes.as_slice()[..fired]);
+        self.after_firing(&changes.as_slice()[..fired]);
         changes.after(fired)
+    }
+
+    #[inline]
+    fn after_firing(&mut self, changes: &[Change]) {
+        changes.iter().for_each(|change| self.state.proxies.recent.push(change));
+        self.close_deleted_users(changes);
     }
 }
 
 impl ShardState {
     /// Delivers an event to a connection that may see it, and counts it in `notified`, which has
     /// the order of [`Activity::notified`](super::Activity::notified).
-    fn deliver_event(
+    pub(super) fn deliver_event(
         &mut self,
         connection: &mut Connection,
         change: &Change,
@@ -120,6 +126,11 @@ impl ShardState {
         if connection.state == ConnectionState::Closing {
             self.slice_cost += event.cost;
             return WatcherStatus::Closed;
+        }
+        // A session that is moving here gets this event from its replay, after the earlier ones.
+        if self.proxies.arrivals.contains_key(&connection.id) {
+            self.slice_cost += event.cost;
+            return WatcherStatus::Active;
         }
         let (is_permitted, cost) = self.watch_delivery.check(event, connection.read_ids());
         self.slice_cost += cost;

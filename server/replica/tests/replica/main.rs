@@ -16,4 +16,5 @@ mod scripts;
 mod shard;
 mod shard_authentication;
 mod shard_memory;
+mod shard_moves;
 mod unloading;

@@ -1,0 +1,133 @@
+//! The messages with which `zab proxy` moves a session from one zab-server to another.
+//!
+//! ```text
+//! proxy → old server   auth ip REQUEST      the response repeats REQUEST
+//! old server → proxy   Watches …, GoAway    when the server gives up the connection
+//! proxy → new server   auth ip REQUEST      after it has resumed the session
+//! proxy → new server   Watches …, GoAway    unchanged
+//! new server → proxy   the missed events, then Restored
+//! ```
+//!
+//! A server sends a [`Message`] after a reply header with [`XID`]. A proxy sends one after a
+//! request header with [`XID`] and [`OP`].
+
+use bytes::BytesMut;
+
+use crate::codec::{Decode, DecodeError, Encode, Reader};
+use crate::record::{numbers, record};
+
+/// The xid of every [`Message`]. ZooKeeper's reserved xids end at -8.
+pub const XID: i32 = -64;
+
+/// The opcode of a [`Message`] to a server. Neither ZooKeeper nor ClickHouse Keeper uses it.
+pub const OP: i32 = 6400;
+
+/// The credentials of the `auth` request with which a connection asks for these messages. Its
+/// scheme is `ip`, which every server accepts before a login, and whose credentials it ignores.
+pub const REQUEST: &[u8] = b"zab-proxy/1";
+
+/// The most watches that move with one session, in bytes. A server lists them without yielding.
+pub const WATCH_BYTES_MAX: usize = 16 << 20;
+
+numbers! {
+    /// The kind of a [`Watch`].
+    WatchType is "a kind of watch" {
+        /// A one-shot watch of `getData` or `exists`.
+        Data = 0,
+        /// A one-shot watch of `getChildren`.
+        Child = 1,
+        /// A persistent watch.
+        Persistent = 2,
+        /// A persistent recursive watch.
+        PersistentRecursive = 3,
+    }
+}
+
+record! {
+    /// A watch that a connection has set.
+    Watch<'a> { kind: WatchType, path: &'a str }
+}
+
+record! {
+    /// The last message of a connection. The server has executed no request that it has not
+    /// answered.
+    #[derive(Copy)]
+    GoAway {
+        /// The connection got the events of all transactions up to this one, and of no later one.
+        zxid: i64,
+        /// Whether the client has tried to read ClickHouse Keeper's feature flags.
+        asked_for_keeper: bool,
+        /// Whether the client got those flags, and expects Keeper's responses.
+        uses_keeper: bool,
+    }
+}
+
+numbers! {
+    /// The reason why a session cannot move.
+    Obstacle is "an obstacle to a move" {
+        /// Only the old server knows the session.
+        LocalSession = 0,
+        /// The watches exceed [`WATCH_BYTES_MAX`].
+        TooManyWatches = 1,
+        /// The new server does not have all changes after [`GoAway::zxid`].
+        MissedEvents = 2,
+    }
+}
+
+numbers! {
+    /// The number with which a [`Message`] starts.
+    MessageType is "a message of a move" {
+        /// [`Message::Watches`].
+        Watches = 0,
+        /// [`Message::GoAway`].
+        GoAway = 1,
+        /// [`Message::Restored`].
+        Restored = 2,
+        /// [`Message::Refused`].
+        Refused = 3,
+    }
+}
+
+/// A message between a proxy and a server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Message<'a> {
+    /// Some of the connection's watches.
+    Watches(Vec<Watch<'a>>),
+    /// The end of the old connection, which follows all of its watches.
+    GoAway(GoAway),
+    /// The new server has set the watches, and has sent the events that they missed.
+    Restored,
+    /// The session cannot move, and the server closes the connection.
+    Refused(Obstacle),
+}
+
+impl Encode for Message<'_> {
+    fn encode(&self, out: &mut BytesMut) {
+        match self {
+            Self::Watches(watches) => {
+                MessageType::Watches.encode(out);
+                watches.encode(out);
+            }
+            Self::GoAway(go_away) => {
+                MessageType::GoAway.encode(out);
+                go_away.encode(out);
+            }
+            Self::Restored => MessageType::Restored.encode(out),
+            Self::Refused(obstacle) => {
+                MessageType::Refused.encode(out);
+                obstacle.encode(out);
+            }
+        }
+    }
+}
+
+impl<'a> Decode<'a> for Message<'a> {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
+        Ok(match MessageType::decode(reader)? {
+            MessageType::Watches => Self::Watches(Decode::decode(reader)?),
+            MessageType::GoAway => Self::GoAway(Decode::decode(reader)?),
+            MessageType::Restored => Self::Restored,
+            MessageType::Refused => Self::Refused(Decode::decode(reader)?),
+        })
+    }
+}

@@ -1,0 +1,62 @@
+//! What a shard keeps for the connections of `zab proxy`. `shard::moves` uses it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tree::{ChangeCursor, RecentChanges, WatchTable};
+
+use super::limits::{Limits, TIMER_CALLS_PER_TICK};
+use crate::request::ConnectionId;
+
+/// The recent changes of all shards take at most the connections' budget divided by this.
+const RECENT_BUDGET_DIVISOR: usize = 8;
+
+/// The bounds of one shard's recent changes: about 1,000 and 65,000 changes with short paths.
+const RECENT_BYTES_MIN: usize = 64 << 10;
+const RECENT_BYTES_MAX: usize = 4 << 20;
+
+/// How long a change is kept. A proxy gives up a move in half of this time.
+const RECENT_MS: u64 = 10_000;
+
+/// The state of moving sessions. It is not part of a connection, so direct clients take no memory.
+#[derive(Debug, Default)]
+pub(super) struct Proxies {
+    /// The connections that have asked for a `GoAway`.
+    pub(super) connections: BTreeSet<ConnectionId>,
+    /// Those of them that an administrator has told to move.
+    pub(super) shed: BTreeSet<ConnectionId>,
+    /// Those of them whose watches have not caught up yet.
+    pub(super) arrivals: BTreeMap<ConnectionId, Arrival>,
+    pub(super) recent: RecentChanges,
+}
+
+/// A session that is moving to this shard.
+#[derive(Debug)]
+pub(super) struct Arrival {
+    /// The session's watches as of `cursor`.
+    pub(super) watches: WatchTable,
+    /// The next change to replay, once the replay has started.
+    pub(super) cursor: Option<ChangeCursor>,
+}
+
+impl Proxies {
+    /// Forgets the recent changes, because the shard starts to serve a tree at `zxid`.
+    pub(super) fn start_recording(&mut self, zxid: i64, limits: &Limits, shards: usize) {
+        let bytes = limits.connection_bytes / RECENT_BUDGET_DIVISOR / shards;
+        self.recent = RecentChanges::new(zxid, bytes.clamp(RECENT_BYTES_MIN, RECENT_BYTES_MAX));
+    }
+
+    pub(super) fn on_timer(&mut self, limits: &Limits) {
+        self.recent.expire(limits.tick_ms.div_ceil(TIMER_CALLS_PER_TICK as u64), RECENT_MS);
+    }
+
+    /// Returns the memory that a connection holds here.
+    pub(super) fn bytes_of(&self, id: ConnectionId) -> usize {
+        self.arrivals.get(&id).map_or(0, |arrival| arrival.watches.bytes())
+    }
+
+    pub(super) fn remove(&mut self, id: ConnectionId) {
+        self.connections.remove(&id);
+        self.shed.remove(&id);
+        self.arrivals.remove(&id);
+    }
+}

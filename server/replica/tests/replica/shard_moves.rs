@@ -1,0 +1,201 @@
+//! Tests the shard's side of a move through `zab proxy`, at the moments that are hard to hit.
+
+use std::net::Ipv4Addr;
+
+use bytes::BytesMut;
+use jute::moves::{self, GoAway, Message, Watch, WatchType};
+use jute::request::{AuthPacket, RequestHeader, xid};
+use jute::txn::{Txn, TxnHeader};
+use jute::{Decode as _, Encode, OpCode};
+use replica::shard::{Limits, Micros};
+use replica::{Changes, Client, ConnectionId, SessionId, Shard, ShardId, ShardOutput};
+use testkit::frames;
+use tree::{ApplyMode, DataTree};
+use zab::Zxid;
+
+const ID: ConnectionId = ConnectionId(1);
+const GLOBAL: SessionId = SessionId(5);
+
+/// A shard that serves since zxid 1, and replays one change in each time slice.
+struct Fixture {
+    shard: Shard,
+    tree: DataTree,
+}
+
+impl Fixture {
+    fn direct(session: SessionId) -> Self {
+        let limits = Limits { slice_cost_max: 1, connection_bytes: 1 << 20, ..Limits::default() };
+        let mut it = Self { shard: Shard::new(ShardId(0), limits, None), tree: DataTree::new(0) };
+        let (op, timeout_ms) = (OpCode::CreateSession, 5000);
+        let header = TxnHeader { client_id: GLOBAL.0, cxid: 0, zxid: 1, time_ms: 0, op };
+        it.tree.apply(
+            &header,
+            &Txn::CreateSession { timeout_ms },
+            ApplyMode::Live,
+            &mut Vec::new(),
+        );
+        it.core(ShardOutput::Serving { generation: 0 });
+        it.shard.open(ID, Ipv4Addr::LOCALHOST.into());
+        it.receive(frames::connect());
+        let client = Client { shard: ShardId(0), connection: ID };
+        it.core(ShardOutput::Established { client, session, timeout_ms, password: [0; 16] });
+        it.output();
+        it
+    }
+
+    fn proxied(session: SessionId) -> Self {
+        let mut it = Self::direct(session);
+        let packet = AuthPacket { auth_type: 0, scheme: "ip".into(), auth: Some(moves::REQUEST) };
+        it.request(xid::AUTH, OpCode::Auth.code(), &packet);
+        it.output();
+        it
+    }
+
+    fn core(&mut self, output: ShardOutput) {
+        self.shard.begin_batch();
+        self.shard.on_core(Micros(0), &self.tree, output);
+    }
+
+    fn receive(&mut self, mut bytes: BytesMut) {
+        self.shard.receive(Micros(0), &self.tree, ID, &mut bytes).unwrap();
+    }
+
+    fn request(&mut self, xid: i32, op: i32, body: &impl Encode) {
+        let mut bytes = BytesMut::new();
+        jute::frame::write(&mut bytes, |out| {
+            RequestHeader { xid, op }.encode(out);
+            body.encode(out);
+        });
+        self.receive(bytes);
+    }
+
+    /// Changes the root, and returns the report for the shard.
+    fn apply(&mut self) -> ShardOutput {
+        let zxid = self.tree.last_zxid() + 1;
+        let changes = Changes::take(&mut frames::change_root(&mut self.tree, zxid));
+        ShardOutput::Applied { zxid: Zxid(zxid), changes }
+    }
+
+    fn change(&mut self, count: usize) {
+        for _ in 0..count {
+            let applied = self.apply();
+            self.core(applied);
+        }
+    }
+
+    /// Brings a session that has seen `zxid`, with a watch on the root.
+    fn arrive(&mut self, kind: Option<WatchType>, zxid: i64) {
+        let watches = kind.map(|kind| Message::Watches(vec![Watch { kind, path: "/" }]));
+        let go_away = GoAway { zxid, asked_for_keeper: false, uses_keeper: false };
+        for message in watches.into_iter().chain([Message::GoAway(go_away)]) {
+            self.request(moves::XID, moves::OP, &message);
+        }
+    }
+
+    fn output(&mut self) -> BytesMut {
+        let mut all = BytesMut::new();
+        self.shard.flush(ID, frames::socket(&mut all)).unwrap();
+        all
+    }
+
+    /// Gives the connection some time slices, and describes its output.
+    fn run(&mut self, slices: usize) -> Vec<String> {
+        (0..slices).for_each(|_| self.receive(BytesMut::new()));
+        let replies = frames::decode_replies(self.output());
+        Vec::from_iter(replies.iter().map(|(header, body)| match Message::decode_all(body) {
+            _ if header.xid == xid::NOTIFICATION => format!("event {}", header.zxid),
+            Ok(Message::GoAway(it)) => format!("GoAway {}", it.zxid),
+            Ok(Message::Watches(watches)) => format!("{} {}", watches[0].kind, watches[0].path),
+            Ok(message) => format!("{message:?}"),
+            Err(_) => format!("error {}", header.err),
+        }))
+    }
+}
+
+#[test]
+fn changes_during_a_replay_follow_the_missed_ones() {
+    let mut it = Fixture::proxied(GLOBAL);
+    it.change(3);
+    it.arrive(Some(WatchType::Persistent), 2);
+    assert_eq!(it.run(1), ["event 3"]);
+    it.change(1);
+    assert_eq!(it.run(9), ["event 4", "event 5", "Restored"]);
+    it.change(1);
+    assert_eq!(it.run(9), ["event 6"]);
+}
+
+#[test]
+fn one_shot_watch_fires_once_whenever_its_change_comes() {
+    for (before, during) in [(0, 0), (0, 2), (2, 0), (2, 2)] {
+        let mut it = Fixture::proxied(GLOBAL);
+        it.change(before);
+        it.arrive(Some(WatchType::Data), 1);
+        it.change(during);
+        let mut output = it.run(9);
+        it.change(2);
+        output.extend(it.run(9));
+        output.sort();
+        assert_eq!(output, ["Restored", "event 2"]);
+    }
+}
+
+#[test]
+fn gap_that_the_shard_has_forgotten_refuses_only_a_session_with_watches() {
+    let cases: [(i64, fn(&mut Fixture)); 3] = [
+        (0, |_| {}),
+        (1, |it| it.change(5_000)),
+        (1, |it| (0..30).for_each(|_| it.shard.on_timer(&it.tree))),
+    ];
+    for (zxid, forget) in cases {
+        for (kind, result) in
+            [(Some(WatchType::Child), "Refused(MissedEvents)"), (None, "Restored")]
+        {
+            let mut it = Fixture::proxied(GLOBAL);
+            it.change(1);
+            forget(&mut it);
+            it.arrive(kind, zxid);
+            assert_eq!(it.run(9), [result]);
+        }
+    }
+}
+
+#[test]
+fn replay_crosses_blocks_and_fails_if_writes_overtake_it() {
+    let mut it = Fixture::proxied(GLOBAL);
+    it.change(1_000);
+    it.arrive(Some(WatchType::PersistentRecursive), 257);
+    assert_eq!(it.run(600), Vec::from_iter((258..858).map(|zxid| format!("event {zxid}"))));
+    it.change(5_000);
+    assert_eq!(it.run(9), ["Refused(MissedEvents)"]);
+}
+
+#[test]
+fn go_away_waits_for_the_events_of_all_changes_in_the_tree() {
+    let mut it = Fixture::proxied(GLOBAL);
+    it.arrive(Some(WatchType::Persistent), 1);
+    assert_eq!(it.run(9), ["Restored"]);
+    let applied = it.apply();
+    it.core(ShardOutput::Draining);
+    assert!(it.run(9).is_empty());
+    it.core(applied);
+    assert_eq!(it.run(9), ["event 2", "Persistent /", "GoAway 2"]);
+    it.change(1);
+    assert!(it.run(9).is_empty() && it.shard.is_closing(ID));
+}
+
+#[test]
+fn local_session_gets_no_go_away() {
+    let mut it = Fixture::proxied(SessionId(6));
+    assert_eq!([it.shard.shed(1, false), it.shard.shed(1, false)], [1, 0]);
+    assert_eq!(it.run(9), ["Refused(LocalSession)"]);
+}
+
+#[test]
+fn direct_client_neither_gets_nor_sends_these_messages() {
+    let mut it = Fixture::direct(GLOBAL);
+    it.core(ShardOutput::Draining);
+    assert!(it.shard.is_closing(ID) && it.run(9).is_empty());
+    let mut it = Fixture::direct(GLOBAL);
+    it.arrive(None, 1);
+    assert_eq!(it.run(9), ["error -6"]);
+}

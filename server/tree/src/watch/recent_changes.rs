@@ -1,0 +1,163 @@
+//! The latest changes, from which a session that moves to this server gets the events it missed.
+//!
+//! Every write pays for this, so a change is copied into a block that it shares with its neighbors.
+//! That takes no allocation, and touches no reference count that other threads use.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::acl::AclList;
+use crate::change::{Change, ChangeKind};
+
+/// A block is full at this many changes, or with this many bytes of paths. Blocks are dropped
+/// whole, so they are small compared with the usual budget of megabytes.
+const BLOCK_LEN: usize = 256;
+const BLOCK_PATH_BYTES: usize = 8 << 10;
+
+/// The place of a change among all that were recorded.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ChangeCursor(u64);
+
+/// The changes after some zxid, in order and within a budget.
+#[derive(Debug, Default)]
+pub struct RecentChanges {
+    blocks: VecDeque<Block>,
+    /// Every change with a greater zxid is in `blocks`.
+    complete_after: i64,
+    /// The place of the next change.
+    end: ChangeCursor,
+    bytes: usize,
+    bytes_max: usize,
+}
+
+#[derive(Debug)]
+struct Block {
+    first: ChangeCursor,
+    entries: Vec<Entry>,
+    paths: String,
+    /// The ACLs of the entries by their addresses, except the open one.
+    acls: BTreeMap<usize, AclList>,
+    bytes: usize,
+    /// The time since the last entry was added.
+    age_ms: u64,
+}
+
+#[derive(Debug)]
+struct Entry {
+    zxid: i64,
+    kind: ChangeKind,
+    /// The end of the path in [`Block::paths`]. A path is below 2 GiB.
+    path_end: u32,
+    /// The addresses of the znode's ACL and of its parent's.
+    acls: [usize; 2],
+}
+
+impl RecentChanges {
+    /// Starts to record the changes after `zxid`.
+    #[must_use]
+    pub fn new(zxid: i64, bytes_max: usize) -> Self {
+        Self { complete_after: zxid, bytes_max, ..Self::default() }
+    }
+
+    /// Records the next change, and drops the oldest ones if they exceed the budget.
+    pub fn push(&mut self, change: &Change) {
+        if !self.blocks.back().is_some_and(|block| block.has_space_for(change)) {
+            self.blocks.push_back(Block::new(self.end));
+        }
+        self.bytes += self.blocks.back_mut().expect("a block was just added").push(change);
+        self.end.0 += 1;
+        while self.bytes > self.bytes_max {
+            self.drop_oldest_block();
+        }
+    }
+
+    /// Records that `elapsed_ms` have passed, and drops changes that are older than `age_ms_max`.
+    pub fn expire(&mut self, elapsed_ms: u64, age_ms_max: u64) {
+        while self.blocks.front().is_some_and(|block| block.age_ms > age_ms_max) {
+            self.drop_oldest_block();
+        }
+        self.blocks.iter_mut().for_each(|block| block.age_ms += elapsed_ms);
+    }
+
+    fn drop_oldest_block(&mut self) {
+        if let Some(block) = self.blocks.pop_front() {
+            self.bytes -= block.bytes;
+            self.complete_after = self.complete_after.max(block.last_zxid());
+        }
+    }
+
+    /// Returns the place of the first change after `zxid`, unless such a change is missing.
+    #[must_use]
+    pub fn after(&self, zxid: i64) -> Option<ChangeCursor> {
+        let block = self.blocks.get(self.blocks.partition_point(|it| it.last_zxid() <= zxid));
+        let cursor = block.map_or(self.end, |block| {
+            ChangeCursor(block.first.0 + block.entries.partition_point(|it| it.zxid <= zxid) as u64)
+        });
+        (zxid >= self.complete_after).then_some(cursor)
+    }
+
+    /// Whether `cursor` has passed all changes so far.
+    #[must_use]
+    pub fn is_at_end(&self, cursor: ChangeCursor) -> bool {
+        cursor == self.end
+    }
+
+    /// Returns the change at `cursor` and advances it. Returns `None` at the end, or if that change
+    /// was dropped.
+    pub fn read(&self, cursor: &mut ChangeCursor) -> Option<Change> {
+        let started = self.blocks.partition_point(|block| block.first <= *cursor);
+        let block = &self.blocks[started.checked_sub(1)?];
+        let change = block.get((cursor.0 - block.first.0) as usize)?;
+        cursor.0 += 1;
+        Some(change)
+    }
+}
+
+impl Block {
+    fn new(first: ChangeCursor) -> Self {
+        let (entries, paths) =
+            (Vec::with_capacity(BLOCK_LEN), String::with_capacity(BLOCK_PATH_BYTES));
+        Self { first, entries, paths, acls: BTreeMap::new(), bytes: 0, age_ms: 0 }
+    }
+
+    fn has_space_for(&self, change: &Change) -> bool {
+        self.entries.len() < BLOCK_LEN && self.paths.len() + change.path.len() <= BLOCK_PATH_BYTES
+    }
+
+    fn last_zxid(&self) -> i64 {
+        self.entries.last().map_or(0, |entry| entry.zxid)
+    }
+
+    /// Appends a change, and returns the memory that this adds.
+    fn push(&mut self, change: &Change) -> usize {
+        let before = self.bytes;
+        self.paths.push_str(&change.path);
+        if self.entries.is_empty() {
+            self.bytes += BLOCK_LEN * size_of::<Entry>() + self.paths.len().max(BLOCK_PATH_BYTES);
+        }
+        let acls = [self.keep(&change.acl), self.keep(&change.parent_acl)];
+        let path_end = self.paths.len() as u32;
+        self.entries.push(Entry { zxid: change.zxid, kind: change.kind, path_end, acls });
+        self.age_ms = 0;
+        self.bytes - before
+    }
+
+    /// Keeps an ACL, which the tree may drop, and returns its address.
+    #[inline]
+    fn keep(&mut self, acl: &AclList) -> usize {
+        if !acl.is_open() {
+            self.acls.entry(acl.address()).or_insert_with(|| {
+                self.bytes += acl.memory_bytes() as usize;
+                acl.clone()
+            });
+        }
+        acl.address()
+    }
+
+    fn get(&self, index: usize) -> Option<Change> {
+        let &Entry { zxid, kind, path_end, acls } = self.entries.get(index)?;
+        let path_start = self.entries[..index].last().map_or(0, |previous| previous.path_end);
+        let path = self.paths[path_start as usize..path_end as usize].into();
+        let [acl, parent_acl] = acls.map(|it| self.acls.get(&it).cloned().unwrap_or(AclList::OPEN));
+        Some(Change { zxid, kind, path, acl, parent_acl })
+    }
+}
