@@ -324,6 +324,7 @@ stage_chart() { # lint and render the Helm chart, upgrade it from each release, 
     --api-versions monitoring.coreos.com/v1 | grep 'kind: PrometheusRule' > /dev/null
   helm lint --strict charts/zab-ensemble --values charts/zab-ensemble/ci/users-values.yaml
   e2e/check-chart-upgrades
+  e2e/check-sidecar
   e2e/monitoring/check.py
   e2e/gitops/check-health
 }
@@ -353,7 +354,8 @@ stage_azure() { # backups and restores with Azurite, the emulator of Azure Blob 
   e2e/tool azurite-blob --version
   expect_tests cargo test --workspace --test backup --test cli -- --ignored azure::
 }
-stage_curator() { # Curator's own reconfiguration tests against zab-server
+stage_curator() { # Curator's own reconfiguration tests against zab-server, and restarts behind the proxy
+  passes=3 expect_tests cargo test --workspace --test cli -- --ignored proxy::
   use_optimized_server
   run_test interop curator:: --nocapture
 }
@@ -447,7 +449,7 @@ stage_recipes() { # Curator's own recipes tests against zab-server; CURATOR_CLAS
 }
 stage_elections() { # 100 elections under Curator and kazoo, and Porcupine's check of a history under faults
   use_optimized_server
-  passes=3 run_test interop curator::elections:: linearizability:: --ignored --test-threads=1 --nocapture
+  passes=4 run_test interop curator::elections:: linearizability:: --ignored --test-threads=1 --nocapture
 }
 stage_soak_servers() { # five servers and an archiver under faults, for SOAK_MINUTES; no resource may grow
   soak_servers soak_servers servers::servers_ trend::

@@ -21,6 +21,7 @@ import org.apache.zookeeper.server.quorum.QuorumPeerConfig;
 /**
  * Starts zab-server wherever Curator's tests would start Apache ZooKeeper. This class shadows Curator's class of the same
  * name, because it comes first on the class path. ZAB_SERVER names the binary, and ZAB_LOGS the directory for server logs.
+ * If THROUGH_PROXY names the `zab` binary, a proxy has the client port, and starts and stops with its server.
  */
 public class ZooKeeperServerEmbeddedAdapter implements ZooKeeperMainFace {
     /** The server properties that Curator's tests set in their own JVM, where an embedded server would read them. */
@@ -39,7 +40,10 @@ public class ZooKeeperServerEmbeddedAdapter implements ZooKeeperMainFace {
     /** The running servers of each ensemble, by the ensemble's `server.N` lines. */
     private static final Map<List<String>, List<ZooKeeperServerEmbeddedAdapter>> ENSEMBLES = new HashMap<>();
 
+    private static final String PROXY = System.getenv("THROUGH_PROXY");
+
     private volatile Process process;
+    private volatile Process proxy;
     private volatile int clientPort;
 
     @Override
@@ -51,6 +55,11 @@ public class ZooKeeperServerEmbeddedAdapter implements ZooKeeperMainFace {
             if (clientPort == 0) {
                 clientPort = freePort();
                 settings.setProperty("clientPort", Integer.toString(clientPort));
+            }
+            int serverPort = PROXY == null ? clientPort : freePort();
+            if (PROXY != null) {
+                settings.setProperty("clientPort", Integer.toString(serverPort));
+                settings.replaceAll((key, value) -> key.toString().startsWith("server.") ? value.toString().split(";")[0] : value);
             }
             settings.setProperty("metricsProvider.httpPort", "0");
             settings.setProperty("4lw.commands.whitelist", "*");
@@ -71,11 +80,17 @@ public class ZooKeeperServerEmbeddedAdapter implements ZooKeeperMainFace {
             ProcessBuilder command = new ProcessBuilder(
                             "setpriv", "--pdeathsig", "KILL", "--", System.getenv("ZAB_SERVER"), config.toString())
                     .redirectErrorStream(true)
-                    .redirectOutput(log);
+                    .redirectOutput(ProcessBuilder.Redirect.appendTo(log));
             // zab-server would read these as unknown settings.
             command.environment().keySet().removeAll(List.of("ZAB_SERVER", "ZAB_LOGS"));
             process = STARTER.submit(command::start).get();
-            waitForClientPort();
+            waitForPort(serverPort);
+            if (PROXY != null) {
+                command.command("setpriv", "--pdeathsig", "KILL", "--", PROXY, "proxy", "--connect-timeout=1s",
+                        "--server=127.0.0.1:" + serverPort, "--listen=127.0.0.1:" + clientPort);
+                proxy = STARTER.submit(command::start).get();
+                waitForPort(clientPort);
+            }
             waitForEnsemble(settings);
         } catch (Exception error) {
             kill();
@@ -89,11 +104,11 @@ public class ZooKeeperServerEmbeddedAdapter implements ZooKeeperMainFace {
         }
     }
 
-    private void waitForClientPort() throws Exception {
+    private void waitForPort(int port) throws Exception {
         long until = System.currentTimeMillis() + START_TIMEOUT_MS;
         while (true) {
             try (Socket socket = new Socket()) {
-                socket.connect(new InetSocketAddress("127.0.0.1", clientPort), 1000);
+                socket.connect(new InetSocketAddress("127.0.0.1", port), 1000);
                 return;
             } catch (IOException error) {
                 if (!process.isAlive() || System.currentTimeMillis() > until) {
@@ -147,6 +162,9 @@ public class ZooKeeperServerEmbeddedAdapter implements ZooKeeperMainFace {
 
     @Override
     public void kill() {
+        if (proxy != null) {
+            proxy.destroyForcibly().onExit().join();
+        }
         if (process != null) {
             process.destroyForcibly().onExit().join();
         }

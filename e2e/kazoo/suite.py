@@ -1,6 +1,8 @@
 """Runs kazoo's published tests against three zab-servers in place of Apache ZooKeeper.
 
     python suite.py SERVER DIRECTORY [pytest arguments]
+
+If THROUGH_PROXY names the `zab` binary, each server's plaintext port is behind a proxy that starts and stops with it.
 """
 
 import importlib
@@ -19,6 +21,7 @@ import kazoo.testing.harness
 import pytest
 
 SERVER, DIRECTORY = sys.argv[1], pathlib.Path(sys.argv[2])
+PROXY = os.environ.get("THROUGH_PROXY")
 
 # kazoo's `ManagedZooKeeper` turns on the same features. The rest comes from kazoo's harness.
 COMMON = """tickTime=2000
@@ -54,11 +57,11 @@ class Server:
 
     def __init__(self, number, ports, flags):
         self.number, self.ports, self.flags, self.process = number, ports, flags, None
-        self.directory = DIRECTORY / str(number)
+        self.directory, self.proxy = DIRECTORY / str(number), None
 
     @property
     def address(self):
-        return f"127.0.0.1:{self.ports[2]}"
+        return f"127.0.0.1:{self.ports[4 if PROXY else 2]}"
 
     @property
     def secure_address(self):
@@ -69,7 +72,7 @@ class Server:
         return self.process is not None
 
     def line(self):
-        quorum, election, client, _ = self.ports
+        quorum, election, client, *_ = self.ports
         return f"server.{self.number}=127.0.0.1:{quorum}:{election};127.0.0.1:{client}\n"
 
     def run(self):
@@ -77,11 +80,16 @@ class Server:
             with open(self.directory / "server.log", "ab") as log:
                 command, environment = [SERVER, self.directory / "zoo.cfg"], {**os.environ, "JVMFLAGS": self.flags}
                 self.process = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
+                if PROXY:
+                    command = [PROXY, "proxy", f"--server=127.0.0.1:{self.ports[2]}", f"--listen={self.address}"]
+                    # kazoo has the other servers' addresses, so it should not wait for this one.
+                    self.proxy = subprocess.Popen([*command, "--connect-timeout=1s"], stdout=log, stderr=log)
 
     def stop(self):
         if self.process:
-            self.process.terminate()
-            self.process.wait()
+            for process in filter(None, [self.proxy, self.process]):
+                process.terminate()
+                process.wait()
             self.process = None
 
 
@@ -92,7 +100,7 @@ class Cluster(kazoo.testing.common.ZookeeperCluster):
         super().__init__(size=0)
         self.entries, self.jaas = "".join(f"{it}\n" for it in configuration_entries), jaas_config or ""
         flags = " ".join([f"-Djava.security.auth.login.config={DIRECTORY}/jaas.conf", *java_system_properties])
-        ports = free_ports(12)
+        ports = free_ports(15)
         self.servers = [Server(number, ports[number - 1 :: 3], flags) for number in (1, 2, 3)]
 
     def __getitem__(self, index):

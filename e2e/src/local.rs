@@ -5,6 +5,7 @@ pub mod clients;
 pub mod java;
 pub mod keytool;
 pub mod links;
+pub mod proxy;
 pub mod python;
 pub mod writers;
 

@@ -31,7 +31,13 @@ fn restarts_and_a_killed_leader_lose_no_write_and_leave_nothing() {
     let printed = bash(&demo(data.path())).unwrap();
     check_report(&printed);
     // One leader was stopped, and the next one was killed.
-    assert!(row(&printed, "Leader elections") >= 2);
+    let (restart, kill) = printed.split_once("Result of the killed leader").unwrap();
+    assert!(row(kill, "Leader elections") >= 1);
+    assert_eq!(row(kill, "Expired sessions"), 0);
+    for name in ["  Failed requests", "  Disconnects"] {
+        let cells = restart.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+        assert_eq!(cells.split_whitespace().nth(1), Some("0"), "{name} through the proxy");
+    }
     let pids = pids(&printed);
     let (before, after) = pids.split_at(3);
     assert!(after.len() == 3 && after.iter().all(|pid| !before.contains(pid)), "{pids:?}");
@@ -47,7 +53,7 @@ fn sigterm_stops_the_servers_and_removes_their_data() {
     let log = logs.path().join("log");
     let script = format!(
         "{} > '{log}' &\n\
-         until grep -q 'Starting a client' '{log}'; do kill -0 $! || exit 0; sleep 0.1; done\n\
+         until grep -q 'Starting two clients' '{log}'; do kill -0 $! || exit 0; sleep 0.1; done\n\
          kill $!; wait $!",
         demo(data.path()),
         log = log.display()

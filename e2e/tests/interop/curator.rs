@@ -6,3 +6,4 @@ mod junit;
 mod elections;
 mod recipes;
 mod reconfiguration;
+mod restarts;

@@ -10,6 +10,7 @@ use e2e::local::clients::Clients;
 use e2e::local::ensemble::Ensemble;
 use e2e::local::history::History;
 use e2e::local::links::Link;
+use e2e::local::proxy::LocalProxy;
 use e2e::local::server::Kind::Zab;
 use e2e::local::server::{Server, TIMEOUT};
 use e2e::scratch::Scratch;
@@ -39,6 +40,29 @@ fn history_under_kills_freezes_and_partitions_is_linearizable() {
         ensemble.wait_until_healthy(&MEMBERS, TIMEOUT).map(drop)
     });
     assert_eq!(verdict(&history.unwrap(), ensemble.directory()).unwrap(), "Ok");
+}
+
+#[test]
+#[ignore = "takes a minute; run by `make test-long`"]
+fn history_through_the_proxy_under_restarts_and_faults_is_linearizable() {
+    let mut ensemble = Ensemble::with_links("linearizable-proxy", &[Zab; 3]).unwrap();
+    ensemble.serve(&MEMBERS).unwrap();
+    let proxy = LocalProxy::start(&ensemble.addresses(&MEMBERS)).unwrap();
+    let history = record(&MEMBERS.map(|_| proxy.address.clone()), || {
+        for fault in 0..3 {
+            for id in MEMBERS {
+                ensemble.terminate(id)?;
+                ensemble.start(id)?;
+                ensemble.wait_until_healthy(&MEMBERS, TIMEOUT)?;
+            }
+            let leader = ensemble.leader()?;
+            disturb(&mut ensemble, leader, fault, Duration::from_millis(OUTAGES_MS[1]))?;
+            ensemble.wait_until_healthy(&MEMBERS, TIMEOUT)?;
+        }
+        Ok(())
+    });
+    assert_eq!(verdict(&history.unwrap(), ensemble.directory()).unwrap(), "Ok");
+    assert!(proxy.stats().moves >= 18, "{:?}", proxy.stats());
 }
 
 /// These servers acknowledge writes that they do not replicate.

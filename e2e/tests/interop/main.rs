@@ -32,6 +32,7 @@ mod migration;
 mod network_faults;
 mod other_histories;
 mod protocol_conformance;
+mod proxy;
 mod quorum_tls;
 
 mod acl_schemes;

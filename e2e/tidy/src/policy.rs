@@ -131,6 +131,7 @@ const PURE: &[Pure] = &[
             "subtle",
         ],
     },
+    Pure { directory: "server/relay", dependencies: &["jute", "sasl", "bytes", "secrecy"] },
     // The store does file I/O, but the shell that drives it does not.
     Pure {
         directory: "server/shell",

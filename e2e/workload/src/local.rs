@@ -13,25 +13,29 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use proxy::{Proxy, Settings, Upstream};
 use rustix::process::{Pid, Signal, kill_process};
 use testkit::raw_client::exchange;
 use testkit::wait::poll_for;
+use tokio::net::TcpListener;
+use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::report::Report;
-use crate::writes::{Plan, run};
+use crate::writes::{Plan, run_spread};
 
 const SERVERS: usize = 3;
-/// How long the client writes before and after the restarts.
-const STEADY_LOAD_TIME: Duration = Duration::from_secs(2);
+/// How long the clients write before and after the restarts, and before and after the kill.
+const STEADY_LOAD_TIME: Duration = Duration::from_secs(1);
 /// The limit for each step. A step takes a few seconds.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs the demo with the binary `server`. Calls `progress` with a message for each step.
+/// Returns the report of the rolling restart, and that of the killed leader.
 ///
 /// # Errors
 /// Fails if the servers do not start, or a step times out.
-pub fn restart_and_kill(server: &Path, progress: &mut dyn FnMut(&str)) -> Result<Report> {
+pub fn restart_and_kill(server: &Path, progress: &mut dyn FnMut(&str)) -> Result<[Report; 2]> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut terminate = runtime.block_on(async { signal(SignalKind::terminate()) })?;
     progress(&format!("Starting three servers\n$ zab-server --dev --servers {SERVERS} --port 0"));
@@ -42,39 +46,72 @@ pub fn restart_and_kill(server: &Path, progress: &mut dyn FnMut(&str)) -> Result
         terminate.recv().await;
         kill_process(supervisor, Signal::TERM)
     });
-    let (stop, stopped) = tokio::sync::watch::channel(false);
-    let plan = Plan {
-        servers: ensemble.wait_for_start()?,
-        root: "/writes".to_owned(),
-        sessions: 8,
-        writes_per_second: 50,
-        session_timeout_ms: 10_000,
-    };
-    let before = ensemble.table()?;
-    progress("Starting a client that writes continuously and records every acknowledged write");
-    let writer = thread::spawn(move || runtime.block_on(run(plan, stopped)));
-    ensemble.keep_running(STEADY_LOAD_TIME)?;
+    let servers = ensemble.wait_for_start()?;
+    let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0"))?;
+    let address = listener.local_addr()?;
+    progress(&format!("Starting a proxy, like\n$ zab --server {servers} proxy --listen {address}"));
+    let proxy = Proxy::new(Upstream::plain(&servers), Settings::default());
+    runtime.spawn(proxy.serve(listener, usize::MAX));
+    let load = Load { runtime: runtime.handle().clone(), routes: [servers, address.to_string()] };
+    thread::spawn(move || runtime.block_on(std::future::pending::<()>()));
 
-    let start = Instant::now();
-    let leader = ensemble.wait_for_leader()?;
-    let followers: Vec<_> = ensemble.servers.keys().copied().filter(|id| *id != leader).collect();
-    for id in followers {
-        progress(&format!("Restarting server {id}, a follower, with SIGTERM"));
-        ensemble.restart(id, Signal::TERM)?;
+    progress("Starting two clients that write continuously, directly and through the proxy");
+    let restart = load.during("restart", &mut ensemble, |ensemble| {
+        let leader = ensemble.wait_for_leader()?;
+        for id in Vec::from_iter(ensemble.servers.keys().copied().filter(|id| *id != leader)) {
+            progress(&format!("Restarting server {id}, a follower, with SIGTERM"));
+            ensemble.restart(id, Signal::TERM)?;
+        }
+        progress(&format!("Restarting server {leader}, the leader, with SIGTERM"));
+        ensemble.restart(leader, Signal::TERM)
+    })?;
+    let kill = load.during("kill", &mut ensemble, |ensemble| {
+        let leader = ensemble.wait_for_leader()?;
+        progress(&format!("Killing server {leader}, the new leader, with SIGKILL"));
+        ensemble.restart(leader, Signal::KILL)
+    })?;
+    progress("All servers are in sync again, and every acknowledged write was read back");
+    Ok([restart, kill])
+}
+
+/// The same workload twice: directly, and through the proxy.
+struct Load {
+    runtime: Handle,
+    /// The connect strings, in that order.
+    routes: [String; 2],
+}
+
+impl Load {
+    /// Writes while `disturb` runs, and then reads every acknowledged write back.
+    fn during(
+        &self,
+        name: &str,
+        ensemble: &mut Ensemble,
+        disturb: impl FnOnce(&mut Ensemble) -> Result<()>,
+    ) -> Result<Report> {
+        let before = ensemble.table()?;
+        let (stop, stopped) = tokio::sync::watch::channel(false);
+        let writers = [0, 1].map(|route| {
+            let plan = Plan {
+                servers: self.routes[route].clone(),
+                root: format!("/{name}-{route}"),
+                sessions: 8,
+                writes_per_second: 50,
+                session_timeout_ms: 10_000,
+            };
+            let (runtime, stopped) = (self.runtime.clone(), stopped.clone());
+            thread::spawn(move || runtime.block_on(run_spread(plan, stopped)))
+        });
+        ensemble.keep_running(STEADY_LOAD_TIME)?;
+        let start = Instant::now();
+        disturb(ensemble)?;
+        let took = start.elapsed();
+        ensemble.keep_running(STEADY_LOAD_TIME)?;
+        stop.send_replace(true);
+        let [direct, proxied] = writers.map(|it| it.join().ok().context("the workload panicked"));
+        let (outcome, proxied) = (direct??, Some(proxied??));
+        Ok(Report { outcome, proxied, before, after: ensemble.table()?, took })
     }
-    progress(&format!("Restarting server {leader}, the leader, with SIGTERM"));
-    ensemble.restart(leader, Signal::TERM)?;
-    let leader = ensemble.wait_for_leader()?;
-    progress(&format!("Killing server {leader}, the new leader, with SIGKILL"));
-    ensemble.restart(leader, Signal::KILL)?;
-    let took = start.elapsed();
-
-    ensemble.keep_running(STEADY_LOAD_TIME)?;
-    progress("All servers are in sync again. Reading back every acknowledged write");
-    // This fails only if the workload has already failed, which the next line reports.
-    let _ = stop.send(true);
-    let outcome = writer.join().ok().context("the workload panicked")??;
-    Ok(Report { outcome, before, after: ensemble.table()?, took })
 }
 
 /// One server process.

@@ -85,8 +85,10 @@ fn main() -> anyhow::Result<()> {
         }
         Arguments::Stop => stop(),
         Arguments::RestartLocal { server } => {
-            let report = local::restart_and_kill(&server, &mut progress_printer())?;
-            report.print("the rolling restart and the killed leader")
+            let [restart, kill] = local::restart_and_kill(&server, &mut progress_printer())?;
+            restart.print("the rolling restart")?;
+            println!();
+            kill.print_result("the killed leader")
         }
         Arguments::RestartKubernetes { context, namespace, image, architecture } => {
             let kubectl = Kubectl::new(&namespace).with_context(context);

@@ -9,6 +9,8 @@ use crate::writes::Outcome;
 pub struct Report {
     /// What the write workload observed.
     pub outcome: Outcome,
+    /// What the same workload observed through `zab proxy`, if the demo has one.
+    pub proxied: Option<Outcome>,
     /// A table with the state of the ensemble before the restart.
     pub before: String,
     /// The same table after the restart.
@@ -23,25 +25,40 @@ impl Report {
     /// # Errors
     /// Fails if an acknowledged write was lost.
     pub fn print(&self, subject: &str) -> anyhow::Result<()> {
-        let Self { outcome, before, after, took } = self;
-        println!("\nBefore the restart:\n{before}\nAfter the restart:\n{after}");
+        println!("\nBefore the restart:\n{}\nAfter the restart:\n{}", self.before, self.after);
+        self.print_result(subject)
+    }
+
+    /// Like [`print`](Self::print), without the state of the ensemble.
+    ///
+    /// # Errors
+    /// Fails if an acknowledged write was lost.
+    pub fn print_result(&self, subject: &str) -> anyhow::Result<()> {
+        let outcomes = || [&self.outcome].into_iter().chain(&self.proxied);
+        let row = |name: &str, value: fn(&Outcome) -> u64, note: &str| {
+            let cells = Vec::from_iter(outcomes().map(|it| format!("{:>8}", value(it))));
+            println!("  {name:<27}{}{note}", cells.join("    "));
+        };
+        let each = |value: fn(&Outcome) -> u64| {
+            Vec::from_iter(outcomes().map(|it| value(it).to_string())).join(" and ")
+        };
         println!("Result of {subject} under write load:\n");
-        println!("  Acknowledged writes        {:>8}", outcome.acknowledged);
-        println!("  Acknowledged writes lost   {:>8}", outcome.lost);
-        println!(
-            "  Failed requests            {:>8}      ({} of them took effect anyway)",
-            outcome.unknown + outcome.refused,
-            outcome.unknown_done
-        );
-        println!("  Disconnects                {:>8}", outcome.disconnects);
-        println!("  Expired sessions           {:>8}", outcome.sessions_lost);
-        println!("  Leader elections           {:>8}", outcome.elections);
-        println!(
-            "  Longest gap between writes {:>8} ms   ({} ms within one session)",
-            outcome.longest_gap_ms, outcome.longest_session_gap_ms
-        );
-        println!("  Duration of the restart    {:>8.1} s", took.as_secs_f64());
-        anyhow::ensure!(outcome.lost == 0, "{} acknowledged writes were lost", outcome.lost);
+        if self.proxied.is_some() {
+            println!("{:>37}{:>12}", "direct", "zab proxy");
+        }
+        row("Acknowledged writes", |it| it.acknowledged, "");
+        row("Acknowledged writes lost", |it| it.lost, "");
+        let note = format!("      ({} of them took effect anyway)", each(|it| it.unknown_done));
+        row("Failed requests", |it| it.unknown + it.refused, &note);
+        row("Disconnects", |it| it.disconnects, "");
+        row("Expired sessions", |it| it.sessions_lost, "");
+        row("Leader elections", |it| it.elections, "");
+        let note =
+            format!(" ms   ({} ms within one session)", each(|it| it.longest_session_gap_ms));
+        row("Longest gap between writes", |it| it.longest_gap_ms, &note);
+        println!("  Duration of the restart    {:>8.1} s", self.took.as_secs_f64());
+        let lost: u64 = outcomes().map(|it| it.lost).sum();
+        anyhow::ensure!(lost == 0, "{lost} acknowledged writes were lost");
         Ok(())
     }
 }

@@ -39,7 +39,7 @@ pub fn rolling_restart(
     progress("All servers were restarted. Reading back every acknowledged write");
     let outcome = stop_writing(kubectl)?;
     let after = zab_line(kubectl)?;
-    Ok(Report { outcome, before, after, took })
+    Ok(Report { outcome, proxied: None, before, after, took })
 }
 
 /// Sets `spec.rollout.restartNonce` of the example, and waits until all servers have restarted.

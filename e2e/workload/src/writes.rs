@@ -108,6 +108,21 @@ pub async fn run_trusting(
     trust: TrustFile,
     stop: watch::Receiver<bool>,
 ) -> anyhow::Result<Outcome> {
+    run_with(plan, trust, stop, |_| 0).await
+}
+
+/// Like [`run`], but the sessions start on different servers, as those of a proxy do.
+pub(crate) async fn run_spread(plan: Plan, stop: watch::Receiver<bool>) -> anyhow::Result<Outcome> {
+    run_with(plan, TrustFile::default(), stop, |session| session as usize).await
+}
+
+/// `first_server` returns the position in the connect string at which a session starts.
+async fn run_with(
+    plan: Plan,
+    trust: TrustFile,
+    stop: watch::Receiver<bool>,
+    first_server: fn(u32) -> usize,
+) -> anyhow::Result<Outcome> {
     let (client, _events) = connect(&plan, &trust.read()?).await?;
     create_znode(&client, &plan.root).await?;
     for session in 0..plan.sessions {
@@ -119,8 +134,11 @@ pub async fn run_trusting(
     let gaps = Arc::new(Mutex::new(Gaps { last: start, longest: Duration::ZERO }));
     let mut writers = Vec::new();
     for session in 0..plan.sessions {
+        let mut servers = Vec::from_iter(plan.servers.split(','));
+        let first = first_server(session) % servers.len();
+        servers.rotate_left(first);
         writers.push(tokio::spawn(write(
-            plan.clone(),
+            Plan { servers: servers.join(","), ..plan.clone() },
             trust.clone(),
             session,
             stop.clone(),

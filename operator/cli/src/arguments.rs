@@ -2,7 +2,9 @@
 
 use clap::{CommandFactory, Subcommand};
 
-use crate::{backup, clients, completion, connection, data, files, kubernetes, restore, shell};
+use crate::{
+    backup, clients, completion, connection, data, files, kubernetes, proxy, restore, shell,
+};
 
 /// Reads and changes znodes, takes and restores backups, inspects a server's files, and operates
 /// ensembles on Kubernetes
@@ -28,6 +30,8 @@ pub(crate) enum Command {
     Shell(shell::Command),
     #[command(flatten)]
     Clients(clients::Command),
+    /// Keep an application's connections open while the servers restart
+    Proxy(proxy::Command),
     /// Take, list, verify and prune backups
     #[command(subcommand)]
     Backup(backup::Command),
@@ -51,7 +55,7 @@ pub(crate) fn definition(name: &'static str) -> clap::Command {
     }
     definition.build();
     definition.mut_subcommands(|command| match command.get_name() {
-        "shell" | "restore" => command,
+        "shell" | "proxy" | "restore" => command,
         name if data::Command::has_subcommand(name) => command,
         name if clients::Command::has_subcommand(name) => command,
         "backup" => command.mut_subcommands(|command| match command.get_name() {

@@ -9,6 +9,7 @@ mod endpoint;
 mod point;
 mod request_error;
 mod result_file;
+mod service;
 
 mod completion;
 mod connection;
@@ -25,6 +26,7 @@ mod shell;
 mod backup;
 
 mod clients;
+mod proxy;
 mod restore;
 
 mod arguments;

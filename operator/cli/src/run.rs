@@ -100,6 +100,7 @@ fn run(command: Command, invocation: &Invocation<'_>) -> Result<()> {
             shell::run(&command, endpoint, settings, &runtime, console)
         }
         Command::Clients(command) => clients::run(&command, invocation),
+        Command::Proxy(command) => command.run(invocation),
         Command::Backup(command) => backup::run(command, invocation),
         Command::Restore(options) => restore::run(&options, invocation),
         // Ignoring an option could make the command act on something else than the user meant.

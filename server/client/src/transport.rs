@@ -78,6 +78,12 @@ impl Tls {
         self
     }
 
+    /// Whether the client presents a certificate.
+    #[must_use]
+    pub fn has_certificate(&self) -> bool {
+        self.config.client_auth_cert_resolver.has_certs()
+    }
+
     /// Expects `name` in the certificate of every server. Without this, the client expects the host
     /// that it connects to.
     ///

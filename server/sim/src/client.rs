@@ -2,6 +2,7 @@
 
 mod feature_workload;
 mod keeper_workload;
+mod proxy;
 mod workload;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -13,6 +14,7 @@ use jute::request::{AuthPacket, ConnectRequest, RequestHeader, SetWatches, SetWa
 use jute::{OpCode, OpKind, Trailing};
 use testkit::Random;
 
+pub(crate) use self::proxy::Proxy;
 use crate::feature::Feature;
 use crate::model::{Identity, WriteRequest};
 use crate::profile::MS;
@@ -22,13 +24,13 @@ use crate::watches::{Kind, Watches};
 /// An event of a client. Each belongs to one connection attempt.
 #[derive(Debug)]
 pub(crate) enum ClientEvent {
-    /// The client's pause is over.
+    /// The client's pause is over, or its proxy's dial has succeeded.
     Wake,
     /// Bytes arrive from the server.
     Bytes(Bytes),
     /// The server or the network closed the connection.
     Closed,
-    /// The client checks whether the connection has timed out.
+    /// The client or its proxy checks whether the connection has timed out.
     Watchdog,
 }
 
@@ -203,6 +205,7 @@ pub(crate) struct Client {
     /// The number of the current connection attempt.
     pub(crate) attempt: u32,
     pub(crate) host: usize,
+    pub(crate) proxy: Option<Proxy>,
     pub(crate) session: Option<(i64, [u8; 16])>,
     /// Whether the server of this connection is in read-only mode.
     pub(crate) is_read_only: bool,
@@ -254,6 +257,7 @@ impl Client {
             state: State::Disconnected,
             attempt: 0,
             host: 0,
+            proxy: None,
             session: None,
             is_read_only: false,
             resumes_global_session: false,
@@ -288,6 +292,11 @@ impl Client {
     pub(crate) fn pinned(random: Random, host: usize) -> Self {
         let profile = ClientProfile { pinned_to: Some(host), ..ClientProfile::plain(None) };
         Self { profile, ..Self::new(random, None, 0) }
+    }
+
+    /// Returns the number under which a server knows the client's current connection.
+    pub(crate) fn link(&self) -> u32 {
+        self.proxy.as_ref().map_or(self.attempt, |proxy| proxy.link)
     }
 
     pub(crate) fn can(&self, feature: Feature) -> bool {

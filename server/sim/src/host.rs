@@ -78,6 +78,8 @@ pub(crate) enum HostEvent {
         shard: usize,
         connection: ConnectionId,
     },
+    /// An administrator makes the server give up some connections.
+    Shed,
     /// The hand-off completed or timed out, and the process exits.
     Leave,
     /// The host loses power, unless the faults have ended.

@@ -36,6 +36,9 @@ struct Arguments {
     /// Run two ensembles that reach each other's servers, and empty the disks of majorities.
     #[arg(long)]
     two_ensembles: bool,
+    /// Connect most clients through `zab proxy`, and move their sessions often.
+    #[arg(long)]
+    proxies: bool,
     /// Inject the bug with this name, to find the seeds that expose it.
     #[arg(long, value_parser = parse_bug)]
     planted: Option<InjectedBug>,
@@ -62,6 +65,7 @@ fn main() -> ExitCode {
         has_standby,
         has_pods: arguments.pods,
         has_two_ensembles: arguments.two_ensembles,
+        has_proxies: arguments.proxies,
         ..Options::default()
     };
     match arguments.seed {

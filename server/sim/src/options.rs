@@ -26,6 +26,8 @@ pub struct Options {
     pub has_two_ensembles: bool,
     /// Whether those servers compare no transactions, which the checks must notice.
     pub skips_history_check: bool,
+    /// Whether most clients connect through `zab proxy`, and their sessions move often.
+    pub has_proxies: bool,
 }
 
 impl Options {
@@ -36,6 +38,7 @@ impl Options {
             && !self.mixes_reconfig
             && !self.has_standby
             && !self.has_pods
+            && !self.has_proxies
     }
 
     pub(crate) fn runs_standby(&self) -> bool {
@@ -55,8 +58,9 @@ impl Options {
         let standby = if self.has_standby { " --standby" } else { "" };
         let pods = if self.has_pods { " --pods" } else { "" };
         let two = if self.has_two_ensembles { " --two-ensembles" } else { "" };
+        let proxies = if self.has_proxies { " --proxies" } else { "" };
         let bug_flag = self.injected_bug.map(|it| format!(" --planted {it:?}")).unwrap_or_default();
-        format!("make sim SEED='{seed}{fixed}{mixed}{standby}{pods}{two}{bug_flag}'")
+        format!("make sim SEED='{seed}{fixed}{mixed}{standby}{pods}{two}{proxies}{bug_flag}'")
     }
 }
 
@@ -72,6 +76,7 @@ impl Default for Options {
             has_pods: false,
             has_two_ensembles: false,
             skips_history_check: false,
+            has_proxies: false,
         }
     }
 }

@@ -48,6 +48,8 @@ pub struct Summary {
     pub committed: u64,
     /// The number of responses that clients received.
     pub responses: u64,
+    /// The number of sessions that a proxy moved unnoticed.
+    pub moves: u64,
     /// The number of injected faults.
     pub faults: u64,
     /// The number of starts that failed because of the disk's content.
@@ -100,6 +102,7 @@ fn summary(world: &World, recovery_us: Time) -> Summary {
         virtual_us: world.now,
         committed: world.check.committed_len() as u64,
         responses: world.responses,
+        moves: world.clients.iter().flat_map(|it| &it.proxy).map(|it| it.moves).sum(),
         faults: world.faults,
         refused_starts: world.refused_starts,
         undetectable_losses: world.undetectable_losses,

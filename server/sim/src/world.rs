@@ -22,6 +22,7 @@ mod clients;
 mod core;
 mod damage;
 mod links;
+mod proxies;
 mod shards;
 mod volumes;
 
@@ -226,6 +227,9 @@ impl World {
         world.trace.line(0, || format!("{:?} {:?} {features:?}", world.profile, world.shards));
         world.enable(features, &mut feature_random);
         world.check.model.mixes_reconfig = mixes_reconfig;
+        if options.has_proxies {
+            world.add_proxies();
+        }
         world.begin();
         world
     }

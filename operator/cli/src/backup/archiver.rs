@@ -7,13 +7,13 @@ use std::time::Duration;
 use ::backup::archiver::{self, Monitor, Settings};
 use ::backup::error::Error;
 use anyhow::{Context as _, Result};
-use tracing_subscriber::EnvFilter;
 
 use super::failure::convert;
 use super::options::{Labels, Retention, duration};
 use super::store_options::StoreArguments;
 use super::{http, servers};
 use crate::invocation::Invocation;
+use crate::service;
 
 /// The store's client logs each retry, with text that is not checked for secrets.
 const LOG_FILTER: &str = "warn,backup=info,zab_cli=info,object_store=off";
@@ -65,21 +65,11 @@ impl Run {
             false => servers::source(invocation, &runtime, &self.labels)
                 .map_err(|error| Error::Config(format!("{error:#}"))),
         };
-        let stop = servers::stop_signal(&runtime)?;
-        start_logging(invocation.console.is_json());
+        let stop = service::stop_signal(&runtime)?;
+        service::start_logging(LOG_FILTER, invocation.console.is_json());
         if let Some(address) = self.listen {
             http::serve(address, monitor.clone(), &runtime)?;
         }
         runtime.block_on(archiver::run(&settings, &connect, &monitor, stop)).map_err(convert)
     }
-}
-
-fn start_logging(is_json: bool) {
-    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(LOG_FILTER));
-    let log = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_target(false)
-        .with_ansi(io::stderr().is_terminal())
-        .with_writer(io::stderr);
-    if is_json { log.json().init() } else { log.init() }
 }

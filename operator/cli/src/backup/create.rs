@@ -14,6 +14,7 @@ use crate::exit::Code;
 use crate::files::format::count;
 use crate::invocation::Invocation;
 use crate::result_file::ResultFile;
+use crate::service;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Create {
@@ -45,7 +46,7 @@ impl Create {
     fn create(&self, invocation: &Invocation<'_>) -> Result<BackupReport> {
         let (store, runtime) = (self.store.open()?, invocation.runtime()?);
         let source = servers::source(invocation, &runtime, &self.labels)?;
-        let (naming, stop) = (self.labels.naming(&self.store), servers::stop_signal(&runtime)?);
+        let (naming, stop) = (self.labels.naming(&self.store), service::stop_signal(&runtime)?);
         let bar = invocation.console.progress("Backing up", Progress::Bytes(0));
         let on_progress = |bytes, total_bytes| {
             bar.set_length(total_bytes);

@@ -1,9 +1,8 @@
-//! Turns the connection options into the source of a backup, and waits for stop signals.
+//! Turns the connection options into the source of a backup.
 
 use ::backup::source::{Login, Settings, SourceServers};
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use tokio::runtime::Handle;
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::options::Labels;
 use crate::exit::Code;
@@ -39,17 +38,4 @@ pub(super) fn source(
         timeout: settings.connect_timeout.max(TIMEOUT_MIN),
         site: labels.site.clone(),
     }))
-}
-
-/// Returns a future that completes on SIGTERM or SIGINT. The signals no longer end the process.
-pub(super) fn stop_signal(runtime: &Handle) -> Result<impl Future<Output = ()> + use<>> {
-    let _context = runtime.enter();
-    let mut terminate = signal(SignalKind::terminate()).context("cannot handle SIGTERM")?;
-    let mut interrupt = signal(SignalKind::interrupt()).context("cannot handle SIGINT")?;
-    Ok(async move {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
-    })
 }

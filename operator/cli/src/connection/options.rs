@@ -79,6 +79,19 @@ impl Options {
         self.user.is_some()
     }
 
+    /// Fails if an option sets what each client of the proxy chooses for itself.
+    pub(crate) fn reject_session_options(&self) -> Result<()> {
+        let server = self.server.as_deref().map(address::parse).transpose()?;
+        let option = match server {
+            Some(server) if !server.chroot.is_empty() => "a chroot in --server",
+            _ if self.session_timeout.is_some() => "--session-timeout",
+            _ if self.read_only => "--read-only",
+            _ => return Ok(()),
+        };
+        Err(Code::Usage
+            .error(format!("{option} does not apply to the proxy. Set it in the client")))
+    }
+
     /// Takes the options that are not given from the environment. An address on the command line
     /// replaces all addresses in the environment, and a user replaces the environment's login.
     pub(crate) fn with_environment(mut self) -> Result<Self> {

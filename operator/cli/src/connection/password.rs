@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
 use std::os::fd::AsFd;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result};
 use rustix::termios::{self, LocalModes, OptionalActions, SpecialCodeIndex};
@@ -15,6 +16,13 @@ use crate::exit::Code;
 
 /// Ctrl-C, which ends the line at a prompt.
 const INTERRUPT: u8 = 3;
+
+static MAY_PROMPT: AtomicBool = AtomicBool::new(true);
+
+/// Makes [`prompt`] act as without a terminal, for a command that reads its files again and again.
+pub(crate) fn stop_prompting() {
+    MAY_PROMPT.store(false, Ordering::Relaxed);
+}
 
 /// Returns the password in `file`, or else the one in the environment variable `variable`.
 pub(super) fn stored(file: Option<&Path>, variable: &str) -> Result<Option<SecretString>> {
@@ -34,6 +42,7 @@ pub(super) fn read(file: &Path) -> Result<SecretString> {
 /// Asks for the password of `owner` without showing it. Returns `None` without a terminal.
 pub(crate) fn prompt(owner: &str) -> Result<Option<SecretString>> {
     let terminal = match io::stdin().is_terminal() {
+        _ if !MAY_PROMPT.load(Ordering::Relaxed) => return Ok(None),
         true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
         // Standard input may carry the command's data.
         false if io::stderr().is_terminal() => File::open("/dev/tty"),

@@ -11,6 +11,7 @@ mod data;
 mod export;
 mod files;
 mod kubernetes;
+mod proxy;
 mod restore;
 mod secrets;
 mod shell;

@@ -108,6 +108,12 @@ impl Server {
         self.running = None;
     }
 
+    /// Stops the server in order, with SIGTERM.
+    pub(crate) fn terminate(&mut self) {
+        let process = self.running.as_mut().expect("the server was started");
+        assert!(process.terminate().expect("the server stops").success(), "{}", process.log());
+    }
+
     /// Returns the directory with `zoo.cfg`. A test may put its own files there.
     pub(crate) fn directory(&self) -> &Path {
         self.directory.path()

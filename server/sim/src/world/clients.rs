@@ -31,7 +31,7 @@ impl World {
         for client in 0..self.clients.len() {
             let it = &self.clients[client];
             if it.host == host && it.state != State::Disconnected {
-                let attempt = it.attempt;
+                let attempt = it.link();
                 let at = match end {
                     StopKind::Killed => self.after(self.profile.delay_us),
                     StopKind::PowerCut => self.after((MS, SECOND)),
@@ -45,7 +45,7 @@ impl World {
     }
 
     pub(super) fn send_to_client(&mut self, client: usize, attempt: u32, event: ClientEvent) {
-        if self.clients[client].attempt != attempt {
+        if self.clients[client].link() != attempt {
             return;
         }
         let at = self.after(self.profile.delay_us);
@@ -59,6 +59,9 @@ impl World {
 /// Client behaviour.
 impl World {
     pub(super) fn client_event(&mut self, client: usize, attempt: u32, event: ClientEvent) {
+        if self.clients[client].proxy.as_ref().is_some_and(|proxy| proxy.link == attempt) {
+            return self.proxy_event(client, &event);
+        }
         if self.clients[client].attempt != attempt {
             return;
         }
@@ -127,6 +130,11 @@ impl World {
             || self.injected_bug == Some(InjectedBug::ReadOnlyForEveryone);
         it.connect_frame(requested_ms, seen, allows_read_only, &mut bytes);
         let session = it.session.map_or(0, |(id, _)| id);
+        if it.proxy.is_some() {
+            self.proxy_accepts(client);
+            self.proxy_receives(client, &bytes);
+            return self.client_watchdog(client);
+        }
         self.trace.line(self.now, || {
             format!("client {client} dials {} for session {session:#x}", name(host))
         });
@@ -142,7 +150,7 @@ impl World {
     /// is closed immediately, later or never.
     fn client_moves(&mut self, client: usize) {
         let it = &self.clients[client];
-        let (host, attempt) = (it.host, it.attempt);
+        let (host, attempt) = (it.host, it.link());
         let incarnation = self.hosts[host].incarnation;
         let closed_at = match self.random.below(3) {
             0 => Some(self.after(self.profile.delay_us)),
@@ -161,7 +169,7 @@ impl World {
         }
     }
 
-    fn send_to_server(&mut self, client: usize, event: HostEvent) {
+    pub(super) fn send_to_server(&mut self, client: usize, event: HostEvent) {
         let at = self.after(self.profile.delay_us);
         let it = &mut self.clients[client];
         it.to_server_at = it.to_server_at.max(at);
@@ -220,6 +228,9 @@ impl World {
     }
 
     pub(super) fn client_sends(&mut self, client: usize, bytes: Bytes) {
+        if self.clients[client].proxy.is_some() {
+            return self.proxy_receives(client, &bytes);
+        }
         let attempt = self.clients[client].attempt;
         self.send_to_server(client, HostEvent::Bytes { client, attempt, bytes });
     }
@@ -251,7 +262,10 @@ impl World {
     /// Closes a connection from the client's side.
     pub(super) fn client_hangs_up(&mut self, client: usize) {
         let attempt = self.clients[client].attempt;
-        self.send_to_server(client, HostEvent::Disconnected { client, attempt });
+        match self.clients[client].proxy {
+            Some(_) => self.run_relay(client, relay::Relay::on_client_closed),
+            None => self.send_to_server(client, HostEvent::Disconnected { client, attempt }),
+        }
         self.client_disconnects(client);
     }
 
@@ -259,7 +273,7 @@ impl World {
     pub(super) fn client_is_lost(&mut self, client: usize) {
         self.trace.line(self.now, || format!("client {client} is lost"));
         let it = &mut self.clients[client];
-        let (host, attempt) = (it.host, it.attempt);
+        let (host, attempt) = (it.host, it.link());
         if let (Some((session, _)), Some(process)) = (it.session, &mut self.hosts[host].process) {
             process.bug_state.lost_clients.push((client, attempt, SessionId(session)));
         }
@@ -269,6 +283,7 @@ impl World {
 
     fn client_disconnects(&mut self, client: usize) {
         self.check_disconnect(client);
+        self.proxy_forgets(client);
         let it = &mut self.clients[client];
         it.attempt += 1;
         it.state = State::Disconnected;

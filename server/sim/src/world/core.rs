@@ -207,6 +207,7 @@ impl World {
             if report == Report::HandedOff {
                 let at = self.after((0, 50 * MS));
                 if self.hosts[host].process.as_ref().is_some_and(|it| it.is_leaving) {
+                    let at = at + self.drain_for_proxies(host);
                     self.schedule_host(at, host, HostEvent::Leave);
                 }
             }

@@ -353,6 +353,7 @@ impl World {
                 self.on_client_writable(host, shard, connection)
             }
             HostEvent::PollVolume => self.poll_volume_check(host),
+            HostEvent::Shed => self.shed(host),
             HostEvent::Leave => self.leave(host),
             HostEvent::PowerCut if self.phase == Phase::Safety => {
                 self.stop(host, StopKind::PowerCut)

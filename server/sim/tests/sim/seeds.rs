@@ -37,6 +37,7 @@ fn run_all(from: u64, count: u64, options: Options) -> (Vec<String>, Summary) {
                     sum.committed += summary.committed;
                     sum.faults += summary.faults;
                     sum.responses += summary.responses;
+                    sum.moves += summary.moves;
                     sum.coverage.add(&summary.coverage);
                 }
                 Err(violation) => failures.push(explain(seed, options, &violation)),
@@ -53,6 +54,7 @@ fn run_all(from: u64, count: u64, options: Options) -> (Vec<String>, Summary) {
         sum.committed += others.committed;
         sum.faults += others.faults;
         sum.responses += others.responses;
+        sum.moves += others.moves;
         sum.coverage.add(&others.coverage);
         (failures, sum)
     })
@@ -108,6 +110,16 @@ fn promoted_standbys_keep_every_write_that_they_acknowledged() {
     let (failures, sum) = run_all(number("SIM_FROM", 0), number("SIM_SEEDS", SEEDS) / 10, options);
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     assert!(sum.faults > 0 && sum.responses > 0, "the seeds must inject faults and serve clients");
+}
+
+#[test]
+fn clients_of_a_proxy_notice_no_move_under_random_faults() {
+    let options = Options { has_proxies: true, ..Options::default() };
+    let count = number("SIM_SEEDS", SEEDS) / 5;
+    let (failures, sum) = run_all(number("SIM_FROM", 0), count, options);
+    println!("{count} seeds: {} moves, {} faults", sum.moves, sum.faults);
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert!(sum.faults > 0 && sum.moves > count, "the seeds must inject faults and move sessions");
 }
 
 #[test]

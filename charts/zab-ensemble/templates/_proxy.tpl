@@ -1,0 +1,44 @@
+{{/*
+An item of initContainers that runs `zab proxy` as a sidecar. The application connects to 127.0.0.1:2181.
+It takes a dictionary:
+
+  image      the zab-server image
+  volume     the pod's volume with the connection Secret of a ZabCluster or a ZabUser
+  port       the port for the application, by default 2181
+  httpPort   the port of the probe and the metrics, by default 9181
+  container  fields that replace those of the container, such as resources
+*/}}
+{{- define "zab-ensemble.proxy" -}}
+{{- $container := include "zab-ensemble.proxyContainer" . | fromYaml -}}
+{{- range $field, $value := .container }}{{ $_ := set $container $field $value }}{{ end -}}
+{{- list $container | toYaml -}}
+{{- end -}}
+
+{{- define "zab-ensemble.proxyContainer" -}}
+name: zab-proxy
+image: {{ required "zab-ensemble.proxy needs `image`, the zab-server image" .image | quote }}
+restartPolicy: Always
+command: [/usr/local/bin/zab, proxy]
+args:
+  - --binding=/zookeeper
+  - --listen=127.0.0.1:{{ .port | default 2181 }}
+  - --http=0.0.0.0:{{ .httpPort | default 9181 }}
+ports:
+  - { name: zab-proxy, containerPort: {{ .httpPort | default 9181 }} }
+startupProbe:
+  httpGet: { path: /livez, port: zab-proxy }
+  periodSeconds: 1
+  failureThreshold: 30
+volumeMounts:
+  - name: {{ required "zab-ensemble.proxy needs `volume`, the volume with the connection Secret" .volume | quote }}
+    mountPath: /zookeeper
+    readOnly: true
+resources:
+  requests: { cpu: 10m, memory: 32Mi }
+securityContext:
+  runAsNonRoot: true
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
+  seccompProfile: { type: RuntimeDefault }
+{{- end -}}

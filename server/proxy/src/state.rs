@@ -1,0 +1,80 @@
+//! What all connections of a proxy share.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use relay::{Credentials, Servers, Settings};
+use tokio::time::Instant;
+
+use crate::stats::Stats;
+
+/// Where the servers are, and how the proxy logs in to them.
+#[derive(Clone, Debug, Default)]
+pub struct Upstream {
+    /// The servers, as `host:port`.
+    pub servers: Vec<String>,
+    /// The TLS settings, or `None` for plaintext.
+    pub tls: Option<client::Tls>,
+    /// The login that every session gets.
+    pub credentials: Credentials,
+}
+
+impl Upstream {
+    /// Returns the servers of `host:port,host:port`, without TLS or a login.
+    #[must_use]
+    pub fn plain(servers: &str) -> Self {
+        Self { servers: servers.split(',').map(str::to_owned).collect(), ..Self::default() }
+    }
+}
+
+/// A proxy for one ensemble.
+#[derive(Debug)]
+pub struct Proxy {
+    pub(crate) settings: Settings,
+    pub(crate) started: Instant,
+    pub(crate) stats: Mutex<Stats>,
+    upstream: Mutex<Arc<Upstream>>,
+    servers: Mutex<Servers<String>>,
+}
+
+impl Proxy {
+    /// Creates a proxy that does not listen yet.
+    #[must_use]
+    pub fn new(upstream: Upstream, settings: Settings) -> Arc<Self> {
+        Arc::new(Self {
+            settings,
+            started: Instant::now(),
+            stats: Mutex::default(),
+            upstream: Mutex::new(Arc::new(upstream)),
+            servers: Mutex::new(Servers::new(getrandom::u32().unwrap_or(0) as usize)),
+        })
+    }
+
+    /// Uses other addresses, certificates or passwords from the next server connection on.
+    pub fn set_upstream(&self, upstream: Upstream) {
+        *self.upstream.lock() = Arc::new(upstream);
+    }
+
+    /// Returns the counters.
+    #[must_use]
+    pub fn stats(&self) -> Stats {
+        self.stats.lock().clone()
+    }
+
+    pub(crate) fn upstream(&self) -> Arc<Upstream> {
+        self.upstream.lock().clone()
+    }
+
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.started.elapsed().as_millis() as u64
+    }
+
+    /// Calls [`Servers::choose`]. Without any server, the address is empty and its dial fails.
+    pub(crate) fn choose(&self, upstream: &Upstream, tried: &mut Vec<String>) -> String {
+        self.servers.lock().choose(self.now_ms(), &upstream.servers, tried).unwrap_or_default()
+    }
+
+    pub(crate) fn avoid(&self, server: &str, for_ms: u64) {
+        self.servers.lock().avoid(server.to_owned(), self.now_ms() + for_ms);
+    }
+}

@@ -1,0 +1,34 @@
+//! The decisions of `zab proxy`, without I/O.
+//!
+//! A [`Relay`] stands between one client connection and one server connection at a time. It passes
+//! bytes in both directions, and keeps each request until its response arrives. It answers nothing
+//! itself, so the client's own timeout still protects its locks.
+//!
+//! ```text
+//! Accepting → Waiting → Dialing → Handshaking → Relaying → Closed
+//!                ↑         │           │            │
+//!                ├─────────┴───────────┘ failed     │
+//!                └──────────────────────────────────┘ GoAway
+//! ```
+//!
+//! After a server's `GoAway` ([`jute::moves`]), the relay resumes the session on another server and
+//! sends the unanswered requests again. After any other end of the server's connection, the outcome
+//! of those requests is unknown, so it closes the client's connection.
+
+mod io;
+mod members;
+mod servers;
+
+mod wire;
+
+mod requests;
+mod session;
+
+mod handshake;
+mod search;
+
+mod relay;
+
+pub use io::{Action, Close, Credentials, Reason, Settings};
+pub use relay::Relay;
+pub use servers::Servers;

@@ -1,0 +1,413 @@
+//! The state machine of one client connection.
+
+use std::collections::VecDeque;
+
+use bytes::{Buf as _, BytesMut};
+use jute::moves::{self, Message};
+use jute::{Decode as _, OpCode, frame};
+
+use crate::handshake::{Handshake, Support, unsupported};
+use crate::io::{Action, Close, Credentials, Reason, Settings};
+use crate::members::{TRACKER_REQUEST, hide_client_addresses};
+use crate::requests::{Found, Requests};
+use crate::search::Search;
+use crate::session::Session;
+use crate::wire::{PREFIX_BYTES, Reply};
+
+/// The time that a client has to send its connect request, as on a server. A four-letter word may
+/// be idle for as long.
+const ACCEPT_TIMEOUT_MS: u64 = 10_000;
+
+/// The unwritten output for the client at which the server is no longer read.
+const OUTPUT_BYTES_MAX: usize = 256 << 10;
+
+/// How long a server is avoided after it has closed or refused a connection. Trying it costs
+/// little, but a server that shuts down waits for a second without connections.
+const AVOID_CLOSED_MS: u64 = 3_000;
+
+/// How long a server is avoided after it was silent. Trying it costs a timeout. Kubernetes takes a
+/// lost node out of its Services within this time.
+const AVOID_SILENT_MS: u64 = 60_000;
+
+#[derive(Debug)]
+enum State {
+    /// The client has sent this much of its connect request.
+    Accepting(BytesMut),
+    Waiting {
+        until_ms: u64,
+    },
+    Dialing {
+        until_ms: u64,
+    },
+    Handshaking {
+        until_ms: u64,
+        handshake: Box<Handshake>,
+    },
+    Relaying(Support),
+    /// The server answers a four-letter word, of which these bytes are unwritten.
+    Word(BytesMut),
+    Closed,
+}
+
+/// One client connection, and the server connections that serve it in turn.
+///
+/// After each `on_` call, the caller executes [`next_action`](Self::next_action) until it returns
+/// `None`, and then writes the output. All times are milliseconds on one monotonic clock.
+#[derive(Debug)]
+pub struct Relay {
+    settings: Settings,
+    state: State,
+    session: Session,
+    search: Search,
+    requests: Requests,
+    /// The server's bytes that are not processed yet.
+    from_server: BytesMut,
+    /// The rest of the server's current frame, which goes to the client unread. A response of any
+    /// size therefore takes no memory.
+    passing_bytes: usize,
+    to_client: BytesMut,
+    /// Whether the server has confirmed `closeSession`, and so is about to close the connection.
+    has_session_ended: bool,
+    /// When bytes last moved from or to the client.
+    client_active_ms: u64,
+    /// When bytes last arrived from the server.
+    server_active_ms: u64,
+    actions: VecDeque<Action>,
+}
+
+/// What the caller asks.
+impl Relay {
+    /// Starts with a client that has just connected.
+    #[must_use]
+    pub fn new(now_ms: u64, settings: Settings) -> Self {
+        Self {
+            settings,
+            state: State::Accepting(BytesMut::new()),
+            session: Session::default(),
+            search: Search::default(),
+            requests: Requests::default(),
+            from_server: BytesMut::new(),
+            passing_bytes: 0,
+            to_client: BytesMut::new(),
+            has_session_ended: false,
+            client_active_ms: now_ms,
+            server_active_ms: now_ms,
+            actions: VecDeque::new(),
+        }
+    }
+
+    /// Removes and returns the oldest action.
+    pub fn next_action(&mut self) -> Option<Action> {
+        self.actions.pop_front()
+    }
+
+    /// Returns the id of the session, or 0 if there is none yet.
+    #[must_use]
+    pub fn session_id(&self) -> i64 {
+        self.session.id
+    }
+
+    /// Whether the caller should read from the client. After a four-letter word it should not,
+    /// because `nc` closes its side before the answer.
+    #[must_use]
+    pub fn wants_client_input(&self) -> bool {
+        !is_word(&self.session.opening) && self.requests.has_capacity()
+    }
+
+    /// Whether the caller should read from the server.
+    #[must_use]
+    pub fn wants_server_input(&self) -> bool {
+        self.to_client.len() < OUTPUT_BYTES_MAX
+    }
+
+    /// Returns the bytes to write to the client.
+    #[must_use]
+    pub fn client_output(&self) -> &[u8] {
+        &self.to_client
+    }
+
+    /// Returns the bytes to write to the server.
+    #[must_use]
+    pub fn server_output(&self) -> &[u8] {
+        match &self.state {
+            State::Handshaking { handshake, .. } => &handshake.output,
+            State::Word(unwritten) => unwritten,
+            State::Relaying(_) | State::Closed => self.requests.unwritten(),
+            State::Accepting(_) | State::Waiting { .. } | State::Dialing { .. } => &[],
+        }
+    }
+
+    /// Returns when [`on_timer`](Self::on_timer) is due.
+    #[must_use]
+    pub fn wake_at_ms(&self) -> u64 {
+        match &self.state {
+            State::Accepting(_) | State::Closed => self.client_active_ms + ACCEPT_TIMEOUT_MS,
+            State::Word(_) => self.client_active_ms.max(self.server_active_ms) + ACCEPT_TIMEOUT_MS,
+            State::Handshaking { handshake, .. } if handshake.has_session() => {
+                self.search.deadline_ms
+            }
+            State::Waiting { until_ms }
+            | State::Dialing { until_ms }
+            | State::Handshaking { until_ms, .. } => self.search.deadline_ms.min(*until_ms),
+            // The client and the server time out first. This frees a connection if both are gone.
+            State::Relaying(_) => self.client_active_ms + 2 * self.session_timeout_ms(),
+        }
+    }
+
+    fn session_timeout_ms(&self) -> u64 {
+        self.session.timeout_ms.unsigned_abs().into()
+    }
+}
+
+/// What the caller reports.
+impl Relay {
+    /// Handles bytes from the client.
+    pub fn on_client_input(&mut self, now_ms: u64, bytes: &[u8]) {
+        if let Err(close) = self.receive_requests(now_ms, bytes) {
+            self.close(close);
+        }
+    }
+
+    /// Records that the start of [`client_output`](Self::client_output) was written.
+    pub fn on_client_written(&mut self, now_ms: u64, bytes: usize) {
+        self.client_active_ms = now_ms;
+        self.to_client.advance(bytes);
+        release_if_empty(&mut self.to_client);
+    }
+
+    /// Handles the end of the client's connection.
+    pub fn on_client_closed(&mut self, now_ms: u64) {
+        // A client gives up on a silent server before the proxy does, and is about to come back.
+        // A live server answers a ping in each third of the timeout.
+        if matches!(self.state, State::Relaying(_))
+            && !self.requests.is_empty()
+            && now_ms - self.server_active_ms > self.session_timeout_ms() / 2
+        {
+            self.hang_up(AVOID_SILENT_MS);
+            return self.close(Reason::ServerLost.because("the client gave up on a silent server"));
+        }
+        self.close(Reason::Client.because("the client closed its connection"));
+    }
+
+    /// Handles the success of [`Action::Dial`]. `random` becomes the nonce of the SASL login.
+    pub fn on_server_connected(&mut self, now_ms: u64, login: &Credentials, random: [u8; 16]) {
+        if !matches!(self.state, State::Dialing { .. }) {
+            return;
+        }
+        self.server_active_ms = now_ms;
+        self.state = match is_word(&self.session.opening) {
+            true => State::Word(BytesMut::from(&self.session.opening[..])),
+            false => State::Handshaking {
+                until_ms: now_ms + self.search.handshake_ms,
+                handshake: Box::new(Handshake::new(&self.session, login, random)),
+            },
+        };
+    }
+
+    /// Handles bytes from the server.
+    pub fn on_server_input(&mut self, now_ms: u64, bytes: &[u8]) {
+        self.server_active_ms = now_ms;
+        match self.state {
+            State::Handshaking { .. } | State::Relaying(_) => {
+                self.from_server.extend_from_slice(bytes);
+                if let Err(failure) = self.receive_replies(now_ms) {
+                    self.on_failure(now_ms, failure, AVOID_CLOSED_MS);
+                }
+                release_if_empty(&mut self.from_server);
+            }
+            State::Word(_) => self.to_client.extend_from_slice(bytes),
+            _ => {}
+        }
+    }
+
+    /// Records that the start of [`server_output`](Self::server_output) was written.
+    pub fn on_server_written(&mut self, bytes: usize) {
+        match &mut self.state {
+            State::Handshaking { handshake, .. } => handshake.output.advance(bytes),
+            State::Word(unwritten) => unwritten.advance(bytes),
+            _ => self.requests.on_written(bytes),
+        }
+    }
+
+    /// Handles a failed dial, or the end of the server's input. A failed write is neither, because
+    /// a `GoAway` may still be unread.
+    pub fn on_server_closed(&mut self, now_ms: u64, why: &str) {
+        let failure = match self.state {
+            State::Accepting(_) | State::Waiting { .. } | State::Closed => return,
+            State::Dialing { .. } | State::Handshaking { .. } => Reason::NoServer.because(why),
+            State::Word(_) => return self.close(Reason::Client.because("the server has answered")),
+            State::Relaying(_) if self.has_session_ended => {
+                return self.close(Reason::Client.because("the client closed its session"));
+            }
+            State::Relaying(Support::Moves) => Reason::ServerLost.because(why),
+            State::Relaying(Support::None) => unsupported(),
+        };
+        self.on_failure(now_ms, failure, AVOID_CLOSED_MS);
+    }
+
+    /// Handles the passing of time. An early call does nothing.
+    pub fn on_timer(&mut self, now_ms: u64) {
+        match self.state {
+            _ if now_ms < self.wake_at_ms() => {}
+            State::Waiting { .. } => self.dial(now_ms),
+            State::Dialing { .. } | State::Handshaking { .. } => {
+                self.search.on_timeout();
+                let failure = Reason::NoServer.because("the server did not answer in time");
+                self.on_failure(now_ms, failure, AVOID_SILENT_MS);
+            }
+            _ => self.close(Reason::Idle.because("the connection was idle for too long")),
+        }
+    }
+}
+
+/// The transitions.
+impl Relay {
+    fn receive_requests(&mut self, now_ms: u64, bytes: &[u8]) -> Result<(), Close> {
+        let input = match &mut self.state {
+            State::Closed => return Ok(()),
+            State::Accepting(input) => input,
+            _ => {
+                self.client_active_ms = now_ms;
+                let limit = self.settings.request_bytes_max;
+                return self.requests.push(bytes, self.session.xids, limit);
+            }
+        };
+        input.extend_from_slice(bytes);
+        let session =
+            if is_word(input) { Some(Session::of_word(input)) } else { Session::accept(input)? };
+        let Some(session) = session else { return Ok(()) };
+        let pipelined = input.split();
+        self.session = session;
+        self.start_search(now_ms);
+        self.receive_requests(now_ms, &pipelined)
+    }
+
+    fn start_search(&mut self, now_ms: u64) {
+        self.search = Search::new(now_ms, &self.session, self.settings.connect_timeout_ms);
+        self.dial(now_ms);
+    }
+
+    fn dial(&mut self, now_ms: u64) {
+        let is_first = !matches!(self.state, State::Waiting { .. });
+        self.state = State::Dialing { until_ms: now_ms + self.search.dial_ms };
+        self.actions.push_back(Action::Dial { is_first });
+    }
+
+    fn receive_replies(&mut self, now_ms: u64) -> Result<(), Close> {
+        let Self { state, session, from_server, to_client, .. } = self;
+        if let State::Handshaking { handshake, .. } = state {
+            let Some(support) = handshake.receive(session, from_server, to_client)? else {
+                return Ok(());
+            };
+            if session.is_moving() {
+                session.handover = BytesMut::new();
+                self.actions.push_back(Action::Moved { took_ms: now_ms - self.search.started_ms });
+            }
+            (self.state, self.client_active_ms) = (State::Relaying(support), now_ms);
+        }
+        self.to_client.reserve(self.from_server.len());
+        loop {
+            let bytes = self.passing_bytes.min(self.from_server.len());
+            self.to_client.extend_from_slice(&self.from_server[..bytes]);
+            self.from_server.advance(bytes);
+            self.passing_bytes -= bytes;
+            let Some(reply) = self.session.xids.reply(&self.from_server)? else { return Ok(()) };
+            if reply.is_event() || reply.is_heartbeat() {
+                self.passing_bytes = reply.frame_bytes;
+            } else if reply.is_move() {
+                let Some(frame) = take_frame(&mut self.from_server)? else { return Ok(()) };
+                self.receive_move(now_ms, &frame[reply.header_bytes..])?;
+            } else if !self.receive_response(reply)? {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Handles the start of a response. Returns false if more of it must arrive first.
+    fn receive_response(&mut self, reply: Reply) -> Result<bool, Close> {
+        let Found { index, op, body } = self.requests.find(reply)?;
+        if op == Some(OpCode::GetData) && body == TRACKER_REQUEST {
+            let Some(frame) = take_frame(&mut self.from_server)? else { return Ok(false) };
+            frame::write(&mut self.to_client, |out| {
+                out.extend_from_slice(&frame[PREFIX_BYTES..reply.header_bytes]);
+                hide_client_addresses(&frame[reply.header_bytes..], out);
+            });
+        } else {
+            self.passing_bytes = reply.frame_bytes;
+        }
+        match op {
+            Some(op @ (OpCode::Auth | OpCode::Sasl)) => self.session.on_login(op, body),
+            Some(OpCode::CloseSession) => self.has_session_ended = true,
+            _ => {}
+        }
+        self.requests.on_answered(index);
+        Ok(true)
+    }
+
+    fn receive_move(&mut self, now_ms: u64, body: &[u8]) -> Result<(), Close> {
+        match Message::decode_all(body)? {
+            Message::Watches(_) => self.session.keep(body),
+            Message::GoAway(go_away) => {
+                self.session.keep(body)?;
+                self.session.start_move(go_away.zxid)?;
+                self.requests.rewind()?;
+                self.hang_up(AVOID_CLOSED_MS);
+                self.start_search(now_ms);
+                Ok(())
+            }
+            Message::Refused(obstacle) => Err(obstacle.into()),
+            Message::Restored => {
+                Err(Reason::Malformed.because("the server confirmed a move twice"))
+            }
+        }
+    }
+
+    /// Gives up the server. Tries another one if this one has had no effect on the client.
+    fn on_failure(&mut self, now_ms: u64, failure: Close, avoid_ms: u64) {
+        self.hang_up(avoid_ms);
+        let retry = match &self.state {
+            State::Handshaking { handshake, .. } if handshake.has_sent_events => Err(failure),
+            State::Dialing { .. } | State::Handshaking { .. } => {
+                self.search.retry_at_ms(now_ms, failure)
+            }
+            _ => Err(failure),
+        };
+        match retry {
+            Ok(until_ms) => self.state = State::Waiting { until_ms },
+            Err(close) => self.close(close),
+        }
+    }
+
+    fn hang_up(&mut self, avoid_ms: u64) {
+        self.from_server = BytesMut::new();
+        self.actions.push_back(Action::HangUp { avoid_ms });
+    }
+
+    fn close(&mut self, close: Close) {
+        match std::mem::replace(&mut self.state, State::Closed) {
+            State::Closed => return,
+            // The server still gets the last requests, such as `closeSession`.
+            State::Relaying(_) => {}
+            _ => self.requests = Requests::default(),
+        }
+        self.actions.push_back(Action::Close(close));
+    }
+}
+
+/// Whether a connection starts with a four-letter word. As a length, that would be over a gigabyte.
+fn is_word(input: &[u8]) -> bool {
+    input.first_chunk::<4>().is_some_and(|word| word.iter().all(u8::is_ascii_lowercase))
+}
+
+/// Takes a frame that the proxy must read whole, with its length prefix.
+fn take_frame(input: &mut BytesMut) -> Result<Option<BytesMut>, Close> {
+    let length = frame::peek(input, moves::WATCH_BYTES_MAX)?.map(<[u8]>::len);
+    Ok(length.map(|length| input.split_to(PREFIX_BYTES + length)))
+}
+
+/// An idle connection keeps no buffer.
+fn release_if_empty(buffer: &mut BytesMut) {
+    if buffer.is_empty() {
+        *buffer = BytesMut::new();
+    }
+}

@@ -1,0 +1,138 @@
+//! What the proxy must tell a server so that it continues the client's session.
+
+use bytes::{BufMut as _, Bytes, BytesMut};
+use jute::keeper::XID_64_VERSION;
+use jute::request::{ConnectRequest, xid};
+use jute::response::ConnectResponse;
+use jute::{Decode as _, Encode as _, OpCode, Reader, Trailing, frame, moves};
+
+use crate::io::{Close, Reason};
+use crate::wire::{PREFIX_BYTES, Xids};
+
+/// The limit of a connect request or its response, which have about 45 bytes.
+pub(crate) const CONNECT_BYTES_MAX: usize = 1024;
+
+/// The offset of ClickHouse's flag for compression, which follows the protocol version if that asks
+/// for 64-bit xids. The frame's length does not count it.
+const FLAG_AT: usize = PREFIX_BYTES + size_of::<i32>();
+
+/// The most `auth` requests that are kept, in bytes. A server keeps 16 KiB of identities.
+const AUTH_BYTES_MAX: usize = 64 << 10;
+
+/// The most watches that are kept, in bytes. It allows for the headers of the messages.
+const HANDOVER_BYTES_MAX: usize = 2 * moves::WATCH_BYTES_MAX;
+
+#[derive(Debug, Default)]
+pub(crate) struct Session {
+    pub(crate) xids: Xids,
+    /// The first bytes for a server: the client's own, until the session moves.
+    pub(crate) opening: Bytes,
+    /// The id, or 0 until a server has created the session.
+    pub(crate) id: i64,
+    /// The granted timeout, or until then the requested one.
+    pub(crate) timeout_ms: i32,
+    password: Vec<u8>,
+    /// The bodies of the `auth` requests that a server has accepted.
+    auths: Vec<Bytes>,
+    has_unrepeatable_login: bool,
+    /// The last messages of the previous server, as requests for the next one.
+    pub(crate) handover: BytesMut,
+}
+
+impl Session {
+    /// Takes the client's connect request from the start of `input`, once it has arrived.
+    pub(crate) fn accept(input: &mut BytesMut) -> Result<Option<Self>, Close> {
+        let Some(body) = frame::peek(input, CONNECT_BYTES_MAX)? else { return Ok(None) };
+        let has_flag = body.starts_with(&XID_64_VERSION.to_be_bytes());
+        let bytes = PREFIX_BYTES + body.len() + usize::from(has_flag);
+        let Some(mut plain) = input.get(..bytes).map(<[u8]>::to_vec) else { return Ok(None) };
+        if has_flag {
+            plain.remove(FLAG_AT);
+        }
+        let request = ConnectRequest::decode(&mut Reader::new(&plain[PREFIX_BYTES..]))?;
+        Ok(Some(Self {
+            xids: if has_flag { Xids::Long } else { Xids::Short },
+            opening: Bytes::copy_from_slice(&input.split_to(bytes)),
+            id: request.session_id,
+            timeout_ms: request.timeout_ms,
+            ..Self::default()
+        }))
+    }
+
+    /// Takes a four-letter word, which has no session.
+    pub(crate) fn of_word(input: &mut BytesMut) -> Self {
+        Self { opening: input.split().freeze(), ..Self::default() }
+    }
+
+    /// Records the connect response that the client gets.
+    pub(crate) fn on_granted(&mut self, response: &ConnectResponse<'_>) {
+        (self.id, self.timeout_ms) = (response.session_id, response.timeout_ms);
+        self.password = response.password.unwrap_or_default().to_vec();
+    }
+
+    /// Whether a later connect response says what the client already knows.
+    pub(crate) fn is_unchanged(&self, response: &ConnectResponse<'_>) -> bool {
+        (response.session_id, response.timeout_ms) == (self.id, self.timeout_ms)
+            && response.password == Some(&self.password[..])
+    }
+
+    /// Records an `auth` or `sasl` request of the client that a server has answered.
+    pub(crate) fn on_login(&mut self, op: OpCode, body: &[u8]) {
+        if self.auths.iter().any(|known| known == body) {
+            return;
+        }
+        let kept_bytes: usize = self.auths.iter().map(Bytes::len).sum();
+        match op == OpCode::Auth && kept_bytes + body.len() <= AUTH_BYTES_MAX {
+            true => self.auths.push(Bytes::copy_from_slice(body)),
+            false => self.has_unrepeatable_login = true,
+        }
+    }
+
+    /// Appends the client's `auth` requests, and returns their number.
+    pub(crate) fn repeat_logins(&self, out: &mut BytesMut) -> usize {
+        for body in &self.auths {
+            self.xids.write(xid::AUTH, OpCode::Auth.code(), body, out);
+        }
+        self.auths.len()
+    }
+
+    /// Keeps a message of the server that leaves.
+    pub(crate) fn keep(&mut self, message: &[u8]) -> Result<(), Close> {
+        if self.handover.len() + message.len() > HANDOVER_BYTES_MAX {
+            return Err(moves::Obstacle::TooManyWatches.into());
+        }
+        self.xids.write(moves::XID, moves::OP, message, &mut self.handover);
+        Ok(())
+    }
+
+    /// Whether the client already has its connect response, and a server has given it up.
+    pub(crate) fn is_moving(&self) -> bool {
+        !self.handover.is_empty()
+    }
+
+    /// Prepares to resume the session on a server that has a leader and has reached `zxid`.
+    pub(crate) fn start_move(&mut self, zxid: i64) -> Result<(), Close> {
+        if self.has_unrepeatable_login {
+            return Err(Reason::ClientLogin.because(
+                "the proxy cannot repeat a client's SASL exchange; turn off SASL in the client, \
+                 and give the login to the proxy with --binding or --user",
+            ));
+        }
+        let request = ConnectRequest {
+            protocol_version: if self.xids == Xids::Long { XID_64_VERSION } else { 0 },
+            last_zxid_seen: zxid,
+            timeout_ms: self.timeout_ms,
+            session_id: self.id,
+            password: Some(&self.password),
+            read_only: Trailing(Some(false)),
+        };
+        let mut opening = BytesMut::new();
+        frame::write(&mut opening, |out| request.encode(out));
+        if self.xids == Xids::Long {
+            opening.put_u8(0);
+            opening[FLAG_AT..].rotate_right(1);
+        }
+        self.opening = opening.freeze();
+        Ok(())
+    }
+}

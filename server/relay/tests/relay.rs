@@ -1,0 +1,307 @@
+//! Plays the client and the servers of one relay, which gets every input one byte at a time.
+
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+use jute::data::Stat;
+use jute::moves::{self, GoAway, Message, Obstacle, Watch, WatchType};
+use jute::request::{AuthPacket, ConnectRequest, ReadRequest, SaslToken, xid};
+use jute::response::{ConnectResponse, GetDataResponse, ReplyHeader};
+use jute::{Decode as _, Encode, OpCode, Trailing};
+use relay::{Action, Credentials, Reason, Relay, Servers, Settings};
+use testkit::{Random, frames};
+
+const TIMEOUT_MS: i32 = 9_000;
+const GO_AWAY: Message<'_> =
+    Message::GoAway(GoAway { zxid: 77, asked_for_keeper: false, uses_keeper: false });
+
+fn frame(parts: &[&[u8]]) -> Vec<u8> {
+    parts.concat().as_slice().to_bytes().to_vec()
+}
+
+fn request(xid: i32, op: i32, body: &impl Encode) -> Vec<u8> {
+    frame(&[&xid.to_bytes(), &op.to_bytes(), &body.to_bytes()])
+}
+
+fn write(xid: i32) -> Vec<u8> {
+    request(xid, OpCode::SetData.code(), &xid)
+}
+
+fn auth(xid: i32, scheme: &str, auth: &[u8]) -> Vec<u8> {
+    let packet = AuthPacket { auth_type: 0, scheme: scheme.into(), auth: Some(auth) };
+    request(xid, OpCode::Auth.code(), &packet)
+}
+
+fn reply(xid: i32, zxid: i64, body: &[u8]) -> Vec<u8> {
+    frame(&[&ReplyHeader { xid, zxid, err: 0 }.to_bytes(), body])
+}
+
+fn message(message: &Message<'_>) -> Vec<u8> {
+    reply(moves::XID, 0, &message.to_bytes())
+}
+
+fn granted(timeout_ms: i32) -> Vec<u8> {
+    let (password, read_only) = (Some(&[7; 16][..]), Trailing(None));
+    let response =
+        ConnectResponse { protocol_version: 0, timeout_ms, session_id: 5, password, read_only };
+    frame(&[&response.to_bytes()])
+}
+
+fn supported() -> Vec<u8> {
+    reply(xid::AUTH, 0, &SaslToken { token: Some(moves::REQUEST) }.to_bytes())
+}
+
+struct Fixture {
+    relay: Relay,
+    now_ms: u64,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        Self { relay: Relay::new(0, Settings::default()), now_ms: 0 }
+    }
+
+    /// Returns a relay with a session. `answer` is the response to its request for a `GoAway`.
+    fn connected_with(answer: &[u8]) -> Self {
+        let mut it = Self::new();
+        assert_eq!(it.client(&frames::connect()), b"");
+        assert_eq!(it.connect(), frames::connect());
+        assert_eq!(it.server(&granted(TIMEOUT_MS)), b"");
+        assert_eq!(it.sent(), auth(xid::AUTH, "ip", moves::REQUEST));
+        assert_eq!(it.server(answer), granted(TIMEOUT_MS));
+        it
+    }
+
+    fn connected() -> Self {
+        Self::connected_with(&supported())
+    }
+
+    /// Passes bytes from the client, and returns what the server gets.
+    fn client(&mut self, bytes: &[u8]) -> Vec<u8> {
+        bytes.chunks(1).for_each(|byte| self.relay.on_client_input(self.now_ms, byte));
+        self.sent()
+    }
+
+    fn sent(&mut self) -> Vec<u8> {
+        let output = self.relay.server_output().to_vec();
+        self.relay.on_server_written(output.len());
+        output
+    }
+
+    /// Passes bytes from the server, and returns what the client gets.
+    fn server(&mut self, bytes: &[u8]) -> Vec<u8> {
+        bytes.chunks(1).for_each(|byte| self.relay.on_server_input(self.now_ms, byte));
+        let output = self.relay.client_output().to_vec();
+        self.relay.on_client_written(self.now_ms, output.len());
+        output
+    }
+
+    fn last_action(&mut self) -> Option<Action> {
+        std::iter::from_fn(|| self.relay.next_action()).last()
+    }
+
+    fn closed(&mut self) -> Option<Reason> {
+        let Action::Close(close) = self.last_action()? else { return None };
+        Some(close.reason)
+    }
+
+    fn wait(&mut self) {
+        self.now_ms = self.relay.wake_at_ms();
+        self.relay.on_timer(self.now_ms);
+    }
+
+    /// Completes the dial, and returns what the server gets first.
+    fn connect(&mut self) -> Vec<u8> {
+        assert!(matches!(self.last_action(), Some(Action::Dial { .. })));
+        self.relay.on_server_connected(self.now_ms, &Credentials::default(), [0; 16]);
+        self.sent()
+    }
+
+    /// Plays a new server until it has the old one's messages, and returns those.
+    fn resume(&mut self) -> Vec<u8> {
+        let opening = self.connect();
+        let asked = ConnectRequest::decode_all(&opening[4..]).unwrap();
+        assert_eq!((asked.session_id, asked.last_zxid_seen, asked.timeout_ms), (5, 77, TIMEOUT_MS));
+        assert_eq!(self.server(&granted(TIMEOUT_MS)), b"");
+        self.sent();
+        assert_eq!(self.server(&supported()), b"");
+        self.sent()
+    }
+}
+
+#[test]
+fn move_sends_the_watches_and_then_exactly_the_unanswered_requests() {
+    let mut it = Fixture::connected();
+    let (ping, partial) = (request(xid::PING, OpCode::Ping.code(), &0), write(3));
+    it.client(&[&write(1), &ping, &write(2), &partial[..14]].concat());
+    // A heartbeat does not answer the ping.
+    let passed = [reply(1, 70, b"ok"), reply(xid::PING, -1, b"")].concat();
+    let watches = Message::Watches(vec![Watch { kind: WatchType::Persistent, path: "/a" }]);
+    assert_eq!(it.server(&[passed.clone(), message(&watches), message(&GO_AWAY)].concat()), passed);
+    assert_eq!(it.client(&partial[14..]), b"");
+    let handover = [watches, GO_AWAY].map(|it| request(moves::XID, moves::OP, &it));
+    assert_eq!(it.resume(), handover.concat());
+    let event = reply(xid::NOTIFICATION, 78, b"event");
+    assert_eq!(it.server(&[event.clone(), message(&Message::Restored)].concat()), event);
+    assert_eq!(it.last_action(), Some(Action::Moved { took_ms: 0 }));
+    assert_eq!(it.sent(), [ping, write(2), partial].concat());
+}
+
+#[test]
+fn end_of_the_stream_without_a_whole_go_away_closes_the_client() {
+    for length in 0..message(&GO_AWAY).len() {
+        let mut it = Fixture::connected();
+        assert_eq!(it.server(&message(&GO_AWAY)[..length]), b"");
+        it.relay.on_server_closed(0, "reset");
+        assert_eq!(it.closed(), Some(Reason::ServerLost));
+    }
+    let mut it = Fixture::connected_with(&reply(xid::AUTH, 0, b""));
+    assert_eq!(it.client(&write(1)), write(1));
+    it.relay.on_server_closed(0, "closed");
+    assert_eq!(it.closed(), Some(Reason::UnsupportedServer));
+}
+
+#[test]
+fn move_tries_another_server_until_one_has_sent_an_event() {
+    let mut it = Fixture::connected();
+    it.server(&message(&GO_AWAY));
+    let handover = it.resume();
+    for failure in [GO_AWAY, Message::Refused(Obstacle::MissedEvents)] {
+        it.server(&message(&failure));
+        it.wait();
+        assert_eq!(it.resume(), handover);
+    }
+    it.server(&reply(xid::NOTIFICATION, 78, b"event"));
+    it.relay.on_server_closed(it.now_ms, "reset");
+    assert_eq!(it.closed(), Some(Reason::NoServer));
+}
+
+#[test]
+fn move_answers_no_ping_and_ends_after_a_third_of_the_timeout() {
+    let mut it = Fixture::connected();
+    it.server(&message(&GO_AWAY));
+    it.client(&request(xid::PING, OpCode::Ping.code(), &0));
+    while it.closed().is_none() {
+        it.wait();
+    }
+    assert_eq!((it.now_ms, it.server(b""), it.sent()), (3_000, vec![], vec![]));
+}
+
+#[test]
+fn move_that_changes_or_loses_the_session_closes_the_client() {
+    for (timeout_ms, reason) in [(0, Reason::Expired), (4_000, Reason::SessionChanged)] {
+        let mut it = Fixture::connected();
+        it.server(&message(&GO_AWAY));
+        it.connect();
+        assert_eq!((it.server(&granted(timeout_ms)), it.closed()), (vec![], Some(reason)));
+    }
+}
+
+#[test]
+fn reconnecting_client_learns_that_its_session_has_expired() {
+    let mut it = Fixture::new();
+    it.client(&frames::connect());
+    it.connect();
+    assert_eq!((it.server(&granted(0)), it.closed()), (granted(0), Some(Reason::Expired)));
+}
+
+#[test]
+fn auth_that_overtakes_a_request_with_its_xid_is_repeated_once() {
+    let mut it = Fixture::connected();
+    it.client(&[write(1), auth(1, "digest", b"a:b"), auth(2, "digest", b"a:b")].concat());
+    it.server(&[reply(1, 0, b""), reply(2, 0, b""), reply(1, 9, b""), message(&GO_AWAY)].concat());
+    it.connect();
+    it.server(&granted(TIMEOUT_MS));
+    let expected = [auth(xid::AUTH, "digest", b"a:b"), auth(xid::AUTH, "ip", moves::REQUEST)];
+    assert_eq!(it.sent(), expected.concat());
+    let answers = [reply(xid::AUTH, 0, b""), supported(), message(&Message::Restored)];
+    assert_eq!((it.server(&answers.concat()), it.sent()), (vec![], vec![]));
+    assert_eq!(it.last_action(), Some(Action::Moved { took_ms: 0 }));
+}
+
+#[test]
+fn sasl_of_the_client_passes_but_does_not_move() {
+    let mut it = Fixture::connected();
+    let token = request(1, OpCode::Sasl.code(), &"token");
+    assert_eq!((it.client(&token), it.server(&reply(1, 0, b"x"))), (token, reply(1, 0, b"x")));
+    it.server(&message(&GO_AWAY));
+    assert_eq!(it.closed(), Some(Reason::ClientLogin));
+}
+
+#[test]
+fn malformed_request_closes_the_connection_and_never_reaches_the_server() {
+    let lengths = [-1, 0, 7, i32::MAX].map(|length| length.to_bytes().to_vec());
+    let reserved = [write(-1), write(-2), write(moves::XID), request(1, moves::OP, &GO_AWAY)];
+    for bytes in lengths.iter().chain(&reserved) {
+        let mut it = Fixture::connected();
+        assert_eq!((it.client(bytes), it.closed()), (vec![], Some(Reason::Malformed)));
+    }
+}
+
+#[test]
+fn buffers_stop_growing_when_one_side_does_not_keep_up() {
+    let mut it = Fixture::connected();
+    let (large, mut count) = (request(1, OpCode::SetData.code(), &&[0_u8; 100_000][..]), 0);
+    while it.relay.wants_client_input() && count < 100 {
+        it.relay.on_client_input(0, &large);
+        it.sent();
+        count += 1;
+    }
+    assert_eq!(count, 22);
+    // A response passes before it is complete.
+    it.relay.on_server_input(0, &reply(1, 1, &vec![0; 1 << 20])[..300_000]);
+    assert!(it.relay.wants_client_input() && !it.relay.wants_server_input());
+    assert_eq!(it.server(b"").len(), 300_000);
+    assert!(it.relay.wants_server_input());
+}
+
+#[test]
+fn ensemble_tracker_sees_no_client_addresses() {
+    let config = |text: &str| {
+        let mut stat = Stat::decode_all(&[0; Stat::SIZE]).unwrap();
+        stat.data_length = text.len() as i32;
+        reply(1, 1, &GetDataResponse { data: Some(text.as_bytes()), stat }.to_bytes())
+    };
+    let real = "server.1=a:1:2:participant;a:2181\nversion=1";
+    for (watch, seen) in [(true, "server.1=a:1:2:participant\nversion=1"), (false, real)] {
+        let mut it = Fixture::connected();
+        let read = ReadRequest { path: "/zookeeper/config".into(), watch };
+        it.client(&request(1, OpCode::GetData.code(), &read));
+        assert_eq!(it.server(&config(real)), config(seen));
+    }
+}
+
+#[test]
+fn server_that_a_client_gave_up_on_is_tried_last() {
+    let mut it = Fixture::connected();
+    it.client(&write(1));
+    it.relay.on_client_closed(6_000);
+    let Some(Action::HangUp { avoid_ms }) = it.relay.next_action() else { panic!("no hang-up") };
+    for turn in 0..6 {
+        let (mut servers, mut tried) = (Servers::new(turn), Vec::new());
+        servers.avoid('b', 6_000 + avoid_ms);
+        let order = [(); 4].map(|()| servers.choose(8_000, &['a', 'b', 'c'], &mut tried).unwrap());
+        assert!(order[0] != order[1] && order[2] == 'b' && order[3] != 'b', "{order:?}");
+    }
+}
+
+#[test]
+fn damaged_conversation_ends_without_a_panic() {
+    let from_client = [frames::connect().to_vec(), write(1), write(2)];
+    let start = [granted(TIMEOUT_MS), supported()];
+    let rest = [reply(1, 1, b""), message(&GO_AWAY)];
+    let from_server = [&start[..], &rest, &start, &[message(&Message::Restored)]].concat();
+    for seed in 0..2_000 {
+        let (mut it, mut random) = (Fixture::new(), Random::new(seed));
+        for (index, mut bytes) in from_client.iter().chain(&from_server).cloned().enumerate() {
+            if random.one_in(6) {
+                let at = random.below(bytes.len() as u64) as usize;
+                bytes[at] = random.pick(&[0, 1, 11, 0x7f, 0xff]);
+            }
+            drop(if index < from_client.len() { it.client(&bytes) } else { it.server(&bytes) });
+            it.relay.on_server_connected(0, &Credentials::default(), [0; 16]);
+            it.sent();
+        }
+        (0..20).for_each(|_| it.wait());
+        assert!(it.closed().is_some(), "seed {seed}");
+    }
+}

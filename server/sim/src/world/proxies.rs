@@ -1,0 +1,153 @@
+//! Runs clients behind `zab proxy`, and makes the servers give up connections often.
+//!
+//! A client does not learn of a move, so the usual checks apply across it: each write takes effect
+//! once and in order, and each watch gets exactly the events of the model.
+
+use bytes::Bytes;
+use relay::{Action, Credentials, Relay, Settings};
+use replica::Input;
+
+use super::{Event, Phase, World};
+use crate::check::name;
+use crate::client::{ClientEvent, Proxy};
+use crate::host::HostEvent;
+use crate::profile::MS;
+use crate::trace::Time;
+
+impl World {
+    /// Puts a proxy before most clients.
+    pub(super) fn add_proxies(&mut self) {
+        for (index, client) in self.clients.iter_mut().enumerate() {
+            client.proxy = (!client.random.one_in(4)).then(|| Proxy::new(index));
+        }
+    }
+
+    /// Drains a server that has handed off, if the run has proxies. Returns the time that it gets.
+    pub(super) fn drain_for_proxies(&mut self, host: usize) -> Time {
+        if self.clients.iter().all(|client| client.proxy.is_none()) {
+            return 0;
+        }
+        let at = self.after((0, 300 * MS));
+        self.schedule_host(at, host, HostEvent::Input(Input::Drain));
+        self.random.within((0, 1000 * MS))
+    }
+
+    /// Makes each shard give up one connection, as `zab rebalance` does.
+    pub(super) fn shed(&mut self, host: usize) {
+        for shard in 0..self.shards.count {
+            let Some(process) = &mut self.hosts[host].process else { return };
+            process.shards[shard].driver.inspect(|shard, _| shard.shed(1, true));
+            self.settle(host, shard);
+        }
+    }
+
+    /// Starts a client's new connection to its proxy.
+    pub(super) fn proxy_accepts(&mut self, client: usize) {
+        self.proxy_forgets(client);
+        if let Some(proxy) = &mut self.clients[client].proxy {
+            proxy.relay = Some(Relay::new(self.now / MS, Settings::default()));
+        }
+    }
+
+    /// Drops the state of a client's connection, without telling the server.
+    pub(super) fn proxy_forgets(&mut self, client: usize) {
+        if let Some(proxy) = &mut self.clients[client].proxy {
+            (proxy.relay, proxy.timer_at) = (None, 0);
+            proxy.link += 1;
+            proxy.tried.clear();
+        }
+    }
+
+    pub(super) fn proxy_receives(&mut self, client: usize, bytes: &[u8]) {
+        self.run_relay(client, |relay, now_ms| relay.on_client_input(now_ms, bytes));
+        // The move starts while these requests are in flight.
+        if self.phase == Phase::Safety && self.random.one_in(12) {
+            let at = self.after(self.profile.delay_us) + self.random.below(2 * MS);
+            self.schedule_host(at, self.clients[client].host, HostEvent::Shed);
+        }
+    }
+
+    /// Handles an event of a proxy's server connection, or its timer.
+    pub(super) fn proxy_event(&mut self, client: usize, event: &ClientEvent) {
+        self.run_relay(client, |relay, now_ms| match event {
+            ClientEvent::Bytes(bytes) => relay.on_server_input(now_ms, bytes),
+            ClientEvent::Closed => relay.on_server_closed(now_ms, "the connection has ended"),
+            ClientEvent::Wake => {
+                relay.on_server_connected(now_ms, &Credentials::default(), [0; 16])
+            }
+            ClientEvent::Watchdog => relay.on_timer(now_ms),
+        });
+    }
+
+    /// Reports something to the state machine, and executes what it decides.
+    pub(super) fn run_relay(&mut self, client: usize, step: impl FnOnce(&mut Relay, u64)) {
+        let Some(mut relay) = self.proxy(client).relay.take() else { return };
+        let (now, attempt) = (self.now, self.clients[client].attempt);
+        step(&mut relay, now / MS);
+        let bytes = Bytes::copy_from_slice(relay.client_output());
+        if !bytes.is_empty() {
+            relay.on_client_written(now / MS, bytes.len());
+            self.schedule(now, Event::Client { client, attempt, event: ClientEvent::Bytes(bytes) });
+        }
+        while let Some(action) = relay.next_action() {
+            self.trace.line(now, || format!("the proxy of client {client}: {action:?}"));
+            match action {
+                Action::Dial { is_first } => self.proxy_dials(client, is_first),
+                Action::HangUp { avoid_ms } => {
+                    let host = self.clients[client].host;
+                    self.proxy(client).servers.avoid(host, now / MS + avoid_ms);
+                    self.proxy_hangs_up(client);
+                }
+                Action::Moved { .. } => self.proxy(client).moves += 1,
+                Action::Close(close) => {
+                    if close.reason == relay::Reason::Malformed {
+                        self.check.fail("Wire", close.why);
+                    }
+                    self.proxy_hangs_up(client);
+                    let event = ClientEvent::Closed;
+                    return self.schedule(now, Event::Client { client, attempt, event });
+                }
+            }
+        }
+        let (attempt, bytes) =
+            (self.proxy(client).link, Bytes::copy_from_slice(relay.server_output()));
+        if !bytes.is_empty() {
+            relay.on_server_written(bytes.len());
+            self.send_to_server(client, HostEvent::Bytes { client, attempt, bytes });
+        }
+        let (at, proxy) = (relay.wake_at_ms() * MS, self.proxy(client));
+        proxy.relay = Some(relay);
+        if proxy.timer_at <= now || at < proxy.timer_at {
+            proxy.timer_at = at;
+            self.schedule(at, Event::Client { client, attempt, event: ClientEvent::Watchdog });
+        }
+    }
+
+    fn proxy(&mut self, client: usize) -> &mut Proxy {
+        self.clients[client].proxy.as_mut().expect("the client has a proxy")
+    }
+
+    fn proxy_dials(&mut self, client: usize, is_first: bool) {
+        let (now, hosts) = (self.now, Vec::from_iter(self.client_hosts()));
+        let Proxy { servers, tried, link, .. } = self.proxy(client);
+        if is_first {
+            *tried = Vec::from_iter(tried.pop());
+        }
+        let (attempt, host) = (*link, servers.choose(now / MS, &hosts, tried).expect("a host"));
+        let it = &mut self.clients[client];
+        (it.host, it.to_server_at, it.from_server_at) = (host, now, now);
+        self.trace.line(now, || format!("the proxy of client {client} dials {}", name(host)));
+        if self.hosts[host].process.is_none() {
+            return self.send_to_client(client, attempt, ClientEvent::Closed);
+        }
+        self.send_to_server(client, HostEvent::Accept { client, attempt });
+        self.send_to_client(client, attempt, ClientEvent::Wake);
+    }
+
+    fn proxy_hangs_up(&mut self, client: usize) {
+        let proxy = self.proxy(client);
+        let attempt = proxy.link;
+        (proxy.link, proxy.timer_at) = (attempt + 1, 0);
+        self.send_to_server(client, HostEvent::Disconnected { client, attempt });
+    }
+}
