@@ -208,7 +208,7 @@ async fn run_member(
     // running yet.
     stall_meter::reset_stalls().await;
     let configured = core.configured();
-    let replica_config = replica_config(&config, id, members, passwords);
+    let replica_config = replica_config(&config, id, members, passwords, identity.id().is_some());
     log_memory_budget(&config, &replica_config);
     let sinks = OutputSinks { peers: peers.clone(), log, shards: shards.ports };
     core.start(sinks, |now| CoreDriver::start(replica_config, recovered, now));

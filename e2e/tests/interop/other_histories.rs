@@ -21,6 +21,7 @@ fn last_copy_stays_out_of_an_emptied_majority() -> Result<()> {
         (Zab, (1, 5), (1, 20), "differs from this server's"),
         (Zab, (1, 5), (3, 20), "none of this server's znodes"),
         (Java, (1, 5), (1, 2), "none of this server's znodes"),
+        (Java, (1, 5), (1, 20), "none of this server's znodes"),
     ] {
         let mut ensemble = Ensemble::new("emptied-majority", &[Zab; 3])?;
         make_history(&mut ensemble, &[1, 2, 3], Zab, "/old", old)?;

@@ -96,6 +96,8 @@ pub struct Features {
     /// Whether the server is a standby: an observer with fixed members, whose voters belong to a
     /// source ensemble that does not list it.
     pub standby: bool,
+    /// Whether the data has an ensemble id at startup.
+    pub has_ensemble_id: bool,
 }
 
 /// The settings of session passwords.

@@ -216,7 +216,7 @@ impl Replica {
             Box::new(source)
         });
         let mut from_zab = Vec::new();
-        let zab = match config.mode {
+        let mut zab = match config.mode {
             Mode::Standalone => {
                 // Only learners need the history. Without it, transactions reuse cached memory.
                 let without_history = zab::Config { history_bytes_max: 0, ..config.zab.clone() };
@@ -226,6 +226,7 @@ impl Replica {
                 QuorumPeer::new(config.zab.clone(), history, now.monotonic, &mut from_zab)
             }
         };
+        zab.set_has_ensemble_id(config.features.has_ensemble_id && source.is_none());
         let session_ids = SessionIds::new(config.zab.id.0, started_ms);
         let snapshots = SnapshotSchedule::new(
             &config,

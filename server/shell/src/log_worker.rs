@@ -189,7 +189,10 @@ impl LogWorker {
                 let fits =
                     diff_bytes_max.map_or(Ok(()), |it| self.store.check_size_after(after, it));
                 let entries = fits.and_then(|()| self.store.read_after(after, self.read_bytes_max));
-                let entries = entries.map_err(|error| LogReadError(error.to_string()));
+                let entries = entries.map_err(|error| LogReadError {
+                    message: error.to_string(),
+                    preceding: self.store.preceding(after),
+                });
                 StepOutcome::Report(Input::LogRead { link, entries })
             }
             LogTask::TakeSnapshot { .. } if self.snapshot.is_running() => {

@@ -85,7 +85,7 @@ fn log_refused_leader(leader: ServerId, reason: &str) {
         "refused to follow the leader, because {reason}. This server keeps its data, which may be \
          the last copy. Check that the leader's address does not belong to another ensemble. To \
          continue from this server's data, stop the others, move their version-2 directories away, \
-         and start only as many as a majority with this server needs; start the rest when it \
+         and start just enough of them for a majority with this server; start the rest when it \
          leads. To give up this server's data, stop it and run `zab repair --resync`"
     );
 }

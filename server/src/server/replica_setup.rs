@@ -15,6 +15,7 @@ pub(crate) fn replica_config(
     id: ServerId,
     members: Option<StartupMembers>,
     passwords: PasswordState,
+    has_ensemble_id: bool,
 ) -> replica::Config {
     let ensemble = &config.ensemble;
     let (configurations, mode) = match members {
@@ -27,7 +28,7 @@ pub(crate) fn replica_config(
     };
     let zab = config.zab_config(id, configurations);
     replica::Config {
-        features: features(config, &zab, mode, passwords),
+        features: features(config, &zab, mode, passwords, has_ensemble_id),
         zab,
         mode,
         reconfig: config.reconfig(),
@@ -47,7 +48,13 @@ pub(crate) fn replica_config(
     }
 }
 
-fn features(config: &Config, zab: &zab::Config, mode: Mode, saved: PasswordState) -> Features {
+fn features(
+    config: &Config,
+    zab: &zab::Config,
+    mode: Mode,
+    saved: PasswordState,
+    has_ensemble_id: bool,
+) -> Features {
     let (process, standby) = (&config.process, config.follows_source());
     let (given, auth) = (&process.features, &process.auth);
     // As in Apache ZooKeeper, a standalone server ignores the keys for local sessions.
@@ -91,5 +98,6 @@ fn features(config: &Config, zab: &zab::Config, mode: Mode, saved: PasswordState
         hold_ms: if mode == Mode::Ensemble { process.hold_connections_ms } else { 0 },
         unsynced_bytes_max: zab.backlog_bytes_max(),
         standby,
+        has_ensemble_id,
     }
 }

@@ -193,7 +193,9 @@ impl SnapshotWriter {
                 self.has_purged = true;
                 purge_all_but_newest(&self.files, &self.history_generation.lock())?;
             }
-            purge_set_aside(&self.files, Dir::Data, 0)?;
+            if self.has_purged {
+                purge_set_aside(&self.files, 0)?;
+            }
             let before = writing.offset();
             writing.step(bytes)?;
             return Ok(SnapshotProgress::More { bytes: (writing.offset() - before) as usize });
@@ -330,7 +332,7 @@ pub(crate) fn purge_for_log(
         cursors.clear();
         let damaged = history.lock();
         remove_old(files, &damaged, 1, None)?;
-        purge_set_aside(files, Dir::Log, bytes)?;
+        purge_set_aside(files, bytes)?;
     }
     Ok(())
 }
@@ -349,11 +351,13 @@ pub(crate) fn purge_if_low_on_space(files: &Files, history: &HistoryGeneration) 
     Ok(())
 }
 
-/// Deletes the history that was set aside, if `bytes` more would nearly fill the volume. It may be
+/// Deletes the history that was set aside, if `bytes` more would nearly fill its volume. It may be
 /// the last copy of its data, so everything else must have been purged.
-fn purge_set_aside(files: &Files, dir: Dir, bytes: u64) -> Result<()> {
-    if is_nearly_full(files, dir, bytes)? {
-        set_aside::remove(files, set_aside::is_set_aside)?;
+fn purge_set_aside(files: &Files, bytes: u64) -> Result<()> {
+    for dir in [Dir::Log, Dir::Data] {
+        if is_nearly_full(files, dir, bytes)? {
+            set_aside::remove_in(files, dir, set_aside::is_set_aside)?;
+        }
     }
     Ok(())
 }

@@ -35,14 +35,17 @@ pub(crate) fn is_set_aside(name: &str) -> bool {
     [REPLACED, TRUNCATED].iter().any(|kind| last_of(kind, name).is_some())
 }
 
-/// Removes the files that `selects`.
+/// Removes the files in `dir` that `selects`.
+pub(crate) fn remove_in(files: &Files, dir: Dir, selects: impl Fn(&str) -> bool) -> Result<()> {
+    files
+        .list(dir)?
+        .iter()
+        .filter(|name| selects(name))
+        .try_for_each(|name| files.remove(dir, name))
+}
+
 pub(crate) fn remove(files: &Files, selects: impl Fn(&str) -> bool) -> Result<()> {
-    for dir in [Dir::Data, Dir::Log] {
-        for name in files.list(dir)?.iter().filter(|name| selects(name)) {
-            files.remove(dir, name)?;
-        }
-    }
-    Ok(())
+    [Dir::Data, Dir::Log].into_iter().try_for_each(|dir| remove_in(files, dir, &selects))
 }
 
 /// Copies `part` of the history that ends with `last`. Returns the pattern of the copy's names, or

@@ -17,7 +17,7 @@ use self::opening::{
 use crate::disk::{Dir, Disk};
 use crate::error::{Error, Result};
 use crate::files::Files;
-use crate::log::log_cursors::LogCursors;
+use crate::log::log_cursors::{self, LogCursors};
 use crate::log::reader::logs;
 use crate::log::txn_log::TxnLog;
 use crate::log::{log_marker, segment};
@@ -265,6 +265,12 @@ impl Store {
     /// usable.
     pub fn read_after(&mut self, after: Zxid, bytes_max: usize) -> Result<Vec<(Zxid, Bytes)>> {
         self.cursors.read_after(&self.files, after, bytes_max)
+    }
+
+    /// Returns the transaction before `zxid`, if an intact log continues from it without `zxid`.
+    #[must_use]
+    pub fn preceding(&self, zxid: Zxid) -> Option<Zxid> {
+        log_cursors::preceding(&self.files, zxid)
     }
 
     /// Checks that the log after `after` has at most `bytes_max` bytes, without reading all of it.

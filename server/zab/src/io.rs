@@ -80,11 +80,16 @@ pub const SMALL_DIFF_BYTES: usize = 4 << 20;
 
 /// The store's message about why it could not serve an `Output::ReadLog`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogReadError(pub String);
+pub struct LogReadError {
+    /// The reason, for the log.
+    pub message: String,
+    /// The transaction before the requested one, if the history provably skips the requested one.
+    pub preceding: Option<Zxid>,
+}
 
 impl fmt::Display for LogReadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.message)
     }
 }
 

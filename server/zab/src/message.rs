@@ -119,7 +119,7 @@ pub enum Message {
     Common {
         /// The leader's newest zxid that is not after the end of the learner's log.
         zxid: Zxid,
-        /// The first bytes of that transaction. They are empty if only a snapshot has it.
+        /// The first bytes of that transaction. They are empty if the leader has not read them.
         header: Bytes,
     },
     /// DIFF: the proposals and commits that the learner lacks follow.

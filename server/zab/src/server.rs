@@ -100,6 +100,8 @@ pub(crate) struct Server {
     pub(crate) election_participants: Vec<ServerId>,
     backoff: ElectionBackoff,
     pub(crate) rejoin: RejoinBackoff,
+    /// Whether the data had an ensemble id at startup.
+    pub(crate) has_ensemble_id: bool,
     /// The members whose latest notification since the start of the last election had this server's
     /// ensemble id, each with the capabilities that it showed.
     pub(crate) same_ensemble: BTreeMap<ServerId, Capabilities>,
@@ -150,6 +152,7 @@ impl Server {
             election_participants: Vec::new(),
             backoff: ElectionBackoff::default(),
             rejoin: RejoinBackoff::default(),
+            has_ensemble_id: false,
             same_ensemble: BTreeMap::new(),
             avoided_leader: None,
             is_outdated: false,

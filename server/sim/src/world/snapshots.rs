@@ -64,7 +64,7 @@ impl World {
                 }
             }
             StepOutcome::Report(Input::LogRead { entries: Err(error), .. })
-                if error.0.contains("DIFF limit") =>
+                if error.message.contains("DIFF limit") =>
             {
                 RunProperty::SnapshotForLargeDiff
             }

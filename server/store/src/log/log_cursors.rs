@@ -138,6 +138,20 @@ fn refuse<T>(reader: &Reader, what: String) -> Result<T> {
     Err(Error::Refused { path: reader.path().to_owned(), what })
 }
 
+/// See [`Store::preceding`](crate::Store::preceding).
+pub(crate) fn preceding(files: &Files, zxid: Zxid) -> Option<Zxid> {
+    let mut last = logs(files).ok()?.into_iter().rfind(|first| *first <= zxid)?;
+    let mut cursors = LogCursors::default();
+    while last < zxid {
+        let (next, _) = *cursors.read_after(files, last, 1).ok()?.first()?;
+        if next > zxid {
+            return Some(last);
+        }
+        last = next;
+    }
+    None
+}
+
 /// Returns a cursor positioned after the transaction `after`. The log must contain that transaction
 /// or start immediately after it. Otherwise its successor is unknown.
 fn seek(files: &Files, after: Zxid) -> Result<LogCursor> {

@@ -117,3 +117,15 @@ fn full_volume_does_not_stop_a_truncation() {
     store.truncate(Zxid(5)).unwrap();
     assert_eq!(files_with(&disk, "truncated-"), []);
 }
+
+#[test]
+fn log_names_the_transaction_before_one_that_it_skips() {
+    let (mut store, mut tree) = fill(Arc::new(CrashDisk::default()), 6);
+    let epoch = zab::Epoch(1);
+    store.save_epochs(zab::Epochs { accepted: epoch, current: epoch }).unwrap();
+    let next = Zxid::new(epoch, 1);
+    store.append(next, &txns::create(&mut tree, next, 100)).unwrap();
+    store.sync().unwrap();
+    let found = [Zxid(6), Zxid(9), next, next.next()].map(|zxid| store.preceding(zxid));
+    assert_eq!(found, [None, Some(Zxid(6)), None, None]);
+}

@@ -54,10 +54,14 @@ impl Following {
     pub(super) fn on_diff(&mut self, server: &Server, outputs: &mut Vec<Output>) -> PacketResult {
         self.on_plan()?;
         let last = server.log.last();
-        // Apache ZooKeeper can prove nothing, so every restart under it would cost a snapshot.
+        // Apache ZooKeeper can prove its history only with a snapshot. That would slow down a
+        // migration, whose data has no id, and close the connections of a running server.
+        let has_restarted = server.log.committed() == Zxid::ZERO && last > Zxid::ZERO;
+        let needs_proof = self.capabilities.contains(Capabilities::HISTORY_CHECK)
+            || (has_restarted && server.has_ensemble_id);
         let is_accepted = self.is_leader_proven()
             || self.common == Some((last, Comparison::BothInSnapshots))
-            || !self.capabilities.contains(Capabilities::HISTORY_CHECK);
+            || !needs_proof;
         if is_accepted && self.needs_snapshot.is_none() {
             return Ok(());
         }

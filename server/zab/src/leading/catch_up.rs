@@ -83,7 +83,8 @@ impl Leading {
                 _ if needs_lookup => {
                     self.log_lookups.insert(progress.link);
                     let purpose = ReadPurpose::StartDiff { is_buffered };
-                    let compared = (needs_proof(progress) && last.counter() > 1).then_some(last);
+                    let compared =
+                        (compares_history(progress) && last.counter() > 1).then_some(last);
                     let after = compared.map_or(last, |it| Zxid(it.0 - 1));
                     outputs.push(Output::ReadLog { link: progress.link, after, purpose });
                     progress.enter(progress::Stage::AwaitingLookup { committed, compared }, now);
@@ -155,7 +156,12 @@ impl Leading {
                 send(link, Message::Diff { to: target.committed }, outputs);
                 send_entries(&target, progress, compared, entries, now, outputs);
             }
-            Some((progress::Stage::AwaitingLookup { committed, .. }, progress, _)) => {
+            Some((progress::Stage::AwaitingLookup { committed, compared }, progress, read)) => {
+                let preceding =
+                    read.map_or_else(|it| it.preceding, |_| compared.map(|it| Zxid(it.0 - 1)));
+                if let Some(zxid) = preceding.filter(|_| compares_history(progress)) {
+                    send(link, Message::Common { zxid, header: Bytes::new() }, outputs);
+                }
                 progress.enter(progress::Stage::Promised { last: NO_HISTORY, committed }, now);
             }
             Some((progress::Stage::CatchingUp { .. }, progress, Err(error))) => {
@@ -185,15 +191,13 @@ fn is_large_diff(server: &Server, after: Zxid, to: Zxid) -> bool {
     entries.try_fold(SMALL_DIFF_BYTES, |left, it| left.checked_sub(it.payload.len())).is_none()
 }
 
-/// Whether a learner accepts a DIFF only after it has compared a transaction.
-fn needs_proof(progress: &Progress) -> bool {
+fn compares_history(progress: &Progress) -> bool {
     progress.capabilities.contains(Capabilities::HISTORY_CHECK)
-        && !progress.capabilities.contains(Capabilities::SAME_ENSEMBLE)
 }
 
 /// Sends the newest transaction up to `last`, for the learner to compare with its own.
 fn send_common(server: &Server, progress: &Progress, last: Zxid, outputs: &mut Vec<Output>) {
-    if progress.capabilities.contains(Capabilities::HISTORY_CHECK)
+    if compares_history(progress)
         && let Some(zxid) = server.log.newest_up_to(last)
     {
         let header = server.log.header(zxid).unwrap_or_default();

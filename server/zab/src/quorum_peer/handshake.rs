@@ -32,6 +32,12 @@ impl QuorumPeer {
         following.capabilities()
     }
 
+    /// Sets whether the recovered data has an ensemble id. If so, its first leader must prove that
+    /// it continues this data, even if that leader is Apache ZooKeeper.
+    pub fn set_has_ensemble_id(&mut self, has_id: bool) {
+        self.server.has_ensemble_id = has_id;
+    }
+
     /// Whether this learner waits for the history of a leader that may belong to another ensemble.
     #[must_use]
     pub fn awaits_unproven_history(&self) -> bool {

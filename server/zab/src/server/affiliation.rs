@@ -71,14 +71,13 @@ impl Server {
         is_adopted
     }
 
-    /// Whether `theirs` lists further members besides its sender, and this server knows none of
-    /// them. Addresses without a version prove nothing, because each server's file may differ.
+    /// Whether this server knows no member of `theirs` besides its sender. Addresses without a
+    /// version prove nothing, because each server's file may differ.
     fn is_foreign(&self, sender: ServerId, theirs: &Configuration) -> bool {
         let own = &self.configurations.current;
-        let mut others = theirs.quorum_addresses.iter().filter(|(id, _)| **id != sender).peekable();
+        let mut others = theirs.quorum_addresses.iter().filter(|(id, _)| **id != sender);
         own.version > Zxid::ZERO
             && self.log.last() > Zxid::ZERO
-            && others.peek().is_some()
             && others.all(|(id, address)| own.quorum_addresses.get(id) != Some(address))
     }
 }

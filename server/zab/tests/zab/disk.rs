@@ -80,7 +80,10 @@ impl Disk {
 
     /// Reads the transactions that follow `after`. It fails if `after` is only in the snapshot.
     fn read(&self, after: Zxid) -> Result<History, LogReadError> {
-        let error = |message: &str| LogReadError(message.to_string());
+        let mut pairs = self.history[self.snapshot..].windows(2);
+        let gap = pairs.find(|pair| pair[0].0 < after && after < pair[1].0);
+        let preceding = gap.map(|pair| pair[0].0);
+        let error = |message: &str| LogReadError { message: message.to_string(), preceding };
         let found = self.history.binary_search_by_key(&after, |(zxid, _)| *zxid).ok();
         let index = found.filter(|index| *index >= self.snapshot);
         let rest = &self.history[index.ok_or_else(|| error("the zxid is not in the log"))? + 1..];
