@@ -8,7 +8,6 @@
 //! runs at the next startup.
 
 use std::collections::VecDeque;
-use std::path::PathBuf;
 
 use bytes::Bytes;
 use replica::{Input, LogTask, Rebuild};
@@ -47,7 +46,7 @@ pub enum StepOutcome {
     /// more memory as the live tree changes, so only one is kept at a time.
     SnapshotSkipped,
     /// A part of the history was set aside under this name, unless the volume had no space for it.
-    SetAside(SetAside, Option<PathBuf>),
+    SetAside(SetAside, Option<String>),
     /// The next log file should be preallocated.
     Segment,
     /// Nothing to report.
@@ -171,7 +170,10 @@ impl LogWorker {
                 self.store.save_passwords(&state.to_line())?;
                 StepOutcome::Nothing
             }
-            LogTask::SetAside(part) => StepOutcome::SetAside(part, self.store.set_aside(part)?),
+            LogTask::SetAside(part) => StepOutcome::SetAside(
+                part,
+                self.store.set_aside(part)?.map(|it| it.display().to_string()),
+            ),
             LogTask::Truncate { after, rebuild } => {
                 self.store.truncate(after)?;
                 let tree = match rebuild {

@@ -207,8 +207,8 @@ fn log_report(report: &Input) {
     }
 }
 
-fn log_set_aside(part: zab::SetAside, files: Option<&std::path::Path>) {
-    match (part, files.map(std::path::Path::display)) {
+fn log_set_aside(part: zab::SetAside, files: Option<&str>) {
+    match (part, files) {
         (zab::SetAside::After(after), Some(files)) => tracing::info!(
             %after, %files,
             "set aside the end of the log, which the leader lacks; this is usual after a crash"
