@@ -210,10 +210,7 @@ fn encode_zab(message: &Message, to: RemoteRole, out: &mut BytesMut) {
             let data = current.map_or(-1, |epoch| epoch.0.cast_signed()).to_be_bytes();
             return QuorumPacket::with_data(PacketType::AckEpoch, last.0, &data).encode(out);
         }
-        Message::Common { zxid, header } => {
-            QuorumPacket::with_data(PacketType::Ping, zxid.0, header).encode(out);
-            return add_identity(COMMON_SCHEME, "", out);
-        }
+        Message::Common { zxid, header } => return encode_common(*zxid, header, out),
         Message::Diff { to } => bare(PacketType::Diff, *to),
         Message::Trunc { to } => bare(PacketType::Trunc, *to),
         Message::Snap { to, .. } => bare(PacketType::Snap, *to),
@@ -257,6 +254,11 @@ fn encode_zab(message: &Message, to: RemoteRole, out: &mut BytesMut) {
         }
     };
     packet.encode(out);
+}
+
+fn encode_common(zxid: Zxid, header: &[u8], out: &mut BytesMut) {
+    QuorumPacket::with_data(PacketType::Ping, zxid.0, header).encode(out);
+    add_identity(COMMON_SCHEME, "", out);
 }
 
 /// The zxid with which a REQUEST declares [`Order::PerSession`]. Apache ZooKeeper writes -1 in this

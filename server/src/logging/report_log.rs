@@ -1,7 +1,7 @@
 //! Writes the replica's reports to the log.
 
 use replica::{HoldFailure, KeeperStatus, PasswordMode, Report};
-use zab::{FailoverEvent, MemberStatus, ServerId};
+use zab::{FailoverEvent, MemberStatus, ServerId, Zxid};
 
 use crate::logging::audit_log;
 
@@ -18,11 +18,7 @@ pub(crate) fn log_report(report: Report) {
              out of elections so that another server can lead"
         ),
         Report::Failover(event) => log_failover(event),
-        Report::DiscardsCommitted { after, committed } => tracing::warn!(
-            "the ensemble was recovered from a server with older data: discarding the \
-             committed transactions after {after} up to {committed}, and loading the \
-             leader's snapshot"
-        ),
+        Report::DiscardsCommitted { after, committed } => log_discarded(after, committed),
         Report::LeaderRefused { leader, reason } => log_refused_leader(leader, &reason),
         Report::ReconfigRefused { session, reason } => {
             let reason = truncate_for_log(&reason);
@@ -79,14 +75,22 @@ pub(crate) fn log_report(report: Report) {
     }
 }
 
+fn log_discarded(after: Zxid, committed: Zxid) {
+    tracing::warn!(
+        "the ensemble was recovered from a server with older data: discarding the committed \
+         transactions after {after} up to {committed}, and loading the leader's snapshot"
+    );
+}
+
 fn log_refused_leader(leader: ServerId, reason: &str) {
     tracing::error!(
         %leader,
         "refused to follow the leader, because {reason}. This server keeps its data, which may be \
          the last copy. Check that the leader's address does not belong to another ensemble. To \
-         continue from this server's data, stop the others, move their version-2 directories away, \
-         and start just enough of them for a majority with this server; start the rest when it \
-         leads. To give up this server's data, stop it and run `zab repair --resync`"
+         continue from this server's data, stop all servers. On the others, move their version-2 \
+         directories away. Start this server and just enough others for a majority, and the rest \
+         when it leads. To give up this server's data, stop it and run `zab repair zoo.cfg \
+         --resync`. See docs/server/repair.md"
     );
 }
 
