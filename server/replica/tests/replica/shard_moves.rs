@@ -141,7 +141,8 @@ fn one_shot_watch_fires_once_whenever_its_change_comes() {
 
 #[test]
 fn gap_that_the_shard_has_forgotten_refuses_only_a_session_with_watches() {
-    let cases: [(i64, fn(&mut Fixture)); 3] = [
+    type Forget = fn(&mut Fixture);
+    let cases: [(i64, Forget); 3] = [
         (0, |_| {}),
         (1, |it| it.change(5_000)),
         (1, |it| (0..30).for_each(|_| it.shard.on_timer(&it.tree))),
