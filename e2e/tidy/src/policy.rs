@@ -32,6 +32,8 @@ pub struct Policy {
     pub unchecked_text: &'static [&'static str],
     /// The path prefixes of documents in which every path and module name in backticks must exist.
     pub maps: &'static [&'static str],
+    /// The crates that no release ships, by directory name. The dependency diagram omits them.
+    pub unshipped: &'static [&'static str],
     /// The accepted violations.
     pub exceptions: &'static [Exception],
 }
@@ -89,6 +91,7 @@ impl Policy {
                 "tests/released/f96aa6b/",
             ],
             maps: &["ARCHITECTURE.md", "CONTRIBUTING.md", "docs/internals/", "e2e/README.md"],
+            unshipped: &["bench", "e2e", "fuzz", "sim", "testkit", "tidy", "workload"],
             exceptions: EXCEPTIONS,
         }
     }

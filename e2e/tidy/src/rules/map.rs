@@ -16,7 +16,7 @@ pub(super) fn check(workspace: &Workspace, policy: &Policy, findings: &mut BTree
         };
         if policy.maps.iter().any(|prefix| file.path.starts_with(prefix)) {
             check_names(workspace, file, &mut report);
-            check_diagram(workspace, file, &mut report);
+            check_diagram(workspace, policy, file, &mut report);
         }
     }
 }
@@ -69,8 +69,13 @@ fn is_there(workspace: &Workspace, name: &str) -> bool {
 }
 
 /// Checks the dependency diagram against the manifests. Every arrow must be a dependency. Every
-/// dependency must be drawn or follow transitively from the arrows.
-fn check_diagram(workspace: &Workspace, file: &File, report: &mut impl FnMut(usize, String)) {
+/// dependency of a shipped crate must be drawn or follow transitively from the arrows.
+fn check_diagram(
+    workspace: &Workspace,
+    policy: &Policy,
+    file: &File,
+    report: &mut impl FnMut(usize, String),
+) {
     let mut drawn: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     let mut first_line = 0;
     for (index, line) in file.text.lines().enumerate() {
@@ -103,7 +108,7 @@ fn check_diagram(workspace: &Workspace, file: &File, report: &mut impl FnMut(usi
         }
     }
     for (from, to) in real.iter().flat_map(|(from, to)| to.iter().map(move |to| (*from, *to))) {
-        if !leads(&drawn, from, to) {
+        if !policy.unshipped.contains(&from) && !leads(&drawn, from, to) {
             report(first_line, format!("does not draw {from} --> {to}, a dependency"));
         }
     }

@@ -59,6 +59,7 @@ const POLICY: Policy = Policy {
     machine_paths: &["/home/"],
     unchecked_text: &[],
     maps: &["ARCHITECTURE.md"],
+    unshipped: &[],
     exceptions: &[],
 };
 
@@ -432,6 +433,16 @@ fn diagram_must_match_the_dependencies() {
             "ARCHITECTURE.md:5: map: does not draw shell --> logic, a dependency",
             "ARCHITECTURE.md:5: map: draws logic --> shell, but logic does not depend on shell",
         ],
+    );
+}
+
+#[test]
+fn diagram_may_omit_the_dependencies_of_an_unshipped_crate() {
+    let policy = Policy { unshipped: &["shell"], ..POLICY };
+    let edit = ("ARCHITECTURE.md", "    shell[\"acts\"] --> logic\n", "    logic --> shell\n");
+    assert_eq!(
+        findings(&policy, &[edit]),
+        ["ARCHITECTURE.md:5: map: draws logic --> shell, but logic does not depend on shell"]
     );
 }
 
