@@ -96,7 +96,7 @@ fn steps(commit: &str) -> Result<[Step; 4]> {
 
 struct Step {
     program: Program,
-    /// Whether the data directory is converted first, as `docs/upgrading.md` describes.
+    /// Whether the data is converted first, as `docs/reference/earlier-releases.md` describes.
     converts: bool,
 }
 

@@ -194,8 +194,8 @@ fn upgrade_servers(kubectl: &Kubectl, version: &str) -> Result<()> {
     ensure_version(kubectl, version)
 }
 
-/// Downgrades to `eb5989e` as `docs/upgrading.md` describes: each server exits on the newer
-/// files, and then resyncs onto an empty volume.
+/// Downgrades to `eb5989e` as `docs/reference/earlier-releases.md` describes: each server exits on
+/// the newer files, and then resyncs onto an empty volume.
 fn downgrade_by_resync(kubectl: &Kubectl) -> Result<()> {
     release::patch(kubectl, &[ZONED], &json!({ "version": "eb5989e" }))?;
     let mut emptied = Vec::new();
