@@ -79,7 +79,7 @@ fn observer_pool_scales_and_is_deleted_without_restarting_voters() {
         wait_for(TIMEOUT, "the observers to be removed from the members ConfigMap", || {
             let config_map = kubectl.get(&["configmap", &format!("{NAME}-members")])?;
             let members = config_map["data"]["members.json"].as_str().unwrap_or_default();
-            Ok((!members.contains("observer")).then_some(()))
+            Ok((!members.contains(&format!("{POOL}-observer"))).then_some(()))
         })?;
         let outcome = lab::stop_writing(kubectl)?;
         eprintln!("{outcome:#?}");
