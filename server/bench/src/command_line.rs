@@ -121,6 +121,9 @@ struct CompareOptions {
     /// Path of the zab-server binary.
     #[arg(long, default_value = "target/release/zab-server")]
     server: PathBuf,
+    /// Path of the zab binary, for the part proxy.
+    #[arg(long, default_value = "target/release-quick/zab")]
+    cli: PathBuf,
     /// An earlier zab-server binary. It runs every part too, and its figures are printed.
     #[arg(long)]
     baseline: Option<PathBuf>,
@@ -420,7 +423,15 @@ impl CompareOptions {
             directory: self.directory.clone(),
         };
         let (server, sizes) = (self.server.clone(), self.sizes.clone());
-        Ok(Suite { server, kinds, all_kinds, tuned_kinds, comparison, sizes })
+        Ok(Suite {
+            server,
+            cli: self.cli.clone(),
+            kinds,
+            all_kinds,
+            tuned_kinds,
+            comparison,
+            sizes,
+        })
     }
 }
 

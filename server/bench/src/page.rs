@@ -61,6 +61,7 @@ pub fn render(results: &Results, directory: &str) -> Result<Page> {
         sections::java_client(results),
         sections::load_gen(results),
         sections::fan_out(results),
+        sections::proxy(results),
         sections::etcd(results),
     ];
     Ok(Page { markdown: markdown.concat(), plots: files })

@@ -13,6 +13,7 @@ pub mod join;
 pub mod limit;
 pub mod load_gen;
 pub mod memory;
+pub mod proxy;
 pub mod real_clients;
 pub mod restart;
 pub mod stability;

@@ -17,6 +17,7 @@ use crate::parts::large_tree::LargeTree;
 use crate::parts::limit::Limit;
 use crate::parts::load_gen::LoadGen;
 use crate::parts::memory::{Growth, Item};
+use crate::parts::proxy;
 use crate::parts::restart::Restarts;
 use crate::parts::stability::{Disturbance, Stability};
 
@@ -50,11 +51,13 @@ pub enum Part {
     FanOut,
     /// etcd under its own benchmark tool.
     Etcd,
+    /// The latency, throughput and memory of `zab proxy`.
+    Proxy,
 }
 
 impl Part {
     /// The parts that run by default. The page shows only these.
-    pub const DEFAULT: [Self; 9] = [
+    pub const DEFAULT: [Self; 10] = [
         Self::Throughput,
         Self::Limit,
         Self::JavaClient,
@@ -64,6 +67,7 @@ impl Part {
         Self::Failover,
         Self::Memory,
         Self::FanOut,
+        Self::Proxy,
     ];
 }
 
@@ -110,6 +114,7 @@ pub struct Results {
     pub fan_out: ByServer<FanOut>,
     pub limit: Option<Limit>,
     pub etcd: Option<Etcd>,
+    pub proxy: Vec<proxy::Round>,
     pub load_gen: ByServer<LoadGen>,
     pub java_client: ByServer<Vec<ClientRun>>,
     pub join: ByServer<Vec<Join>>,

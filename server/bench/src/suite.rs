@@ -14,7 +14,7 @@ use crate::parts::failover::{self, Fault};
 use crate::parts::memory::{self, Item};
 use crate::parts::stability::{self, Disturbance};
 use crate::parts::tool::Unavailable;
-use crate::parts::{etcd, fan_out, java_client, join, large_tree, limit, load_gen, restart};
+use crate::parts::{etcd, fan_out, java_client, join, large_tree, limit, load_gen, proxy, restart};
 use crate::process::{Kind, delete_directory};
 use crate::results::{ByServer, Missing, Part, PartRun, Results};
 
@@ -64,6 +64,8 @@ pub struct Sizes {
 pub struct Suite {
     /// The zab-server binary.
     pub server: PathBuf,
+    /// The zab binary.
+    pub cli: PathBuf,
     /// The servers with default settings.
     pub kinds: Vec<Kind>,
     /// All servers, with both configurations of Apache ZooKeeper.
@@ -153,6 +155,7 @@ impl Suite {
                     load_gen::measure(kind, path, 2 * long, warm_up)
                 });
             }
+            Part::Proxy => self.proxy(&zab, results),
             Part::LargeTree => self.large_tree(&zab, warm_up, 4 * long, results),
         }
     }
@@ -178,6 +181,13 @@ impl Suite {
             Ok(trees)
         });
         record(name, created, missing);
+    }
+
+    fn proxy(&self, zab: &Kind, results: &mut Results) {
+        let Comparison { rounds, measured, .. } = self.comparison;
+        let rounds = self
+            .in_directory("Proxy", |path| proxy::measure(zab, &self.cli, path, rounds, measured));
+        results.proxy = record("Proxy", rounds, &mut results.missing).unwrap_or_default();
     }
 
     fn failover(&self, results: &mut Results) {

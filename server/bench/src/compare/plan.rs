@@ -36,7 +36,13 @@ pub struct Row {
 }
 
 impl Row {
-    fn closed(label: &str, shares: &str, sessions: usize, outstanding: usize, runs: Runs) -> Self {
+    pub(crate) fn closed(
+        label: &str,
+        shares: &str,
+        sessions: usize,
+        outstanding: usize,
+        runs: Runs,
+    ) -> Self {
         let name = format!("{label} {sessions}×{outstanding}");
         Self { name, runs, mix: mix(shares), sessions, pace: Pace::Outstanding(outstanding) }
     }

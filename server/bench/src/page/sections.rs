@@ -10,7 +10,7 @@ use crate::cpu::CpuShares;
 use crate::parts::failover::Fault;
 use crate::parts::java_client::{ClientRun, WARM_UP_ROUNDS};
 use crate::parts::real_clients::{self, Library};
-use crate::parts::{fan_out, join, large_tree, load_gen, memory};
+use crate::parts::{fan_out, join, large_tree, load_gen, memory, proxy};
 use crate::process::SHORT_TIMERS;
 use crate::results::Results;
 use crate::statistics::median;
@@ -254,6 +254,27 @@ pub(super) fn fan_out(results: &Results) -> String {
         first.last_event_ms.len(),
         fan_out::WARM_UP_CHANGES,
         table("Watchers | zab | Java", [format!("{} | {cells}", count(first.watchers))]),
+    )
+}
+
+pub(super) fn proxy(results: &Results) -> String {
+    let rounds = &results.proxy;
+    let Some(last) = rounds.last() else { return String::new() };
+    let latencies = [0, 1].map(|route| duration(median(&each(rounds, |it| it.p50_us[route]))));
+    let reads = [0, 1].map(|route| rates(&each(rounds, |it| it.rates[route])));
+    let cpu_us = median(&each(rounds, |it| it.cpu_us));
+    let rows = [
+        format!("p50 of read 1×1 | {}", latencies.join(" | ")),
+        format!("Ops/s of read {}×16 | {}", proxy::SESSIONS, reads.join(" | ")),
+        format!("The proxy's CPU time for each of those | – | {cpu_us:.2} µs"),
+        format!("The proxy's peak resident memory | – | {}", bytes(last.peak_bytes as f64)),
+    ];
+    format!(
+        "\n## Proxy\n\n\
+         [`zab proxy`](proxy.md) has one CPU, and the build profile of the packages. A standalone \
+         zab-server and the load generator share another CPU. The two routes alternate, without \
+         TLS.\n{}",
+        table("Measure | Direct | Through the proxy", rows),
     )
 }
 

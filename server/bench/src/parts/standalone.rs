@@ -102,20 +102,12 @@ impl Standalone {
 
     /// Returns the resident memory of the process, in bytes.
     pub(super) fn resident_bytes(&self) -> Result<u64> {
-        Ok(self.process_figure("status", "VmRSS:")? << 10)
+        Ok(process_figure(self.server.process_id(), "status", "VmRSS:")? << 10)
     }
 
     /// Returns the bytes that the process has written to the disk, in whole pages.
     pub(super) fn written_bytes(&self) -> Result<u64> {
-        self.process_figure("io", "write_bytes:")
-    }
-
-    /// Returns the number after `name` in the process's `file` below `/proc`.
-    fn process_figure(&self, file: &str, name: &str) -> Result<u64> {
-        let text = fs::read_to_string(format!("/proc/{}/{file}", self.server.process_id()))?;
-        let line = text.lines().find_map(|line| line.strip_prefix(name));
-        let figure = line.and_then(|line| line.split_whitespace().next());
-        Ok(figure.context("the server has exited")?.parse()?)
+        process_figure(self.server.process_id(), "io", "write_bytes:")
     }
 
     /// Returns the last zxid that the server has applied.
@@ -135,4 +127,12 @@ impl Standalone {
         let bytes = total.and_then(|line| line.split_whitespace().last());
         Ok(Some(bytes.context("the class histogram of `jcmd` has no total")?.parse()?))
     }
+}
+
+/// Returns the number after `name` in the process's `file` below `/proc`.
+pub(super) fn process_figure(id: u32, file: &str, name: &str) -> Result<u64> {
+    let text = fs::read_to_string(format!("/proc/{id}/{file}"))?;
+    let line = text.lines().find_map(|line| line.strip_prefix(name));
+    let figure = line.and_then(|line| line.split_whitespace().next());
+    Ok(figure.context("the process has exited")?.parse()?)
 }
