@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::Result;
-use proxy::{Proxy, Settings, Stats, Upstream};
-use tokio::net::TcpListener;
+use proxy::{Proxy, Stats};
 
 use crate::background::Background;
 
@@ -24,10 +23,7 @@ impl LocalProxy {
     /// Fails if it cannot listen.
     pub fn start(servers: &str) -> Result<Self> {
         let background = Background::new()?;
-        let listener = background.runtime().block_on(TcpListener::bind("127.0.0.1:0"))?;
-        let address = listener.local_addr()?.to_string();
-        let proxy = Proxy::new(Upstream::plain(servers), Settings::default());
-        background.runtime().spawn(proxy.clone().serve(listener, usize::MAX));
+        let (address, proxy) = background.runtime().block_on(workload::proxied::start(servers))?;
         Ok(Self { address, proxy, _background: background })
     }
 

@@ -76,6 +76,9 @@ fn rolling_restart_under_load_loses_no_write_and_needs_one_election() {
     let waited_ms = report.outcome.longest_session_gap_ms;
     assert!(waited_ms <= 2000, "a session waited {waited_ms} ms for its next write");
     assert!(report.outcome.elections <= 1, "{} elections", report.outcome.elections);
+    let proxied = report.proxied;
+    assert!(proxied.acknowledged > 100, "too few writes went through the proxy");
+    assert_eq!([proxied.lost, proxied.disconnects, proxied.unknown, proxied.refused], [0; 4]);
 }
 
 /// The operator's `/metrics` passes `promtool check metrics` and contains the operator's own

@@ -4,6 +4,7 @@
 //! so that the demo compiles quickly, and on every host.
 
 pub mod commands;
+pub mod proxied;
 pub mod trust_file;
 mod writes;
 

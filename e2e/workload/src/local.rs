@@ -13,14 +13,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use proxy::{Proxy, Settings, Upstream};
 use rustix::process::{Pid, Signal, kill_process};
 use testkit::raw_client::exchange;
 use testkit::wait::poll_for;
-use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::proxied;
 use crate::report::Report;
 use crate::writes::{Plan, run_spread};
 
@@ -47,12 +46,9 @@ pub fn restart_and_kill(server: &Path, progress: &mut dyn FnMut(&str)) -> Result
         kill_process(supervisor, Signal::TERM)
     });
     let servers = ensemble.wait_for_start()?;
-    let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0"))?;
-    let address = listener.local_addr()?;
+    let (address, _) = runtime.block_on(proxied::start(&servers))?;
     progress(&format!("Starting a proxy, like\n$ zab --server {servers} proxy --listen {address}"));
-    let proxy = Proxy::new(Upstream::plain(&servers), Settings::default());
-    runtime.spawn(proxy.serve(listener, usize::MAX));
-    let load = Load { runtime: runtime.handle().clone(), routes: [servers, address.to_string()] };
+    let load = Load { runtime: runtime.handle().clone(), routes: [servers, address] };
     thread::spawn(move || runtime.block_on(std::future::pending::<()>()));
 
     progress("Starting two clients that write continuously, directly and through the proxy");
@@ -109,7 +105,7 @@ impl Load {
         ensemble.keep_running(STEADY_LOAD_TIME)?;
         stop.send_replace(true);
         let [direct, proxied] = writers.map(|it| it.join().ok().context("the workload panicked"));
-        let (outcome, proxied) = (direct??, Some(proxied??));
+        let (outcome, proxied) = (direct??, proxied??);
         Ok(Report { outcome, proxied, before, after: ensemble.table()?, took })
     }
 }

@@ -18,7 +18,7 @@ use workload::commands::Kubectl;
 use workload::report::progress_printer;
 use workload::trust_file::TrustFile;
 use workload::writer_pod::WriterPod;
-use workload::{Plan, local, rolling, run_trusting};
+use workload::{Plan, local, proxied, rolling, run, run_trusting};
 
 /// Writes to a ZooKeeper ensemble and verifies that no acknowledged write is lost.
 #[derive(Debug, Parser)]
@@ -43,6 +43,9 @@ enum Arguments {
         /// PEM file with the CAs to trust. TLS is used while it has content.
         #[arg(long)]
         ca_file: Option<PathBuf>,
+        /// Run the same workload through a proxy too, and print its outcome first.
+        #[arg(long, conflicts_with = "ca_file")]
+        with_proxy: bool,
     },
     /// Send SIGTERM to the workload that runs as process 1.
     Stop,
@@ -78,10 +81,11 @@ fn main() -> anyhow::Result<()> {
             writes_per_second,
             session_timeout_ms,
             ca_file,
+            with_proxy,
         } => {
             let plan = Plan { servers, root, sessions, writes_per_second, session_timeout_ms };
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(write_until_sigterm(plan, TrustFile(ca_file)))
+            runtime.block_on(write_until_sigterm(plan, TrustFile(ca_file), with_proxy))
         }
         Arguments::Stop => stop(),
         Arguments::RestartLocal { server } => {
@@ -99,7 +103,7 @@ fn main() -> anyhow::Result<()> {
     }
 }
 
-async fn write_until_sigterm(plan: Plan, trust: TrustFile) -> anyhow::Result<()> {
+async fn write_until_sigterm(plan: Plan, trust: TrustFile, with_proxy: bool) -> anyhow::Result<()> {
     let (stop, stopped) = tokio::sync::watch::channel(false);
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::spawn(async move {
@@ -108,10 +112,21 @@ async fn write_until_sigterm(plan: Plan, trust: TrustFile) -> anyhow::Result<()>
         let _ = stop.send(true);
     });
     eprintln!("writing under {} on {}", plan.root, plan.servers);
-    let outcome = run_trusting(plan, trust, stopped).await?;
-    println!("{}", serde_json::to_string(&outcome)?);
-    if outcome.lost > 0 {
-        bail!("{} acknowledged writes were lost", outcome.lost);
+    let mut workloads = Vec::new();
+    if with_proxy {
+        let (servers, _) = proxied::start(&plan.servers).await?;
+        let plan = Plan { servers, root: format!("{}-proxy", plan.root), ..plan.clone() };
+        workloads.push(tokio::spawn(run(plan, stopped.clone())));
+    }
+    workloads.push(tokio::spawn(run_trusting(plan, trust, stopped)));
+    let mut lost = 0;
+    for workload in workloads {
+        let outcome = workload.await??;
+        println!("{}", serde_json::to_string(&outcome)?);
+        lost += outcome.lost;
+    }
+    if lost > 0 {
+        bail!("{lost} acknowledged writes were lost");
     }
     // Give the container runtime time to collect the last line of output.
     tokio::time::sleep(Duration::from_millis(200)).await;

@@ -9,8 +9,8 @@ use crate::writes::Outcome;
 pub struct Report {
     /// What the write workload observed.
     pub outcome: Outcome,
-    /// What the same workload observed through `zab proxy`, if the demo has one.
-    pub proxied: Option<Outcome>,
+    /// What the same workload observed through `zab proxy`.
+    pub proxied: Outcome,
     /// A table with the state of the ensemble before the restart.
     pub before: String,
     /// The same table after the restart.
@@ -34,7 +34,7 @@ impl Report {
     /// # Errors
     /// Fails if an acknowledged write was lost.
     pub fn print_result(&self, subject: &str) -> anyhow::Result<()> {
-        let outcomes = || [&self.outcome].into_iter().chain(&self.proxied);
+        let outcomes = || [&self.outcome, &self.proxied].into_iter();
         let row = |name: &str, value: fn(&Outcome) -> u64, note: &str| {
             let cells = Vec::from_iter(outcomes().map(|it| format!("{:>8}", value(it))));
             println!("  {name:<27}{}{note}", cells.join("    "));
@@ -43,9 +43,7 @@ impl Report {
             Vec::from_iter(outcomes().map(|it| value(it).to_string())).join(" and ")
         };
         println!("Result of {subject} under write load:\n");
-        if self.proxied.is_some() {
-            println!("{:>37}{:>12}", "direct", "zab proxy");
-        }
+        println!("{:>37}{:>12}", "direct", "zab proxy");
         row("Acknowledged writes", |it| it.acknowledged, "");
         row("Acknowledged writes lost", |it| it.lost, "");
         let note = format!("      ({} of them took effect anyway)", each(|it| it.unknown_done));

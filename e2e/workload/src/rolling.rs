@@ -10,7 +10,7 @@ use testkit::wait::wait_for;
 
 use crate::commands::Kubectl;
 use crate::report::Report;
-use crate::writer_pod::{WriterPod, stop_writing};
+use crate::writer_pod::{WriterPod, stop};
 
 /// How long the client writes before and after the restart.
 const STEADY_LOAD_TIME: Duration = Duration::from_secs(5);
@@ -28,8 +28,8 @@ pub fn rolling_restart(
     let before = zab_line(kubectl)?;
     // A new root znode for each run lets the demo be repeated on the same ensemble.
     let nonce = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs().to_string();
-    progress("Starting a client that writes continuously and records every acknowledged write");
-    writer.start(kubectl, "three-zones", &format!("/writes-{nonce}"), 50)?;
+    progress("Starting two clients that write continuously, directly and through a proxy");
+    writer.start_with_proxy(kubectl, "three-zones", &format!("/writes-{nonce}"))?;
     thread::sleep(STEADY_LOAD_TIME);
 
     let start = Instant::now();
@@ -37,9 +37,9 @@ pub fn rolling_restart(
     let took = start.elapsed();
     thread::sleep(STEADY_LOAD_TIME);
     progress("All servers were restarted. Reading back every acknowledged write");
-    let outcome = stop_writing(kubectl)?;
+    let [proxied, outcome] = stop(kubectl)?;
     let after = zab_line(kubectl)?;
-    Ok(Report { outcome, proxied: None, before, after, took })
+    Ok(Report { outcome, proxied, before, after, took })
 }
 
 /// Sets `spec.rollout.restartNonce` of the example, and waits until all servers have restarted.

@@ -34,6 +34,16 @@ impl WriterPod {
         start(kubectl, &self.manifest(name, root, writes_per_second))
     }
 
+    /// Like [`start`](Self::start), with a second workload that goes through a proxy.
+    pub(crate) fn start_with_proxy(
+        &self,
+        kubectl: &Kubectl,
+        name: &str,
+        root: &str,
+    ) -> anyhow::Result<()> {
+        start(kubectl, &self.manifest(name, root, 25).replace("[run,", "[run, --with-proxy,"))
+    }
+
     /// Returns the pod as YAML. It ends inside `spec`, so that a caller can add fields.
     #[must_use]
     pub fn manifest(&self, name: &str, root: &str, writes_per_second: u32) -> String {
@@ -83,6 +93,11 @@ pub fn start(kubectl: &Kubectl, manifest: &str) -> anyhow::Result<()> {
 /// # Errors
 /// Fails if the writer reports no outcome, or takes more than three minutes.
 pub fn stop_writing(kubectl: &Kubectl) -> anyhow::Result<Outcome> {
+    stop(kubectl).map(|[outcome]| outcome)
+}
+
+/// Like [`stop_writing`], for a pod with `N` workloads.
+pub(crate) fn stop<const N: usize>(kubectl: &Kubectl) -> anyhow::Result<[Outcome; N]> {
     kubectl.run(&["exec", "writer", "--", "/zab-workload", "stop"]).with_context(|| {
         let log = kubectl.run(&["logs", "writer"]).unwrap_or_else(|error| format!("{error:#}"));
         format!("failed to stop the writer pod; its log: {log}")
@@ -93,11 +108,11 @@ pub fn stop_writing(kubectl: &Kubectl) -> anyhow::Result<Outcome> {
         Ok((phase == "Succeeded" || phase == "Failed").then_some(phase))
     })?;
     let log = kubectl.run(&["logs", "writer"])?;
-    let last = log.lines().rev().find(|line| line.starts_with('{'));
-    let Some(line) = last else {
+    let outcomes = log.lines().filter(|line| line.starts_with('{')).map(serde_json::from_str);
+    let Ok(outcomes) = outcomes.collect::<Result<Vec<Outcome>, _>>()?.try_into() else {
         bail!("the writer pod reached phase {phase} without an outcome: {log}")
     };
     // Free the pod name for the next writer.
     kubectl.run(&["delete", "pod", "writer"])?;
-    Ok(serde_json::from_str(line)?)
+    Ok(outcomes)
 }

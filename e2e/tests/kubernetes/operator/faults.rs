@@ -40,7 +40,7 @@ fn create(fixture: &OperatorFixture<'_>) -> anyhow::Result<()> {
 fn roll(fixture: &OperatorFixture<'_>) -> anyhow::Result<()> {
     let report = rolling_restart(fixture.kubectl, &mut |text| eprintln!("{text}"))?;
     eprintln!("{report:#?}");
-    ensure!(report.outcome.lost == 0, "acknowledged writes were lost");
+    ensure!(report.outcome.lost + report.proxied.lost == 0, "acknowledged writes were lost");
     ensure!(report.outcome.acknowledged > 100, "too few writes were acknowledged");
     Ok(())
 }
