@@ -33,7 +33,7 @@ paths_of() { # STAGE
     installation) echo "$operator Makefile e2e/release server/packaging operator/packaging *Dockerfile docs/quickstart-kubernetes.md docs/releases.md README.md e2e/tests/kubernetes/installation" ;;
     swap) echo "server/src/config server/src/server server/src/main.rs server/packaging e2e/release e2e/lab $harness docs/examples/compose.yaml e2e/tests/kubernetes/installation/swap.rs" ;;
     operator) echo "$operator operator/cli/src server/client server/src server/tls e2e/tests/kubernetes/operator" ;;
-    ordinary_day) echo "$operator $server_core server/src e2e/sessions e2e/curator/pom.xml e2e/tests/kubernetes/clients" ;;
+    ordinary_day) echo "$operator $server_core server/src server/relay server/proxy operator/cli/src/proxy* e2e/sessions e2e/curator/pom.xml e2e/tests/kubernetes/clients" ;;
     backup) echo "$operator operator/cli/src server/backup server/src server/store e2e/tests/kubernetes/operator" ;;
   esac
 }

@@ -83,7 +83,7 @@ why_not() { # STAGE: prints why this host cannot run the stage, or nothing
     installation) needs=(lab make skopeo docker-registry dpkg curl unzip zstd) ;;
     soak_servers | soak_leak) needs=(root namespaces go ss iptables) ;;
     faults | sites) needs=(lab javac mvn) ;;
-    node_replacement | ordinary_day | zone_loss) needs=(lab javac mvn python3 g++ krb5-config libzookeeper) ;;
+    node_replacement | ordinary_day | secured_day | zone_loss) needs=(lab javac mvn python3 g++ krb5-config libzookeeper) ;;
     swap) needs=(lab javac mvn dpkg) ;;
     release_images) needs=(lab make skopeo docker-registry podman dpkg curl unzip zstd) ;;
     vm) needs=(root namespaces go make dpkg curl unzip zstd "${vm_packages[@]%=*}") ;;
@@ -483,7 +483,10 @@ stage_zone_loss() { # sessions of Java and kazoo survive a lost zone, with defau
   test_clients zone_loss::
 }
 stage_ordinary_day() { # five client libraries keep their sessions in ordinary events; EVENTS selects some; it removes a running lab
-  test_clients ordinary_day::
+  test_clients ordinary_day::sessions_
+}
+stage_secured_day() { # the same clients behind the sidecar, with TLS and required authentication; it removes a running lab
+  test_clients ordinary_day::secured_
 }
 stage_node_replacement() { # the same clients, while every node is replaced by an empty one; it removes a running lab
   test_clients node_replacement::

@@ -63,7 +63,7 @@ public class Sessions {
     private static void writeUntilExpired(String name, ZooKeeper client) throws Exception {
         try {
             String path =
-                retry(() -> client.create("/session-", null, ZooDefs.Ids.OPEN_ACL_UNSAFE, CreateMode.EPHEMERAL_SEQUENTIAL));
+                retry(name, () -> client.create("/session-", null, ZooDefs.Ids.OPEN_ACL_UNSAFE, CreateMode.EPHEMERAL_SEQUENTIAL));
             while (true) {
                 CountDownLatch notified = new CountDownLatch(1);
                 Watcher watcher = event -> {
@@ -71,9 +71,9 @@ public class Sessions {
                         notified.countDown();
                     }
                 };
-                retry(() -> client.getData(path, watcher, null));
+                retry(name, () -> client.getData(path, watcher, null));
                 Thread.sleep(intervalMs);
-                retry(() -> client.setData(path, null, -1));
+                retry(name, () -> client.setData(path, null, -1));
                 notified.await();
                 report(name, "WROTE");
             }
@@ -82,12 +82,13 @@ public class Sessions {
         }
     }
 
-    private static <T> T retry(Callable<T> request) throws Exception {
+    private static <T> T retry(String name, Callable<T> request) throws Exception {
         while (true) {
             try {
                 return request.call();
             } catch (KeeperException.ConnectionLossException lost) {
                 // The client queues the next attempt until it has a connection.
+                report(name, "FAILED");
             }
         }
     }

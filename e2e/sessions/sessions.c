@@ -29,6 +29,7 @@ static void on_change(zhandle_t *client, int type, int state, const char *path, 
 // Repeats a request until it succeeds. Returns from the calling function if the session has expired.
 #define RETRY(request)                    \
   while ((request) != ZOK) {              \
+    report(name, "FAILED");               \
     if (is_unrecoverable(client)) return; \
     usleep(10000);                        \
   }

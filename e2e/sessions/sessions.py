@@ -36,9 +36,12 @@ def hold(name: str, timeout_ms: str, hosts: str) -> None:
         with suppress(ConnectionLoss, NoNodeError, SessionExpiredError):
             path = client.create("/session-", ephemeral=True, sequence=True)
             while True:
-                with suppress(ConnectionLoss):
+                try:
                     write(client, path)
                     report(name, "WROTE")
+                except ConnectionLoss:
+                    report(name, "FAILED")
+        report(name, "FAILED")
         time.sleep(INTERVAL)
 
 

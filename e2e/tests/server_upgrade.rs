@@ -9,6 +9,7 @@ use client::Watch;
 use e2e::background::Background;
 use e2e::local::clients::Clients;
 use e2e::local::ensemble::Ensemble;
+use e2e::local::proxy::LocalProxy;
 use e2e::local::server::{self, Kind, Program, Server, Setup, TIMEOUT};
 use e2e::scratch::{Scratch, free_port};
 use e2e::wait::poll_for;
@@ -32,6 +33,13 @@ fn ensemble_upgrades_from_the_later_releases_and_rolls_back() -> Result<()> {
 #[test]
 fn ensemble_upgrades_from_the_first_release_and_is_downgraded() -> Result<()> {
     upgrade_and_roll_back_ensemble(FIRST)
+}
+
+/// This release cannot hand a session over, so the proxy must close the client's connection.
+#[test]
+fn client_of_the_proxy_loses_nothing_with_a_release_from_before_the_proxy() -> Result<()> {
+    let [first, later @ ..] = steps("8cfa09b")?;
+    roll_ensemble("upgrade-proxy", &first, &later, true)
 }
 
 #[test]
@@ -76,7 +84,7 @@ fn secret_sessions_survive_a_rolling_downgrade_to_the_first_release() -> Result<
 /// The current server creates the sessions, so their passwords are secret at first.
 fn roll_back_secret_sessions(commit: &str) -> Result<()> {
     let [_, current, old, again] = steps(commit)?;
-    roll_ensemble(&format!("rollback-{commit}"), &current, &[old, again])
+    roll_ensemble(&format!("rollback-{commit}"), &current, &[old, again], false)
 }
 
 /// Returns the sequence of versions: the release, the current server, the release again, and the
@@ -113,14 +121,16 @@ impl Step {
 
 fn upgrade_and_roll_back_ensemble(commit: &str) -> Result<()> {
     let [first, later @ ..] = steps(commit)?;
-    roll_ensemble(&format!("upgrade-{commit}"), &first, &later)
+    roll_ensemble(&format!("upgrade-{commit}"), &first, &later, false)
 }
 
-fn roll_ensemble(name: &str, first: &Step, later: &[Step]) -> Result<()> {
+fn roll_ensemble(name: &str, first: &Step, later: &[Step], has_proxy: bool) -> Result<()> {
     let mut ensemble = Ensemble::configured(name, &[Kind::Zab; 3], COMMON_CONFIG)?;
     ALL.into_iter().try_for_each(|id| ensemble.start_program(id, &first.program))?;
     ensemble.wait_until_healthy(&ALL, TIMEOUT)?;
-    let writer = Writer::start(ensemble.addresses(&ALL))?;
+    let servers = ensemble.addresses(&ALL);
+    let proxy = has_proxy.then(|| LocalProxy::start(&servers)).transpose()?;
+    let writer = Writer::start(proxy.as_ref().map_or(servers, |it| it.address.clone()))?;
     writer.wait_for_writes(&ensemble.address(1))?;
     for step in later {
         // The leader goes second, so each release both leads and follows the other.

@@ -19,7 +19,7 @@ var states = map[zk.State]string{zk.StateHasSession: "CONNECTED", zk.StateDiscon
 func main() {
 	for _, argument := range os.Args[2:] {
 		fields := strings.Split(argument, "=")
-		go hold(fields[0], milliseconds(fields[1]), strings.Split(fields[2], ","), milliseconds(os.Args[1]))
+		go hold(fields[0], milliseconds(fields[1]), fields[2], milliseconds(os.Args[1]))
 	}
 	// An empty select would count as a deadlock if no client could start.
 	time.Sleep(24 * time.Hour)
@@ -33,9 +33,12 @@ func milliseconds(text string) time.Duration {
 	return time.Duration(number) * time.Millisecond
 }
 
-func hold(name string, timeout time.Duration, servers []string, interval time.Duration) {
+func hold(name string, timeout time.Duration, connectString string, interval time.Duration) {
+	// The library has no chroot.
+	servers, _, _ := strings.Cut(connectString, "/")
+	chroot := connectString[len(servers):]
 	report := func(state string) { fmt.Println("session", name, time.Now().UnixMilli(), state) }
-	client, _, err := zk.Connect(servers, timeout, zk.WithEventCallback(func(event zk.Event) {
+	client, _, err := zk.Connect(strings.Split(servers, ","), timeout, zk.WithEventCallback(func(event zk.Event) {
 		if state, isKnown := states[event.State]; isKnown && event.Type == zk.EventSession {
 			report(state)
 		}
@@ -46,13 +49,15 @@ func hold(name string, timeout time.Duration, servers []string, interval time.Du
 	}
 	// The library replaces an expired session by itself.
 	for {
-		path, err := client.Create("/session-", nil, zk.FlagEphemeralSequential, zk.WorldACL(zk.PermAll))
+		path, err := client.Create(chroot+"/session-", nil, zk.FlagEphemeralSequential, zk.WorldACL(zk.PermAll))
 		if err != nil {
 			continue
 		}
 		for !errors.Is(err, zk.ErrNoNode) {
-			if err = write(client, path, interval); err == nil {
+			if err = write(client, path, interval, report); err == nil {
 				report("WROTE")
+			} else {
+				report("FAILED")
 			}
 		}
 		report("LOST")
@@ -60,7 +65,7 @@ func hold(name string, timeout time.Duration, servers []string, interval time.Du
 }
 
 // write sets a watch, writes after the interval, and waits for the watch event.
-func write(client *zk.Conn, path string, interval time.Duration) error {
+func write(client *zk.Conn, path string, interval time.Duration, report func(string)) error {
 	_, _, events, err := client.GetW(path)
 	if err != nil {
 		return err
@@ -72,5 +77,6 @@ func write(client *zk.Conn, path string, interval time.Duration) error {
 		} else if errors.Is(err, zk.ErrNoNode) {
 			return err
 		}
+		report("FAILED")
 	}
 }

@@ -15,15 +15,20 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Runs `test` with the three-zone example, and with the zones. The operator runs in the first.
 pub(crate) fn with_ensemble(namespace: &str, test: impl FnOnce(&Kubectl, [&str; 3]) -> Result<()>) {
+    with_operator(namespace, |kubectl, zones| {
+        lab::deploy_three_zones(kubectl)?;
+        test(kubectl, zones)
+    });
+}
+
+/// Like [`with_ensemble`], for a test that creates the ensemble itself.
+pub(crate) fn with_operator(namespace: &str, test: impl FnOnce(&Kubectl, [&str; 3]) -> Result<()>) {
     lab::uninstall_operator().unwrap();
     lab::install_operator().unwrap();
     let of_operator = operator_zone().unwrap();
     let mut zones = ZONES;
     zones.sort_by_key(|zone| *zone != of_operator);
-    let result = in_namespace(namespace, |kubectl| {
-        lab::deploy_three_zones(kubectl)?;
-        test(kubectl, zones)
-    });
+    let result = in_namespace(namespace, |kubectl| test(kubectl, zones));
     // Heal the fault even after a failure, so that the next test has all zones.
     lab_fault(&["heal"]).unwrap();
     result.unwrap();

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use e2e::commands::run;
+use e2e::commands::{Kubectl, run};
 use e2e::kubernetes::lab::REGISTRY;
 use e2e::kubernetes::zookeeper::{JARS, java_command, mount_java};
 use e2e::local::{java, python};
@@ -48,6 +48,18 @@ impl Library {
         mount_java(&mut pod, &["/usr", "/lib", "/lib64"])?;
         Ok(pod)
     }
+}
+
+/// Adds the sidecar of the manual's example to the spec of a pod. It mounts `secret`.
+pub(crate) fn add_sidecar(kubectl: &Kubectl, pod: &mut Value, secret: &str) -> Result<()> {
+    let file = format!("--filename={}/docs/examples/sidecar.yaml", repository().display());
+    let example = kubectl.run(&["label", "--local", "--output=json", &file, "app=test"])?;
+    let mut example = serde_json::from_str::<Value>(&example)?["spec"].take();
+    example["initContainers"][0]["image"] = json!(format!("{REGISTRY}/zab-server:dev"));
+    example["volumes"][0]["secret"]["secretName"] = json!(secret);
+    pod["initContainers"] = example["initContainers"].take();
+    pod["volumes"].as_array_mut().unwrap().push(example["volumes"][0].take());
+    Ok(())
 }
 
 /// The lab's network reaches no package registry, so the stages run this test outside it first.

@@ -51,6 +51,7 @@ fn ensemble_survives_the_replacement_of_all_nodes() {
                 groups: &groups,
                 count: 3,
                 activity: Activity::Writing,
+                sidecar: None,
             };
             sessions.open()?;
             let start_ms = now_ms();

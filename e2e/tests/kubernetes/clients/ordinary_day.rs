@@ -1,4 +1,5 @@
-//! No client library loses a session in the events of an ordinary day.
+//! No client library loses a session in the events of an ordinary day. Behind the sidecar, none
+//! notices the planned events.
 //!
 //! `EVENTS=restarts,burst` selects events.
 
@@ -12,15 +13,21 @@ use e2e::kubernetes::rolling::{is_done, restart_servers};
 use e2e::local::clients::Clients;
 use e2e::wait::wait_for;
 use futures::future::try_join_all;
+use serde_json::json;
 
 use crate::ensemble::{
     SERVICE, TIMEOUT, ZONES, connect_string, move_leader, operator_zone, with_ensemble,
+    with_operator,
 };
 use crate::libraries::Library;
 use crate::sessions::{Activity, Group, Outcome, Sessions, now_ms};
 use crate::table::Table;
 
 const TIMEOUTS_S: [u64; 3] = [6, 10, 30];
+/// The connect string of `docs/examples/sidecar.yaml`, without its chroot.
+const SIDECAR: &str = "127.0.0.1:2181,127.0.0.1:2181";
+/// The events that the sidecar hides.
+const PLANNED: [&str; 3] = ["restarts", "drain", "scaling"];
 const BURST_WRITERS: usize = 20;
 const BURST_VALUE_BYTES: usize = 900_000;
 const BURST_TIME: Duration = Duration::from_secs(15);
@@ -47,39 +54,78 @@ const EVENTS: [Event; 8] = [
 
 #[test]
 fn sessions_of_all_libraries_survive_ordinary_events() {
-    let names = EVENTS.map(|event| event.name).join(",");
-    let selected = std::env::var("EVENTS").unwrap_or_else(|_| names.clone());
-    let find = |name| {
-        let event = EVENTS.iter().find(|event| event.name == name);
-        event.unwrap_or_else(|| panic!("EVENTS has {name:?}; expected some of {names}"))
-    };
-    let events: Vec<&Event> = selected.split(',').map(find).collect();
+    let events = select(&EVENTS.map(|event| event.name));
     with_ensemble("ordinary-day", |kubectl, [zone, ..]| {
         let secret = connect_string(kubectl, "three-zones-connection")?;
         let mut groups = Group::all("secret", &secret, &TIMEOUTS_S);
         groups.extend(Group::all("service", &format!("{SERVICE}:2181"), &TIMEOUTS_S));
-        let sessions = Sessions {
-            kubectl,
-            name: "day",
-            zone,
-            libraries: &[Library::Java, Library::Curator, Library::Kazoo, Library::Go, Library::C],
-            groups: &groups,
-            count: 3,
-            activity: Activity::Writing,
-        };
-        let mut table = Table::default();
-        table.add("start", &sessions.open()?, |_| false);
-        for event in events {
-            let start_ms = now_ms();
-            (event.run)(&sessions, &mut table).context(event.name)?;
-            table.add(event.name, &sessions.outcomes(start_ms)?, event.may_expire);
-            eprintln!("{} took {} s", event.name, (now_ms() - start_ms) / 1000);
-        }
-        table.finish()?;
+        groups.extend(Group::all("sidecar", SIDECAR, &TIMEOUTS_S));
+        run(kubectl, zone, &groups, "three-zones-connection", &events)?;
         let last = connect_string(kubectl, "three-zones-connection")?;
         ensure!(last == secret, "the connect string changed from {secret} to {last}");
         Ok(())
     });
+}
+
+/// No client has TLS or a password.
+#[test]
+fn secured_ensemble_serves_all_libraries_through_the_sidecar() {
+    let events = select(&PLANNED);
+    with_operator("secured-day", |kubectl, [zone, ..]| {
+        let spec = json!({ "tls": { "client": null }, "auth": { "required": true } });
+        lab::apply_three_zones(kubectl, &spec)?;
+        kubectl.apply(
+            "apiVersion: zab.dev/v1\nkind: ZabUser\nmetadata: {name: orders}\n\
+             spec: {cluster: three-zones}",
+        )?;
+        wait_for_voters(kubectl, 3)?;
+        let ready = ["wait", "zabuser/orders", "--for=condition=Ready", "--timeout=200s"];
+        kubectl.run_for(TIMEOUT, &ready)?;
+        let groups = Group::all("sidecar", &format!("{SIDECAR}/apps/orders"), &TIMEOUTS_S);
+        run(kubectl, zone, &groups, "orders-credentials", &events)
+    });
+}
+
+/// Returns the events that the environment selects, or else those of `default`.
+fn select(default: &[&str]) -> Vec<&'static Event> {
+    let names = EVENTS.map(|event| event.name).join(",");
+    let find = |name: &str| {
+        let event = EVENTS.iter().find(|event| event.name == name);
+        event.unwrap_or_else(|| panic!("EVENTS has {name:?}; expected some of {names}"))
+    };
+    std::env::var("EVENTS").unwrap_or_else(|_| default.join(",")).split(',').map(find).collect()
+}
+
+fn run(
+    kubectl: &Kubectl,
+    zone: &str,
+    groups: &[Group],
+    secret: &str,
+    events: &[&Event],
+) -> Result<()> {
+    let sessions = Sessions {
+        kubectl,
+        name: "day",
+        zone,
+        libraries: &[Library::Java, Library::Curator, Library::Kazoo, Library::Go, Library::C],
+        groups,
+        count: 3,
+        activity: Activity::Writing,
+        sidecar: Some(secret),
+    };
+    let mut table = Table::default();
+    table.add("start", &sessions.open()?, |_| false);
+    for event in events {
+        let start_ms = now_ms();
+        (event.run)(&sessions, &mut table).context(event.name)?;
+        let outcomes = sessions.outcomes(start_ms)?;
+        table.add(event.name, &outcomes, event.may_expire);
+        if PLANNED.contains(&event.name) {
+            table.expect_unnoticed(event.name, &outcomes, "sidecar");
+        }
+        eprintln!("{} took {} s", event.name, (now_ms() - start_ms) / 1000);
+    }
+    table.finish()
 }
 
 fn restart_twice(sessions: &Sessions<'_>, _: &mut Table) -> Result<()> {

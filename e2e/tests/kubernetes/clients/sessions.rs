@@ -5,8 +5,8 @@
 //! sleeps for the interval, writes the znode and waits for the watch event. A new session replaces
 //! one that has expired.
 //!
-//! A session prints `session NAME UNIX_MS STATE`. The state is `CONNECTED`, `SUSPENDED` or `LOST`,
-//! or `WROTE` at the end of a round.
+//! A session prints `session NAME UNIX_MS STATE`. The state is `CONNECTED`, `SUSPENDED`, `LOST`,
+//! `WROTE` at the end of a round, or `FAILED` after a failed request.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant, UNIX_EPOCH};
@@ -16,7 +16,7 @@ use e2e::commands::Kubectl;
 use e2e::repository;
 use serde_json::json;
 
-use crate::libraries::Library;
+use crate::libraries::{Library, add_sidecar};
 
 /// How long the sessions get to recover. It outlasts the DNS caches of the cluster and of Java.
 const RECOVERY_MAX: Duration = Duration::from_secs(70);
@@ -76,6 +76,8 @@ pub(crate) struct Sessions<'a> {
     /// The number of sessions of each library in each group.
     pub count: usize,
     pub activity: Activity,
+    /// The Secret of the `zab proxy` in each pod, if the pods have one.
+    pub sidecar: Option<&'a str>,
 }
 
 /// What happened to one session in a period.
@@ -84,6 +86,7 @@ pub(crate) struct Outcome {
     pub library: Library,
     pub group: Group,
     pub was_disconnected: bool,
+    pub failed_requests: usize,
     pub has_expired: bool,
     /// Whether the client has no connection at the end, or has stopped writing.
     pub is_stuck: bool,
@@ -101,6 +104,9 @@ impl Sessions<'_> {
         for library in self.libraries {
             let mut spec = library.pod(&arguments)?;
             spec["nodeName"] = json!(self.zone);
+            if let Some(secret) = self.sidecar {
+                add_sidecar(self.kubectl, &mut spec, secret)?;
+            }
             let metadata = json!({ "name": self.pod(*library), "labels": { "app": self.name } });
             let pod =
                 json!({ "apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec });
@@ -122,7 +128,7 @@ impl Sessions<'_> {
             sleep(Duration::from_secs(2));
             let mut all = Vec::new();
             for &library in self.libraries {
-                let log = self.kubectl.run(&["logs", &self.pod(library)])?;
+                let log = self.kubectl.run(&["logs", &self.pod(library), "--all-containers"])?;
                 std::fs::write(logs.join(self.pod(library)), &log)?;
                 let lines: Vec<Line<'_>> = log.lines().filter_map(Line::parse).collect();
                 all.extend(self.sessions().map(|(group, name)| {
@@ -151,12 +157,14 @@ impl Sessions<'_> {
         let times = |state| lines.iter().filter(move |it| it.state == state).map(|it| it.at_ms);
         let rounds = times("WROTE").zip(times("WROTE").skip(1)).filter(|(_, to)| *to >= start_ms);
         let longest_ms = rounds.map(|(from, to)| to.saturating_sub(from)).max().unwrap_or(0);
+        let last = lines.iter().rfind(|it| it.state != "FAILED");
         Outcome {
             library,
             group: group.clone(),
             was_disconnected: times("SUSPENDED").any(|at_ms| at_ms >= start_ms),
+            failed_requests: times("FAILED").filter(|at_ms| *at_ms >= start_ms).count(),
             has_expired: times("LOST").any(|at_ms| at_ms >= start_ms),
-            is_stuck: !lines.last().is_some_and(|last| match self.activity {
+            is_stuck: !last.is_some_and(|last| match self.activity {
                 Activity::Idle => last.state == "CONNECTED",
                 Activity::Writing => last.state == "WROTE" && last.at_ms > end_ms,
             }),

@@ -35,16 +35,25 @@ impl Table {
         }
     }
 
+    /// Fails the test if a session on `address` was disconnected, or had a failed request.
+    pub(crate) fn expect_unnoticed(&mut self, event: &str, all: &[Outcome], address: &str) {
+        let own = Vec::from_iter(all.iter().filter(|it| it.group.address == address));
+        assert!(!own.is_empty(), "no session has the address {address}");
+        let noticed = own.iter().filter(|it| it.was_disconnected || it.failed_requests > 0);
+        self.problems.extend(noticed.map(|it| format!("{event}: a client noticed it: {it:?}")));
+    }
+
     /// Prints the table, and fails if it has a problem.
     pub(crate) fn finish(mut self) -> Result<()> {
-        eprintln!("\nexpired / never reconnected / longest pause\n{}", self.rows.join("\n"));
+        eprintln!("\ndisconnected / failed requests / expired / never reconnected / longest pause");
+        eprintln!("{}", self.rows.join("\n"));
         self.problems.dedup();
         ensure!(self.problems.is_empty(), "{}", self.problems.join("\n"));
         Ok(())
     }
 
     fn push(&mut self, event: &str, address: &str, cells: impl Iterator<Item = String>) {
-        let cells = Vec::from_iter(cells.map(|cell| format!("{cell:14}"))).join(" | ");
+        let cells = Vec::from_iter(cells.map(|cell| format!("{cell:24}"))).join(" | ");
         let row = format!("| {event:20} | {address:12} | {cells} |");
         eprintln!("{row}");
         self.rows.push(row);
@@ -53,8 +62,10 @@ impl Table {
 
 fn cell(outcomes: &[Outcome], address: &str) -> String {
     let own = || outcomes.iter().filter(|it| it.group.address == address);
+    let disconnected = own().filter(|it| it.was_disconnected).count();
+    let failed: usize = own().map(|it| it.failed_requests).sum();
     let expired = own().filter(|it| it.has_expired).count();
     let stuck = own().filter(|it| it.is_stuck).count();
     let pause_ms = own().map(|it| it.pause_ms).max().unwrap_or(0);
-    format!("{expired} / {stuck} / {:.1} s", pause_ms as f64 / 1000.0)
+    format!("{disconnected} / {failed} / {expired} / {stuck} / {:.1} s", pause_ms as f64 / 1000.0)
 }

@@ -59,6 +59,7 @@ fn sessions_survive_the_loss_of_each_zone() {
                 // A third of them lose their server.
                 count: 12,
                 activity: Activity::Idle,
+                sidecar: None,
             };
             ensure!(sessions.open()?.iter().all(|it| !it.is_stuck), "a session did not open");
             let start_ms = now_ms();
