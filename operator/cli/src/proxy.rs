@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ::proxy::{Credentials, Proxy, Settings, Upstream};
 use anyhow::Result;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use secrecy::{ExposeSecret as _, SecretString};
 
 use crate::connection::{self, password};
@@ -53,6 +54,9 @@ impl Command {
         let proxy = Proxy::new(self.upstream(&endpoint)?, settings);
         let stop = service::stop_signal(&runtime)?;
         service::start_logging(LOG_FILTER, invocation.console.is_json());
+        // Each client takes two descriptors. If this fails, the log reports each refused client.
+        let limit = getrlimit(Resource::Nofile);
+        let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
         let listener = service::listen(self.listen, &runtime)?;
         let (address, servers) = (listener.local_addr()?, endpoint.servers.join(","));
         runtime.spawn(proxy.clone().serve(listener, self.max_connections));
@@ -66,6 +70,10 @@ impl Command {
                 "the proxy changes no paths, so the clients' connect string must end with {}",
                 endpoint.chroot
             );
+        }
+        // This also resolves every name, for a move while DNS is down.
+        if let Err(problems) = runtime.block_on(proxy.check_servers()) {
+            tracing::warn!("no server serves clients yet: {}", problems.trim().replace('\n', "; "));
         }
         // Finding the servers again would forward more ports.
         if !invocation.is_on_kubernetes() {

@@ -26,6 +26,7 @@ mod event;
 mod transport;
 mod watches;
 
+mod dialer;
 mod options;
 mod probe;
 mod results;
@@ -52,6 +53,7 @@ use tokio::sync::{mpsc, watch};
 
 pub use call::{Answer, Reply};
 pub use config::{Config, Order, Session};
+pub use dialer::Dialer;
 pub use error::{Error, Result};
 pub use event::Event;
 pub use jute::ErrorCode;

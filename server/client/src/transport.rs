@@ -133,7 +133,7 @@ pub(crate) type Socket = Box<dyn Duplex>;
 
 /// Returns the addresses of `server`. Each call starts with another one of the preferred family,
 /// because a hung server still accepts connections.
-async fn resolve(server: &str) -> io::Result<Vec<SocketAddr>> {
+pub(crate) async fn resolve(server: &str) -> io::Result<Vec<SocketAddr>> {
     static CALLS: AtomicUsize = AtomicUsize::new(0);
     let mut addresses = Vec::from_iter(lookup_host(server).await?);
     let preferred = addresses.iter().take_while(|it| it.is_ipv4() == addresses[0].is_ipv4());
@@ -145,7 +145,16 @@ async fn resolve(server: &str) -> io::Result<Vec<SocketAddr>> {
 
 /// Connects to `server`. With `tls`, it returns only after the server has been verified.
 pub(crate) async fn open(server: &str, tls: Option<&Tls>) -> io::Result<Socket> {
-    let socket = TcpStream::connect(&resolve(server).await?[..]).await?;
+    open_at(&resolve(server).await?, server, tls).await
+}
+
+/// Like [`open`], with the `addresses` of `server`.
+pub(crate) async fn open_at(
+    addresses: &[SocketAddr],
+    server: &str,
+    tls: Option<&Tls>,
+) -> io::Result<Socket> {
+    let socket = TcpStream::connect(addresses).await?;
     socket.set_nodelay(true)?;
     let Some(tls) = tls else { return Ok(Box::new(socket)) };
     let name = tls.expected_name(server).map_err(io::Error::other)?;

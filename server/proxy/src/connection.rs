@@ -33,6 +33,7 @@ enum Server {
 
 struct Connection {
     proxy: Arc<Proxy>,
+    number: u64,
     relay: Relay,
     client: Socket,
     server: Server,
@@ -44,12 +45,13 @@ struct Connection {
 }
 
 /// Serves a client until its connection ends.
-pub(crate) async fn serve(proxy: Arc<Proxy>, client: TcpStream) {
+pub(crate) async fn serve(proxy: Arc<Proxy>, number: u64, client: TcpStream) {
     // This fails only for a socket that is already closed, which the first read reports.
     let _ = client.set_nodelay(true);
     let mut connection = Connection {
         relay: Relay::new(proxy.now_ms(), proxy.settings),
         proxy,
+        number,
         client: Socket(Box::new(client)),
         server: Server::None,
         address: String::new(),
@@ -58,6 +60,7 @@ pub(crate) async fn serve(proxy: Arc<Proxy>, client: TcpStream) {
     };
     let close = poll_fn(|context| connection.poll(context)).await;
     let Connection { proxy, relay, client, server, address, .. } = connection;
+    proxy.owners.lock().on_closed(proxy.now_ms(), number, &relay, close.reason);
     proxy.stats.lock().on_closed(proxy.now_ms(), relay.session_id(), &address, &close);
     let server = async {
         let Server::Connected(server) = server else { return Ok(()) };
@@ -92,7 +95,15 @@ impl Connection {
 
     fn execute_actions(&mut self) -> Option<Close> {
         loop {
-            match self.relay.next_action()? {
+            let action = self.relay.next_action()?;
+            if matches!(action, Action::Dial { .. } | Action::Moved { .. })
+                && let Err(close) =
+                    self.proxy.owners.lock().check(self.proxy.now_ms(), self.number, &self.relay)
+            {
+                self.server = Server::None;
+                return Some(close);
+            }
+            match action {
                 Action::Dial { is_first } => self.dial(is_first),
                 Action::HangUp { avoid_ms } => {
                     self.server = Server::None;
@@ -112,13 +123,13 @@ impl Connection {
             // The server that has just given up the session comes after all others.
             self.tried = Vec::from_iter(self.tried.pop());
         }
-        let upstream = self.proxy.upstream();
+        let (upstream, dialer) = (self.proxy.upstream(), self.proxy.dialer.clone());
         let address = self.proxy.choose(&upstream, &mut self.tried);
         self.address.clone_from(&address);
         self.server = Server::Dialing(Box::pin(async move {
             let mut random = [0; 16];
             getrandom::fill(&mut random).map_err(|error| io::Error::other(error.to_string()))?;
-            Ok((Socket(client::open_socket(&address, upstream.tls.as_ref()).await?), random))
+            Ok((Socket(dialer.open(&address, upstream.tls.as_ref()).await?), random))
         }));
     }
 
@@ -173,7 +184,13 @@ impl Connection {
                 self.server = Server::Connected(socket);
                 self.relay.on_server_connected(now_ms, &self.proxy.upstream().credentials, random);
             }
-            Poll::Ready(Ok(None)) => self.relay.on_server_input(now_ms, buffer.filled()),
+            Poll::Ready(Ok(None)) => {
+                let was_granted = self.relay.is_granted();
+                self.relay.on_server_input(now_ms, buffer.filled());
+                if self.relay.is_granted() && !was_granted {
+                    self.proxy.owners.lock().on_granted(self.number, &self.relay);
+                }
+            }
             Poll::Ready(Err(error)) => {
                 tracing::debug!(server = self.address, %error, "server connection ended");
                 self.server = Server::None;

@@ -20,9 +20,11 @@ impl Proxy {
         listener: TcpListener,
         connections_max: usize,
     ) -> Infallible {
+        let mut number = 0;
         loop {
+            number += 1;
             match listener.accept().await {
-                Ok((client, _)) => self.admit(client, connections_max),
+                Ok((client, _)) => self.admit(number, client, connections_max),
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a client");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -31,7 +33,7 @@ impl Proxy {
         }
     }
 
-    fn admit(self: &Arc<Self>, client: TcpStream, connections_max: usize) {
+    fn admit(self: &Arc<Self>, number: u64, client: TcpStream, connections_max: usize) {
         let (proxy, mut stats) = (self.clone(), self.stats.lock());
         if stats.connections >= connections_max {
             let why = format!("the proxy has {connections_max} clients; raise --max-connections");
@@ -39,7 +41,7 @@ impl Proxy {
         }
         stats.connections += 1;
         tokio::spawn(async move {
-            connection::serve(proxy.clone(), client).await;
+            connection::serve(proxy.clone(), number, client).await;
             proxy.stats.lock().connections -= 1;
         });
     }

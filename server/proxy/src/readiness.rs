@@ -23,9 +23,9 @@ impl Proxy {
     pub async fn check_servers(&self) -> Result<(), String> {
         let (upstream, mut probes) = (self.upstream(), JoinSet::new());
         for server in &upstream.servers {
-            let (server, tls) = (server.clone(), upstream.tls.clone());
+            let (dialer, server, tls) = (self.dialer.clone(), server.clone(), upstream.tls.clone());
             probes.spawn(async move {
-                let result = timeout(TIMEOUT, probe(&server, tls.as_ref())).await;
+                let result = timeout(TIMEOUT, probe(&dialer, &server, tls.as_ref())).await;
                 let result = result.unwrap_or_else(|elapsed| Err(elapsed.into()));
                 result.map_err(|error| format!("{server}: {error}\n"))
             });
@@ -44,8 +44,8 @@ impl Proxy {
 }
 
 /// Every server answers `srvr`, if only to say that the command is not allowed.
-async fn probe(server: &str, tls: Option<&client::Tls>) -> io::Result<()> {
-    let mut socket = client::open_socket(server, tls).await?;
+async fn probe(dialer: &client::Dialer, server: &str, tls: Option<&client::Tls>) -> io::Result<()> {
+    let mut socket = dialer.open(server, tls).await?;
     socket.write_all(b"srvr").await?;
     socket.flush().await?;
     let mut start = [0; NOT_SERVING.len()];

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use relay::{Credentials, Servers, Settings};
+use relay::{Credentials, Owners, Servers, Settings};
 use tokio::time::Instant;
 
 use crate::stats::Stats;
@@ -33,6 +33,8 @@ pub struct Proxy {
     pub(crate) settings: Settings,
     pub(crate) started: Instant,
     pub(crate) stats: Mutex<Stats>,
+    pub(crate) owners: Mutex<Owners>,
+    pub(crate) dialer: client::Dialer,
     upstream: Mutex<Arc<Upstream>>,
     servers: Mutex<Servers<String>>,
 }
@@ -45,6 +47,8 @@ impl Proxy {
             settings,
             started: Instant::now(),
             stats: Mutex::default(),
+            owners: Mutex::default(),
+            dialer: client::Dialer::default(),
             upstream: Mutex::new(Arc::new(upstream)),
             servers: Mutex::new(Servers::new(getrandom::u32().unwrap_or(0) as usize)),
         })

@@ -50,10 +50,12 @@ pub(crate) struct Handshake {
 impl Handshake {
     pub(crate) fn new(session: &Session, credentials: &Credentials, random: [u8; 16]) -> Self {
         let client = |login| DigestClient::new(Service::CLIENT, login, random);
+        let mut digests = [&session.first_digests[..], &credentials.digests].concat();
+        digests.dedup_by(|a, b| a.expose_secret() == b.expose_secret());
         Self {
             step: Step::Session,
             sasl: credentials.sasl.as_ref().map(client),
-            digests: credentials.digests.clone(),
+            digests,
             response: BytesMut::new(),
             output: BytesMut::from(&session.opening[..]),
             has_sent_events: false,
@@ -83,6 +85,7 @@ impl Handshake {
             if self.step == Step::Session {
                 self.response = frame;
                 self.step = self.on_session(session, to_client)?;
+                session.timeout_ms = self.connect_response()?.timeout_ms;
             } else if let Some(reply) = session.xids.reply(&frame)? {
                 if reply.is_event() && self.step == Step::Restored {
                     self.has_sent_events = true;
@@ -93,6 +96,7 @@ impl Handshake {
             }
             if matches!(self.step, Step::Done(_)) && !session.is_moving() {
                 session.on_granted(&self.connect_response()?);
+                session.first_digests.clone_from(&self.digests);
                 to_client.extend_from_slice(&self.response);
             }
         }
@@ -124,7 +128,7 @@ impl Handshake {
 
     fn on_reply(&mut self, session: &Session, reply: Reply, body: &[u8]) -> Result<Step, Close> {
         if reply.err != 0 {
-            let why = format!("the server refused a login with error {}", reply.err);
+            let why = format!("the server refused a user or password with error {}", reply.err);
             return Err(Reason::LoginRefused.because(why));
         }
         if reply.is_move() {

@@ -29,6 +29,9 @@ mod search;
 
 mod relay;
 
+mod owners;
+
 pub use io::{Action, Close, Credentials, Reason, Settings};
+pub use owners::Owners;
 pub use relay::Relay;
 pub use servers::Servers;

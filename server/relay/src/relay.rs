@@ -66,8 +66,8 @@ pub struct Relay {
     /// size therefore takes no memory.
     passing_bytes: usize,
     to_client: BytesMut,
-    /// Whether the server has confirmed `closeSession`, and so is about to close the connection.
-    has_session_ended: bool,
+    /// Whether the server has answered `closeSession` or a four-letter word.
+    expects_close: bool,
     /// When bytes last moved from or to the client.
     client_active_ms: u64,
     /// When bytes last arrived from the server.
@@ -89,7 +89,7 @@ impl Relay {
             from_server: BytesMut::new(),
             passing_bytes: 0,
             to_client: BytesMut::new(),
-            has_session_ended: false,
+            expects_close: false,
             client_active_ms: now_ms,
             server_active_ms: now_ms,
             actions: VecDeque::new(),
@@ -105,6 +105,12 @@ impl Relay {
     #[must_use]
     pub fn session_id(&self) -> i64 {
         self.session.id
+    }
+
+    /// Whether the client has got its session on this connection.
+    #[must_use]
+    pub fn is_granted(&self) -> bool {
+        self.session.is_granted
     }
 
     /// Whether the caller should read from the client. After a four-letter word it should not,
@@ -154,7 +160,7 @@ impl Relay {
         }
     }
 
-    fn session_timeout_ms(&self) -> u64 {
+    pub(crate) fn session_timeout_ms(&self) -> u64 {
         self.session.timeout_ms.unsigned_abs().into()
     }
 }
@@ -215,7 +221,10 @@ impl Relay {
                 }
                 release_if_empty(&mut self.from_server);
             }
-            State::Word(_) => self.to_client.extend_from_slice(bytes),
+            State::Word(_) => {
+                self.expects_close = true;
+                self.to_client.extend_from_slice(bytes);
+            }
             _ => {}
         }
     }
@@ -235,8 +244,9 @@ impl Relay {
         let failure = match self.state {
             State::Accepting(_) | State::Waiting { .. } | State::Closed => return,
             State::Dialing { .. } | State::Handshaking { .. } => Reason::NoServer.because(why),
+            State::Word(_) if !self.expects_close => Reason::ServerLost.because(why),
             State::Word(_) => return self.close(Reason::Client.because("the server has answered")),
-            State::Relaying(_) if self.has_session_ended => {
+            State::Relaying(_) if self.expects_close => {
                 return self.close(Reason::Client.because("the client closed its session"));
             }
             State::Relaying(Support::Moves) => Reason::ServerLost.because(why),
@@ -337,7 +347,7 @@ impl Relay {
         }
         match op {
             Some(op @ (OpCode::Auth | OpCode::Sasl)) => self.session.on_login(op, body),
-            Some(OpCode::CloseSession) => self.has_session_ended = true,
+            Some(OpCode::CloseSession) => self.expects_close = true,
             _ => {}
         }
         self.requests.on_answered(index);
@@ -367,7 +377,7 @@ impl Relay {
         self.hang_up(avoid_ms);
         let retry = match &self.state {
             State::Handshaking { handshake, .. } if handshake.has_sent_events => Err(failure),
-            State::Dialing { .. } | State::Handshaking { .. } => {
+            State::Dialing { .. } | State::Handshaking { .. } | State::Word(_) => {
                 self.search.retry_at_ms(now_ms, failure)
             }
             _ => Err(failure),

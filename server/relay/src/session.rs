@@ -5,6 +5,7 @@ use jute::keeper::XID_64_VERSION;
 use jute::request::{ConnectRequest, xid};
 use jute::response::ConnectResponse;
 use jute::{Decode as _, Encode as _, OpCode, Reader, Trailing, frame, moves};
+use secrecy::SecretString;
 
 use crate::io::{Close, Reason};
 use crate::wire::{PREFIX_BYTES, Xids};
@@ -31,6 +32,10 @@ pub(crate) struct Session {
     pub(crate) id: i64,
     /// The granted timeout, or until then the requested one.
     pub(crate) timeout_ms: i32,
+    /// Whether the client has got its connect response.
+    pub(crate) is_granted: bool,
+    /// The proxy's `digest` logins at that time. ACLs may name them after the password has changed.
+    pub(crate) first_digests: Vec<SecretString>,
     password: Vec<u8>,
     /// The bodies of the `auth` requests that a server has accepted.
     auths: Vec<Bytes>,
@@ -66,7 +71,7 @@ impl Session {
 
     /// Records the connect response that the client gets.
     pub(crate) fn on_granted(&mut self, response: &ConnectResponse<'_>) {
-        (self.id, self.timeout_ms) = (response.session_id, response.timeout_ms);
+        (self.id, self.is_granted) = (response.session_id, true);
         self.password = response.password.unwrap_or_default().to_vec();
     }
 

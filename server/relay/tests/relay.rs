@@ -7,7 +7,7 @@ use jute::moves::{self, GoAway, Message, Obstacle, Watch, WatchType};
 use jute::request::{AuthPacket, ConnectRequest, ReadRequest, SaslToken, xid};
 use jute::response::{ConnectResponse, GetDataResponse, ReplyHeader};
 use jute::{Decode as _, Encode, OpCode, Trailing};
-use relay::{Action, Credentials, Reason, Relay, Servers, Settings};
+use relay::{Action, Credentials, Owners, Reason, Relay, Servers, Settings};
 use testkit::{Random, frames};
 
 const TIMEOUT_MS: i32 = 9_000;
@@ -282,6 +282,62 @@ fn server_that_a_client_gave_up_on_is_tried_last() {
         let order = [(); 4].map(|()| servers.choose(8_000, &['a', 'b', 'c'], &mut tried).unwrap());
         assert!(order[0] != order[1] && order[2] == 'b' && order[3] != 'b', "{order:?}");
     }
+}
+
+#[test]
+fn old_connection_of_a_client_that_has_reconnected_does_not_move() {
+    let (mut owners, old, new) = (Owners::default(), Fixture::connected(), Fixture::connected());
+    owners.on_granted(1, &old.relay);
+    assert!(owners.check(0, 1, &old.relay).is_ok());
+    owners.on_granted(2, &new.relay);
+    assert!(owners.check(0, 1, &old.relay).is_err());
+    owners.on_closed(0, 1, &old.relay, Reason::Client);
+    assert!(owners.check(0, 2, &new.relay).is_ok());
+    owners.on_closed(0, 2, &new.relay, Reason::Client);
+    assert!(owners.check(0, 1, &old.relay).is_err());
+}
+
+#[test]
+fn session_with_a_refused_login_is_not_renewed_for_ever() {
+    let (mut owners, mut first, mut it) = (Owners::default(), Fixture::connected(), Fixture::new());
+    first.server(&message(&GO_AWAY));
+    it.client(&first.connect());
+    let blocked = (0..30).filter(|second| {
+        let is_blocked = owners.check(second * 1000, 1, &it.relay).is_err();
+        owners.on_closed(second * 1000, 1, &it.relay, Reason::LoginRefused);
+        is_blocked
+    });
+    assert_eq!(Vec::from_iter(blocked), Vec::from_iter(9..27));
+    owners.on_granted(2, &first.relay);
+    assert!(owners.check(40_000, 3, &it.relay).is_ok());
+}
+
+#[test]
+fn moved_session_keeps_the_digest_from_before_a_rotation() {
+    let mut it = Fixture::new();
+    it.client(&frames::connect());
+    let logins = ["a:old", "a:new"];
+    for count in 1..=2 {
+        let credentials = Credentials { sasl: None, digests: vec![logins[count - 1].into()] };
+        it.relay.on_server_connected(0, &credentials, [0; 16]);
+        it.sent();
+        it.server(&granted(TIMEOUT_MS));
+        let sent = logins[..count].iter().flat_map(|it| auth(xid::AUTH, "digest", it.as_bytes()));
+        assert!(it.sent().starts_with(&Vec::from_iter(sent)));
+        it.server(&[reply(xid::AUTH, 0, b""), supported(), message(&GO_AWAY)].concat());
+    }
+}
+
+#[test]
+fn four_letter_word_that_a_stopping_server_drops_goes_to_another() {
+    let mut it = Fixture::new();
+    it.client(b"ruok");
+    assert_eq!(it.connect(), b"ruok");
+    it.relay.on_server_closed(0, "closed");
+    it.wait();
+    assert_eq!((it.connect(), it.server(b"imok")), (b"ruok".to_vec(), b"imok".to_vec()));
+    it.relay.on_server_closed(it.now_ms, "closed");
+    assert_eq!(it.closed(), Some(Reason::Client));
 }
 
 #[test]
