@@ -12,7 +12,7 @@ export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED-1}
 # The directory of the server and the command that the tests start.
 binaries=$target/debug
 
-# Debian installs the Kerberos KDC outside the path of an ordinary user.
+# Debian installs the Kerberos KDC and ClickHouse outside the path of an ordinary user.
 PATH=$PATH:/usr/sbin
 
 # What the stages need from Debian, each as NEED=PACKAGE. `make test` needs only the first list.
@@ -28,6 +28,8 @@ other_packages=(
 )
 # Only the stage `vm` needs these.
 vm_packages=(debootstrap=debootstrap qemu-system-x86_64=qemu-system-x86)
+# Only the stage `applications` needs this.
+application_packages=(clickhouse-server=clickhouse-server)
 
 has() { # NEED: a command, or one of the names below
   case $1 in
@@ -58,7 +60,7 @@ has() { # NEED: a command, or one of the names below
 missing_packages() {
   local entry entries=("${test_packages[@]}")
   [[ ${plan:-} = plan_test ]] || entries+=("${other_packages[@]}")
-  [[ ${plan:-} != plan_long ]] || entries+=("${vm_packages[@]}")
+  [[ ${plan:-} != plan_long ]] || entries+=("${vm_packages[@]}" "${application_packages[@]}")
   for entry in "${entries[@]}"; do has "${entry%=*}" || printf '%s ' "${entry#*=}"; done
 }
 
@@ -93,6 +95,7 @@ why_not() { # STAGE: prints why this host cannot run the stage, or nothing
     chart) needs=(go jq python3 promtool lua5.1) ;;
     curator | recipes | differential) needs=(javac mvn) ;;
     elections) needs=(javac mvn python3 g++ krb5-config go) ;;
+    applications) needs=(Linux javac mvn clickhouse-server) ;;
     fuzz) needs=(g++) ;;
     kazoo) needs=(python3 g++ krb5kdc kadmin.local kinit krb5-config) ;;
     interop | interop_long)
@@ -222,8 +225,8 @@ stage_tools() { # install the Debian packages that the tests need
   # RUNLEVEL=1 and SYSTEMD_OFFLINE=1 keep the packages from starting their services.
   DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 SYSTEMD_OFFLINE=1 \
     apt-get install -qq -y --no-install-recommends "${missing[@]}"
-  # The tests start their own KDC, so the services of these packages must not start at the next boot either.
-  for name in krb5-kdc krb5-admin-server; do
+  # The tests start their own servers, so the services of these packages must not start at the next boot either.
+  for name in krb5-kdc krb5-admin-server clickhouse-server; do
     if [[ " ${missing[*]} " = *" $name "* ]]; then update-rc.d "$name" disable; fi
   done
 }
@@ -450,6 +453,10 @@ stage_recipes() { # Curator's own recipes tests against zab-server; CURATOR_CLAS
 stage_elections() { # 100 elections under Curator and kazoo, and Porcupine's check of a history under faults
   use_optimized_server
   passes=4 run_test interop curator::elections:: linearizability:: --ignored --test-threads=1 --nocapture
+}
+stage_applications() { # Kafka, Solr, Flink, Curator and ClickHouse in a rolling restart and after a killed leader; APPLICATION selects one
+  use_optimized_server
+  run_test applications --test-threads=1 --nocapture "${APPLICATION:-}"
 }
 stage_soak_servers() { # five servers and an archiver under faults, for SOAK_MINUTES; no resource may grow
   soak_servers soak_servers servers::servers_ trend::

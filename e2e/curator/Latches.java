@@ -19,7 +19,7 @@ import org.apache.zookeeper.ZooKeeper;
  * writes a shared znode, and has a persistent watch on it.
  *
  * <p>Usage: Latches STOP_FILE CONNECT_STRING ROOT. The program prints "ready". After the file has
- * appeared, it prints its counts as JSON.
+ * appeared and every latch leads again, it prints its counts as JSON.
  */
 public final class Latches {
     private static final int CLIENTS = 12;
@@ -32,12 +32,13 @@ public final class Latches {
     public static void main(String[] arguments) throws Exception {
         String root = arguments[2];
         List<CuratorFramework> clients = new ArrayList<>();
+        List<LeaderLatch> latches = new ArrayList<>();
         List<FutureTask<Void>> writers = new ArrayList<>();
         for (int index = 0; index < CLIENTS; index++) {
             CuratorFramework client = CuratorFrameworkFactory.newClient(arguments[1], new RetryNTimes(0, 0));
             client.start();
             client.blockUntilConnected();
-            lead(client, root + "/" + index);
+            latches.add(lead(client, root + "/" + index));
             ZooKeeper plain = client.getZookeeperClient().getZooKeeper();
             Watcher count = event -> events.addAndGet(event.getType() == Watcher.Event.EventType.NodeDataChanged ? 1 : 0);
             plain.addWatch(root, count, AddWatchMode.PERSISTENT);
@@ -48,6 +49,9 @@ public final class Latches {
         System.out.println("ready");
         for (FutureTask<Void> writer : writers) {
             writer.get();
+        }
+        for (LeaderLatch latch : latches) {
+            latch.await();
         }
 
         long writes = 0;
@@ -66,7 +70,7 @@ public final class Latches {
         System.exit(0);
     }
 
-    private static void lead(CuratorFramework client, String path) throws Exception {
+    private static LeaderLatch lead(CuratorFramework client, String path) throws Exception {
         LeaderLatch latch = new LeaderLatch(client, path);
         latch.addListener(new LeaderLatchListener() {
             @Override
@@ -79,6 +83,7 @@ public final class Latches {
         });
         latch.start();
         latch.await();
+        return latch;
     }
 
     /** Uses the plain client, because Curator would wait for a connection instead of failing. */
