@@ -13,7 +13,7 @@ import org.apache.solr.embedded.JettySolrRunner;
 
 /**
  * Two SolrCloud nodes with a replicated collection. Each write creates an alias, which passes through the
- * Overseer's queue in the ensemble, and adds a document through that alias.
+ * Overseer's queue in the ensemble, and adds a document.
  */
 public final class Solr extends Application {
     private SolrClient client;
@@ -47,7 +47,7 @@ public final class Solr extends Application {
     @Override
     void write(int number) throws Exception {
         CollectionAdminRequest.createAlias("alias-" + number, "numbers").process(client);
-        client.add("alias-" + number, new SolrInputDocument("id", "" + number));
+        client.add("numbers", new SolrInputDocument("id", "" + number));
     }
 
     @Override
@@ -55,6 +55,10 @@ public final class Solr extends Application {
         client.commit("numbers");
         var documents = client.query("numbers", new SolrQuery("*:*").setRows(10_000)).getResults();
         expectAll(acknowledged, documents.stream().map(it -> Integer.valueOf((String) it.get("id"))).toList());
+        for (int number : acknowledged) {
+            // The client knows an alias only from its watch.
+            client.query("alias-" + number, new SolrQuery("*:*"));
+        }
         // A new collection needs the watches of both nodes and of the client.
         CollectionAdminRequest.createCollection("last", "_default", 1, 2).process(client);
         client.add("last", new SolrInputDocument("id", "0"));

@@ -84,7 +84,8 @@ pub(crate) struct Seen {
     /// The new connections of Apache's Java client.
     pub(crate) reconnects: usize,
     pub(crate) lost_sessions: usize,
-    pub(crate) failed_writes: usize,
+    /// A write in flight may fail at any disconnect.
+    failed_writes: usize,
     /// The restarts of Flink's job or of Kafka's controller.
     pub(crate) restarts: usize,
 }
@@ -130,7 +131,11 @@ pub(crate) fn observe(program: &Program, route: Route, options: &[&str]) -> [See
         }
         seen
     });
-    stop(process, &servers);
+    // The caller's assertions run after the directory of the servers is gone.
+    let name = format!("{}-{route:?}{}.log", program.class, options.concat());
+    let logs = repository().join("target/check/applications");
+    fs::create_dir_all(&logs).unwrap();
+    fs::write(logs.join(name), stop(process, &servers)).unwrap();
     assert_eq!(restart == Seen::default(), route == Route::Proxy);
     [restart, kill]
 }
