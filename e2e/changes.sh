@@ -26,7 +26,7 @@ paths_of() { # STAGE
     azure) echo "server/backup server/tls server/testkit operator/cli/src/backup* operator/cli/src/restore* operator/cli/tests/cli/backup*" ;;
     bench) echo "$server_core server/src server/bench $harness" ;;
     curator) echo "$server_core server/src server/relay server/proxy operator/cli/src/proxy* operator/cli/tests/cli/proxy* $harness e2e/curator e2e/tests/interop/curator*" ;;
-    abuse) echo "$server_core server/src $harness e2e/tests/interop/abuse.rs e2e/tests/interop/leases.rs" ;;
+    abuse) echo "$server_core server/src $harness e2e/tests/interop/abuse.rs e2e/tests/interop/leases.rs server/tests/server/start/shards.rs" ;;
     demo) echo "server/src server/relay server/proxy Makefile e2e/demo e2e/lab e2e/tests/demo $harness" ;;
     fleet) echo "$operator e2e/tests/kubernetes/fleet" ;;
     cluster) echo "$operator server/src server/zab e2e/monitoring e2e/tests/kubernetes/cluster*" ;;

@@ -294,7 +294,7 @@ stage_units() { # unit, property and golden tests of all crates, a short simulat
 }
 stage_namespaces() { # the tests of the server that need their own DNS, mounts, addresses or ports
   expect_tests cargo test --workspace --lib --test server --no-fail-fast -- --ignored --test-threads=4 \
-    --skip s3:: --skip ::record_ --skip ::first_release_starts_
+    --skip s3:: --skip ::record_ --skip ::first_release_starts_ --skip start::shards::
 }
 stage_examples() { # the examples in documentation comments
   expect_tests cargo test --workspace --doc
@@ -366,6 +366,7 @@ stage_abuse() { # the short abuse scenarios, and leases on full links
   use_optimized_server
   run_test interop leases:: --test-threads=1 --nocapture
   run_test interop abuse:: --nocapture
+  expect_tests cargo test --workspace --test server -- start::shards:: --ignored --test-threads=1 --nocapture
 }
 stage_abuse_long() { # the other abuse scenarios
   # The bound on a client's wait is for the server that users run.

@@ -30,6 +30,7 @@ syncLimit=2
 preAllocSize=1024
 readonlymode.enabled=true
 maxClientCnxns=0
+zab.ioShards=4
 admin.enableServer=false
 metricsProvider.httpPort=0
 serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory

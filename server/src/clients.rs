@@ -6,6 +6,7 @@ mod cost;
 pub mod inspector;
 pub mod tls_records;
 
+pub mod output_queue;
 pub mod shard_loop;
 pub mod socket;
 

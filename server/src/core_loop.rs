@@ -34,11 +34,12 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use replica::{Input, Now, Replica, Report, ShardOutput};
 use shell::{CoreDriver, RoutedOutputs};
-use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
+use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::{Notify, watch};
 use zab::{Configurations, Millis};
 
 use self::meter::Meter;
+use crate::clients::output_queue::OutputQueue;
 use crate::clients::shard_loop::{ShardLoop, ShardStats, TIME_SLICE};
 use crate::logging::report_log::log_report;
 use crate::monitoring::status::{Replication, Role};
@@ -51,8 +52,8 @@ use crate::storage::log_thread::LogThread;
 pub enum ShardPort {
     /// A shard on the core thread, which is called directly.
     Local(ShardLoop<CoreHandle>),
-    /// A shard on its own thread, with its channel and statistics.
-    Remote(UnboundedSender<Vec<ShardOutput>>, Arc<ShardStats>),
+    /// A shard on its own thread, with its queue and statistics.
+    Remote(Arc<OutputQueue>, Arc<ShardStats>),
 }
 
 impl ShardPort {
@@ -62,9 +63,10 @@ impl ShardPort {
         match self {
             Self::Local(shard) => shard.on_core(outputs, inputs),
             Self::Remote(queue, counters) => {
-                counters.core_output.begin();
-                // The send fails only while the process is exiting.
-                drop(queue.send(std::mem::take(outputs)));
+                if outputs.is_empty() {
+                    counters.core_output.begin();
+                }
+                queue.push(outputs);
             }
         }
     }
@@ -396,7 +398,9 @@ impl Core {
             if !inputs.is_empty() {
                 let now = now();
                 self.meter.begin_batch(now);
+                self.driver.replica().tree().begin_batch();
                 self.handle_all(now, inputs);
+                self.driver.replica().tree().end_batch();
             }
             let has_outputs = self.driver.route(&mut self.routed);
             self.meter.on_outputs(&self.routed, || self.driver.replica().status());

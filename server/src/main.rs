@@ -29,6 +29,10 @@ static VERSION: LazyLock<String> =
 #[cfg(target_os = "linux")]
 const HUGE_PAGES_MEMORY_MIN: usize = 1 << 30;
 
+/// The most shards with which the server keeps huge pages. Each wastes about 5 MiB more.
+#[cfg(target_os = "linux")]
+const HUGE_PAGES_SHARDS_PER_GIB: usize = 4;
+
 const USAGE: &str = "zab-server [OPTIONS] <CONFIG>
        zab-server --dev [--port <N>] [--dir <PATH>] [--servers <N>]";
 
@@ -188,7 +192,8 @@ fn start(file: &Path, environment: BTreeMap<String, String>) -> anyhow::Result<(
     let memory_bytes = config.process.memory.limit.bytes;
     reclaimer::start(memory_bytes).context("failed to start the reclaimer thread")?;
     #[cfg(target_os = "linux")]
-    if memory_bytes < HUGE_PAGES_MEMORY_MIN
+    if (memory_bytes < HUGE_PAGES_MEMORY_MIN
+        || usize::from(config.process.io_shards) > HUGE_PAGES_SHARDS_PER_GIB * (memory_bytes >> 30))
         && let Err(error) = rustix::thread::disable_transparent_huge_pages(true)
     {
         tracing::warn!(%error, "failed to disable huge pages; a full tree may exhaust the memory");

@@ -38,6 +38,7 @@ use crate::clients::listener::{
     AcceptGate, Acceptor, ConnectionSlots, FourLetterHandler, ShardInbox,
 };
 use crate::clients::ports::BoundPorts;
+use crate::clients::shard_loop::ShardStats;
 use crate::config::identity::{self, WaitReason};
 use crate::config::{Config, HostPort, SourceSecurity, StartupMembers};
 use crate::core_loop::{CoreHandle, OutputSinks};
@@ -451,13 +452,14 @@ async fn identify(core: CoreHandle, peers: Peers<CoreHandle>, identity: Ensemble
 /// Creates the acceptor for client connections.
 fn acceptor(
     config: &Rc<Config>,
-    inboxes: Vec<ShardInbox<CoreHandle>>,
+    inboxes: Vec<(ShardInbox<CoreHandle>, Arc<ShardStats>)>,
     four_letter: FourLetterHandler,
     monitor: &Rc<Monitor>,
 ) -> Acceptor<CoreHandle> {
     let total_max = descriptors::client_connections_max(
         config.process.client_connections_max,
         ProcessStats::read().open_files_max,
+        config.process.io_shards,
     );
     let slots = ConnectionSlots::new(config.process.client_connections_per_address_max, total_max);
     let (gate, inboxes, rejected) = (AcceptGate::open(), Rc::new(inboxes), monitor.rejected());

@@ -60,6 +60,8 @@ pub enum Program {
     Java(Vec<String>),
     /// The zab-server binary at this path.
     Zab(PathBuf),
+    /// The same, with the default shards of a host with many CPUs.
+    ZabOnLargeHost(PathBuf),
 }
 
 impl Program {
@@ -74,7 +76,7 @@ impl Program {
                 let options = ["-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
                 Ok(Self::Java(options.map(str::to_owned).into()))
             }
-            Kind::Zab => Ok(Self::Zab(binary()?)),
+            Kind::Zab => Ok(Self::ZabOnLargeHost(binary()?)),
         }
     }
 
@@ -93,7 +95,7 @@ impl Program {
                 arguments.extend(["-cp".into(), path.into(), java::MAIN_CLASS.into()]);
                 Ok(arguments)
             }
-            Self::Zab(binary) => Ok(vec![binary.into()]),
+            Self::Zab(binary) | Self::ZabOnLargeHost(binary) => Ok(vec![binary.into()]),
         }
     }
 }
@@ -193,6 +195,9 @@ impl Server {
              metricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpPort={http_port}\n",
             data.display()
         );
+        if matches!(program, Program::ZabOnLargeHost(_)) {
+            lines.push_str(&process::large_host(setup.zoo_cfg));
+        }
         let (mut properties, mut flags) = (String::new(), Vec::new());
         for line in setup.zoo_cfg.split_inclusive('\n') {
             if let Some((JVM_FLAGS, value)) = line.trim_end().split_once('=') {

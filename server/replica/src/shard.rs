@@ -8,7 +8,7 @@
 //! - pass it all output of the core ([`Shard::on_core`]) before letting it read from a newer tree;
 //! - not flush a connection for which [`Shard::withhold_output`] is true;
 //! - call [`Shard::begin_batch`] before each batch of that output;
-//! - call [`Shard::resume`] while [`Shard::wants_to_resume`] is true;
+//! - call [`Shard::resume`] while [`Shard::wants_to_resume`] or [`Shard::has_freed_memory`];
 //! - call [`Shard::run_read_chunk`] while [`Shard::has_active_read`] is true;
 //! - call [`Shard::on_timer`] and [`Shard::send_heartbeats`] [`TIMER_CALLS_PER_TICK`] times per
 //!   tick, and then forward [`Shard::take_touched`] to the core, or active sessions expire;
@@ -71,6 +71,7 @@ mod draining;
 mod hold_and_resume;
 
 mod core_output;
+mod waking;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
@@ -108,6 +109,7 @@ pub use self::stats::{
 pub use self::stored_users::lists_certificate;
 pub use self::survey_cursor::SurveyCursor;
 pub use self::tally::{Activity, NamespaceTallies, Tally};
+pub use self::waking::WakeFilter;
 pub use crate::io::DRAIN_STEPS;
 
 /// A set of client connections, with their watches and pending requests.
@@ -255,6 +257,7 @@ impl Shard {
         })?;
         let written = buffer_bytes(before.saturating_sub(connection.output.len()));
         connection.response_bytes = connection.response_bytes.saturating_sub(written);
+        self.state.memory_growth.free(written as usize);
         let status = connection.status(&self.state.limits, self.state.admission.load());
         self.after_step(Step::Connection);
         Ok(status)
@@ -443,6 +446,11 @@ impl ShardState {
             } else {
                 input.advance(PREFIX_BYTES);
                 self.handle_frame(tree, connection, input.split_to(bytes).freeze())?;
+            }
+            if is_large {
+                // The request now counts as pending. Another shard must not see a gap before that.
+                self.release_permits(connection);
+                self.memory_growth.free(bytes);
             }
         }
         Ok(Received::Partial)

@@ -30,6 +30,10 @@ impl CoreBackpressure {
         }
     }
 
+    pub(crate) fn is_core_paused(&self) -> bool {
+        self.reported == Lag::Behind
+    }
+
     /// Records that a connection has had a time slice or was closed.
     pub(crate) fn mark_served(&mut self, connection: ConnectionId) {
         if let Some((readers, _)) = &mut self.readers {

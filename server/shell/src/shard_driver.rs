@@ -15,7 +15,7 @@ use bytes::BytesMut;
 use replica::shard::{
     Activity, AuthFailure, AuthSettings, ClosedForMemory, ConnectionCounters, ConnectionStatus,
     Counters, Limits, Micros, OperationLatencies, ProtocolError, Received, SharedUsage,
-    TIMER_CALLS_PER_TICK,
+    TIMER_CALLS_PER_TICK, WakeFilter,
 };
 use replica::{ConnectionId, DeferredDrop, Input, Shard, ShardId, ShardOutput};
 use tree::acl::Superuser;
@@ -84,6 +84,20 @@ impl ShardDriver {
         self.shard.set_auth(settings);
     }
 
+    /// Calls [`Shard::start_wake_filter`].
+    pub fn start_wake_filter(&mut self) -> WakeFilter {
+        self.shard.start_wake_filter()
+    }
+
+    /// Whether the shard needs the next output of the core at once, even if it is not
+    /// [urgent](WakeFilter::is_urgent).
+    #[must_use]
+    pub fn waits_for_core(&self) -> bool {
+        !self.lagging.is_empty()
+            || self.backpressure.is_core_paused()
+            || self.shard.waits_for_core()
+    }
+
     /// Registers a new client connection.
     pub fn open(&mut self, address: IpAddr) -> ConnectionId {
         let connection = ConnectionId(self.connections);
@@ -99,7 +113,7 @@ impl ShardDriver {
 
     /// Calls [`Shard::add_user_certificate`]. Call it before the connection's first input.
     pub fn add_user_certificate(&mut self, connection: ConnectionId, name: &str, sha256: &str) {
-        self.shard.add_user_certificate(&self.tree.read(), connection, name, sha256);
+        self.shard.add_user_certificate(&self.tree.read_after_batch(), connection, name, sha256);
     }
 
     /// Calls [`Shard::set_transport_bytes`].
@@ -132,7 +146,7 @@ impl ShardDriver {
         connection: ConnectionId,
         input: &mut BytesMut,
     ) -> Result<Received, ProtocolError> {
-        let tree = self.tree.read();
+        let tree = self.tree.read_after_batch();
         if self.shard.may_read(&tree) || !self.shard.has_work(connection, input) {
             return self.shard.receive(now, &tree, connection, input);
         }
@@ -148,13 +162,14 @@ impl ShardDriver {
         });
     }
 
-    /// Whether the core or a large read is waiting for [`resume`](Self::resume), which the caller
-    /// runs after yielding to other tasks. Check it after core output, after a connection's time
-    /// slice or close, and after [`on_timer`](Self::on_timer).
+    /// Whether any work is waiting for [`resume`](Self::resume), which the caller runs after
+    /// yielding to other tasks. Check it after core output, after a connection's time slice or
+    /// close, and after [`on_timer`](Self::on_timer).
     #[must_use]
     pub fn wants_to_resume(&self) -> bool {
         self.shard.wants_to_resume()
             || self.shard.has_active_read()
+            || self.shard.has_freed_memory()
             || self.backpressure.has_served_all()
     }
 
@@ -181,7 +196,7 @@ impl ShardDriver {
     }
 
     fn with_tree(&mut self, now: Micros, step: impl FnOnce(&mut Shard, &DataTree)) {
-        let tree = self.tree.read();
+        let tree = self.tree.read_after_batch();
         step(&mut self.shard, &tree);
         if !self.lagging.is_empty() && self.shard.may_read(&tree) {
             self.backpressure.wait_for_readers(now, &self.lagging);
@@ -284,7 +299,7 @@ impl ShardDriver {
     /// for the core.
     pub fn on_timer(&mut self) -> Option<Input> {
         self.backpressure.release();
-        let tree = self.tree.read();
+        let tree = self.tree.read_after_batch();
         self.shard.on_timer(&tree);
         // Keep throttled sessions alive only while the tree is unreadable. Otherwise dead clients
         // would keep their locks forever behind a stuck disk.

@@ -53,8 +53,8 @@ impl ShardInspector {
     }
 
     /// Returns all pages of [`Shard::survey`].
-    pub async fn survey(&self) -> Vec<Sample> {
-        let (mut all, mut next) = (Vec::new(), Some(SurveyCursor::default()));
+    pub async fn survey(&self, start: SurveyCursor) -> Vec<Sample> {
+        let (mut all, mut next) = (Vec::new(), Some(start));
         while let Some(cursor) = next {
             let survey = self.run_with_tree(|shard, tree, _| shard.survey(&tree.read(), cursor));
             let (mut page, after) = survey.await;

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -15,6 +16,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::connection_slots::ConnectionSlot;
 pub use super::connection_slots::ConnectionSlots;
+use super::shard_loop::ShardStats;
 use super::socket::Socket;
 use super::socket_loop::{Handover, SocketLoop};
 use super::stream::NewConnection;
@@ -116,8 +118,8 @@ pub struct Acceptor<C> {
     pub gate: AcceptGate,
     /// The connection limits.
     pub slots: Arc<ConnectionSlots>,
-    /// The shards, which get new connections round-robin.
-    pub inboxes: Rc<Vec<ShardInbox<C>>>,
+    /// The shards and their statistics.
+    pub inboxes: Rc<Vec<(ShardInbox<C>, Arc<ShardStats>)>>,
     /// The handler of four-letter words.
     pub four_letter: FourLetterHandler,
     /// The number of connections rejected by a limit.
@@ -173,7 +175,7 @@ impl<C: CoreSink> Acceptor<C> {
                     () = acceptor.gate.closed() => return,
                 };
                 if let Some((socket, arrival)) = opened {
-                    acceptor.dispatch(socket, arrival, slot, accepted).await;
+                    acceptor.dispatch(socket, arrival, slot).await;
                 }
             });
             accepted = accepted.wrapping_add(1);
@@ -185,14 +187,9 @@ impl<C: CoreSink> Acceptor<C> {
         }
     }
 
-    /// Answers a four-letter word, or passes the connection to the shard that `number` selects.
-    async fn dispatch(
-        &self,
-        socket: Socket,
-        arrival: NewConnection,
-        slot: ConnectionSlot,
-        number: usize,
-    ) {
+    /// Answers a four-letter word, or passes the connection to the shard that has the fewest.
+    /// A tie goes to the first shard, whose writes need not cross threads.
+    async fn dispatch(&self, socket: Socket, arrival: NewConnection, slot: ConnectionSlot) {
         if arrival.first.first_chunk().is_some_and(|word| (self.four_letter.recognises)(*word)) {
             let NewConnection { address, first, handshake_slot, subjects, is_secure_port, .. } =
                 arrival;
@@ -202,7 +199,10 @@ impl<C: CoreSink> Acceptor<C> {
         }
         let Ok(stream) = socket.tcp.into_std() else { return };
         let handover = Handover { stream, tls: socket.tls, arrival, slot };
-        match &self.inboxes[number % self.inboxes.len()] {
+        let emptiest = self.inboxes.iter().min_by_key(|(_, stats)| stats.assigned.load(Relaxed));
+        let (inbox, stats) = emptiest.expect("there is at least one shard");
+        stats.assigned.fetch_add(1, Relaxed);
+        match inbox {
             ShardInbox::Local(sockets) => sockets.open(handover),
             // The send fails only when the process is exiting.
             ShardInbox::Remote(queue) => drop(queue.send(handover)),

@@ -235,7 +235,7 @@ mod tests {
         let acceptor = Acceptor::<CoreQueue> {
             gate: AcceptGate::open(),
             slots: ConnectionSlots::new(0, 0),
-            inboxes: Rc::new(vec![ShardInbox::Remote(shard)]),
+            inboxes: Rc::new(vec![(ShardInbox::Remote(shard), std::sync::Arc::default())]),
             four_letter: crate::clients::listener::FourLetterHandler {
                 recognises: |_| true,
                 serve: Rc::new(|mut stream, _| {

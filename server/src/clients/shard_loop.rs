@@ -36,6 +36,8 @@ use crate::runtime::timing::{RequestLatency, Timing, whole_micros};
 pub struct ShardStats {
     /// The counters of the shard, as of the last shard timer.
     pub counters: Mutex<Counters>,
+    /// The number of connections that were passed to the shard and are not closed.
+    pub assigned: AtomicU64,
     /// The number of bytes received.
     pub bytes_received: AtomicU64,
     /// The number of bytes sent.
@@ -54,7 +56,7 @@ pub struct ShardStats {
     pub activity: Mutex<ClientActivity>,
     /// The event-loop stalls of the shard's thread.
     pub stalls: Arc<Mutex<Timing>>,
-    /// How long the shard has left output of the core unprocessed.
+    /// How long the shard has left a ping of the core unprocessed.
     pub core_output: TaskTimer,
 }
 
@@ -85,7 +87,7 @@ struct Inner<C> {
     stats: Arc<ShardStats>,
     started: Instant,
     /// Notified when the shard has a backlog of core output or an unfinished large read.
-    unfinished: Notify,
+    unfinished: Arc<Notify>,
 }
 
 impl<C: CoreSink> ShardLoop<C> {
@@ -99,7 +101,7 @@ impl<C: CoreSink> ShardLoop<C> {
             unforwarded_bytes: Cell::new(0),
             stats: Arc::new(ShardStats { stalls: stall_meter::stalls(), ..ShardStats::default() }),
             started: clock::origin(),
-            unfinished: Notify::new(),
+            unfinished: Arc::default(),
         }))
     }
 
@@ -107,6 +109,17 @@ impl<C: CoreSink> ShardLoop<C> {
     #[must_use]
     pub fn stats(&self) -> Arc<ShardStats> {
         self.0.stats.clone()
+    }
+
+    /// Returns the signal with which another thread makes the shard resume.
+    #[must_use]
+    pub fn resume_signal(&self) -> Arc<Notify> {
+        self.0.unfinished.clone()
+    }
+
+    /// Calls [`ShardDriver::waits_for_core`].
+    pub(super) fn waits_for_core(&self) -> bool {
+        self.0.driver.borrow().waits_for_core()
     }
 
     /// Answers a query in a time slice. The answer is dropped if the command that asked has ended.
@@ -273,6 +286,7 @@ impl<C: CoreSink> ShardLoop<C> {
 
     /// Removes a connection whose socket has closed. Its watches are removed in time slices.
     pub async fn closed(&self, connection: ConnectionId) {
+        self.0.stats.assigned.fetch_sub(1, Ordering::Relaxed);
         // Thousands of connections can close at once, so even a short teardown must be scheduled.
         client_share::wait_for_client_slice(|| Cost::Low).await;
         while self.unwatch_chunk(connection) {

@@ -47,9 +47,22 @@ impl fmt::Display for MemorySource {
 /// With this much memory, the queues have about their maximum default sizes.
 const ASSUMED_MEMORY: MemoryLimit = MemoryLimit { bytes: 4 << 30, source: MemorySource::Assumed };
 
+/// The most shards by default. One serves hundreds of thousands of reads per second, and each
+/// further one costs memory, and time for every write.
+const DEFAULT_SHARDS_MAX: usize = 4;
+
+/// The memory for each shard by default. Every shard stores the paths that its clients watch.
+const MEMORY_BYTES_PER_SHARD: usize = 128 << 20;
+
 impl Host {
     /// A fixed host, for results that must not depend on the machine.
     pub(super) const EXAMPLE: Self = Self { cpus: 2, memory: ASSUMED_MEMORY };
+
+    /// Returns the default of `zab.ioShards`. One CPU is left for the log and for snapshots.
+    pub(super) fn default_shards(self, memory: MemoryLimit) -> usize {
+        let fitting = memory.bytes / MEMORY_BYTES_PER_SHARD;
+        self.cpus.saturating_sub(1).min(fitting).clamp(1, DEFAULT_SHARDS_MAX)
+    }
 
     pub(super) fn detect() -> Self {
         let cpus = std::thread::available_parallelism().map_or(1, usize::from);

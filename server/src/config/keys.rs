@@ -236,7 +236,7 @@ keys! {
         Default::Flag(false),
         "Whether a local session becomes global when it creates an ephemeral znode.");
     IO_SHARDS = Key::number("zab.ioShards", (1, 1024, "threads"),
-        Default::Described("CPUs − 1, from 1 to 64"),
+        Default::Described("CPUs − 1, from 1 to 4, and at most one per 128 MiB of memory"),
         "The number of threads that serve clients, including the core thread.");
     MEMORY_BYTES = Key::number("zab.memoryBytes", (16 << 20, BYTES_MAX, "bytes"),
         Default::Described("the cgroup's limit, or else the RAM"),

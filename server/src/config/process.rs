@@ -202,8 +202,8 @@ impl ProcessConfig {
         warnings: &mut Vec<String>,
     ) -> Result<Self, Error> {
         let size = |key: &Key| Ok::<_, Error>(settings.number(key)? as usize);
-        let shards = host.cpus.saturating_sub(1).clamp(1, 64) as u64;
         let memory = MemoryBudgets::interpret(settings, host, warnings)?;
+        let shards = host.default_shards(memory.limit) as u64;
         let queues = memory.queues(settings, members)?;
         let features = Features::interpret(settings)?;
         let Some(data_dir) = directory(settings, &keys::DATA_DIR, warnings)? else {

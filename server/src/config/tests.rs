@@ -340,9 +340,18 @@ fn every_number_is_checked_against_its_range() {
 }
 
 #[test]
-fn default_shard_count_is_one_less_than_the_cpu_count() {
-    for (cpus, shards) in [(1, 1), (2, 1), (4, 3), (128, 64)] {
-        let settings = Settings::parse(Path::new("zoo.cfg"), b"dataDir=/d").unwrap();
+fn default_shard_count_follows_the_cpus_and_the_memory() {
+    for (cpus, line, shards) in [
+        (1, "", 1),
+        (2, "", 1),
+        (4, "", 3),
+        (128, "", 4),
+        (128, "zab.memoryBytes=268435456", 2),
+        (128, "zab.memoryBytes=67108864", 1),
+        (2, "zab.memoryBytes=67108864\nzab.ioShards=63", 63),
+    ] {
+        let text = format!("dataDir=/d\n{line}");
+        let settings = Settings::parse(Path::new("zoo.cfg"), text.as_bytes()).unwrap();
         let config = Config::interpret(settings, None, Host { cpus, ..Host::EXAMPLE }).unwrap();
         assert_eq!(config.process.io_shards, shards);
     }

@@ -35,11 +35,21 @@ pub fn preallocate_descriptor_table() {
 /// (32).
 const RESERVED_DESCRIPTORS: u64 = 256;
 
+/// The file descriptors of a shard's thread: four of its runtime, two of its poller, and one for
+/// the scheduler's statistics.
+const SHARD_DESCRIPTORS: u64 = 7;
+
 /// Returns the limit on client connections: `configured` (0 means unlimited), reduced so that the
 /// server does not run out of its `open_files_max` descriptors.
 #[must_use]
-pub fn client_connections_max(configured: usize, open_files_max: Option<u64>) -> usize {
+pub fn client_connections_max(
+    configured: usize,
+    open_files_max: Option<u64>,
+    shards: u16,
+) -> usize {
     let Some(limit) = open_files_max else { return configured };
+    // At least one is left, because 0 would mean unlimited.
+    let limit = limit.saturating_sub(SHARD_DESCRIPTORS * u64::from(shards - 1)).max(1);
     let left = usize::try_from(limit - RESERVED_DESCRIPTORS.min(limit / 2)).unwrap_or(usize::MAX);
     if configured == 0 { left } else { configured.min(left) }
 }
@@ -61,8 +71,12 @@ mod tests {
             (0, None, 0),
             (7, None, 7),
         ] {
-            assert_eq!(client_connections_max(configured, open_files_max), expected);
+            assert_eq!(client_connections_max(configured, open_files_max, 1), expected);
         }
+        assert_eq!(
+            [4, 63, 1024].map(|it| client_connections_max(0, Some(1024), it)),
+            [747, 334, 1]
+        );
     }
 
     #[test]

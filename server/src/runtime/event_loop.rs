@@ -7,6 +7,7 @@ use std::fs::File;
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
+use std::task::Waker;
 use std::time::Instant;
 
 use tokio::task::LocalSet;
@@ -19,6 +20,12 @@ use crate::runtime::stall_meter::{self, StallMeter, time_in_run_queue};
 /// # Errors
 /// Fails if the runtime cannot be created.
 pub fn run<T>(work: impl Future<Output = T>) -> io::Result<T> {
+    run_with(work, |_| ())
+}
+
+/// Like [`run`]. Each iteration polls `work`, runs the woken tasks, and then calls `at_end` with a
+/// waker that starts another iteration.
+pub(crate) fn run_with<T>(work: impl Future<Output = T>, at_end: impl Fn(&Waker)) -> io::Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let tasks = LocalSet::new();
     let mut work = pin!(tasks.run_until(work));
@@ -30,6 +37,7 @@ pub fn run<T>(work: impl Future<Output = T>) -> io::Result<T> {
         let start = Instant::now();
         meter.begin_iteration(start, sample);
         let polled = work.as_mut().poll(context);
+        at_end(context.waker());
         client_share::renew();
         if let Some(took) = meter.end_iteration(start, start.elapsed(), sample) {
             stall_meter::record(took);

@@ -63,7 +63,7 @@ pub(crate) fn sessions_max(process: &ProcessConfig) -> usize {
 ///
 /// This is a sum of limits, not a measurement. It does not include:
 /// - the frozen copies of the tree that snapshots and large reads hold;
-/// - the few megabytes of recent changes that each shard keeps for `zab proxy`;
+/// - the few megabytes of recent changes that the server keeps for `zab proxy`;
 /// - the minimum that each connection gets regardless of the shared limits;
 /// - the single request or response by which a limit may be exceeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

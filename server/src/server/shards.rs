@@ -1,11 +1,12 @@
 //! Starts the shards and connects them to the core.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use replica::ShardId;
 use replica::shard::SharedUsage;
 use shell::{ShardDriver, shard_timer_interval_ms};
+use tokio::sync::Notify;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tree::SharedTree;
 
@@ -24,7 +25,7 @@ use crate::security::authentication::Authentication;
 /// The handles of all shards, for the core, the acceptor and the monitor.
 pub(crate) struct Shards {
     pub(crate) ports: Vec<ShardPort>,
-    pub(crate) inboxes: Vec<ShardInbox<CoreHandle>>,
+    pub(crate) inboxes: Vec<(ShardInbox<CoreHandle>, Arc<ShardStats>)>,
     pub(crate) stats: Vec<Arc<ShardStats>>,
     pub(crate) inspectors: Vec<ShardInspector>,
 }
@@ -38,7 +39,11 @@ pub(crate) fn start_shards(
     let limits = limits::shard_limits(config);
     let timer_interval = Duration::from_millis(shard_timer_interval_ms(config.ensemble.tick_ms));
     let superuser = &config.process.superuser;
-    let usage = SharedUsage::new(usize::from(config.process.io_shards));
+    let resume_signals = Arc::new(OnceLock::<Vec<Arc<Notify>>>::new());
+    let usage = SharedUsage::waking(usize::from(config.process.io_shards), {
+        let signals = resume_signals.clone();
+        move |shard| signals.wait()[shard].notify_one()
+    });
     let driver = |id| {
         let mut driver =
             ShardDriver::sharing(id, limits, superuser.clone(), tree.clone(), usage.clone());
@@ -49,11 +54,12 @@ pub(crate) fn start_shards(
     tokio::task::spawn_local(first.clone().run_timer(timer_interval));
     tokio::task::spawn_local(first.clone().run_backlog());
     let sockets = SocketLoop::start(first.clone());
+    let mut signals = vec![first.resume_signal()];
     let mut shards = Shards {
         stats: vec![first.stats()],
         inspectors: vec![sockets.inspector()],
-        ports: vec![ShardPort::Local(first)],
-        inboxes: vec![ShardInbox::Local(sockets)],
+        ports: vec![ShardPort::Local(first.clone())],
+        inboxes: vec![(ShardInbox::Local(sockets), first.stats())],
     };
     for shard in 1..config.process.io_shards {
         let id = ShardId(shard);
@@ -61,9 +67,11 @@ pub(crate) fn start_shards(
         tokio::task::spawn_local(forward(inputs, core.clone()));
         shards.stats.push(thread.stats.clone());
         shards.inspectors.push(thread.inspector);
-        shards.ports.push(ShardPort::Remote(thread.outputs, thread.stats));
-        shards.inboxes.push(ShardInbox::Remote(thread.handovers));
+        shards.ports.push(ShardPort::Remote(thread.outputs, thread.stats.clone()));
+        shards.inboxes.push((ShardInbox::Remote(thread.handovers), thread.stats));
+        signals.push(thread.resume);
     }
+    resume_signals.get_or_init(|| signals);
     shards
 }
 

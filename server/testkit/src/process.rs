@@ -44,6 +44,17 @@ pub fn command(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
+/// Returns the line that gives a server with `zoo_cfg` the default shards of a host with many CPUs,
+/// unless `zoo_cfg` sets them. A test then does not depend on the host that runs it.
+#[must_use]
+pub fn large_host(zoo_cfg: &str) -> String {
+    if zoo_cfg.contains("zab.ioShards=") {
+        return String::new();
+    }
+    let memory = zoo_cfg.lines().find_map(|it| it.strip_prefix("zab.memoryBytes=")?.parse().ok());
+    format!("zab.ioShards={}\n", (memory.unwrap_or(u64::MAX) / (128 << 20)).clamp(1, 4))
+}
+
 /// Returns the peak resident memory of a process in MiB, or `None` if it has exited.
 #[must_use]
 pub fn peak_mib(process_id: u32) -> Option<u64> {

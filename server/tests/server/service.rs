@@ -33,7 +33,8 @@ impl Service {
             "dataDir=data\npreAllocSize=1024\nclientPortAddress=127.0.0.1\nclientPort={port}\n\
              metricsProvider.httpPort=0\nadmin.enableServer=false\n{lines}"
         );
-        fs::write(home.path().join("zoo.cfg"), zoo_cfg).unwrap();
+        fs::write(home.path().join("zoo.cfg"), testkit::process::large_host(lines) + &zoo_cfg)
+            .unwrap();
         Self { home, address: (Ipv4Addr::LOCALHOST, port).into() }
     }
 

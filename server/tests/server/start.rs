@@ -18,6 +18,7 @@ mod released_data;
 mod released_interfaces;
 mod restore;
 mod scripts;
+mod shards;
 mod standby;
 mod tls_access;
 mod tls_ports;

@@ -36,6 +36,7 @@ mod pressure;
 mod tree;
 
 mod quota;
+mod shared_tree;
 
 mod apply;
 mod prep;
@@ -53,10 +54,12 @@ pub use prep::{ExceededQuota, Prep, PrepOptions, PrepRequest, RefusedWrites};
 pub use pressure::MemoryPressure;
 pub use quota::{Allowance, Quota, QuotaTotals};
 pub use read::EphemeralList;
+pub use shared_tree::SharedTree;
 pub use snapshot::{TreeReader, TreeWriter};
-pub use tree::{DataTree, FrozenTree, SharedTree};
+pub use tree::{DataTree, FrozenTree};
 pub use watch::recent_changes::{ChangeCursor, RecentChanges};
 pub use watch::watch_acl_cache::WatchAclCache;
+pub use watch::watch_filter::WatchFilter;
 pub use watch::watch_list::{Rearmed, WatchList};
 pub use watch::{WatchKind, WatchTable, WatcherId, WatcherStatus};
 pub use znodes::digest::VERSION as DIGEST_VERSION;

@@ -1,4 +1,4 @@
-//! The data tree: lookups, primitive mutations, freezing and sharing between threads.
+//! The data tree: lookups, primitive mutations and freezing.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use jute::data::{Acl, StatPersisted, permission};
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::acl::AclList;
 use crate::acl::acl_table::{self, AclTable, FrozenAcls};
@@ -526,35 +525,6 @@ impl fmt::Debug for FrozenTree {
     }
 }
 
-/// The tree behind a reader-writer lock, which is the server's only lock on replicated state.
-///
-/// One thread writes, and takes the lock once per batch of committed transactions. Every I/O shard
-/// reads, and takes it once per batch of requests from a socket. Readers therefore run in parallel,
-/// and a read and the registration of its watch see the same state.
-///
-/// A batch costs one uncontended lock acquisition. A lock-free structure would pay a similar cost,
-/// in epochs or reference counts, for every znode that is read.
-#[derive(Clone, Debug)]
-pub struct SharedTree(Arc<RwLock<DataTree>>);
-
-impl SharedTree {
-    /// Wraps a tree for sharing between threads.
-    #[must_use]
-    pub fn new(tree: DataTree) -> Self {
-        Self(Arc::new(RwLock::new(tree)))
-    }
-
-    /// Locks the tree for one batch of reads. Do no I/O while holding the guard.
-    pub fn read(&self) -> RwLockReadGuard<'_, DataTree> {
-        self.0.read()
-    }
-
-    /// Locks the tree for one batch of transactions.
-    pub fn write(&self) -> RwLockWriteGuard<'_, DataTree> {
-        self.0.write()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -564,7 +534,6 @@ mod tests {
         fn is_shareable<T: Send + Sync>() {}
         is_shareable::<DataTree>();
         is_shareable::<FrozenTree>();
-        is_shareable::<SharedTree>();
     }
 
     #[test]

@@ -18,6 +18,7 @@
 //! Each watched path is stored once and identified by a small number. A watch is not an object,
 //! only a pair of numbers in two compressed indexes: one ordered by path and one by watcher.
 
+mod kinds;
 mod pair_block;
 mod pair_set;
 mod path_arena;
@@ -30,19 +31,22 @@ mod watcher_totals;
 
 pub(crate) mod recent_changes;
 pub(crate) mod watch_acl_cache;
+pub(crate) mod watch_filter;
 pub(crate) mod watch_list;
 
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
 
 use jute::OwnedId;
 use jute::data::permission;
 use jute::event::EventType;
 
+pub use self::kinds::WatchKind;
+use self::kinds::{ALL_KINDS, ANCESTOR_KINDS, CHILD_KINDS, KINDS, Kinds, own_event};
 use self::pair_set::PairSet;
 use self::path_arena::PathId;
 use self::path_table::{PathTable, path_bytes};
 use self::start_zxids::StartZxids;
+use self::watch_filter::WatchFilter;
 use self::watcher_totals::WatcherTotals;
 use crate::acl::AclList;
 use crate::change::{Change, ChangeKind};
@@ -52,38 +56,6 @@ use crate::{path, users};
 /// Identifies the connection that owns a watch. The shard assigns the ids and never reuses one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WatcherId(pub u64);
-
-/// The kind of a watch. The order keeps the kinds that one event triggers next to each other.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum WatchKind {
-    /// A one-shot watch, set by getChildren. Fires on deletion or a change to the list of children.
-    Child,
-    /// Fires for the events of both `Data` and `Child`, until it is removed.
-    Persistent,
-    /// A one-shot watch, set by getData or exists. Fires on creation, deletion or a data change.
-    Data,
-    /// Fires on creation, deletion or a data change anywhere in the subtree, until it is removed.
-    PersistentRecursive,
-}
-
-/// All kinds, in order.
-const KINDS: [WatchKind; 4] =
-    [WatchKind::Child, WatchKind::Persistent, WatchKind::Data, WatchKind::PersistentRecursive];
-
-type Kinds = RangeInclusive<WatchKind>;
-
-/// The kinds that fire when a znode is deleted, when it is created or its data changes, when its
-/// list of children changes, and when a descendant changes.
-const ALL_KINDS: Kinds = WatchKind::Child..=WatchKind::PersistentRecursive;
-const DATA_KINDS: Kinds = WatchKind::Persistent..=WatchKind::PersistentRecursive;
-const CHILD_KINDS: Kinds = WatchKind::Child..=WatchKind::Persistent;
-const ANCESTOR_KINDS: Kinds = WatchKind::PersistentRecursive..=WatchKind::PersistentRecursive;
-
-impl WatchKind {
-    const fn is_one_shot(self) -> bool {
-        matches!(self, Self::Data | Self::Child)
-    }
-}
 
 /// An event to deliver to one watcher.
 #[derive(Clone, Copy, Debug)]
@@ -176,6 +148,7 @@ pub struct WatchTable {
     count: usize,
     /// The number of recursive watches. While it is 0, an event skips the lookup of ancestors.
     recursive: usize,
+    filter: Option<WatchFilter>,
 }
 
 impl WatchTable {
@@ -183,6 +156,19 @@ impl WatchTable {
     #[must_use]
     pub fn new(hash_seed: u64) -> Self {
         Self { paths: PathTable::new(hash_seed), ..Self::default() }
+    }
+
+    /// Creates an empty table, and a filter that follows its watches.
+    #[must_use]
+    pub fn with_filter(hash_seed: u64) -> (Self, WatchFilter) {
+        let filter = WatchFilter::new(hash_seed);
+        (Self { filter: Some(filter.clone()), ..Self::new(hash_seed) }, filter)
+    }
+
+    fn count_in_filter(&self, target: Target, step: i16) {
+        if let Some(filter) = &self.filter {
+            filter.count(target.kind(), self.paths.hash(target.path()), step);
+        }
     }
 
     /// Declares that [`fire`](Self::fire) will only see changes after `zxid`. A watch that is set
@@ -203,6 +189,7 @@ impl WatchTable {
         self.start_zxids.insert((target.0, watcher.0), zxid);
         self.watchers.update(watcher.0, |bytes| bytes + WATCH_BYTES + path_bytes(path.len()));
         self.count += 1;
+        self.count_in_filter(target, 1);
         self.recursive += usize::from(kind == WatchKind::PersistentRecursive);
     }
 
@@ -256,11 +243,7 @@ impl WatchTable {
         let (path, zxid) = (&*change.path, change.zxid);
         // More changes with the same zxid may follow.
         self.set_processed(zxid - 1);
-        let (event, kinds) = match change.kind {
-            ChangeKind::Created => (EventType::NodeCreated, DATA_KINDS),
-            ChangeKind::DataChanged => (EventType::NodeDataChanged, DATA_KINDS),
-            ChangeKind::Deleted => (EventType::NodeDeleted, ALL_KINDS),
-        };
+        let (event, kinds) = own_event(change.kind);
         let (mut triggered, mut parent) = (Vec::new(), None);
         let hash = self.paths.hashing.for_each_ancestor(path, |ancestor, hash| {
             parent = Some((ancestor, hash));
@@ -336,6 +319,7 @@ impl WatchTable {
         assert!(was_set, "every watch is in both indexes");
         self.start_zxids.remove((target.0, watcher.0));
         self.count -= 1;
+        self.count_in_filter(target, -1);
         self.recursive -= usize::from(target.kind() == WatchKind::PersistentRecursive);
         let length = self.paths.length(target.path());
         if self.watches_on(target.path(), ALL_KINDS).next().is_none() {

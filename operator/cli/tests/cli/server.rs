@@ -66,7 +66,7 @@ impl Server {
              admin.enableServer=false\nmaxSessionTimeout=120000\n{settings}\n",
             server.data_directory().display()
         );
-        server.write("zoo.cfg", config);
+        server.write("zoo.cfg", config + &process::large_host(settings));
         if let Some(id) = id {
             std::fs::create_dir(server.data_directory()).expect("the directory is writable");
             server.write("data/myid", id.to_string());

@@ -19,10 +19,13 @@ const SHARDS_KEY: &str = "zab.ioShards";
 /// The line above a thread count that the operator derived. A pool derives its own.
 const SHARDS_COMMENT: &str = "# Derived from the CPU request.\n";
 /// The server's own maximum for its default thread count.
-const SHARDS_MAX: i128 = 64;
+pub(super) const SHARDS_MAX: i128 = 4;
+/// The maximum for a pool with its own resources. A pool's revision is rendered again in every
+/// plan, so another number would restart running observers.
+pub(super) const POOL_SHARDS_MAX: i128 = 64;
 
 /// Adds the defaults to `rendered`, if its ensemble has them.
-pub(super) fn apply(rendered: &mut Rendered) {
+pub(super) fn apply(rendered: &mut Rendered, shards_max: i128) {
     if !rendered.has_pod_defaults {
         return;
     }
@@ -43,7 +46,8 @@ pub(super) fn apply(rendered: &mut Rendered) {
     }
     // The server counts its CPUs by a limit, but cannot see a request.
     if resources["limits"]["cpu"].is_null() && !sets_shards(&rendered.zoo_cfg) {
-        let lines = format!("{SHARDS_COMMENT}{SHARDS_KEY}={}\n", shards(&resources["requests"]));
+        let shards = (cpus(&resources["requests"]) - 1).clamp(1, shards_max);
+        let lines = format!("{SHARDS_COMMENT}{SHARDS_KEY}={shards}\n");
         rendered.zoo_cfg.insert_str(0, &lines);
     }
 }
@@ -58,9 +62,9 @@ fn sets_shards(zoo_cfg: &str) -> bool {
     keys.any(|key| key.strip_prefix("zookeeper.").unwrap_or(key) == SHARDS_KEY)
 }
 
-/// Returns the thread count that the server would choose on a machine with the requested CPUs.
-fn shards(requests: &Value) -> i128 {
+/// Returns the number of whole CPUs that are requested.
+fn cpus(requests: &Value) -> i128 {
     let cpu = &requests["cpu"];
     let millicores = cpu.as_str().map_or_else(|| quantity(&cpu.to_string()), quantity);
-    (millicores.unwrap_or(0) / 1000 - 1).clamp(1, SHARDS_MAX)
+    millicores.unwrap_or(0) / 1000
 }

@@ -53,7 +53,7 @@ pub fn revision(desired: &Desired) -> Revision {
         tls: Stage::PLAINTEXT,
         has_pod_defaults: desired.has_pod_defaults,
     };
-    pod_defaults::apply(&mut rendered);
+    pod_defaults::apply(&mut rendered, pod_defaults::SHARDS_MAX);
     Revision::new(rendered).with_tls(settings.tls)
 }
 
@@ -476,7 +476,7 @@ pub fn pool_revision(voters: &Revision, cluster: &str, pool: &DesiredPool) -> Re
     }
     if let Some(resources) = &pool.resources {
         pods["spec"]["containers"][0]["resources"] = json!(resources);
-        pod_defaults::apply(&mut rendered);
+        pod_defaults::apply(&mut rendered, pod_defaults::POOL_SHARDS_MAX);
     }
     Revision::new(rendered)
 }

@@ -529,6 +529,7 @@ fn pod_defaults_apply_only_without_resources_of_the_user() {
         (json!({ "requests": {}, "limits": { "memory": "64Mi" } }), Some("1")),
         (json!({ "requests": {}, "limits": { "cpu": "8" } }), None),
         (json!({ "requests": { "cpu": "4500m" }, "limits": {} }), Some("3")),
+        (json!({ "requests": { "cpu": "16" }, "limits": {} }), Some("4")),
         (json!({ "requests": { "cpu": "0" }, "limits": {} }), Some("1")),
     ];
     for (resources, shards) in cases {

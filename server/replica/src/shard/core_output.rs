@@ -189,7 +189,7 @@ impl Shard {
     fn serve(&mut self, tree: &DataTree, generation: u64, is_read_only: bool) {
         let state = &mut self.state;
         state.core.serve(tree, generation, is_read_only);
-        state.proxies.start_recording(tree.last_zxid(), &state.limits, state.usage.shards());
+        state.proxies.start_recording(tree.last_zxid(), &state.limits);
     }
 
     /// Continues the reads that waited for the tree, if it is readable now.

@@ -31,6 +31,8 @@ impl Shard {
         self.grant_permits();
         self.state.admission.exchange();
         self.state.sampler.on_timer();
-        self.state.proxies.on_timer(&self.state.limits);
+        if self.state.id.0 == 0 {
+            self.state.proxies.expire_changes(&self.state.limits);
+        }
     }
 }

@@ -42,7 +42,7 @@ impl Shard {
                 Some(_) => has_core_progressed,
                 // Uploads finish without the core, but complete requests wait for it.
                 None if connection.permits.is_queued => {
-                    has_core_progressed || state.admission.processing.own_bytes() == 0
+                    has_core_progressed || state.admission.processing.is_unused()
                 }
                 None => false,
             };

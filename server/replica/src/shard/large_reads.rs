@@ -41,12 +41,12 @@ impl Shard {
             state.memory_growth.add(active.read.response().allocated_bytes() - before);
             match progress {
                 Ok(Progress::Partial) => {
-                    if state
-                        .large_reads
-                        .queue()
-                        .decide((connection.id, connection.address), &mut active.class)
-                        == Decision::Continue
-                    {
+                    let free_bytes =
+                        state.memory_growth.bytes_max().max(state.usage.unshared_bytes());
+                    let needs_turn = active.read.response().allocated_bytes() > free_bytes;
+                    let (queue, waiter) =
+                        (state.large_reads.queue(), (connection.id, connection.address));
+                    if queue.decide(waiter, &mut active.class, needs_turn) == Decision::Continue {
                         state.large_reads.set_active(active);
                         return self.check_memory_if_due(tree);
                     }
@@ -56,6 +56,7 @@ impl Shard {
             }
             state.wake(connection);
         }
+        state.large_reads.queue().end_turn();
         state.deferred_drop.add(active);
         self.after_step(Step::Shard(tree));
     }
@@ -74,6 +75,8 @@ impl Shard {
                 let (xid, read) = new_incremental_read(tree, connection, frame);
                 let read = read.expect("a queued read was validated when it first started");
                 state.activate_read(tree, connection, xid, read, class);
+            } else {
+                state.large_reads.queue().end_turn();
             }
         }
     }

@@ -75,7 +75,7 @@ impl ShardState {
 
     /// Returns whether the connection may go on with a large frame, of which `arrived_bytes` are in
     /// its buffer. If not, the connection is queued for a permit. If the frame is complete, the
-    /// caller must consume it.
+    /// caller must consume it, and then release the permits.
     ///
     /// # Errors
     /// Fails before the handshake, because a connect request is never large.
@@ -104,10 +104,6 @@ impl ShardState {
                 return Ok(false);
             }
             *permit = frame_bytes;
-        }
-        if is_complete {
-            // From now on, the request counts as pending.
-            self.release_permits(connection);
         }
         Ok(true)
     }

@@ -49,6 +49,7 @@
 //! `zab-server` crate, whose `limits` module also adds up the memory limits.
 
 pub(super) mod per_ip_queue;
+pub(super) mod shared_budget;
 
 pub(super) mod usage;
 

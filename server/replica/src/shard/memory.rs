@@ -30,6 +30,13 @@ impl Shard {
         }
     }
 
+    /// Whether [`resume`](Self::resume) must measure the memory again. Other shards would otherwise
+    /// close connections because of buffers that this one no longer has.
+    #[must_use]
+    pub fn has_freed_memory(&self) -> bool {
+        self.state.memory_growth.has_freed_much()
+    }
+
     /// Runs the memory check if enough was allocated since the last one.
     #[inline]
     pub(super) fn check_memory_if_due(&mut self, tree: &DataTree) {
@@ -45,7 +52,6 @@ impl Shard {
     /// calls, clients cannot overwrite more than the disk can write.
     pub(super) fn check_memory(&mut self, tree: &DataTree) {
         let budget_bytes = self.state.limits.connection_budget_bytes(tree);
-        self.state.memory_growth = MemoryGrowth::new(budget_bytes, self.state.usage.shards());
         self.state.deferred_drop.request_flush();
         let (mut sizes, mut total) = self.measure(tree);
         let shard = usize::from(self.state.id.0);
@@ -64,6 +70,8 @@ impl Shard {
         let kept = sizes[closed..].iter().map(|(_, memory)| memory);
         let largest = kept.clone().map(ConnectionMemory::total).max().unwrap_or(0);
         self.state.usage.publish_memory(shard, [total, largest]);
+        let buffered = kept.clone().map(|memory| memory.input_bytes + memory.output_bytes).sum();
+        self.state.memory_growth = MemoryGrowth::new(budget_bytes, &self.state.usage, buffered);
         self.state.counters.unsent_bytes = kept.map(|memory| memory.output_bytes as u64).sum();
     }
 

@@ -7,6 +7,7 @@ use zab::Zxid;
 
 use super::connection::Connection;
 use super::io::Micros;
+use super::limits::SharedUsage;
 use super::samples::{Caller, Sample};
 use crate::request::SessionId;
 
@@ -58,22 +59,33 @@ impl LastContact {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Notices {
     pub(super) waiting: Vec<Notice>,
     disconnected: BTreeMap<SessionId, LastContact>,
+    waiting_max: usize,
+    disconnected_max: usize,
 }
 
 impl Notices {
+    pub(super) fn new(usage: &SharedUsage) -> Self {
+        Self {
+            waiting: Vec::new(),
+            disconnected: BTreeMap::new(),
+            waiting_max: usage.allowance(NOTICES_MAX),
+            disconnected_max: usage.allowance(DISCONNECTED_MAX),
+        }
+    }
+
     /// Returns false if the notice was dropped.
     pub(super) fn push(&mut self, notice: Notice) -> bool {
-        let fits = self.waiting.len() < NOTICES_MAX;
+        let fits = self.waiting.len() < self.waiting_max;
         self.waiting.extend(fits.then_some(notice));
         fits
     }
 
     pub(super) fn on_disconnected(&mut self, contact: LastContact) {
-        if self.disconnected.len() < DISCONNECTED_MAX {
+        if self.disconnected.len() < self.disconnected_max {
             self.disconnected.insert(contact.caller.session, contact);
         }
     }

@@ -7,10 +7,10 @@ use tree::{ChangeCursor, RecentChanges, WatchTable};
 use super::limits::{Limits, TIMER_CALLS_PER_TICK};
 use crate::request::ConnectionId;
 
-/// The recent changes of all shards take at most the connections' budget divided by this.
+/// The recent changes take at most the connections' budget divided by this.
 const RECENT_BUDGET_DIVISOR: usize = 8;
 
-/// The bounds of one shard's recent changes: about 1,000 and 65,000 changes with short paths.
+/// The bounds of the server's recent changes: about 1,000 and 65,000 changes with short paths.
 const RECENT_BYTES_MIN: usize = 64 << 10;
 const RECENT_BYTES_MAX: usize = 4 << 20;
 
@@ -40,12 +40,13 @@ pub(super) struct Arrival {
 
 impl Proxies {
     /// Forgets the recent changes, because the shard starts to serve a tree at `zxid`.
-    pub(super) fn start_recording(&mut self, zxid: i64, limits: &Limits, shards: usize) {
-        let bytes = limits.connection_bytes / RECENT_BUDGET_DIVISOR / shards;
-        self.recent = RecentChanges::new(zxid, bytes.clamp(RECENT_BYTES_MIN, RECENT_BYTES_MAX));
+    pub(super) fn start_recording(&mut self, zxid: i64, limits: &Limits) {
+        let bytes = limits.connection_bytes / RECENT_BUDGET_DIVISOR;
+        self.recent.restart(zxid, bytes.clamp(RECENT_BYTES_MIN, RECENT_BYTES_MAX));
     }
 
-    pub(super) fn on_timer(&mut self, limits: &Limits) {
+    /// Ages the recent changes of all shards by one timer call.
+    pub(super) fn expire_changes(&self, limits: &Limits) {
         self.recent.expire(limits.tick_ms.div_ceil(TIMER_CALLS_PER_TICK as u64), RECENT_MS);
     }
 

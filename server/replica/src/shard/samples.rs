@@ -17,9 +17,11 @@ use tree::{DataTree, WatchKind};
 
 use super::connection::Connection;
 use super::io::Micros;
+use super::limits::SharedUsage;
 use crate::request::{AuthIds, SessionId};
 
 /// The samples that a shard keeps. They cover at least ten seconds, and take about 1 MiB at most.
+/// Many shards each keep only [a part](SharedUsage::allowance), and sample less often.
 const SAMPLES_MAX: usize = 4096;
 
 /// The samples to aim at between two timer calls: for all classes together, and for one class.
@@ -201,6 +203,8 @@ pub(super) struct Sampler {
     classes: [Class; CLASSES],
     /// The samples of one class to aim at between two timer calls.
     aim: u32,
+    samples_per_period: u32,
+    samples_max: usize,
     random: u32,
     /// The latency of the request that is being answered.
     pub(super) latency_us: u64,
@@ -212,11 +216,13 @@ pub(super) struct Sampler {
 }
 
 impl Sampler {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(usage: &SharedUsage) -> Self {
         let class = Class { countdown: 1, weight: 1, interval: 1, chosen: 0, operations: 0 };
         Self {
             classes: [class; CLASSES],
             aim: *SAMPLES_PER_CLASS.end(),
+            samples_per_period: usage.allowance(SAMPLES_PER_PERIOD as usize) as u32,
+            samples_max: usage.allowance(SAMPLES_MAX),
             random: 1,
             latency_us: 0,
             samples: VecDeque::new(),
@@ -248,7 +254,7 @@ impl Sampler {
     }
 
     pub(super) fn keep(&mut self, now: Micros, sample: Sample) {
-        if self.samples.len() == SAMPLES_MAX
+        if self.samples.len() == self.samples_max
             && let Some((dropped_at, _)) = self.samples.pop_front()
         {
             self.complete_since = dropped_at;
@@ -270,7 +276,7 @@ impl Sampler {
     /// Adapts the intervals to the load since the last call.
     pub(super) fn on_timer(&mut self) {
         let active = self.classes.iter().filter(|class| class.chosen > 0).count() as u32;
-        self.aim = (SAMPLES_PER_PERIOD / active.max(1))
+        self.aim = (self.samples_per_period / active.max(1))
             .clamp(*SAMPLES_PER_CLASS.start(), *SAMPLES_PER_CLASS.end());
         for class in &mut self.classes {
             let operations = class.operations.saturating_add(class.weight - class.countdown);
@@ -299,7 +305,7 @@ mod tests {
     fn few_samples_estimate_each_request_of_a_loop_and_count_rare_classes_exactly() {
         let connection = Connection::new(ConnectionId(0), IpAddr::from([10, 0, 0, 1]), None);
         let subject = Subject::Request(OpCode::GetData);
-        let mut sampler = Sampler::new();
+        let mut sampler = Sampler::new(&SharedUsage::new(1));
         for number in 0..1_000_000_u64 {
             let (path, bytes_out) = match number % 100_000 {
                 7 => ("/large", 20_000),

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use crate::request::ConnectionId;
 
-/// The samples that a survey takes of a shard's watches, and of the tree's ephemeral znodes.
+/// The samples that a survey takes of the server's watches, and of the tree's ephemeral znodes.
 const SURVEY_SAMPLES_MAX: usize = 2048;
 
-/// The position of a survey. The default is its start.
+/// The position of a survey. The default is its start on a server with one shard.
 #[derive(Clone, Debug, Default)]
 pub struct SurveyCursor {
     pub(super) connection: ConnectionId,
@@ -17,6 +17,16 @@ pub struct SurveyCursor {
     pub(super) ephemeral: Option<Arc<str>>,
     pub(super) watches: EveryNth,
     pub(super) ephemerals: EveryNth,
+}
+
+impl SurveyCursor {
+    /// Returns the start for one shard of a server with `total` watches, of which the shards before
+    /// it have `before`.
+    #[must_use]
+    pub fn among_watches(before: usize, total: usize) -> Self {
+        let watches = EveryNth { interval: total.div_ceil(SURVEY_SAMPLES_MAX), seen: before };
+        Self { watches, ..Self::default() }
+    }
 }
 
 /// Chooses items at a fixed interval.

@@ -2,6 +2,7 @@
 //! only when they exceed their shared memory budget.
 
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::mpsc::{Receiver, channel};
 
 use bytes::BytesMut;
 use jute::request::{AddWatchRequest, ReadRequest, SetWatches, xid};
@@ -18,17 +19,20 @@ const NOW: Micros = Micros(0);
 struct Fixture {
     shards: Vec<Shard>,
     tree: DataTree,
+    /// The shards that another shard has woken.
+    woken: Receiver<usize>,
 }
 
 impl Fixture {
     fn new(count: u16, limits: Limits) -> Self {
-        let (tree, usage) = (DataTree::new(0), SharedUsage::new(count.into()));
+        let (tree, (wake, woken)) = (DataTree::new(0), channel());
+        let usage = SharedUsage::waking(count.into(), move |shard| wake.send(shard).unwrap());
         let start = |id| {
             let mut shard = Shard::sharing(ShardId(id), limits, None, usage.clone());
             shard.on_core(NOW, &tree, ShardOutput::Serving { generation: 0 });
             shard
         };
-        Self { shards: (0..count).map(start).collect(), tree }
+        Self { shards: (0..count).map(start).collect(), tree, woken }
     }
 
     fn with_budget(count: u16, connection_bytes: usize) -> Self {
@@ -152,6 +156,43 @@ fn partial_request_counts_as_held_memory() {
     input.resize(700_000, 0);
     fixture.shards[0].receive(NOW, &fixture.tree, uploader.connection, &mut input).unwrap();
     assert_eq!(fixture.closed(), [2]);
+}
+
+#[test]
+fn shards_get_permits_for_large_uploads_in_turn() {
+    let mut fixture = Fixture::new(15, Limits { upload_bytes: 1, ..Limits::default() });
+    let clients = [(9, 1), (5, 2), (9, 3), (2, 4)].map(|(at, id)| fixture.connect(at, id));
+    for Client { shard, connection } in clients {
+        let mut input = BytesMut::from(&900_000_i32.to_be_bytes()[..]);
+        input.resize(100_000, 0);
+        let shard = &mut fixture.shards[usize::from(shard.0)];
+        shard.receive(NOW, &fixture.tree, connection, &mut input).unwrap();
+    }
+    for Client { shard, connection } in clients {
+        let holders = (0..15).filter(|it| fixture.shards[*it].counters().upload_bytes > 0);
+        assert_eq!(Vec::from_iter(holders), [usize::from(shard.0)]);
+        fixture.shards[usize::from(shard.0)].closed(connection);
+        for woken in fixture.woken.try_iter() {
+            fixture.shards[woken].resume(NOW, &fixture.tree);
+        }
+    }
+}
+
+#[test]
+fn output_that_was_sent_closes_no_connection_of_another_shard() {
+    let mut fixture = Fixture::with_budget(2, 4 << 20);
+    for client in [1, 2].map(|number| fixture.connect(0, number)) {
+        fixture.request(client, OpCode::AddWatch, &AddWatchRequest { path: "/".into(), mode: 1 });
+    }
+    fixture.change_root(40_000);
+    for connection in [1, 2].map(ConnectionId) {
+        assert_eq!(fixture.frames(Client { shard: ShardId(0), connection }).len(), 40_001);
+    }
+    assert!(fixture.shards[0].has_freed_memory());
+    fixture.shards[0].resume(NOW, &fixture.tree);
+    let other = fixture.connect(1, 3);
+    fixture.watch(other, 300);
+    assert_eq!(fixture.closed(), []);
 }
 
 #[test]

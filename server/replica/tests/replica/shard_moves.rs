@@ -7,7 +7,7 @@ use jute::moves::{self, GoAway, Message, Watch, WatchType};
 use jute::request::{AuthPacket, RequestHeader, xid};
 use jute::txn::{Txn, TxnHeader};
 use jute::{Decode as _, Encode, OpCode};
-use replica::shard::{Limits, Micros};
+use replica::shard::{Limits, Micros, SharedUsage};
 use replica::{Changes, Client, ConnectionId, SessionId, Shard, ShardId, ShardOutput};
 use testkit::frames;
 use tree::{ApplyMode, DataTree};
@@ -20,12 +20,17 @@ const GLOBAL: SessionId = SessionId(5);
 struct Fixture {
     shard: Shard,
     tree: DataTree,
+    /// Another shard of the server, which has processed nothing.
+    other: Shard,
 }
 
 impl Fixture {
     fn direct(session: SessionId) -> Self {
         let limits = Limits { slice_cost_max: 1, connection_bytes: 1 << 20, ..Limits::default() };
-        let mut it = Self { shard: Shard::new(ShardId(0), limits, None), tree: DataTree::new(0) };
+        let usage = SharedUsage::new(2);
+        let [shard, other] =
+            [0, 1].map(|id| Shard::sharing(ShardId(id), limits, None, usage.clone()));
+        let mut it = Self { shard, other, tree: DataTree::new(0) };
         let (op, timeout_ms) = (OpCode::CreateSession, 5000);
         let header = TxnHeader { client_id: GLOBAL.0, cxid: 0, zxid: 1, time_ms: 0, op };
         it.tree.apply(
@@ -122,6 +127,29 @@ fn changes_during_a_replay_follow_the_missed_ones() {
     assert_eq!(it.run(9), ["event 4", "event 5", "Restored"]);
     it.change(1);
     assert_eq!(it.run(9), ["event 6"]);
+}
+
+#[test]
+fn each_change_is_replayed_once_whichever_shard_reaches_it_first() {
+    // Each bit says whether the other shard catches up before one of the changes.
+    for order in 0..16 {
+        let mut it = Fixture::proxied(GLOBAL);
+        let mut unprocessed = vec![ShardOutput::Serving { generation: 0 }];
+        for bit in 0..4 {
+            let applied = it.apply();
+            unprocessed.push(applied.clone());
+            if order >> bit & 1 == 1 {
+                it.other.on_core_batch(Micros(0), &it.tree, unprocessed.drain(..));
+            }
+            if bit == 3 {
+                it.arrive(Some(WatchType::Persistent), 2);
+                assert!(it.run(9).is_empty());
+            }
+            it.core(applied);
+        }
+        it.other.on_core_batch(Micros(0), &it.tree, unprocessed);
+        assert_eq!(it.run(9), ["event 3", "event 4", "event 5", "Restored"], "{order:b}");
+    }
 }
 
 #[test]

@@ -95,7 +95,9 @@ fn connection_lags_until_the_shard_catches_up_with_the_tree() {
     // Processing only the first change does not make the tree readable.
     fixture.driver.on_core(NOW, [first]);
     assert_eq!(fixture.driver.take_woken(), [watcher]);
+    assert!(fixture.driver.waits_for_core());
     fixture.driver.on_core(NOW, [second]);
+    assert!(!fixture.driver.waits_for_core());
     assert_eq!(fixture.driver.take_woken(), [reader]);
     assert_eq!(fixture.driver.receive(NOW, reader, &mut bytes).unwrap(), Received::All);
     assert_eq!(fixture.sent_xids(reader), [3]);

@@ -52,7 +52,7 @@ impl Server {
              admin.serverAddress=127.0.0.1\nadmin.serverPort={http_port}\n\
              admin.rateLimiterIntervalInMS=0\n{lines}"
         );
-        fs::write(directory.path().join("zoo.cfg"), zoo_cfg).unwrap();
+        fs::write(directory.path().join("zoo.cfg"), process::large_host(lines) + &zoo_cfg).unwrap();
         let mut command = command(directory.path());
         command.arg("zoo.cfg").envs(variables.iter().copied());
         let process = Process::start(command, &directory.path().join("server.log")).unwrap();

@@ -86,7 +86,7 @@ impl Server {
         let file = home.join(format!("{name}.cfg"));
         let ports = if is_in_namespace() { "" } else { NO_DEFAULT_PORTS };
         let own = format!("dataDir={}\npreAllocSize=1024\n{ports}", directory.display());
-        fs::write(&file, own + zoo_cfg).unwrap();
+        fs::write(&file, own + &process::large_host(zoo_cfg) + zoo_cfg).unwrap();
         let mut command = process::command(env!("CARGO_BIN_EXE_zab-server"));
         command.arg(file);
         Self::with_new_log(command, &home.join(format!("{name}.log")))

@@ -67,7 +67,7 @@ fn outstanding_request_limit_is_shared_by_the_shards() {
     );
     let leader = servers[0].0;
     block_on(async {
-        // Connections are assigned to shards round-robin, so each shard gets one.
+        // A connection goes to the shard with the fewest, so each shard gets one.
         let mut clients = Vec::new();
         for _ in 0..4 {
             clients.push(client_of(leader).await);

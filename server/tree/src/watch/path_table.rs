@@ -47,6 +47,11 @@ impl PathTable {
         self.arena.length(id)
     }
 
+    /// Returns the lower half of a path's hash.
+    pub(super) fn hash(&self, id: PathId) -> u32 {
+        self.arena.hash(id)
+    }
+
     /// Returns the paths that may have this hash, in no particular order.
     pub(super) fn candidates(&self, hash: u64) -> impl Iterator<Item = PathId> {
         let hash = hash as u32;

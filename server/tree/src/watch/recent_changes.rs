@@ -2,8 +2,16 @@
 //!
 //! Every write pays for this, so a change is copied into a block that it shares with its neighbors.
 //! That takes no allocation, and touches no reference count that other threads use.
+//!
+//! All shards of a server process the same changes in the same order, each at its own pace. They
+//! share one log. The first shard to reach a change records it, and the others only count it.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{Acquire, Release};
+
+use parking_lot::Mutex;
 
 use crate::acl::AclList;
 use crate::change::{Change, ChangeKind};
@@ -17,11 +25,23 @@ const BLOCK_PATH_BYTES: usize = 8 << 10;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ChangeCursor(u64);
 
+/// The recent changes that one shard has processed. Each shard starts with a clone of one value.
+#[derive(Clone, Debug, Default)]
+pub struct RecentChanges {
+    log: Arc<Mutex<Log>>,
+    /// A copy of [`Log::end`], so that a shard needs no lock for a change that is recorded.
+    recorded: Arc<AtomicU64>,
+    /// The zxid at which this shard started to serve.
+    started_at: i64,
+    /// The place of this shard's next change.
+    end: ChangeCursor,
+}
+
 /// The changes after some zxid, in order and within a budget.
 #[derive(Debug, Default)]
-pub struct RecentChanges {
+struct Log {
     blocks: VecDeque<Block>,
-    /// Every change with a greater zxid is in `blocks`.
+    /// No change with a greater zxid was dropped.
     complete_after: i64,
     /// The place of the next change.
     end: ChangeCursor,
@@ -52,14 +72,56 @@ struct Entry {
 }
 
 impl RecentChanges {
-    /// Starts to record the changes after `zxid`.
-    #[must_use]
-    pub fn new(zxid: i64, bytes_max: usize) -> Self {
-        Self { complete_after: zxid, bytes_max, ..Self::default() }
+    /// Forgets the changes so far, and records those after `zxid` within `bytes_max`.
+    pub fn restart(&mut self, zxid: i64, bytes_max: usize) {
+        self.started_at = zxid;
+        let mut log = self.log.lock();
+        // Otherwise a shard that is ahead has restarted the log.
+        if log.end == self.end {
+            *log = Log { end: self.end, bytes_max, ..Log::default() };
+        }
     }
 
     /// Records the next change, and drops the oldest ones if they exceed the budget.
     pub fn push(&mut self, change: &Change) {
+        if self.recorded.load(Acquire) <= self.end.0 {
+            let mut log = self.log.lock();
+            if log.end == self.end {
+                log.push(change);
+                self.recorded.store(log.end.0, Release);
+            }
+        }
+        self.end.0 += 1;
+    }
+
+    /// Records that `elapsed_ms` have passed, and drops changes that are older than `age_ms_max`.
+    /// Only one of the shards may call it.
+    pub fn expire(&self, elapsed_ms: u64, age_ms_max: u64) {
+        self.log.lock().expire(elapsed_ms, age_ms_max);
+    }
+
+    /// Returns the place of the first change after `zxid`, unless such a change is missing.
+    #[must_use]
+    pub fn after(&self, zxid: i64) -> Option<ChangeCursor> {
+        let cursor = self.log.lock().after(zxid)?;
+        (zxid >= self.started_at).then_some(cursor.min(self.end))
+    }
+
+    /// Whether `cursor` has passed all changes that this shard has processed.
+    #[must_use]
+    pub fn is_at_end(&self, cursor: ChangeCursor) -> bool {
+        cursor == self.end
+    }
+
+    /// Returns the change at `cursor`, which must not be at the end, and advances it. Returns
+    /// `None` if that change was dropped.
+    pub fn read(&self, cursor: &mut ChangeCursor) -> Option<Change> {
+        self.log.lock().read(cursor)
+    }
+}
+
+impl Log {
+    fn push(&mut self, change: &Change) {
         if !self.blocks.back().is_some_and(|block| block.has_space_for(change)) {
             self.blocks.push_back(Block::new(self.end));
         }
@@ -70,8 +132,7 @@ impl RecentChanges {
         }
     }
 
-    /// Records that `elapsed_ms` have passed, and drops changes that are older than `age_ms_max`.
-    pub fn expire(&mut self, elapsed_ms: u64, age_ms_max: u64) {
+    fn expire(&mut self, elapsed_ms: u64, age_ms_max: u64) {
         while self.blocks.front().is_some_and(|block| block.age_ms > age_ms_max) {
             self.drop_oldest_block();
         }
@@ -85,9 +146,7 @@ impl RecentChanges {
         }
     }
 
-    /// Returns the place of the first change after `zxid`, unless such a change is missing.
-    #[must_use]
-    pub fn after(&self, zxid: i64) -> Option<ChangeCursor> {
+    fn after(&self, zxid: i64) -> Option<ChangeCursor> {
         let block = self.blocks.get(self.blocks.partition_point(|it| it.last_zxid() <= zxid));
         let cursor = block.map_or(self.end, |block| {
             ChangeCursor(block.first.0 + block.entries.partition_point(|it| it.zxid <= zxid) as u64)
@@ -95,15 +154,7 @@ impl RecentChanges {
         (zxid >= self.complete_after).then_some(cursor)
     }
 
-    /// Whether `cursor` has passed all changes so far.
-    #[must_use]
-    pub fn is_at_end(&self, cursor: ChangeCursor) -> bool {
-        cursor == self.end
-    }
-
-    /// Returns the change at `cursor` and advances it. Returns `None` at the end, or if that change
-    /// was dropped.
-    pub fn read(&self, cursor: &mut ChangeCursor) -> Option<Change> {
+    fn read(&self, cursor: &mut ChangeCursor) -> Option<Change> {
         let started = self.blocks.partition_point(|block| block.first <= *cursor);
         let block = &self.blocks[started.checked_sub(1)?];
         let change = block.get((cursor.0 - block.first.0) as usize)?;

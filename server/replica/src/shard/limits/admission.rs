@@ -29,7 +29,8 @@ pub(crate) struct Admission {
 }
 
 impl Admission {
-    pub(crate) fn new(limits: &Limits, usage: &SharedUsage) -> Self {
+    pub(crate) fn new(limits: &Limits, usage: &SharedUsage, shard: usize) -> Self {
+        let pool = |bytes, bytes_max| Pool::new(bytes, bytes_max, usage.unshared_bytes());
         Self {
             own: Load::default(),
             others: Load::default(),
@@ -37,8 +38,8 @@ impl Admission {
             total_bytes: usage.pending_bytes.clone(),
             abandoned: BTreeMap::new(),
             small_bytes_max: limits.small_frame_bytes_max,
-            arriving: Pool::new(usage.upload_bytes.clone(), limits.upload_bytes),
-            processing: Pool::new(usage.large_bytes.clone(), limits.pending_per_server.bytes),
+            arriving: pool(usage.upload_bytes.for_shard(shard), limits.upload_bytes),
+            processing: pool(usage.large_bytes.for_shard(shard), limits.pending_per_server.bytes),
         }
     }
 

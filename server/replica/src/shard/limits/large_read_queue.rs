@@ -4,8 +4,12 @@
 //! first, and moves to a second queue if it needs more. Each queue gets half of all chunks (a
 //! two-class deficit scheduler), so a read of a thousand results does not wait for all earlier
 //! reads of many megabytes. Both queues are served round-robin by client IP.
+//!
+//! Only one shard at a time builds a response that is large compared with the memory. On the other
+//! shards, such a read goes back into the second queue until it is their turn.
 
 use super::per_ip_queue::{PerIpQueue, Waiter};
+use super::shared_budget::SharedBudget;
 use crate::reads::incremental_read::IncrementalRead;
 use crate::request::ConnectionId;
 
@@ -35,12 +39,14 @@ pub(crate) enum Decision {
 }
 
 /// The connections that wait to start a large read.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct LargeReadQueue {
     unknown: PerIpQueue<()>,
     large: PerIpQueue<()>,
     /// The number of chunks by which `unknown` is ahead of `large`.
     lead: isize,
+    /// The one turn that the shards share.
+    turn: SharedBudget,
 }
 
 impl LargeReadQueue {
@@ -55,6 +61,9 @@ impl LargeReadQueue {
     pub(crate) fn remove(&mut self, connection: ConnectionId) {
         self.unknown.remove(connection);
         self.large.remove(connection);
+        if self.large.is_empty() {
+            self.turn.stop_waiting();
+        }
     }
 
     /// Removes and returns the connection whose read starts next.
@@ -71,7 +80,16 @@ impl LargeReadQueue {
         {
             return Some((first, Class::NEW));
         }
+        if self.turn.is_waiting() && !self.turn.try_take(1, 1) {
+            self.lead = 0;
+            return self.unknown.pop().map(|((first, _), ())| (first, Class::NEW));
+        }
         self.large.pop().map(|((first, _), ())| (first, Class::Large))
+    }
+
+    /// Lets the next shard build its response, if this one had the turn.
+    pub(crate) fn end_turn(&mut self) {
+        self.turn.release(self.turn.own());
     }
 
     /// Charges one chunk to the queue of `class`.
@@ -83,8 +101,21 @@ impl LargeReadQueue {
     }
 
     /// Decides whether an unfinished read continues. It is requeued if it has just used up its
-    /// trial chunks and other reads are waiting.
-    pub(crate) fn decide(&mut self, waiter: Waiter, class: &mut Class) -> Decision {
+    /// trial chunks and other reads are waiting, or if it `needs_turn` and another shard has that.
+    pub(crate) fn decide(
+        &mut self,
+        waiter: Waiter,
+        class: &mut Class,
+        needs_turn: bool,
+    ) -> Decision {
+        // A turn for which the shard already waits belongs to an earlier read.
+        if needs_turn
+            && self.turn.own() == 0
+            && (self.turn.is_waiting() || !self.turn.take_or_wait(1, 1))
+        {
+            self.large.push(waiter, ());
+            return Decision::Requeue;
+        }
         if *class != (Class::Unknown { chunks: TRIAL_CHUNKS }) {
             return Decision::Continue;
         }
@@ -108,21 +139,27 @@ pub(crate) struct ActiveRead {
 }
 
 /// The large reads of a shard: at most one that is active, and a queue of the others.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct LargeReads {
     active: Option<Box<ActiveRead>>,
     queue: LargeReadQueue,
 }
 
 impl LargeReads {
+    pub(crate) fn new(turn: SharedBudget) -> Self {
+        let (unknown, large) = Default::default();
+        Self { active: None, queue: LargeReadQueue { unknown, large, lead: 0, turn } }
+    }
+
     /// Returns the active read.
     pub(crate) fn active(&self) -> Option<&ActiveRead> {
         self.active.as_deref()
     }
 
-    /// Whether no read is active or queued.
+    /// Whether no read is active, and any queued ones wait for another shard.
     pub(crate) fn is_idle(&self) -> bool {
-        self.active.is_none() && self.queue.is_empty()
+        let LargeReadQueue { unknown, large, turn, .. } = &self.queue;
+        self.active.is_none() && unknown.is_empty() && (large.is_empty() || turn.is_waiting())
     }
 
     /// Whether a read is queued and none is active.

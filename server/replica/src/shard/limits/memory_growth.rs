@@ -1,5 +1,7 @@
 //! Decides when a shard checks the memory of its connections against the budget.
 
+use super::usage::SharedUsage;
+
 /// The memory is checked before all shards together have grown by the budget divided by this.
 const UNCHECKED_DIVISOR: usize = 8;
 
@@ -11,12 +13,36 @@ const UNCHECKED_DIVISOR: usize = 8;
 pub(crate) struct MemoryGrowth {
     bytes: usize,
     bytes_max: usize,
+    /// The input and output that has left the buffers since the last check.
+    freed_bytes: usize,
+    freed_bytes_max: usize,
 }
 
 impl MemoryGrowth {
-    /// Starts counting for one of `shards` shards that share `budget_bytes`.
-    pub(crate) fn new(budget_bytes: usize, shards: usize) -> Self {
-        Self { bytes: 0, bytes_max: budget_bytes / UNCHECKED_DIVISOR / shards }
+    /// Starts counting for a shard whose connections have `buffered_bytes` of input and output.
+    pub(crate) fn new(budget_bytes: usize, usage: &SharedUsage, buffered_bytes: usize) -> Self {
+        let bytes_max = budget_bytes / UNCHECKED_DIVISOR / usage.shards();
+        let step = bytes_max.max(usage.unshared_bytes());
+        let affects_others = usage.shards() > 1 && buffered_bytes > step;
+        let freed_bytes_max = if affects_others { step } else { usize::MAX };
+        Self { bytes: 0, bytes_max, freed_bytes: 0, freed_bytes_max }
+    }
+
+    /// Returns the bytes that every shard may allocate without regard to the others.
+    pub(crate) fn bytes_max(&self) -> usize {
+        self.bytes_max
+    }
+
+    /// Counts input that was consumed, or output that was sent.
+    #[inline]
+    pub(crate) fn free(&mut self, bytes: usize) {
+        self.freed_bytes += bytes;
+    }
+
+    /// Whether the result of the last check may be far too high by now.
+    #[inline]
+    pub(crate) fn has_freed_much(&self) -> bool {
+        self.freed_bytes > self.freed_bytes_max
     }
 
     /// Counts bytes that were allocated.
@@ -25,9 +51,9 @@ impl MemoryGrowth {
         self.bytes += bytes;
     }
 
-    /// Whether enough was allocated to require a check.
+    /// Whether enough was allocated or freed to require a check.
     #[inline]
     pub(crate) fn is_check_due(&self) -> bool {
-        self.bytes > self.bytes_max
+        self.bytes > self.bytes_max || self.has_freed_much()
     }
 }

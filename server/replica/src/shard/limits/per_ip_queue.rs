@@ -36,6 +36,11 @@ impl<T> PerIpQueue<T> {
         self.waiting.retain(|(_, other), _| *other != connection);
     }
 
+    /// Returns the value of the next waiter.
+    pub(crate) fn peek(&self) -> Option<&T> {
+        self.waiting.first_key_value().map(|(_, (_, value))| value)
+    }
+
     /// Removes and returns the next waiter.
     pub(crate) fn pop(&mut self) -> Option<(Waiter, T)> {
         let ((_, connection), (address, value)) = self.waiting.pop_first()?;

@@ -6,7 +6,7 @@
 //! processed. They come from separate pools, so slow uploads do not delay complete requests.
 
 use super::per_ip_queue::{PerIpQueue, Waiter};
-use super::usage::Total;
+use super::shared_budget::SharedBudget;
 use crate::request::ConnectionId;
 
 /// The permits of one connection for its next request, each as the size of that request or 0.
@@ -22,15 +22,17 @@ pub(crate) struct Permits {
 /// They are served round-robin by client IP.
 #[derive(Debug)]
 pub(crate) struct Pool {
-    bytes: Total,
+    bytes: SharedBudget,
     bytes_max: usize,
+    /// A shard without a permit may exceed `bytes_max` by one request of up to this size.
+    unshared_bytes: usize,
     /// The queued connections, each with the size of its request.
     waiting: PerIpQueue<usize>,
 }
 
 impl Pool {
-    pub(crate) fn new(bytes: Total, bytes_max: usize) -> Self {
-        Self { bytes, bytes_max, waiting: PerIpQueue::default() }
+    pub(crate) fn new(bytes: SharedBudget, bytes_max: usize, unshared_bytes: usize) -> Self {
+        Self { bytes, bytes_max: bytes_max.max(1), unshared_bytes, waiting: PerIpQueue::default() }
     }
 
     /// Returns the bytes that this shard has taken.
@@ -38,27 +40,37 @@ impl Pool {
         self.bytes.own()
     }
 
-    /// A shard may always take one permit, because another shard's release does not wake it.
-    fn has_capacity(&self) -> bool {
-        self.bytes.own() == 0 || self.bytes.own() + self.bytes.others() < self.bytes_max
+    /// Whether this shard neither has a permit nor waits for one of another shard.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.bytes.own() == 0 && !self.bytes.is_waiting()
+    }
+
+    fn try_take(&mut self, bytes: usize) -> bool {
+        let is_small = bytes <= self.unshared_bytes;
+        let has_permit = self.bytes.own() > 0;
+        let limit = if is_small && !has_permit { usize::MAX } else { self.bytes_max };
+        // Such a request needs no ticket, because it can follow this shard's own permits.
+        if is_small && has_permit && self.bytes.first_waiting().is_none() {
+            return self.bytes.try_take(bytes, limit);
+        }
+        self.bytes.try_take(bytes, limit) || self.bytes.take_or_wait(bytes, limit)
     }
 
     /// Takes `bytes` even if the pool is full.
     pub(crate) fn take(&mut self, bytes: usize) {
-        self.bytes.publish(self.bytes.own() + bytes);
+        self.bytes.take(bytes);
     }
 
     pub(crate) fn release(&mut self, bytes: usize) {
-        self.bytes.publish(self.bytes.own() - bytes);
+        self.bytes.release(bytes);
     }
 
     /// Takes `bytes` and returns true if the pool has capacity and no queue. Otherwise queues the
     /// connection.
     pub(crate) fn take_or_queue(&mut self, waiter: Waiter, bytes: usize) -> bool {
-        let is_free = self.waiting.is_empty() && self.has_capacity();
-        match is_free {
-            true => self.take(bytes),
-            false => self.waiting.push(waiter, bytes),
+        let is_free = self.waiting.is_empty() && self.try_take(bytes);
+        if !is_free {
+            self.waiting.push(waiter, bytes);
         }
         is_free
     }
@@ -66,16 +78,18 @@ impl Pool {
     /// Removes a connection from the queue.
     pub(crate) fn cancel(&mut self, connection: ConnectionId) {
         self.waiting.remove(connection);
+        if self.waiting.is_empty() {
+            self.bytes.stop_waiting();
+        }
     }
 
     /// Takes the bytes for the next queued connection if the pool has capacity, and returns both.
     #[inline]
     pub(crate) fn grant_next(&mut self) -> Option<(ConnectionId, usize)> {
-        if self.waiting.is_empty() || !self.has_capacity() {
+        if self.waiting.is_empty() || !self.try_take(*self.waiting.peek()?) {
             return None;
         }
         let ((connection, _), bytes) = self.waiting.pop()?;
-        self.take(bytes);
         Some((connection, bytes))
     }
 }

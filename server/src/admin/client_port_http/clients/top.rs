@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use api::top::{Kind, Member, Report};
 use jute::OwnedId;
-use replica::shard::{Exchange, Sample, Subject};
-use serde_json::json;
+use replica::shard::{Exchange, Sample, Subject, SurveyCursor};
 use tree::FrozenTree;
 use tree::acl::Superuser;
 
@@ -33,11 +32,14 @@ struct Entry {
 pub(super) async fn report(sources: &Sources, detail: &str, ids: Option<Vec<OwnedId>>) -> String {
     let mut entries = Vec::new();
     let mut unmovable = 0;
+    let (mut watches, mut watches_before) = (0, Vec::new());
     for shard in sources.shards() {
         unmovable += shard.run(|shard, _| shard.unmovable_connections()).await;
-        if detail == "none" {
-            continue;
-        }
+        watches_before.push(watches);
+        watches += shard.run(|shard, _| shard.counters().watches as usize).await;
+    }
+    for (shard, before) in sources.shards().iter().zip(watches_before).filter(|_| detail != "none")
+    {
         let (requests, window) = shard.request_samples(WINDOW).await;
         let seconds = window.as_secs_f64().max(0.001);
         sources.read_tree(|tree| {
@@ -47,7 +49,8 @@ pub(super) async fn report(sources: &Sources, detail: &str, ids: Option<Vec<Owne
         });
         if detail != "requests" {
             let entry = |sample| Entry { sample, seconds: 1.0, is_undone: false };
-            entries.extend(shard.survey().await.into_iter().map(entry));
+            let start = SurveyCursor::among_watches(before, watches);
+            entries.extend(shard.survey(start).await.into_iter().map(entry));
         }
     }
     let is_restricted = ids.is_some();
@@ -86,7 +89,7 @@ pub(super) async fn report(sources: &Sources, detail: &str, ids: Option<Vec<Owne
     };
     blocking(move || {
         let report = Report { samples: entries.into_iter().map(describe).collect(), ..report };
-        json!(report).to_string()
+        serde_json::to_string(&report).expect("a report has only strings as keys")
     })
     .await
 }

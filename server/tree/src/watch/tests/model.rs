@@ -120,7 +120,8 @@ proptest! {
 
     #[test]
     fn table_matches_the_model(seed: u64, steps in prop::collection::vec(step(), 0..600)) {
-        let (mut table, mut model, mut zxid) = (WatchTable::new(seed), Model::default(), 0);
+        let (mut table, filter) = WatchTable::with_filter(seed);
+        let (mut model, mut zxid) = (Model::default(), 0);
         for step in steps {
             match step {
                 Step::Add(watch, ahead) => {
@@ -143,7 +144,7 @@ proptest! {
                     for (kind, path) in changes {
                         let (acl, parent_acl) = (AclList::OPEN, AclList::OPEN);
                         let change = Change { zxid, kind, path: path.into(), acl, parent_acl };
-                        let mut events = Vec::new();
+                        let (mut events, may_fire) = (Vec::new(), filter.may_fire(&change));
                         table.fire(&change, &mut |watcher, event| {
                             events.push((watcher, event.event, event.path.to_owned(), event.cost));
                             if watcher == closed {
@@ -152,6 +153,7 @@ proptest! {
                                 WatcherStatus::Active
                             }
                         });
+                        prop_assert!(may_fire || events.is_empty());
                         prop_assert_eq!(events, model.fire(&change, closed));
                     }
                 }
