@@ -39,7 +39,7 @@ use tokio::sync::{Notify, watch};
 use zab::{Configurations, Millis};
 
 use self::meter::Meter;
-use crate::clients::output_queue::OutputQueue;
+use crate::clients::output_queue::{OutputQueue, Wakeup};
 use crate::clients::shard_loop::{ShardLoop, ShardStats, TIME_SLICE};
 use crate::logging::report_log::log_report;
 use crate::monitoring::status::{Replication, Role};
@@ -59,14 +59,21 @@ pub enum ShardPort {
 impl ShardPort {
     /// Passes `outputs` to the shard and leaves the vector empty. A local shard appends any
     /// resulting inputs for the core to `inputs`.
-    pub(crate) fn send(&self, outputs: &mut Vec<ShardOutput>, inputs: &mut Vec<Input>) {
+    pub(crate) fn send(
+        &self,
+        outputs: &mut Vec<ShardOutput>,
+        inputs: &mut Vec<Input>,
+    ) -> Option<Wakeup> {
         match self {
-            Self::Local(shard) => shard.on_core(outputs, inputs),
+            Self::Local(shard) => {
+                shard.on_core(outputs, inputs);
+                None
+            }
             Self::Remote(queue, counters) => {
                 if outputs.is_empty() {
                     counters.core_output.begin();
                 }
-                queue.push(outputs);
+                queue.push(outputs)
             }
         }
     }
@@ -434,11 +441,14 @@ impl Core {
             }
         }
         self.sinks.log.submit(log);
+        // A woken thread can take this one's CPU, so all shards get their output first.
+        let mut wakeups = Vec::new();
         for (shard, outputs) in self.sinks.shards.iter().zip(shards) {
             if !outputs.is_empty() {
-                shard.send(outputs, inputs);
+                wakeups.extend(shard.send(outputs, inputs));
             }
         }
+        drop(wakeups);
         for report in reports.drain(..) {
             match report {
                 Report::ConfigurationsChanged { configurations } => {

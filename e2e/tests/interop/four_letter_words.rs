@@ -16,6 +16,7 @@ use e2e::local::ensemble::Ensemble;
 use e2e::local::server::Kind::{Java, Zab};
 use e2e::local::server::{Server, TIMEOUT};
 use e2e::wait::poll_for;
+use testkit::raw_client::RawClient;
 
 use crate::admin_server::fixture::{LONG_SESSIONS, Standalone, busy_client, layout};
 
@@ -92,6 +93,8 @@ fn assert_same_layouts(java: &Server, zab: &Server) {
 fn statistics_include_the_request_that_was_just_answered() {
     let clients = Clients::new().unwrap();
     let zab = Standalone::start("words-present", Zab, &format!("{LONG_SESSIONS}zab.ioShards=2\n"));
+    // This session takes the first shard, and sends nothing.
+    let _idle = RawClient::connect(zab.server.client_address(), i32::MAX).unwrap();
     let (client, _events) = busy_client(&clients, &zab.server);
     for word in ["crst", "srst"] {
         zab.server.four_letter_word(word).unwrap();

@@ -103,11 +103,10 @@ fn replayed_ticket_skewed_clock_and_wrong_service_are_refused() {
     let server = realm.serve(Zab, "zab.ioShards=2");
 
     let token = realm.first_token("zookeeper", &[]);
-    assert!(is_accepted(&server, &token));
-    // Connections alternate between the shards.
-    for _ in 0..2 {
-        assert_refused(&server, &token, "the authenticator is a replay");
-    }
+    // While this session is connected, the next one gets the other shard.
+    let mut first = Session::open(&server);
+    assert_eq!(first.send_token(&token).0, 0);
+    assert_refused(&server, &token, "the authenticator is a replay");
     assert!(is_accepted(&server, &realm.first_token("zookeeper", &shifted_clock("+1m").unwrap())));
     let skewed = realm.first_token("zookeeper", &shifted_clock("+10m").unwrap());
     assert_refused(&server, &skewed, "its clock differs from the server's");

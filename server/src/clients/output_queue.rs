@@ -36,13 +36,22 @@ struct Sleeper {
     bytes_left: usize,
 }
 
+/// Wakes a shard when it is dropped.
+pub(crate) struct Wakeup(Waker);
+
+impl Drop for Wakeup {
+    fn drop(&mut self) {
+        self.0.wake_by_ref();
+    }
+}
+
 impl OutputQueue {
     pub(super) fn new(filter: WakeFilter) -> Self {
         Self { filter, state: Mutex::default() }
     }
 
     /// Moves `outputs` to the queue. An empty batch is a ping, which always wakes the shard.
-    pub(crate) fn push(&self, outputs: &mut Vec<ShardOutput>) {
+    pub(crate) fn push(&self, outputs: &mut Vec<ShardOutput>) -> Option<Wakeup> {
         let mut state = self.state.lock();
         let woken = state.sleeper.take_if(|Sleeper { bytes_left, .. }| {
             outputs.is_empty()
@@ -52,10 +61,7 @@ impl OutputQueue {
                 })
         });
         state.outputs.get_or_insert_default().append(outputs);
-        drop(state);
-        if let Some(sleeper) = woken {
-            sleeper.waker.wake();
-        }
+        woken.map(|sleeper| Wakeup(sleeper.waker))
     }
 
     /// Starts an iteration of the shard. Returns all that was pushed since the last one.

@@ -28,6 +28,8 @@ fn unified_port_carries_large_pipelined_requests_on_every_shard() {
     let fixture = Fixture::new();
     let _server = fixture.serve(&(standalone(1) + "client.portUnification=true\nzab.ioShards=2\n"));
     block_on(async {
+        // The second client gets the other shard only while the first is connected.
+        let mut connected = Vec::new();
         for _shard in 0..2 {
             let (client, value) =
                 (connect_tls(&plain(), fixture.certified("CN=app")).await, value());
@@ -40,6 +42,7 @@ fn unified_port_carries_large_pipelined_requests_on_every_shard() {
                 written.await.unwrap();
                 assert!(read.await.unwrap().body[4..4 + VALUE_BYTES] == value);
             }
+            connected.push(client);
         }
         assert!(identities(&connect(&plain(), Options::new()).await.unwrap()).await.is_empty());
     });
