@@ -362,7 +362,7 @@ stage_curator() { # Curator's own reconfiguration tests against zab-server, and 
   use_optimized_server
   run_test interop curator:: --nocapture
 }
-stage_abuse() { # the short abuse scenarios, and leases on full links
+stage_abuse() { # the short abuse scenarios, leases on full links, and the memory of 15 shards
   use_optimized_server
   run_test interop leases:: --test-threads=1 --nocapture
   run_test interop abuse:: --nocapture
