@@ -22,6 +22,7 @@ mod latency;
 mod long_xids;
 mod stored_users;
 mod tally;
+mod wake_filter;
 
 mod stats;
 
@@ -71,7 +72,6 @@ mod draining;
 mod hold_and_resume;
 
 mod core_output;
-mod waking;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
@@ -109,7 +109,7 @@ pub use self::stats::{
 pub use self::stored_users::lists_certificate;
 pub use self::survey_cursor::SurveyCursor;
 pub use self::tally::{Activity, NamespaceTallies, Tally};
-pub use self::waking::WakeFilter;
+pub use self::wake_filter::WakeFilter;
 pub use crate::io::DRAIN_STEPS;
 
 /// A set of client connections, with their watches and pending requests.

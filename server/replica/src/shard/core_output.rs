@@ -5,16 +5,33 @@
 //! like a shard on another thread. It reports this to the core, which does not start its next chunk
 //! until the shard has caught up.
 
-use tree::DataTree;
+use tree::{DataTree, WatchTable};
 
 use super::Shard;
 use super::core_view::HoldState;
 use super::io::Micros;
 use super::state::{Drain, Step};
+use super::wake_filter::WakeFilter;
 use crate::io::{Input, Lag, ShardOutput};
 use crate::request::SessionId;
 
 impl Shard {
+    /// Creates the filter of this shard. Call it once, before the first connection.
+    pub fn start_wake_filter(&mut self) -> WakeFilter {
+        assert!(self.connections.is_empty(), "the filter must see every watch");
+        let (watches, filter) = WatchTable::with_filter(self.state.limits.hash_seed);
+        self.state.watches = watches;
+        WakeFilter(filter)
+    }
+
+    /// Whether a read or a batch of events may be waiting for the next transaction.
+    #[must_use]
+    pub fn waits_for_core(&self) -> bool {
+        !self.state.blocked_readers.is_empty()
+            || self.state.large_reads.can_start_next()
+            || self.state.watch_delivery.is_batching_events()
+    }
+
     /// Starts a batch of core output, during which no client can read. The batch lasts until the
     /// next call. It is extended while a transaction is partly applied or the shard has a backlog.
     pub fn begin_batch(&mut self) {
