@@ -6,6 +6,7 @@ enabled: true
 # Registry and path that both images are pulled from, such as registry.example.com/team.
 # It is prepended to image.repository and server.image.repository.
 # If empty, a released package pulls the default repositories from the registry that it was published with.
+# global.imageRegistry replaces the host of that registry, and is prepended to another repository that names no host.
 registry: ""
 
 image:
@@ -18,7 +19,7 @@ image:
   # Image pull policy: IfNotPresent, Always or Never.
   pullPolicy: IfNotPresent
 
-# Pull Secrets for the operator image, such as [{name: my-registry}] or [my-registry].
+# Pull Secrets for the operator image, such as [{name: my-registry}] or [my-registry]. global.imagePullSecrets adds to them.
 imagePullSecrets: []
 
 server:

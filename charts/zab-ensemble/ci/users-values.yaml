@@ -5,6 +5,6 @@ spec:
     labels:
       team: shop
 users:
-  orders:
+  orders: {}
   billing:
     chroot: /apps/invoices

@@ -2,7 +2,8 @@
 An item of initContainers that runs `zab proxy` as a sidecar. The application connects to 127.0.0.1:2181.
 It takes a dictionary:
 
-  image      the zab-server image
+  chart      this chart's context, (index .Subcharts "zab-ensemble"), for global.imageRegistry and the default image
+  image      the zab-server image, by default that of this chart's version
   volume     the pod's volume with the connection Secret of a ZabCluster or a ZabUser
   port       the port for the application, by default 2181
   httpPort   the port of the probe and the metrics, by default 9181
@@ -15,8 +16,13 @@ It takes a dictionary:
 {{- end -}}
 
 {{- define "zab-ensemble.proxyContainer" -}}
+{{- $image := .image -}}
+{{- with .chart -}}
+{{- $tag := empty $image | ternary (print ":" .Chart.AppVersion | replace "+" "_") "" -}}
+{{- $image = print (include "zab-ensemble.repository" (list . ($image | default ((.Values.spec).image).repository))) $tag -}}
+{{- end -}}
 name: zab-proxy
-image: {{ required "zab-ensemble.proxy needs `image`, the zab-server image" .image | quote }}
+image: {{ required "zab-ensemble.proxy needs `chart`, or the zab-server image as `image`" $image | quote }}
 restartPolicy: Always
 command: [/usr/local/bin/zab, proxy]
 args:

@@ -1,17 +1,23 @@
 {{- $name := include "zab-ensemble.name" . }}
+{{- $advice := "set nameOverride for the one that you are adding" }}
+{{- $path := .Template.BasePath | trimSuffix "/templates" }}
+{{- include "zab-ensemble.requireUnique" (dict "chart" . "object" (print "ZabCluster " $name) "source" $path "advice" $advice) }}
 apiVersion: zab.dev/v1
 kind: ZabCluster
 metadata:
   name: {{ $name | quote }}
   {{- include "zab-ensemble.metadata" . | nindent 2 }}
 spec:
-  {{- .Values.spec | default dict | toYaml | nindent 2 }}
+  {{- include "zab-ensemble.spec" . | nindent 2 }}
 {{- range $username, $spec := .Values.users }}
+{{- $object := include "zab-ensemble.userName" (dict "chart" $ "user" $username) }}
+{{- $advice = "give the one that you are adding another key, and set its username" }}
+{{- include "zab-ensemble.requireUnique" (dict "chart" $ "object" (print "ZabUser " $object) "source" (printf "users.%s of %s" $username $path) "advice" $advice) }}
 ---
 apiVersion: zab.dev/v1
 kind: ZabUser
 metadata:
-  name: {{ printf "%s-%s" $name $username | quote }}
+  name: {{ $object | quote }}
   {{- include "zab-ensemble.metadata" $ | nindent 2 }}
 spec:
   {{- merge (dict "cluster" $name) ($spec | default dict) (dict "username" $username) | toYaml | nindent 2 }}

@@ -20,10 +20,12 @@ null. The defaults are the first chart's if three of the four are missing, or if
 {{- end -}}
 
 {{- $secrets := list -}}
-{{- range $values.imagePullSecrets -}}
+{{- /* Other charts share the global value, and may give it another type. */ -}}
+{{- $global := ($values.global).imagePullSecrets | default list -}}
+{{- range concat ($values.imagePullSecrets | default list) (kindIs "slice" $global | ternary $global list) -}}
 {{- $secrets = append $secrets (kindIs "string" . | ternary (dict "name" .) .) -}}
 {{- end -}}
-{{- $_ := set $values "imagePullSecrets" $secrets -}}
+{{- $_ := set $values "imagePullSecrets" (uniq $secrets) -}}
 {{- end -}}
 
 {{/*

@@ -67,13 +67,20 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 Prepends the registry to an image repository. Takes a list of the root context, the repository and its default.
 A released package names its registry in the annotation zab.dev/registry of Chart.yaml. That registry applies only to a
 default repository, because a user's own repository may already include a registry.
+global.imageRegistry replaces the host of the published registry, but not a host that the user has named.
 */}}
 {{- define "zab-operator.repository" -}}
 {{- $root := index . 0 -}}
 {{- $default := index . 2 -}}
 {{- $repository := index . 1 | default $default -}}
 {{- $published := eq $repository $default | ternary (include "zab-operator.publishedRegistry" $root) "" -}}
-{{- with $root.Values.registry | default $published }}{{ . | trimSuffix "/" }}/{{ end -}}
+{{- $host := "^(localhost|[^/]*[.:][^/]*)/" -}}
+{{- $hasOwnHost := or $root.Values.registry (regexMatch $host $repository) -}}
+{{- with $root.Values.registry | default $published }}{{ $repository = print (trimSuffix "/" .) "/" $repository }}{{ end -}}
+{{- $global := ($root.Values.global).imageRegistry -}}
+{{- if and $global (not $hasOwnHost) -}}
+{{- $repository = print (trimSuffix "/" $global) "/" (regexReplaceAll $host $repository "") -}}
+{{- end -}}
 {{- $repository -}}
 {{- end -}}
 

@@ -26,6 +26,9 @@ spec:
           ? z.voters > (object.spec.replicas - 1) / 2
           : variables.active.size() < 3)
   validations:
+    # The chart zab-ensemble has no other way to warn when it is a dependency.
+    - expression: "!has(object.metadata.annotations) || !('zab.dev/chart-warning' in object.metadata.annotations)"
+      messageExpression: string(object.metadata.annotations['zab.dev/chart-warning'])
     # A policy cannot read the API server's range of node ports, so this assumes the default.
     - expression: >-
         (!has(object.spec.sites) || object.spec.sites.all(s, !has(s.services.firstNodePort)

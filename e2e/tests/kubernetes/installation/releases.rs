@@ -79,6 +79,10 @@ fn install_ensemble_chart(kubectl: &Kubectl) -> anyhow::Result<()> {
         let condition = format!("--for=condition={condition}");
         kubectl.run_for(4 * MINUTE, &["wait", object, &condition, "--timeout=180s"])?;
     }
+    // The chart warns with this annotation when it is a dependency.
+    let annotate = "kubectl annotate --namespace=$0 zab/example zab.dev/chart-warning=advice 2>&1";
+    let output = run(MINUTE, "sh", &["-c", annotate, kubectl.namespace()])?;
+    ensure!(output.contains("Warning") && output.contains(": advice"), "{output}");
     kubectl.get(&["secret", "example-orders-credentials"]).map(drop)
 }
 

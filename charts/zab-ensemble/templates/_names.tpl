@@ -1,0 +1,43 @@
+{{/*
+The name of the ZabCluster. A parent chart includes it with (index .Subcharts "zab-ensemble").
+It does not depend on the chart's alias, because another name would replace the ensemble with an empty one.
+*/}}
+{{- define "zab-ensemble.name" -}}
+{{- $suffix := .Values.nameOverride | default "zab" | toString -}}
+{{- $release := .Release.Name | replace "." "-" | trunc (sub 39 (len $suffix) | max 1 | int) | trimSuffix "-" -}}
+{{- .Values.fullnameOverride | default (printf "%s-%s" $release $suffix) -}}
+{{- end -}}
+
+{{/* The name of a ZabUser. Takes a dictionary with `chart`, this chart's context, and `user`, a key of `users`. */}}
+{{- define "zab-ensemble.userName" -}}
+{{- $name := printf "%s-%s" (include "zab-ensemble.name" .chart) .user | lower | replace "_" "-" -}}
+{{- /* Kubernetes allows a dot only between letters or digits. */ -}}
+{{- $name = regexReplaceAll `[.-]+\.[.-]*|\.[.-]+` $name "-" | trimAll ".-" -}}
+{{- if gt (len $name) 63 -}}
+{{- $name = printf "%s-%s" (trunc 54 $name | trimAll ".-") (sha256sum .user | trunc 8) -}}
+{{- end -}}
+{{- $name -}}
+{{- end -}}
+
+{{/* The name of a user's Secret, for a parent chart. Takes the same dictionary, and fails if the user is missing. */}}
+{{- define "zab-ensemble.credentials" -}}
+{{- if not (hasKey (.chart.Values.users | default dict) .user) -}}
+{{- fail (printf "%s.users has no user %s; write `%s: {}`, because Helm 4 drops a key without a value" .chart.Chart.Name .user .user) -}}
+{{- end -}}
+{{- include "zab-ensemble.userName" . }}-credentials
+{{- end -}}
+
+{{/*
+Fails if the release already has an object of this kind and name, because one would overwrite the other.
+Takes a dictionary with `chart`, `object`, the `source` in the values, and `advice`.
+*/}}
+{{- define "zab-ensemble.requireUnique" -}}
+{{- /* .Release is the only dictionary that all aliases of a chart share. */ -}}
+{{- $key := print "zab-ensemble " .object -}}
+{{- $first := get .chart.Release $key | default .source -}}
+{{- /* A parent may render a template again, for a checksum. */ -}}
+{{- if ne $first .source -}}
+{{- fail (printf "%s and %s both create the %s; %s" $first .source .object .advice) -}}
+{{- end -}}
+{{- $_ := set .chart.Release $key .source -}}
+{{- end -}}
