@@ -22,7 +22,7 @@ test_packages=(
 )
 other_packages=(
   promtool=prometheus jq=jq curl=curl podman=podman docker-registry=docker-registry faketime=faketime ss=iproute2
-  skopeo=skopeo make=make lua5.1=lua5.1 chromium=chromium font=fonts-dejavu-core iptables=iptables npm=npm
+  skopeo=skopeo make=make chromium=chromium font=fonts-dejavu-core iptables=iptables npm=npm
   krb5kdc=krb5-kdc kadmin.local=krb5-admin-server kinit=krb5-user libzookeeper=libzookeeper-mt-dev
   unzip=unzip zstd=zstd bzip2=bzip2
 )
@@ -89,10 +89,12 @@ why_not() { # STAGE: prints why this host cannot run the stage, or nothing
     swap) needs=(lab javac mvn dpkg) ;;
     release_images) needs=(lab make skopeo docker-registry podman dpkg curl unzip zstd) ;;
     vm) needs=(root namespaces go make dpkg curl unzip zstd "${vm_packages[@]%=*}") ;;
-    helm4 | oldest_kubernetes) needs=(lab micromamba) ;;
+    oldest_kubernetes) needs=(lab micromamba) ;;
     scripts) needs=(go python3 python3-venv shellcheck-0.11) ;;
     interop_short) needs=(Linux javac mvn python3 python3-venv python3-dev g++ krb5-config) ;;
-    chart) needs=(go jq python3 promtool lua5.1) ;;
+    chart) needs=(go jq python3 promtool) ;;
+    helm4 | integrations) needs=(lab micromamba jq) ;;
+    integrations_vet) needs=(go) ;;
     curator | recipes | differential) needs=(javac mvn) ;;
     elections) needs=(javac mvn python3 g++ krb5-config go) ;;
     applications) needs=(Linux javac mvn clickhouse-server) ;;
@@ -211,6 +213,11 @@ download_for_packages() {
   download_debian_base
 }
 
+# The dependencies take minutes to compile even without optimization. With equal flags, vet and build share that work.
+go_for_integrations() { # COMMAND ARGUMENT...
+  CGO_ENABLED=0 GOGC=400 go -C e2e/integrations "$1" -buildvcs=false -trimpath -gcflags='all=-N -l -dwarf=false' "${@:2}" ./...
+}
+
 nextest() { e2e/tool cargo-nextest nextest run --workspace "$@"; }
 
 # The test targets that have `test = false`. Cargo selects them only by name, and ignores the names if --tests or
@@ -252,6 +259,9 @@ stage_scripts() { # lint the shell, Python and Go code and the GitHub workflow
   go -C e2e/lab/policies vet ./...
   go -C e2e/porcupine vet ./...
   go -C e2e/sessions/go vet ./...
+}
+stage_integrations_vet() { # go vet for the programs of the stage integrations, whose first run is too slow for `make check`
+  go_for_integrations vet
 }
 stage_lints() { # clippy, with warnings as errors
   # With this variable, the build script of libFuzzer compiles no C++.
@@ -327,9 +337,9 @@ stage_chart() { # lint and render the Helm chart, upgrade it from each release, 
     --api-versions monitoring.coreos.com/v1 | grep 'kind: PrometheusRule' > /dev/null
   helm lint --strict charts/zab-ensemble --values charts/zab-ensemble/ci/users-values.yaml
   e2e/check-chart-upgrades
+  e2e/check-ensemble-chart
   e2e/check-sidecar
   e2e/monitoring/check.py
-  e2e/gitops/check-health
 }
 stage_interop_short() { # a mixed ensemble with Apache ZooKeeper, its data files, its Java client and kazoo
   local tests=(
@@ -474,7 +484,8 @@ stage_faults() { # the long operator tests, with faults between the operator and
   use_optimized_images
   run_test operator moving_in::zookeeper_jars_are_downloaded
   # With two tests per CPU, requests to the API server time out.
-  test_in_lab operator --ignored --test-threads="$(nproc)" --skip backup:: --skip moving_in:: --skip sites:: --skip whole_lab::
+  test_in_lab operator --ignored --test-threads="$(nproc)" --skip backup:: --skip moving_in:: --skip sites:: --skip whole_lab:: \
+    --skip integrations::
   test_in_lab operator --ignored --test-threads=1 --nocapture whole_lab:: --skip backup::
 }
 stage_sites() { # outside addresses, and an ensemble in two Kubernetes clusters; it removes a running lab
@@ -499,9 +510,21 @@ stage_secured_day() { # the same clients behind the sidecar, with TLS and requir
 stage_node_replacement() { # the same clients, while every node is replaced by an empty one; it removes a running lab
   test_clients node_replacement::
 }
+stage_integrations() { # Argo CD runs the health check, cert-manager issues certificates, and Flux applies and waits
+  local module file
+  e2e/gitops/check-health
+  ZAB_INTEGRATIONS=$(realpath "$target")/integrations
+  export ZAB_INTEGRATIONS
+  go_for_integrations build -ldflags '-s -w' -o "$ZAB_INTEGRATIONS/"
+  module=$(go -C e2e/integrations list -m -f '{{.Dir}}' github.com/cert-manager/cert-manager)
+  for file in "$module"/deploy/crds/cert-manager.io_*.yaml; do echo --- && cat "$file"; done > "$ZAB_INTEGRATIONS/cert-manager-crds.yaml"
+  use_optimized_images
+  passes=2 test_in_lab operator integrations:: --ignored --test-threads=2 --nocapture
+}
 stage_helm4() { # Helm 4 installs the charts and adopts the CRDs
   local helm
   helm=$(e2e/tool --prebuilt helm4 env HELM_BIN)
+  PATH=${helm%/*}:$("$lab" components):$PATH e2e/check-ensemble-chart
   # shellcheck disable=SC2016 # The inner shell has the lab's PATH, which starts with Helm 3.
   expect_tests "$lab" exec -- sh -c 'PATH=$0:$PATH exec "$@"' "${helm%/*}" \
     "$(test_binary installation)" releases:: values:: --test-threads=1 --nocapture

@@ -23,14 +23,14 @@ const OVERLAP_SECONDS: u32 = 10;
 
 /// An ensemble with a writer that follows `status.tls`, as an application follows its connection
 /// Secret.
-struct Scenario<'a> {
+pub(crate) struct Scenario<'a> {
     fixture: &'a OperatorFixture<'a>,
     kubectl: &'a Kubectl,
 }
 
 impl<'a> Scenario<'a> {
     /// Creates the ensemble with `tls`, and starts the writer.
-    fn start(fixture: &'a OperatorFixture<'a>, tls: Value) -> Result<Self> {
+    pub(crate) fn start(fixture: &'a OperatorFixture<'a>, tls: Value) -> Result<Self> {
         let scenario = Self { fixture, kubectl: fixture.kubectl };
         scenario.set(tls)?;
         fixture.wait_until_done(NAME)?;
@@ -42,7 +42,7 @@ impl<'a> Scenario<'a> {
     }
 
     /// Sets `spec.tls`, or removes it if `tls` is null.
-    fn set(&self, mut tls: Value) -> Result<()> {
+    pub(crate) fn set(&self, mut tls: Value) -> Result<()> {
         if tls.is_null() {
             return self.fixture.apply(NAME, &spec(3, json!({})));
         }
@@ -77,7 +77,7 @@ impl<'a> Scenario<'a> {
 
     /// Waits until the spec is applied with a certificate other than that of the status `old`.
     /// Checks that every server uses it, and returns the new `status.tls`.
-    fn wait_for_new_certificate(&self, old: &Value) -> Result<Value> {
+    pub(crate) fn wait_for_new_certificate(&self, old: &Value) -> Result<Value> {
         let cluster = self.wait("a new certificate", |cluster| {
             is_done(cluster)
                 && condition(cluster, "CertificatesValid")["reason"] == "Valid"
@@ -103,7 +103,7 @@ impl<'a> Scenario<'a> {
 
     /// Whether a client gets a session if it trusts the CAs of the status `tls`, or if it uses
     /// plaintext because `tls` is null.
-    fn admits(&self, tls: &Value) -> Result<bool> {
+    pub(crate) fn admits(&self, tls: &Value) -> Result<bool> {
         let options = match tls["caBundle"].as_str() {
             Some(bundle) => Options::new()
                 .tls(Tls::trusting(bundle.as_bytes())?.with_server_name(&self.host())?),
@@ -117,12 +117,12 @@ impl<'a> Scenario<'a> {
         clients.wait(client.close()).map(|()| true)
     }
 
-    fn pod_uids(&self) -> Result<Vec<String>> {
+    pub(crate) fn pod_uids(&self) -> Result<Vec<String>> {
         Ok(pods(self.kubectl)?.into_iter().map(|pod| pod.uid).collect())
     }
 
     /// Stops the writer, and checks that no write was lost and the quorum was never at risk.
-    fn finish(self) -> Result<()> {
+    pub(crate) fn finish(self) -> Result<()> {
         let outcome = lab::stop_writing(self.kubectl)?;
         eprintln!("{}: {outcome:?}", self.kubectl.namespace());
         ensure!(outcome.lost == 0 && outcome.acknowledged > 100, "{outcome:?}");
@@ -274,55 +274,5 @@ fn wrong_and_expired_certificates_in_the_users_secret_reach_no_server() {
         let rotated = scenario.wait_for_new_certificate(&good)?;
         ensure!(scenario.admits(&rotated)? && !scenario.admits(&good)?);
         scenario.finish()
-    });
-}
-
-/// Returns a stand-in for cert-manager's CRD, which accepts any spec.
-fn certificate_definition() -> Value {
-    let schema = json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true });
-    json!({
-        "apiVersion": "apiextensions.k8s.io/v1",
-        "kind": "CustomResourceDefinition",
-        "metadata": { "name": "certificates.cert-manager.io" },
-        "spec": {
-            "group": "cert-manager.io",
-            "scope": "Namespaced",
-            "names": { "kind": "Certificate", "plural": "certificates" },
-            "versions": [{
-                "name": "v1", "served": true, "storage": true,
-                "schema": { "openAPIV3Schema": schema },
-            }],
-        },
-    })
-}
-
-#[test]
-#[ignore = "takes two minutes and installs a CRD; run by make test-long"]
-fn cert_manager_certificate_is_requested_used_and_deleted() {
-    with_operator("tls-cert-manager", |fixture| {
-        let kubectl = fixture.kubectl;
-        kubectl.apply(&certificate_definition().to_string())?;
-        let issuer = json!({ "name": "internal", "kind": "ClusterIssuer" });
-        let tls = json!({ "certManager": { "issuerRef": issuer } });
-        fixture.apply(NAME, &spec(3, json!({ "tls": tls })))?;
-        let requests = || kubectl.get(&["certificates.cert-manager.io"]);
-        let request = wait_for(TIMEOUT, "the Certificate", || {
-            Ok(requests()?["items"].get(0).map(|it| it["spec"].clone()))
-        })?;
-        ensure!(request["issuerRef"] == issuer, "{request}");
-
-        let names = request["dnsNames"].as_array().into_iter().flatten();
-        let names: Vec<&str> = names.filter_map(Value::as_str).collect();
-        let (ca, secret) = (Authority::new("Managed"), request["secretName"].as_str().unwrap());
-        write_secret(kubectl, secret, &ca.issue("CN=server", &names), &ca)?;
-        let scenario = Scenario::start(fixture, tls)?;
-        let managed = scenario.wait_for_new_certificate(&Value::Null)?;
-        ensure!(managed["caBundle"] == ca.pem() && scenario.admits(&managed)?, "{managed}");
-
-        scenario.set(json!({}))?;
-        let own = scenario.wait_for_new_certificate(&managed)?;
-        ensure!(scenario.admits(&own)? && requests()?["items"] == json!([]));
-        scenario.finish()?;
-        kubectl.run(&["delete", "crd", "certificates.cert-manager.io"]).map(drop)
     });
 }

@@ -6,7 +6,7 @@
 //!
 //! The modules `backup` and `moving_in` also need SeaweedFS and Java, so they have stages of their
 //! own. `make e2e-backup` runs them. The module `sites` needs a lab with two Kubernetes clusters,
-//! and runs in the stage `sites`.
+//! and runs in the stage `sites`. The module `integrations` also has a stage of its own.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
@@ -27,6 +27,7 @@ mod culprit;
 mod disruptions;
 mod eviction;
 mod faults;
+mod integrations;
 mod leader_placement;
 mod maintenance;
 mod moving_in;
