@@ -1358,6 +1358,12 @@ spec:
                     minLength: 1
                     type: string
                 type: object
+              replaceDrainedVolumes:
+                description: |-
+                  If true, `replaceLostVolumesAfterSeconds` also applies to a drained node: it is cordoned,
+                  and the server's pod cannot be scheduled. Set this if upgrades drain all nodes of a pool
+                  before they delete one.
+                type: boolean
               replaceLostVolumesAfterSeconds:
                 description: |-
                   If set, a server whose node has been gone for this many seconds gets empty volumes on
@@ -2243,6 +2249,11 @@ spec:
                 items:
                   description: The addresses in a connect string.
                   properties:
+                    domain:
+                      description: |-
+                        DNS domain of the Kubernetes cluster, which connection Secrets append to each host name.
+                        Unset if it is unknown, or if the servers' certificate lacks those names.
+                      type: string
                     hosts:
                       description: |-
                         Host names of Services that fail independently. Unset if the connect string names the client

@@ -5,6 +5,9 @@
 #   helm upgrade --install zab-operator dist/zab-operator-*.tgz --namespace zab-system \
 #     --create-namespace --reuse-values --values production-values.yaml --wait
 replicas: 2
+# The replacement of volumes needs this permission. With watchNamespaces, it is off by default.
+rbac:
+  nodes: true
 metrics:
   podMonitor:
     enabled: true

@@ -35,6 +35,8 @@ spec:
       # storageClassName: fast
   # A voter whose local disk is gone with its node gets an empty one after five minutes.
   replaceLostVolumesAfterSeconds: 300
+  # So does one whose node stays drained, as in a blue-green upgrade of the node pool.
+  replaceDrainedVolumes: true
   tls: {}
   auth:
     required: true

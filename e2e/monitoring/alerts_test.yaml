@@ -307,6 +307,24 @@ tests:
     alert_rule_test:
       - { eval_time: 20m, alertname: ZabServerDown, exp_alerts: [] }
 
+  - name: node stays drained for longer than a reboot
+    interval: 1m
+    input_series:
+      - series: zab_operator_cluster_condition{condition="Ready",status="False",reason="NodeDrained",namespace="ns",ensemble="x",zab_component="operator"}
+        values: 1x12
+    alert_rule_test:
+      - { eval_time: 9m, alertname: ZabVolumeOnDrainedNode, exp_alerts: [] }
+      - eval_time: 11m
+        alertname: ZabVolumeOnDrainedNode
+        exp_alerts:
+          - exp_labels: { namespace: ns, ensemble: x, severity: critical }
+            exp_annotations:
+              summary: A voter cannot leave a drained node.
+              description: >-
+                A voter of ns/x has its volume on a drained node.
+                Uncordon the node, or run kubectl zab replace before an upgrade deletes the nodes.
+              runbook_url: docs/runbooks/drained-node.md
+
   - name: ensemble stalls
     interval: 1m
     input_series:

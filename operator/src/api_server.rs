@@ -32,6 +32,10 @@ pub const WRITE_TIMEOUT: Duration = Duration::from_secs(13);
 /// The timeout for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The words with which admission answers 403 until it has learned of a new CRD or a new quota.
+/// That takes up to 30 s.
+const NOT_READY: [&str; 2] = ["cannot find RESTMapping", "status unknown for quota"];
+
 /// Why a request to the API server failed.
 #[derive(Debug, Error)]
 pub enum RequestError {
@@ -199,6 +203,13 @@ pub async fn within<T>(
     request: impl Future<Output = kube::Result<T>>,
 ) -> Result<T, RequestError> {
     match timeout(limit, request).await {
+        Ok(Err(kube::Error::Api(mut status)))
+            if NOT_READY.iter().any(|it| status.message.contains(it)) =>
+        {
+            // All controllers retry after a conflict, and report no failure.
+            status.code = 409;
+            Err(RequestError::Failed(kube::Error::Api(status)))
+        }
         Ok(response) => response.map_err(RequestError::Failed),
         Err(_) => Err(RequestError::Timeout(limit)),
     }

@@ -16,6 +16,7 @@ use futures::future::join_all;
 use k8s_openapi::api::core::v1::{self as core, ConfigMap, PersistentVolumeClaim};
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, Client, ResourceExt};
+use planner::connect;
 use planner::crd::status::StorageStatus;
 use planner::crd::{ZabClusterStatus, ZabObserverPool};
 use planner::error::ObserveError;
@@ -29,6 +30,7 @@ use planner::observed::inventory::{
     StoredBootstrap, StoredMemberTable, StoredRevision, Volume, ensemble, former, parse,
 };
 use planner::observed::nodes::Nodes;
+use planner::observed::quota;
 use planner::observed::server_report::ServerReport;
 use planner::plan::bootstrap::from_backup::needs_job;
 use planner::plan::tls::tls_stages::needs_certificates;
@@ -89,7 +91,9 @@ pub async fn collect(client: &Client, desired: &Desired, recorded: ZabClusterSta
         restore: None,
         outside: Outside::default(),
         nodes: Nodes::default(),
+        services_left: None,
     };
+    inventory.services_left = Box::pin(services_left(client, desired, &inventory)).await;
     inventory.outside = outside::read(client, desired, &inventory).await;
     if needs_job(desired, &inventory) {
         inventory.restore = Some(from_backup::read(client, desired).await);
@@ -98,6 +102,16 @@ pub async fn collect(client: &Client, desired: &Desired, recorded: ZabClusterSta
         inventory.certificates = Some(certificates::read(client, desired).await);
     }
     inventory
+}
+
+/// Returns how many more Services the quotas allow. If they cannot be read, the operator tries to
+/// create its Services anyway.
+async fn services_left(client: &Client, desired: &Desired, inventory: &Inventory) -> Option<usize> {
+    if !connect::lacks_services(desired, inventory) {
+        return None;
+    }
+    let api: Api<core::ResourceQuota> = Api::namespaced(client.clone(), &desired.namespace);
+    quota::services_left(&with_timeout(api.list(&ListParams::default())).await.ok()?.items)
 }
 
 /// Returns the revisions that belong to the pool with this `uid`.

@@ -12,6 +12,7 @@ use kube::{Api, Client};
 use planner::names::FIELD_MANAGER;
 use planner::objects::Object;
 use planner::observed::inventory::Kind;
+use planner::observed::quota;
 use planner::outcome::{Failure, FailureKind, Outcome};
 use planner::plan::step::{Leader, Restart, Step};
 use serde_json::{Value, json};
@@ -166,6 +167,7 @@ impl Writer<'_> {
                 }
             }
             Step::Create(object) => self.create(object).await,
+            Step::CheckAdmission(object) => self.check_admission(object).await,
             Step::Apply(object) => self.apply(object).await,
             Step::Replace { object, .. } => self.replace(object).await,
             Step::Delete { key, version } => {
@@ -217,6 +219,21 @@ impl Writer<'_> {
         let params = PostParams { field_manager: Some(FIELD_MANAGER.into()), ..Default::default() };
         let dynamic = dynamic(object)?;
         self.objects(object.key.kind).create(&params, &dynamic).await.map(drop)
+    }
+
+    /// Creates the object in a dry run. The API server checks the quota after all policies, and the
+    /// name last, so a refusal that is due only to the existing object counts as success.
+    async fn check_admission(&self, object: &Object) -> kube::Result<()> {
+        let params = PostParams { field_manager: Some(FIELD_MANAGER.into()), dry_run: true };
+        match self.objects(object.key.kind).create(&params, &dynamic(object)?).await {
+            Err(kube::Error::Api(status))
+                if status.reason == "AlreadyExists"
+                    || quota::admits_replacement(&status.message) =>
+            {
+                Ok(())
+            }
+            result => result.map(drop),
+        }
     }
 
     /// Creates the object, or merges it into the version that it names. Unlike an apply, a merge

@@ -78,12 +78,24 @@ struct RunArguments {
     /// Name of this Kubernetes cluster in spec.sites of ensembles that span several.
     #[arg(long)]
     site: Option<String>,
+    /// DNS domain of the Kubernetes cluster, for the host names in connection Secrets. With an
+    /// empty value, they end in .svc. Default: the domain in the pod's /etc/resolv.conf.
+    #[arg(long)]
+    cluster_domain: Option<String>,
     /// Log format.
     #[arg(long, default_value = "text")]
     log_format: LogFormat,
 }
 
 impl RunArguments {
+    fn cluster_domain(&self) -> Option<String> {
+        let of_pod = || {
+            let text = std::fs::read_to_string("/etc/resolv.conf").ok()?;
+            planner::model::connection::cluster_domain(&text, &self.namespace)
+        };
+        self.cluster_domain.clone().or_else(of_pod).filter(|domain| !domain.is_empty())
+    }
+
     /// Returns the namespaces to watch. An empty list means all.
     fn watched_namespaces(&self) -> Vec<String> {
         // The first chart sets the variable to an empty string to watch all namespaces.
@@ -147,6 +159,7 @@ async fn run(arguments: RunArguments) -> anyhow::Result<()> {
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
         warn!(%error, "failed to raise the limit on open files");
     }
+    let cluster_domain = arguments.cluster_domain();
     controller::run(Options {
         watch_namespaces: arguments.watched_namespaces(),
         namespace: arguments.namespace,
@@ -166,6 +179,7 @@ async fn run(arguments: RunArguments) -> anyhow::Result<()> {
             site: arguments.site.unwrap_or_default(),
             // The controller asks the API server.
             can_resize_pods: false,
+            cluster_domain,
         },
     })
     .await

@@ -1,4 +1,4 @@
-//! Watches the nodes, and finds those that are gone.
+//! Watches the nodes, and finds those that are gone or drained.
 //!
 //! The permission is optional, so a failure here never fails a reconcile. The watch serves only the
 //! zones. Whether a node is gone decides about data, so that is always read from the API server.
@@ -14,7 +14,7 @@ use kube::{Api, Client, ResourceExt as _};
 use planner::model::desired::Desired;
 use planner::names;
 use planner::observed::inventory::Inventory;
-use planner::observed::nodes::{LocalNode, Node, Nodes, Unread};
+use planner::observed::nodes::{LocalNode, LostNode, Node, Nodes, Unread};
 use planner::plan::auto_zones;
 use tokio::sync::watch;
 use tracing::{info, warn};
@@ -31,6 +31,12 @@ type Listing = BTreeMap<String, Node>;
 /// The watched nodes. There is no value until the first list has ended.
 #[derive(Default)]
 pub struct WatchedNodes(watch::Sender<Option<Result<Listing, Unread>>>);
+
+impl From<Listing> for WatchedNodes {
+    fn from(listing: Listing) -> Self {
+        Self(watch::Sender::new(Some(Ok(listing))))
+    }
+}
 
 impl WatchedNodes {
     /// Keeps the nodes up to date. It never returns.
@@ -102,8 +108,8 @@ impl WatchedNodes {
         }
         for (uid, volume) in volumes_without_node(inventory) {
             nodes.is_polled = true;
-            match gone_node(client, &volume).await {
-                Ok(gone) => nodes.gone.extend(gone.map(|node| (uid, node))),
+            match lost_node(client, &volume).await {
+                Ok(lost) => nodes.lost.extend(lost.map(|node| (uid, node))),
                 Err(error) => {
                     let failed = Unread::Failed(error.message());
                     let is_forbidden = error.has_code(&[403]);
@@ -134,8 +140,8 @@ fn volumes_without_node(inventory: &Inventory) -> Vec<(String, String)> {
     of_groups.collect()
 }
 
-/// Returns the node to which the PersistentVolume `name` is bound, if that node is gone.
-async fn gone_node(client: &Client, name: &str) -> Result<Option<String>, RequestError> {
+/// Returns the node to which the PersistentVolume `name` is bound, if it is gone or drained.
+async fn lost_node(client: &Client, name: &str) -> Result<Option<LostNode>, RequestError> {
     let volume = with_timeout(Api::<PersistentVolume>::all(client.clone()).get_opt(name)).await?;
     let Some(LocalNode { label, name }) = volume.as_ref().and_then(LocalNode::of) else {
         return Ok(None);
@@ -143,11 +149,10 @@ async fn gone_node(client: &Client, name: &str) -> Result<Option<String>, Reques
     // A node that has registered again lacks the label of a storage driver for a while.
     let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
     let by_label = label.map(|label| ListParams::default().labels(&format!("{label}={name}")));
+    let mut matching = Vec::new();
     for selector in by_label.into_iter().chain([by_name]) {
         let nodes = with_timeout(Api::<core::Node>::all(client.clone()).list(&selector)).await?;
-        if nodes.into_iter().any(|node| !reduced(node).1.is_out_of_service()) {
-            return Ok(None);
-        }
+        matching.extend(nodes.into_iter().map(|node| reduced(node).1));
     }
-    Ok(Some(name))
+    Ok(LostNode::of(name, &matching))
 }

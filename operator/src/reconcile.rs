@@ -203,6 +203,9 @@ async fn reconcile_from_cache(
     let reports =
         futures::join!(scrape_all(inventory.group.pods.as_ref().ok()?), scrape_all(observers));
     (inventory.group.reports, inventory.pools.observers.reports) = reports;
+    // Nodes change too often to drop all cached inventories each time. This makes no request.
+    let desired = Box::new(Desired::read(cluster, &context.settings));
+    inventory.nodes = Box::pin(context.nodes.read(&context.client, &desired, &inventory)).await;
     let observation = Observation { cluster: cluster.clone(), inventory, at };
     let memory = context.memory(key);
     let plan = observation.plan(context, &memory);

@@ -101,6 +101,22 @@ groups:
           description: Pod {{ $labels.namespace }}/{{ $labels.pod }} is unreachable or serves no clients.
           runbook_url: docs/runbooks/server-down.md
 
+      # An upgrade may delete the node with its disk, and then the others. A reboot takes less time.
+      - alert: ZabVolumeOnDrainedNode
+        expr: |
+          group by (namespace, ensemble) (
+            zab_operator_cluster_condition{zab_component="operator", condition="Ready", reason="NodeDrained"}
+          )
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: A voter cannot leave a drained node.
+          description: >-
+            A voter of {{ $labels.namespace }}/{{ $labels.ensemble }} has its volume on a drained node.
+            Uncordon the node, or run kubectl zab replace before an upgrade deletes the nodes.
+          runbook_url: docs/runbooks/drained-node.md
+
       # The gauge also covers a status that cannot be written. A halted rollout has an alert of its own.
       - alert: ZabStalled
         expr: |

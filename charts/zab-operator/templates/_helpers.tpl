@@ -252,10 +252,14 @@ A namespace admin can grant only what the role `admin` has. Add every rule that 
   verbs: [create]
 # Annotate and expand PVCs. Delete claims that were never bound, and claims of removed servers if
 # spec.storage.data.whenScaled is Delete. Replace claims when the storage class changes, their node is gone, or a
-# user asks for it. Create the claims that a backup is restored to.
+# user asks for it. Create the claims that a backup is restored to, and those that a StatefulSet fails to create.
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [get, list, watch, create, patch, delete]
+# Create the Services of a connect string only if a quota allows enough of them.
+- apiGroups: [""]
+  resources: [resourcequotas]
+  verbs: [list]
 # Read the events of StatefulSets and Jobs, the only source for why a pod could not be created.
 - apiGroups: [""]
   resources: [events]

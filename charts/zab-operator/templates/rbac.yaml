@@ -67,7 +67,7 @@ metadata:
   labels:
     {{- $labels | nindent 4 }}
 rules:
-  # Find the zones, and check whether a node is gone.
+  # Find the zones, and check whether a node is gone or drained.
   - apiGroups: [""]
     resources: [nodes]
     verbs: [list, watch]

@@ -11,8 +11,10 @@ mod services;
 
 use crate::crd::spec::Mode;
 use crate::crd::status::ConnectionStatus;
+use crate::model::desired::Desired;
 use crate::model::pool::DesiredPool;
-use crate::observed::inventory::Inventory;
+use crate::objects;
+use crate::observed::inventory::{Inventory, ObservedServers};
 use crate::plan::Report;
 use crate::plan::step::Step;
 
@@ -31,21 +33,36 @@ pub fn plan(voters: &crate::plan::Plan, inventory: &Inventory) -> Plan {
     if !is_observed(report, inventory) {
         return Plan { steps: Vec::new(), connections: inventory.recorded.connections.clone() };
     }
-    let own = services::plan(report, inventory, None);
+    let mut services_left = inventory.services_left.unwrap_or(usize::MAX);
+    let mut own = services::plan(report, inventory, None, &mut services_left);
+    let of_single_voters = services::plan_single_voters(report, inventory, &mut own);
     let mut plan = Plan { steps: own.steps, connections: vec![own.status] };
     let reconfiguration =
         advertise::plan(report, inventory, &own.handed_out, plan.steps.is_empty());
     for pool in inventory.pools.resources.iter().flatten() {
         let pool = DesiredPool::read(pool, &report.desired);
-        let of_pool = services::plan(report, inventory, Some(&pool));
+        let of_pool = services::plan(report, inventory, Some(&pool), &mut services_left);
         plan.steps.extend(of_pool.steps);
         plan.connections.push(of_pool.status);
     }
     plan.steps.extend(reconfiguration.filter(|_| voters.steps.iter().all(Step::is_for_volume)));
     // A failed write can block the steps after it.
     plan.steps.extend(services::plan_discovery(report, inventory));
+    plan.steps.extend(of_single_voters);
     plan.steps.retain(|_| report.desired.mode != Mode::Paused);
     plan
+}
+
+/// Whether a connect string lacks a Service, so that the plan needs [`Inventory::services_left`].
+pub fn lacks_services(desired: &Desired, inventory: &Inventory) -> bool {
+    let lacks = |pool: Option<&DesiredPool>, observed: &ObservedServers| {
+        let keys = objects::numbered_service_keys(desired, pool);
+        observed.objects.iter().any(|live| keys.iter().any(|key| !live.contains_key(key)))
+    };
+    let mut pools = inventory.pools.resources.iter().flatten().filter(|it| it.spec.replicas > 1);
+    let voters: usize = desired.counts.iter().map(|zone| zone.voters).sum();
+    voters > 1 && lacks(None, &inventory.group)
+        || pools.any(|it| lacks(Some(&DesiredPool::read(it, desired)), &inventory.pools.observers))
 }
 
 /// Whether every read has succeeded. A failed one must not change a connect string.

@@ -11,6 +11,7 @@ use crate::crd::ZabClusterStatus;
 use crate::crd::status::{HaltCause, MemberStatus, RolloutPhase};
 use crate::model::reasons::{ConditionStatus, ConditionType, EventReason, Reason};
 use crate::outcome::{Failure, Outcome};
+use crate::plan::auto_zones::TOO_FEW_ZONES;
 use crate::plan::recovery::SURVIVOR_RESTART_REASON;
 use crate::plan::step::{LeaderTransfer, RESTORE_REPLICAS, Step};
 pub use event::{Event, EventType};
@@ -70,6 +71,7 @@ pub fn events_for(
             None => format!("Bootstrapping ensemble {id} (voters: {}).", after.members.len()),
         };
         events.push(normal(EventReason::EnsembleFounding, "Found", note));
+        events.extend(too_few_zones(after));
     }
     if after.bootstrapped && !before.bootstrapped && after.standby.is_none() {
         let note = match after.sites.is_empty() {
@@ -100,6 +102,13 @@ pub(crate) fn for_server_step(step: &Step, kind: &str) -> Option<Event> {
     }
     let pod = Some(step.restart()?.pod.clone());
     Some(Event { pod, ..normal(EventReason::ServerRestart, "Restart", step.to_string()) })
+}
+
+/// Returns a warning if `spec.autoZones` has left a new ensemble without zones.
+fn too_few_zones(status: &ZabClusterStatus) -> Option<Event> {
+    let condition = status.conditions.iter().find(|it| it.message.starts_with(TOO_FEW_ZONES))?;
+    let reason = EventReason::Condition(ConditionType::ZoneFailureTolerant, ConditionStatus::False);
+    Some(warning(reason, "Found", condition.message.clone()))
 }
 
 /// Returns a warning if `Stalled` became true or changed its reason.

@@ -41,6 +41,8 @@ pub const MEMBER_ID_ANNOTATION: &str = "zab.dev/member-id";
 /// The PVC annotation with the UID of the PVC on which the server was in sync. A restored PVC has
 /// another UID.
 pub const CLAIM_UID_ANNOTATION: &str = "zab.dev/claim-uid";
+/// The PVC annotation with the node label of a zone that `spec.autoZones` has found: `KEY=VALUE`.
+pub const TOPOLOGY_ANNOTATION: &str = "zab.dev/topology";
 
 /// The claim annotation that is set after a server has left the ensemble. Its value is the policy
 /// from `spec.storage.data.whenScaled`.

@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::model::connection::numbered_services;
+use crate::model::connection::{numbered_services, single_voter_services};
 use crate::model::desired::Desired;
 use crate::model::drift;
 use crate::model::ensemble::{Ensemble, Member, Observer, ZoneName, pod_slots};
@@ -125,6 +125,8 @@ pub fn keys(desired: &Desired, ensemble: Option<&Ensemble>, former: &[Member]) -
     ];
     keys.extend(zones.iter().map(|zone| set_key(name, zone)));
     keys.extend(numbered_service_keys(desired, None));
+    let of_voters = single_voter_services(desired).into_iter();
+    keys.extend(of_voters.map(|name| ObjectKey { kind: Kind::Service, name }));
     keys
 }
 

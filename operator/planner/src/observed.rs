@@ -20,3 +20,6 @@ pub mod source_view;
 pub mod other_sites;
 
 pub mod memory;
+
+pub mod quota;
+pub mod remedy;

@@ -44,8 +44,8 @@ impl Outcome {
     /// A failed update of one object does not block updates of other objects. All later steps are
     /// blocked if the API server is unavailable, or if a create, a replace or a membership change
     /// failed, because they may depend on it. Irreversible steps are also blocked if an object that
-    /// pods need could not be written. If a PVC could not be deleted, its server keeps its other
-    /// PVC and its pod.
+    /// pods need could not be written. If a PVC could not be deleted, or its replacement would not
+    /// be admitted, its server keeps its PVCs and its pod.
     pub fn allows(&self, step: &Step) -> bool {
         self.failed.iter().all(|Failure { step: failed, kind, .. }| {
             let is_prerequisite = matches!(
@@ -74,6 +74,7 @@ fn pod_of_deleted_claim(step: &Step) -> Option<&str> {
         Step::Delete { key, .. } if key.kind == Kind::PersistentVolumeClaim => {
             names::pod(&key.name)
         }
+        Step::CheckAdmission(claim) => names::pod(&claim.key.name),
         _ => None,
     }
 }

@@ -72,7 +72,7 @@ pub use report::Report;
 use revisions::{LastGood, spec_check};
 use rollout::{RolloutState, password, phase, restart_requests, restarting, stalled};
 use step::{PlanBuilder, Step, Wait};
-use storage::{lost_volumes, volume_replacement, volumes};
+use storage::{lost_volumes, new_claims, volume_replacement, volumes};
 use tls::{TlsState, tls_stages};
 
 /// The requeue delay while a change is in progress or the ensemble is unhealthy.
@@ -328,6 +328,7 @@ fn next_steps(
             volumes::plan(desired, ensemble, inventory, builder)
         }
         Mode::Running => {
+            new_claims::report_zones(context.servers, &desired.storage, inventory, builder);
             let provisioned = provision::plan(context, rollout, builder);
             // Planned before `change_servers` and separately, so that a failed repair blocks none
             // of its steps.
@@ -338,6 +339,7 @@ fn next_steps(
             let is_idle = is_idle && builder.steps.len() == before;
             volume_replacement::plan(context, rollout, is_idle, builder);
             volume_replacement::protect_deleted_volumes(context, builder);
+            new_claims::create(context.servers, &desired.storage, inventory, builder);
             provision::clean_up(context, rollout, builder);
             let volumes = volumes::plan(desired, ensemble, inventory, builder);
             volumes::plan_for_former_members(desired, inventory, rollout, builder);

@@ -48,6 +48,7 @@ pub(crate) fn rendered(voters: usize) -> Rendered {
         server_version: "1.0".to_owned(),
         site: String::new(),
         can_resize_pods: false,
+        cluster_domain: None,
     };
     let desired = Desired::read(&cluster, &settings);
     let placement = &desired.servers.placement;

@@ -20,6 +20,7 @@ use kube::Client;
 use planner::crd::ZabCluster;
 use planner::model::desired::Desired;
 use planner::model::revision::Revision;
+use planner::observed::nodes::Node;
 use serde_json::{Value, json};
 use zab_operator::collect::collect;
 use zab_operator::lease::Guard;
@@ -281,4 +282,23 @@ async fn unreadable_connection_secret_is_reported_and_keeps_the_steady_state() {
         }
     }
     panic!("every reconcile made requests");
+}
+
+#[tokio::test]
+async fn change_of_a_node_reaches_an_ensemble_in_steady_state() {
+    let (api_server, client, guard) = setup(json!({ "replicas": 3 })).await;
+    let mut operator = operator(&client, &guard);
+    for zone in ["east", "west"] {
+        let labels = [("topology.kubernetes.io/zone".to_owned(), zone.to_owned())].into();
+        let node = ("node-of-x-0".to_owned(), Node::new(&labels, Vec::new()));
+        operator.nodes = BTreeMap::from([node]).into();
+        for _ in 0..RECONCILES_MAX {
+            reconcile_once(&mut operator, &api_server).await;
+            if api_server.requests_except_polls().is_empty() {
+                break;
+            }
+        }
+        let message = condition(&api_server, "ZoneFailureTolerant")["message"].to_string();
+        assert!(message.contains(&format!("x-0 in {zone}")), "{message}");
+    }
 }

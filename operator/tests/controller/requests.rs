@@ -43,6 +43,8 @@ struct Fake {
 enum Behavior {
     /// Reject with 429 and `Retry-After: 0`.
     TooMany,
+    /// Reject with 403 and this message.
+    Forbid(&'static str),
     /// Never respond.
     Hang,
     /// Advance the runtime's clock by this time, and never respond.
@@ -81,6 +83,7 @@ async fn respond(State(fake): State<Fake>, request: Request) -> Response {
             Behavior::TooMany => {
                 status(StatusCode::TOO_MANY_REQUESTS, "disruption budget exhausted")
             }
+            Behavior::Forbid(message) => status(StatusCode::FORBIDDEN, message),
             Behavior::Hang => std::future::pending().await,
             Behavior::HangFor(delay) => {
                 skip(delay).await;
@@ -165,6 +168,24 @@ async fn rejected_eviction_is_not_retried() {
     // This is longer than the library would wait before a retry.
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert_eq!(fake.seen("/eviction"), 1);
+}
+
+#[tokio::test]
+async fn refusal_just_after_a_crd_or_a_quota_was_created_is_transient() {
+    for (message, kind) in [
+        (
+            "cannot set blockOwnerDeletion in this case because cannot find RESTMapping for \
+             APIVersion zab.dev/v1 Kind ZabCluster",
+            FailureKind::Transient,
+        ),
+        ("status unknown for quota: q, resources: services", FailureKind::Transient),
+        ("denied by a policy", FailureKind::Refused),
+    ] {
+        let (_, client) = Fake::start("/eviction", Behavior::Forbid(message)).await;
+        let guard = guard(&client).await;
+        let outcome = execute_with_age(&client, &guard, Duration::ZERO, vec![eviction()]).await;
+        assert_eq!(outcome.failed[0].kind, kind, "{message}");
+    }
 }
 
 #[tokio::test]
@@ -256,6 +277,7 @@ async fn unanswered_read_does_not_affect_other_observations() {
         server_version: "1".to_owned(),
         site: String::new(),
         can_resize_pods: false,
+        cluster_domain: None,
     };
     let desired = planner::model::desired::Desired::read(&cluster, &settings);
     let inventory = collect(&client, &desired, Default::default()).await;

@@ -167,8 +167,9 @@ impl Servers {
 /// Returns the address of the pod `host`, if it was reached through the Service at `address`. The
 /// next request to that Service may reach another server.
 fn pod_behind(address: &str, host: &str) -> Option<String> {
-    let (_, port) = address.rsplit_once(".svc:")?;
-    host.ends_with(".svc").then(|| format!("{host}:{port}"))
+    let is_in_cluster = |name: &str| name.split('.').skip(2).any(|label| label == "svc");
+    let (service, port) = address.rsplit_once(':')?;
+    (is_in_cluster(service) && is_in_cluster(host)).then(|| format!("{host}:{port}"))
 }
 
 #[cfg(test)]
@@ -179,6 +180,7 @@ mod tests {
     fn service_is_replaced_by_the_pod_that_answered() {
         let pod = "zk-a-1.zk.shop.svc";
         assert_eq!(pod_behind("zk-client1.shop.svc:2281", pod), Some(format!("{pod}:2281")));
+        assert_eq!(pod_behind("zk-client1.shop.svc.corp:1", pod), Some(format!("{pod}:1")));
         assert_eq!(pod_behind("127.0.0.1:2181", pod), None);
     }
 }

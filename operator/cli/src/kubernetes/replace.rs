@@ -44,7 +44,9 @@ pub(super) fn change(ensemble: &Ensemble, pod: &str, claims: &[Value]) -> Result
         false => {
             ensure_unfenced(ensemble)?;
             let member = ensemble.member(pod)?.clone();
-            let (pod_uid, incarnation) = (member.pod_uid, member.incarnation);
+            // A pending pod may stay, and only get new PVCs.
+            let pod_uid = member.pod_uid.filter(|_| member.synced);
+            let incarnation = member.incarnation;
             Goal::Replaced { pod: member.pod, pod_uid, incarnation }
         }
     };

@@ -64,13 +64,15 @@ fn may_change(report: &Report) -> bool {
         && report.servers.iter().all(|server| server.member.address.is_none())
 }
 
-/// Gives each host to the first voter of its group, because two voters cannot share an address.
+/// Gives each host to the only voter of its group. Solr, for one, asks each advertised address for
+/// its role, so a host that also leads to another server is left out.
 fn wanted(report: &Report, hosts: &[(String, Group)]) -> BTreeMap<ServerId, String> {
     let is_enabled = !report.desired.services.advertise_pods;
     let hosts = hosts.iter().filter(|(_, group)| is_enabled && *group != Group::All);
     let with_voter = |(host, group): &(String, Group)| {
-        let first = report.servers.iter().find(|server| group.contains(&server.member))?;
-        Some((first.member.id, host.clone()))
+        let mut voters = report.servers.iter().filter(|server| group.contains(&server.member));
+        let first = voters.next()?;
+        voters.next().is_none().then(|| (first.member.id, host.clone()))
     };
     hosts.filter_map(with_voter).collect()
 }

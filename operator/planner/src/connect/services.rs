@@ -7,13 +7,15 @@ use super::groups::{self, Group};
 use crate::crd::spec::ClientTlsMode;
 use crate::crd::status::ConnectionStatus;
 use crate::error::Refusal;
-use crate::model::connection::{ADDRESSES_MIN, numbered_services};
+use crate::model::connection::{
+    ADDRESSES_MIN, numbered_services, single_voter_services, with_domain,
+};
 use crate::model::desired::Desired;
 use crate::model::ensemble::{PodSlot, pod_slots};
 use crate::model::pool::DesiredPool;
 use crate::names;
 use crate::objects::{self, Object, service};
-use crate::observed::certificates::CertificateSource;
+use crate::observed::certificates::{CertificateSource, Certificates};
 use crate::observed::inventory::{Inventory, Kind, ObjectKey};
 use crate::observed::server::Server;
 use crate::plan::Report;
@@ -25,8 +27,10 @@ use crate::plan::step::Step;
 pub(super) struct ServicesPlan {
     pub steps: Vec<Step>,
     pub status: ConnectionStatus,
-    /// The hosts in `status`, each with the group that it leads to now.
+    /// The hosts that clients may use, each with the group that it leads to now.
     pub handed_out: Vec<(String, Group)>,
+    /// The groups that the Services of the connect string should lead to.
+    assigned: Vec<Group>,
 }
 
 /// What the plan needs to know about the owner of the Services.
@@ -42,11 +46,13 @@ struct Context<'a> {
     has_tls_clients: bool,
 }
 
-/// Plans the Services of `pool`, or else those of the voters.
+/// Plans the Services of `pool`, or else those of the voters. It subtracts the new ones from
+/// `services_left`.
 pub(super) fn plan(
     report: &Report,
     inventory: &Inventory,
     pool: Option<&DesiredPool>,
+    services_left: &mut usize,
 ) -> ServicesPlan {
     let context = Context::new(report, inventory, pool);
     let services = numbered_services(context.desired, context.pool);
@@ -54,16 +60,24 @@ pub(super) fn plan(
     plan.status.pool = context.pool.map(|pool| pool.name.clone());
     // One server needs only its client Service. Addresses that clients already have stay.
     if context.slots.len() <= 1 && services.iter().all(|name| context.owned(name).is_err()) {
+        plan.status.domain = context.domain(&[]);
         return plan;
     }
     let current = services.iter().map(|it| context.owned(it).map_or(Group::All, Group::of_service));
     let current: Vec<Group> = current.collect();
     let assigned = groups::assign(&context.slots, &current, pool.is_some());
+    let refusal = context.reserve(&services, services_left).err();
+    if refusal.is_none() {
+        plan.assigned.clone_from(&assigned);
+    }
     for ((name, current), assigned) in services.iter().zip(current).zip(assigned) {
         let is_up = context.servers.iter().any(|it| assigned.contains(&it.member) && it.is_up());
-        plan.steps.extend(context.write(name, if is_up { &assigned } else { &current }));
+        if refusal.is_none() || context.live(name).is_some() {
+            plan.steps.extend(context.write(name, if is_up { &assigned } else { &current }));
+        }
         let host = names::service_host(name, &context.desired.namespace);
-        match context.owned(name).and_then(|_| context.check_certificate(&host)) {
+        let is_handed_out = context.recorded().is_some_and(|it| it.hosts.contains(&host));
+        match context.owned(name).and_then(|_| context.check_certificate(&host, is_handed_out)) {
             Ok(()) => plan.handed_out.push((host, current)),
             Err(Refusal(problem)) => plan.status.message = plan.status.message.or(Some(problem)),
         }
@@ -71,10 +85,52 @@ pub(super) fn plan(
     if plan.handed_out.len() < ADDRESSES_MIN {
         plan.handed_out.clear();
         let effect = format!("The connect string names only Service {}.", context.client_service);
-        plan.status.message = plan.status.message.map(|problem| format!("{effect} {problem}"));
+        let problem = refusal.map(|Refusal(problem)| problem).or(plan.status.message);
+        plan.status.message = problem.map(|problem| format!("{effect} {problem}"));
     }
     plan.status.hosts = plan.handed_out.iter().map(|(host, _)| host.clone()).collect();
+    plan.status.domain = context.domain(&plan.status.hosts);
+    // Curator reconnects if the advertised names differ from those of its connect string.
+    plan.handed_out.iter_mut().for_each(|(host, _)| *host = with_domain(host, &plan.status));
     plan
+}
+
+/// Returns the steps that give the first voter of each shared zone a Service of its own. Adds the
+/// hosts that may be advertised to `plan`, which is that of the voters.
+pub(super) fn plan_single_voters(
+    report: &Report,
+    inventory: &Inventory,
+    plan: &mut ServicesPlan,
+) -> Vec<Step> {
+    let context = Context::new(report, inventory, None);
+    let first_pods = plan.assigned.iter().filter_map(|group| {
+        let Group::Zone(zone) = group else { return None };
+        let mut slots = context.slots.iter().filter(|slot| slot.zone.as_ref() == Some(zone));
+        let (first, _second) = (slots.next()?, slots.next()?);
+        // With an invalid spec, these Services may not have been read.
+        report.desired.problem.is_none().then(|| Group::Pod(first.pod.clone()))
+    });
+    let lists = context.servers.iter().filter_map(|it| it.report.as_ref()?.members.as_ref());
+    let advertised = Vec::from_iter(lists.flat_map(|list| list.services.values()));
+    let mut steps = Vec::new();
+    for (name, group) in single_voter_services(context.desired).iter().zip(first_pods) {
+        let host = names::service_host(name, &context.desired.namespace);
+        let host = with_domain(&host, &plan.status);
+        let checked = context.check_source(&host).and_then(|()| {
+            steps.extend(context.write(name, &group));
+            context.check_certificate(&host, advertised.contains(&&host))?;
+            context.owned(name).map(Group::of_service)
+        });
+        match checked {
+            _ if plan.status.hosts.is_empty() => {}
+            Ok(current) => plan.handed_out.extend((current == group).then_some((host, group))),
+            Err(Refusal(problem)) => {
+                let effect = "The voters of a zone advertise the names of their pods.";
+                plan.status.message.get_or_insert(format!("{effect} {problem}"));
+            }
+        }
+    }
+    steps
 }
 
 /// Returns the step that writes the discovery Service, if it needs one. The servers of a site have
@@ -153,27 +209,80 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Checks that a TLS client can connect to `host`, also after the pending certificate change.
-    fn check_certificate(&self, host: &str) -> Result<(), Refusal> {
-        let mut certificates = self.inventory.certificates.iter().flatten();
-        let Some(certificates) = certificates.next().filter(|_| self.has_tls_clients) else {
-            return Ok(());
-        };
-        let next = certificates.source.as_ref().and_then(|secret| secret.leaf.as_ref());
-        if next.is_some_and(|leaf| !leaf.covers(host)) {
-            let (source, name) = CertificateSource::of(self.desired);
-            let advice = match source {
-                CertificateSource::Operator => "The operator is issuing a new one",
-                CertificateSource::CertManager => "Check that cert-manager issues a new one",
-                CertificateSource::Secret => "Add the names of all numbered Services to it",
-            };
-            return Err(Refusal(format!(
-                "The certificate in Secret {name} lacks {host}. {advice}."
-            )));
+    fn recorded(&self) -> Option<&ConnectionStatus> {
+        let mut all = self.inventory.recorded.connections.iter();
+        all.find(|it| it.pool.as_ref() == self.pool.map(|pool| &pool.name))
+    }
+
+    /// Subtracts the missing `services` from `left`. Fails if too few could be handed out, because
+    /// they would only use up the namespace's quota.
+    fn reserve(&self, services: &[String], left: &mut usize) -> Result<(), Refusal> {
+        let (mut existing, mut missing, mut refusal) = (Vec::new(), 0, None);
+        for name in services {
+            let host = names::service_host(name, &self.desired.namespace);
+            let owned = self.live(name).map(|_| self.owned(name)).transpose();
+            match self.check_source(&host).and(owned) {
+                Ok(Some(_)) => existing.push(name.as_str()),
+                Ok(None) => missing += 1,
+                Err(problem) => refusal = refusal.or(Some(problem)),
+            }
         }
-        // During a renewal, the servers have an earlier certificate that covers the host too.
-        let mut recorded = self.inventory.recorded.connections.iter().flat_map(|it| &it.hosts);
-        let is_handed_out = recorded.any(|it| it == host);
+        if existing.len() + missing.min(*left) >= ADDRESSES_MIN {
+            *left = left.saturating_sub(missing);
+            return Ok(());
+        }
+        let Refusal(problem) = refusal.unwrap_or_else(|| {
+            let lacking = ADDRESSES_MIN - existing.len();
+            Refusal(format!("Raise the namespace's quota of Services, so that {lacking} more fit."))
+        });
+        // An application may have these from an earlier connect string, so they are not deleted.
+        Err(Refusal(match existing.join(" and ") {
+            unused if unused.is_empty() => problem,
+            unused => format!("{problem} If no application uses {unused}, you may delete them."),
+        }))
+    }
+
+    /// Returns the cluster's domain, if clients may append it to `hosts` and to the client Service.
+    fn domain(&self, hosts: &[String]) -> Option<String> {
+        let domain = self.desired.cluster_domain.as_ref()?;
+        let is_handed_out = self.recorded().is_some_and(|it| it.domain.as_ref() == Some(domain));
+        let own = names::service_host(&self.client_service, &self.desired.namespace);
+        let mut in_full = hosts.iter().chain([&own]).map(|host| format!("{host}.{domain}"));
+        in_full.all(|it| self.check_certificate(&it, is_handed_out).is_ok()).then(|| domain.clone())
+    }
+
+    /// Returns the certificates, if clients verify them.
+    fn certificates(&self) -> Option<&Certificates> {
+        self.inventory.certificates.iter().flatten().next().filter(|_| self.has_tls_clients)
+    }
+
+    /// Checks that the certificate has `host`, unless it gets the name without an administrator.
+    fn check_source(&self, host: &str) -> Result<(), Refusal> {
+        match CertificateSource::of(self.desired).0 {
+            CertificateSource::Secret => self.check_next_certificate(host),
+            CertificateSource::Operator | CertificateSource::CertManager => Ok(()),
+        }
+    }
+
+    fn check_next_certificate(&self, host: &str) -> Result<(), Refusal> {
+        let next = self.certificates().and_then(|it| it.source.as_ref()?.leaf.as_ref());
+        if next.is_none_or(|leaf| leaf.covers(host)) {
+            return Ok(());
+        }
+        let (source, name) = CertificateSource::of(self.desired);
+        let advice = match source {
+            CertificateSource::Operator => "The operator is issuing a new one",
+            CertificateSource::CertManager => "Check that cert-manager issues a new one",
+            CertificateSource::Secret => "Add the names of all numbered Services to it",
+        };
+        Err(Refusal(format!("The certificate in Secret {name} lacks {host}. {advice}.")))
+    }
+
+    /// Checks that a TLS client can connect to `host`, also after the pending certificate change.
+    /// If it `is_handed_out`, the certificate that servers have during a renewal covers it too.
+    fn check_certificate(&self, host: &str, is_handed_out: bool) -> Result<(), Refusal> {
+        let Some(certificates) = self.certificates() else { return Ok(()) };
+        self.check_next_certificate(host)?;
         let mounted = certificates.mounted.as_ref().and_then(|secret| secret.leaf.as_ref());
         let mut served =
             self.servers.iter().filter_map(|it| it.report.as_ref()?.client_tls.as_ref());

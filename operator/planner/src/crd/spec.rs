@@ -322,6 +322,12 @@ pub struct ZabClusterSpec {
     #[schemars(range(min = 0))]
     pub replace_lost_volumes_after_seconds: Option<i64>,
 
+    /// If true, `replaceLostVolumesAfterSeconds` also applies to a drained node: it is cordoned,
+    /// and the server's pod cannot be scheduled. Set this if upgrades drain all nodes of a pool
+    /// before they delete one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replace_drained_volumes: Option<bool>,
+
     /// Labels and annotations for every object that the operator creates for this ensemble. Pods
     /// get them too, so changing them triggers a rolling restart.
     #[serde(default, skip_serializing_if = "CommonMetadata::is_empty")]

@@ -124,7 +124,8 @@ fn advertised_service(value: &str) -> Option<&str> {
     let (peer, client) = value.split_once(';')?;
     let cluster = peer.split('.').nth(1)?.strip_suffix(&names::peers_service(""))?;
     let (host, _) = client.split_once(':')?;
-    let (service, _) = host.strip_suffix(".svc")?.split_once('.')?;
+    // The cluster's domain may follow.
+    let [service, _, "svc", ..] = Vec::from_iter(host.split('.'))[..] else { return None };
     names::is_numbered_service(cluster, service).then_some(host)
 }
 

@@ -8,6 +8,7 @@ use kube_core::{Resource, ResourceExt};
 use serde::Serialize;
 
 use crate::crd::spec::ClientTlsMode;
+use crate::crd::status::ConnectionStatus;
 use crate::crd::{ZabCluster, ZabClusterStatus, ZabObserverPool, ZabUser};
 use crate::model::desired::Desired;
 use crate::model::pool::DesiredPool;
@@ -52,9 +53,10 @@ impl Endpoint {
             ClientTlsMode::Permissive => cluster.spec.client_tls() != ClientTlsMode::Disabled,
             ClientTlsMode::Required => true,
         };
+        let (host, hosts) = hosts(cluster, status, None);
         Self {
-            host: names::client_host(&cluster.name_any(), &cluster.namespace().unwrap_or_default()),
-            hosts: hosts(status, None),
+            host,
+            hosts,
             outside: status.outside_addresses.clone(),
             uses_tls,
             ca_bundle: status.ca_bundle().filter(|_| uses_tls).map(str::to_owned),
@@ -63,12 +65,8 @@ impl Endpoint {
 
     /// Returns the endpoint of the observers of `pool`.
     pub fn of_pool(cluster: &ZabCluster, status: &ZabClusterStatus, pool: &str) -> Self {
-        Self {
-            host: names::service_host(pool, &cluster.namespace().unwrap_or_default()),
-            hosts: hosts(status, Some(pool)),
-            outside: Vec::new(),
-            ..Self::new(cluster, status)
-        }
+        let (host, hosts) = hosts(cluster, status, Some(pool));
+        Self { host, hosts, outside: Vec::new(), ..Self::new(cluster, status) }
     }
 
     /// Returns the entries that hold no credentials.
@@ -93,9 +91,23 @@ impl Endpoint {
     }
 }
 
-fn hosts(status: &ZabClusterStatus, pool: Option<&str>) -> Vec<String> {
+/// Returns `host` as clients get it. musl does not use the search domains for a name that has
+/// `ndots` dots or more.
+pub fn with_domain(host: &str, status: &ConnectionStatus) -> String {
+    status.domain.as_ref().map_or_else(|| host.to_owned(), |domain| format!("{host}.{domain}"))
+}
+
+/// Returns the host of the client Service, and those of the numbered Services.
+fn hosts(
+    cluster: &ZabCluster,
+    status: &ZabClusterStatus,
+    pool: Option<&str>,
+) -> (String, Vec<String>) {
     let own = status.connections.iter().find(|it| it.pool.as_deref() == pool);
-    own.map(|it| it.hosts.clone()).unwrap_or_default()
+    let in_full = |host: &String| own.map_or_else(|| host.clone(), |own| with_domain(host, own));
+    let service = pool.map_or_else(|| names::client_service(&cluster.name_any()), str::to_owned);
+    let host = names::service_host(&service, &cluster.namespace().unwrap_or_default());
+    (in_full(&host), own.iter().flat_map(|it| &it.hosts).map(in_full).collect())
 }
 
 /// Returns the names of the Services for the connect string of `pool`, or else of the voters. They
@@ -106,6 +118,33 @@ pub fn numbered_services(desired: &Desired, pool: Option<&DesiredPool>) -> Vec<S
     let of_voters = desired.counts.iter().filter(|zone| zone.voters > 0).count();
     let zones = pool.map_or(of_voters, |pool| pool.zones.len());
     (1..=zones.max(ADDRESSES_MIN)).map(|number| names::numbered_service(&prefix, number)).collect()
+}
+
+/// Returns the names of the Services that each lead to one voter of a zone that has several. They
+/// continue the numbers of [`numbered_services`], and appear only in `/zookeeper/config`.
+pub fn single_voter_services(desired: &Desired) -> Vec<String> {
+    let sizes = || desired.counts.iter().map(|zone| zone.voters).filter(|voters| *voters > 0);
+    let shared = sizes().filter(|voters| *voters > 1).count();
+    let count = match sizes().count() {
+        _ if desired.services.advertise_pods || desired.services.per_server.is_some() => 0,
+        // The Services are read before these zones are known.
+        _ if desired.has_auto_zones => {
+            sizes().sum::<usize>().saturating_sub(ADDRESSES_MIN).min(ADDRESSES_MIN)
+        }
+        // The Services of the largest zone already lead to single pods.
+        ..ADDRESSES_MIN => shared.saturating_sub(1),
+        _ => shared,
+    };
+    let numbers = (numbered_services(desired, None).len() + 1..).take(count);
+    numbers.map(|number| names::numbered_service(&desired.name, number)).collect()
+}
+
+/// Returns the cluster's DNS domain from the `resolv.conf` of a pod in `namespace`.
+pub fn cluster_domain(resolver_config: &str, namespace: &str) -> Option<String> {
+    let own = format!("{namespace}.svc.");
+    let lists = resolver_config.lines().filter_map(|line| line.strip_prefix("search"));
+    let domain = lists.flat_map(str::split_whitespace).find_map(|it| it.strip_prefix(&own))?;
+    Some(domain.trim_end_matches('.').to_owned())
 }
 
 /// Returns the metadata of an ensemble's connection Secret.

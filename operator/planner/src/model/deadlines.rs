@@ -83,7 +83,8 @@ impl Reason {
             | Self::UnmarkedVolumes
             | Self::Unreachable
             | Self::Unreadable
-            | Self::UnsafeStep => NeedsAdministrator,
+            | Self::UnsafeStep
+            | Self::VolumeInOtherZone => NeedsAdministrator,
             // A wait gets this reason only after its own deadline: see `restarting::down_reason`.
             Self::CannotStart => After(Duration::ZERO, CHECK_POD),
             Self::InvalidSpec | Self::SizeUnknown => After(Duration::ZERO, "correct the spec"),
@@ -116,6 +117,8 @@ impl Reason {
                 NEW_VOLUME,
                 "fix the cause, or correct or revert the storage class in the spec",
             ),
+            // A node is also drained for a reboot, which needs no administrator.
+            Self::NodeDrained => After(NEW_NODE, "uncordon the node, or replace the volume"),
             Self::TemplatePending => After(SHORT, "check that kube-controller-manager is running"),
             Self::RestoreFailed => After(
                 RETRIES,

@@ -39,6 +39,15 @@ pub struct Settings {
     pub site: String,
     /// Whether the API server lets users resize a running pod.
     pub can_resize_pods: bool,
+    /// The DNS domain of the Kubernetes cluster, if it is known.
+    pub cluster_domain: Option<String>,
+}
+
+impl Settings {
+    fn image_defaults(&self) -> ImageDefaults {
+        let repository = self.server_image_repository.clone();
+        ImageDefaults { repository, version: self.server_version.clone() }
+    }
 }
 
 /// The desired state of an ensemble.
@@ -79,6 +88,8 @@ pub struct Desired {
     pub has_default_user: bool,
     /// See [`Settings::can_resize_pods`].
     pub can_resize_pods: bool,
+    /// See [`Settings::cluster_domain`].
+    pub cluster_domain: Option<String>,
     /// The validation error, if the spec is invalid. An invalid spec changes nothing.
     pub problem: Option<SpecError>,
     /// The likely mistakes that do not keep the spec from being applied, as clauses.
@@ -111,6 +122,8 @@ pub struct Desired {
     pub replace_volumes: Vec<String>,
     /// How long a node must be gone before its volumes are replaced, if they ever are.
     pub replace_lost_after: Option<Duration>,
+    /// Whether `replace_lost_after` also applies to a drained node.
+    pub replaces_drained: bool,
     /// `spec.commonMetadata`. The settings of the pods and of the PVCs already include it.
     pub metadata: CommonMetadata,
 }
@@ -124,13 +137,9 @@ impl Desired {
         let counts = counts(spec, &sites);
         let standby = standby_request(cluster);
         let config = config(spec, &sites);
-        let (mut pods, mut data) = (spec.pods.clone(), spec.storage.data.clone());
+        let mut pods = spec.pods.clone();
         spec.common_metadata.add_to_maps(&mut pods.labels, &mut pods.annotations);
-        spec.common_metadata.add_to_maps(&mut data.labels, &mut data.annotations);
-        let image_defaults = ImageDefaults {
-            repository: settings.server_image_repository.clone(),
-            version: settings.server_version.clone(),
-        };
+        let image_defaults = settings.image_defaults();
         Self {
             // The API server always sets these fields.
             name: cluster.name_any(),
@@ -173,8 +182,9 @@ impl Desired {
             has_pod_defaults: true,
             has_default_user: false,
             can_resize_pods: settings.can_resize_pods,
+            cluster_domain: settings.cluster_domain.clone(),
             classes: spec.storage.classes(),
-            storage: Storage { data: without_reserved_keys(data), log: spec.storage.log.clone() },
+            storage: Storage { data: data_volume(spec), log: spec.storage.log.clone() },
             tls: spec.tls.clone(),
             services: spec.services.clone(),
             disruption: spec.disruption.clone(),
@@ -188,6 +198,7 @@ impl Desired {
             replace_volumes: spec.maintenance.replace_volumes.clone(),
             replace_lost_after: (spec.replace_lost_volumes_after_seconds)
                 .and_then(|seconds| seconds.try_into().ok().map(Duration::from_secs)),
+            replaces_drained: spec.replace_drained_volumes == Some(true),
             metadata: spec.common_metadata.clone(),
         }
     }
@@ -197,15 +208,15 @@ impl Desired {
         self.sites.are_set() || !self.servers.placement.values.is_empty()
     }
 
-    /// Returns a copy whose voters are spread over `zones`, each a name and a label value. If there
+    /// Returns a copy whose voters are spread over `zones`, with the label `values`. If there
     /// are more zones than voters, the first ones are used.
-    pub fn with_zones(&self, zones: Vec<(String, String)>) -> Self {
+    pub fn with_zones(&self, zones: &[String], values: BTreeMap<String, String>) -> Self {
         let voters = self.counts.iter().map(|zone| zone.voters).sum();
-        let used = BTreeSet::from_iter(zones.iter().take(voters).map(|(name, _)| name.clone()));
+        let used = BTreeSet::from_iter(zones.iter().take(voters).cloned());
         let counts = spread(voters, used.len()).into_iter().zip(used);
         let counts = counts.map(|(voters, name)| ZoneVoters { name: Some(name), voters }).collect();
         let mut desired = Self { counts, ..self.clone() };
-        desired.servers.placement.values = zones.into_iter().collect();
+        desired.servers.placement.values = values;
         desired
     }
 
@@ -341,8 +352,11 @@ fn image(image: &Image, version: Option<&str>, defaults: &ImageDefaults) -> Stri
     format!("{repository}:{tag}")
 }
 
-/// Drops user labels and annotations under `zab.dev/`, which are reserved for the operator.
-fn without_reserved_keys(mut volume: DataVolume) -> DataVolume {
+/// Returns `spec.storage.data` with the common metadata. It drops the labels and annotations under
+/// `zab.dev/`, which are reserved for the operator.
+fn data_volume(spec: &ZabClusterSpec) -> DataVolume {
+    let (mut volume, common) = (spec.storage.data.clone(), spec.common_metadata.without_tracking());
+    common.add_to_maps(&mut volume.labels, &mut volume.annotations);
     let is_unreserved = |name: &String, _: &mut String| !name.starts_with(names::DOMAIN);
     volume.labels.retain(is_unreserved);
     volume.annotations.retain(is_unreserved);

@@ -167,6 +167,8 @@ string_enum! {
         NoServerReady,
         /// The spec has no zones.
         NoZones,
+        /// The volume of a server is on a node that is drained.
+        NodeDrained,
         /// The volume of a server is on a node that is gone.
         NodeGone,
         /// The ensemble has not bootstrapped yet.
@@ -294,6 +296,8 @@ string_enum! {
         UpToDate,
         /// All servers have a valid certificate.
         Valid,
+        /// A new volume was bound outside the zone of its server.
+        VolumeInOtherZone,
         /// The PVCs could not be listed.
         VolumesUnknown,
         /// This site waits for the servers or the operator of another site.

@@ -90,5 +90,12 @@ pub fn request(
     if !addresses.is_empty() {
         request["spec"]["ipAddresses"] = json!(addresses);
     }
+    let (mut common, mut secret) = (desired.metadata.without_tracking(), json!({}));
+    // cert-manager refuses its own annotations in the template.
+    common.annotations.retain(|key, _| !key.starts_with("cert-manager.io/"));
+    common.add_to(&mut secret);
+    if let Some(metadata) = secret.get("metadata") {
+        request["spec"]["secretTemplate"] = metadata.clone();
+    }
     Object::new(desired, Kind::Certificate, &request)
 }

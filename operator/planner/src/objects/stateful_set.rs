@@ -176,7 +176,7 @@ fn set(
     };
     let mut set = Object::new(desired, Kind::StatefulSet, &set);
     let claims = set.value["spec"]["volumeClaimTemplates"].as_array_mut().into_iter().flatten();
-    claims.for_each(|claim| desired.metadata.add_to(claim));
+    claims.for_each(|claim| desired.metadata.without_tracking().add_to(claim));
     // The template carries its revision name, so the applied hash does not need to cover it.
     set.value["spec"]["template"] = revision.pod_template(&desired.name, zone);
     set

@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::crd::spec::{KeyType, Tls};
 use crate::error::Refusal;
 use crate::model::address;
-use crate::model::connection::numbered_services;
+use crate::model::connection::{numbered_services, single_voter_services};
 use crate::model::desired::Desired;
 use crate::model::pool::DesiredPool;
 use crate::names;
@@ -226,7 +226,8 @@ pub fn requested_names(desired: &Desired, pools: &[DesiredPool]) -> BTreeSet<Str
         all.extend([format!("{host}.{CLUSTER_DOMAIN}"), host]);
     }
     let owners = pools.iter().map(Some).chain([None]);
-    for service in owners.flat_map(|pool| numbered_services(desired, pool)) {
+    let numbered = owners.flat_map(|pool| numbered_services(desired, pool));
+    for service in numbered.chain(single_voter_services(desired)) {
         let host = names::service_host(&service, namespace);
         all.extend([format!("{host}.{CLUSTER_DOMAIN}"), host]);
     }

@@ -20,6 +20,7 @@ use serde_json::Value;
 use crate::crd::spec::WhenScaled;
 use crate::crd::{ZabClusterStatus, ZabObserverPool};
 use crate::error::ObserveError;
+use crate::model::connection::ADDRESSES_MIN;
 use crate::model::drift;
 use crate::model::ensemble::{Configuration, Ensemble, Member};
 use crate::model::quorum::ServerId;
@@ -77,6 +78,9 @@ pub struct Inventory {
     pub outside: Outside,
     /// The zones of the nodes, and the nodes that are gone.
     pub nodes: Nodes,
+    /// How many more Services the namespace's quotas allow. It is `None` if no limit is known, or
+    /// if no connect string lacks a Service.
+    pub services_left: Option<usize>,
 }
 
 /// The results of requests to outside client addresses, by `host:port`.
@@ -196,6 +200,7 @@ impl Inventory {
             restore: None,
             outside: Outside::default(),
             nodes: self.nodes.clone(),
+            services_left: None,
         }
     }
 
@@ -212,12 +217,13 @@ impl Inventory {
 
     /// Whether watches report every change to this inventory of the ensemble `name`, which makes it
     /// safe to cache. Watches do not cover failed reads, objects without the ensemble label,
-    /// Jobs, outside addresses, or the reason why a pod is missing or has no node.
+    /// Jobs, quotas, outside addresses, or the reason why a pod is missing or has no node.
     pub fn is_watched(&self, name: &str) -> bool {
         let has_observers = self.pools != Pools::default();
         self.is_all_watched(name)
             && self.restore.is_none()
             && !self.nodes.is_polled
+            && self.services_left.is_none_or(|left| left >= ADDRESSES_MIN)
             && self.outside == Outside::default()
             && self.members().is_none_or(|stored| stored.table.site.is_none())
             && !matches!(self.certificates, Some(Err(_)))

@@ -97,7 +97,7 @@ pub struct Age {
     /// The time since its pod's readiness or termination state changed. Without a pod, the time
     /// spent waiting for a pod of the same revision.
     pub stage: Duration,
-    /// The time for which the node of its volume has been gone.
+    /// The time for which the node of its volume has been gone, or drained if the spec counts that.
     pub node_gone: Duration,
 }
 
@@ -117,7 +117,7 @@ impl Memory {
         }
         let samples: BTreeMap<ServerId, ServerSample> = servers
             .iter()
-            .map(|server| (server.member.id, self.sample_server(server, uptime)))
+            .map(|server| (server.member.id, self.sample_server(desired, server, uptime)))
             .collect();
         let age = |sample: &ServerSample| Age {
             pod: uptime.saturating_sub(sample.pod_since),
@@ -188,7 +188,7 @@ impl Memory {
         leader_view.synced.iter().map(since).collect()
     }
 
-    fn sample_server(&self, server: &Server, uptime: Duration) -> ServerSample {
+    fn sample_server(&self, desired: &Desired, server: &Server, uptime: Duration) -> ServerSample {
         let pod = server.pod.as_ref().map(|pod| pod.uid.clone());
         let stage = server.pod.as_ref().map(|pod| (pod.terminating, pod.ready));
         let same_pod = self.samples.get(&server.member.id).filter(|sample| sample.pod == pod);
@@ -196,8 +196,9 @@ impl Memory {
         let same_stage = same_pod
             .filter(|sample| sample.stage == stage && sample.pending_revision == pending_revision);
         let gone_since = same_pod.and_then(|sample| sample.node_gone_since).unwrap_or(uptime);
+        let counts = server.lost_node.iter().any(|it| it.is_gone() || desired.replaces_drained);
         ServerSample {
-            node_gone_since: server.gone_node.as_ref().map(|_| gone_since),
+            node_gone_since: counts.then_some(gone_since),
             pod,
             pod_since: same_pod.map_or(uptime, |sample| sample.pod_since),
             stage,

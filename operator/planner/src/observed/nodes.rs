@@ -1,4 +1,4 @@
-//! What the operator knows about nodes: their zones, and which of them are gone.
+//! What the operator knows about nodes: their zones, and which of them are gone or drained.
 
 use std::collections::BTreeMap;
 
@@ -6,6 +6,23 @@ use k8s_openapi::api::core::v1::{NodeSelectorRequirement, PersistentVolume, PodS
 
 /// The taint with which an administrator declares that a node is shut down.
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+
+/// The taint of a cordoned node.
+const CORDONED: &str = "node.kubernetes.io/unschedulable";
+/// The taint of a node whose kubelet does not report.
+const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
+
+/// Parts of the taints that a node has while it starts, is drained or is unhealthy. Other taints
+/// reserve a node for certain pods.
+const TEMPORARY_TAINTS: [&str; 7] = [
+    "node.kubernetes.io/",
+    "node.cloudprovider.kubernetes.io/",
+    "karpenter.sh/",
+    "ToBeDeletedByClusterAutoscaler",
+    "cluster-autoscaler.kubernetes.io/",
+    "node.cluster.x-k8s.io/",
+    "/agent-not-ready",
+];
 
 /// The last parts of the labels by which storage drivers name one node, such as
 /// `kubernetes.io/hostname` and `topology.topolvm.io/node`. Other labels may name a zone or a rack.
@@ -21,8 +38,8 @@ pub struct Nodes {
     pub zones: BTreeMap<String, String>,
     /// The zones of the nodes that the pods may use, those with the most nodes first.
     pub usable_zones: Vec<String>,
-    /// The nodes that are gone, by the UID of a PVC whose volume is on them.
-    pub gone: BTreeMap<String, String>,
+    /// The nodes that are gone or drained, by the UID of a PVC whose volume is on them.
+    pub lost: BTreeMap<String, LostNode>,
     /// Whether these facts must be read again in each reconcile.
     pub is_polled: bool,
 }
@@ -31,6 +48,34 @@ impl Nodes {
     /// Returns the zone of a voter's `node`, if it is known.
     pub fn zone_of(&self, node: Option<&str>) -> Option<&str> {
         self.zones.get(node?).map(String::as_str)
+    }
+}
+
+/// A node that has a volume of a server, and cannot run its pod.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LostNode {
+    /// The node of this name is deleted or out of service.
+    Gone(String),
+    /// The node of this name is cordoned, and the server's pod on it has ended.
+    Drained(String),
+}
+
+impl LostNode {
+    /// Judges the node `name` of a volume whose pod has no node. `matching` are the existing nodes
+    /// that it may refer to.
+    pub fn of(name: String, matching: &[Node]) -> Option<Self> {
+        let mut in_service = matching.iter().filter(|it| !it.has_taint(OUT_OF_SERVICE)).peekable();
+        if in_service.peek().is_none() {
+            return Some(Self::Gone(name));
+        }
+        // A pod that was force-deleted may still run on a node that does not respond.
+        let is_drained = |it: &Node| it.has_taint(CORDONED) && !it.has_taint(UNREACHABLE);
+        in_service.all(is_drained).then_some(Self::Drained(name))
+    }
+
+    /// Whether the node is gone, and not merely drained.
+    pub fn is_gone(&self) -> bool {
+        matches!(self, Self::Gone(_))
     }
 }
 
@@ -63,12 +108,17 @@ impl Node {
         self.labels.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
     }
 
-    /// Whether an administrator has declared that the node is shut down.
-    pub fn is_out_of_service(&self) -> bool {
-        self.taints.iter().any(|taint| taint.key == OUT_OF_SERVICE)
+    fn has_taint(&self, key: &str) -> bool {
+        self.taints.iter().any(|taint| taint.key == key)
+    }
+
+    /// Whether `pod` tolerates all taints, including the temporary ones.
+    pub fn is_available_to(&self, pod: &PodSpec) -> bool {
+        self.taints.iter().all(|taint| tolerates(pod, taint))
     }
 
     /// Whether the selectors and tolerations of `pod` allow this node, which has the name `name`.
+    /// Temporary taints do not count.
     pub fn admits(&self, name: &str, pod: &PodSpec) -> bool {
         let mut selected = pod.node_selector.iter().flatten();
         let affinity = pod.affinity.as_ref().and_then(|it| it.node_affinity.as_ref());
@@ -82,8 +132,12 @@ impl Node {
         });
         selected.all(|(key, value)| self.label(key) == Some(value.as_str()))
             && has_affinity
-            && self.taints.iter().all(|taint| tolerates(pod, taint))
+            && self.taints.iter().all(|taint| is_temporary(taint) || tolerates(pod, taint))
     }
+}
+
+fn is_temporary(taint: &Taint) -> bool {
+    taint.key != OUT_OF_SERVICE && TEMPORARY_TAINTS.iter().any(|part| taint.key.contains(part))
 }
 
 fn meets(value: Option<&str>, requirement: &NodeSelectorRequirement) -> bool {

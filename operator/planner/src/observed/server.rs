@@ -11,10 +11,10 @@ use crate::model::ensemble::{Member, ZoneName};
 use crate::model::quorum::{ServerId, majority};
 use crate::model::revision::template_revision;
 use crate::names;
-use crate::observed::inventory::parse::OUT_OF_MEMORY;
 use crate::observed::inventory::{
     self, ContainerState, Inventory, Kind, ObjectKey, Pod, Readiness, Volume,
 };
+use crate::observed::nodes::LostNode;
 use crate::observed::server_report::{ServerReport, WaitReason};
 use crate::observed::standby_report::StandbyReport;
 
@@ -40,9 +40,6 @@ const UNSCHEDULABLE: &str = "Unschedulable";
 /// 1.33.
 const VOLUME_ELSEWHERE: [&str; 2] = ["volume node affinity", "PersistentVolume's node affinity"];
 
-/// The error strings for `ENOSPC` and `EDQUOT` in glibc and musl.
-const VOLUME_FULL: [&str; 3] = ["No space left on device", "Disk quota exceeded", "Quota exceeded"];
-
 /// A member with its observed state.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Server {
@@ -65,8 +62,8 @@ pub struct Server {
     pub other_ensemble: Option<String>,
     /// Why the server is running without opening its data, if it is. `report` is then `None`.
     pub wait_reason: Option<WaitReason>,
-    /// The node that has a volume of the server, if that node is gone and the pod has no other.
-    pub gone_node: Option<String>,
+    /// The node that has a volume of the server, if it is gone or drained and the pod has no node.
+    pub lost_node: Option<LostNode>,
     /// Whether a PVC of the server is being deleted. Its data then lasts only as long as its pod.
     pub is_losing_volumes: bool,
     /// The state derived from the other fields.
@@ -118,10 +115,14 @@ impl Server {
             live.and_then(|live| template_revision(live)).filter(|_| pod.is_none());
         let pending_revision = pending_revision.map(str::to_owned);
         let claims = inventory.group.volumes.iter().flatten();
-        let mut claims = claims.filter(|(name, _)| names::pod(name) == Some(&member.pod));
+        let claims = claims.filter(|(name, _)| names::pod(name) == Some(&member.pod));
         let is_losing_volumes = claims.clone().any(|(_, claim)| claim.terminating);
-        let gone_node = claims.find_map(|(_, claim)| inventory.nodes.gone.get(&claim.uid).cloned());
-        let gone_node = gone_node.filter(|_| pod.as_ref().is_some_and(|pod| pod.node.is_none()));
+        let lost_node = claims.filter_map(|(_, claim)| inventory.nodes.lost.get(&claim.uid)).min();
+        // A pod that tolerates the cordon is about to return to its node.
+        let is_kept_out = |node: &&LostNode| {
+            pod.iter().any(|pod| pod.node.is_none() && (node.is_gone() || is_unschedulable(pod)))
+        };
+        let lost_node = lost_node.filter(is_kept_out).cloned();
         let member = member.clone();
         let state = ServerState::Unknown;
         Self {
@@ -134,7 +135,7 @@ impl Server {
             report,
             other_ensemble,
             wait_reason,
-            gone_node,
+            lost_node,
             is_losing_volumes,
             state,
         }
@@ -171,7 +172,7 @@ impl Server {
             report: report.ok(),
             other_ensemble: None,
             wait_reason: None,
-            gone_node: None,
+            lost_node: None,
             is_losing_volumes: false,
         }
     }
@@ -240,9 +241,12 @@ impl Server {
         ServerState::Down(detail)
     }
 
-    /// Returns a clause about the volume of the server, if its node is gone.
+    /// Returns a clause about the volume of the server, if its node is gone or drained.
     pub fn lost_volume(&self) -> Option<String> {
-        self.gone_node.as_ref().map(|node| format!("its volume is on node {node}, which is gone"))
+        Some(match self.lost_node.as_ref()? {
+            LostNode::Gone(node) => format!("its volume is on node {node}, which is gone"),
+            LostNode::Drained(node) => format!("its volume is on node {node}, which is drained"),
+        })
     }
 
     /// Returns the node that the server's pod is scheduled on.
@@ -472,8 +476,7 @@ impl Server {
 
     /// Whether the server's pod is unschedulable, which is rarely the revision's fault.
     pub fn has_no_node(&self) -> bool {
-        let stopped = self.live_pod().map(|pod| &pod.process);
-        matches!(stopped, Some(ContainerState::Stopped { reason, .. }) if reason == UNSCHEDULABLE)
+        self.live_pod().is_some_and(is_unschedulable)
     }
 
     /// Whether the server's pod is waiting for a node that an autoscaler could add. A new node does
@@ -481,36 +484,13 @@ impl Server {
     pub fn may_get_a_new_node(&self) -> bool {
         let is_about_claim = |message: &str| message.to_lowercase().contains("volumeclaim");
         self.has_no_node()
-            && self.gone_node.is_none()
+            && !self.lost_node.as_ref().is_some_and(LostNode::is_gone)
             && !self.stop_message().is_some_and(is_about_claim)
     }
 
-    /// Returns the next action for an administrator, if the state of the pod shows the cause.
-    pub fn remedy(&self) -> Option<&'static str> {
-        if self.state == ServerState::Missing {
-            return Some("check the events of the StatefulSet, quotas and admission policies");
-        }
-        let pod = self.live_pod()?;
-        let ContainerState::Stopped { reason, message } = &pod.process else { return None };
-        if reason == OUT_OF_MEMORY || pod.ran_out_of_memory {
-            return Some("raise spec.pods.resources.limits.memory");
-        }
-        if STUCK.contains(&reason.as_str()) && reason.contains("Image") {
-            return Some("check that the image exists and that the node may pull it");
-        }
-        if VOLUME_FULL.iter().any(|error| message.contains(error)) {
-            return Some("a volume is full, so raise its size in spec.storage");
-        }
-        if self.gone_node.is_some() {
-            return Some("restore a majority of the servers, or use spec.recovery");
-        }
-        if VOLUME_ELSEWHERE.iter().any(|error| message.contains(error)) {
-            return Some(
-                "add a node that can mount the pod's volume; if that volume was on a node that is \
-                 permanently gone, run kubectl zab replace with the pod's name",
-            );
-        }
-        self.may_get_a_new_node().then_some("add a node that fits the pod, or change spec.pods")
+    /// Whether the nodes that fit the server's pod cannot mount its volume.
+    pub fn has_volume_elsewhere(&self) -> bool {
+        self.stop_message().is_some_and(|it| VOLUME_ELSEWHERE.iter().any(|part| it.contains(part)))
     }
 
     fn stop_message(&self) -> Option<&str> {
@@ -573,6 +553,10 @@ impl Server {
     pub fn live_pod(&self) -> Option<&Pod> {
         self.pod.as_ref().filter(|pod| !pod.terminating)
     }
+}
+
+fn is_unschedulable(pod: &Pod) -> bool {
+    matches!(&pod.process, ContainerState::Stopped { reason, .. } if reason == UNSCHEDULABLE)
 }
 
 /// Whether the report comes from the single voter of release `eb5989e`, which ran as a standalone

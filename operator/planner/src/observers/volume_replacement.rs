@@ -17,6 +17,7 @@ use crate::plan::rollout::gates::Blocker;
 use crate::plan::rollout::majority;
 use crate::plan::step::PlanBuilder;
 use crate::plan::storage::lost_volumes::Group;
+use crate::plan::storage::new_claims;
 use crate::plan::storage::storage_class::{ClassChange, Next};
 use crate::plan::storage::volume_probe::{Probe, UNCHECKED};
 use crate::plan::timing;
@@ -86,7 +87,8 @@ pub(super) fn plan_lost(
     builder: &mut PlanBuilder,
 ) -> bool {
     let (desired, storage, ages) = (&voters.desired, &state.pool.storage, &voters.ages);
-    let group = Group { desired, storage, inventory: observed, servers: &state.servers, ages };
+    let servers = &state.servers;
+    let group = Group { desired, storage, inventory: observed, servers, ages, unproven: None };
     let gate = |server: &Server| {
         check_voters(voters)?;
         if desired.rollout.paused && !server.is_stopped() {
@@ -96,8 +98,9 @@ pub(super) fn plan_lost(
     };
     let mut own = PlanBuilder::default();
     group.plan(gate, &mut own);
-    state.waits.append(&mut own.waits);
     let is_idle = is_idle && own.steps.is_empty();
+    new_claims::create(servers, storage, observed, builder);
+    state.waits.append(&mut own.waits);
     builder.append(own);
     is_idle
 }

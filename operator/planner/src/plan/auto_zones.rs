@@ -22,6 +22,8 @@ use crate::observed::nodes::{Node, Nodes, Unread};
 
 /// Three zones let every allowed number of voters above one survive the loss of a zone.
 pub const ZONES: usize = 3;
+/// The start of the message about an ensemble that got no zones. An event repeats that message.
+pub const TOO_FEW_ZONES: &str = "spec.autoZones did not find three zones at the bootstrap";
 const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// The length of `spec.zones[].name`.
 const NAME_CHARS_MAX: usize = 11;
@@ -32,14 +34,15 @@ pub fn observe(desired: &Desired, inventory: &Inventory, all: &BTreeMap<String, 
         return Nodes::default();
     }
     let key = &desired.servers.placement.topology_key;
-    // Azure gives the zone 0 to the nodes that may be in any zone.
-    let is_zone = |value: &&str| !value.is_empty() && (*value != "0" || key != ZONE_LABEL);
+    let is_zone =
+        |value: &&str| !value.is_empty() && (!is_fault_domain(value) || key != ZONE_LABEL);
     let zone_of = |node: &Node| node.label(key).filter(is_zone).map(str::to_owned);
     let pod = PodSpec::deserialize(&pods::revision(desired).pods["spec"]).unwrap_or_default();
     let mut sizes: BTreeMap<String, usize> = BTreeMap::new();
     let usable = all.iter().filter(|(name, node)| node.admits(name, &pod));
-    for zone in usable.filter_map(|(_, node)| zone_of(node)) {
-        *sizes.entry(zone).or_default() += 1;
+    // A cordoned node shows that its zone exists, but zones that can run a pod now come first.
+    for (zone, node) in usable.filter_map(|(_, node)| Some((zone_of(node)?, node))) {
+        *sizes.entry(zone).or_default() += usize::from(node.is_available_to(&pod));
     }
     let mut usable_zones = Vec::from_iter(sizes.keys().cloned());
     usable_zones.sort_by_key(|zone| Reverse(sizes[zone]));
@@ -77,16 +80,46 @@ pub fn resolved(desired: &Desired, inventory: &Inventory) -> Desired {
         return desired.clone();
     }
     let good = recorded_last_good(desired, inventory).and_then(|name| inventory.revision(&name));
-    let in_use = good.iter().flat_map(|good| good.placement.values.clone());
-    let known: BTreeMap<String, String> = found.into_iter().chain(in_use).collect();
-    if let Some(name) = zones.iter().find(|name| !known.contains_key(*name)) {
-        let problem = SpecError::Zones(format!(
-            "this ensemble has volumes in the zone {name}, and spec.autoZones finds no node \
-             there. Add such a node, or list the zones"
-        ));
-        return desired.with_problem(problem);
+    // Release 0.5.0 took fault domains for zones. Later sources overrule earlier ones.
+    let domains = zones.iter().filter(|it| is_fault_domain(it)).map(|it| (it.clone(), it.clone()));
+    let mut known = BTreeMap::from_iter(domains);
+    known.extend(with_names(&inventory.nodes.usable_zones));
+    known.extend(zones_of_claims(desired, inventory));
+    known.extend(
+        inventory.bootstrap.iter().flatten().flat_map(|it| it.ensemble.placement.values.clone()),
+    );
+    known.extend(good.iter().flat_map(|good| good.placement.values.clone()));
+    known.retain(|name, _| zones.contains(name));
+    // A zone with an unknown label gets no StatefulSet, but the others may be a majority.
+    match used.is_empty() || used.iter().flatten().any(|name| known.contains_key(name)) {
+        true => desired.with_zones(&zones, known),
+        false => desired.with_problem(SpecError::Zones(no_node_message(&zones[0]))),
     }
-    desired.with_zones(zones.into_iter().map(|name| (name.clone(), known[&name].clone())).collect())
+}
+
+/// Returns the clause for `zones` that have volumes, and whose node label is unknown.
+pub(super) fn no_node_message(zones: &str) -> String {
+    format!(
+        "this ensemble has volumes in the zone {zones}, and spec.autoZones finds no node there. \
+         Add such a node, or list the zones"
+    )
+}
+
+/// Returns the name and the label value of each zone that a PVC records.
+fn zones_of_claims(desired: &Desired, inventory: &Inventory) -> Vec<(String, String)> {
+    let zones = inventory.group.volumes.iter().flatten().filter_map(|(name, claim)| {
+        let (key, value) = claim.annotations.get(names::TOPOLOGY_ANNOTATION)?.split_once('=')?;
+        let zone = names::zone(&desired.name, names::pod(name)?)??;
+        (key == desired.servers.placement.topology_key && claim.belongs_to_member())
+            .then(|| (zone, value.to_owned()))
+    });
+    zones.collect()
+}
+
+/// Azure labels a node that has no zone with its fault domain. Other clouds number real zones, but
+/// with several digits.
+fn is_fault_domain(value: &str) -> bool {
+    matches!(value.as_bytes(), [b'0'..=b'9'])
 }
 
 /// Whether `resolved` has a zone whose objects are not in `inventory`, which was read before the
@@ -129,8 +162,7 @@ pub fn with_names(values: &[String]) -> Vec<(String, String)> {
     values.iter().map(|value| (name(value), value.clone())).collect()
 }
 
-/// Returns `desired` with a warning for each field that needs a permission which the operator
-/// lacks.
+/// Returns `desired` with a warning for each field that lacks a permission or another field.
 pub fn with_warnings(mut desired: Desired, inventory: &Inventory) -> Desired {
     let fields = [
         ("spec.autoZones", desired.has_auto_zones && !desired.has_zones()),
@@ -142,6 +174,11 @@ pub fn with_warnings(mut desired: Desired, inventory: &Inventory) -> Desired {
             "{field} has no effect, because the operator may not read nodes and \
              PersistentVolumes (set the chart's value rbac.nodes to true)"
         ));
+    }
+    if desired.replaces_drained && desired.replace_lost_after.is_none() {
+        let warning = "spec.replaceDrainedVolumes has no effect without \
+                       spec.replaceLostVolumesAfterSeconds";
+        desired.warnings.push(warning.to_owned());
     }
     desired
 }

@@ -145,12 +145,23 @@ pub fn annotate<'a>(
             let value = annotations.has_default_user.then_some("true");
             patch["metadata"]["annotations"][names::DEFAULT_USER_ANNOTATION] = json!(value);
         }
+        if let Some(label) = topology(desired, member, volume) {
+            patch["metadata"]["annotations"][names::TOPOLOGY_ANNOTATION] = json!(label);
+        }
         if let Some(source) = source_json(annotations) {
             patch["metadata"]["annotations"][names::SOURCE_ANNOTATION] = json!(source);
         }
         let key = ObjectKey { kind: Kind::PersistentVolumeClaim, name: name.clone() };
         Step::Patch { key, patch, purpose: "annotate" }
     })
+}
+
+/// Returns the node label of a voter's zone, if the spec does not have it.
+fn topology(desired: &Desired, member: &Member, volume: &Volume) -> Option<String> {
+    let placement = &desired.servers.placement;
+    let value = placement.values.get(member.zone.as_ref()?)?;
+    (desired.has_auto_zones && !volume.labels.contains_key(names::POOL_LABEL))
+        .then(|| format!("{}={value}", placement.topology_key))
 }
 
 fn source_json(annotations: EnsembleAnnotations<'_>) -> Option<String> {
@@ -173,6 +184,8 @@ fn outdated_claims<'a>(
             && (is_original(volume) == Some(true) || !is_synced(member, annotations, inventory))
             && source_json(annotations)
                 .is_none_or(|it| volume.annotations.get(names::SOURCE_ANNOTATION) == Some(&it))
+            && topology(desired, member, volume)
+                .is_none_or(|it| volume.annotations.get(names::TOPOLOGY_ANNOTATION) == Some(&it))
             && last_good(volume) == annotations.last_good.map(|name| (desired.uid.as_str(), name))
             && volume.voters.as_ref().map(|it| &it.voters)
                 == annotations.voting.map(|it| &it.voters);

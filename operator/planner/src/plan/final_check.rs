@@ -146,6 +146,7 @@ fn stops(step: &Step, pod: &str, inventory: &Inventory) -> bool {
         }
         // `scaling` checks a reconfiguration against the future voters, and it stops no server.
         Step::Reconfigure(_)
+        | Step::CheckAdmission(_)
         | Step::Orphan { .. }
         | Step::GeneratePassword(_)
         | Step::WriteCertificates(_)

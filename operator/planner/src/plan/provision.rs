@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
+use super::auto_zones;
 use super::claim_annotations;
 use super::context::PlanContext;
 use super::members::{addresses, promotion};
@@ -221,6 +222,10 @@ fn unknown_zones_message(
     let zones = context.ensemble.zones().into_iter().filter(is_unplaced);
     let zones: Vec<String> = zones.filter_map(|zone| zone.name).collect();
     (!zones.is_empty()).then(|| {
+        if context.desired.has_auto_zones {
+            let cause = auto_zones::no_node_message(&zones.join(" and "));
+            return format!("Some servers cannot start: {cause}.");
+        }
         format!(
             "This ensemble has servers in zones that are missing from spec.zones: {}. Add these \
              zones so that the operator can place the pods. To remove a zone, add it with state \

@@ -90,6 +90,7 @@ fn taken_down<'a>(context: &PlanContext<'a>, step: &Step) -> Option<&'a Server> 
             names::pod(&key.name) == Some(&server.member.pod)
                 && claim.is_some_and(|it| it.may_have_data)
         }
+        Step::CheckAdmission(claim) => names::pod(&claim.key.name) == Some(&server.member.pod),
         _ => {
             step.restart().is_some_and(|restart| restart.pod == server.member.pod)
                 && (server.serves() || synced.is_some_and(|it| it.contains(&server.member.id)))

@@ -31,6 +31,8 @@ pub const TIE_BREAKER: &str = "because a tie-breaker hands leadership on";
 pub enum Step {
     /// Creates an object. Fails if the object exists.
     Create(Object),
+    /// Checks with a dry run that the object could be created once its predecessor is deleted.
+    CheckAdmission(Object),
     /// Applies an owned object (server-side apply), if it is unchanged since it was read or is
     /// still missing.
     Apply(Object),
@@ -305,6 +307,7 @@ impl Step {
         match self {
             Self::Evict(restart) | Self::ReplaceIdle { restart, .. } => Some(restart),
             Self::Create(_)
+            | Self::CheckAdmission(_)
             | Self::Apply(_)
             | Self::Replace { .. }
             | Self::Delete { .. }
@@ -334,6 +337,7 @@ impl Step {
             | Self::Evict(_)
             | Self::ReplaceIdle { .. } => true,
             Self::Apply(_)
+            | Self::CheckAdmission(_)
             | Self::Replace { .. }
             | Self::Patch { .. }
             | Self::GeneratePassword(_)
@@ -360,6 +364,7 @@ impl Step {
             },
             Self::Patch { key, .. } => key.kind == Kind::StatefulSet,
             Self::Delete { .. }
+            | Self::CheckAdmission(_)
             | Self::WriteCertificates(_)
             | Self::Reconfigure(_)
             | Self::ChangeObservers(_)
@@ -413,6 +418,7 @@ impl Step {
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Create(_) => "create",
+            Self::CheckAdmission(_) => "check_admission",
             Self::Apply(_) => "apply",
             Self::Replace { .. } => "replace",
             Self::Delete { .. } | Self::Orphan { .. } => "delete",
@@ -434,6 +440,9 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Create(object) => write!(f, "create {}", object.key),
+            Self::CheckAdmission(object) => {
+                write!(f, "verify that a new {} is admitted", object.key)
+            }
             Self::Apply(object) => write!(f, "apply {}", object.key),
             Self::Replace { object, purpose } => write!(f, "update {}: {purpose}", object.key),
             Self::Delete { key, .. } => write!(f, "delete {key}"),

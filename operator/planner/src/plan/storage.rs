@@ -1,5 +1,6 @@
 //! Plans the changes of volumes: expansion, cleanup, replacement and the move to another class.
 
+pub mod new_claims;
 pub mod volume_probe;
 
 pub mod storage_class;

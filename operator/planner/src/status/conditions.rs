@@ -95,7 +95,7 @@ fn ready(
     if stalled.status == ConditionStatus::True {
         return because(stalled);
     }
-    if let Some(wait) = report.wait(&[Reason::Fencing, Reason::Fenced]) {
+    if let Some(wait) = report.wait(&[Reason::Fencing, Reason::Fenced, Reason::NodeDrained]) {
         return Finding::from_wait(ConditionType::Ready, ConditionStatus::False, wait);
     }
     if !report.formed && degraded.status == ConditionStatus::True {

@@ -14,6 +14,7 @@ use crate::model::reasons::{ConditionStatus, ConditionType, Reason};
 use crate::model::timers::{Cause, Milestone, Observation, Progress, Subject};
 use crate::observed::memory::Memory;
 use crate::observed::quorum_view::QuorumView;
+use crate::observed::remedy;
 use crate::observed::server::{Server, not_up_message};
 use crate::outcome::{Failure, FailureKind, Outcome};
 use crate::plan::membership::Membership;
@@ -120,7 +121,7 @@ fn wait_cause(report: &Report, wait: &Wait) -> Option<Cause> {
         Some(down) => format!("{} {down}", wait.message),
         None => wait.message.clone(),
     };
-    let remedy = servers().find_map(Server::remedy).filter(|_| is_outage || wait.server.is_some());
+    let remedy = servers().find_map(remedy::of).filter(|_| is_outage || wait.server.is_some());
     let message = match next_action {
         Some(action) => deadlines::message(&description, deadline, remedy.unwrap_or(action)),
         None => description,
@@ -182,13 +183,19 @@ fn failure_cause(report: &Report, Failure { step, message, kind }: &Failure) -> 
     let may_restarts_help = pods.any(|pod| password::refers_to_secret(&report.desired, pod));
     let deadline = match (kind, step) {
         (FailureKind::WrongPassword, _) if !may_restarts_help => Duration::ZERO,
-        (FailureKind::Refused, _) => Duration::ZERO,
+        // Other refusals can pass, as when a role or a quota is applied together with the resource.
+        // Flux fails a deployment as soon as it sees `Stalled`.
+        (FailureKind::Refused, _) if step.is_for_leader() || step.is_for_volume() => Duration::ZERO,
         // The disruption budget refuses it until a drained pod has started on another node.
         (FailureKind::Transient, Step::Evict(_)) => NEW_NODE,
         _ => RETRIES,
     };
     let next_action = match step {
         Step::Evict(_) => "check the PodDisruptionBudgets that select the pod, and their pods",
+        Step::CheckAdmission(_) => {
+            "the server keeps its volumes until a new PVC would be admitted, so raise the quota, \
+             or add what a policy requires to spec.commonMetadata"
+        }
         _ if *kind == FailureKind::WrongPassword && may_restarts_help => {
             "get all voters ready, so that the operator can restart them; if it already has, \
              change spec.rollout.restartNonce; if a voter is permanently lost, delete the other \

@@ -56,7 +56,9 @@ pub(crate) enum Action {
     LoseVolume(usize),
     /// Deletes the node of the nth pod. The flag says whether its log volume is local too.
     DeleteNode(usize, bool),
-    /// Brings all deleted nodes back, with their disks.
+    /// Drains the node of the nth pod.
+    DrainNode(usize),
+    /// Brings all deleted or drained nodes back, with their disks.
     ReturnNodes,
     /// Runs `kubectl zab replace` for the nth pod.
     Replace(usize),
@@ -133,6 +135,7 @@ pub(crate) fn node_fault() -> impl Strategy<Value = Action> {
         15 => Just(Action::Reconcile(usize::MAX)),
         15 => Just(Action::Advance(10)),
         3 => (0..6_usize, any::<bool>()).prop_map(|(nth, log)| Action::DeleteNode(nth, log)),
+        2 => (0..6_usize).prop_map(Action::DrainNode),
         2 => Just(Action::ReturnNodes),
         1 => (0..6_usize).prop_map(Action::Replace),
         1 => (0..3_u8).prop_map(Action::Nonce),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use planner::connect;
 use planner::model::address::MemberList;
-use planner::model::connection::Endpoint;
+use planner::model::connection::{Endpoint, cluster_domain};
 use planner::names::{POD_NAME_LABEL, ROLE_LABEL, ZONE_LABEL};
 use planner::observed::inventory::Kind;
 use serde_json::{Value, json};
@@ -67,6 +67,11 @@ fn groups(world: &World, services: &str) -> String {
 fn advertised(world: &World) -> String {
     let list = MemberList::parse(world.servers.lines.values().map(String::as_str));
     Vec::from_iter(list.services.into_values()).join(" ").replace(".ns.svc", "")
+}
+
+fn existing(world: &World) -> String {
+    let services = world.objects.keys().filter(|key| key.kind == Kind::Service);
+    Vec::from_iter(services.map(|key| key.name.as_str())).join(" ")
 }
 
 fn message(world: &World) -> String {
@@ -180,6 +185,7 @@ fn names_are_handed_out_only_while_the_served_certificate_covers_them() {
     settle(&mut world);
     assert_eq!([handed_out(&world), advertised(&world)], ["x-client", ""]);
     assert!(message(&world).contains("Secret own lacks x-client1.ns.svc"));
+    assert_eq!(existing(&world), "x-client x-discovery x-peers");
 
     world.put_certificate("own", "one", 90);
     let leaf = world.pki.secrets.get_mut("own").unwrap().leaf.as_mut().unwrap();
@@ -213,7 +219,7 @@ fn renewal_keeps_the_connect_strings_of_the_voters_and_of_a_pool() {
 
 #[test]
 fn voters_advertise_the_services_unless_the_spec_asks_for_pods() {
-    let mut world = running(5, &["a", "b", "c"]);
+    let mut world = running(3, &["a", "b", "c"]);
     assert_eq!(advertised(&world), NUMBERED);
     world.edit(|spec| spec.services.advertise_pods = true);
     settle(&mut world);
@@ -232,4 +238,68 @@ fn servers_that_report_no_members_get_no_advertised_service() {
     *report = report.clone().map(|report| world.with_members(&leader, report));
     let (plan, _) = world.reconcile_with(&inventory, &world.memory.clone(), usize::MAX);
     assert_eq!(connect::plan(&plan, &inventory).steps, []);
+}
+
+#[test]
+fn advertised_service_leads_to_its_server_alone() {
+    let mut found = World::new(json!({ "autoZones": true, "tls": {} }));
+    found.nodes.zones = ["a", "b", "c"].map(str::to_owned).into();
+    for mut world in [found, running(3, &["a", "b", "c"]), running(3, &["a", "b"])] {
+        for replicas in [5, 7, 3] {
+            world.edit(|spec| spec.replicas = replicas);
+            settle(&mut world);
+            let list = MemberList::parse(world.servers.lines.values().map(String::as_str));
+            assert_eq!((handed_out(&world).as_str(), list.services.len()), (NUMBERED, 3));
+            for (id, host) in &list.services {
+                let group = groups(&world, host.trim_end_matches(".ns.svc"));
+                let mut behind = world.status().members;
+                behind.retain(|it| it.pod == group || it.zone.as_ref() == Some(&group));
+                assert_eq!(Vec::from_iter(behind.iter().map(|it| it.id)), [i32::from(id.0)]);
+            }
+        }
+    }
+}
+
+#[test]
+fn numbered_services_are_created_only_if_the_quota_allows_three() {
+    let mut world = World::new(json!({ "replicas": 3 }));
+    world.service_quota = Some(4);
+    settle(&mut world);
+    assert_eq!(existing(&world), "x-client x-discovery x-peers");
+    assert!(message(&world).ends_with("quota of Services, so that 3 more fit."));
+
+    world.service_quota = Some(6);
+    settle(&mut world);
+    assert_eq!(handed_out(&world), NUMBERED);
+
+    // Applications have the other two in their connect strings.
+    world.service_quota = Some(5);
+    world.objects.remove(&key(Kind::Service, "x-client3"));
+    settle(&mut world);
+    assert_eq!(existing(&world), "x-client x-client1 x-client2 x-discovery x-peers");
+    assert!(message(&world).contains("If no application uses x-client1 and x-client2"));
+}
+
+#[test]
+fn hosts_have_the_cluster_domain_if_the_certificate_covers_it() {
+    for (spec, domain, ending) in [
+        (json!({ "replicas": 1 }), "corp", ".ns.svc.corp"),
+        (json!({ "tls": {} }), "cluster.local", ".ns.svc.cluster.local"),
+        (json!({ "tls": {} }), "corp", ".ns.svc"),
+    ] {
+        let mut world = World::new(spec);
+        let of_pod = format!("search own.svc.{domain} svc.{domain} {domain}\noptions ndots:5\n");
+        assert_eq!(cluster_domain(&of_pod, "other"), None);
+        world.cluster_domain = cluster_domain(&of_pod, "own");
+        // The Secret is first written when the ensemble has bootstrapped.
+        run(&mut world, 20, |world| {
+            let Endpoint { host, hosts, .. } = Endpoint::new(&world.cluster, &world.status());
+            let is_expected = hosts.iter().chain([&host]).all(|it| it.ends_with(ending));
+            assert!(is_expected || !world.status().bootstrapped, "{host} {hosts:?}");
+        });
+        assert!(world.status().bootstrapped);
+        let list = MemberList::parse(world.servers.lines.values().map(String::as_str));
+        let hosts = Endpoint::new(&world.cluster, &world.status()).hosts;
+        assert_eq!(Vec::from_iter(list.services.into_values()), hosts);
+    }
 }

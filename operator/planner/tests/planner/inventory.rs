@@ -34,6 +34,7 @@ fn objects_without_the_ensemble_label_are_not_watched() {
         restore: None,
         outside: Default::default(),
         nodes: Default::default(),
+        services_left: None,
     };
     assert!(inventory(&labelled, &labelled).is_watched("x"));
     assert!(!inventory(&unlabelled, &labelled).is_watched("x"));

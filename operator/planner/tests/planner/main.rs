@@ -50,6 +50,7 @@ mod objects;
 mod outcome;
 mod ownership;
 mod parsing;
+mod policies;
 mod quorum;
 mod releases;
 mod reports;

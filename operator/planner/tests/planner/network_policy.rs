@@ -33,6 +33,7 @@ fn read(spec: Value, status: Option<ZabClusterStatus>) -> (Desired, ZabCluster) 
     cluster.status = status;
     let settings = Settings {
         can_resize_pods: false,
+        cluster_domain: None,
         server_image_repository: "example.org/s".into(),
         server_version: "1".into(),
         site: "a".into(),

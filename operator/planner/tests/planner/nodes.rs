@@ -3,13 +3,15 @@
 
 use std::collections::BTreeMap;
 
-use planner::observed::nodes::{LocalNode, Node};
+use planner::observed::nodes::{LocalNode, LostNode, Node};
 use planner::plan::auto_zones::{observe, with_names};
 use serde_json::{Value, json};
 
 use crate::world::World;
 
 const ZONE: &str = "topology.kubernetes.io/zone";
+const CORDONED: &str = "node.kubernetes.io/unschedulable";
+const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 fn usable_zones(pods: &Value) -> Vec<String> {
     let taint = |effect: &str| json!([{ "key": "team", "value": "db", "effect": effect }]);
@@ -20,6 +22,7 @@ fn usable_zones(pods: &Value) -> Vec<String> {
         ("four", json!({ ZONE: "c", "disk": "ssd" }), taint("NoSchedule")),
         ("five", json!({ "disk": "ssd" }), json!([])),
         ("six", json!({ ZONE: "0" }), json!([])),
+        ("seven", json!({ ZONE: "2" }), json!([])),
     ];
     let nodes = BTreeMap::from(nodes.map(|(name, labels, taints)| {
         let labels = serde_json::from_value(labels).unwrap();
@@ -57,6 +60,40 @@ fn usable_zones_follow_selectors_affinity_and_tolerations() {
     ] {
         assert_eq!(usable_zones(&pods).join(","), expected, "{pods}");
     }
+}
+
+fn tainted(zone: &str, keys: &[&str]) -> Node {
+    let taint =
+        |key| serde_json::from_value(json!({ "key": key, "effect": "NoSchedule" })).unwrap();
+    Node::new(&[(ZONE.to_owned(), zone.to_owned())].into(), keys.iter().map(taint).collect())
+}
+
+#[test]
+fn zone_of_a_cordoned_or_starting_node_is_found_and_comes_last() {
+    let world = World::new(json!({}));
+    for (key, expected) in [
+        (CORDONED, "100002,100001"),
+        ("node.kubernetes.io/not-ready", "100002,100001"),
+        ("node.cilium.io/agent-not-ready", "100002,100001"),
+        (OUT_OF_SERVICE, "100002"),
+        ("node-role.kubernetes.io/control-plane", "100002"),
+    ] {
+        let nodes = [("one", tainted("100001", &[key])), ("two", tainted("100002", &[]))];
+        let nodes = nodes.map(|(name, node)| (name.to_owned(), node)).into();
+        let found = observe(&world.desired(), &world.inventory(), &nodes).usable_zones;
+        assert_eq!(found.join(","), expected, "{key}");
+    }
+}
+
+#[test]
+fn cordoned_node_is_drained_only_while_it_responds() {
+    let state = |keys: &[&str]| LostNode::of("n".to_owned(), &[tainted("a", keys)]);
+    let gone = Some(LostNode::Gone("n".to_owned()));
+    assert_eq!(state(&[]), None);
+    assert_eq!(state(&[CORDONED]), Some(LostNode::Drained("n".to_owned())));
+    assert_eq!(state(&[CORDONED, "node.kubernetes.io/unreachable"]), None);
+    assert_eq!(state(&[CORDONED, OUT_OF_SERVICE]), gone);
+    assert_eq!(LostNode::of("n".to_owned(), &[]), gone);
 }
 
 #[test]
@@ -103,6 +140,7 @@ mod properties {
     fn running(voters: i32) -> Scenario {
         let mut scenario = Scenario::new(voters);
         scenario.world.edit(|spec| spec.replace_lost_volumes_after_seconds = Some(10));
+        scenario.world.edit(|spec| spec.replace_drained_volumes = Some(true));
         scenario.apply(&Action::Pool(1, &[]));
         scenario.run_for(60);
         scenario

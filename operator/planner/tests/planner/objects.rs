@@ -25,6 +25,7 @@ fn desired(spec: Value) -> Desired {
         server_version: "1.0".to_owned(),
         site: String::new(),
         can_resize_pods: false,
+        cluster_domain: None,
     };
     Desired::read(&cluster, &settings)
 }

@@ -88,12 +88,13 @@ impl Scenario {
                 }
             }
             Action::LoseVolume(nth) => self.lose_volume(*nth),
-            Action::DeleteNode(nth, is_log_local) => {
-                self.nth_pod(*nth)
-                    .iter()
-                    .for_each(|pod| self.world.delete_node(pod, *is_log_local));
+            Action::DeleteNode(nth, log) => {
+                self.nth_pod(*nth).iter().for_each(|pod| self.world.delete_node(pod, *log));
             }
-            Action::ReturnNodes => world.nodes.gone.clear(),
+            Action::DrainNode(nth) => {
+                self.nth_pod(*nth).iter().for_each(|it| self.world.drain_node(it))
+            }
+            Action::ReturnNodes => world.nodes.return_all(),
             Action::Replace(nth) => {
                 self.nth_pod(*nth).iter().for_each(|pod| self.world.request_replacement(pod));
             }

@@ -210,6 +210,8 @@ fn edit_settings(world: &mut World, key: &str, value: &str) -> Result<(), Box<dy
         "replace-after" => {
             world.edit(|spec| spec.replace_lost_volumes_after_seconds = value.parse().ok());
         }
+        "replace-drained" => world.edit(|spec| spec.replace_drained_volumes = value.parse().ok()),
+        "common" => world.edit(|spec| spec.common_metadata = serde_json::from_str(value).unwrap()),
         "tls" => world.edit(|spec| spec.tls = serde_json::from_str(value).unwrap()),
         "config" => world.edit(|spec| spec.config = serde_json::from_str(value).unwrap()),
         "layout" => world.edit(|spec| spec.zones = serde_json::from_str(value).unwrap()),

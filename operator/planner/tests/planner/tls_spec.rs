@@ -31,6 +31,7 @@ fn revision(spec: Value) -> Revision {
         server_version,
         site: String::new(),
         can_resize_pods: false,
+        cluster_domain: None,
     };
     pods::revision(&Desired::read(&cluster(spec), &settings))
 }

@@ -178,6 +178,11 @@ pub(crate) struct World {
     pub(crate) is_cut_off: bool,
     /// Whether a webhook raises the CPU request in each StatefulSet.
     pub(crate) raises_requests: bool,
+    /// The label that a policy requires of each new PVC.
+    pub(crate) required_label: Option<String>,
+    /// The number of Services that the namespace's quota allows.
+    pub(crate) service_quota: Option<usize>,
+    pub(crate) cluster_domain: Option<String>,
     pub(crate) nodes: nodes::WorldNodes,
     pub(crate) restores: restores::Restores,
     pub(crate) pki: Pki,
@@ -235,6 +240,9 @@ impl World {
             lacks_hairpin: false,
             is_cut_off: false,
             raises_requests: false,
+            required_label: None,
+            service_quota: None,
+            cluster_domain: None,
             nodes: Default::default(),
             restores: Default::default(),
             pki: Pki::default(),
@@ -291,6 +299,7 @@ impl World {
             server_version: self.operator_version.clone(),
             site: self.site.clone(),
             can_resize_pods: false,
+            cluster_domain: self.cluster_domain.clone(),
         };
         Desired::read(&self.cluster, &settings)
     }
@@ -316,15 +325,17 @@ impl World {
         let again;
         let mut inventory = inventory;
         if plan.has_irreversible_step() {
-            again = self.inventory();
+            again = self.inventory_like(inventory);
             inventory = &again;
             plan = planner::plan::plan(&desired, inventory, memory, clock).confirmed_by(&plan);
             assert_no_step_was_dropped(&plan.report.waits);
         }
-        // A quorum write leaves no state for the restarted operator to find, so it does not count
-        // as the one step.
-        let leaves_nothing =
-            plan.steps.iter().take_while(|step| matches!(step, Step::QuorumWrite(_)));
+        // These steps leave no state for the restarted operator to find, so they do not count as
+        // the one step.
+        let leaves_nothing = plan
+            .steps
+            .iter()
+            .take_while(|step| matches!(step, Step::QuorumWrite(_) | Step::CheckAdmission(_)));
         let limit = if self.crashes_after_each_step {
             limit.min(leaves_nothing.count() + 1)
         } else {

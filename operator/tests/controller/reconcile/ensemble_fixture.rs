@@ -32,6 +32,7 @@ pub(crate) fn operator(client: &Client, guard: &Guard) -> Context {
             server_version: "1.0".to_owned(),
             site: String::new(),
             can_resize_pods: false,
+            cluster_domain: None,
         },
         metrics: Metrics::new(),
         guard: guard.clone(),

@@ -75,6 +75,7 @@ impl Fixture {
             server_version: "1".to_owned(),
             site: String::new(),
             can_resize_pods: false,
+            cluster_domain: None,
         };
         let derived = Desired::read(&self.cluster(), &settings).servers.config;
         let mut lines = vec![format!(

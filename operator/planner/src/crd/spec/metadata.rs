@@ -11,6 +11,9 @@ use crate::names;
 
 type Texts = BTreeMap<String, String>;
 
+/// Argo CD prunes an object that has one of these labels, has no owner, and is not in git.
+const TRACKING_LABELS: [&str; 2] = ["app.kubernetes.io/instance", "argocd.argoproj.io/instance"];
+
 /// Labels and annotations for every object that the operator creates for an ensemble.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommonMetadata {
@@ -27,6 +30,13 @@ impl CommonMetadata {
     /// Whether there is nothing to add.
     pub fn is_empty(&self) -> bool {
         self.labels.is_empty() && self.annotations.is_empty()
+    }
+
+    /// Returns the metadata for an object without an owner, such as a PVC.
+    pub fn without_tracking(&self) -> Self {
+        let mut metadata = self.clone();
+        metadata.labels.retain(|key, _| !TRACKING_LABELS.contains(&key.as_str()));
+        metadata
     }
 
     /// Adds the keys that the metadata of `object` lacks. `object` may be a template.

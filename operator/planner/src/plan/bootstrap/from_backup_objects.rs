@@ -48,7 +48,7 @@ pub(crate) fn claims(desired: &Desired, slot: &PodSlot) -> Vec<Object> {
             },
             "spec": template["spec"],
         });
-        desired.metadata.add_to(&mut value);
+        desired.metadata.without_tracking().add_to(&mut value);
         Object { key: ObjectKey { kind: Kind::PersistentVolumeClaim, name }, value }
     };
     let templates = set.value["spec"]["volumeClaimTemplates"].as_array();

@@ -283,7 +283,7 @@ fn report_if_down(context: &PlanContext<'_>, server: &Server, builder: &mut Plan
     // These cases are reported elsewhere in more detail.
     let is_reported = server.other_ensemble.is_some()
         || server.wait_reason.is_some()
-        || server.gone_node.is_some() && context.view.leader_view().is_some();
+        || server.lost_node.is_some() && context.view.leader_view().is_some();
     if let Some(message) = down_message(context, server).filter(|_| !is_reported) {
         builder.wait_for_server(server, down_reason(context, server), message);
     }

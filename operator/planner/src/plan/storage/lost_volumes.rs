@@ -1,4 +1,4 @@
-//! Replaces the volumes of a server whose node is gone, or that a user has asked to replace.
+//! Replaces the volumes of a server whose node is gone or drained, or on request.
 //!
 //! As in a change of the storage class, the PVCs are deleted and then the pod. The new pod gets
 //! empty volumes, and its server resyncs from the leader. No pod is ever force-deleted, so two
@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::new_claims;
 use super::storage_class::name_other_claim;
 use crate::crd::spec::Storage;
 use crate::model::desired::Desired;
@@ -15,6 +16,7 @@ use crate::model::reasons::Reason;
 use crate::names::OTHER_CLAIM_ANNOTATION;
 use crate::observed::inventory::{Inventory, Volume};
 use crate::observed::memory::Age;
+use crate::observed::nodes::LostNode;
 use crate::observed::server::Server;
 use crate::plan::context::PlanContext;
 use crate::plan::membership::Membership;
@@ -37,6 +39,8 @@ pub struct Group<'a> {
     pub servers: &'a [Server],
     /// How long each server has been in its state.
     pub ages: &'a BTreeMap<ServerId, Age>,
+    /// The revision that a rollout is trying.
+    pub unproven: Option<&'a str>,
 }
 
 impl<'a> Group<'a> {
@@ -45,17 +49,24 @@ impl<'a> Group<'a> {
         let mut is_taken = false;
         for server in self.servers {
             let Some(cause) = self.cause(server) else { continue };
-            let (name, pod) = (timing::display_name(server), &server.member.pod);
+            let name = timing::display_name(server);
+            let is_drained = matches!(server.lost_node, Some(LostNode::Drained(_)));
             let left = match self.desired.replace_lost_after {
                 _ if self.is_requested(server) || self.has_begun(server) => Duration::ZERO,
-                Some(delay) => delay.saturating_sub(self.age(server).node_gone),
-                None => {
+                Some(delay) if !is_drained || self.desired.replaces_drained => {
+                    delay.saturating_sub(self.age(server).node_gone)
+                }
+                Some(_) | None => {
+                    let (reason, condition) = match is_drained {
+                        true => (Reason::NodeDrained, "If the node is going to be deleted"),
+                        false => (Reason::NodeGone, "Unless the node returns with its disk"),
+                    };
                     let message = format!(
-                        "{name} cannot start: {cause}. Unless the node returns with its disk, \
-                         run: kubectl zab replace {pod} --namespace {}",
-                        self.desired.namespace
+                        "{name} cannot start: {cause}. {condition}, run: kubectl zab replace {} \
+                         --namespace {}",
+                        server.member.pod, self.desired.namespace
                     );
-                    builder.wait_for_server(server, Reason::NodeGone, message);
+                    builder.wait_for_server(server, reason, message);
                     continue;
                 }
             };
@@ -71,7 +82,8 @@ impl<'a> Group<'a> {
                 Ok(steps) => {
                     is_taken = true;
                     builder.steps.extend(steps);
-                    "deleting its PVCs and its pod".to_owned()
+                    let pod = if self.keeps_pod(server) { "" } else { " and its pod" };
+                    format!("deleting its PVCs{pod}")
                 }
                 Err(Blocker { left, detail }) => {
                     builder.requeue_within(left);
@@ -105,6 +117,12 @@ impl<'a> Group<'a> {
     fn is_left_alone(&self, server: &Server, volume: &Volume) -> bool {
         let other = volume.annotations.get(OTHER_CLAIM_ANNOTATION);
         other.is_some_and(|uid| self.claims(server).all(|(_, it)| it.uid != *uid || it.terminating))
+    }
+
+    /// Whether the pending pod stays, and only gets new PVCs. Its successor could have the last
+    /// good revision, and would put the new volumes on the nodes that the spec has just left.
+    fn keeps_pod(&self, server: &Server) -> bool {
+        server.node().is_none() && self.unproven.is_some_and(|revision| server.runs(revision))
     }
 
     fn is_requested(&self, server: &Server) -> bool {
@@ -152,11 +170,16 @@ impl<'a> Group<'a> {
         {
             return Ok(vec![name_other_claim(name, last, first)]);
         }
-        let mut steps =
-            Vec::from_iter(claims.iter().map(|(name, it)| Step::delete_claim(name, it)));
+        let mut steps = Vec::new();
+        if !claims.is_empty() {
+            let new = new_claims::of(server, self.storage, self.inventory);
+            let new = new.ok_or_else(|| Blocker::new("waiting for its StatefulSet"))?;
+            steps.extend(new.into_iter().map(Step::CheckAdmission));
+        }
+        steps.extend(claims.iter().map(|(name, it)| Step::delete_claim(name, it)));
         // Kubernetes keeps the PVCs of a scheduled pod, so the next reconcile can check the quorum
         // again before the data is gone.
-        if steps.is_empty() || pod.node.is_none() {
+        if (steps.is_empty() || pod.node.is_none()) && !self.keeps_pod(server) {
             let cause = format!("it gets empty volumes and resyncs, because {cause}");
             steps.push(Step::restart_pod(&server.member, pod, &cause));
         }
@@ -177,7 +200,8 @@ pub fn plan(
         return;
     }
     let PlanContext { desired, inventory, servers, ages, .. } = *context;
-    let group = Group { desired, storage: &desired.storage, inventory, servers, ages };
+    let unproven = Some(context.target_name).filter(|it| rollout.last_good.as_deref() != Some(it));
+    let group = Group { desired, storage: &desired.storage, inventory, servers, ages, unproven };
     let gate = |server: &Server| {
         majority::check_deletion(
             context.view,

@@ -169,7 +169,13 @@ fn claim_patch(desired: &Desired, volume: &Volume, size: &str) -> Option<(Value,
         && (requested < wanted || (requested > wanted && has < wanted));
     let lacks_metadata =
         lacks(&storage.labels, &volume.labels) || lacks(&storage.annotations, &volume.annotations);
-    if !grows && !lacks_metadata {
+    // Release 0.5.0 put Argo CD's tracking labels on PVCs, and into the immutable claim templates.
+    let unwanted = Vec::from_iter(desired.metadata.labels.iter().filter(|(key, value)| {
+        !key.starts_with(names::DOMAIN)
+            && !storage.labels.contains_key(*key)
+            && volume.labels.get(*key) == Some(value)
+    }));
+    if !grows && !lacks_metadata && unwanted.is_empty() {
         return None;
     }
     let mut patch = json!({ "metadata": {
@@ -178,6 +184,9 @@ fn claim_patch(desired: &Desired, volume: &Volume, size: &str) -> Option<(Value,
         "labels": storage.labels,
         "annotations": storage.annotations,
     }});
+    for (key, _) in unwanted {
+        patch["metadata"]["labels"][key] = Value::Null;
+    }
     if grows {
         patch["spec"]["resources"]["requests"]["storage"] = json!(size);
     }

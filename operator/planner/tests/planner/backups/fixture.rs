@@ -36,6 +36,7 @@ impl Ensemble {
             server_version: "1".into(),
             site: String::new(),
             can_resize_pods: false,
+            cluster_domain: None,
         };
         let observed = Observed {
             revision: Some(revision(&Desired::read(&cluster, &settings)).text().to_owned()),

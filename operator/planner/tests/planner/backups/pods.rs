@@ -31,6 +31,7 @@ fn backup_settings_are_no_part_of_the_servers_revision() {
         server_version: "1".into(),
         site: String::new(),
         can_resize_pods: false,
+        cluster_domain: None,
     };
     let without = revision(&Desired::read(&ensemble.cluster, &settings));
     assert_eq!(ensemble.observed.revision.as_deref(), Some(without.text()));
@@ -246,6 +247,7 @@ fn restore_gets_the_variables_of_backups_unless_it_has_its_own() {
         server_version: "1".into(),
         site: String::new(),
         can_resize_pods: false,
+        cluster_domain: None,
     };
     let of_backups = json!([{ "name": "HTTPS_PROXY", "value": "proxy" }]);
     for (own, expected) in [(Value::Null, of_backups.clone()), (json!([]), json!([]))] {

@@ -52,6 +52,7 @@ impl Fixture {
             server_version: "later".to_owned(),
             site: String::new(),
             can_resize_pods: true,
+            cluster_domain: None,
         };
         Desired::read(&self.cluster, &settings)
     }
@@ -110,6 +111,7 @@ impl Fixture {
             restore: None,
             outside: Default::default(),
             nodes: Default::default(),
+            services_left: None,
         }
     }
 

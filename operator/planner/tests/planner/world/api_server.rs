@@ -38,6 +38,7 @@ impl World {
                 Err(message) => {
                     let kind = match message == REJECTED {
                         true => FailureKind::WrongPassword,
+                        false if message.starts_with("denied") => FailureKind::Refused,
                         false => FailureKind::Transient,
                     };
                     outcome.failed.push(Failure { step: step.clone(), message, kind });
@@ -66,6 +67,7 @@ impl World {
                 }
                 self.store(&object.key, &object.value)
             }
+            Step::CheckAdmission(claim) => self.claim_refusal(&claim.value).map_or(Ok(()), Err),
             Step::Apply(object) => self.apply(object),
             Step::Replace { object, .. } => {
                 let live = self.objects.get(&object.key).ok_or("not found")?;
@@ -177,6 +179,9 @@ impl World {
     }
 
     fn apply(&mut self, object: &Object) -> Result<(), String> {
+        if object.key.kind == Kind::PersistentVolumeClaim {
+            return self.apply_claim(object);
+        }
         let live = self.objects.get(&object.key);
         let owner = |value: &Value| controller(value).map(|owner| owner["uid"].clone());
         let is_owned = |live: &Arc<Value>| {
@@ -212,6 +217,16 @@ impl World {
             stored["metadata"]["annotations"][names::STORED_ANNOTATION] =
                 patch["metadata"]["annotations"][names::STORED_ANNOTATION].clone();
         });
+        Ok(())
+    }
+
+    fn apply_claim(&mut self, claim: &Object) -> Result<(), String> {
+        let (name, mut template) = (&claim.key.name, claim.value.clone());
+        let exists = self.volumes.contains_key(name).then(|| format!("{name} already exists"));
+        exists.or(self.claim_refusal(&template)).map_or(Ok(()), Err)?;
+        let (volume, pod) = name.split_once('-').unwrap();
+        template["metadata"]["name"] = json!(volume);
+        self.claim(pod, &template);
         Ok(())
     }
 

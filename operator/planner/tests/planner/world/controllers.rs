@@ -170,6 +170,10 @@ impl World {
             return;
         }
         let templates = set["volumeClaimTemplates"].as_array().unwrap();
+        let has_claims = self.volumes.contains_key(&names::volume_claim(&name));
+        if !has_claims && self.claim_refusal(&templates[0]).is_some() {
+            return;
+        }
         let mut claims: Vec<String> =
             templates.iter().map(|template| self.claim(&name, template)).collect();
         // A pending pod only gets its missing PVCs, and a new one waits for deleted PVCs to go.
@@ -303,11 +307,11 @@ impl World {
         self.servers.exchange_volumes(pods);
     }
 
-    /// Whether all PVCs of `pod` are bound, to volumes whose nodes exist.
+    /// Whether all PVCs of `pod` are bound, to volumes on nodes that can run it.
     pub(super) fn has_volumes(&self, pod: &WorldPod) -> bool {
         let mut its = pod.claims.iter().map(|claim| self.volumes.get(claim));
         its.all(|volume| {
-            volume.is_some_and(|it| it.capacity.is_some() && !self.nodes.gone.contains(&it.uid))
+            volume.is_some_and(|it| it.capacity.is_some() && self.nodes.can_mount(&pod.content, it))
         })
     }
 
@@ -395,6 +399,9 @@ impl World {
         let pod = self.pods.get_mut(name).unwrap();
         pod.digest = digest;
         self.servers.written.extend(pod.claims.iter().cloned());
+        for claim in &pod.claims {
+            self.nodes.bind(&pod.content, &self.volumes[claim]);
+        }
         pod.version = version;
         let server = Server::start(id, votes, never_syncs(&pod.image));
         self.servers.running.insert(name.to_owned(), server);

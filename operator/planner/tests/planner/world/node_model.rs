@@ -4,7 +4,7 @@ use goldenscript::ArgumentConsumer;
 use planner::model::quorum::majority;
 use planner::names;
 use planner::observed::inventory::Inventory;
-use planner::observed::nodes::{Nodes, Unread};
+use planner::observed::nodes::{LostNode, Nodes, Unread};
 
 use super::World;
 
@@ -15,7 +15,15 @@ impl World {
             "delete-node" => {
                 self.delete_node(args.next_pos().unwrap(), args.take_key("log").is_none())
             }
-            "return-nodes" => self.nodes.gone.clear(),
+            "return-nodes" => self.nodes.return_all(),
+            "drain-node" => self.drain_node(args.next_pos().unwrap()),
+            "delete-drained-nodes" => self.delete_drained_nodes(),
+            "local-disks" => self.nodes.in_green_pool = Some(Default::default()),
+            "require-label" => self.required_label = args.next_pos().map(str::to_owned),
+            "unannotate-volumes" => {
+                let key = args.next_pos().unwrap();
+                self.volumes.values_mut().for_each(|it| drop(it.annotations.remove(key)));
+            }
             "replace" => self.request_replacement(args.next_pos().unwrap()),
             "node-zones" => {
                 self.nodes.zones = args.next_pos().unwrap().split(',').map(str::to_owned).collect();
@@ -42,6 +50,26 @@ impl World {
         if self.cluster.spec.replace_lost_volumes_after_seconds.is_some() {
             self.nodes.replaceable.insert(pod.to_owned());
         }
+    }
+
+    /// Cordons the node that has the volumes of `pod`, and ends the pod.
+    pub(crate) fn drain_node(&mut self, pod: &str) {
+        self.servers.stop(pod);
+        self.pods.remove(pod);
+        let own = self.volumes.iter().filter(|(claim, _)| names::pod(claim) == Some(pod));
+        self.nodes.drained.extend(own.map(|(_, volume)| volume.uid.clone()));
+        if self.cluster.spec.replace_drained_volumes == Some(true) {
+            self.nodes.replaceable.insert(pod.to_owned());
+        }
+    }
+
+    fn delete_drained_nodes(&mut self) {
+        if self.cluster.spec.replace_lost_volumes_after_seconds.is_some() {
+            let lost = self.volumes.iter().filter(|(_, it)| self.nodes.drained.contains(&it.uid));
+            let pods = lost.filter_map(|(claim, _)| names::pod(claim));
+            self.nodes.replaceable.extend(pods.map(str::to_owned));
+        }
+        self.nodes.gone.append(&mut self.nodes.drained);
     }
 
     /// Runs `kubectl zab replace`.
@@ -74,12 +102,18 @@ impl World {
         let unpinned = unpinned.filter(|(name, _)| names::zone("x", name) == Some(None));
         let zone = self.nodes.zones.first();
         let zones = unpinned.filter_map(|(_, pod)| pod.node.clone().zip(zone.cloned()));
-        let gone = self.volumes.iter().filter(|(_, it)| self.nodes.gone.contains(&it.uid));
-        let gone = gone.map(|(claim, it)| (it.uid.clone(), names::pod(claim).unwrap()));
+        let lost = self.volumes.iter().filter_map(|(claim, it)| {
+            let state = match self.nodes.gone.contains(&it.uid) {
+                true => LostNode::Gone,
+                false if self.nodes.drained.contains(&it.uid) => LostNode::Drained,
+                false => return None,
+            };
+            Some((it.uid.clone(), state(format!("node-of-{}", names::pod(claim)?))))
+        });
         Nodes {
             zones: zones.collect(),
             usable_zones: self.nodes.zones.clone(),
-            gone: gone.map(|(uid, pod)| (uid, format!("node-of-{pod}"))).collect(),
+            lost: lost.collect(),
             ..Nodes::default()
         }
     }

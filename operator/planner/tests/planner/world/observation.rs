@@ -31,6 +31,17 @@ impl World {
         }
     }
 
+    /// Observes again. The servers report their members if they did so in `first`.
+    pub(super) fn inventory_like(&self, first: &Inventory) -> Inventory {
+        let mut inventory = self.inventory();
+        if first.group.reports.values().flatten().any(|report| report.members.is_some()) {
+            for (pod, report) in &mut inventory.group.reports {
+                *report = report.clone().map(|report| self.with_members(pod, report));
+            }
+        }
+        inventory
+    }
+
     fn inventory_for(&self, desired: &Desired) -> Inventory {
         let record = self.record().transpose();
         let table = self.table().transpose();
@@ -65,6 +76,7 @@ impl World {
             restore: None,
             outside: Default::default(),
             nodes: Default::default(),
+            services_left: self.services_left(),
         };
         if !self.pools.is_empty() || self.pods.keys().any(|pod| is_observer(pod)) {
             inventory.pools = self.observe_pools(&inventory);
@@ -112,10 +124,21 @@ impl World {
         Some(read(self, &self.parse_cache.records, map, parse::bootstrap))
     }
 
+    fn services_left(&self) -> Option<usize> {
+        let used = self.objects.keys().filter(|key| key.kind == Kind::Service).count();
+        self.service_quota.map(|quota| quota.saturating_sub(used))
+    }
+
     /// Returns the pod creation errors from the events of the StatefulSets.
     fn refusals(&self) -> BTreeMap<String, String> {
         let sets = self.objects.iter().filter(|(key, _)| key.kind == Kind::StatefulSet);
-        let refused = sets.filter_map(|(key, set)| Some((key, self.refusal(&set["spec"])?)));
+        let refused = sets.filter_map(|(key, set)| {
+            Some((
+                key,
+                self.refusal(&set["spec"])
+                    .or_else(|| self.claim_refusal(&set["spec"]["volumeClaimTemplates"][0]))?,
+            ))
+        });
         refused.map(|(key, error)| (key.name.clone(), error)).collect()
     }
 

@@ -75,6 +75,8 @@ impl World {
                 assert!(updates.all(|step| state.owns_step(step)), "{}", state.pool.name);
             }
         }
+        let checks = plan.steps.iter().take_while(|step| matches!(step, Step::CheckAdmission(_)));
+        let limit = limit.saturating_add(checks.count());
         let outcome = self.execute_steps(&plan.steps, limit);
         let now = self.timestamp(self.now);
         for state in plan.pools.iter().filter(|_| limit >= plan.steps.len()) {

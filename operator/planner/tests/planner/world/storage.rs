@@ -24,6 +24,12 @@ impl World {
         }
     }
 
+    /// Returns why a policy refuses the PVC or the claim template `claim`, if it does.
+    pub(super) fn claim_refusal(&self, claim: &Value) -> Option<String> {
+        let label = self.required_label.as_ref()?;
+        claim["metadata"]["labels"][label].is_null().then(|| format!("denied: no label {label}"))
+    }
+
     /// Returns what the operator would read of the probe `name`, given the `recorded` classes.
     pub(super) fn observe_probe(
         &self,
