@@ -2,6 +2,10 @@
 # Accepts the arguments of Apache ZooKeeper's zkCleanup.sh, so that cron jobs keep passing. zab-server deletes its old
 # files itself, and only it knows which of them a learner or a backup still needs.
 
+# Many guides run this script with `sh`, which is another shell or a bash with less syntax.
+[ -n "${BASH_VERSION:-}" ] || exec bash "$0" "$@"
+set +o posix
+
 fail() { printf '%s\n' "$*" "usage: $0 [--config DIRECTORY] [LOG_DIRECTORY] [SNAPSHOT_DIRECTORY] [-n] COUNT" >&2 && exit 1; }
 
 count=${*: -1}

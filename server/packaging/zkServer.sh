@@ -1,6 +1,10 @@
 #!/usr/bin/env bash
 # Starts, stops and inspects zab-server, with the commands, files and variables of Apache ZooKeeper's script.
 
+# Many guides run this script with `sh`, which is another shell or a bash with less syntax.
+[ -n "${BASH_VERSION:-}" ] || exec bash "$0" "$@"
+set +o posix
+
 fail() {
   local priority=
   # The prefix makes the line an error in systemd's journal.

@@ -49,11 +49,12 @@ pub struct Options {
     servers: Option<u16>,
 }
 
-/// Runs the servers until SIGINT, SIGTERM or SIGHUP arrives.
+/// Runs the servers until SIGINT, SIGTERM or SIGHUP arrives. Under `nohup`, SIGHUP is ignored.
 ///
 /// # Errors
 /// Fails if the directory or a port is not usable, or if a server exits before all of them serve.
 pub async fn run(options: Options) -> Result<()> {
+    let stops_on_hangup = !inherits_ignored_hangups();
     let handlers = Shutdown::listen().and_then(|it| Ok((it, signal(SignalKind::hangup())?)));
     let (mut shutdown, mut hangup) = handlers.context("failed to install the signal handlers")?;
     let directory = Directory::open(options.directory.as_deref())?;
@@ -65,8 +66,15 @@ pub async fn run(options: Options) -> Result<()> {
     tokio::select! {
         failed = supervise(&mut servers, &directory) => failed,
         _ = shutdown.requested() => Ok(()),
-        _ = hangup.recv() => Ok(()),
+        _ = hangup.recv(), if stops_on_hangup => Ok(()),
     }
+}
+
+/// Whether the parent has made this process ignore SIGHUP. A child inherits that until a handler is
+/// installed. Asking the kernel would need unsafe code.
+fn inherits_ignored_hangups() -> bool {
+    let status = std::process::Command::new("/bin/sh").args(["-c", "kill -HUP $$"]).status();
+    status.is_ok_and(|it| it.success())
 }
 
 async fn supervise(servers: &mut [Server], directory: &Directory) -> Result<()> {

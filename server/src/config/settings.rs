@@ -201,6 +201,12 @@ impl Settings {
                 self.warnings.push(format!("environment variable {name}: {reason}"));
                 continue;
             }
+            // Dockerfiles use this name for the release that they install.
+            if name == "ZAB_VERSION" && i64::from_str_radix(value.trim(), 16).is_err() {
+                let reason = "is not a hexadecimal membership version and is ignored";
+                self.warnings.push(format!("environment variable {name}: {reason}"));
+                continue;
+            }
             let location = Location::Variable(name.clone());
             if let Some(other) = given.insert(key.clone(), name) {
                 let problem =

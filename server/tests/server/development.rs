@@ -11,6 +11,7 @@ use testkit::free_port;
 use testkit::process::{self, Process, TIMEOUT};
 use testkit::raw_client::{RawClient, exchange};
 use testkit::wait::poll_for;
+use tokio::signal::unix::{SignalKind, signal};
 
 /// A `zab-server --dev` with a `TMPDIR` of its own.
 struct Development {
@@ -20,9 +21,13 @@ struct Development {
 
 impl Development {
     fn spawn(arguments: &[&str], variables: &[(&str, &str)]) -> Self {
+        Self::spawn_program(env!("CARGO_BIN_EXE_zab-server"), arguments, variables)
+    }
+
+    fn spawn_program(program: &str, arguments: &[&str], variables: &[(&str, &str)]) -> Self {
         let home = tempfile::tempdir().unwrap();
         fs::create_dir(home.path().join("tmp")).unwrap();
-        let mut command = process::command(env!("CARGO_BIN_EXE_zab-server"));
+        let mut command = process::command(program);
         command.args(arguments).current_dir(home.path()).env("TMPDIR", home.path().join("tmp"));
         command.envs(variables.iter().copied());
         Self { process: Process::start(command, &home.path().join("output")).unwrap(), home }
@@ -152,7 +157,20 @@ fn killed_leader_returns_with_its_ports_and_data() {
 }
 
 #[test]
+fn hangup_is_ignored_under_nohup() {
+    let arguments = [env!("CARGO_BIN_EXE_zab-server"), "--dev", "--port", "0"];
+    let development = Development::spawn_program("nohup", &arguments, &[]).ready();
+    development.process.signal(Signal::HUP).unwrap();
+    // Only a supervisor that has survived restarts its server.
+    kill_process(development.starts(1)[0].0, Signal::KILL).unwrap();
+    poll_for(TIMEOUT, "a restart", || Ok(development.starts(1).get(1).copied())).unwrap();
+}
+
+#[test]
 fn no_server_and_no_file_is_left_after_a_signal() {
+    // The tests may run under nohup. A child does not inherit that from a process with a handler.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let _handler = runtime.block_on(async { signal(SignalKind::hangup()).unwrap() });
     for signal in [Signal::INT, Signal::TERM, Signal::HUP, Signal::KILL] {
         let mut development = Development::start(&["--servers", "2"]);
         assert_eq!(development.temporary_files().len(), 1);

@@ -22,10 +22,10 @@ const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging");
 const REQUIRE_SASL: &str = "-Dzookeeper.sessionRequireClientSASLAuth=true";
 
 /// An unpacked archive with a directory `conf`. Dropping it stops its server.
-struct Installation(TempDir);
+pub(super) struct Installation(pub(super) TempDir);
 
 impl Installation {
-    fn new(lines: &str, java_env: &str) -> Self {
+    pub(super) fn new(lines: &str, java_env: &str) -> Self {
         let home = TempDir::new().unwrap();
         let path = |name: &str| home.path().join(name);
         ["bin", "conf"].into_iter().for_each(|name| fs::create_dir(path(name)).unwrap());
@@ -38,18 +38,18 @@ impl Installation {
     }
 
     /// Returns an installation whose server has a free client port.
-    fn serving(java_env: &str) -> Self {
+    pub(super) fn serving(java_env: &str) -> Self {
         Self::new(&(standalone(1) + NO_DEFAULT_PORTS), java_env)
     }
 
-    fn write(&self, name: &str, text: &str) {
+    pub(super) fn write(&self, name: &str, text: &str) {
         let path = self.0.path().join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, text).unwrap();
     }
 
     /// Returns whether the command succeeded, and its output.
-    fn run(&self, command: &str) -> (bool, String) {
+    pub(super) fn run(&self, command: &str) -> (bool, String) {
         let mut bash = process::command("bash");
         let output = bash.arg(self.0.path().join("bin/zkServer.sh")).arg(command).output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
@@ -57,12 +57,12 @@ impl Installation {
     }
 
     #[track_caller]
-    fn expect(&self, command: &str, succeeds: bool, text: &str) {
+    pub(super) fn expect(&self, command: &str, succeeds: bool, text: &str) {
         let outcome = self.run(command);
         assert!(outcome.0 == succeeds && outcome.1.contains(text), "{command}: {outcome:?}");
     }
 
-    fn wait_until_serving(&self) {
+    pub(super) fn wait_until_serving(&self) {
         wait_for("a mode", || self.run("status").1.contains("Mode: standalone\n").then_some(()));
     }
 }
@@ -149,7 +149,7 @@ fn login_is_required_wherever_the_start_scripts_have_the_flag() {
 
 /// Runs a process with the command line and the environment of a JVM. `running_zookeeper` among
 /// the interoperability tests runs a real one.
-fn start_jvm(installation: &Installation, flags: &str, variable: &str) -> Process {
+pub(super) fn start_jvm(installation: &Installation, flags: &str, variable: &str) -> Process {
     let script = format!(
         "mkdir -p data; echo $$ > data/zookeeper_server.pid; {variable} exec -a java bash -c \
          'echo running; while sleep 0.1; do :; done' {flags} org.apache.zookeeper.Main old/zoo.cfg"
@@ -361,4 +361,27 @@ fn server_notifies_systemd_and_the_script_starts_no_second_one() {
     // No file has the id of this server's process.
     installation.wait_until_serving();
     installation.expect("restart", false, "already running on the client port");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, like zkServer.sh")]
+fn scripts_run_with_sh() {
+    // Before bash 5.1, process substitution is a syntax error in POSIX mode.
+    let installation = Installation::serving("[[ ! -o posix ]] || exit 1");
+    let server = installation.0.path().join("bin/zkServer.sh").display().to_string();
+    for shell in [&["sh"][..], &["bash", "--posix"]] {
+        for words in [[&server, "version"], [&format!("{SCRIPTS}/zkCleanup.sh"), "3"]] {
+            let output = process::command(shell[0]).args(&shell[1..]).args(words).output().unwrap();
+            assert!(output.status.success(), "{shell:?}: {output:?}");
+        }
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, like zkServer.sh")]
+fn release_in_zab_version_is_no_membership_version() {
+    for release in ["0.5.0", "v1", "latest"] {
+        let installation = Installation::serving(&format!("ZAB_VERSION={release}"));
+        installation.expect("check", true, "ZAB_VERSION: is not a hexadecimal");
+    }
 }
