@@ -144,6 +144,10 @@ keys! {
         Default::Text("off"),
         "Whether `metricsProvider.httpPort` uses TLS. It takes the `ssl.quorum.` stores, or else \
          the `ssl.` stores.");
+    IGNORE_NEWER_TLS = Key::new("zab.ignoreNewerTlsKeys", FLAG, Default::Flag(false),
+        "Whether the server starts although it cannot apply `ssl.server.*`, `ssl.quorum.server.*`, \
+         `ssl.quorum.client.*` or `metricsProvider.httpsPort`. It may then accept clients that \
+         those keys exclude.");
     ADMIN_FORCE_HTTPS = Key::new("admin.forceHttps", OPT_IN, Default::Flag(false),
         "Whether the AdminServer accepts only TLS. It takes the `ssl.quorum.` stores.")
         .property("zookeeper.admin.forceHttps");

@@ -132,7 +132,7 @@ impl TlsConfig {
             (&keys::ADMIN_FORCE_HTTPS, admin == Some(TlsMode::Required)),
             (&keys::ADMIN_PORT_UNIFICATION, admin == Some(TlsMode::Optional)),
         ];
-        Ok(Self {
+        let config = Self {
             client: CLIENT.interpret(settings, &client_users, warnings)?,
             quorum: QUORUM.interpret(settings, &quorum_users, warnings)?,
             secure_client,
@@ -141,7 +141,38 @@ impl TlsConfig {
             quorum_port_unification,
             unlisted_observer_hosts: settings.list(&keys::UNLISTED_OBSERVER_HOSTS),
             http,
-        })
+        };
+        if !settings.flag(&keys::IGNORE_NEWER_TLS)? {
+            config.refuse_newer_keys(settings)?;
+        }
+        Ok(config)
+    }
+
+    /// Refuses the keys with which releases of Apache ZooKeeper after 3.9 restrict an open port.
+    fn refuse_newer_keys(&self, settings: &Settings) -> Result<(), Error> {
+        let (client, quorum) = (self.client.is_some(), self.quorum.is_some());
+        let http = settings.number(&super::keys::HTTP_PORT)? != 0;
+        for (prefix, is_open, replacement) in [
+            ("ssl.server.", client, "ssl.trustStore.location and ssl.keyStore.location"),
+            ("ssl.quorum.server.", quorum, "ssl.quorum.trustStore.location"),
+            ("ssl.quorum.client.", quorum, "ssl.quorum.keyStore.location"),
+            (
+                "metricsProvider.httpsPort",
+                http,
+                "metricsProvider.httpPort and zab.httpTls=required",
+            ),
+        ] {
+            let mut given = settings.with_prefix(prefix).filter(|_| is_open);
+            if let Some((key, setting)) = given.find(|it| !["", "-1"].contains(&&*it.1.value)) {
+                let problem = format!(
+                    "this key restricts access, and zab-server does not have it. Replace it with \
+                     {replacement}, or set {}=true to start without the restriction",
+                    keys::IGNORE_NEWER_TLS.name
+                );
+                return Err(setting.error(key, &problem));
+            }
+        }
+        Ok(())
     }
 }
 

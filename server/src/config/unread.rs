@@ -211,6 +211,7 @@ pub(super) fn concerns_security(key: &str) -> bool {
     security_keys::ALL.iter().any(|known| known.name == key)
         || security_keys::has_free_suffix(key)
         || key.starts_with("ssl.")
+        || key == "metricsProvider.httpsPort"
         || ["admin.enableServer", "admin.serverAddress", "audit.enable"].contains(&key)
         || ["admin.restore.enabled", "admin.snapshot.enabled", keys::SUPER_DIGEST.name]
             .contains(&key)

@@ -23,3 +23,5 @@ mod standby;
 mod tls_access;
 mod tls_ports;
 mod unwritable_config;
+
+mod newer_tls_keys;
