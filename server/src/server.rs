@@ -5,11 +5,13 @@
 //! that is [`replica::shard::Limits`], and learners apply the same limits to their own clients.
 
 mod loopback;
+pub(crate) mod recovery;
+
+mod data_check;
 
 pub mod inspection;
 mod members_file;
 pub mod reconfigured;
-pub(crate) mod recovery;
 pub(crate) mod replica_setup;
 pub(crate) mod shards;
 pub(crate) mod standby;

@@ -41,7 +41,7 @@ pub fn write(
     // Keep the permissions, because the file may contain the superuser's digest.
     let mode = fs::metadata(&file)?.permissions().mode();
     let replace = |file: &Path, content: &[u8]| store::volume::replace(file, content, Some(mode));
-    let next_file = with_suffix(&file, ".dynamic.next");
+    let next_file = next_file(&file);
     if let Some(next) = next {
         replace(
             &next_file,
@@ -66,6 +66,11 @@ pub fn write(
         fs::remove_file(&next_file)?;
     }
     Ok(())
+}
+
+/// Returns the file with the proposed members, given the main file.
+pub(super) fn next_file(file: &Path) -> PathBuf {
+    with_suffix(file, ".dynamic.next")
 }
 
 fn with_suffix(file: &Path, suffix: &str) -> PathBuf {

@@ -98,6 +98,7 @@ fn feature_value(config: &Config, key: &Key) -> Option<String> {
         "admin.rateLimiterIntervalInMS" => admin?.rate_limit_interval_ms.to_string(),
         "zab.keeperExtensions" => config.process.keeper_extensions.to_string(),
         "zab.availabilityZone" => config.process.availability_zone.clone()?,
+        "snapshot.trust.empty" => features.trust_empty_snapshot.to_string(),
         "audit.enable" => features.audit.to_string(),
         "enforceQuota" => features.enforce_quota.to_string(),
         "extendedTypesEnabled" => features.extended_types.to_string(),

@@ -31,6 +31,8 @@ pub struct Features {
     pub local_sessions: bool,
     /// `localSessionsUpgradingEnabled`: whether a local session may become global.
     pub local_sessions_upgrading: bool,
+    /// `snapshot.trust.empty`: whether data without a snapshot starts from the empty tree.
+    pub trust_empty_snapshot: bool,
 }
 
 impl Features {
@@ -46,6 +48,7 @@ impl Features {
             read_only_mode: settings.flag(&keys::READ_ONLY_MODE)?,
             local_sessions: settings.flag(&keys::LOCAL_SESSIONS)?,
             local_sessions_upgrading: settings.flag(&keys::LOCAL_SESSIONS_UPGRADING)?,
+            trust_empty_snapshot: settings.flag(&keys::TRUST_EMPTY)?,
         })
     }
 

@@ -141,6 +141,10 @@ keys! {
         ValueType::Text("gz or snappy"), Default::Unset,
         "The compression of new snapshot files. All formats are read regardless of this key.")
         .property("zookeeper.snapshot.compression.method");
+    TRUST_EMPTY = Key::new("snapshot.trust.empty", OPT_IN, Default::Flag(false),
+        "Whether the server opens data without a snapshot, as Apache ZooKeeper 3.4 leaves it. It \
+         still refuses a log whose first transactions are missing.")
+        .property("zookeeper.snapshot.trust.empty");
     DB_AUTOCREATE = Key::new("db.autocreate", OPT_IN, Default::Flag(true),
         "Whether a server with an empty data directory may vote. If `false`, it votes only after \
          it has synchronized with a leader, unless `<dataDir>/initialize` or the file in \

@@ -40,6 +40,19 @@ impl StartupMembers {
         id: ServerId,
         recovered: &Recovered,
     ) -> Result<Option<Self>, Error> {
+        let known = Self::predict(config, id, recovered)?;
+        if let Some((known, files)) = known.as_ref().zip(config.ensemble.members.as_ref()) {
+            known.repair_files(config, files);
+        }
+        Ok(known)
+    }
+
+    /// Like [`Self::find`], but changes no file.
+    pub(crate) fn predict(
+        config: &Config,
+        id: ServerId,
+        recovered: &Recovered,
+    ) -> Result<Option<Self>, Error> {
         let Some(files) = &config.ensemble.members else {
             return check_standalone(config, recovered).map(|()| None);
         };
@@ -58,11 +71,28 @@ impl StartupMembers {
         let own = own.expect("Config::adopt checked that the files have this server's line");
         let known = Self { id, own, configurations };
         let accepted = recovered.epochs.accepted;
-        let warnings =
-            [known.mismatch_warning(config), future_epoch_warning(files.version(), accepted)];
+        let warnings = [
+            known.mismatch_warning(config),
+            known.unlogged_change_warning(config),
+            future_epoch_warning(files.version(), accepted),
+        ];
         warnings.into_iter().flatten().for_each(|it| tracing::warn!("{it}"));
-        known.repair_files(config, files);
         Ok(Some(known))
+    }
+
+    /// Returns a warning if `zoo.cfg.dynamic.next` has a change that the data lacks. Apache
+    /// ZooKeeper would complete that change.
+    fn unlogged_change_warning(&self, config: &Config) -> Option<String> {
+        let file = dynamic_file::next_file(&config.rewritable_file()?.canonicalize().ok()?);
+        let version = Members::read(&std::fs::read(&file).ok()?).ok()?.version();
+        // A version with the counter 0 only gives the initial members a version.
+        (version > self.configurations.newest().version && version.counter() > 0).then(|| {
+            format!(
+                "{} is ignored, because this server never logged that reconfiguration. Repeat the \
+                 reconfig if /zookeeper/config lacks it",
+                file.display()
+            )
+        })
     }
 
     /// Rewrites configuration files that list other members than the data under the same version.

@@ -176,7 +176,6 @@ const IGNORED: &[UnsupportedKey] = &[
     unsupported("sasl.", &[], "it configures a client"),
     unsupported("serializeLastProcessedZxid.enabled", &["true"], "this feature is always enabled"),
     unsupported("serverCnxnFactory", &[], ZOOKEEPER_INTERNAL),
-    unsupported("snapshot.trust.empty", &["false"], "a log without its snapshot is always refused"),
     unsupported(
         "snapshotSizeFactor",
         &[],

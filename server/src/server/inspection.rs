@@ -27,7 +27,7 @@ impl NotServing {
     pub const EXIT_CODE: u8 = 4;
 }
 
-/// Runs the checks of a start that need neither a port nor the data. Warnings go to the log.
+/// Runs the checks of a start that need no port. Warnings go to the log.
 ///
 /// # Errors
 /// Fails if the server would not start, or if no peer would accept its certificate.
@@ -64,7 +64,7 @@ pub async fn check(mut config: Config, environment: &BTreeMap<String, String>) -
             member.addresses[0].host
         );
     }
-    Ok(())
+    super::data_check::check(&config, id)
 }
 
 /// Sends a four-letter word to the running server, and returns the line that has the `start`.

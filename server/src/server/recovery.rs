@@ -76,7 +76,7 @@ pub(crate) async fn recover(
     Ok((store, recovered))
 }
 
-fn warn_of_full_tree(tree: &tree::DataTree, bytes_max: u64) {
+pub(super) fn warn_of_full_tree(tree: &tree::DataTree, bytes_max: u64) {
     let bytes = tree.memory_bytes();
     if bytes > bytes_max {
         tracing::warn!(
@@ -121,6 +121,10 @@ fn open_store(
             "moved redundant log files from dataDir to {directory}, which you can delete"
         );
     }
+    let disk = Arc::new(disk);
+    if process.features.trust_empty_snapshot && store::trust_empty_snapshot(disk.clone())? {
+        tracing::warn!("the data has no snapshot; snapshot.trust.empty adds one of the empty tree");
+    }
     let options = store::Options {
         segment_bytes: process.segment_bytes,
         // A standalone server has no learners that could need the history.
@@ -134,7 +138,7 @@ fn open_store(
         hash_seed: random_u64(),
     };
     let file = config.ensemble.members.as_ref().map(membership::Members::configuration);
-    let open = || shell::open_store(Arc::new(disk), options, id, file.as_ref(), config.codec());
+    let open = || shell::open_store(disk, options, id, file.as_ref(), config.codec());
     let mut opened = prefault::during(process.memory.limit.bytes, open)?;
     opened.0.set_compression(process.snapshot_compression);
     initialize.remove_marker().context(

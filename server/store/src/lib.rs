@@ -75,6 +75,7 @@ mod maintenance;
 mod recovery;
 
 mod backup;
+mod empty_snapshot;
 mod received_snapshot;
 
 mod store;
@@ -90,6 +91,7 @@ pub use directories::os_disk::{OsDisk, volume_bytes};
 pub use directories::{contents, placement, provenance, volume};
 pub use disk::{Dir, Disk, File};
 pub use downgrade::downgrade;
+pub use empty_snapshot::trust_empty_snapshot;
 pub use error::{ADVICE, Defect, Error, Result};
 pub use maintenance::retention::SNAPSHOTS_MIN;
 pub use maintenance::spool_file::SpoolFile;

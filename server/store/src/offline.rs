@@ -27,7 +27,7 @@ mod repair;
 
 pub use backups::Backups;
 pub use directories::{Directories, FileKind, HistoryFile};
-pub use draft::history_files;
+pub use draft::{history_files, overlay};
 pub use log_scan::{LogItem, LogScan};
 pub use loss::Loss;
 pub use plan::{Plan, PlanError, plan_repair, plan_resync};

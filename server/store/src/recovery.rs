@@ -190,7 +190,8 @@ fn log_without_snapshot(files: &Files, first: Zxid) -> Error {
         path: files.path(Dir::Log, &segment::name(first)),
         what: format!(
             "found a log, but no snapshot in {} to replay it on. Either dataDir is wrong or the \
-             snapshots were lost. Check dataDir",
+             snapshots were lost. Check dataDir. If Apache ZooKeeper 3.4 wrote this log and has \
+             never taken a snapshot, set snapshot.trust.empty=true",
             files.path(Dir::Data, "").display()
         ),
     }

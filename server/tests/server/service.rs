@@ -177,6 +177,10 @@ fn directory_that_cannot_be_created_fails_the_unit() {
     let (restarts, errors) = outcome(service.spawn(service.unprivileged(), "journal"));
     let remedy = format!("mkdir -p {} && chown", service.path("lib/zab").display());
     assert!(!restarts && errors.contains(&remedy), "{errors}");
+    let mut check = service.unprivileged();
+    check.arg("--check");
+    let (restarts, errors) = outcome(service.spawn(check, "check"));
+    assert!(!restarts && errors.contains(&remedy), "{errors}");
 }
 
 #[test]

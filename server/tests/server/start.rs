@@ -24,4 +24,5 @@ mod tls_access;
 mod tls_ports;
 mod unwritable_config;
 
+mod check_data;
 mod newer_tls_keys;

@@ -88,6 +88,24 @@ impl OsDisk {
         check("write to", &prepared, OpenOptions::new().write(true).open(&prepared).map(drop))
     }
 
+    /// Fails if [`open`](Self::open) or [`check_writable`](Self::check_writable) would lack a
+    /// permission for `directory`, which is `dataDir` or `dataLogDir`. Changes nothing.
+    ///
+    /// # Errors
+    /// If a directory or a file may not be written.
+    pub fn predict_writable(directory: &Path) -> Result<()> {
+        let inner = directory.join(VERSION_DIR);
+        for path in [inner.clone(), inner.join(LOCK_NAME), inner.join(PREPARED)] {
+            // A missing entry is created in the nearest directory that exists.
+            let mut results = (path.ancestors().chain([Path::new(".")]))
+                .map(|it| rustix::fs::access(it, rustix::fs::Access::WRITE_OK));
+            if let Some(Err(error)) = results.find(|it| *it != Err(Errno::NOENT)) {
+                return Err(Error::io("write to", &path)(error.into()));
+            }
+        }
+        Ok(())
+    }
+
     fn dir(&self, dir: Dir) -> &Path {
         match dir {
             Dir::Home => &self.home,

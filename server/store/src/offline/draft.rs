@@ -213,3 +213,11 @@ pub fn history_files(directories: &Directories) -> Result<Vec<HistoryFile>> {
     }
     Ok(draft.history().into_iter().map(|(_, file)| file).collect())
 }
+
+/// Returns a disk that reads the files in `directories`, and keeps every change in memory.
+///
+/// # Errors
+/// `Io` if a directory cannot be read.
+pub fn overlay(directories: &Directories) -> Result<Arc<dyn Disk>> {
+    Ok(Draft::new(directories)?.disk())
+}

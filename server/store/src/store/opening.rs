@@ -1,21 +1,19 @@
 //! The steps around recovery with which a store is opened, and the files that say whether the
 //! server may vote.
 
-use tree::DataTree;
 use zab::{Epoch, Epochs, Zxid};
 
 use crate::directories::placement::{
     QUARANTINED, REPAIRING, RESTORING, UNTRUSTED, is_store_file, is_temporary,
 };
 use crate::disk::Dir;
+use crate::empty_snapshot;
 use crate::error::{Error, Result};
 use crate::files::Files;
 use crate::log::log_marker;
 use crate::options::{EmptyDir, Options};
 use crate::recovery::{self, RecoveredHistory};
 use crate::small_files::{epoch_file, slot_file, start_stamp};
-use crate::snapshots::compression::Compression;
-use crate::snapshots::snapshot_file::{self, SnapshotOrigin, write_temporary};
 
 /// The file that confirms that an empty data directory is intended. Apache ZooKeeper's
 /// `zookeeper-server-initialize` creates it.
@@ -53,9 +51,7 @@ pub(super) fn initialize(files: &Files, options: &Options) -> Result<RecoveredHi
         files.create(Dir::Data, UNTRUSTED)?.sync()?;
         files.sync_dir(Dir::Data)?;
     }
-    let (tree, plain) = (DataTree::new(options.hash_seed).freeze(), Compression::None);
-    let temporary = write_temporary(files, SnapshotOrigin::Own, Zxid::ZERO, &tree, plain)?;
-    snapshot_file::publish(files, &temporary, &snapshot_file::name(Zxid::ZERO, plain))?;
+    empty_snapshot::write(files, options.hash_seed)?;
     let mut history =
         recovery::recover(files, 0, options.hash_seed)?.expect("a snapshot was just published");
     history.report.initialized = true;

@@ -1,0 +1,54 @@
+//! Adopts the data of an Apache ZooKeeper 3.4 that has not written a snapshot yet.
+
+use std::sync::Arc;
+
+use tree::DataTree;
+use zab::{Epoch, Zxid};
+
+use crate::disk::{Dir, Disk};
+use crate::error::Result;
+use crate::files::Files;
+use crate::log::epoch_boundary::find_mismatch;
+use crate::log::log_marker::{MARKER, MARKER_REQUIRED};
+use crate::log::reader::logs;
+use crate::small_files::epoch_file;
+use crate::snapshots::compression::Compression;
+use crate::snapshots::snapshot_file::{self, SnapshotOrigin, write_temporary};
+
+/// Implements `snapshot.trust.empty`: adds a snapshot of the empty tree to data that has none.
+/// Returns whether it did.
+///
+/// The setting tends to stay in `zoo.cfg`, so data is left alone if its log shows that a lost
+/// snapshot had transactions.
+///
+/// # Errors
+/// If the disk fails, or an epoch file is damaged.
+pub fn trust_empty_snapshot(disk: Arc<dyn Disk>) -> Result<bool> {
+    let files = Files::new(disk);
+    let was_opened = files.exists(Dir::Data, MARKER_REQUIRED)?;
+    // With only one of zab-server's two markers, one of the directories is lost or wrong.
+    if was_opened != files.exists(Dir::Log, MARKER)? || !snapshot_file::list(&files)?.is_empty() {
+        return Ok(false);
+    }
+    let is_complete = match logs(&files)?.first() {
+        Some(first) if first.counter() != 1 => false,
+        // zab-server always has a snapshot, so only the very start of a history proves it empty.
+        Some(first) if was_opened => {
+            first.epoch() <= Epoch(1) && find_mismatch(&files, Zxid::ZERO, *first)?.is_none()
+        }
+        Some(_) => true,
+        // A member that no client has used has only epochs.
+        None => !was_opened && epoch_file::read(&files, Epoch(0))?.accepted > Epoch(0),
+    };
+    if is_complete {
+        write(&files, 0)?;
+    }
+    Ok(is_complete)
+}
+
+/// Publishes a snapshot of the empty tree.
+pub(crate) fn write(files: &Files, hash_seed: u64) -> Result<()> {
+    let (tree, plain) = (DataTree::new(hash_seed).freeze(), Compression::None);
+    let temporary = write_temporary(files, SnapshotOrigin::Own, Zxid::ZERO, &tree, plain)?;
+    snapshot_file::publish(files, &temporary, &snapshot_file::name(Zxid::ZERO, plain))
+}
