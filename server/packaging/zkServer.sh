@@ -105,7 +105,7 @@ set -- "${zab_saved[@]:4}"
 config=${2:-${ZOOCFG:-zoo.cfg}}
 [[ $config = */* ]] || config=$ZOOCFGDIR/$config
 logs=${ZOO_LOG_DIR:-$bin/../logs}
-log=$logs/zookeeper-$USER-server-$HOSTNAME.out
+log=${ZAB_LOG_FILE:-$logs/zookeeper-$USER-server-$HOSTNAME.out}
 
 setting() { sed -n "s/[[:space:]]*$//; s/^[[:space:]]*$1[[:space:]]*[=:][[:space:]]*//p" "$config" | tail -n 1; } # KEY
 
@@ -176,6 +176,7 @@ needs_supervisor() {
 is_supervised() { read_pid && grep -qsx "PPid:.$MAINPID" "/proc/$pid/status" && needs_supervisor; }
 
 launch() {
+  export ZAB_LOG_FILE=$log ZAB_AUDIT_LOG_FILE=${ZAB_AUDIT_LOG_FILE-$logs/zookeeper_audit.log}
   nohup "$bin/zab-server" "$config" >> "$log" 2>&1 < /dev/null &
   pid=$!
   printf %s "$pid" > "$pid_file"

@@ -12,7 +12,7 @@ use clap::error::ErrorKind;
 use clap::{Args, CommandFactory as _, Parser};
 use zab_server::config::{self, Config};
 use zab_server::development;
-use zab_server::logging::{journal, telemetry};
+use zab_server::logging::{journal, log_files, telemetry};
 use zab_server::monitoring::status::build;
 use zab_server::runtime::{event_loop, reclaimer};
 use zab_server::server::{self, inspection};
@@ -124,7 +124,7 @@ fn report(error: &anyhow::Error) -> u8 {
         Some((denied, remedy)) => tracing::error!("{denied}. {remedy}"),
         None => tracing::error!("{error:#}"),
     }
-    if error.is::<config::Error>() {
+    if error.is::<config::Error>() || error.is::<log_files::Error>() {
         config::Error::EXIT_CODE
     } else if error.is::<inspection::NotServing>() {
         inspection::NotServing::EXIT_CODE
@@ -189,6 +189,7 @@ fn prepare(file: &Path, environment: BTreeMap<String, String>) -> anyhow::Result
 
 fn start(file: &Path, environment: BTreeMap<String, String>) -> anyhow::Result<()> {
     let config = load(file, &environment)?;
+    log_files::start(&environment, config.process.features.audit)?;
     let memory_bytes = config.process.memory.limit.bytes;
     reclaimer::start(memory_bytes).context("failed to start the reclaimer thread")?;
     #[cfg(target_os = "linux")]

@@ -299,6 +299,10 @@ pub(crate) const COMPATIBLE_IMAGE: &str = "ZAB_COMPATIBLE_IMAGE";
 pub(crate) const OTHER_VARIABLES: &[&str] = &[
     "ZAB_INITIALIZE_FILE",
     "ZAB_LOG",
+    "ZAB_LOG_FILE",
+    "ZAB_LOG_FILE_BYTES",
+    "ZAB_LOG_FILE_COUNT",
+    "ZAB_AUDIT_LOG_FILE",
     "ZAB_LOG_FORMAT",
     "ZAB_MYID",
     "ZAB_SERVER_NAME",

@@ -1,7 +1,6 @@
 //! Writes the audit log: lines of `key=value` fields that tabs separate, as in Apache ZooKeeper.
 //!
-//! The lines go to the ordinary log with the target `audit`. Neither `ZAB_LOG` nor the rate limit
-//! suppresses them.
+//! The lines have the target `audit`. Neither `ZAB_LOG` nor the rate limit suppresses them.
 
 use std::sync::LazyLock;
 

@@ -8,8 +8,7 @@ use std::os::fd::AsFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::sync::LazyLock;
 
-use tracing::{Level, Metadata};
-use tracing_subscriber::fmt::MakeWriter;
+use tracing::Level;
 
 /// Whether standard error is the stream in `JOURNAL_STREAM`. The variable alone proves nothing,
 /// because a script may have redirected the stream.
@@ -36,18 +35,6 @@ impl Write for Stderr {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-impl MakeWriter<'_> for Stderr {
-    type Writer = Self;
-
-    fn make_writer(&self) -> Self {
-        *self
-    }
-
-    fn make_writer_for(&self, event: &Metadata<'_>) -> Self {
-        Self(*event.level())
     }
 }
 

@@ -1,18 +1,17 @@
-//! Sets up logging to standard error.
+//! Sets up logging.
 //!
 //! `ZAB_LOG` is a level (`debug`) or a filter (`info,zab_server::peers=debug`). `ZAB_LOG_FORMAT` is
 //! `text`, the default, or `json`.
 
 use std::io::{self, IsTerminal as _};
 
-use tracing::Level;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-use crate::logging::journal;
 use crate::logging::log_limit::{AUDIT_TARGET, LogLimit};
+use crate::logging::{journal, log_files};
 
 /// The modules that filters for 0.2.0 name at the top level, by the module that contains them.
 const NESTED_MODULES: &[(&str, &[&str])] = &[
@@ -50,12 +49,13 @@ pub fn start(level: Option<&str>) -> Result<(), Error> {
     let level = level.map(str::to_owned).or_else(|| variable("ZAB_LOG"));
     let filter = filter(level.clone())?;
     let limit = LogLimit::default();
-    let lines = tracing_subscriber::fmt::layer().with_writer(journal::Stderr(Level::INFO));
+    let lines = tracing_subscriber::fmt::layer().with_writer(log_files::Router);
     let all = tracing_subscriber::registry().with(filter).with(limit.clone());
     // If a subscriber is already installed, as in tests, keep it.
     let _ = match format(variable("ZAB_LOG_FORMAT"))? {
         Format::Text => {
-            let lines = lines.with_ansi(io::stderr().is_terminal());
+            let file = variable(log_files::LOG_FILE).or(variable(log_files::AUDIT_FILE));
+            let lines = lines.with_ansi(io::stderr().is_terminal() && file.is_none());
             all.with(lines).try_init()
         }
         Format::Json => {

@@ -25,4 +25,5 @@ mod tls_ports;
 mod unwritable_config;
 
 mod check_data;
+mod log_files;
 mod newer_tls_keys;

@@ -1,0 +1,147 @@
+//! Sends the log and the audit log to files of a limited size, if variables name such files.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+use std::sync::OnceLock;
+
+use file_rotate::compression::Compression;
+use file_rotate::suffix::AppendCount;
+use file_rotate::{ContentLimit, FileRotate};
+use tracing::{Level, Metadata};
+use tracing_subscriber::fmt::MakeWriter;
+
+use crate::logging::journal::Stderr;
+use crate::logging::log_limit::AUDIT_TARGET;
+
+pub(super) const LOG_FILE: &str = "ZAB_LOG_FILE";
+pub(super) const AUDIT_FILE: &str = "ZAB_AUDIT_LOG_FILE";
+
+/// With the default count, each log stays below 1 GiB.
+const DEFAULT_BYTES: usize = 64 << 20;
+/// Apache ZooKeeper keeps as many old files of its audit log.
+const DEFAULT_COUNT: usize = 10;
+
+static LOG: OnceLock<LogFile> = OnceLock::new();
+static AUDIT: OnceLock<LogFile> = OnceLock::new();
+
+/// A variable whose value cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("environment variable {0}: {1}")]
+pub struct Error(&'static str, String);
+
+/// Sends all further lines to their files. Only a server calls this, and not a command such as
+/// `--status`.
+///
+/// # Errors
+/// If a limit is invalid, or a file cannot be opened.
+pub fn start(environment: &BTreeMap<String, String>, is_audited: bool) -> Result<(), Error> {
+    let variable = |name: &str| environment.get(name).filter(|it| !it.is_empty());
+    let number = |name, default| match variable(name) {
+        None => Ok(default),
+        Some(text) => (text.parse().map(NonZeroUsize::get))
+            .map_err(|_| Error(name, format!("expected a positive number, found {text:?}"))),
+    };
+    let bytes_max = number("ZAB_LOG_FILE_BYTES", DEFAULT_BYTES)? as u64;
+    let count = number("ZAB_LOG_FILE_COUNT", DEFAULT_COUNT)?;
+    for (name, slot, is_used) in [(AUDIT_FILE, &AUDIT, is_audited), (LOG_FILE, &LOG, true)] {
+        let Some(path) = variable(name).filter(|_| is_used) else { continue };
+        let failed = |error| Error(name, format!("failed to open {path}: {error}"));
+        let file = LogFile { path: std::path::absolute(path).map_err(failed)?, bytes_max, count };
+        file.open().map_err(failed)?;
+        slot.get_or_init(|| file);
+    }
+    if let Some(file) = LOG.get() {
+        // Standard error may be a file that a rotation has deleted.
+        let usual = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            let _ = file.open().and_then(|mut file| writeln!(file, "{panic}"));
+            usual(panic);
+        }));
+    }
+    Ok(())
+}
+
+#[derive(Debug)]
+struct LogFile {
+    path: PathBuf,
+    bytes_max: u64,
+    /// The number of old files to keep.
+    count: usize,
+}
+
+impl LogFile {
+    fn open(&self) -> io::Result<File> {
+        File::options().create(true).append(true).open(&self.path)
+    }
+
+    /// Opens the file for each line, because logrotate or a second server may have renamed it.
+    fn append(&self, line: &[u8]) -> io::Result<()> {
+        let mut file = self.open()?;
+        file.write_all(line)?;
+        let is_full = |it: io::Result<fs::Metadata>| it.is_ok_and(|it| it.len() >= self.bytes_max);
+        // The lock and the second check let only one thread or process rotate a file.
+        if is_full(file.metadata())
+            && file.try_lock().is_ok()
+            && is_full(self.path.symlink_metadata())
+            && let Err(error) = self.rotate()
+        {
+            writeln!(file, "failed to rotate {}: {error}", self.path.display())?;
+        }
+        Ok(())
+    }
+
+    /// The library panics if it cannot list the old files, or if its list is wrong. So it lists
+    /// them for each rotation, and is not called while one is there with and without compression.
+    fn rotate(&self) -> io::Result<()> {
+        fs::read_dir(self.path.with_file_name("."))?;
+        let suffixes = AppendCount::new(self.count);
+        let mut files =
+            FileRotate::new(&self.path, suffixes, ContentLimit::None, Compression::None, None);
+        for old in files.log_paths() {
+            let is_compressed = old.extension().is_some_and(|it| it == "gz");
+            let copy =
+                if is_compressed { old.with_extension("") } else { old.with_added_extension("gz") };
+            if copy.exists() || !old.exists() {
+                return Err(io::Error::other(format!("move {} away", old.display())));
+            }
+        }
+        files.rotate()
+    }
+}
+
+/// Chooses the destination of each line.
+#[derive(Debug)]
+pub(super) struct Router;
+
+/// A file, and standard error for the lines that have no file or cannot be written to it.
+#[derive(Debug)]
+pub(super) struct Destination(Option<&'static LogFile>, Stderr);
+
+impl MakeWriter<'_> for Router {
+    type Writer = Destination;
+
+    fn make_writer(&self) -> Destination {
+        Destination(LOG.get(), Stderr(Level::INFO))
+    }
+
+    fn make_writer_for(&self, event: &Metadata<'_>) -> Destination {
+        let audit = AUDIT.get().filter(|_| event.target() == AUDIT_TARGET);
+        Destination(audit.or(LOG.get()), Stderr(*event.level()))
+    }
+}
+
+impl Write for Destination {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        match self.0.map(|file| file.append(line)) {
+            Some(Ok(())) => Ok(line.len()),
+            _ => self.1.write(line),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

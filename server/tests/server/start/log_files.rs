@@ -1,0 +1,55 @@
+//! The log and the audit log in files of a limited size.
+
+use std::fs;
+
+use client::{Acl, Client, CreateMode};
+
+use super::harness::{block_on, client_address};
+use super::scripts::Installation;
+
+fn create(numbers: std::ops::Range<u32>) {
+    block_on(async {
+        let client = Client::connect(client::Config::new(&client_address(1))).await.unwrap().0;
+        for number in numbers {
+            let path = format!("/{number}");
+            client.create(&path, b"", &[Acl::OPEN], CreateMode::Persistent).await.unwrap();
+        }
+    });
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, like zkServer.sh")]
+fn script_rotates_both_logs_although_an_administrator_changes_old_files() {
+    let installation = Installation::serving(
+        "ZAB_AUDIT_ENABLE=true ZAB_LOG_FILE_BYTES=500 ZAB_LOG_FILE_COUNT=2 USER=u HOSTNAME=h",
+    );
+    let path = |name: &str| installation.0.path().join("logs").join(name);
+    installation.expect("start", true, "STARTED");
+    installation.wait_until_serving();
+    create(0..10);
+    fs::remove_file(path("zookeeper_audit.log.1")).unwrap();
+    create(10..20);
+    fs::write(path("zookeeper_audit.log.1.gz"), "").unwrap();
+    create(20..25);
+    fs::remove_file(path("zookeeper_audit.log.1.gz")).unwrap();
+    create(25..45);
+    installation.expect("stop", true, "STOPPED");
+
+    let [log, audit] = ["zookeeper-u-server-h.out", "zookeeper_audit.log"].map(|name| {
+        assert!(!path(&format!("{name}.3")).exists());
+        [".1", ""].map(|it| fs::read_to_string(path(&format!("{name}{it}"))).unwrap()).concat()
+    });
+    assert!(log.contains("stopped") && !log.contains("operation="), "{log}");
+    assert!(audit.contains("znode=/44\t") && audit.len() < 1500, "{audit}");
+    assert!(audit.lines().all(|it| it.contains("\tresult=")), "{audit}");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, like zkServer.sh")]
+fn unusable_log_variable_stops_the_start() {
+    for name in ["ZAB_LOG_FILE", "ZAB_AUDIT_LOG_FILE", "ZAB_LOG_FILE_BYTES", "ZAB_LOG_FILE_COUNT"] {
+        let installation =
+            Installation::serving(&format!("ZAB_AUDIT_ENABLE=true {name}=/none/log"));
+        installation.expect("start-foreground", false, &format!("variable {name}: "));
+    }
+}
