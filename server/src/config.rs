@@ -48,6 +48,8 @@ pub mod image;
 
 pub mod unread;
 
+mod side_effects;
+
 pub mod running_jvm;
 
 mod startup_members;

@@ -64,8 +64,8 @@ struct Command {
     /// Convert the data of a stopped server so that release eb5989e can read it, then exit.
     #[arg(long)]
     downgrade_data: bool,
-    /// Report which settings, key stores and JAAS files would be refused or ignored, and which
-    /// differ from those of a running Apache ZooKeeper, then exit. Changes nothing.
+    /// Report which settings, key stores, JAAS files and data would be refused or ignored, and what
+    /// a switch from Apache ZooKeeper changes, then exit. Changes nothing.
     #[arg(long)]
     check: bool,
     /// Print the mode of the running server that has this configuration, then exit.

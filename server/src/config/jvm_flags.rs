@@ -20,19 +20,24 @@ pub(super) type Words = Vec<(&'static str, String)>;
 /// Returns the options that a JVM would have if `zkServer.sh` started it with `environment`. That
 /// script splits its variables at whitespace and keeps quotes.
 pub(super) fn options(environment: &BTreeMap<String, String>) -> Result<Options, Error> {
+    Ok(options_in(&words(environment)?))
+}
+
+/// Returns all flags of such a JVM.
+pub(super) fn words(environment: &BTreeMap<String, String>) -> Result<Words, Error> {
     let arguments = ["SERVER_JVMFLAGS", "JVMFLAGS"].into_iter().flat_map(|name| {
         let words = environment.get(name).into_iter().flat_map(|it| it.split_whitespace());
         words.map(move |word| (name, word.to_owned()))
     });
-    options_of_jvm(arguments.collect(), environment, &Path::to_owned)
+    words_of_jvm(arguments.collect(), environment, &Path::to_owned)
 }
 
-/// Returns the options of a JVM. `resolve` returns the path under which we see one of its files.
-pub(super) fn options_of_jvm(
+/// Returns all flags of a JVM. `resolve` returns the path under which we see one of its files.
+pub(super) fn words_of_jvm(
     arguments: Words,
     environment: &BTreeMap<String, String>,
     resolve: &dyn Fn(&Path) -> PathBuf,
-) -> Result<Options, Error> {
+) -> Result<Words, Error> {
     let variable = |name: &'static str| {
         let words = split(environment.get(name).map_or("", String::as_str), false);
         Vec::from_iter(words.into_iter().map(|word| (name, word)))
@@ -40,14 +45,18 @@ pub(super) fn options_of_jvm(
     let launcher = expand([variable("JDK_JAVA_OPTIONS"), arguments].concat(), "@", resolve)?;
     // A later option wins.
     let words = [variable("JAVA_TOOL_OPTIONS"), launcher, variable("_JAVA_OPTIONS")].concat();
-    let words = expand(words, "-XX:VMOptionsFile=", resolve)?;
+    expand(words, "-XX:VMOptionsFile=", resolve)
+}
+
+/// Returns the `-D` options among the flags of a JVM.
+pub(super) fn options_in(words: &Words) -> Options {
     let options = words.iter().filter_map(|(source, word)| {
         let option = word.strip_prefix("-D")?;
         let (name, value) = option.split_once('=').unwrap_or((option, ""));
         let location = Location::JvmFlag(source);
         Some((name.to_owned(), Setting { value: value.to_owned(), location }))
     });
-    Ok(options.collect())
+    options.collect()
 }
 
 /// Replaces each word that consists of `prefix` and a path with the words in that file.

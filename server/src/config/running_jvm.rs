@@ -15,13 +15,13 @@ use super::legacy::{LegacyKeys, Readings};
 use super::load::Config;
 use super::settings::{Setting, Settings};
 use super::unread::{concerns_security, without_prefix};
-use super::{keys, unsupported_keys};
+use super::{keys, side_effects, unsupported_keys};
 
 /// The size above which the last argument of a JVM is not taken for a `zoo.cfg`.
 const CONFIG_BYTES_MAX: u64 = 1 << 20;
 
 /// Returns a warning for each setting in which `config` differs from a running Apache ZooKeeper
-/// with the same configuration file or data directory.
+/// with the same configuration file or data directory, and for each side effect of a switch.
 ///
 /// # Errors
 /// If a difference may let in clients that ZooKeeper keeps out, or if its flags cannot be read.
@@ -37,10 +37,16 @@ pub fn compare(
             "no running Apache ZooKeeper was found with this dataDir, so its flags are not compared"
         );
     }
-    let mut warnings = Vec::new();
+    let jvm = jvms.first().map(|it| &it.1);
+    let words = jvm.map(Jvm::words).transpose()?.unwrap_or_default();
+    let mut files = vec![config.process.file.clone()];
+    files
+        .extend(jvms.iter().map(|it| it.0.clone()).filter(|it| !is_same(it, &config.process.file)));
+    let mut warnings = side_effects::lost_features(config, environment, words, &files);
+    warnings.extend(side_effects::new_ports(config, jvm.and_then(Jvm::ports).as_ref()));
     for (file, jvm) in jvms {
         let ours = settings(&config.process.file, environment, &jvm_flags::options(environment)?)?;
-        let theirs = settings(&file, &BTreeMap::new(), &jvm.options()?)?;
+        let theirs = settings(&file, &BTreeMap::new(), &jvm_flags::options_in(&jvm.words()?))?;
         let (refused, others) = differences(&ours, &theirs);
         let error = |problem| Error::new(Location::File(jvm.directory.clone()), problem);
         warnings.extend(others.into_iter().map(|it| error(it).to_string()));
@@ -91,13 +97,28 @@ impl Jvm {
             .then_some(file)
     }
 
-    fn options(&self) -> Result<Options, Error> {
+    /// Returns the TCP ports on which the JVM listens, unless this user may not see them.
+    fn ports(&self) -> Option<BTreeSet<u16>> {
+        let descriptors = fs::read_dir(self.directory.join("fd")).ok()?.flatten();
+        let open = BTreeSet::from_iter(descriptors.flat_map(|it| fs::read_link(it.path())));
+        let tables = ["net/tcp", "net/tcp6"].map(|it| fs::read_to_string(self.directory.join(it)));
+        let ports = tables.iter().flatten().flat_map(|it| it.lines()).filter_map(|line| {
+            // The state 0A is LISTEN.
+            let fields = Vec::from_iter(line.split_whitespace());
+            let [_, address, _, "0A", _, _, _, _, _, inode, ..] = fields[..] else { return None };
+            let port = u16::from_str_radix(address.rsplit(':').next()?, 16).ok()?;
+            open.contains(Path::new(&format!("socket:[{inode}]"))).then_some(port)
+        });
+        (!open.is_empty()).then(|| ports.collect())
+    }
+
+    fn words(&self) -> Result<Words, Error> {
         let file = self.directory.join("environ");
         let content = fs::read(&file).or_else(|error| read_as_owner(&file).ok_or(error));
         let entries = strings(&content.map_err(|error| unreadable(&file, &error))?);
         let pairs = entries.iter().filter_map(|it| it.split_once('='));
         let environment = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        jvm_flags::options_of_jvm(self.arguments.clone(), &environment, &|it| self.resolve(it))
+        jvm_flags::words_of_jvm(self.arguments.clone(), &environment, &|it| self.resolve(it))
     }
 }
 

@@ -12,7 +12,7 @@ use super::load::Config;
 use super::{image, keys, security_keys, unsupported_keys};
 
 /// The shell scripts that `zkServer.sh` reads from the directory of `zoo.cfg`.
-const FILES: [&str; 2] = ["zookeeper-env.sh", "java.env"];
+pub(super) const FILES: [&str; 2] = ["zookeeper-env.sh", "java.env"];
 
 /// The other scripts that may have options, relative to that directory: that of Debian's package,
 /// and the one that is part of Apache ZooKeeper.

@@ -25,5 +25,6 @@ mod tls_ports;
 mod unwritable_config;
 
 mod check_data;
+mod check_side_effects;
 mod log_files;
 mod newer_tls_keys;
