@@ -7,6 +7,7 @@ mod binding;
 mod local_server;
 mod tls_options;
 
+pub(crate) mod java_client;
 mod options;
 
 pub(crate) use options::{HEADING, Options, SessionSettings};

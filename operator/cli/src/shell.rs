@@ -22,7 +22,7 @@ use anyhow::{Context as _, Result};
 use serde_json::json;
 use tokio::runtime::Handle;
 
-use crate::connection::{SessionSettings, address};
+use crate::connection::{SessionSettings, address, java_client};
 use crate::console::Console;
 use crate::data::context::{Context, Style};
 use crate::endpoint::Endpoint;
@@ -70,11 +70,16 @@ struct Shell<'a> {
 
 pub(crate) fn run(
     command: &Command,
-    endpoint: Endpoint,
+    mut endpoint: Endpoint,
     settings: SessionSettings,
     runtime: &Handle,
     console: &Console,
 ) -> Result<()> {
+    if command.zkcli {
+        let warning = java_client::apply(&mut endpoint);
+        let warning = warning.map_err(|error| Code::Usage.error(format!("{error:#}")))?;
+        warning.inspect(|it| console.warn(it));
+    }
     let is_interactive = command.words.is_empty() && io::stdin().is_terminal();
     let mut shell = Shell {
         runtime,

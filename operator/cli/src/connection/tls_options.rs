@@ -81,7 +81,7 @@ impl TlsOptions {
     }
 }
 
-fn system_bundle() -> Result<PathBuf> {
+pub(super) fn system_bundle() -> Result<PathBuf> {
     let own = std::env::var_os("SSL_CERT_FILE").map(PathBuf::from);
     own.or_else(|| SYSTEM_BUNDLES.iter().map(PathBuf::from).find(|path| path.exists()))
         .ok_or_else(|| Code::Usage.error("this system has no CA bundle. Pass --tls-ca"))

@@ -187,3 +187,63 @@ fn digest_password_is_not_sent_to_another_server() {
     let output = run(command.env("ZABCLI_PASSWORD", "secret"), script.as_bytes()).success();
     assert!(output.ends_with("digest: alice\nAuth scheme: User\nip: 127.0.0.1\n"), "{output}");
 }
+
+/// Runs `whoami` with a `zkCli.sh` that is installed in the server's directory.
+fn zkcli(server: &Server, options: &[&str], variables: &[(&str, &str)]) -> Outcome {
+    let bin = server.directory().join("bin");
+    if std::fs::create_dir(&bin).is_ok() {
+        server.write("bin/zkCli.sh", include_str!("../../../../server/packaging/zkCli.sh"));
+        std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_zab"), bin.join("zab")).expect("it is new");
+    }
+    let mut command = Command::new("/bin/sh");
+    command.env_clear().env("ZOOCFGDIR", server.directory()).envs(variables.iter().copied());
+    run(command.arg(bin.join("zkCli.sh")).args(options).arg("whoami"), b"")
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, like zkCli.sh")]
+fn zkcli_applies_a_digest_login_and_refuses_kerberos() {
+    let jaas = tempfile::NamedTempFile::new().expect("a file can be created");
+    let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
+    let text = format!(
+        "Server {{ {module} user_alice=\"a b\"; }};\n\
+         Client {{ {module} username=alice password=\"a b\"; }};\n\
+         Ticket {{ com.sun.security.auth.module.Krb5LoginModule required; }};"
+    );
+    std::fs::write(&jaas, text).expect("the file is writable");
+    let setting = format!("java.security.auth.login.config={}", jaas.path().display());
+    let server = Server::start(&format!(
+        "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n{setting}"
+    ));
+    let with = |name, flags: &str| zkcli(&server, &["-server", &server.address], &[(name, flags)]);
+    for name in ["CLIENT_JVMFLAGS", "JVMFLAGS"] {
+        assert!(with(name, &format!("-Xmx1g -D{setting}")).success().contains("sasl: alice"));
+    }
+    assert!(with("JVMFLAGS", &format!("-D{setting}.none")).stderr.contains("not logging in"));
+    server.write("java.env", format!("set -eu\nJVMFLAGS=-D{setting}\nfalse"));
+    let with = |flags| with("CLIENT_JVMFLAGS", flags);
+    assert!(with("").success().contains("sasl: alice"));
+    assert!(!with("-Dzookeeper.sasl.client=false").success().contains("alice"));
+    assert!(with("-Dzookeeper.sasl.clientconfig=Ticket").failure(2).contains("Krb5LoginModule"));
+    assert!(with("-Dzookeeper.sasl.clientconfig=Other").failure(2).contains("section Other"));
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, like zkCli.sh")]
+fn zkcli_applies_the_tls_settings_of_the_java_client() {
+    let (server, address) =
+        secure_server(&format!("{STORES}/p256.pem"), &format!("{STORES}/ca.crt"), "");
+    let settings = format!(
+        "\nzookeeper.client.secure=true\nzookeeper.ssl.trustStore.location={STORES}/ca.crt\n\
+         zookeeper.ssl.keyStore.location={STORES}/keytool-rsa.jks\n\
+         zookeeper.ssl.keyStore.password=changeit"
+    );
+    let file = server.write("client.properties", &settings);
+    let options = ["-server", &address, "-client-configuration", &file];
+    let with =
+        |options: &[&str], flags: &str| zkcli(&server, options, &[("CLIENT_JVMFLAGS", flags)]);
+    let flags = settings.replace('\n', " -D");
+    assert!(with(&options[..2], &flags).success().contains("x509: CN=localhost"));
+    assert!(with(&options, "").success().contains("x509: CN=localhost"));
+    assert!(with(&options, "-Dzookeeper.ssl.crl=true").failure(2).contains("zookeeper.ssl.crl"));
+}

@@ -26,6 +26,12 @@ impl Login {
         &self.user
     }
 
+    /// Returns the user's password.
+    #[must_use]
+    pub fn password(&self) -> &SecretString {
+        &self.password
+    }
+
     pub(super) fn verifier(&self, service: Service) -> Verifier {
         Verifier::for_service(service, &self.user, self.password.expose_secret())
     }
