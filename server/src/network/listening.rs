@@ -34,15 +34,24 @@ pub struct Listener {
 
 impl Listener {
     /// Resolves `addresses` and listens on each result with the given `backlog`. Skips addresses
-    /// that do not belong to this host, as long as at least one does.
+    /// that do not resolve or do not belong to this host, as long as one is left.
     ///
     /// # Errors
-    /// If an address cannot be resolved or bound. The error names the address, and no socket stays
+    /// If none is left, or one cannot be bound. The error names the address, and no socket stays
     /// bound.
     pub async fn bind(addresses: &[HostPort], backlog: u32) -> io::Result<Self> {
-        let mut resolved = Vec::new();
+        let (mut resolved, mut errors) = (Vec::new(), Vec::new());
         for address in addresses {
-            resolved.extend(resolve(address).await.map_err(|error| with_address(&error, address))?);
+            match resolve(address).await {
+                Ok(found) => resolved.extend(found),
+                Err(error) => errors.push(with_address(&error, address)),
+            }
+        }
+        for error in errors {
+            if resolved.is_empty() {
+                return Err(error);
+            }
+            tracing::warn!(%error, "not listening on a name that does not resolve");
         }
         resolved.sort_unstable();
         resolved.dedup();

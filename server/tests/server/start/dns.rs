@@ -163,3 +163,15 @@ fn sigterm_stops_a_server_that_is_resolving_an_address_to_listen_on() {
         terminate(&mut server);
     }
 }
+
+#[test]
+#[ignore = "needs namespaces for its DNS server; the stage namespaces runs it"]
+fn member_starts_although_one_of_its_addresses_does_not_resolve() {
+    if enter_network_namespace(USE_TEST_DNS) {
+        let (home, _dns) = (tempfile::tempdir().unwrap(), Dns::start(Mode::Healthy));
+        let members = named_ensemble().replace(";2181", "|none.test:2888:3888;2181");
+        let _servers =
+            start_three(home.path(), |_| format!("multiAddress.enabled=true\n{members}"));
+        wait_for_leader(&[1, 2, 3]);
+    }
+}
