@@ -33,6 +33,9 @@ pub const ADMIN_SERVER: &str = "admin.enableServer=true\n";
 /// The settings of a standalone server. Log preallocation is small because tests write little.
 const STANDALONE: &str = "tickTime=1000\npreAllocSize=1024\n";
 
+/// The options of a JVM that starts fast.
+const SMALL_JVM: [&str; 3] = ["-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
+
 /// A server implementation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -58,6 +61,8 @@ impl Kind {
 pub enum Program {
     /// Apache ZooKeeper, with these JVM options.
     Java(Vec<String>),
+    /// Another release of Apache ZooKeeper, whose jars are in this directory.
+    JavaRelease(PathBuf),
     /// The zab-server binary at this path.
     Zab(PathBuf),
     /// The same, with the default shards of a host with many CPUs.
@@ -72,10 +77,7 @@ impl Program {
     /// Fails if the zab-server binary does not exist.
     pub fn of(kind: Kind) -> Result<Self> {
         match kind {
-            Kind::Java => {
-                let options = ["-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
-                Ok(Self::Java(options.map(str::to_owned).into()))
-            }
+            Kind::Java => Ok(Self::Java(SMALL_JVM.map(str::to_owned).into())),
             Kind::Zab => Ok(Self::ZabOnLargeHost(binary()?)),
         }
     }
@@ -83,20 +85,19 @@ impl Program {
     /// Returns the command line up to the configuration file. `directory` is on the class path,
     /// because it holds `logback.xml`.
     fn command_line(&self, directory: &Path) -> Result<Vec<OsString>> {
-        match self {
-            Self::Java(options) => {
-                let jars = java::jars()?;
-                let path = format!("{}/*:{}", jars.display(), directory.display());
-                let mut arguments = vec!["java".into()];
-                arguments.extend(options.iter().map(OsString::from));
-                let properties = fs::read_to_string(directory.join(PROPERTIES));
-                arguments.extend(properties.unwrap_or_default().lines().map(OsString::from));
-                arguments.extend(jvm_flags(directory).split_whitespace().map(OsString::from));
-                arguments.extend(["-cp".into(), path.into(), java::MAIN_CLASS.into()]);
-                Ok(arguments)
-            }
-            Self::Zab(binary) | Self::ZabOnLargeHost(binary) => Ok(vec![binary.into()]),
-        }
+        let (jars, options) = match self {
+            Self::Java(options) => (java::jars()?, options.clone()),
+            Self::JavaRelease(jars) => (jars.clone(), SMALL_JVM.map(str::to_owned).into()),
+            Self::Zab(binary) | Self::ZabOnLargeHost(binary) => return Ok(vec![binary.into()]),
+        };
+        let path = format!("{}/*:{}", jars.display(), directory.display());
+        let mut arguments = vec!["java".into()];
+        arguments.extend(options.iter().map(OsString::from));
+        let properties = fs::read_to_string(directory.join(PROPERTIES));
+        arguments.extend(properties.unwrap_or_default().lines().map(OsString::from));
+        arguments.extend(jvm_flags(directory).split_whitespace().map(OsString::from));
+        arguments.extend(["-cp".into(), path.into(), java::MAIN_CLASS.into()]);
+        Ok(arguments)
     }
 }
 

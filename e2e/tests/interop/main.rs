@@ -30,6 +30,7 @@ mod locks;
 mod metrics;
 mod migration;
 mod network_faults;
+mod older_zookeepers;
 mod other_histories;
 mod protocol_conformance;
 mod proxy;
