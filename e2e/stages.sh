@@ -96,6 +96,7 @@ why_not() { # STAGE: prints why this host cannot run the stage, or nothing
     helm4 | integrations) needs=(lab micromamba jq) ;;
     integrations_vet) needs=(go) ;;
     curator | recipes | differential) needs=(javac mvn) ;;
+    apache) needs=(Linux namespaces javac mvn) ;;
     elections) needs=(javac mvn python3 g++ krb5-config go) ;;
     applications) needs=(Linux javac mvn clickhouse-server) ;;
     fuzz) needs=(g++) ;;
@@ -460,6 +461,10 @@ stage_kazoo() { # kazoo's own test suite against zab-server
 stage_recipes() { # Curator's own recipes tests against zab-server; CURATOR_CLASSES selects classes
   use_optimized_server
   run_test interop curator::recipes:: --ignored --nocapture
+}
+stage_apache() { # Apache ZooKeeper's own tests against zab-server; APACHE_CLASSES selects classes
+  use_optimized_server
+  with_binaries e2e/apache/run
 }
 stage_elections() { # 100 elections under Curator and kazoo, and Porcupine's check of a history under faults
   use_optimized_server
