@@ -114,7 +114,7 @@ fn appenders_in(text: &str) -> Vec<Appender> {
     appenders
 }
 
-/// Returns a warning for each port that only zab-server opens. `theirs` has the ports of the running
+/// Returns a warning for each port that only zab-server opens. `theirs` has those of the running
 /// Apache ZooKeeper. Without them, the configuration shows what release 3.9 would open.
 pub(super) fn new_ports(config: &Config, theirs: Option<&BTreeSet<u16>>) -> Vec<String> {
     let process = &config.process;
