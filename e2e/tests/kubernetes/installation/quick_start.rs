@@ -296,7 +296,9 @@ fn check_chart(user: &User, kubectl: &Kubectl) -> Result<()> {
 
 #[test]
 fn readme_files_use_only_the_tested_commands_of_the_quick_start() {
-    let steps = steps();
+    let steps = steps()
+        + &commands_under(QUICK_START, "With Helm")
+        + &commands_under("docs/upgrading.md", "Upgrade the servers");
     let readme = commands_under("README.md", "Run it on Kubernetes");
     let packaged = commands_under("operator/packaging/README.md", "zab @VERSION@");
     for line in readme.lines().chain(packaged.lines()).filter(|line| !line.is_empty()) {
