@@ -138,6 +138,12 @@ expect_tests() { # COMMAND...
   grep -q "^test result: ok. ${passes:-[1-9][0-9]*} passed" <<< "$output" || { echo "too few tests ran" && return 1; }
 }
 
+# Leaves out the crates in which cargo's arguments select no test.
+test_all_crates() { # ARGUMENT...
+  cargo test --workspace "$@" 2>&1 |
+    grep --line-buffered -vE '^$|^ +(Running|Doc-tests) |^running 0 tests|^test result: ok. 0 passed'
+}
+
 # Prints the path of a test binary. A plan has built it already, and calling cargo would wait for a build in the background.
 test_binary() { # TEST
   [[ -n ${plan:-} ]] || compile_named_tests "$1" >&2
@@ -304,11 +310,11 @@ stage_units() { # unit, property and golden tests of all crates, a short simulat
   fi
 }
 stage_namespaces() { # the tests of the server that need their own DNS, mounts, addresses or ports
-  expect_tests cargo test --workspace --lib --test server --no-fail-fast -- --ignored --test-threads=4 \
+  expect_tests test_all_crates --lib --test server --no-fail-fast -- --ignored --test-threads=4 \
     --skip s3:: --skip ::record_ --skip ::first_release_starts_ --skip start::shards::
 }
 stage_examples() { # the examples in documentation comments
-  expect_tests cargo test --workspace --doc
+  expect_tests test_all_crates --doc
 }
 stage_simulator() { # 1000 simulated ensembles, and the injected bugs
   SIM_SEEDS=1000 expect_tests cargo test --workspace --test sim -- seeds:: planted:: --include-ignored
