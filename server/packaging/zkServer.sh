@@ -106,6 +106,7 @@ config=${2:-${ZOOCFG:-zoo.cfg}}
 [[ $config = */* ]] || config=$ZOOCFGDIR/$config
 logs=${ZOO_LOG_DIR:-$bin/../logs}
 log=${ZAB_LOG_FILE:-$logs/zookeeper-$USER-server-$HOSTNAME.out}
+audit_log=${ZAB_AUDIT_LOG_FILE-$logs/zab_audit.log}
 
 setting() { sed -n "s/[[:space:]]*$//; s/^[[:space:]]*$1[[:space:]]*[=:][[:space:]]*//p" "$config" | tail -n 1; } # KEY
 
@@ -131,6 +132,15 @@ require_logs() {
   local existing=$logs
   while [[ ! -e $existing ]]; do existing=$(dirname "$existing"); done
   [[ -w $existing ]] || fail "cannot write to $logs; set ZOO_LOG_DIR"
+  require_log_files "$log" "$audit_log"
+}
+
+require_log_files() { # FILE...: a start creates the files and ZOO_LOG_DIR, but no other directory
+  local file
+  for file in "$@"; do
+    [[ -z $file || -w $file ]] || [[ ! -e $file && (${file%/*} = "$logs" || -w $(dirname "$file")) ]] ||
+      fail "cannot write to $file; create its directory, or correct its permissions"
+  done
 }
 
 # Apache ZooKeeper does not lock its files, and may run without a file that has its process id.
@@ -176,7 +186,7 @@ needs_supervisor() {
 is_supervised() { read_pid && grep -qsx "PPid:.$MAINPID" "/proc/$pid/status" && needs_supervisor; }
 
 launch() {
-  export ZAB_LOG_FILE=$log ZAB_AUDIT_LOG_FILE=${ZAB_AUDIT_LOG_FILE-$logs/zookeeper_audit.log}
+  export ZAB_LOG_FILE=$log ZAB_AUDIT_LOG_FILE=$audit_log
   nohup "$bin/zab-server" "$config" >> "$log" 2>&1 < /dev/null &
   pid=$!
   printf %s "$pid" > "$pid_file"
@@ -270,7 +280,10 @@ case $1 in
     "$bin/zab-server" --status "$config" || { echo "Error contacting service. It is probably not running." && exit 1; }
     ;;
   ruok) exec "$bin/zab-server" --ruok "$config" ;;
-  check) find_directories && require_data && exec "$bin/zab-server" --check "$config" ;;
+  check)
+    find_directories && require_data && require_log_files "${ZAB_LOG_FILE:-}" "${ZAB_AUDIT_LOG_FILE:-}"
+    exec "$bin/zab-server" --check "$config"
+    ;;
   version) exec "$bin/zab-server" --version ;;
   *) fail "$usage" ;;
 esac

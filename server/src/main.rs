@@ -160,6 +160,7 @@ fn load(file: &Path, environment: &BTreeMap<String, String>) -> Result<Config, c
 
 fn check(file: &Path, environment: BTreeMap<String, String>) -> anyhow::Result<()> {
     let config = load(file, &environment)?;
+    log_files::limits(&environment)?;
     for warning in config::running_jvm::compare(&config, &environment)? {
         tracing::warn!("{warning}");
     }
@@ -173,6 +174,8 @@ fn check(file: &Path, environment: BTreeMap<String, String>) -> anyhow::Result<(
 
 fn status(file: &Path, environment: BTreeMap<String, String>) -> anyhow::Result<()> {
     let config = Config::load(file, &environment)?;
+    // `zkServer.sh restart` stops no server if this finds an invalid setting.
+    log_files::limits(&environment)?;
     println!("{}", inspection::ask(config, &environment, "srvr", "Mode: ")?);
     Ok(())
 }

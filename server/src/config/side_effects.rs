@@ -13,7 +13,7 @@ const USE_METRICS: &str = "Scrape /metrics on metricsProvider.httpPort, which ha
                            ZooKeeper's PrometheusMetricsProvider";
 const USE_LOG_FILE: &str = "`zkServer.sh start` rotates its .out file in ZOO_LOG_DIR. For another \
                             file, set ZAB_LOG_FILE, ZAB_LOG_FILE_BYTES and ZAB_LOG_FILE_COUNT";
-const USE_AUDIT_FILE: &str = "`zkServer.sh start` writes zookeeper_audit.log in ZOO_LOG_DIR. For \
+const USE_AUDIT_FILE: &str = "`zkServer.sh start` writes zab_audit.log in ZOO_LOG_DIR. For \
                               another file, or with another command, set ZAB_AUDIT_LOG_FILE";
 
 /// Returns a warning for each feature of the JVM that ends, with its replacement. `running` has the

@@ -32,6 +32,22 @@ static AUDIT: OnceLock<LogFile> = OnceLock::new();
 #[error("environment variable {0}: {1}")]
 pub struct Error(&'static str, String);
 
+/// Returns the size of a full file, and the number of old files to keep.
+///
+/// # Errors
+/// If one of them is invalid.
+pub fn limits(environment: &BTreeMap<String, String>) -> Result<(u64, usize), Error> {
+    let number =
+        |name: &'static str, default| match environment.get(name).filter(|it| !it.is_empty()) {
+            None => Ok(default),
+            Some(text) => (text.parse().map(NonZeroUsize::get))
+                .map_err(|_| Error(name, format!("expected a positive number, found {text:?}"))),
+        };
+    let bytes_max = number("ZAB_LOG_FILE_BYTES", DEFAULT_BYTES)? as u64;
+    let count = number("ZAB_LOG_FILE_COUNT", DEFAULT_COUNT)?;
+    Ok((bytes_max, count))
+}
+
 /// Sends all further lines to their files. Only a server calls this, and not a command such as
 /// `--status`.
 ///
@@ -39,13 +55,7 @@ pub struct Error(&'static str, String);
 /// If a limit is invalid, or a file cannot be opened.
 pub fn start(environment: &BTreeMap<String, String>, is_audited: bool) -> Result<(), Error> {
     let variable = |name: &str| environment.get(name).filter(|it| !it.is_empty());
-    let number = |name, default| match variable(name) {
-        None => Ok(default),
-        Some(text) => (text.parse().map(NonZeroUsize::get))
-            .map_err(|_| Error(name, format!("expected a positive number, found {text:?}"))),
-    };
-    let bytes_max = number("ZAB_LOG_FILE_BYTES", DEFAULT_BYTES)? as u64;
-    let count = number("ZAB_LOG_FILE_COUNT", DEFAULT_COUNT)?;
+    let (bytes_max, count) = limits(environment)?;
     for (name, slot, is_used) in [(AUDIT_FILE, &AUDIT, is_audited), (LOG_FILE, &LOG, true)] {
         let Some(path) = variable(name).filter(|_| is_used) else { continue };
         let failed = |error| Error(name, format!("failed to open {path}: {error}"));
@@ -108,7 +118,9 @@ impl LogFile {
                 return Err(io::Error::other(format!("move {} away", old.display())));
             }
         }
-        files.rotate()
+        let permissions = self.path.metadata()?.permissions();
+        files.rotate()?;
+        self.open()?.set_permissions(permissions)
     }
 }
 

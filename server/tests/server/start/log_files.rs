@@ -1,6 +1,7 @@
 //! The log and the audit log in files of a limited size.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 
 use client::{Acl, Client, CreateMode};
 
@@ -26,16 +27,18 @@ fn script_rotates_both_logs_although_an_administrator_changes_old_files() {
     let path = |name: &str| installation.0.path().join("logs").join(name);
     installation.expect("start", true, "STARTED");
     installation.wait_until_serving();
+    fs::set_permissions(path("zab_audit.log"), fs::Permissions::from_mode(0o600)).unwrap();
     create(0..10);
-    fs::remove_file(path("zookeeper_audit.log.1")).unwrap();
+    fs::remove_file(path("zab_audit.log.1")).unwrap();
     create(10..20);
-    fs::write(path("zookeeper_audit.log.1.gz"), "").unwrap();
+    fs::write(path("zab_audit.log.1.gz"), "").unwrap();
     create(20..25);
-    fs::remove_file(path("zookeeper_audit.log.1.gz")).unwrap();
+    fs::remove_file(path("zab_audit.log.1.gz")).unwrap();
     create(25..45);
     installation.expect("stop", true, "STOPPED");
+    assert_eq!(path("zab_audit.log").metadata().unwrap().permissions().mode() & 0o777, 0o600);
 
-    let [log, audit] = ["zookeeper-u-server-h.out", "zookeeper_audit.log"].map(|name| {
+    let [log, audit] = ["zookeeper-u-server-h.out", "zab_audit.log"].map(|name| {
         assert!(!path(&format!("{name}.3")).exists());
         [".1", ""].map(|it| fs::read_to_string(path(&format!("{name}{it}"))).unwrap()).concat()
     });
@@ -51,5 +54,6 @@ fn unusable_log_variable_stops_the_start() {
         let installation =
             Installation::serving(&format!("ZAB_AUDIT_ENABLE=true {name}=/none/log"));
         installation.expect("start-foreground", false, &format!("variable {name}: "));
+        installation.expect("check", false, "/none/log");
     }
 }

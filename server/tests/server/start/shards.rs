@@ -181,7 +181,8 @@ fn leaked_connections_leave_descriptors_for_the_server() {
     let mut leaked = Vec::from_iter(std::iter::from_fn(try_connect));
     let open = fs::read_dir(format!("/proc/{}/fd", server.process.id())).unwrap().count();
     println!("{} clients, {open} descriptors", leaked.len());
-    assert!((750..800).contains(&open));
+    // A kernel without scheduler statistics saves one descriptor for each shard.
+    assert!((680..800).contains(&open));
     // These writes need new log files.
     (0..4).for_each(|_| write(&mut leaked[0], "/", &vec![0; 900_000]));
 }
