@@ -11,10 +11,11 @@ mod services;
 
 use crate::crd::spec::Mode;
 use crate::crd::status::ConnectionStatus;
+use crate::model::connection::single_voter_services;
 use crate::model::desired::Desired;
 use crate::model::pool::DesiredPool;
 use crate::objects;
-use crate::observed::inventory::{Inventory, ObservedServers};
+use crate::observed::inventory::{Inventory, Kind, ObjectKey, ObservedServers};
 use crate::plan::Report;
 use crate::plan::step::Step;
 
@@ -35,7 +36,8 @@ pub fn plan(voters: &crate::plan::Plan, inventory: &Inventory) -> Plan {
     }
     let mut services_left = inventory.services_left.unwrap_or(usize::MAX);
     let mut own = services::plan(report, inventory, None, &mut services_left);
-    let of_single_voters = services::plan_single_voters(report, inventory, &mut own);
+    let of_single_voters =
+        services::plan_single_voters(report, inventory, &mut own, &mut services_left);
     let mut plan = Plan { steps: own.steps, connections: vec![own.status] };
     let reconfiguration =
         advertise::plan(report, inventory, &own.handed_out, plan.steps.is_empty());
@@ -53,10 +55,12 @@ pub fn plan(voters: &crate::plan::Plan, inventory: &Inventory) -> Plan {
     plan
 }
 
-/// Whether a connect string lacks a Service, so that the plan needs [`Inventory::services_left`].
+/// Whether a numbered Service is missing, so that the plan needs [`Inventory::services_left`].
 pub fn lacks_services(desired: &Desired, inventory: &Inventory) -> bool {
     let lacks = |pool: Option<&DesiredPool>, observed: &ObservedServers| {
-        let keys = objects::numbered_service_keys(desired, pool);
+        let mut keys = objects::numbered_service_keys(desired, pool);
+        let single = single_voter_services(desired).into_iter().filter(|_| pool.is_none());
+        keys.extend(single.map(|name| ObjectKey { kind: Kind::Service, name }));
         observed.objects.iter().any(|live| keys.iter().any(|key| !live.contains_key(key)))
     };
     let mut pools = inventory.pools.resources.iter().flatten().filter(|it| it.spec.replicas > 1);

@@ -101,6 +101,7 @@ pub(super) fn plan_single_voters(
     report: &Report,
     inventory: &Inventory,
     plan: &mut ServicesPlan,
+    services_left: &mut usize,
 ) -> Vec<Step> {
     let context = Context::new(report, inventory, None);
     let first_pods = plan.assigned.iter().filter_map(|group| {
@@ -117,6 +118,9 @@ pub(super) fn plan_single_voters(
         let host = names::service_host(name, &context.desired.namespace);
         let host = with_domain(&host, &plan.status);
         let checked = context.check_source(&host).and_then(|()| {
+            let left = services_left.checked_sub(context.live(name).is_none().into());
+            *services_left =
+                left.ok_or_else(|| Refusal("Raise the namespace's quota of Services.".to_owned()))?;
             steps.extend(context.write(name, &group));
             context.check_certificate(&host, advertised.contains(&&host))?;
             context.owned(name).map(Group::of_service)

@@ -231,6 +231,12 @@ pub fn requested_names(desired: &Desired, pools: &[DesiredPool]) -> BTreeSet<Str
         let host = names::service_host(&service, namespace);
         all.extend([format!("{host}.{CLUSTER_DOMAIN}"), host]);
     }
+    // Clients may have the full names from before TLS was turned on.
+    if let Some(domain) = &desired.cluster_domain {
+        let hosts = all.iter().filter(|name| name.ends_with(".svc"));
+        let in_full = Vec::from_iter(hosts.map(|host| format!("{host}.{domain}")));
+        all.extend(in_full);
+    }
     // A certificate reports an IP address in its canonical form.
     let canonical = |name: &String| {
         name.parse::<core::net::IpAddr>().map_or_else(|_| name.clone(), |ip| ip.to_string())

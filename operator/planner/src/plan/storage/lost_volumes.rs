@@ -78,6 +78,9 @@ impl<'a> Group<'a> {
                     Err(Blocker { left, detail })
                 }
             };
+            // The disks go with the pool, so a replacement that cannot start needs the alert too.
+            let is_blocked = is_drained && left.is_zero() && steps.is_err();
+            let reason = if is_blocked { Reason::NodeDrained } else { Reason::ReplacingVolumes };
             let detail = match steps {
                 Ok(steps) => {
                     is_taken = true;
@@ -91,7 +94,7 @@ impl<'a> Group<'a> {
                 }
             };
             let message = format!("{name} gets empty volumes, because {cause}; {detail}.");
-            builder.wait_for_server(server, Reason::ReplacingVolumes, message);
+            builder.wait_for_server(server, reason, message);
         }
     }
 
@@ -150,8 +153,15 @@ impl<'a> Group<'a> {
     }
 
     fn steps(&self, server: &Server, cause: &str) -> Result<Vec<Step>, Blocker> {
+        // A drained node still has its disk. Another empty server without a node would not help.
+        let is_intact = matches!(server.lost_node, Some(LostNode::Drained(_)))
+            && !self.is_requested(server)
+            && !self.has_begun(server);
+        let lacks_room = |other: &Server| other.has_no_node() && self.cause(other).is_none();
         let mut others = self.servers.iter().filter(|other| other.member != server.member);
-        if let Some(other) = others.find(|other| self.comes_first(other)) {
+        if let Some(other) =
+            others.find(|other| self.comes_first(other) || is_intact && lacks_room(other))
+        {
             return Err(Blocker::new(format!("waiting for server {} to come up", other.member.id)));
         }
         let pod = server.live_pod().ok_or_else(|| Blocker::new("waiting for its new pod"))?;
