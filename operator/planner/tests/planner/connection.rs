@@ -281,11 +281,21 @@ fn numbered_services_are_created_only_if_the_quota_allows_three() {
 }
 
 #[test]
-fn hosts_have_the_cluster_domain_if_the_certificate_covers_it() {
+fn services_of_single_voters_are_not_tried_under_a_full_quota() {
+    let mut world = running(3, &["a", "b", "c"]);
+    world.service_quota = Some(6);
+    world.edit(|spec| spec.replicas = 5);
+    settle(&mut world);
+    assert_eq!(handed_out(&world), NUMBERED);
+    assert!(message(&world).ends_with("quota of Services."), "{}", message(&world));
+}
+
+#[test]
+fn hosts_have_the_cluster_domain_with_and_without_tls() {
     for (spec, domain, ending) in [
         (json!({ "replicas": 1 }), "corp", ".ns.svc.corp"),
         (json!({ "tls": {} }), "cluster.local", ".ns.svc.cluster.local"),
-        (json!({ "tls": {} }), "corp", ".ns.svc"),
+        (json!({ "tls": {} }), "corp", ".ns.svc.corp"),
     ] {
         let mut world = World::new(spec);
         let of_pod = format!("search own.svc.{domain} svc.{domain} {domain}\noptions ndots:5\n");
