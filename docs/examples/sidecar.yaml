@@ -22,7 +22,7 @@ spec:
       volumeMounts:
         - { name: zookeeper, mountPath: /zookeeper, readOnly: true }
       resources:
-        requests: { cpu: 10m, memory: 32Mi }
+        requests: { cpu: 100m, memory: 32Mi }
       securityContext:
         runAsNonRoot: true
         allowPrivilegeEscalation: false

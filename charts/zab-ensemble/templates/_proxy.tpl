@@ -40,7 +40,7 @@ volumeMounts:
     mountPath: /zookeeper
     readOnly: true
 resources:
-  requests: { cpu: 10m, memory: 32Mi }
+  requests: { cpu: 100m, memory: 32Mi }
 securityContext:
   runAsNonRoot: true
   allowPrivilegeEscalation: false
