@@ -187,7 +187,8 @@ test_clients() { # FILTER
   local status=0
   "$lab" down
   run_test clients programs_are_built
-  ZAB_LAB_NODE_TIMERS=default "$lab" up --images
+  ZAB_LAB_NODE_TIMERS=default "$lab" up
+  use_optimized_images
   test_in_lab clients "$1" --test-threads=1 --nocapture || status=$?
   "$lab" down
   return "$status"

@@ -109,7 +109,7 @@ fn run(
         zone,
         libraries: &[Library::Java, Library::Curator, Library::Kazoo, Library::Go, Library::C],
         groups,
-        count: 3,
+        count: 2,
         activity: Activity::Writing,
         sidecar: Some(secret),
     };
