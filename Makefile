@@ -7,7 +7,7 @@ lab := e2e/lab/lab
 release := "$${CARGO_TARGET_DIR:-target}"/release
 
 # The targets that `make help` shows first, in this order.
-first_targets := demo lab-shell lab-down check test test-all sim docs dist bench
+first_targets := demo install lab-shell lab-down check test test-all sim docs dist bench
 
 .PHONY: help
 help: ## show this list
@@ -32,6 +32,10 @@ demo-local: ## restart three local servers and kill the leader under load, witho
 .PHONY: demo-down
 demo-down: ## remove what `make demo CONTEXT=name` created; it needs the same CONTEXT
 	@e2e/demo/cluster down '$(context)'
+
+.PHONY: install
+install: ## build the images, and install or upgrade the operator in the cluster CONTEXT=name; all but kind and minikube need REGISTRY=
+	@e2e/demo/cluster install '$(context)' '$(REGISTRY)' '$(PROFILE)'
 
 .PHONY: check
 check: ## run the format check, the linters and the unit tests that the changes since their last pass affect

@@ -5,7 +5,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit
 binaries=${CARGO_TARGET_DIR:-target}/demo
 
 fail() {
-  printf 'demo: %s\n' "$*" >&2
+  printf 'error: %s\n' "$*" >&2
   exit 1
 }
 

@@ -86,6 +86,13 @@ fn empty_cluster_gets_the_images_from_a_registry_and_is_left_as_it_was() {
     assert!(user.remove_demo().contains("has nothing that this demo created"));
     bash("kubectl delete namespace zab-demo").unwrap();
 
+    let class = "apiVersion: storage.k8s.io/v1\nkind: StorageClass\n\
+                 provisioner: k8s.io/minikube-hostpath\nmetadata:\n  name: minikube\n  \
+                 annotations: {storageclass.kubernetes.io/is-default-class: 'true'}";
+    Kubectl::new("default").apply(class).unwrap();
+    assert_fails(&user.make(&demo), "only root can write to the volumes");
+    bash("kubectl delete storageclass minikube").unwrap();
+
     let printed = bash(&user.make(&demo)).unwrap();
     check_report(&printed);
     let nodes = lab::pods(&Kubectl::new("zab-demo")).unwrap().into_iter().filter_map(|it| it.node);
@@ -103,14 +110,33 @@ fn empty_cluster_gets_the_images_from_a_registry_and_is_left_as_it_was() {
 }
 
 #[test]
+#[ignore = "builds images; make test-long runs it"]
+fn install_gives_an_operator_that_a_second_run_upgrades() {
+    let user = User::new();
+    let _registry = Registry::start(user.scratch.path()).unwrap();
+    let settings = format!("CONTEXT={CONTEXT} REGISTRY={}/team PROFILE=lab", registry::ADDRESS);
+    let install = || bash(&user.make(&format!("install {settings}"))).unwrap();
+    let values = || bash("helm get values zab-operator --namespace zab-system").unwrap();
+    assert_fails(&user.make("install"), "no cluster was named");
+    install();
+    lab::in_namespace("install", lab::deploy_three_zones).unwrap();
+    bash("helm upgrade zab-operator charts/zab-operator -n zab-system --reuse-values --set site=a")
+        .unwrap();
+    let before = values();
+    install();
+    assert!(values() != before && values().contains("site: a"), "{}", values());
+    lab::uninstall_operator().unwrap();
+}
+
+#[test]
 #[ignore = "changes the lab's nodes; make test-long runs it"]
 fn kind_cluster_without_zones_keeps_its_operator_and_its_ensemble() {
     let user = User::new();
     // kind needs a node image from the internet. This script loads an archive into the lab's nodes
     // as kind does, with `ctr images import`.
-    let load = "[ \"$1 $2 $4 $5 $KIND_EXPERIMENTAL_PROVIDER\" = 'load image-archive --name zab docker' ] \
+    let load = "[ \"$*\" != 'get nodes --name zab' ] || exec echo zone-a\n\
+                [ \"$1 $2 $4 $5 $KIND_EXPERIMENTAL_PROVIDER\" = 'load image-archive --name zab docker' ] \
                 && exec lab image import \"$3\"";
-    write_program(&user.programs, "kind", load);
     lab::install_operator().unwrap();
     bash(
         r#"for node in zone-a zone-b zone-c; do
@@ -121,6 +147,9 @@ fn kind_cluster_without_zones_keeps_its_operator_and_its_ensemble() {
            kubectl --namespace default wait zab/example --for=condition=Ready --timeout=3m"#,
     )
     .unwrap();
+    write_program(&user.programs, "kind", "echo 'No kind nodes found' >&2");
+    assert_fails(&user.make(&format!("demo CONTEXT={CONTEXT}")), "kind does not see the nodes");
+    write_program(&user.programs, "kind", load);
     let state = || {
         let columns = ":metadata.uid,:status.containerStatuses[0].restartCount";
         let pods = format!(
