@@ -29,15 +29,17 @@ It does not depend on the chart's alias, because another name would replace the 
 
 {{/*
 Fails if the release already has an object of this kind and name, because one would overwrite the other.
-Takes a dictionary with `chart`, `object`, the `source` in the values, and `advice`.
+An upgrade accepts equal specs, because an installed release may rely on sharing the object.
+Takes a dictionary with `chart`, `object`, its `spec`, the `source` in the values, and `advice`.
 */}}
 {{- define "zab-ensemble.requireUnique" -}}
 {{- /* .Release is the only dictionary that all aliases of a chart share. */ -}}
 {{- $key := print "zab-ensemble " .object -}}
-{{- $first := get .chart.Release $key | default .source -}}
+{{- $first := get .chart.Release $key | default (pick . "source" "spec") -}}
+{{- $isShared := and .chart.Release.IsUpgrade (eq (toJson $first.spec) (toJson .spec)) -}}
 {{- /* A parent may render a template again, for a checksum. */ -}}
-{{- if ne $first .source -}}
-{{- fail (printf "%s and %s both create the %s; %s" $first .source .object .advice) -}}
+{{- if and (ne $first.source .source) (not $isShared) -}}
+{{- fail (printf "%s and %s both create the %s; %s" $first.source .source .object .advice) -}}
 {{- end -}}
-{{- $_ := set .chart.Release $key .source -}}
+{{- $_ := set .chart.Release $key $first -}}
 {{- end -}}

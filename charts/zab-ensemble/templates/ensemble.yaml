@@ -1,7 +1,7 @@
 {{- $name := include "zab-ensemble.name" . }}
 {{- $advice := "set nameOverride for the one that you are adding" }}
 {{- $path := .Template.BasePath | trimSuffix "/templates" }}
-{{- include "zab-ensemble.requireUnique" (dict "chart" . "object" (print "ZabCluster " $name) "source" $path "advice" $advice) }}
+{{- include "zab-ensemble.requireUnique" (dict "chart" . "object" (print "ZabCluster " $name) "spec" .Values.spec "source" $path "advice" $advice) }}
 apiVersion: zab.dev/v1
 kind: ZabCluster
 metadata:
@@ -12,7 +12,8 @@ spec:
 {{- range $username, $spec := .Values.users }}
 {{- $object := include "zab-ensemble.userName" (dict "chart" $ "user" $username) }}
 {{- $advice = "give the one that you are adding another key, and set its username" }}
-{{- include "zab-ensemble.requireUnique" (dict "chart" $ "object" (print "ZabUser " $object) "source" (printf "users.%s of %s" $username $path) "advice" $advice) }}
+{{- $spec = merge (dict "cluster" $name) ($spec | default dict) (dict "username" $username) }}
+{{- include "zab-ensemble.requireUnique" (dict "chart" $ "object" (print "ZabUser " $object) "spec" $spec "source" (printf "users.%s of %s" $username $path) "advice" $advice) }}
 ---
 apiVersion: zab.dev/v1
 kind: ZabUser
@@ -20,5 +21,5 @@ metadata:
   name: {{ $object | quote }}
   {{- include "zab-ensemble.metadata" $ | nindent 2 }}
 spec:
-  {{- merge (dict "cluster" $name) ($spec | default dict) (dict "username" $username) | toYaml | nindent 2 }}
+  {{- toYaml $spec | nindent 2 }}
 {{- end }}
