@@ -51,6 +51,8 @@ impl Installation {
     /// Returns whether the command succeeded, and its output.
     pub(super) fn run(&self, command: &str) -> (bool, String) {
         let mut bash = process::command("bash");
+        // The script and the server take settings from the environment.
+        bash.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
         let output = bash.arg(self.0.path().join("bin/zkServer.sh")).arg(command).output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         (output.status.success(), text)
