@@ -84,7 +84,9 @@ public final class Members {
     public static void refresh(QuorumPeer peer) throws Exception {
         String id = status(peer, "server_id");
         String text = status(peer, "members");
-        if (id != null && text != null && text.contains("server.")) {
+        // A test may turn off multiple addresses before it stops the server. Apache's parser then refuses them.
+        boolean allowsSeveral = Boolean.getBoolean(QuorumPeer.CONFIG_KEY_MULTI_ADDRESS_ENABLED);
+        if (id != null && text != null && text.contains("server.") && (allowsSeveral || !text.contains("|"))) {
             Properties members = new Properties();
             members.load(new StringReader(text));
             peer.setMyid(Long.parseLong(id));

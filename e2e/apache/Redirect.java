@@ -83,6 +83,13 @@ public final class Redirect {
                         || type.getRefClasses().stream().anyMatch(name -> name.matches(FIXTURES)))) {
             System.out.println(type.getName().substring(PACKAGE.length()));
         }
+        if (type.getSimpleName().equals("QuorumSSLTest")) {
+            // Each test makes two keys, and those of 4096 bits take up to a minute.
+            type.getDeclaredMethod("createKeyPair").setBody(
+                    "return " + PACKAGE + "common.X509TestHelpers.generateRSAKeyPair();");
+            type.writeFile(directory);
+            type.defrost();
+        }
         if (type.getRefClasses().contains(PACKAGE + PEER)) {
             type.instrument(new ExprEditor() {
                 @Override

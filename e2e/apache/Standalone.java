@@ -24,6 +24,7 @@ public final class Standalone extends NIOServerCnxnFactory {
                 "dataLogDir=" + server.getTxnLogFactory().getDataLogDir().getParent(),
                 "tickTime=" + server.getTickTime(),
                 "maxClientCnxns=" + maxClientCnxns,
+                "reconfigEnabled=" + server.isReconfigEnabled(),
                 (secure ? "secureClientPort=" : "clientPort=") + getLocalPort()));
         if (!process.isAlive()) {
             throw new IOException("zab-server refused to start");
