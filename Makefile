@@ -94,7 +94,7 @@ lab-down: ## remove the lab, and list what stays on the host
 	@$(lab) down
 
 ROUNDS ?= 3
-SECONDS ?= 5
+SECONDS ?= 10
 BENCHMARKS ?= docs/benchmarks.md
 # The parts to measure again, such as failover,memory. They are merged into docs/benchmarks/results.json.
 PARTS ?=
@@ -102,7 +102,7 @@ PARTS ?=
 BENCH_OPTIONS ?=
 
 .PHONY: bench
-bench: ## benchmark beside Apache ZooKeeper and write docs/benchmarks.md; PARTS=memory runs one part, ROUNDS=9 SECONDS=10 is a longer run, BASELINE=binary adds an earlier build
+bench: ## benchmark beside Apache ZooKeeper and write docs/benchmarks.md; PARTS=memory runs one part, ROUNDS=9 SECONDS=30 is a longer run, BASELINE=binary adds an earlier build
 	$(if $(findstring proxy,$(or $(PARTS),proxy)),cargo build --profile release-quick -p zab-cli)
 	cargo build --release -p zab-server -p zab-bench
 	$(release)/zab-bench compare --server $(release)/zab-server --cli $(release)-quick/zab \

@@ -42,14 +42,15 @@ pub fn render(results: &Results, directory: &str) -> Result<Page> {
         Ok(link)
     };
     let throughput_plots = [
-        image("throughput", plots::throughput(&results.throughput.one, "One server"))?,
         image("throughput-three", plots::throughput(&results.throughput.three, "Three servers"))?,
+        image("throughput", plots::throughput(&results.throughput.one, "One server"))?,
         image("latency", plots::latency(&results.throughput))?,
     ];
     let markdown = [
         introduction(results, directory),
         missing(results),
         method(results),
+        sections::throughput(results, &throughput_plots.concat()),
         sections::limit(results),
         sections::failover(results, &image("failover", plots::failover(results))?),
         sections::stability(results),
@@ -57,7 +58,6 @@ pub fn render(results: &Results, directory: &str) -> Result<Page> {
         sections::restart(results),
         sections::join(results),
         sections::large_tree(results),
-        sections::throughput(results, &throughput_plots.concat()),
         sections::java_client(results),
         sections::load_gen(results),
         sections::fan_out(results),

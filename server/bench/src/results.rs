@@ -57,7 +57,7 @@ pub enum Part {
 
 impl Part {
     /// The parts that run by default. The page shows only these.
-    pub const DEFAULT: [Self; 10] = [
+    pub const DEFAULT: [Self; 11] = [
         Self::Throughput,
         Self::Limit,
         Self::JavaClient,
@@ -67,6 +67,7 @@ impl Part {
         Self::Failover,
         Self::Memory,
         Self::FanOut,
+        Self::Etcd,
         Self::Proxy,
     ];
 }

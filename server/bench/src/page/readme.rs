@@ -6,7 +6,6 @@ use anyhow::{Context, Result};
 use super::cells::{client_runs, each, or_absent, pair, pauses_ms, summaries, table};
 use super::units::{bytes, duration, milliseconds, thousands};
 use crate::compare::plan::OPEN_LOOP_ROW;
-use crate::compare::summary::Summary;
 use crate::parts::failover::Fault;
 use crate::parts::java_client::ClientRun;
 use crate::parts::memory::Item;
@@ -24,24 +23,31 @@ type Cells = [Option<String>; 2];
 pub fn readme_with_figures(readme: &str, results: &Results) -> Result<String> {
     let (before, rest) = readme.split_once(BEGIN).context("the README has no BEGIN comment")?;
     let (_, after) = rest.split_once(END).context("the README has no END comment")?;
-    let load = |name: &str, show: fn(Summary) -> String| {
-        summaries(&results.throughput.one, name).map(|summary| summary.map(show))
-    };
+    let (one, three) = (&results.throughput.one, &results.throughput.three);
+    let rates = |name| summaries(three, name).map(|summary| summary.map(|it| rate(it.rate)));
+    let p99 = summaries(one, OPEN_LOOP_ROW).map(|summary| summary.map(|it| duration(it.p99_us)));
     let rows = [
-        ("Pause of Java clients when the leader is killed", pause(results, Fault::Killed)),
-        ("Memory per znode with 100 B of data", znode_memory(results)),
-        ("Pipelined reads, one CPU", load("read 64×16", |it| rate(it.rate))),
-        ("Pipelined durable writes, one CPU", load("set 64×16", |it| rate(it.rate))),
+        ("Pipelined durable writes", 3, rates("set 48×16")),
+        ("Pipelined reads", 3, rates("read 48×16")),
+        ("Pause of Java clients when the leader is killed", 3, pause(results, Fault::Killed)),
+        ("Memory per znode with 100 B of data", 1, znode_memory(results)),
         (
             "Requests of 16 synchronous Java clients, half reads",
+            1,
             synchronous_clients(results, |it| it.rate, rate),
         ),
-        ("p99 of those requests", synchronous_clients(results, |it| it.p99_us, duration)),
-        ("p99 at 2,000 requests/s, half reads", load(OPEN_LOOP_ROW, |it| duration(it.p99_us))),
-        ("Pause of Java clients when the leader freezes for 1.5 s", pause(results, Fault::Freezes)),
+        ("p99 of those requests", 1, synchronous_clients(results, |it| it.p99_us, duration)),
+        ("p99 at 2,000 requests/s, half reads", 1, p99),
+        (
+            "Pause of Java clients when the leader freezes for 1.5 s",
+            3,
+            pause(results, Fault::Freezes),
+        ),
     ];
-    let rows = rows.map(|(name, cells)| format!("{name} | {}", cells.map(or_absent).join(" | ")));
-    let figures = table("Measure | zab-server | Apache ZooKeeper", rows);
+    let rows = rows.map(|(name, servers, cells)| {
+        format!("{name} | {servers} | {}", cells.map(or_absent).join(" | "))
+    });
+    let figures = table("Measure | Servers | zab-server | Apache ZooKeeper", rows);
     Ok(format!("{before}{BEGIN}{figures}\n{END}{after}"))
 }
 

@@ -12,19 +12,19 @@ use crate::statistics::{median, range};
 /// Returns the tables and the notes about them.
 pub(super) fn tables(results: &Throughput) -> String {
     let mut text = String::new();
-    if !results.one.is_empty() {
-        text.push_str(
-            "\n### One server\n\nThe server and the load generator each have their own CPU.\n\n",
-        );
-        text.push_str(&table(&results.one));
-        text.push_str(&tail(&results.one));
-    }
     if !results.three.is_empty() {
         text.push_str(
             "\n### Three servers\n\nThe servers and the load generator share all CPUs. Sessions are \
              spread over the servers, and CPU time is the sum over all three.\n\n",
         );
         text.push_str(&table(&results.three));
+    }
+    if !results.one.is_empty() {
+        text.push_str(
+            "\n### One server\n\nThe server and the load generator each have their own CPU.\n\n",
+        );
+        text.push_str(&table(&results.one));
+        text.push_str(&tail(&results.one));
     }
     text + &notes(results)
 }
@@ -287,23 +287,23 @@ mod tests {
             }],
         };
         let document = tables(&results);
-        let (_, tables) = document.split_once("### One server").unwrap();
+        let (_, tables) = document.split_once("### Three servers").unwrap();
         expect![[r#"
 
-
-            The server and the load generator each have their own CPU.
-
-            | Load | zab ops/s | Java ops/s | Ratio | zab p50, p99, p99.9 | Java p50, p99, p99.9 | zab CPU/op | Java CPU/op |
-            |---|---|---|---|---|---|---|---|
-            | set 64×16 | >~450 k (400 k–500 k) | 45.0 k tuned | **10×** | 650 µs, 1.30 ms, 6.50 ms | 18.0 ms, 36.0 ms, 180.0 ms | 1.75 µs | 20.00 µs |
-
-            ### Three servers
 
             The servers and the load generator share all CPUs. Sessions are spread over the servers, and CPU time is the sum over all three.
 
             | Load | zab ops/s | Java ops/s | Ratio | zab p50, p99, p99.9 | Java p50, p99, p99.9 | zab CPU/op | Java CPU/op |
             |---|---|---|---|---|---|---|---|
             | read 48×16 | – | 61.0 k (60.0 k–62.0 k) | – | – | 920 µs, 1.84 ms, 9.20 ms | – | 29.50 µs |
+
+            ### One server
+
+            The server and the load generator each have their own CPU.
+
+            | Load | zab ops/s | Java ops/s | Ratio | zab p50, p99, p99.9 | Java p50, p99, p99.9 | zab CPU/op | Java CPU/op |
+            |---|---|---|---|---|---|---|---|
+            | set 64×16 | >~450 k (400 k–500 k) | 45.0 k tuned | **10×** | 650 µs, 1.30 ms, 6.50 ms | 18.0 ms, 36.0 ms, 180.0 ms | 1.75 µs | 20.00 µs |
 
             ### Notes
 
