@@ -94,6 +94,7 @@ why_not() { # STAGE: prints why this host cannot run the stage, or nothing
     interop_short) needs=(Linux javac mvn python3 python3-venv python3-dev g++ krb5-config) ;;
     chart) needs=(go jq python3 promtool) ;;
     helm4 | integrations) needs=(lab micromamba jq) ;;
+    macos) needs=(micromamba) ;;
     integrations_vet) needs=(go) ;;
     curator | recipes | differential) needs=(javac mvn) ;;
     apache) needs=(Linux namespaces javac mvn) ;;
@@ -279,6 +280,11 @@ stage_lints() { # clippy, with warnings as errors
   # These tests compile only for Linux.
   has Linux || return 0
   cargo clippy --workspace "${named_tests[@]/#/--test=}" --features zab-fuzz/libfuzzer -- -D warnings
+}
+stage_macos() { # the Rust code and its unit tests pass `cargo check` for macOS
+  # A check links nothing, so the C code of the dependencies is skipped. It would need Apple's SDK.
+  CC_aarch64_apple_darwin=true AR_aarch64_apple_darwin=true SDKROOT=/ CARGO_INCREMENTAL=0 e2e/tool --prebuilt cargo-macos check \
+    --locked --workspace --all-targets --keep-going --target aarch64-apple-darwin --target-dir "$target/macos"
 }
 stage_dependencies() { # the licenses and sources of the Rust dependencies; the advisories need a download, so a workflow checks them
   e2e/tool cargo-deny --locked check bans licenses sources
