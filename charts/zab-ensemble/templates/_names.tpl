@@ -29,14 +29,15 @@ It does not depend on the chart's alias, because another name would replace the 
 
 {{/*
 Fails if the release already has an object of this kind and name, because one would overwrite the other.
-An upgrade accepts equal specs, because an installed release may rely on sharing the object.
+Aliases with equal specs may share an object if each asks for that name with fullnameOverride.
 Takes a dictionary with `chart`, `object`, its `spec`, the `source` in the values, and `advice`.
 */}}
 {{- define "zab-ensemble.requireUnique" -}}
 {{- /* .Release is the only dictionary that all aliases of a chart share. */ -}}
 {{- $key := print "zab-ensemble " .object -}}
-{{- $first := get .chart.Release $key | default (pick . "source" "spec") -}}
-{{- $isShared := and .chart.Release.IsUpgrade (eq (toJson $first.spec) (toJson .spec)) -}}
+{{- $this := dict "source" .source "spec" (toJson .spec) "name" .chart.Values.fullnameOverride -}}
+{{- $first := get .chart.Release $key | default $this -}}
+{{- $isShared := and $first.name $this.name (eq $first.spec $this.spec) -}}
 {{- /* A parent may render a template again, for a checksum. */ -}}
 {{- if and (ne $first.source .source) (not $isShared) -}}
 {{- fail (printf "%s and %s both create the %s; %s" $first.source .source .object .advice) -}}

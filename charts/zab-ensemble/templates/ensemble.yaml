@@ -1,5 +1,5 @@
 {{- $name := include "zab-ensemble.name" . }}
-{{- $advice := "set nameOverride for the one that you are adding" }}
+{{- $advice := print "set nameOverride for the one that you are adding, or share the ensemble: give both the same spec, and fullnameOverride: " $name }}
 {{- $path := .Template.BasePath | trimSuffix "/templates" }}
 {{- include "zab-ensemble.requireUnique" (dict "chart" . "object" (print "ZabCluster " $name) "spec" .Values.spec "source" $path "advice" $advice) }}
 apiVersion: zab.dev/v1
