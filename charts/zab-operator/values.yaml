@@ -59,8 +59,8 @@ commonLabels: {}
 # Number of operator pods. One is active and the others stand by. With 0, ensembles keep running unmanaged.
 replicas: 1
 
-# With several replicas, allow only one operator pod to be evicted at a time. The pods also prefer different nodes,
-# unless `affinity` is set.
+# With several replicas, allow only one operator pod to be evicted at a time. The pods also prefer different nodes
+# and zones, unless `affinity` is set.
 podDisruptionBudget:
   enabled: true
 

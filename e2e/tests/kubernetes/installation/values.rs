@@ -88,6 +88,7 @@ Deployment /spec/template/spec/containers/0/env {"name":"A","value":"b"} extraEn
 Deployment /spec/template/spec/containers/0/args "--identity=a" extraArgs=["--identity=a"]
 Deployment /spec/template/spec/containers/0/args "--watch-namespaces=a,b" watchNamespaces=["a", "b"]
 Deployment /spec/template/spec/affinity/podAntiAffinity kubernetes.io/hostname replicas=2
+Deployment /spec/template/spec/affinity/podAntiAffinity topology.kubernetes.io/zone replicas=2
 Deployment /spec/template/spec/affinity {"podAffinity":{}} affinity={"podAffinity": {}}
 Deployment /spec/template/spec/topologySpreadConstraints [{"maxSkew":2}] topologySpreadConstraints=[{"maxSkew": 2}]
 Deployment /spec/template/spec/priorityClassName "p" priorityClassName="p"
