@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2034 # the scripts that source this file use its variables
-# What the demo's scripts share. They run on macOS too, so they use only bash 3.2 and the options of BSD's tools.
+# What the demo's scripts share. They are meant for macOS too, so they use only bash 3.2 and the options of BSD's tools.
 
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit
 binaries=${CARGO_TARGET_DIR:-target}/demo

@@ -95,6 +95,7 @@ fn empty_cluster_gets_the_images_from_a_registry_and_is_left_as_it_was() {
 
     let printed = bash(&user.make(&demo)).unwrap();
     check_report(&printed);
+    assert_fails(&user.make(&demo.replacen("demo", "install", 1)), "still has the demo's CRDs");
     let nodes = lab::pods(&Kubectl::new("zab-demo")).unwrap().into_iter().filter_map(|it| it.node);
     assert_eq!(nodes.collect::<Vec<_>>(), ["zone-a", "zone-b", "zone-c"]);
     for command in printed.lines().filter(|line| line.starts_with("  kubectl ")) {
