@@ -423,8 +423,8 @@ fn sites_on_one_host_must_not_share_node_ports() {
 
 #[test]
 fn examples_are_accepted() {
-    let example: ZabCluster =
-        serde_saphyr::from_str(&read("docs/examples/three-zones.yaml")).unwrap();
+    let example = serde_saphyr::from_str(&read("docs/examples/three-zones.yaml")).unwrap();
+    let example: ZabCluster = serde_json::from_value(example).unwrap();
     let value = serde_json::to_value(&example).unwrap();
     check(&value, None).unwrap();
 }

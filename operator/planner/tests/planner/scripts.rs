@@ -17,6 +17,7 @@ use planner::observed::server_report::TreeMemory;
 use serde_json::json;
 
 use crate::ensemble::is_observer;
+use crate::json;
 use crate::standby;
 use crate::world::{ApiRead, CRASH_SECONDS, World, key};
 
@@ -183,14 +184,14 @@ fn edit_settings(world: &mut World, key: &str, value: &str) -> Result<(), Box<dy
     let text = value.to_owned();
     match key {
         "template" => {
-            let template = serde_json::from_str(value)?;
+            let template = json::parse(value)?;
             world.edit(|spec| spec.pods.template = Some(template));
         }
         "resources" => {
-            world.edit(|spec| spec.pods.resources = serde_json::from_str(value).unwrap());
+            world.edit(|spec| spec.pods.resources = json::parse(value).unwrap());
         }
         "security" => {
-            world.edit(|spec| spec.pods.security_context = serde_json::from_str(value).unwrap());
+            world.edit(|spec| spec.pods.security_context = json::parse(value).unwrap());
         }
         "unchecked" => {
             let annotation = (names::UNCHECKED_ANNOTATION.to_owned(), text);
@@ -200,21 +201,19 @@ fn edit_settings(world: &mut World, key: &str, value: &str) -> Result<(), Box<dy
             spec.storage.data.annotations.insert(text, "mine".to_owned());
         }),
         "recovery" => world.edit(|spec| {
-            spec.recovery = serde_json::from_str(value).unwrap();
+            spec.recovery = json::parse(value).unwrap();
         }),
-        "maintenance" => world.edit(|spec| spec.maintenance = serde_json::from_str(value).unwrap()),
-        "transfer" => {
-            world.edit(|spec| spec.leader_transfer = serde_json::from_str(value).unwrap())
-        }
+        "maintenance" => world.edit(|spec| spec.maintenance = json::parse(value).unwrap()),
+        "transfer" => world.edit(|spec| spec.leader_transfer = json::parse(value).unwrap()),
         "auto-zones" => world.edit(|spec| spec.auto_zones = value.parse().ok()),
         "replace-after" => {
             world.edit(|spec| spec.replace_lost_volumes_after_seconds = value.parse().ok());
         }
         "replace-drained" => world.edit(|spec| spec.replace_drained_volumes = value.parse().ok()),
-        "common" => world.edit(|spec| spec.common_metadata = serde_json::from_str(value).unwrap()),
-        "tls" => world.edit(|spec| spec.tls = serde_json::from_str(value).unwrap()),
-        "config" => world.edit(|spec| spec.config = serde_json::from_str(value).unwrap()),
-        "layout" => world.edit(|spec| spec.zones = serde_json::from_str(value).unwrap()),
+        "common" => world.edit(|spec| spec.common_metadata = json::parse(value).unwrap()),
+        "tls" => world.edit(|spec| spec.tls = json::parse(value).unwrap()),
+        "config" => world.edit(|spec| spec.config = json::parse(value).unwrap()),
+        "layout" => world.edit(|spec| spec.zones = json::parse(value).unwrap()),
         "superuser" => world.edit(|spec| {
             let key = "DigestAuthenticationProvider.superDigest".to_owned();
             spec.config.insert(key, ConfigValue(text));
@@ -316,7 +315,7 @@ fn persistent_fault(
         "pool-class" => world.set_pool_class(pos(args)?, pos(args)?),
         "pool-resources" => {
             let pool = world.pools.get_mut(pos(args)?).ok_or("no such pool")?;
-            pool.spec.resources = serde_json::from_str(pos(args)?)?;
+            pool.spec.resources = json::parse(pos(args)?)?;
         }
         "upgrade-from-release" => {
             world.memory = Memory::default();
@@ -366,7 +365,7 @@ fn object_fault(
             world.objects.insert(key, Arc::new(foreign));
         }
         "change" => {
-            let (field, value) = (pos(args)?, serde_json::from_str(pos(args)?)?);
+            let (field, value) = (pos(args)?, json::parse(pos(args)?)?);
             world.change(&key, |live| *live.pointer_mut(field).unwrap() = value);
         }
         _ => {

@@ -21,6 +21,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::json;
 use crate::world::assert_no_step_was_dropped;
 
 /// The releases that have fixtures.
@@ -42,7 +43,7 @@ impl Fixture {
     pub(crate) fn load(release: &str, name: &str) -> Self {
         let path =
             format!("{}/testdata/releases/{release}/{name}.json", env!("CARGO_MANIFEST_DIR"));
-        serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap()
+        json::parse(&std::fs::read_to_string(path).unwrap()).unwrap()
     }
 
     /// Reads the spec as an operator would whose default image differs from the recorded one.
@@ -66,7 +67,7 @@ impl Fixture {
     }
 
     fn typed<T: DeserializeOwned>(&self, kind: Kind) -> impl Iterator<Item = T> {
-        self.of_kind(kind).map(|object| T::deserialize(object).unwrap())
+        self.of_kind(kind).map(|object| serde_json::from_value(object.clone()).unwrap())
     }
 
     pub(crate) fn inventory(&self) -> Inventory {
