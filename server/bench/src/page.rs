@@ -71,9 +71,9 @@ fn introduction(results: &Results, directory: &str) -> String {
     format!(
         "# Benchmarks\n\n\
          This page compares zab-server (*zab* in the tables) with Apache ZooKeeper {} \
-         (*Java*). zab-server is no better in [tail latency](#one-server), in \
-         the [bytes that it writes](#large-tree) to the disk, or \
-         when the [leader freezes](#failover).\n\n\
+         (*Java*). zab-server is no better in the [p99.9 of writes](#one-server), in the \
+         [p99 of a lock](#java-client), in the [bytes that it writes](#large-tree) to the disk, \
+         or when the [leader freezes](#failover).\n\n\
          `make bench` generates the page and its [raw results]({directory}/results.json), which \
          name the build of each part. `zab-bench compare --help` lists further parts, and \
          `make bench-backup` measures backups. `make profile` counts the instructions of a \

@@ -1,5 +1,5 @@
-//! Renders the table of figures in the README: four that zab-server wins clearly, and the four
-//! in which it is closest or behind.
+//! Renders the table of figures in the README: four that zab-server wins clearly, and five in
+//! which it is close or behind.
 
 use anyhow::{Context, Result};
 
@@ -34,10 +34,15 @@ pub fn readme_with_figures(readme: &str, results: &Results) -> Result<String> {
         (
             "Requests of 16 synchronous Java clients, half reads",
             1,
-            synchronous_clients(results, |it| it.rate, rate),
+            java_client(results, "synchronous", |it| it.rate, rate),
         ),
-        ("p99 of those requests", 1, synchronous_clients(results, |it| it.p99_us, duration)),
+        ("p99 of those requests", 1, java_client(results, "synchronous", |it| it.p99_us, duration)),
         ("p99 at 2,000 requests/s, half reads", 1, p99),
+        (
+            "p99 of a Curator lock that 8 sessions share",
+            1,
+            java_client(results, "Curator lock", |it| it.p99_us, duration),
+        ),
         (
             "Pause of Java clients when the leader freezes for 1.5 s",
             3,
@@ -74,13 +79,14 @@ fn znode_memory(results: &Results) -> Cells {
     ]
 }
 
-fn synchronous_clients(
+fn java_client(
     results: &Results,
+    workload: &str,
     figure: fn(&&ClientRun) -> f64,
     show: fn(f64) -> String,
 ) -> Cells {
     let mut workloads = client_runs(&results.java_client).into_iter();
-    let Some((_, runs)) = workloads.find(|(name, _)| name.starts_with("synchronous")) else {
+    let Some((_, runs)) = workloads.find(|(name, _)| name.starts_with(workload)) else {
         return [None, None];
     };
     runs.map(|runs| Some(show(median(&each(&runs?, figure)))))
