@@ -84,7 +84,7 @@ fn client_with_long_xids_moves() {
         let (xid, mut bytes) = ((1 << 40) + i64::from(version), BytesMut::new());
         let write = SetDataRequest { path: "/".into(), data: None, version };
         frames::push_long_request(xid, OpCode::SetData, &write, &mut bytes);
-        shed(&servers[0]);
+        shed(&servers[0], 1);
         client.send_bytes(&bytes);
         let response = client.receive_frame().unwrap().unwrap();
         assert_eq!((&response[..8], &response[16..20]), (&xid.to_be_bytes()[..], &[0; 4][..]));
@@ -127,13 +127,13 @@ fn binding_gives_tls_and_a_login_that_follows_rotation() {
     assert!(identities(&mut client).contains("alice") && proxy.get("/readyz").contains(" 200 "));
     write("ca.crt", "damaged");
     proxy.process.wait_for_line(&["keeps its previous connection settings"]).unwrap();
-    shed(&server);
+    shed(&server, 1);
     assert!(identities(&mut client).contains("alice"));
     write("username", "bob");
     write("password", "b");
     write("ca.crt", &authority.pem());
     proxy.process.wait_for_line(&["usable again"]).unwrap();
-    shed(&server);
+    shed(&server, 1);
     assert!(identities(&mut client).contains("bob"));
     assert_eq!(proxy.metric("moves_total"), 2);
 }

@@ -70,10 +70,11 @@ pub(super) fn superuser() -> String {
     format!("DigestAuthenticationProvider.superDigest={}\n", tree::acl::digest_id("super:secret"))
 }
 
-/// Makes a server give up all its clients, with the request that `zab rebalance` sends.
-pub(super) fn shed(server: &Server) {
+/// Makes a server give up at most `count` clients, with the request that `zab rebalance` sends. If
+/// it has fewer, a session that returns at once may be moved twice.
+pub(super) fn shed(server: &Server, count: usize) {
     let request = format!(
-        "GET {}?count=100 HTTP/1.1\r\nAuthorization: Basic c3VwZXI6c2VjcmV0\r\n\r\n",
+        "GET {}?count={count} HTTP/1.1\r\nAuthorization: Basic c3VwZXI6c2VjcmV0\r\n\r\n",
         api::top::SHED_PATH
     );
     let response = exchange(server.address.parse().unwrap(), &request, TIMEOUT).unwrap();

@@ -175,7 +175,7 @@ fn rebalancing_is_not_noticed() {
     unnoticed("zab.ioShards=2", |servers, proxy| {
         for server in servers.iter().cycle().take(12) {
             thread::sleep(Duration::from_millis(100));
-            shed(server);
+            shed(server, 100);
         }
         proxy.wait_for_moves(6);
     });
