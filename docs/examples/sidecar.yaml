@@ -15,15 +15,14 @@ spec:
       args: [--binding=/zookeeper, "--listen=127.0.0.1:2181", "--http=0.0.0.0:9181"]
       ports:
         - { name: zab-proxy, containerPort: 9181 }
-      startupProbe:
-        httpGet: { path: /livez, port: zab-proxy }
-        periodSeconds: 1
-        failureThreshold: 30
       volumeMounts:
         - { name: zookeeper, mountPath: /zookeeper, readOnly: true }
       resources:
         requests: { cpu: 100m, memory: 32Mi }
+        limits: { cpu: "1", memory: 256Mi }
       securityContext:
+        # Remove this line on OpenShift, which assigns the user.
+        runAsUser: 65532
         runAsNonRoot: true
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true

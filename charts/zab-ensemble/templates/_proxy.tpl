@@ -1,12 +1,12 @@
 {{/*
 An item of initContainers that runs `zab proxy` as a sidecar. The application connects to 127.0.0.1:2181.
-It takes a dictionary:
+It has no probe, because Istio would send that to an agent that starts later. It takes a dictionary:
 
-  chart      this chart's context, (index .Subcharts "zab-ensemble"), for global.imageRegistry and the default image
+  chart      this chart's context, (index .Subcharts "zab-ensemble"), for global.imageRegistry, the default image and the user
   image      the zab-server image, by default that of this chart's version
   volume     the pod's volume with the connection Secret of a ZabCluster or a ZabUser
   port       the port for the application, by default 2181
-  httpPort   the port of the probe and the metrics, by default 9181
+  httpPort   the port of the health checks and the metrics, by default 9181
   container  fields that replace those of the container, such as resources
 */}}
 {{- define "zab-ensemble.proxy" -}}
@@ -31,17 +31,18 @@ args:
   - --http=0.0.0.0:{{ .httpPort | default 9181 }}
 ports:
   - { name: zab-proxy, containerPort: {{ .httpPort | default 9181 }} }
-startupProbe:
-  httpGet: { path: /livez, port: zab-proxy }
-  periodSeconds: 1
-  failureThreshold: 30
 volumeMounts:
   - name: {{ required "zab-ensemble.proxy needs `volume`, the volume with the connection Secret" .volume | quote }}
     mountPath: /zookeeper
     readOnly: true
 resources:
   requests: { cpu: 100m, memory: 32Mi }
+  limits: { cpu: "1", memory: 256Mi }
 securityContext:
+  {{- /* The pod's own user may be root. OpenShift assigns a user, and refuses any other. */}}
+  {{- if and .chart (not (.chart.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}
+  runAsUser: 65532
+  {{- end }}
   runAsNonRoot: true
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
