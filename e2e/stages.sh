@@ -6,7 +6,7 @@
 lab=e2e/lab/lab
 cache=${ZAB_LAB_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/zab-lab}
 target=${CARGO_TARGET_DIR:-$PWD/target}
-releases=(eb5989e 5455eba f96aa6b ee01cbe c668243 8cfa09b)
+releases=(eb5989e 5455eba f96aa6b ee01cbe c668243 8cfa09b 1d05d70)
 # Property tests use the same cases in every run, so a failure points at the change. The long stages draw new ones.
 export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED-1}
 # The directory of the server and the command that the tests start.
@@ -30,6 +30,8 @@ other_packages=(
 vm_packages=(debootstrap=debootstrap qemu-system-x86_64=qemu-system-x86)
 # Only the stage `applications` needs this.
 application_packages=(clickhouse-server=clickhouse-server)
+# Only the stage `resolvers` needs this.
+resolver_packages=(musl-gcc=musl-tools)
 
 has() { # NEED: a command, or one of the names below
   case $1 in
@@ -60,7 +62,7 @@ has() { # NEED: a command, or one of the names below
 missing_packages() {
   local entry entries=("${test_packages[@]}")
   [[ ${plan:-} = plan_test ]] || entries+=("${other_packages[@]}")
-  [[ ${plan:-} != plan_long ]] || entries+=("${vm_packages[@]}" "${application_packages[@]}")
+  [[ ${plan:-} != plan_long ]] || entries+=("${vm_packages[@]}" "${application_packages[@]}" "${resolver_packages[@]}")
   for entry in "${entries[@]}"; do has "${entry%=*}" || printf '%s ' "${entry#*=}"; done
 }
 
@@ -100,6 +102,7 @@ why_not() { # STAGE: prints why this host cannot run the stage, or nothing
     apache) needs=(Linux namespaces javac mvn) ;;
     elections) needs=(javac mvn python3 g++ krb5-config go) ;;
     applications) needs=(Linux javac mvn clickhouse-server) ;;
+    resolvers) needs=(root namespaces go javac gcc musl-gcc ss) ;;
     fuzz) needs=(g++) ;;
     kazoo) needs=(python3 g++ krb5kdc kadmin.local kinit krb5-config) ;;
     interop | interop_long)
@@ -268,6 +271,7 @@ stage_scripts() { # lint the shell, Python and Go code and the GitHub workflow
   go -C e2e/lab/policies vet ./...
   go -C e2e/porcupine vet ./...
   go -C e2e/sessions/go vet ./...
+  go vet e2e/resolvers/lookup.go
 }
 stage_integrations_vet() { # go vet for the programs of the stage integrations, whose first run is too slow for `make check`
   go_for_integrations vet
@@ -538,6 +542,9 @@ stage_integrations() { # Argo CD runs the health check, cert-manager issues cert
   for file in "$module"/deploy/crds/cert-manager.io_*.yaml; do echo --- && cat "$file"; done > "$ZAB_INTEGRATIONS/cert-manager-crds.yaml"
   use_optimized_images
   passes=2 test_in_lab operator integrations:: --ignored --test-threads=2 --nocapture
+}
+stage_resolvers() { # glibc, musl, Go and Java look up the host names, with each ndots and each kind of search domain
+  e2e/resolvers/check
 }
 stage_helm4() { # Helm 4 installs the charts and adopts the CRDs
   local helm
