@@ -69,19 +69,44 @@ pub fn resolved(desired: &Desired, inventory: &Inventory) -> Desired {
     if used.contains(&None) && zones.len() < ZONES {
         return desired.clone();
     }
-    let found = match &inventory.bootstrap {
+    let mut known = known_zones(desired, inventory, &zones);
+    let of_nodes = with_names(&inventory.nodes.usable_zones);
+    let mut found = match &inventory.bootstrap {
         Ok(Some(stored)) => Vec::from_iter(stored.ensemble.placement.values.clone()),
-        Ok(None) | Err(_) => with_names(&inventory.nodes.usable_zones),
+        Ok(None) | Err(_) => of_nodes.clone(),
     };
-    let others = found.iter().map(|(name, _)| name.clone());
-    let others = others.filter(|name| !used.contains(&Some(name.clone())));
-    zones.extend(others.take(ZONES.saturating_sub(zones.len())));
+    // After `spec.zones`, the bootstrap may not know three zones. If each voter has its own, those
+    // of the nodes take only new voters.
+    let members = inventory.members().map_or(0, |stored| stored.table.members.len());
+    let voters: usize = desired.counts.iter().map(|zone| zone.voters).sum();
+    found.extend(of_nodes.into_iter().filter(|_| members == zones.len() && members < voters));
+    for (name, value) in found {
+        // Two names may stand for one zone.
+        let is_used = zones.iter().any(|it| *it == name || known.get(it) == Some(&value));
+        if zones.len() < ZONES && !is_used {
+            zones.push(name);
+        }
+    }
     if used.is_empty() && zones.len() < ZONES {
         return desired.clone();
     }
+    known.retain(|name, _| zones.contains(name));
+    // A zone with an unknown label gets no StatefulSet, but the others may be a majority.
+    match used.is_empty() || used.iter().flatten().any(|name| known.contains_key(name)) {
+        true => desired.with_zones(&zones, known),
+        false => desired.with_problem(SpecError::Zones(no_node_message(&zones[0]))),
+    }
+}
+
+/// Returns the label value of each zone name that has one. `used` are the zones of the members.
+fn known_zones(
+    desired: &Desired,
+    inventory: &Inventory,
+    used: &[String],
+) -> BTreeMap<String, String> {
     let good = recorded_last_good(desired, inventory).and_then(|name| inventory.revision(&name));
     // Release 0.5.0 took fault domains for zones. Later sources overrule earlier ones.
-    let domains = zones.iter().filter(|it| is_fault_domain(it)).map(|it| (it.clone(), it.clone()));
+    let domains = used.iter().filter(|it| is_fault_domain(it)).map(|it| (it.clone(), it.clone()));
     let mut known = BTreeMap::from_iter(domains);
     known.extend(with_names(&inventory.nodes.usable_zones));
     known.extend(zones_of_claims(desired, inventory));
@@ -89,12 +114,7 @@ pub fn resolved(desired: &Desired, inventory: &Inventory) -> Desired {
         inventory.bootstrap.iter().flatten().flat_map(|it| it.ensemble.placement.values.clone()),
     );
     known.extend(good.iter().flat_map(|good| good.placement.values.clone()));
-    known.retain(|name, _| zones.contains(name));
-    // A zone with an unknown label gets no StatefulSet, but the others may be a majority.
-    match used.is_empty() || used.iter().flatten().any(|name| known.contains_key(name)) {
-        true => desired.with_zones(&zones, known),
-        false => desired.with_problem(SpecError::Zones(no_node_message(&zones[0]))),
-    }
+    known
 }
 
 /// Returns the clause for `zones` that have volumes, and whose node label is unknown.
