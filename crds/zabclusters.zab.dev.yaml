@@ -1483,6 +1483,15 @@ spec:
                         - LoadBalancer
                         type: string
                     type: object
+                  hostNames:
+                    description: |-
+                      Form of the host names in connection Secrets. `Short` names end in `.svc`, and `Full` names in
+                      the cluster's domain. If unset, an ensemble keeps the form that it has, and a new one has short
+                      names. Changing it restarts no server.
+                    enum:
+                    - Short
+                    - Full
+                    type: string
                   perServer:
                     description: |-
                       Gives each voter a Service of its own, named like its pod, and advertises that address to
@@ -2252,7 +2261,7 @@ spec:
                     domain:
                       description: |-
                         DNS domain of the Kubernetes cluster, which connection Secrets append to each host name.
-                        Unset if it is unknown, or if the servers' certificate lacks those names.
+                        Unset if the names are short.
                       type: string
                     hosts:
                       description: |-

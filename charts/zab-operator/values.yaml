@@ -130,7 +130,7 @@ rbac:
   # If unset, it is true unless watchNamespaces is set and the release does not install the CRDs: a namespace admin
   # cannot grant this permission.
   podStatus: null
-  # Let the operator read nodes and PersistentVolumes, which spec.autoZones and spec.replaceLostVolumesAfterSeconds need.
+  # Let the operator read nodes, PersistentVolumes and StorageClasses, for spec.autoZones and for local disks.
   # This takes a ClusterRole. If unset, it is true unless watchNamespaces is set.
   nodes: null
 

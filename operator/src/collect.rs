@@ -9,12 +9,14 @@ mod from_backup;
 mod outside;
 mod volume_probe;
 
+pub mod spares;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::{self as core, ConfigMap, PersistentVolumeClaim};
-use kube::api::{ApiResource, DynamicObject, ListParams};
+use kube::api::{ApiResource, DynamicObject, ListParams, ObjectMeta};
 use kube::{Api, Client, ResourceExt};
 use planner::connect;
 use planner::crd::status::StorageStatus;
@@ -26,7 +28,7 @@ use planner::model::pool::DesiredPool;
 use planner::names;
 use planner::objects;
 use planner::observed::inventory::{
-    Inventory, Kind, ObjectKey, Observed, ObservedServers, Outside, Pod, Pools, ReadError,
+    Inventory, Kind, ObjectKey, Observed, ObservedServers, Outside, Pod, Pools, ReadError, Spares,
     StoredBootstrap, StoredMemberTable, StoredRevision, Volume, ensemble, former, parse,
 };
 use planner::observed::nodes::Nodes;
@@ -34,9 +36,10 @@ use planner::observed::quota;
 use planner::observed::server_report::ServerReport;
 use planner::plan::bootstrap::from_backup::needs_job;
 use planner::plan::tls::tls_stages::needs_certificates;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::api_server::with_timeout;
+use crate::certificate_check::value;
 use crate::certificates;
 use crate::error::observe_error;
 use crate::password;
@@ -72,6 +75,8 @@ pub async fn collect(client: &Client, desired: &Desired, recorded: ZabClusterSta
     let create_errors = create_errors(client, desired, &voters.pods, &objects).await;
     let probe = StorageStatus::may_be_changing(recorded.storage.as_ref())
         .then(|| names::volume_probe(&desired.name));
+    let with_metadata = maps.iter().flatten().filter(|_| !desired.metadata.is_empty());
+    let config_maps = with_metadata.map(metadata).collect();
     let voters = ObservedServers {
         probes: volume_probe::read(client, namespace, Vec::from_iter(probe)).await,
         objects,
@@ -92,16 +97,39 @@ pub async fn collect(client: &Client, desired: &Desired, recorded: ZabClusterSta
         outside: Outside::default(),
         nodes: Nodes::default(),
         services_left: None,
+        spares: Spares::default(),
+        config_maps,
+        has_full_names: Ok(false),
     };
-    inventory.services_left = Box::pin(services_left(client, desired, &inventory)).await;
-    inventory.outside = outside::read(client, desired, &inventory).await;
-    if needs_job(desired, &inventory) {
+    Box::pin(read_on_demand(client, desired, &mut inventory)).await;
+    inventory
+}
+
+/// Adds what only some states of the ensemble need.
+async fn read_on_demand(client: &Client, desired: &Desired, inventory: &mut Inventory) {
+    if inventory.recorded.connections.is_empty() {
+        inventory.has_full_names = has_full_names(client, desired).await;
+    }
+    inventory.services_left = services_left(client, desired, inventory).await;
+    inventory.outside = outside::read(client, desired, inventory).await;
+    if needs_job(desired, inventory) {
         inventory.restore = Some(from_backup::read(client, desired).await);
     }
-    if needs_certificates(desired, &inventory) {
+    if needs_certificates(desired, inventory) {
         inventory.certificates = Some(certificates::read(client, desired).await);
     }
-    inventory
+}
+
+/// Whether the connection Secret, which outlasts the status in a restore, has full host names.
+async fn has_full_names(client: &Client, desired: &Desired) -> Observed<bool> {
+    let api: Api<core::Secret> = Api::namespaced(client.clone(), &desired.namespace);
+    let secret = match with_timeout(api.get_opt(&names::connection_secret(&desired.name))).await {
+        Err(error) if error.has_code(&[403]) => None,
+        read => read?,
+    };
+    let start = format!("{}.", names::client_host(&desired.name, &desired.namespace));
+    let host = secret.as_ref().and_then(|secret| value(secret, "host"));
+    Ok(host.is_some_and(|host| host.starts_with(start.as_bytes())))
 }
 
 /// Returns how many more Services the quotas allow. If they cannot be read, the operator tries to
@@ -112,6 +140,10 @@ async fn services_left(client: &Client, desired: &Desired, inventory: &Inventory
     }
     let api: Api<core::ResourceQuota> = Api::namespaced(client.clone(), &desired.namespace);
     quota::services_left(&with_timeout(api.list(&ListParams::default())).await.ok()?.items)
+}
+
+fn metadata(map: &ConfigMap) -> Value {
+    json!({ "metadata": ObjectMeta { managed_fields: None, ..map.metadata.clone() } })
 }
 
 /// Returns the revisions that belong to the pool with this `uid`.

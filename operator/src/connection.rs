@@ -252,6 +252,8 @@ async fn reconcile_secret(
         Some(SecretOwner::Predecessor) => return false,
         Some(SecretOwner::Other) => "it belongs to something else; delete or rename it".to_owned(),
         None if !is_due => return true,
+        // After a restore, the Secret has the addresses before the status does.
+        Some(_) if status.connections.is_empty() => return true,
         _ if cluster.spec.maintenance.paused => return true,
         _ if live.as_ref().is_some_and(|live| wanted.is_covered_by(live)) => return true,
         _ => match window.write(wanted.write(&api, live.as_ref())).await {

@@ -78,8 +78,9 @@ struct RunArguments {
     /// Name of this Kubernetes cluster in spec.sites of ensembles that span several.
     #[arg(long)]
     site: Option<String>,
-    /// DNS domain of the Kubernetes cluster, for the host names in connection Secrets. With an
-    /// empty value, they end in .svc. Default: the domain in the pod's /etc/resolv.conf.
+    /// DNS domain of the Kubernetes cluster. The host names in connection Secrets then end in it,
+    /// unless spec.services.hostNames is Short. With an empty value, they always end in .svc.
+    /// Without this flag, full names get the domain in the pod's /etc/resolv.conf.
     #[arg(long)]
     cluster_domain: Option<String>,
     /// Log format.
@@ -180,6 +181,7 @@ async fn run(arguments: RunArguments) -> anyhow::Result<()> {
             // The controller asks the API server.
             can_resize_pods: false,
             cluster_domain,
+            is_domain_explicit: arguments.cluster_domain.is_some_and(|it| !it.is_empty()),
         },
     })
     .await

@@ -1,9 +1,11 @@
 //! Watches the nodes, and finds those that are gone or drained.
 //!
-//! The permission is optional, so a failure here never fails a reconcile. The watch serves only the
-//! zones. Whether a node is gone decides about data, so that is always read from the API server.
+//! The permission is optional, so a failure here never fails a reconcile. The watch serves the
+//! zones and the cordons. Whether a node is gone or drained decides about data, so that is always
+//! read from the API server.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -30,11 +32,11 @@ type Listing = BTreeMap<String, Node>;
 
 /// The watched nodes. There is no value until the first list has ended.
 #[derive(Default)]
-pub struct WatchedNodes(watch::Sender<Option<Result<Listing, Unread>>>);
+pub struct WatchedNodes(watch::Sender<Option<Result<Arc<Listing>, Unread>>>);
 
 impl From<Listing> for WatchedNodes {
     fn from(listing: Listing) -> Self {
-        Self(watch::Sender::new(Some(Ok(listing))))
+        Self(watch::Sender::new(Some(Ok(Arc::new(listing)))))
     }
 }
 
@@ -52,7 +54,7 @@ impl WatchedNodes {
             match event {
                 Ok(watcher::Event::Init) => listing.clear(),
                 Ok(watcher::Event::InitApply(node)) => listing.extend([reduced(node)]),
-                Ok(watcher::Event::InitDone) => replace(Ok(std::mem::take(&mut listing))),
+                Ok(watcher::Event::InitDone) => replace(Ok(std::mem::take(&mut listing).into())),
                 Ok(watcher::Event::Apply(node)) => self.update(|all| all.extend([reduced(node)])),
                 Ok(watcher::Event::Delete(node)) => {
                     self.update(|all| drop(all.remove(&node.name_any())));
@@ -86,7 +88,7 @@ impl WatchedNodes {
     fn update(&self, change: impl FnOnce(&mut Listing)) {
         self.0.send_modify(|known| {
             if let Some(Ok(all)) = known {
-                change(all);
+                change(Arc::make_mut(all));
             }
         });
     }
@@ -98,7 +100,8 @@ impl WatchedNodes {
     /// Returns the facts about nodes that concern the ensemble in `inventory`.
     pub async fn read(&self, client: &Client, desired: &Desired, inventory: &Inventory) -> Nodes {
         let unread = |cause| Nodes { unread: Some(cause), ..Nodes::default() };
-        let mut nodes = match &*self.0.borrow() {
+        let known = self.0.borrow().clone();
+        let mut nodes = match &known {
             Some(Ok(all)) => auto_zones::observe(desired, inventory, all),
             Some(Err(cause)) => unread(cause.clone()),
             None => unread(Unread::Failed("the first list is not complete yet".to_owned())),
@@ -106,20 +109,47 @@ impl WatchedNodes {
         if nodes.unread == Some(Unread::Forbidden) {
             return nodes;
         }
-        for (uid, volume) in volumes_without_node(inventory) {
-            nodes.is_polled = true;
-            match lost_node(client, &volume).await {
-                Ok(lost) => nodes.lost.extend(lost.map(|node| (uid, node))),
-                Err(error) => {
-                    let failed = Unread::Failed(error.message());
-                    let is_forbidden = error.has_code(&[403]);
-                    nodes.unread = Some(if is_forbidden { Unread::Forbidden } else { failed });
-                    break;
-                }
-            }
+        let all = known.and_then(Result::ok).unwrap_or_default();
+        if let Err(error) = read_volumes(client, inventory, &all, &mut nodes).await {
+            let failed = Unread::Failed(error.message());
+            nodes.unread = Some(if error.has_code(&[403]) { Unread::Forbidden } else { failed });
+        }
+        // A cached inventory that held the nodes would make each update copy them.
+        if nodes.is_polled {
+            nodes.all = all;
         }
         nodes
     }
+}
+
+/// Finds the nodes of the volumes whose pods have no node, or a cordoned one.
+async fn read_volumes(
+    client: &Client,
+    inventory: &Inventory,
+    all: &Listing,
+    nodes: &mut Nodes,
+) -> Result<(), RequestError> {
+    let api = Api::<PersistentVolume>::all(client.clone());
+    for group in [&inventory.group, &inventory.pools.observers] {
+        for (name, claim) in group.volumes.iter().flatten() {
+            let pod = names::pod(name).and_then(|name| group.pods.as_ref().ok()?.get(name));
+            let Some((pod, volume)) = pod.zip(claim.volume_name.as_ref()) else { continue };
+            let is_cordoned =
+                |node| pod.pool.is_none() && all.get(node).is_some_and(Node::is_cordoned);
+            if !pod.node.as_ref().is_none_or(is_cordoned) {
+                continue;
+            }
+            nodes.is_polled = true;
+            let volume = with_timeout(api.get_opt(volume)).await?;
+            let Some(local) = volume.as_ref().and_then(LocalNode::of) else { continue };
+            if pod.node.is_some() {
+                nodes.on_cordoned.insert(claim.uid.clone());
+            } else if let Some(lost) = lost_node(client, local).await? {
+                nodes.lost.insert(claim.uid.clone(), lost);
+            }
+        }
+    }
+    Ok(())
 }
 
 fn reduced(node: core::Node) -> (String, Node) {
@@ -128,24 +158,9 @@ fn reduced(node: core::Node) -> (String, Node) {
     (name, Node::new(&node.metadata.labels.unwrap_or_default(), taints))
 }
 
-/// Returns the UID and the PersistentVolume of each bound PVC whose pod has no node.
-fn volumes_without_node(inventory: &Inventory) -> Vec<(String, String)> {
-    let of_groups = [&inventory.group, &inventory.pools.observers].into_iter().flat_map(|group| {
-        group.volumes.iter().flatten().filter_map(move |(name, claim)| {
-            let pod = group.pods.as_ref().ok()?.get(names::pod(name)?)?;
-            let volume = claim.volume_name.clone().filter(|_| pod.node.is_none())?;
-            Some((claim.uid.clone(), volume))
-        })
-    });
-    of_groups.collect()
-}
-
-/// Returns the node to which the PersistentVolume `name` is bound, if it is gone or drained.
-async fn lost_node(client: &Client, name: &str) -> Result<Option<LostNode>, RequestError> {
-    let volume = with_timeout(Api::<PersistentVolume>::all(client.clone()).get_opt(name)).await?;
-    let Some(LocalNode { label, name }) = volume.as_ref().and_then(LocalNode::of) else {
-        return Ok(None);
-    };
+/// Returns the node of a local volume, if it is gone or drained.
+async fn lost_node(client: &Client, local: LocalNode) -> Result<Option<LostNode>, RequestError> {
+    let LocalNode { label, name } = local;
     // A node that has registered again lacks the label of a storage driver for a while.
     let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
     let by_label = label.map(|label| ListParams::default().labels(&format!("{label}={name}")));

@@ -23,9 +23,9 @@ use planner::observers;
 use planner::outcome::Outcome;
 use planner::plan::auto_zones;
 use planner::plan::members::promotion;
-use planner::plan::secret_owners;
 use planner::plan::step::Step;
 use planner::plan::{Clock, Plan, plan};
+use planner::plan::{common_metadata, secret_owners};
 use planner::status::stalls::memory_after;
 use planner::status::{status, without_foreign_conditions};
 use planner::unreadable::{self, unreadable};
@@ -34,7 +34,7 @@ use tracing::{info, warn};
 
 use crate::api_server::{RequestError, WRITE_TIMEOUT, apply_status, untyped, with_timeout, within};
 use crate::certificates;
-use crate::collect::{api, collect, scrape_all};
+use crate::collect::{api, collect, scrape_all, spares};
 use crate::connection;
 use crate::error::Error;
 use crate::events::{EventRecorder, EventTarget};
@@ -172,6 +172,7 @@ impl Observation {
             let again = Box::pin(collect(&context.client, &resolved, recorded)).await;
             inventory = Inventory { nodes, ..again };
         }
+        inventory.spares = Box::pin(spares::read(&context.client, &desired, &inventory)).await;
         Ok(ControlFlow::Continue(Self { cluster, inventory, at }))
     }
 
@@ -353,7 +354,11 @@ async fn carry_out(
     inventory: &Inventory,
     plan: &Plan,
 ) -> (Outcome, ZabClusterStatus, bool) {
-    let steps = [plan.steps.clone(), secret_owners::plan(&plan.report.desired, inventory)].concat();
+    let desired = &plan.report.desired;
+    // A policy may refuse each other update of an object until it has the labels.
+    let (labels, owners) = (common_metadata::plan, secret_owners::plan);
+    let steps =
+        [plan.steps.clone(), labels(desired, inventory), owners(desired, inventory)].concat();
     let connect::Plan { steps: mut optional, connections } = connect::plan(plan, inventory);
     let has_steps = !steps.is_empty() || !optional.is_empty();
     let mut outcome = execute(writer, steps).await;

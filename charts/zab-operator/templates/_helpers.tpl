@@ -197,7 +197,7 @@ A namespace admin can grant only what the role `admin` has. Add every rule that 
 - apiGroups: [apps]
   resources: [deployments]
   verbs: [get, list, watch, create, patch, delete]
-# Run the Jobs that take and restore backups, and that test storage classes.
+# Run the Jobs that take and restore backups, and that test storage classes and nodes.
 - apiGroups: [batch]
   resources: [jobs]
   verbs: [get, list, watch, create, delete]

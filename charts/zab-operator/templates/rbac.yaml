@@ -71,10 +71,14 @@ rules:
   - apiGroups: [""]
     resources: [nodes]
     verbs: [list, watch]
-  # Find the node to which a volume is bound.
+  # Find the node to which a volume is bound, and a hand-made volume that can replace it.
   - apiGroups: [""]
     resources: [persistentvolumes]
-    verbs: [get]
+    verbs: [get, list]
+  # Check that a new PVC would get a volume, before the old one is deleted.
+  - apiGroups: [storage.k8s.io]
+    resources: [storageclasses]
+    verbs: [list]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

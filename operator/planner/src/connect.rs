@@ -72,6 +72,7 @@ pub fn lacks_services(desired: &Desired, inventory: &Inventory) -> bool {
 /// Whether every read has succeeded. A failed one must not change a connect string.
 fn is_observed(report: &Report, inventory: &Inventory) -> bool {
     report.ensemble.is_some()
+        && inventory.has_full_names.is_ok()
         && inventory.group.objects.is_ok()
         && inventory.pools.resources.is_ok()
         && inventory.pools.observers.objects.is_ok()

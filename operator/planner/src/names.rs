@@ -210,6 +210,17 @@ pub fn pool_volume_probe(pool: &str) -> String {
     volume_probe(&observer_set(pool, None))
 }
 
+/// Returns the name of the Job that looks for a node for the server in `pod`. With the pod's own
+/// name it could be too long.
+pub fn node_probe(cluster: &str, pod: &str) -> String {
+    format!("{cluster}-probe-{}", hash8(&pod))
+}
+
+/// Returns the name of the ensemble's connection Secret.
+pub fn connection_secret(cluster: &str) -> String {
+    format!("{cluster}-connection")
+}
+
 /// Returns the name of the members ConfigMap.
 pub fn members_config_map(cluster: &str) -> String {
     format!("{cluster}-members")

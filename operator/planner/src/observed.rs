@@ -6,6 +6,7 @@ pub mod standby_report;
 pub mod certificates;
 pub mod nodes;
 pub mod server_report;
+pub mod volume_supply;
 
 pub mod inventory;
 

@@ -64,7 +64,7 @@ impl Outcome {
                 pod_of_deleted_claim(step).or(restarted) == Some(pod)
             });
             let is_unsafe = is_same_server || failed.blocks_restarts() && step.is_irreversible();
-            answered && !is_prerequisite && !is_unsafe
+            answered && (!is_prerequisite || failed.creates_job()) && !is_unsafe
         })
     }
 }

@@ -11,6 +11,7 @@ pub mod step;
 pub mod claim_annotations;
 pub mod membership;
 
+pub mod common_metadata;
 pub mod revisions;
 pub mod secret_owners;
 
@@ -186,12 +187,12 @@ fn draft(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Clock
         agreed_for: past.agreed_for,
         ages: &past.ages,
         leader_refusal: memory.leader_refusal,
+        is_job_refused: memory.is_job_refused,
         now: clock.now,
     };
     let rollout = rollout::assess(&context);
     let volumes = next_steps(&context, &rollout, &mut builder);
     report_pod_problems(&context, &mut memory, clock, &mut builder);
-
     Plan {
         requeue_after: requeue_delay(&context, &builder),
         steps: builder.steps,

@@ -1,4 +1,5 @@
-//! Reads the Jobs that test a storage class, with the objects and events that explain their state.
+//! Reads the Jobs that test a storage class or look for a node, with the objects and events that
+//! explain their state.
 
 use std::collections::BTreeMap;
 

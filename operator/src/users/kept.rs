@@ -14,6 +14,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use kube::api::{ListParams, ObjectMeta, Patch, PatchParams, PostParams};
 use kube::{Api, Client, Resource as _, ResourceExt};
 use planner::crd::ZabCluster;
+use planner::model::drift;
 use planner::names::{self, ENSEMBLE_LABEL, FIELD_MANAGER};
 use planner::users::account::Account;
 use planner::users::password::Change;
@@ -185,7 +186,11 @@ impl<'a> KeptPasswords<'a> {
         let mut changes: BTreeMap<_, _> = dropped.collect();
         changes.extend(data.map(|(key, it)| (key, Some(it))));
         changes.retain(|key, it| value(live, key) != it.as_ref().map(|it| it.0.as_slice()));
-        if changes.is_empty() && metadata.owner_references == live.metadata.owner_references {
+        let has_metadata = drift::covers(&json!(live.metadata), &json!(metadata));
+        if changes.is_empty()
+            && has_metadata
+            && metadata.owner_references == live.metadata.owner_references
+        {
             return Ok(());
         }
         let metadata =

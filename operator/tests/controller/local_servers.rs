@@ -49,6 +49,7 @@ pub(crate) fn rendered(voters: usize) -> Rendered {
         site: String::new(),
         can_resize_pods: false,
         cluster_domain: None,
+        is_domain_explicit: false,
     };
     let desired = Desired::read(&cluster, &settings);
     let placement = &desired.servers.placement;

@@ -278,6 +278,7 @@ async fn unanswered_read_does_not_affect_other_observations() {
         site: String::new(),
         can_resize_pods: false,
         cluster_domain: None,
+        is_domain_explicit: false,
     };
     let desired = planner::model::desired::Desired::read(&cluster, &settings);
     let inventory = collect(&client, &desired, Default::default()).await;

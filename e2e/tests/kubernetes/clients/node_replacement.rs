@@ -8,7 +8,6 @@ use client::{Acl, CreateMode, Watch};
 use e2e::commands::Kubectl;
 use e2e::kubernetes::lab::{self, lab_fault};
 use e2e::local::clients::Clients;
-use e2e::wait::wait_for;
 use serde_json::json;
 
 use crate::ensemble::{SERVICE, TIMEOUT, connect_string, with_ensemble};
@@ -77,46 +76,6 @@ fn ensemble_survives_the_replacement_of_all_nodes() {
             clients.wait(reader.get_data(&format!("/before-{written}"), Watch::No))?;
         }
         table.finish()
-    });
-}
-
-/// A blue-green upgrade cordons all nodes, and deletes none before all are drained. Each voter must
-/// therefore leave its node while that still exists. The lab has no spare machines, so the machine
-/// then comes back as a green node.
-#[test]
-fn voters_leave_a_cordoned_pool_before_its_nodes_are_deleted() {
-    with_ensemble("blue-green", |kubectl, [first, second, third]| {
-        let spec = json!({
-            "replaceLostVolumesAfterSeconds": DELAY.as_secs(), "replaceDrainedVolumes": true,
-        });
-        lab::patch(kubectl, &json!({ "spec": spec }))?;
-        let (clients, mut written) = (Clients::new()?, Vec::new());
-        kubectl.run(&["cordon", first, second, third])?;
-        // The operator's node is last, so that the operator finds a green one.
-        for (node, other) in [(second, first), (third, first), (first, second)] {
-            // The disruption budget delays this until the previous voter is back.
-            let drain = ["drain", node, "--ignore-daemonsets", "--delete-emptydir-data"];
-            kubectl.run_for(TIMEOUT, &drain)?;
-            let (writer, _events) = clients.connect(&server_on(kubectl, other)?)?;
-            wait_for(TIMEOUT, "the voter to give up its volume", || {
-                let path = format!("/{node}-{}", now_ms());
-                clients.wait(writer.create(&path, b"", &[Acl::OPEN], CreateMode::Persistent))?;
-                written.push(path);
-                Ok((volumes(kubectl)?.len() == 2).then_some(()))
-            })?;
-            lab_fault(&["replace-node", node])?;
-        }
-        let wait = ["wait", "zab/three-zones", "--for=condition=Ready", "--timeout=230s"];
-        kubectl.run_for(TIMEOUT, &wait)?;
-        for node in [first, second, third] {
-            let (reader, _events) = clients.connect(&server_on(kubectl, node)?)?;
-            for path in &written {
-                let read = clients.wait(reader.get_data(path, Watch::No));
-                read.with_context(|| format!("the voter on {node} lacks {path}"))?;
-            }
-        }
-        eprintln!("all three voters have all {} writes", written.len());
-        Ok(())
     });
 }
 

@@ -25,6 +25,7 @@ mod bootstrap;
 mod certificates;
 mod culprit;
 mod disruptions;
+mod drains;
 mod eviction;
 mod faults;
 mod integrations;

@@ -101,6 +101,78 @@ fn common_metadata_satisfies_a_policy_that_requires_a_label() {
 }
 
 #[test]
+fn later_common_metadata_reaches_every_object_and_lets_the_ensemble_scale() {
+    with_operator("later-label", |fixture| {
+        let kubectl = fixture.kubectl;
+        let apply = |replicas, labels: Value| {
+            let fields = json!({ "tls": {}, "commonMetadata": { "labels": labels } });
+            fixture.apply(NAME, &spec(replicas, fields))?;
+            fixture.wait_until_done(NAME)
+        };
+        apply(1, json!({}))?;
+        let of_ensemble = json!({ "cluster": NAME });
+        apply_labelled(kubectl, "ZabUser", "orders", &of_ensemble)?;
+        apply_labelled(
+            kubectl,
+            "ZabObserverPool",
+            "reads",
+            &json!({ "cluster": NAME, "replicas": 1 }),
+        )?;
+        let ready =
+            ["wait", "--for=condition=Ready", "--timeout=590s", "zabuser/orders", "zabop/reads"];
+        kubectl.run_for(TIMEOUT, &ready)?;
+        apply(1, json!({ "team": "shop" }))?;
+        wait_for(TIMEOUT, "every object to have the label", || {
+            let kinds = "configmaps,secrets,services,pdb,statefulsets,pods,pvc,networkpolicies";
+            let selector = format!("--selector=zab.dev/ensemble={NAME},!team");
+            let lacking = kubectl.run(&["get", kinds, &selector, "--output=name"])?;
+            ensure!(lacking.is_empty(), "{lacking}");
+            Ok(Some(()))
+        })?;
+        apply(3, json!({ "team": "shop" }))
+    });
+}
+
+#[test]
+fn sidecar_of_the_manual_starts_in_a_root_pod_and_under_a_quota() {
+    with_operator("sidecar", |fixture| {
+        let kubectl = fixture.kubectl;
+        fixture.apply(NAME, &spec(1, json!({})))?;
+        fixture.wait_until_done(NAME)?;
+        kubectl.run(&["create", "quota", "limits", "--hard=limits.memory=2Gi,limits.cpu=4"])?;
+        let file = format!("--filename={}/docs/examples/sidecar.yaml", e2e::repository().display());
+        let example = kubectl.run(&["label", "--local", "--output=json", &file, "app=test"])?;
+        let mut pod: Value = serde_json::from_str(&example)?;
+        let spec = &mut pod["spec"];
+        spec["initContainers"][0]["image"] = json!(format!("{}/zab-server:dev", lab::REGISTRY));
+        spec["volumes"][0]["secret"]["secretName"] = json!("example-connection");
+        spec["securityContext"] = json!({ "runAsUser": 0 });
+        spec["restartPolicy"] = json!("OnFailure");
+        let sidecar = &spec["initContainers"][0];
+        spec["containers"] = json!([{
+            "name": "application", "image": sidecar["image"], "resources": sidecar["resources"],
+            "securityContext": sidecar["securityContext"],
+            "command": ["/usr/local/bin/zab", "--server=127.0.0.1:2181", "ls", "/"],
+        }]);
+        // The restricted level forbids a pod of root, so it is tried without that.
+        let mut restricted = pod.clone();
+        restricted["metadata"]["name"] = json!("restricted");
+        restricted["spec"]["securityContext"] = json!({});
+        for (level, pod) in [("restricted", restricted), ("baseline", pod)] {
+            let label = format!("pod-security.kubernetes.io/enforce={level}");
+            kubectl.run(&["label", "--overwrite", "namespace", kubectl.namespace(), &label])?;
+            wait_for(TIMEOUT, "the pod to be admitted", || {
+                kubectl.apply(&pod.to_string()).map(Some)
+            })?;
+        }
+        let done = "--for=jsonpath={.status.phase}=Succeeded";
+        kubectl
+            .run_for(TIMEOUT, &["wait", done, "--timeout=590s", "pod/orders", "pod/restricted"])
+            .map(drop)
+    });
+}
+
+#[test]
 fn server_has_the_budgets_of_its_new_limit_after_a_resize_in_place() {
     with_operator("resize", |fixture| {
         let kubectl = fixture.kubectl;

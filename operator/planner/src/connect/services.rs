@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 use super::groups::{self, Group};
-use crate::crd::spec::ClientTlsMode;
+use crate::crd::spec::{ClientTlsMode, HostNames};
 use crate::crd::status::ConnectionStatus;
 use crate::error::Refusal;
 use crate::model::connection::{
@@ -60,7 +60,7 @@ pub(super) fn plan(
     plan.status.pool = context.pool.map(|pool| pool.name.clone());
     // One server needs only its client Service. Addresses that clients already have stay.
     if context.slots.len() <= 1 && services.iter().all(|name| context.owned(name).is_err()) {
-        plan.status.domain = context.domain(&[]);
+        context.set_domain(&mut plan.status);
         return plan;
     }
     let current = services.iter().map(|it| context.owned(it).map_or(Group::All, Group::of_service));
@@ -89,7 +89,7 @@ pub(super) fn plan(
         plan.status.message = problem.map(|problem| format!("{effect} {problem}"));
     }
     plan.status.hosts = plan.handed_out.iter().map(|(host, _)| host.clone()).collect();
-    plan.status.domain = context.domain(&plan.status.hosts);
+    context.set_domain(&mut plan.status);
     // Curator reconnects if the advertised names differ from those of its connect string.
     plan.handed_out.iter_mut().for_each(|(host, _)| *host = with_domain(host, &plan.status));
     plan
@@ -246,13 +246,35 @@ impl<'a> Context<'a> {
         }))
     }
 
-    /// Returns the cluster's domain, if clients may append it to `hosts` and to the client Service.
-    fn domain(&self, hosts: &[String]) -> Option<String> {
-        let domain = self.desired.cluster_domain.as_ref()?;
-        let is_handed_out = self.recorded().is_some_and(|it| it.domain.as_ref() == Some(domain));
+    /// Returns the cluster's domain, if clients get it appended to `hosts` and to the client
+    /// Service.
+    fn domain(&self, hosts: &[String]) -> Result<Option<String>, Refusal> {
+        let is_in_secret = self.inventory.has_full_names == Ok(true);
+        let mut recorded = self.inventory.recorded.connections.iter();
+        // A changed Secret restarts applications, so only an edit changes the form.
+        let is_kept = is_in_secret || recorded.any(|it| it.domain.is_some());
+        if !self.desired.services.host_names.map_or(is_kept, |it| it == HostNames::Full) {
+            return Ok(None);
+        }
+        let unknown = "The cluster's domain is unknown. Start the operator with --cluster-domain.";
+        let domain = self.desired.cluster_domain.as_ref().ok_or(unknown)?;
+        let is_handed_out =
+            is_in_secret || self.recorded().is_some_and(|it| it.domain.as_ref() == Some(domain));
         let own = names::service_host(&self.client_service, &self.desired.namespace);
         let mut in_full = hosts.iter().chain([&own]).map(|host| format!("{host}.{domain}"));
-        in_full.all(|it| self.check_certificate(&it, is_handed_out).is_ok()).then(|| domain.clone())
+        in_full.try_for_each(|it| self.check_certificate(&it, is_handed_out))?;
+        Ok(Some(domain.clone()))
+    }
+
+    /// Sets the domain in `status`, or says why the spec does not get its full names.
+    fn set_domain(&self, status: &mut ConnectionStatus) {
+        match self.domain(&status.hosts) {
+            Ok(domain) => status.domain = domain,
+            Err(Refusal(problem)) if self.desired.services.host_names.is_some() => {
+                status.message.get_or_insert(format!("The host names end in .svc. {problem}"));
+            }
+            Err(_) => {}
+        }
     }
 
     /// Returns the certificates, if clients verify them.

@@ -57,8 +57,8 @@ pub use pods::{Pods, Resources};
 pub use recovery::Recovery;
 pub use rollout::Rollout;
 pub use services::{
-    ClientService, Exposure, ExternalTrafficPolicy, ServerServices, ServiceType, Services,
-    TrafficDistribution,
+    ClientService, Exposure, ExternalTrafficPolicy, HostNames, ServerServices, ServiceType,
+    Services, TrafficDistribution,
 };
 pub use sites::{Site, SiteState};
 pub use storage::{Claim, DataVolume, Storage, WhenScaled};

@@ -230,7 +230,7 @@ pub struct ConnectionStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<String>,
     /// DNS domain of the Kubernetes cluster, which connection Secrets append to each host name.
-    /// Unset if it is unknown, or if the servers' certificate lacks those names.
+    /// Unset if the names are short.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<String>,
     /// Why the connect string lacks a Service, and what to do about it.

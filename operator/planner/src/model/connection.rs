@@ -91,8 +91,7 @@ impl Endpoint {
     }
 }
 
-/// Returns `host` as clients get it. musl does not use the search domains for a name that has
-/// `ndots` dots or more.
+/// Returns `host` as clients get it.
 pub fn with_domain(host: &str, status: &ConnectionStatus) -> String {
     status.domain.as_ref().map_or_else(|| host.to_owned(), |domain| format!("{host}.{domain}"))
 }
@@ -150,7 +149,7 @@ pub fn cluster_domain(resolver_config: &str, namespace: &str) -> Option<String> 
 /// Returns the metadata of an ensemble's connection Secret.
 pub fn cluster_secret(cluster: &ZabCluster) -> ObjectMeta {
     let name = cluster.name_any();
-    metadata(cluster, format!("{name}-connection"), names::labels(&name))
+    metadata(cluster, names::connection_secret(&name), names::labels(&name))
 }
 
 /// Returns the metadata of a pool's connection Secret. Its name differs from that of an ensemble's,

@@ -119,6 +119,7 @@ impl Reason {
             ),
             // A node is also drained for a reboot, which needs no administrator.
             Self::NodeDrained => After(NEW_NODE, "uncordon the node, or replace the volume"),
+            Self::NodeCordoned => After(START, "uncordon the node, or replace the volume"),
             Self::TemplatePending => After(SHORT, "check that kube-controller-manager is running"),
             Self::RestoreFailed => After(
                 RETRIES,

@@ -8,8 +8,9 @@ use kube_core::ResourceExt;
 
 use crate::crd::ZabCluster;
 use crate::crd::spec::{
-    Auth, CommonMetadata, DataVolume, Disruption, FromBackup, Image, LeaderTransferRequest, Mode,
-    Recovery, Rollout, Services, Storage, Tls, ZabClusterSpec, Zone, ZoneFailurePolicy, ZoneState,
+    Auth, CommonMetadata, DataVolume, Disruption, FromBackup, HostNames, Image,
+    LeaderTransferRequest, Mode, Recovery, Rollout, Services, Storage, Tls, ZabClusterSpec, Zone,
+    ZoneFailurePolicy, ZoneState,
 };
 use crate::crd::status::{ImageDefaults, StorageStatus};
 use crate::error::SpecError;
@@ -41,6 +42,8 @@ pub struct Settings {
     pub can_resize_pods: bool,
     /// The DNS domain of the Kubernetes cluster, if it is known.
     pub cluster_domain: Option<String>,
+    /// Whether `--cluster-domain` names that domain, which asks for full host names.
+    pub is_domain_explicit: bool,
 }
 
 impl Settings {
@@ -186,7 +189,7 @@ impl Desired {
             classes: spec.storage.classes(),
             storage: Storage { data: data_volume(spec), log: spec.storage.log.clone() },
             tls: spec.tls.clone(),
-            services: spec.services.clone(),
+            services: services(spec, settings),
             disruption: spec.disruption.clone(),
             rollout: spec.rollout.clone(),
             recovery: spec.recovery.clone(),
@@ -275,6 +278,11 @@ fn config(spec: &ZabClusterSpec, sites: &Sites) -> BTreeMap<String, String> {
         config.entry("zab.alwaysEnableSrvr".to_owned()).or_insert_with(|| "false".to_owned());
     }
     config
+}
+
+fn services(spec: &ZabClusterSpec, settings: &Settings) -> Services {
+    let by_flag = settings.is_domain_explicit.then_some(HostNames::Full);
+    Services { host_names: spec.services.host_names.or(by_flag), ..spec.services.clone() }
 }
 
 fn placement(spec: &ZabClusterSpec) -> Placement {

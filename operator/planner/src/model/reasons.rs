@@ -167,6 +167,8 @@ string_enum! {
         NoServerReady,
         /// The spec has no zones.
         NoZones,
+        /// A restart waits, because the server could not return to the cordoned node of its volume.
+        NodeCordoned,
         /// The volume of a server is on a node that is drained.
         NodeDrained,
         /// The volume of a server is on a node that is gone.

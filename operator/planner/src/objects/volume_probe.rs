@@ -1,12 +1,13 @@
-//! Builds the Job that tests a storage class for one server.
+//! Builds the Jobs that test a storage class, or look for a node, for one server.
 //!
-//! The operator may not read StorageClasses, and many classes bind a volume only for a pod. The
+//! Many classes bind a volume only for a pod, and only the scheduler knows where a pod fits. A
 //! Job's volumes are ephemeral, so Kubernetes deletes them with it.
 
 use serde_json::{Value, json};
 
 use super::{Object, stateful_set};
 use crate::crd::spec::Storage;
+use crate::model::deadlines::{RETRIES, START};
 use crate::model::desired::Desired;
 use crate::model::ensemble::Member;
 use crate::model::revision::Revision;
@@ -37,14 +38,58 @@ pub fn job(
     storage: &Storage,
 ) -> Object {
     let template = revision.pod_template(&desired.name, &member.zone);
+    let claims = stateful_set::claims(&Default::default(), storage);
+    let claims = Vec::from_iter(claims.iter().map(|claim| json!(claim)));
+    Object::new(desired, Kind::Job, &build(desired, name, member, &template, &claims))
+}
+
+/// Builds the Job `name`, which needs a node that could run a pod of `template`, other than the
+/// `excluded` ones. It mounts a new volume for each of the `claims`.
+pub fn node_job(
+    desired: &Desired,
+    name: &str,
+    member: &Member,
+    template: &Value,
+    (claims, excluded): (&[Value], &[&str]),
+) -> Object {
+    let mut job = build(desired, name, member, template, claims);
+    // A Job that the operator no longer reads must not keep its node or its volumes.
+    job["spec"]["activeDeadlineSeconds"] = json!(START.as_secs());
+    job["spec"]["ttlSecondsAfterFinished"] = json!(RETRIES.as_secs());
+    let (own, server) = (&mut job["spec"]["template"]["spec"], &template["spec"]);
+    if server["containers"][0]["resources"]["requests"].is_object() {
+        own["containers"][0]["resources"] = server["containers"][0]["resources"].clone();
+    }
+    own["affinity"] = server["affinity"].clone();
+    if !excluded.is_empty() {
+        let node_affinity = &mut own["affinity"]["nodeAffinity"];
+        let required = &mut node_affinity["requiredDuringSchedulingIgnoredDuringExecution"];
+        let mut terms =
+            required["nodeSelectorTerms"].as_array().cloned().unwrap_or(vec![json!({})]);
+        let other = |node| json!({ "key": "metadata.name", "operator": "NotIn", "values": [node] });
+        for term in &mut terms {
+            let fields = term["matchFields"].as_array().cloned().unwrap_or_default();
+            term["matchFields"] = fields.into_iter().chain(excluded.iter().map(other)).collect();
+        }
+        required["nodeSelectorTerms"] = terms.into();
+    }
+    Object::new(desired, Kind::Job, &job)
+}
+
+fn build(
+    desired: &Desired,
+    name: &str,
+    member: &Member,
+    template: &Value,
+    claims: &[Value],
+) -> Value {
     let (pod, server) = (&template["spec"], &template["spec"]["containers"][0]);
-    let volume = |claim: Value| {
+    let volume = |claim: &Value| {
         let mut ephemeral = json!({ "volumeClaimTemplate": { "spec": claim["spec"] } });
         desired.metadata.add_to(&mut ephemeral["volumeClaimTemplate"]);
         json!({ "name": claim["metadata"]["name"], "ephemeral": ephemeral })
     };
-    let claims = stateful_set::claims(&Default::default(), storage);
-    let volumes: Vec<Value> = claims.iter().map(|claim| volume(json!(claim))).collect();
+    let volumes: Vec<Value> = claims.iter().map(volume).collect();
     let mounts = volumes.iter().filter_map(|volume| volume["name"].as_str());
     let mounts = mounts.map(|name| json!({ "name": name, "mountPath": format!("/{name}") }));
     // A quota may demand all four values. The server's own might not fit beside the server.
@@ -83,5 +128,5 @@ pub fn job(
         },
     });
     desired.metadata.add_to(&mut job["spec"]["template"]);
-    Object::new(desired, Kind::Job, &job)
+    job
 }

@@ -31,6 +31,7 @@ use crate::names;
 use crate::observed::certificates::Certificates;
 use crate::observed::nodes::Nodes;
 use crate::observed::server_report::ServerReport;
+use crate::observed::volume_supply::VolumeSupply;
 
 pub use stored::{
     BootstrapPermission, ObjectVersion, StoredBootstrap, StoredMemberTable, StoredRevision,
@@ -81,6 +82,22 @@ pub struct Inventory {
     /// How many more Services the namespace's quotas allow. It is `None` if no limit is known, or
     /// if no connect string lacks a Service.
     pub services_left: Option<usize>,
+    /// What could take the place of volumes that are about to be replaced.
+    pub spares: Spares,
+    /// The metadata of the ensemble's ConfigMaps. It is read only with `spec.commonMetadata`.
+    pub config_maps: Vec<Value>,
+    /// Whether the connection Secret has full host names. It is read only while the status does not
+    /// say so.
+    pub has_full_names: Observed<bool>,
+}
+
+/// The evidence that a server could run on new volumes. It is read only before a replacement.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Spares {
+    /// The classes and volumes, or `None` if the operator may not read them.
+    pub supply: Option<Observed<VolumeSupply>>,
+    /// The Jobs that look for a node, by name.
+    pub probes: BTreeMap<String, Observed<Option<volume_probe::VolumeProbe>>>,
 }
 
 /// The results of requests to outside client addresses, by `host:port`.
@@ -201,6 +218,9 @@ impl Inventory {
             outside: Outside::default(),
             nodes: self.nodes.clone(),
             services_left: None,
+            spares: self.spares.clone(),
+            config_maps: Vec::new(),
+            has_full_names: Ok(false),
         }
     }
 
@@ -223,6 +243,8 @@ impl Inventory {
         self.is_all_watched(name)
             && self.restore.is_none()
             && !self.nodes.is_polled
+            && self.spares == Spares::default()
+            && self.has_full_names == Ok(false)
             && self.services_left.is_none_or(|left| left >= ADDRESSES_MIN)
             && self.outside == Outside::default()
             && self.members().is_none_or(|stored| stored.table.site.is_none())
@@ -455,6 +477,11 @@ pub struct Volume {
 }
 
 impl Volume {
+    /// Whether Kubernetes has asked a provisioner for the claim's volume.
+    pub fn is_provisioned(&self) -> bool {
+        self.annotations.keys().any(|key| key.ends_with(volume_probe::PROVISIONER_ANNOTATION))
+    }
+
     /// Whether the claim is annotated as belonging to a current member. Claims of former members
     /// are excluded because they may be left over from an earlier ensemble.
     pub fn belongs_to_member(&self) -> bool {

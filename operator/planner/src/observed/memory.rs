@@ -49,6 +49,8 @@ pub struct Memory {
     pub(crate) timers: Timers,
     /// How the most recent request to the leader failed, if it did.
     pub(crate) leader_refusal: LeaderRefusal,
+    /// Whether the API server refused to create a Job in the last reconcile.
+    pub(crate) is_job_refused: bool,
 }
 
 /// How a request to the leader failed.

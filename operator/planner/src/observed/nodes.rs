@@ -1,14 +1,22 @@
 //! What the operator knows about nodes: their zones, and which of them are gone or drained.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::{NodeSelectorRequirement, PersistentVolume, PodSpec, Taint};
+use k8s_openapi::api::core::v1::{
+    NodeSelector, NodeSelectorRequirement, PersistentVolume, PodSpec, Taint,
+};
 
 /// The taint with which an administrator declares that a node is shut down.
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
-/// The taint of a cordoned node.
-const CORDONED: &str = "node.kubernetes.io/unschedulable";
+/// The taints of a cordoned node. Karpenter and the cluster autoscaler set their own.
+const CORDONED: [&str; 4] = [
+    "node.kubernetes.io/unschedulable",
+    "karpenter.sh/disrupted",
+    "karpenter.sh/disruption",
+    "ToBeDeletedByClusterAutoscaler",
+];
 /// The taint of a node whose kubelet does not report.
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 
@@ -30,7 +38,7 @@ const NODE_LABELS: [&str; 7] =
     ["host", "hostname", "node", "node-id", "node-name", "nodeid", "nodename"];
 
 /// The facts about nodes that concern one ensemble.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Nodes {
     /// Why the other fields are incomplete, if they are.
     pub unread: Option<Unread>,
@@ -40,6 +48,10 @@ pub struct Nodes {
     pub usable_zones: Vec<String>,
     /// The nodes that are gone or drained, by the UID of a PVC whose volume is on them.
     pub lost: BTreeMap<String, LostNode>,
+    /// The UIDs of the PVCs that are bound to the cordoned node on which their voter runs.
+    pub on_cordoned: BTreeSet<String>,
+    /// All nodes by name. It is empty unless `is_polled`.
+    pub all: Arc<BTreeMap<String, Node>>,
     /// Whether these facts must be read again in each reconcile.
     pub is_polled: bool,
 }
@@ -69,8 +81,14 @@ impl LostNode {
             return Some(Self::Gone(name));
         }
         // A pod that was force-deleted may still run on a node that does not respond.
-        let is_drained = |it: &Node| it.has_taint(CORDONED) && !it.has_taint(UNREACHABLE);
+        let is_drained = |it: &Node| it.is_cordoned() && !it.has_taint(UNREACHABLE);
         in_service.all(is_drained).then_some(Self::Drained(name))
+    }
+
+    /// Returns the name of the node.
+    pub fn name(&self) -> &str {
+        let (Self::Gone(name) | Self::Drained(name)) = self;
+        name
     }
 
     /// Whether the node is gone, and not merely drained.
@@ -112,6 +130,11 @@ impl Node {
         self.taints.iter().any(|taint| taint.key == key)
     }
 
+    /// Whether the node takes no new pods, because it is about to be drained.
+    pub fn is_cordoned(&self) -> bool {
+        CORDONED.iter().any(|key| self.has_taint(key))
+    }
+
     /// Whether `pod` tolerates all taints, including the temporary ones.
     pub fn is_available_to(&self, pod: &PodSpec) -> bool {
         self.taints.iter().all(|taint| tolerates(pod, taint))
@@ -124,15 +147,17 @@ impl Node {
         let affinity = pod.affinity.as_ref().and_then(|it| it.node_affinity.as_ref());
         let required =
             affinity.and_then(|it| it.required_during_scheduling_ignored_during_execution.as_ref());
-        let has_affinity = required.is_none_or(|required| {
-            required.node_selector_terms.iter().any(|term| {
-                term.match_expressions.iter().flatten().all(|it| meets(self.label(&it.key), it))
-                    && term.match_fields.iter().flatten().all(|it| meets(Some(name), it))
-            })
-        });
         selected.all(|(key, value)| self.label(key) == Some(value.as_str()))
-            && has_affinity
+            && required.is_none_or(|required| self.matches(name, required))
             && self.taints.iter().all(|taint| is_temporary(taint) || tolerates(pod, taint))
+    }
+
+    /// Whether `selector` selects this node, which has the name `name`.
+    pub fn matches(&self, name: &str, selector: &NodeSelector) -> bool {
+        selector.node_selector_terms.iter().any(|term| {
+            term.match_expressions.iter().flatten().all(|it| meets(self.label(&it.key), it))
+                && term.match_fields.iter().flatten().all(|it| meets(Some(name), it))
+        })
     }
 }
 

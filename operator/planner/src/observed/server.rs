@@ -322,7 +322,7 @@ impl Server {
             ),
             Some(class) if inventory.recorded.bootstrapped => format!(
                 "; PVC {name} is waiting for a volume of storage class {class}: if there is \
-                 none of that name, create it"
+                 none of that name, create it; if it has no provisioner, add a PersistentVolume"
             ),
             Some(class) => {
                 format!("; PVC {name} is waiting for a volume of storage class {class}")
@@ -337,7 +337,11 @@ impl Server {
         })
     }
 
-    fn claims<'a>(&self, inventory: &'a Inventory) -> impl Iterator<Item = (&'a str, &'a Volume)> {
+    /// Returns the server's PVCs, with their names.
+    pub fn claims<'a>(
+        &self,
+        inventory: &'a Inventory,
+    ) -> impl Iterator<Item = (&'a str, &'a Volume)> {
         let all = inventory.group.volumes.iter().flatten();
         all.filter(|(name, _)| names::pod(name) == Some(&self.member.pod))
             .map(|(name, volume)| (name.as_str(), volume))

@@ -88,7 +88,9 @@ pub(super) fn plan_lost(
 ) -> bool {
     let (desired, storage, ages) = (&voters.desired, &state.pool.storage, &voters.ages);
     let servers = &state.servers;
-    let group = Group { desired, storage, inventory: observed, servers, ages, unproven: None };
+    let (inventory, pool, is_job_refused) = (observed, Some(&state.pool), false);
+    let group =
+        Group { desired, storage, inventory, servers, ages, unproven: None, pool, is_job_refused };
     let gate = |server: &Server| {
         check_voters(voters)?;
         if desired.rollout.paused && !server.is_stopped() {

@@ -62,6 +62,8 @@ pub struct PlanContext<'a> {
     pub ages: &'a BTreeMap<ServerId, Age>,
     /// How the leader failed the most recent request, if it did.
     pub leader_refusal: LeaderRefusal,
+    /// Whether the API server refused to create a Job in the last reconcile.
+    pub is_job_refused: bool,
     /// The wall-clock time.
     pub now: Timestamp,
 }

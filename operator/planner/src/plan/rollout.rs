@@ -3,6 +3,7 @@
 //! Recorded state is used only to be more cautious. It supplies the last good revision, on which
 //! lost pods are recreated, and the reason why the rollout was halted.
 
+pub mod cordon;
 pub mod halting;
 pub mod stalled;
 
@@ -97,12 +98,17 @@ pub fn assess(context: &PlanContext<'_>) -> RolloutState {
     let first =
         last_good.is_none() || (!all_healthy && context.inventory.recorded.rollout.is_none());
     let is_running = context.desired.mode == Mode::Running;
+    let has_no_turn = |server: &Server| match stale.contains(&server.member.id) {
+        true => cordon::holds(context, server),
+        false => server.is_up() || !server.has_vote,
+    };
     let phase = match halt(context, &target, unproven) {
         Some(halt) => Phase::Halted(halt),
         None if stale.is_empty() && !unproven && first => Phase::Bootstrapping,
         None if stale.is_empty() && !unproven => Phase::Complete,
         None if context.desired.rollout.paused => Phase::Paused(Pause::Rollout),
         None if !is_running || context.fenced().is_some() => Phase::Paused(Pause::Maintenance),
+        None if !stale.is_empty() && context.servers.iter().all(has_no_turn) => Phase::Cordoned,
         None => Phase::Rolling,
     };
     // No unproven revision is tried now. A stopped ensemble starts all servers at once, and a

@@ -349,8 +349,8 @@ impl Step {
     /// Whether the step changes something that pods depend on, so that restarts must wait for it.
     pub fn blocks_restarts(&self) -> bool {
         match self {
-            Self::Create(_) | Self::Replace { .. } | Self::GeneratePassword(_) => true,
-            Self::Orphan { .. } => true,
+            Self::Create(_) => !self.creates_job(),
+            Self::Replace { .. } | Self::GeneratePassword(_) | Self::Orphan { .. } => true,
             Self::Apply(object) => match object.key.kind {
                 Kind::StatefulSet | Kind::ConfigMap => true,
                 // Servers find each other through the headless Service.
@@ -398,6 +398,11 @@ impl Step {
     pub fn is_for_certificates(&self) -> bool {
         matches!(self, Self::WriteCertificates(_))
             || matches!(self, Self::Patch { key, .. } if key.kind == Kind::Pod)
+    }
+
+    /// Whether the step creates a Job. No other step of the same plan depends on one.
+    pub fn creates_job(&self) -> bool {
+        matches!(self, Self::Create(object) if object.key.kind == Kind::Job)
     }
 
     /// Whether the step patches a PVC.

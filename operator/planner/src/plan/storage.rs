@@ -3,6 +3,7 @@
 pub mod new_claims;
 pub mod volume_probe;
 
+pub mod node_probe;
 pub mod storage_class;
 
 pub mod lost_volumes;

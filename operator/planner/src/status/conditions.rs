@@ -86,6 +86,12 @@ fn ready(
     {
         return Finding::from_wait(ConditionType::Ready, ConditionStatus::False, wait);
     }
+    // The alert for a drained node depends on this reason, so a halt or a stall must not hide it.
+    let drained =
+        report.wait(&[Reason::NodeDrained]).filter(|_| !report.rollout.suspects_write_loss());
+    if let Some(wait) = drained {
+        return Finding::from_wait(ConditionType::Ready, ConditionStatus::False, wait);
+    }
     if matches!(report.rollout.phase, Phase::Halted(_)) {
         return because(degraded);
     }
@@ -95,7 +101,7 @@ fn ready(
     if stalled.status == ConditionStatus::True {
         return because(stalled);
     }
-    if let Some(wait) = report.wait(&[Reason::Fencing, Reason::Fenced, Reason::NodeDrained]) {
+    if let Some(wait) = report.wait(&[Reason::Fencing, Reason::Fenced]) {
         return Finding::from_wait(ConditionType::Ready, ConditionStatus::False, wait);
     }
     if !report.formed && degraded.status == ConditionStatus::True {

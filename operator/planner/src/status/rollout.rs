@@ -26,7 +26,7 @@ pub(super) fn status(
     let phase = match rolling.phase {
         Phase::Bootstrapping => return recorded.cloned(),
         Phase::Complete => RolloutPhase::Complete,
-        Phase::Rolling => RolloutPhase::Rolling,
+        Phase::Rolling | Phase::Cordoned => RolloutPhase::Rolling,
         Phase::Paused(_) => RolloutPhase::Paused,
         Phase::Halted(_) => RolloutPhase::Halted,
     };
@@ -81,7 +81,7 @@ impl Elections {
     /// Counts the elections until the rollout completes. Later elections are not caused by it.
     fn count(report: &Report, same: Option<&RolloutStatus>, now: Timestamp) -> Self {
         // A restart after a completed rollout is a new rollout, even if only the zones changed.
-        let begins = report.rollout.phase == Phase::Rolling;
+        let begins = matches!(report.rollout.phase, Phase::Rolling | Phase::Cordoned);
         let same = same.filter(|same| !begins || same.phase != RolloutPhase::Complete);
         let epoch = report.view.leader_view().map(|leader_view| leader_view.epoch);
         let started_epoch = same.and_then(|same| same.started_epoch).or(epoch);

@@ -42,6 +42,10 @@ pub fn memory_after(plan: &Plan, outcome: &Outcome, recorded: &ZabClusterStatus)
     let mut memory = plan.memory.clone();
     memory.timers = memory.timers.observe(&observation);
     outcome.note_leader_refusal(&mut memory);
+    memory.is_job_refused = outcome
+        .failed
+        .iter()
+        .any(|Failure { step, kind, .. }| *kind == FailureKind::Refused && step.creates_job());
     memory
 }
 
@@ -56,7 +60,7 @@ fn recorded_stall(recorded: &ZabClusterStatus) -> Option<(Reason, String)> {
 fn causes(report: &Report, outcome: &Outcome) -> Vec<Cause> {
     let halt = match &report.rollout.phase {
         Phase::Halted(halt) => Some(Wait::new(halt.reason(), halt.message())),
-        Phase::Bootstrapping | Phase::Complete | Phase::Rolling | Phase::Paused(_) => None,
+        _ => None,
     };
     let others = [unexplained(report), resize(report)];
     let waits = halt.iter().chain(&report.waits).chain(others.iter().flatten());

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use planner::connect;
+use planner::crd::spec::HostNames;
 use planner::model::address::MemberList;
 use planner::model::connection::{Endpoint, cluster_domain};
 use planner::names::{POD_NAME_LABEL, ROLE_LABEL, ZONE_LABEL};
@@ -291,13 +292,14 @@ fn services_of_single_voters_are_not_tried_under_a_full_quota() {
 }
 
 #[test]
-fn hosts_have_the_cluster_domain_with_and_without_tls() {
+fn full_hosts_have_the_cluster_domain_with_and_without_tls() {
     for (spec, domain, ending) in [
         (json!({ "replicas": 1 }), "corp", ".ns.svc.corp"),
         (json!({ "tls": {} }), "cluster.local", ".ns.svc.cluster.local"),
         (json!({ "tls": {} }), "corp", ".ns.svc.corp"),
     ] {
         let mut world = World::new(spec);
+        world.edit(|spec| spec.services.host_names = Some(HostNames::Full));
         let of_pod = format!("search own.svc.{domain} svc.{domain} {domain}\noptions ndots:5\n");
         assert_eq!(cluster_domain(&of_pod, "other"), None);
         world.cluster_domain = cluster_domain(&of_pod, "own");
@@ -311,5 +313,42 @@ fn hosts_have_the_cluster_domain_with_and_without_tls() {
         let list = MemberList::parse(world.servers.lines.values().map(String::as_str));
         let hosts = Endpoint::new(&world.cluster, &world.status()).hosts;
         assert_eq!(Vec::from_iter(list.services.into_values()), hosts);
+    }
+}
+
+#[test]
+fn only_the_spec_or_the_flag_changes_the_form_of_the_host_names() {
+    use HostNames::{Full, Short};
+    let is_full = |endpoint: Endpoint| endpoint.host.ends_with(".svc.corp");
+    // The form that the ensemble has, the spec, whether the flag is set, and the expected form.
+    for (before, field, has_flag, expected) in [
+        (None, None, false, Short),
+        (None, None, true, Full),
+        (Some(Short), None, false, Short),
+        (Some(Short), Some(Full), false, Full),
+        (Some(Full), None, false, Full),
+        (Some(Full), Some(Short), true, Short),
+    ] {
+        for (tls, is_restored) in [(None, false), (Some(json!({})), true)] {
+            let mut world = World::new(json!({ "replicas": 3, "tls": tls }));
+            world.cluster_domain = Some("corp".to_owned());
+            if before.is_some() {
+                world.edit(|spec| spec.services.host_names = before);
+                run(&mut world, 20, |_| {});
+            }
+            if is_restored {
+                (world.has_full_names, world.cluster.status) = (before == Some(Full), None);
+            }
+            world.is_domain_explicit = has_flag;
+            world.edit(|spec| spec.services.host_names = field);
+            world.set_pool("r", 1, &[]);
+            run(&mut world, 20, |world| {
+                let endpoint = Endpoint::new(&world.cluster, &world.status());
+                assert!(before != Some(expected) || is_full(endpoint) == (expected == Full));
+            });
+            let (cluster, status) = (&world.cluster, &world.status());
+            let both = [Endpoint::new(cluster, status), Endpoint::of_pool(cluster, status, "r")];
+            assert_eq!(both.map(is_full), [expected == Full; 2], "{before:?} {field:?} {has_flag}");
+        }
     }
 }

@@ -35,6 +35,9 @@ fn objects_without_the_ensemble_label_are_not_watched() {
         outside: Default::default(),
         nodes: Default::default(),
         services_left: None,
+        spares: Default::default(),
+        config_maps: Vec::new(),
+        has_full_names: Ok(false),
     };
     assert!(inventory(&labelled, &labelled).is_watched("x"));
     assert!(!inventory(&unlabelled, &labelled).is_watched("x"));

@@ -101,3 +101,16 @@ fn probe_passes_only_when_it_has_run_on_a_provisioned_volume() {
     claim["metadata"]["annotations"] = json!({});
     assert_eq!(state(claim, ended), ProbeState::TookVolume("v".to_owned()));
 }
+
+#[test]
+fn only_a_quota_or_a_policy_counts_as_a_refusal_of_a_probe() {
+    for (cause, expected) in [
+        ("Error creating: pods \"p\" is forbidden: exceeded quota: q", true),
+        ("admission webhook \"w\" denied the request", true),
+        ("0/3 nodes are available: 1 Insufficient memory", false),
+        ("storageclass.storage.k8s.io \"fast\" not found", false),
+    ] {
+        let state = ProbeState::Pending(Some(cause.to_owned()));
+        assert_eq!(VolumeProbe { job: json!({}), state, node: None }.is_refused(), expected);
+    }
+}

@@ -30,6 +30,7 @@ mod multi_site;
 mod regressions;
 
 mod copies;
+mod drains;
 mod nodes;
 mod site_faults;
 mod stalls;

@@ -34,6 +34,7 @@ fn read(spec: Value, status: Option<ZabClusterStatus>) -> (Desired, ZabCluster) 
     let settings = Settings {
         can_resize_pods: false,
         cluster_domain: None,
+        is_domain_explicit: false,
         server_image_repository: "example.org/s".into(),
         server_version: "1".into(),
         site: "a".into(),

@@ -1,13 +1,16 @@
 //! Tests which nodes a pod may use, which volumes are bound to a node, and the replacement of lost
 //! volumes under random faults.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use planner::observed::inventory::Kind;
 use planner::observed::nodes::{LocalNode, LostNode, Node};
+use planner::observed::volume_supply::VolumeSupply;
 use planner::plan::auto_zones::{observe, with_names};
 use serde_json::{Value, json};
 
-use crate::world::World;
+use crate::properties::Scenario;
+use crate::world::{World, key};
 
 const ZONE: &str = "topology.kubernetes.io/zone";
 const CORDONED: &str = "node.kubernetes.io/unschedulable";
@@ -90,7 +93,9 @@ fn cordoned_node_is_drained_only_while_it_responds() {
     let state = |keys: &[&str]| LostNode::of("n".to_owned(), &[tainted("a", keys)]);
     let gone = Some(LostNode::Gone("n".to_owned()));
     assert_eq!(state(&[]), None);
-    assert_eq!(state(&[CORDONED]), Some(LostNode::Drained("n".to_owned())));
+    for taint in [CORDONED, "karpenter.sh/disrupted", "ToBeDeletedByClusterAutoscaler"] {
+        assert_eq!(state(&[taint]), Some(LostNode::Drained("n".to_owned())));
+    }
     assert_eq!(state(&[CORDONED, "node.kubernetes.io/unreachable"]), None);
     assert_eq!(state(&[CORDONED, OUT_OF_SERVICE]), gone);
     assert_eq!(LostNode::of("n".to_owned(), &[]), gone);
@@ -128,6 +133,72 @@ fn only_a_volume_that_names_one_node_is_local() {
         ["topology.ebs.csi.aws.com/zone", "cloud.google.com/gke-nodepool", "example.com/rack"]
     {
         assert_eq!(local("matchExpressions", key, &["n"]), None, "{key}");
+    }
+}
+
+#[test]
+fn hand_made_volume_counts_only_if_the_claim_could_bind_it() {
+    let claim = json!({
+        "metadata": { "name": "data-x-0", "namespace": "ns" },
+        "spec": {
+            "storageClassName": "local", "accessModes": ["ReadWriteOnce"],
+            "resources": { "requests": { "storage": "10Gi" } },
+        },
+    });
+    let in_zone = |zone: &str| {
+        let term =
+            json!({ "matchExpressions": [{ "key": ZONE, "operator": "In", "values": [zone] }] });
+        json!({ "required": { "nodeSelectorTerms": [term] } })
+    };
+    for (field, value, expected) in [
+        ("nodeAffinity", in_zone("a"), true),
+        ("nodeAffinity", in_zone("b"), false),
+        ("capacity", json!({ "storage": "1Ti" }), true),
+        ("capacity", json!({ "storage": "10G" }), false),
+        ("storageClassName", json!("other"), false),
+        ("accessModes", json!(["ReadOnlyMany"]), false),
+        ("volumeMode", json!("Block"), false),
+        ("claimRef", json!({ "name": "data-x-0", "namespace": "ns" }), true),
+        ("claimRef", json!({ "name": "data-x-0", "namespace": "ns", "uid": "released" }), false),
+        ("claimRef", json!({ "name": "data-x-1", "namespace": "ns" }), false),
+    ] {
+        let mut spec = json!({
+            "storageClassName": "local", "accessModes": ["ReadWriteOnce"],
+            "capacity": { "storage": "10Gi" },
+        });
+        spec[field] = value;
+        let (mut supply, node) = (VolumeSupply::default(), tainted("a", &[]));
+        supply.add(vec![serde_json::from_value(json!({ "spec": spec })).unwrap()]);
+        assert_eq!(supply.has_volumes(&[&claim], "n", &node), expected, "{spec}");
+        assert!(!supply.has_volumes(&[&claim, &claim], "n", &node));
+    }
+}
+
+#[test]
+fn voters_return_to_three_zones_after_spec_zones_is_removed() {
+    for found in [&[][..], &["a", "b", "c"], &["eu-1a", "eu-1b", "eu-1c"]] {
+        let mut scenario = Scenario::new(1);
+        scenario.world.nodes.zones = found.iter().map(|it| (*it).to_owned()).collect();
+        scenario.world.edit(|spec| (spec.auto_zones, spec.replicas) = (Some(true), 3));
+        scenario.run_for(60);
+        // The names differ from those that the operator has found, and the zones may not.
+        let values = if found.is_empty() { &["a", "b", "c"] } else { found };
+        scenario.world.nodes.zones = values.iter().map(|it| (*it).to_owned()).collect();
+        let zones = ["p", "q", "r"].iter().zip(values.iter().rev());
+        let zones = json!(Vec::from_iter(
+            zones.map(|(name, it)| json!({ "name": name, "topologyValue": it }))
+        ));
+        scenario.world.edit(|spec| spec.zones = serde_json::from_value(zones).unwrap());
+        scenario.run_for(300);
+        for replicas in [3, 1, 3] {
+            scenario.world.edit(|spec| (spec.zones, spec.replicas) = (Vec::new(), replicas));
+            scenario.run_for(120);
+        }
+        let zones = scenario.world.pods.keys().map(|pod| {
+            let set = &scenario.world.objects[&key(Kind::StatefulSet, pod.trim_end_matches("-0"))];
+            set["spec"]["template"]["spec"]["nodeSelector"][ZONE].as_str().unwrap()
+        });
+        assert_eq!(Vec::from_iter(BTreeSet::from_iter(zones)), values);
     }
 }
 

@@ -26,6 +26,7 @@ fn desired(spec: Value) -> Desired {
         site: String::new(),
         can_resize_pods: false,
         cluster_domain: None,
+        is_domain_explicit: false,
     };
     Desired::read(&cluster, &settings)
 }

@@ -1,11 +1,16 @@
 //! Tests quotas, and the metadata that GitOps tools and policies look at.
 
+use std::collections::BTreeMap;
+
 use planner::crd::spec::KeyType;
 use planner::objects::certificate;
+use planner::observed::inventory::Kind;
 use planner::observed::quota::{admits_replacement, services_left};
+use planner::plan::common_metadata;
+use planner::plan::step::Step;
 use serde_json::{Value, json};
 
-use crate::world::World;
+use crate::world::{World, key};
 
 const INSTANCE: &str = "app.kubernetes.io/instance";
 
@@ -29,6 +34,30 @@ fn tracking_label_reaches_no_claim_and_is_removed_from_old_ones() {
             assert_eq!((claim.labels.get(INSTANCE), claim.labels["team"].as_str()), (None, "shop"));
         }
     }
+}
+
+#[test]
+fn later_metadata_is_added_once_to_the_objects_that_are_not_written_again() {
+    let mut world = World::new(json!({ "tls": {} }));
+    for _ in 0..10 {
+        world.reconcile(usize::MAX);
+        world.advance(5);
+    }
+    world.edit(|spec| spec.common_metadata = labelled().cluster.spec.common_metadata);
+    let mut inventory = world.inventory();
+    inventory.config_maps = vec![(*world.objects[&key(Kind::ConfigMap, "x-bootstrap")]).clone()];
+    let steps = common_metadata::plan(&world.desired(), &inventory);
+    let patches = BTreeMap::from_iter(steps.iter().map(|step| match step {
+        Step::Patch { key, patch, .. } => (key.name.as_str(), &patch["metadata"]),
+        other => panic!("{other}"),
+    }));
+    assert_eq!(Vec::from_iter(patches.keys().copied()), ["x-bootstrap", "x-ca", "x-certificates"]);
+    assert!(patches.values().all(|it| it["labels"]["team"] == "shop"));
+    // A webhook has dropped the labels.
+    inventory.certificates = None;
+    inventory.config_maps[0]["metadata"]["annotations"] =
+        patches["x-bootstrap"]["annotations"].clone();
+    assert_eq!(common_metadata::plan(&world.desired(), &inventory), []);
 }
 
 #[test]

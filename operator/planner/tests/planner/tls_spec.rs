@@ -32,6 +32,7 @@ fn revision(spec: Value) -> Revision {
         site: String::new(),
         can_resize_pods: false,
         cluster_domain: None,
+        is_domain_explicit: false,
     };
     pods::revision(&Desired::read(&cluster(spec), &settings))
 }

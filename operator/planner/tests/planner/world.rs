@@ -1,9 +1,12 @@
 //! A model of the API server, the Kubernetes controllers and kubelets, the servers, and the
 //! operator's reconcile loop. Faults can occur between any two steps.
 
-mod nodes;
+pub(crate) mod nodes;
 mod password;
 mod restores;
+
+mod scheduler;
+mod spares;
 
 mod checks;
 mod node_model;
@@ -183,6 +186,9 @@ pub(crate) struct World {
     /// The number of Services that the namespace's quota allows.
     pub(crate) service_quota: Option<usize>,
     pub(crate) cluster_domain: Option<String>,
+    pub(crate) is_domain_explicit: bool,
+    /// Whether a connection Secret from before the status has full host names.
+    pub(crate) has_full_names: bool,
     pub(crate) nodes: nodes::WorldNodes,
     pub(crate) restores: restores::Restores,
     pub(crate) pki: Pki,
@@ -243,6 +249,8 @@ impl World {
             required_label: None,
             service_quota: None,
             cluster_domain: None,
+            is_domain_explicit: false,
+            has_full_names: false,
             nodes: Default::default(),
             restores: Default::default(),
             pki: Pki::default(),
@@ -300,6 +308,7 @@ impl World {
             site: self.site.clone(),
             can_resize_pods: false,
             cluster_domain: self.cluster_domain.clone(),
+            is_domain_explicit: self.is_domain_explicit,
         };
         Desired::read(&self.cluster, &settings)
     }

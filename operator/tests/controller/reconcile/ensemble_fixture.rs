@@ -33,6 +33,7 @@ pub(crate) fn operator(client: &Client, guard: &Guard) -> Context {
             site: String::new(),
             can_resize_pods: false,
             cluster_domain: None,
+            is_domain_explicit: false,
         },
         metrics: Metrics::new(),
         guard: guard.clone(),

@@ -76,6 +76,7 @@ impl Fixture {
             site: String::new(),
             can_resize_pods: false,
             cluster_domain: None,
+            is_domain_explicit: false,
         };
         let derived = Desired::read(&self.cluster(), &settings).servers.config;
         let mut lines = vec![format!(

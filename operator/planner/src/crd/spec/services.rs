@@ -21,6 +21,20 @@ pub struct Services {
     /// Services in the connect string. Changing it restarts no server.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub advertise_pods: bool,
+    /// Form of the host names in connection Secrets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_names: Option<HostNames>,
+}
+
+/// Form of the host names in connection Secrets. `Short` names end in `.svc`, and `Full` names in
+/// the cluster's domain. If unset, an ensemble keeps the form that it has, and a new one has short
+/// names. Changing it restarts no server.
+#[derive(JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HostNames {
+    /// The name ends in `.svc`.
+    Short,
+    /// The name ends in the cluster's domain.
+    Full,
 }
 
 /// The Services that give each server an address outside the Kubernetes cluster.

@@ -1,4 +1,4 @@
-//! The observed state of the Job that tests a storage class.
+//! The observed state of a Job that tests a storage class or looks for a node.
 
 use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
 use kube_core::ResourceExt;
@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::names;
 
 /// The end of the annotations that Kubernetes gives a PVC when it asks for a new volume.
-const PROVISIONER_ANNOTATION: &str = "kubernetes.io/storage-provisioner";
+pub(super) const PROVISIONER_ANNOTATION: &str = "kubernetes.io/storage-provisioner";
 
 /// The Job that mounts new volumes where a server runs, before that server gives up its own.
 #[derive(Clone, Debug, PartialEq)]
@@ -16,6 +16,8 @@ pub struct VolumeProbe {
     pub job: Value,
     /// What the Job has shown so far.
     pub state: ProbeState,
+    /// The node of the Job's pod.
+    pub node: Option<String>,
 }
 
 /// What a [`VolumeProbe`] has shown.
@@ -53,7 +55,13 @@ impl VolumeProbe {
             None if has_run || job["status"]["succeeded"] == 1 => ProbeState::Passed,
             None => ProbeState::Pending(cause(pod, &unbound, events)),
         };
-        Self { job, state }
+        Self { job, state, node: pod.and_then(|pod| pod.spec.as_ref()?.node_name.clone()) }
+    }
+
+    /// Whether a quota or a policy keeps the Job from getting its pod or its PVCs.
+    pub fn is_refused(&self) -> bool {
+        let ProbeState::Pending(Some(cause)) = &self.state else { return false };
+        self.node.is_none() && ["is forbidden", "denied"].iter().any(|it| cause.contains(it))
     }
 }
 

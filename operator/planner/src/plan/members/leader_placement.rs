@@ -15,7 +15,6 @@ use crate::observed::server::Server;
 use crate::plan::context::PlanContext;
 use crate::plan::membership::Membership;
 use crate::plan::rollout::RolloutState;
-use crate::plan::rollout::phase::Phase;
 use crate::plan::site_gate;
 use crate::plan::step::{LeaderTransfer, PREFERRED_ZONE, PlanBuilder, Step, TIE_BREAKER};
 use crate::stored::members_json::LeaderMoved;
@@ -60,8 +59,8 @@ pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
     }
     let is_steady = is_free
         && site_gate::rolling_site(context).is_none()
-        && builder.waits.is_empty()
-        && rollout.phase == Phase::Complete
+        && builder.waits.iter().all(|wait| wait.reason == Reason::NodeCordoned)
+        && rollout.phase.is_at_rest()
         && *context.membership == Membership::InSync
         && leader_view.synced == leader_view.voters
         && context.servers.iter().all(Server::is_up);

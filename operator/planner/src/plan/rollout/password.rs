@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 
 use super::RolloutState;
 use super::gates::{self, Blocker};
-use super::phase::Phase;
 use crate::model::desired::Desired;
 use crate::model::reasons::Reason;
 use crate::names::{self, DIGEST_KEY};
@@ -104,7 +103,7 @@ pub fn restart(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut 
     let up = stale(context).filter(|server| server.is_up());
     let Some(next) = up.min_by_key(|server| Some(server.member.id) == leader) else { return };
     // A rollout restarts the servers anyway, and the other cases are reported elsewhere.
-    if rollout.phase != Phase::Complete
+    if !rollout.phase.is_at_rest()
         || context.desired.problem.is_some()
         || context.fenced().is_some()
         || matches!(context.membership, Membership::Foreign(_))

@@ -11,10 +11,19 @@ pub enum Phase {
     Complete,
     /// Servers are being restarted.
     Rolling,
+    /// Only servers that could not return to their cordoned nodes are left to restart.
+    Cordoned,
     /// The spec forbids restarts.
     Paused(Pause),
     /// The rollout was halted for this reason.
     Halted(Halt),
+}
+
+impl Phase {
+    /// Whether the rollout leaves the servers to other changes. A cordon can last for days.
+    pub fn is_at_rest(&self) -> bool {
+        matches!(self, Self::Complete | Self::Cordoned)
+    }
 }
 
 /// The setting that forbids restarts.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::cordon;
 use super::halting::Halt;
 use super::phase::Phase;
 use crate::crd::status::HaltCause;
@@ -131,7 +132,7 @@ fn next_with_quorum(
     let zones = context.ensemble.zones();
     // A new revision does not help a server that has the wrong volume or waits at startup.
     let stale = context.servers.iter().filter(|server| {
-        let is_stale = server.runs_other_than(target);
+        let is_stale = server.runs_other_than(target) && !cordon::holds(context, server);
         is_stale && server.other_ensemble.is_none() && server.wait_reason.is_none()
             || timing::is_pod_overdue_on_other_revision(context, server, target)
     });

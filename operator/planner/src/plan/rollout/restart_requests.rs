@@ -7,6 +7,7 @@
 use serde_json::{Value, json};
 
 use super::RolloutState;
+use super::cordon;
 use super::gates::{self, Blocker};
 use super::majority;
 use super::phase::Phase;
@@ -53,8 +54,9 @@ pub fn is_pending(context: &PlanContext<'_>, server: &Server) -> bool {
 pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut PlanBuilder) {
     let leader = context.view.leader_view().map(|leader_view| leader_view.leader);
     let pending = context.servers.iter().filter(|server| is_pending(context, server));
-    let next =
-        pending.min_by_key(|it| (!it.is_stopped(), it.is_up(), Some(it.member.id) == leader));
+    let next = pending.min_by_key(|it| {
+        (cordon::holds(context, it), !it.is_stopped(), it.is_up(), Some(it.member.id) == leader)
+    });
     let Some(next) = next else { return };
     // A rollout restarts the servers anyway, and the other cases are reported elsewhere.
     if rollout.phase != Phase::Complete
@@ -67,6 +69,9 @@ pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
     let due = format!("{} needs a restart for {cause}", timing::display_name(next));
     if let Some(pause) = gates::pause(context) {
         return builder.wait(Reason::RolloutPaused, format!("{due}, but {pause}."));
+    }
+    if cordon::holds(context, next) {
+        return cordon::report(next, builder);
     }
     // A quorum that serves without a stopped server does not need it. The kubelet's report alone
     // is no proof, because the server may have started since.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::RolloutState;
+use super::cordon;
 use super::majority;
 use super::phase::Phase;
 use crate::model::deadlines::NEW_NODE;
@@ -54,6 +55,11 @@ pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
                 list_servers(&rollout.stale)
             ),
         );
+    }
+    if rollout.phase == Phase::Cordoned {
+        let held = context.servers.iter().filter(|it| rollout.stale.contains(&it.member.id));
+        held.for_each(|server| cordon::report(server, builder));
+        return report_down_servers(context, builder);
     }
     if context.desired.problem.is_some() && context.view.leader_view().is_some() {
         // Restarts wait until the spec is valid.

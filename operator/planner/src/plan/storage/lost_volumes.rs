@@ -8,12 +8,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::new_claims;
+use super::node_probe::{NodeProbes, Unproven};
 use super::storage_class::name_other_claim;
 use crate::crd::spec::Storage;
 use crate::model::desired::Desired;
+use crate::model::pool::DesiredPool;
 use crate::model::quorum::ServerId;
 use crate::model::reasons::Reason;
+use crate::model::revision::Revision;
 use crate::names::OTHER_CLAIM_ANNOTATION;
+use crate::objects::Object;
 use crate::observed::inventory::{Inventory, Volume};
 use crate::observed::memory::Age;
 use crate::observed::nodes::LostNode;
@@ -23,7 +27,6 @@ use crate::plan::membership::Membership;
 use crate::plan::rollout::RolloutState;
 use crate::plan::rollout::gates::{self, Blocker};
 use crate::plan::rollout::majority;
-use crate::plan::rollout::phase::Phase;
 use crate::plan::step::{PlanBuilder, Step};
 use crate::plan::timing::{self, LOST_SECONDS};
 
@@ -40,36 +43,25 @@ pub struct Group<'a> {
     /// How long each server has been in its state.
     pub ages: &'a BTreeMap<ServerId, Age>,
     /// The revision that a rollout is trying.
-    pub unproven: Option<&'a str>,
+    pub unproven: Option<&'a Revision>,
+    /// The pool, for observers.
+    pub pool: Option<&'a DesiredPool>,
+    /// Whether the API server refused to create a Job in the last reconcile.
+    pub is_job_refused: bool,
 }
 
 impl<'a> Group<'a> {
     /// Plans at most one replacement that `gate` allows, and reports all that are needed.
     pub fn plan(&self, gate: impl Fn(&Server) -> Result<(), Blocker>, builder: &mut PlanBuilder) {
+        let Self { desired, pool, inventory, servers, is_job_refused, .. } = *self;
+        let probes = NodeProbes { desired, pool, inventory, servers, is_job_refused };
         let mut is_taken = false;
-        for server in self.servers {
-            let Some(cause) = self.cause(server) else { continue };
-            let name = timing::display_name(server);
-            let is_drained = matches!(server.lost_node, Some(LostNode::Drained(_)));
-            let left = match self.desired.replace_lost_after {
-                _ if self.is_requested(server) || self.has_begun(server) => Duration::ZERO,
-                Some(delay) if !is_drained || self.desired.replaces_drained => {
-                    delay.saturating_sub(self.age(server).node_gone)
-                }
-                Some(_) | None => {
-                    let (reason, condition) = match is_drained {
-                        true => (Reason::NodeDrained, "If the node is going to be deleted"),
-                        false => (Reason::NodeGone, "Unless the node returns with its disk"),
-                    };
-                    let message = format!(
-                        "{name} cannot start: {cause}. {condition}, run: kubectl zab replace {} \
-                         --namespace {}",
-                        server.member.pod, self.desired.namespace
-                    );
-                    builder.wait_for_server(server, reason, message);
-                    continue;
-                }
+        for server in servers {
+            let Some((cause, left)) = self.due(server, builder) else {
+                builder.steps.extend(probes.clean_up(server));
+                continue;
             };
+            let name = timing::display_name(server);
             let steps = match left.is_zero() {
                 true if is_taken => Err(Blocker::new("waiting for another replacement")),
                 true => gate(server).and_then(|()| self.steps(server, &cause)),
@@ -78,14 +70,27 @@ impl<'a> Group<'a> {
                     Err(Blocker { left, detail })
                 }
             };
-            // The disks go with the pool, so a replacement that cannot start needs the alert too.
-            let is_blocked = is_drained && left.is_zero() && steps.is_err();
-            let reason = if is_blocked { Reason::NodeDrained } else { Reason::ReplacingVolumes };
+            if steps.is_err() || !self.is_intact(server) {
+                builder.steps.extend(probes.clean_up(server));
+            } else if let Err(Unproven { step, cause: missing }) = self.prove(server, &probes) {
+                builder.steps.extend(step);
+                let message = format!(
+                    "{name} cannot start: {cause}. It keeps that volume until it can move; \
+                     {missing}."
+                );
+                builder.wait_for_server(server, Reason::NodeDrained, message);
+                continue;
+            }
+            // The disks go with the pool, so the alert applies until the replacement has started.
+            let is_drained = matches!(server.lost_node, Some(LostNode::Drained(_)));
+            let is_urgent = is_drained && left.is_zero();
+            let reason = if is_urgent { Reason::NodeDrained } else { Reason::ReplacingVolumes };
             let detail = match steps {
                 Ok(steps) => {
                     is_taken = true;
                     builder.steps.extend(steps);
-                    let pod = if self.keeps_pod(server) { "" } else { " and its pod" };
+                    let pod =
+                        if self.kept_revision(server).is_some() { "" } else { " and its pod" };
                     format!("deleting its PVCs{pod}")
                 }
                 Err(Blocker { left, detail }) => {
@@ -95,6 +100,82 @@ impl<'a> Group<'a> {
             };
             let message = format!("{name} gets empty volumes, because {cause}; {detail}.");
             builder.wait_for_server(server, reason, message);
+        }
+    }
+
+    /// Returns why the server gets new volumes, and the time until then. If it gets none, this
+    /// reports what keeps it from starting.
+    fn due(&self, server: &Server, builder: &mut PlanBuilder) -> Option<(String, Duration)> {
+        let name = timing::display_name(server);
+        let Some(cause) = self.cause(server) else {
+            if self.has_not_arrived(server) {
+                let message = format!("{name} has left a drained node, and waits for another.");
+                builder.wait_for_server(server, Reason::NodeDrained, message);
+            }
+            return None;
+        };
+        let is_drained = matches!(server.lost_node, Some(LostNode::Drained(_)));
+        let left = match self.desired.replace_lost_after {
+            _ if self.is_requested(server) || self.has_begun(server) => Duration::ZERO,
+            Some(delay) if !is_drained || self.desired.replaces_drained => {
+                delay.saturating_sub(self.age(server).node_gone)
+            }
+            Some(_) | None => {
+                let (reason, condition) = match is_drained {
+                    true => (Reason::NodeDrained, "If the node is going to be deleted"),
+                    false => (Reason::NodeGone, "Unless the node returns with its disk"),
+                };
+                let message = format!(
+                    "{name} cannot start: {cause}. {condition}, run: kubectl zab replace {} \
+                     --namespace {}",
+                    server.member.pod, self.desired.namespace
+                );
+                builder.wait_for_server(server, reason, message);
+                return None;
+            }
+        };
+        Some((cause, left))
+    }
+
+    /// Whether the voter has given up its volumes on a drained node, and has no new ones yet.
+    fn has_not_arrived(&self, server: &Server) -> bool {
+        self.inventory.has_condition_reason(Reason::NodeDrained)
+            && self.inventory.group.volumes.is_ok()
+            && server.has_vote
+            && server.node().is_none()
+            && self.claims(server).all(|(_, it)| it.terminating || !it.may_have_data)
+    }
+
+    /// Whether an uncordon would bring the server back, and no user has given up its volumes.
+    fn is_intact(&self, server: &Server) -> bool {
+        matches!(server.lost_node, Some(LostNode::Drained(_)))
+            && !self.is_requested(server)
+            && !self.has_begun(server)
+    }
+
+    /// Checks that the server's next pod would get a node and volumes.
+    fn prove(&self, server: &Server, probes: &NodeProbes<'_>) -> Result<(), Unproven> {
+        let missing = || Unproven { step: None, cause: "it has no StatefulSet".to_owned() };
+        let set = &new_claims::set_of(server, self.inventory).ok_or_else(missing)?["spec"];
+        let kept = self.kept_revision(server);
+        let kept = kept.map(|it| it.pod_template(&self.desired.name, &server.member.zone));
+        let claims = set["volumeClaimTemplates"].as_array().ok_or_else(missing)?;
+        probes.check(server, kept.as_ref().unwrap_or(&set["template"]), claims)
+    }
+
+    /// Checks that the class of the new PVC `claim` exists, which a dry run does not. Hand-made
+    /// volumes need no class.
+    fn check_class(&self, server: &Server, claim: &Object) -> Result<(), Blocker> {
+        let Some(Ok(supply)) = &self.inventory.spares.supply else { return Ok(()) };
+        let class = supply.class_of(&claim.value);
+        let is_at_stake = self.is_requested(server)
+            && server.lost_node.iter().all(|node| !node.is_gone())
+            && !self.has_begun(server)
+            && self.claims(server).any(|(name, it)| name == claim.key.name && it.is_provisioned());
+        match is_at_stake && !supply.classes.contains_key(class) {
+            true if class.is_empty() => Err(Blocker::new("waiting for a default storage class")),
+            true => Err(Blocker::new(format!("waiting until storage class {class} exists"))),
+            false => Ok(()),
         }
     }
 
@@ -122,10 +203,11 @@ impl<'a> Group<'a> {
         other.is_some_and(|uid| self.claims(server).all(|(_, it)| it.uid != *uid || it.terminating))
     }
 
-    /// Whether the pending pod stays, and only gets new PVCs. Its successor could have the last
-    /// good revision, and would put the new volumes on the nodes that the spec has just left.
-    fn keeps_pod(&self, server: &Server) -> bool {
-        server.node().is_none() && self.unproven.is_some_and(|revision| server.runs(revision))
+    /// Returns the revision of the pending pod if that stays, and only gets new PVCs. Its successor
+    /// could have the last good revision, and would put the new volumes on the nodes that the spec
+    /// has just left.
+    fn kept_revision(&self, server: &Server) -> Option<&Revision> {
+        self.unproven.filter(|revision| server.node().is_none() && server.runs(revision.name()))
     }
 
     fn is_requested(&self, server: &Server) -> bool {
@@ -154,9 +236,7 @@ impl<'a> Group<'a> {
 
     fn steps(&self, server: &Server, cause: &str) -> Result<Vec<Step>, Blocker> {
         // A drained node still has its disk. Another empty server without a node would not help.
-        let is_intact = matches!(server.lost_node, Some(LostNode::Drained(_)))
-            && !self.is_requested(server)
-            && !self.has_begun(server);
+        let is_intact = self.is_intact(server);
         let lacks_room = |other: &Server| other.has_no_node() && self.cause(other).is_none();
         let mut others = self.servers.iter().filter(|other| other.member != server.member);
         if let Some(other) =
@@ -184,12 +264,13 @@ impl<'a> Group<'a> {
         if !claims.is_empty() {
             let new = new_claims::of(server, self.storage, self.inventory);
             let new = new.ok_or_else(|| Blocker::new("waiting for its StatefulSet"))?;
+            new.iter().try_for_each(|claim| self.check_class(server, claim))?;
             steps.extend(new.into_iter().map(Step::CheckAdmission));
         }
         steps.extend(claims.iter().map(|(name, it)| Step::delete_claim(name, it)));
         // Kubernetes keeps the PVCs of a scheduled pod, so the next reconcile can check the quorum
         // again before the data is gone.
-        if (steps.is_empty() || pod.node.is_none()) && !self.keeps_pod(server) {
+        if (steps.is_empty() || pod.node.is_none()) && self.kept_revision(server).is_none() {
             let cause = format!("it gets empty volumes and resyncs, because {cause}");
             steps.push(Step::restart_pod(&server.member, pod, &cause));
         }
@@ -209,9 +290,11 @@ pub fn plan(
     if context.view.leader_view().is_none() {
         return;
     }
-    let PlanContext { desired, inventory, servers, ages, .. } = *context;
-    let unproven = Some(context.target_name).filter(|it| rollout.last_good.as_deref() != Some(it));
-    let group = Group { desired, storage: &desired.storage, inventory, servers, ages, unproven };
+    let PlanContext { desired, inventory, servers, ages, is_job_refused, .. } = *context;
+    let is_proven = rollout.last_good.as_deref() == Some(context.target_name);
+    let (storage, unproven) = (&desired.storage, Some(context.target).filter(|_| !is_proven));
+    let group =
+        Group { desired, storage, inventory, servers, ages, unproven, pool: None, is_job_refused };
     let gate = |server: &Server| {
         majority::check_deletion(
             context.view,
@@ -243,8 +326,7 @@ fn check_running(
     if let Some(pause) = gates::pause(context) {
         return Err(Blocker::new(format!("waiting because {pause}")));
     }
-    if server.is_up()
-        && (rollout.phase != Phase::Complete || *context.membership != Membership::InSync)
+    if server.is_up() && (!rollout.phase.is_at_rest() || *context.membership != Membership::InSync)
     {
         return Err(Blocker::new("waiting for other changes"));
     }

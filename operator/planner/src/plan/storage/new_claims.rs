@@ -20,7 +20,7 @@ use crate::plan::timing;
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
 /// Returns the StatefulSet that should have the pod of `server`.
-fn set_of<'a>(server: &Server, inventory: &'a Inventory) -> Option<&'a Value> {
+pub(super) fn set_of<'a>(server: &Server, inventory: &'a Inventory) -> Option<&'a Value> {
     let (name, ordinal) = server.member.pod.rsplit_once('-')?;
     let key = ObjectKey { kind: Kind::StatefulSet, name: name.to_owned() };
     let set = inventory.group.objects.as_ref().ok()?.get(&key)?;

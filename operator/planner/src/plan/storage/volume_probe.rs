@@ -79,9 +79,14 @@ impl Probe<'_> {
     }
 
     fn is_wanted(&self, probe: &VolumeProbe) -> bool {
-        let hash = |job: &Value| job["metadata"]["annotations"][APPLIED_ANNOTATION].clone();
-        self.wanted.as_ref().is_some_and(|wanted| hash(&wanted.value) == hash(&probe.job))
+        self.wanted.as_ref().is_some_and(|wanted| is_same(probe, wanted))
     }
+}
+
+/// Whether `probe` was created from `wanted`.
+pub(super) fn is_same(probe: &VolumeProbe, wanted: &Object) -> bool {
+    let hash = |job: &Value| job["metadata"]["annotations"][APPLIED_ANNOTATION].clone();
+    hash(&wanted.value) == hash(&probe.job)
 }
 
 /// Whether `owner` has a probe among `observed`, or may have one.
@@ -97,7 +102,7 @@ pub fn recorded_classes(classes: StorageStatus, may_exist: bool) -> Option<Stora
 }
 
 /// A Job without an owner was orphaned by an earlier resource of the same name.
-fn is_owned(probe: &VolumeProbe, owner: &str) -> bool {
+pub(super) fn is_owned(probe: &VolumeProbe, owner: &str) -> bool {
     let is_annotated = probe.job["metadata"]["annotations"][APPLIED_ANNOTATION].is_string();
     objects::controller(&probe.job).map_or(is_annotated, |controller| controller["uid"] == owner)
 }

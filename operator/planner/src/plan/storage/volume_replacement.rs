@@ -20,7 +20,6 @@ use crate::plan::membership::Membership;
 use crate::plan::rollout::RolloutState;
 use crate::plan::rollout::gates::{self, Blocker};
 use crate::plan::rollout::majority;
-use crate::plan::rollout::phase::Phase;
 use crate::plan::rollout::restart_requests;
 use crate::plan::step::{PlanBuilder, Step};
 use crate::plan::timing;
@@ -49,7 +48,7 @@ pub fn plan(
     builder.steps.extend(probe.clean_up());
     let Some(change) = change else { return };
     let may_act = may_act(context, rollout);
-    let repairs = change.repair(rollout.phase == Phase::Complete);
+    let repairs = change.repair(rollout.phase.is_at_rest());
     if may_act && !repairs.is_empty() {
         builder.steps.extend(repairs);
         let message = change.message("replacing the PVCs that were never bound");
@@ -151,7 +150,7 @@ fn movable_server<'a>(
     // A server that has restarted with one of its two volumes cannot start on any revision, and
     // all other restarts wait for it.
     let is_urgent = change.has_begun(next) && next.is_stopped();
-    if rollout.phase != Phase::Complete && !is_urgent {
+    if !rollout.phase.is_at_rest() && !is_urgent {
         return Err(Blocker::new("waiting for the rollout"));
     }
     if *context.membership != Membership::InSync {

@@ -8,14 +8,15 @@ use crate::observed::server::{Server, not_up_message};
 use crate::outcome::Outcome;
 use crate::plan::format::counted;
 use crate::plan::membership::Membership;
-use crate::plan::rollout::phase::Phase;
+use crate::plan::rollout::phase::{Pause, Phase};
 use crate::plan::step::Step;
 use crate::plan::timing::{LOST_SECONDS, STUCK_SECONDS};
 use crate::plan::{Plan, Report};
 use crate::status::stalls;
 
 /// The waits of changes that continue although all servers run the target revision.
-const GRADUAL_CHANGES: [Reason; 5] = [
+const GRADUAL_CHANGES: [Reason; 6] = [
+    Reason::NodeCordoned,
     Reason::ReplacingVolumes,
     Reason::RollingRestart,
     Reason::StorageClassChanging,
@@ -43,9 +44,9 @@ fn current_activity(report: &Report, outcome: &Outcome, status: &ZabClusterStatu
     let finding =
         |status, reason, message| Finding::new(ConditionType::Progressing, status, reason, message);
     let rolling = &report.rollout;
-    let is_settled =
-        matches!(rolling.phase, Phase::Bootstrapping | Phase::Complete) && report.formed;
-    if let (true, Membership::Changing(change)) = (is_settled, &report.membership) {
+    let is_settled = rolling.phase == Phase::Bootstrapping || rolling.phase.is_at_rest();
+    if let (true, Membership::Changing(change)) = (is_settled && report.formed, &report.membership)
+    {
         let wait = report.wait(&[Reason::MembersChange]);
         let message = wait.map_or_else(|| change.message(), |wait| wait.message.clone());
         return finding(ConditionStatus::True, Reason::MembersChange, message);
@@ -57,7 +58,13 @@ fn current_activity(report: &Report, outcome: &Outcome, status: &ZabClusterStatu
     let is_applying = !is_postponed && !outcome.done.iter().all(Step::is_for_certificates);
     let elections = status.rollout.as_ref().map_or(0, |rollout| rollout.elections);
     match &rolling.phase {
-        Phase::Rolling => finding(
+        phase
+            if let Some(wait) =
+                report.wait(&GRADUAL_CHANGES).filter(|_| phase.is_at_rest() && report.formed) =>
+        {
+            Finding::from_wait(ConditionType::Progressing, ConditionStatus::True, wait)
+        }
+        Phase::Rolling | Phase::Cordoned => finding(
             ConditionStatus::True,
             Reason::RollingRestart,
             format!(
@@ -68,20 +75,9 @@ fn current_activity(report: &Report, outcome: &Outcome, status: &ZabClusterStatu
                 counted(usize::try_from(elections).unwrap_or(0), "election"),
             ),
         ),
-        Phase::Paused(pause) if rolling.stale.is_empty() => finding(
-            ConditionStatus::False,
-            Reason::RolloutPaused,
-            format!("Restarts are paused by {}. No server needs a restart.", pause.field()),
-        ),
-        Phase::Paused(pause) => finding(
-            ConditionStatus::False,
-            Reason::RolloutPaused,
-            format!(
-                "Restarts are paused by {}. A restart is pending for {}.",
-                pause.field(),
-                counted(rolling.stale.len(), "server")
-            ),
-        ),
+        Phase::Paused(pause) => {
+            finding(ConditionStatus::False, Reason::RolloutPaused, paused_message(*pause, report))
+        }
         Phase::Halted(halt) => finding(
             ConditionStatus::False,
             halt.reason(),
@@ -92,9 +88,6 @@ fn current_activity(report: &Report, outcome: &Outcome, status: &ZabClusterStatu
             Reason::Founding,
             "The servers are starting and electing their first leader.".to_owned(),
         ),
-        Phase::Complete if let Some(wait) = report.wait(&GRADUAL_CHANGES) => {
-            Finding::from_wait(ConditionType::Progressing, ConditionStatus::True, wait)
-        }
         Phase::Bootstrapping | Phase::Complete if is_applying => finding(
             ConditionStatus::True,
             Reason::Applying,
@@ -111,6 +104,14 @@ fn current_activity(report: &Report, outcome: &Outcome, status: &ZabClusterStatu
             "All servers match the spec.".to_owned(),
         ),
     }
+}
+
+fn paused_message(pause: Pause, report: &Report) -> String {
+    let pending = match report.rollout.stale.len() {
+        0 => "No server needs a restart.".to_owned(),
+        count => format!("A restart is pending for {}.", counted(count, "server")),
+    };
+    format!("Restarts are paused by {}. {pending}", pause.field())
 }
 
 pub(super) fn degraded(plan: &Plan, outcome: &Outcome, recorded: &ZabClusterStatus) -> Finding {

@@ -37,6 +37,7 @@ impl Ensemble {
             site: String::new(),
             can_resize_pods: false,
             cluster_domain: None,
+            is_domain_explicit: false,
         };
         let observed = Observed {
             revision: Some(revision(&Desired::read(&cluster, &settings)).text().to_owned()),

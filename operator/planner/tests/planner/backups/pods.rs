@@ -32,6 +32,7 @@ fn backup_settings_are_no_part_of_the_servers_revision() {
         site: String::new(),
         can_resize_pods: false,
         cluster_domain: None,
+        is_domain_explicit: false,
     };
     let without = revision(&Desired::read(&ensemble.cluster, &settings));
     assert_eq!(ensemble.observed.revision.as_deref(), Some(without.text()));
@@ -248,6 +249,7 @@ fn restore_gets_the_variables_of_backups_unless_it_has_its_own() {
         site: String::new(),
         can_resize_pods: false,
         cluster_domain: None,
+        is_domain_explicit: false,
     };
     let of_backups = json!([{ "name": "HTTPS_PROXY", "value": "proxy" }]);
     for (own, expected) in [(Value::Null, of_backups.clone()), (json!([]), json!([]))] {

@@ -54,6 +54,7 @@ impl Fixture {
             site: String::new(),
             can_resize_pods: true,
             cluster_domain: None,
+            is_domain_explicit: false,
         };
         Desired::read(&self.cluster, &settings)
     }
@@ -113,6 +114,9 @@ impl Fixture {
             outside: Default::default(),
             nodes: Default::default(),
             services_left: None,
+            spares: Default::default(),
+            config_maps: Vec::new(),
+            has_full_names: Ok(false),
         }
     }
 

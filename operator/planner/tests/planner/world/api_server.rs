@@ -14,6 +14,7 @@ use planner::plan::step::{Leader, Reconfiguration, Restart, Step, TIE_BREAKER};
 use planner::stored::members_json::MemberTable;
 use serde_json::{Value, json};
 
+use super::nodes::Quota;
 use super::password::REJECTED;
 use super::{World, key, restarted_at};
 use crate::ensemble::is_observer;
@@ -60,6 +61,9 @@ impl World {
             Step::Create(object) => {
                 if self.objects.contains_key(&object.key) {
                     return Err(format!("{} already exists", object.key));
+                }
+                if object.key.kind == Kind::Job && self.nodes.quota == Quota::Jobs {
+                    return Err("denied: exceeded quota".to_owned());
                 }
                 if object.value["data"]["initialize"] == "true" && self.servers.acknowledged > 0 {
                     self.violation =
@@ -401,7 +405,7 @@ impl World {
 
     /// Whether the PodDisruptionBudget allows evicting the pod: enough other pods of its kind must
     /// be ready.
-    fn may_evict(&self, name: &str) -> bool {
+    pub(crate) fn may_evict(&self, name: &str) -> bool {
         let budget = name.split_once("-observer").map(|(pool, _)| format!("{pool}-observer"));
         let budget = key(Kind::PodDisruptionBudget, budget.as_deref().unwrap_or("x"));
         let budget = self.objects.get(&budget);

@@ -66,9 +66,12 @@ impl World {
         self.collect_garbage();
         self.remove_deleted_volumes();
         self.refresh_volumes();
+        self.schedule();
         self.kubelets();
         self.stateful_sets();
+        self.schedule();
         self.run_restore_jobs();
+        self.scale_for_probes();
         self.has_clients |= self.client_service_selects_voters();
         self.follow_source();
     }
@@ -307,14 +310,6 @@ impl World {
         self.servers.exchange_volumes(pods);
     }
 
-    /// Whether all PVCs of `pod` are bound, to volumes on nodes that can run it.
-    pub(super) fn has_volumes(&self, pod: &WorldPod) -> bool {
-        let mut its = pod.claims.iter().map(|claim| self.volumes.get(claim));
-        its.all(|volume| {
-            volume.is_some_and(|it| it.capacity.is_some() && self.nodes.can_mount(&pod.content, it))
-        })
-    }
-
     /// Whether the volumes of a pod are all empty or hold all files of its server.
     pub(super) fn has_complete_data(&self, name: &str, pod: &WorldPod) -> bool {
         let written = self.servers.written.iter().filter(|claim| names::pod(claim) == Some(name));
@@ -338,7 +333,7 @@ impl World {
                 && now >= pod.crashed_until
                 && self.can_pull(&pod.image)
                 && self.objects.contains_key(&key(Kind::ConfigMap, &map))
-                && self.has_volumes(pod)
+                && self.node_of(name, pod).is_some()
                 && self.has_certificate(&pod.tls)
                 && self.has_complete_data(name, pod)
         };

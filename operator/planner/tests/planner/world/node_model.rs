@@ -1,12 +1,16 @@
 //! A model of nodes: their zones, and the local volumes that go with them.
 
+use std::collections::BTreeMap;
+
 use goldenscript::ArgumentConsumer;
+use k8s_openapi::api::core::v1::Taint;
 use planner::model::quorum::majority;
 use planner::names;
 use planner::observed::inventory::Inventory;
-use planner::observed::nodes::{LostNode, Nodes, Unread};
+use planner::observed::nodes::{LostNode, Node, Nodes, Unread};
 
 use super::World;
+use super::nodes::{NodeState, Spares};
 
 impl World {
     /// Runs a command of a script. Returns false if the command is not about nodes.
@@ -17,6 +21,18 @@ impl World {
             }
             "return-nodes" => self.nodes.return_all(),
             "drain-node" => self.drain_node(args.next_pos().unwrap()),
+            "cordon-node" => {
+                let name = args.next_pos().unwrap();
+                self.cordon(&self.last_node(name).unwrap_or_else(|| name.to_owned()));
+            }
+            "no-spare-nodes" => self.nodes.spares = Spares::Never,
+            "mark-provisioned" => {
+                let key = "volume.kubernetes.io/storage-provisioner";
+                for volume in self.volumes.values_mut() {
+                    volume.annotations.insert(key.to_owned(), "local".to_owned());
+                }
+            }
+            "add-node" => self.nodes.add_spare(args.next_pos().unwrap()),
             "delete-drained-nodes" => self.delete_drained_nodes(),
             "local-disks" => self.nodes.in_green_pool = Some(Default::default()),
             "require-label" => self.required_label = args.next_pos().map(str::to_owned),
@@ -40,36 +56,65 @@ impl World {
         true
     }
 
+    /// Returns the node that has `pod` or its volumes.
+    pub(crate) fn last_node(&self, pod: &str) -> Option<String> {
+        let of_pod = || self.nodes.of_pods.get(pod, &self.pods.get(pod)?.uid);
+        self.node_of_volumes(pod).or_else(of_pod).cloned()
+    }
+
     /// Deletes the node of `pod`, with its data volume. Its log volume goes too if it `is_local`.
     pub(crate) fn delete_node(&mut self, pod: &str, is_log_local: bool) {
+        if let Some(node) = self.last_node(pod) {
+            self.nodes.set_state(&node, NodeState::Gone);
+        }
+        if !is_log_local {
+            self.nodes.of_claims.remove(&names::log_claim(pod));
+        }
         self.servers.stop(pod);
         self.pods.remove(pod);
-        let local = [Some(names::volume_claim(pod)), is_log_local.then(|| names::log_claim(pod))];
-        let volumes = local.iter().flatten().filter_map(|claim| self.volumes.get(claim));
-        self.nodes.gone.extend(volumes.map(|volume| volume.uid.clone()));
         if self.cluster.spec.replace_lost_volumes_after_seconds.is_some() {
             self.nodes.replaceable.insert(pod.to_owned());
+        }
+    }
+
+    pub(crate) fn cordon(&mut self, node: &str) {
+        if self.nodes.machines[node].state == NodeState::Ready {
+            self.nodes.set_state(node, NodeState::Cordoned);
+        }
+        if self.cluster.spec.replace_drained_volumes == Some(true) {
+            self.nodes.replaceable.extend(self.pods_with_volumes_on(node));
         }
     }
 
     /// Cordons the node that has the volumes of `pod`, and ends the pod.
     pub(crate) fn drain_node(&mut self, pod: &str) {
+        self.last_node(pod).iter().for_each(|node| self.cordon(node));
         self.servers.stop(pod);
         self.pods.remove(pod);
-        let own = self.volumes.iter().filter(|(claim, _)| names::pod(claim) == Some(pod));
-        self.nodes.drained.extend(own.map(|(_, volume)| volume.uid.clone()));
-        if self.cluster.spec.replace_drained_volumes == Some(true) {
-            self.nodes.replaceable.insert(pod.to_owned());
-        }
+    }
+
+    fn pods_with_volumes_on(&self, node: &str) -> Vec<String> {
+        let pods = self.volumes.keys().filter_map(|claim| names::pod(claim));
+        let pods = pods.filter(|pod| self.node_of_volumes(pod).is_some_and(|it| it == node));
+        pods.map(str::to_owned).collect()
     }
 
     fn delete_drained_nodes(&mut self) {
-        if self.cluster.spec.replace_lost_volumes_after_seconds.is_some() {
-            let lost = self.volumes.iter().filter(|(_, it)| self.nodes.drained.contains(&it.uid));
-            let pods = lost.filter_map(|(claim, _)| names::pod(claim));
-            self.nodes.replaceable.extend(pods.map(str::to_owned));
+        let drained = self.nodes.machines.iter().filter(|(_, it)| it.state == NodeState::Cordoned);
+        for node in Vec::from_iter(drained.map(|(name, _)| name.clone())) {
+            if self.cluster.spec.replace_lost_volumes_after_seconds.is_some() {
+                self.nodes.replaceable.extend(self.pods_with_volumes_on(&node));
+            }
+            self.nodes.set_state(&node, NodeState::Gone);
         }
-        self.nodes.gone.append(&mut self.nodes.drained);
+    }
+
+    /// Whether the PVC `claim` is on a cordoned node, and new volumes would leave its server
+    /// without a node.
+    pub(super) fn is_only_place(&self, claim: &str) -> bool {
+        let node = self.nodes.of_claims.get(claim, &self.volumes[claim].uid);
+        node.is_some_and(|it| self.nodes.machines[it].state == NodeState::Cordoned)
+            && self.new_node_for(names::pod(claim).unwrap()).is_none()
     }
 
     /// Runs `kubectl zab replace`.
@@ -103,18 +148,45 @@ impl World {
         let zone = self.nodes.zones.first();
         let zones = unpinned.filter_map(|(_, pod)| pod.node.clone().zip(zone.cloned()));
         let lost = self.volumes.iter().filter_map(|(claim, it)| {
-            let state = match self.nodes.gone.contains(&it.uid) {
-                true => LostNode::Gone,
-                false if self.nodes.drained.contains(&it.uid) => LostNode::Drained,
-                false => return None,
+            let node = self.nodes.of_claims.get(claim, &it.uid)?;
+            let state = match self.nodes.machines[node].state {
+                NodeState::Gone => LostNode::Gone,
+                NodeState::Cordoned => LostNode::Drained,
+                NodeState::Ready => return None,
             };
-            Some((it.uid.clone(), state(format!("node-of-{}", names::pod(claim)?))))
+            Some((it.uid.clone(), state(node.clone())))
         });
+        let lost: BTreeMap<String, LostNode> = lost.collect();
+        let is_polled = self.nodes.machines.values().any(|it| it.state != NodeState::Ready);
         Nodes {
             zones: zones.collect(),
             usable_zones: self.nodes.zones.clone(),
-            lost: lost.collect(),
-            ..Nodes::default()
+            on_cordoned: lost
+                .iter()
+                .filter(|(_, it)| !it.is_gone())
+                .map(|it| it.0.clone())
+                .collect(),
+            lost,
+            all: if is_polled { self.list_nodes().into() } else { Default::default() },
+            is_polled,
+            unread: None,
         }
+    }
+
+    /// Returns the nodes that exist. The spare ones are in the green pool.
+    fn list_nodes(&self) -> BTreeMap<String, Node> {
+        let existing = self.nodes.machines.iter().filter(|(_, it)| it.state != NodeState::Gone);
+        let nodes = existing.map(|(name, machine)| {
+            let pool = if name.starts_with("spare") { "green" } else { "blue" };
+            let labels = [("topology.kubernetes.io/zone", machine.zone.as_str()), ("pool", pool)];
+            let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+            let cordon = (machine.state == NodeState::Cordoned).then(|| Taint {
+                key: "node.kubernetes.io/unschedulable".to_owned(),
+                effect: "NoSchedule".to_owned(),
+                ..Taint::default()
+            });
+            (name.clone(), Node::new(&labels, Vec::from_iter(cordon)))
+        });
+        nodes.collect()
     }
 }

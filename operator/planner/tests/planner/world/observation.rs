@@ -67,6 +67,9 @@ impl World {
             reports: voters().map(|(pod, _)| (pod.clone(), self.report(pod))).collect(),
         };
         let mut inventory = Inventory {
+            has_full_names: Ok(self.has_full_names && recorded.connections.is_empty()),
+            spares: Default::default(),
+            config_maps: Vec::new(),
             recorded,
             bootstrap: record,
             table,
@@ -83,6 +86,7 @@ impl World {
         }
         self.fail_reads(&mut inventory);
         inventory.nodes = self.observe_nodes(&inventory);
+        inventory.spares = self.observe_spares(desired, &inventory);
         self.observe_certificates(&mut inventory);
         self.observe_restore(&mut inventory);
         self.observe_outside(&mut inventory);
@@ -193,6 +197,8 @@ impl World {
     pub(super) fn pod(&self, name: &str, pod: &WorldPod) -> (String, Pod) {
         let since = self.timestamp(pod.ready_changed);
         let (set, _) = name.rsplit_once('-').unwrap();
+        let node = self.node_of(name, pod);
+        let has_node = node.is_some();
         let observed = Pod {
             uid: pod.uid.clone(),
             resource_version: pod.version.to_string(),
@@ -207,7 +213,7 @@ impl World {
             terminating: pod.gone_at.is_some(),
             is_orphan: !self.objects.contains_key(&key(Kind::StatefulSet, set)),
             pool: name.rsplit_once("-observer-").map(|(pool, _)| pool.to_owned()),
-            node: self.has_volumes(pod).then(|| format!("node-of-{name}")),
+            node,
             ip: Some("10.0.0.1".to_owned()),
             ready: match pod.ready {
                 Some(true) => Readiness::Since(since),
@@ -224,14 +230,13 @@ impl World {
             } else if let Some((reason, message)) = self.stop_causes.get(name).cloned() {
                 ContainerState::Stopped { reason, message }
             } else {
-                let reason = match self.has_volumes(pod) {
+                let reason = match has_node {
                     false => "Unschedulable",
                     true if !self.can_pull(&pod.image) => "ImagePullBackOff",
                     true if !self.has_complete_data(name, pod) => "CrashLoopBackOff",
                     true => "Waiting",
                 };
-                let message =
-                    if self.has_volumes(pod) { "" } else { "unbound PersistentVolumeClaims" };
+                let message = if has_node { "" } else { "unbound PersistentVolumeClaims" };
                 ContainerState::Stopped { reason: reason.to_owned(), message: message.to_owned() }
             },
         };

@@ -14,16 +14,6 @@ use super::{ApiRead, World, key};
 use crate::ensemble::is_observer;
 
 impl World {
-    /// Whether the PVC spec `claim` gets a volume in `zone`. A class whose name
-    /// starts with "no-" provisions none, and "only-a" only in zone a.
-    pub(super) fn can_provision(&self, claim: &Value, zone: Option<&str>) -> bool {
-        match claim["storageClassName"].as_str() {
-            Some("only-a") => zone == Some("a"),
-            Some(class) => !class.starts_with("no-") || self.has_all_classes,
-            None => self.has_default_class,
-        }
-    }
-
     /// Returns why a policy refuses the PVC or the claim template `claim`, if it does.
     pub(super) fn claim_refusal(&self, claim: &Value) -> Option<String> {
         let label = self.required_label.as_ref()?;
@@ -51,7 +41,7 @@ impl World {
                 true => ProbeState::Passed,
                 false => ProbeState::Pending(Some("no volume was provisioned".to_owned())),
             };
-            VolumeProbe { job: (**job).clone(), state }
+            VolumeProbe { job: (**job).clone(), state, node: None }
         });
         [(name, Ok(probe))].into()
     }
@@ -87,6 +77,9 @@ impl World {
         if is_needed && !has_left && is_checked && !self.would_get_volumes(pod) {
             self.violation = Some(format!("{key} was deleted although it cannot be replaced"));
         }
+        if !has_left && self.is_only_place(&key.name) {
+            self.violation = Some(format!("{key} was deleted although its server has no node"));
+        }
         if self.is_claim_in_use(&key.name) {
             let version = self.unique().to_string();
             let claim = self.volumes.get_mut(&key.name).unwrap();
@@ -100,8 +93,8 @@ impl World {
 
     /// Whether a scheduled pod uses the PVC.
     pub(super) fn is_claim_in_use(&self, claim: &String) -> bool {
-        self.pods.values().any(|pod| pod.claims.contains(claim) && self.has_volumes(pod))
-            || self.restores.uses(claim)
+        let mut users = self.pods.iter().filter(|(_, pod)| pod.claims.contains(claim));
+        users.any(|(name, pod)| self.node_of(name, pod).is_some()) || self.restores.uses(claim)
     }
 
     /// Whether a user has changed a storage class, and enough other servers keep all writes: a

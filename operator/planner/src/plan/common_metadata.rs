@@ -1,0 +1,39 @@
+//! Adds `spec.commonMetadata` to the objects that are not written again when the spec changes.
+
+use serde_json::{Value, json};
+
+use crate::crd::spec::Mode;
+use crate::model::desired::Desired;
+use crate::model::drift;
+use crate::names;
+use crate::objects;
+use crate::observed::inventory::{Inventory, Kind, ObjectKey};
+use crate::plan::step::Step;
+
+/// The annotation with a hash of the metadata that was added. It keeps the operator from undoing a
+/// webhook's change again and again.
+const ADDED_ANNOTATION: &str = "zab.dev/common-metadata";
+
+/// Returns the patches of the ConfigMaps, and of the Secrets with certificates.
+pub fn plan(desired: &Desired, inventory: &Inventory) -> Vec<Step> {
+    let certificates = inventory.certificates.iter().flatten();
+    let secrets = certificates.flat_map(|it| [&it.mounted, &it.source]).flatten();
+    let secrets = secrets.map(|it| (Kind::Secret, &it.object));
+    let all = inventory.config_maps.iter().map(|it| (Kind::ConfigMap, it)).chain(secrets);
+    let all = all.filter(|_| desired.mode != Mode::Paused && !desired.metadata.is_empty());
+    all.filter_map(|(kind, live)| patch(desired, kind, live)).collect()
+}
+
+fn patch(desired: &Desired, kind: Kind, live: &Value) -> Option<Step> {
+    objects::controller(live).filter(|owner| owner["uid"] == desired.uid)?;
+    let mut patch = json!({ "metadata": { "labels": names::labels(&desired.name) } });
+    desired.metadata.add_to(&mut patch);
+    let (hash, metadata) = (names::hash8(&patch), &live["metadata"]);
+    if drift::covers(live, &patch) || metadata["annotations"][ADDED_ANNOTATION] == hash {
+        return None;
+    }
+    patch["metadata"]["uid"] = metadata["uid"].clone();
+    patch["metadata"]["annotations"][ADDED_ANNOTATION] = json!(hash);
+    let key = ObjectKey { kind, name: metadata["name"].as_str()?.to_owned() };
+    Some(Step::Patch { key, patch, purpose: "add spec.commonMetadata to" })
+}

@@ -1,0 +1,88 @@
+//! A model of the storage classes, the hand-made volumes, and the Jobs that look for a node.
+
+use planner::model::desired::Desired;
+use planner::observed::inventory::volume_probe::{ProbeState, VolumeProbe};
+use planner::observed::inventory::{Inventory, Kind, Spares};
+use planner::observed::volume_supply::VolumeSupply;
+use planner::plan::storage::node_probe;
+use serde_json::{Value, json};
+
+use super::nodes::{Disks, Quota};
+use super::{World, key};
+
+const NO_NODE: &str = "0 nodes are available";
+
+impl World {
+    /// Whether the PVC spec `claim` gets a volume in `zone`. A class whose name
+    /// starts with "no-" provisions none, and "only-a" only in zone a.
+    pub(super) fn can_provision(&self, claim: &Value, zone: Option<&str>) -> bool {
+        match claim["storageClassName"].as_str() {
+            Some("only-a") => zone == Some("a"),
+            Some(class) => !class.starts_with("no-") || self.has_all_classes,
+            None => self.has_default_class,
+        }
+    }
+
+    pub(super) fn observe_spares(&self, desired: &Desired, inventory: &Inventory) -> Spares {
+        let probes = node_probe::names_to_read(desired, inventory).into_iter().map(|name| {
+            let job = self.objects.get(&key(Kind::Job, &name));
+            (name, Ok(job.map(|job| self.node_probe(job))))
+        });
+        let is_needed = inventory.nodes.is_polled || !desired.replace_volumes.is_empty();
+        Spares { probes: probes.collect(), supply: is_needed.then(|| Ok(self.supply())) }
+    }
+
+    fn supply(&self) -> VolumeSupply {
+        let mut supply = VolumeSupply::default();
+        let named = self.volumes.values().filter_map(|it| it.storage_class.clone());
+        let named = named.filter(|it| self.can_provision(&json!({ "storageClassName": it }), None));
+        let is_hand_made = self.nodes.disks == Disks::HandMade;
+        if self.has_default_class {
+            "standard".clone_into(&mut supply.default_class);
+        }
+        let all = named.chain(self.has_default_class.then(|| "standard".to_owned()));
+        supply.classes = all.map(|class| (class, !is_hand_made)).collect();
+        let free = self.nodes.machines.iter().filter(|(_, it)| is_hand_made && it.has_free_disks);
+        for (node, size) in free.flat_map(|(node, _)| [(node, "10Gi"), (node, "2Gi")]) {
+            let own = json!({ "key": "metadata.name", "operator": "In", "values": [node] });
+            let spec = json!({
+                "storageClassName": "standard", "capacity": { "storage": size },
+                "accessModes": ["ReadWriteOnce"],
+                "nodeAffinity": { "required": { "nodeSelectorTerms": [{ "matchFields": [own] }] } },
+            });
+            supply.available.push(serde_json::from_value(spec).unwrap());
+        }
+        supply
+    }
+
+    fn node_probe(&self, job: &Value) -> VolumeProbe {
+        let pod = &job["spec"]["template"]["spec"];
+        let zone = self.zone_of(job["metadata"]["annotations"]["zab.dev/server"].as_str().unwrap());
+        let volumes = pod["volumes"].as_array().unwrap();
+        assert!(volumes.is_empty() || self.nodes.disks != Disks::HandMade, "it claims a volume");
+        let mut claims = volumes.iter().map(|it| &it["ephemeral"]["volumeClaimTemplate"]["spec"]);
+        let affinity = pod["affinity"]["nodeAffinity"].to_string();
+        let mut nodes = self.nodes.ready(&zone).map(|(name, _)| name.clone());
+        let node = match self.nodes.quota {
+            Quota::Pods => Err("pods is forbidden: exceeded quota"),
+            Quota::Claims if !volumes.is_empty() => Err("PVCs is forbidden: exceeded quota"),
+            _ if !claims.all(|it| self.can_provision(it, Some(&zone))) => Err("no volume"),
+            _ => nodes.find(|name| !affinity.contains(&format!("{name:?}"))).ok_or(NO_NODE),
+        };
+        let pending = |cause: &&str| ProbeState::Pending(Some((*cause).to_owned()));
+        let state = node.as_ref().map_or_else(pending, |_| ProbeState::Passed);
+        VolumeProbe { job: job.clone(), state, node: node.ok() }
+    }
+
+    /// Lets the autoscaler see the pods of the Jobs.
+    pub(super) fn scale_for_probes(&mut self) {
+        let jobs = self.objects.iter().filter(|(key, _)| key.name.starts_with("x-probe-"));
+        let pending = jobs.filter(|(_, job)| {
+            self.node_probe(job).state == ProbeState::Pending(Some(NO_NODE.to_owned()))
+        });
+        let pods = pending.map(|(_, job)| &job["metadata"]["annotations"]["zab.dev/server"]);
+        for zone in Vec::from_iter(pods.map(|pod| self.zone_of(pod.as_str().unwrap()))) {
+            self.ask_for_node(&zone);
+        }
+    }
+}
