@@ -52,6 +52,8 @@ mod side_effects;
 
 pub mod running_jvm;
 
+pub(crate) mod unrelated_members;
+
 mod startup_members;
 
 pub(crate) mod effective;

@@ -15,7 +15,7 @@ use zab_server::development;
 use zab_server::logging::{journal, log_files, telemetry};
 use zab_server::monitoring::status::build;
 use zab_server::runtime::{event_loop, reclaimer};
-use zab_server::server::{self, inspection};
+use zab_server::server::{self, inspection, member_choice};
 use zab_server::storage::failure;
 
 #[global_allocator]
@@ -77,6 +77,10 @@ struct Command {
     /// Write the missing files from the `ZOO_` variables of a compatible image, then exit.
     #[arg(long)]
     prepare: bool,
+    /// Choose the members of a stopped server whose data and configuration share no address, then
+    /// exit.
+    #[arg(long, value_name = "LIST")]
+    use_members: Option<member_choice::Choice>,
 }
 
 fn main() -> ExitCode {
@@ -103,15 +107,19 @@ fn main() -> ExitCode {
     if let Err(error) = kept {
         tracing::warn!(%error, "failed to defer memory purging; a purge may briefly delay clients");
     }
-    let run = match arguments.command {
-        Command { downgrade_data: true, .. } => downgrade_data,
-        Command { check: true, .. } => check,
-        Command { status: true, .. } => status,
-        Command { ruok: true, .. } => ruok,
-        Command { prepare: true, .. } => prepare,
-        _ => start,
+    let environment = environment();
+    let result = match arguments.command {
+        Command { downgrade_data: true, .. } => downgrade_data(&file, environment),
+        Command { check: true, .. } => check(&file, environment),
+        Command { status: true, .. } => status(&file, environment),
+        Command { ruok: true, .. } => ruok(&file, environment),
+        Command { prepare: true, .. } => prepare(&file, environment),
+        Command { use_members: Some(choice), .. } => {
+            member_choice::apply(choice, &file, &environment).map(|done| println!("{done}"))
+        }
+        _ => start(&file, environment),
     };
-    match run(&file, environment()) {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => ExitCode::from(report(&error)),
     }
@@ -120,10 +128,11 @@ fn main() -> ExitCode {
 /// Logs `error`, and returns its exit code.
 fn report(error: &anyhow::Error) -> u8 {
     let storage = error.downcast_ref::<store::Error>();
-    match storage.and_then(|it| Some((it, failure::remedy(it)?))) {
-        Some((denied, remedy)) => tracing::error!("{denied}. {remedy}"),
-        None => tracing::error!("{error:#}"),
-    }
+    let message = match storage.and_then(|it| Some((it, failure::remedy(it)?))) {
+        Some((denied, remedy)) => format!("{denied}. {remedy}"),
+        None => format!("{error:#}"),
+    };
+    tracing::error!("{message}");
     if error.is::<config::Error>() || error.is::<log_files::Error>() {
         config::Error::EXIT_CODE
     } else if error.is::<inspection::NotServing>() {

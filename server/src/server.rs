@@ -10,6 +10,7 @@ pub(crate) mod recovery;
 mod data_check;
 
 pub mod inspection;
+pub mod member_choice;
 mod members_file;
 pub mod reconfigured;
 pub(crate) mod replica_setup;

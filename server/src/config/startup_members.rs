@@ -9,9 +9,9 @@ use zab::{
     ServerId, Zxid,
 };
 
-use super::dynamic_file;
 use super::error::{Error, Location};
 use super::load::Config;
+use super::{dynamic_file, unrelated_members};
 
 /// The membership with which a member of an ensemble starts.
 #[derive(Clone, Debug)]
@@ -30,8 +30,8 @@ impl StartupMembers {
     /// same version.
     ///
     /// # Errors
-    /// If damaged files would make a member of an ensemble run standalone, or if a fixed member
-    /// list is older than the data.
+    /// If damaged files would make a member of an ensemble run standalone, if a fixed member list
+    /// is older than the data, or if the data lists the members of another ensemble.
     ///
     /// # Panics
     /// If the files have no line for `id`, which [`Config::adopt`] rules out.
@@ -61,6 +61,9 @@ impl StartupMembers {
             Some(_) => dynamic_members(config, files, recovered),
             None => fixed_members(config, files.configuration(), recovered)?,
         };
+        if let Ok(newest) = Members::read(&configurations.newest().text) {
+            unrelated_members::check(config, files, &newest, recovered)?;
+        }
         let line = |configuration: &Configuration| {
             let members = Members::read(&configuration.text).ok()?;
             members.servers().get(&id).cloned()

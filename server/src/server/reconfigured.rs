@@ -10,7 +10,7 @@ use zab::{Configurations, ServerId};
 
 use crate::clients::listener::Acceptor;
 use crate::clients::ports::ClientPorts;
-use crate::config::{Config, dynamic_file};
+use crate::config::{Config, dynamic_file, unrelated_members};
 use crate::runtime::core_sink::CoreSink;
 
 /// Applies each membership change to the client port and the configuration files, until the server
@@ -38,9 +38,15 @@ pub async fn watch_configurations<C: CoreSink>(
             ports.rebind(&acceptor, &client).await;
         }
         let Some(file) = config.rewritable_file() else { continue };
-        let path = file.to_owned();
-        let written =
-            spawn_blocking(move || dynamic_file::write(&path, id, &current, next.as_ref())).await;
+        let (path, data_dir) = (file.to_owned(), config.process.data_dir.clone());
+        // The next start may find the old list again, and must not take the data for a copy.
+        let has_left = unrelated_members::are_unrelated(&config, next.as_ref().unwrap_or(&current));
+        let outdated = config.ensemble.members.clone().filter(|_| has_left);
+        let written = spawn_blocking(move || {
+            let accepted = outdated.map_or(Ok(()), |it| unrelated_members::accept(&data_dir, &it));
+            dynamic_file::write(&path, id, &current, next.as_ref()).and(accepted)
+        })
+        .await;
         if let Ok(Err(error)) = written {
             let file = file.display();
             tracing::warn!(

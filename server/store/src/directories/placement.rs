@@ -46,7 +46,11 @@ pub const RESTORING: &str = "zab-restoring";
 pub const RESTORED: &str = "zab-restored";
 
 /// The file that holds the directory's [`Incarnation`](crate::directories::volume::Incarnation).
-pub(crate) const INCARNATION: &str = "zab-incarnation";
+pub const INCARNATION: &str = "zab-incarnation";
+
+/// The file with a configured member list that shares no address with the stored members, but
+/// belongs to the same ensemble.
+pub const OUTDATED_MEMBERS: &str = "zab-outdated-members";
 
 /// The file that names the last pod in which the data was known not to be an old copy.
 pub const CHECKED: &str = "zab-checked";
@@ -73,6 +77,7 @@ const NAMES: &[&str] = &[
     RESTORING,
     RESTORED,
     INCARNATION,
+    OUTDATED_MEMBERS,
     CHECKED,
     OWNER,
     LOCK_NAME,
