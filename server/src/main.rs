@@ -133,6 +133,7 @@ fn report(error: &anyhow::Error) -> u8 {
         None => format!("{error:#}"),
     };
     tracing::error!("{message}");
+    log_files::repeat_error(&message);
     if error.is::<config::Error>() || error.is::<log_files::Error>() {
         config::Error::EXIT_CODE
     } else if error.is::<inspection::NotServing>() {

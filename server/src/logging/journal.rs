@@ -13,11 +13,14 @@ use tracing::Level;
 /// Whether standard error is the stream in `JOURNAL_STREAM`. The variable alone proves nothing,
 /// because a script may have redirected the stream.
 static IS_JOURNAL: LazyLock<bool> = LazyLock::new(|| {
-    let stream = || std::fs::File::from(io::stderr().as_fd().try_clone_to_owned()?).metadata();
     std::env::var("JOURNAL_STREAM").is_ok_and(|journal| {
-        stream().is_ok_and(|stream| journal == format!("{}:{}", stream.dev(), stream.ino()))
+        stderr_metadata().is_ok_and(|it| journal == format!("{}:{}", it.dev(), it.ino()))
     })
 });
+
+pub(super) fn stderr_metadata() -> io::Result<std::fs::Metadata> {
+    std::fs::File::from(io::stderr().as_fd().try_clone_to_owned()?).metadata()
+}
 
 /// Standard error, for messages of one level. Each write must have whole lines.
 #[derive(Clone, Copy, Debug)]

@@ -4,16 +4,14 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::num::NonZeroUsize;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
-use file_rotate::compression::Compression;
-use file_rotate::suffix::AppendCount;
-use file_rotate::{ContentLimit, FileRotate};
 use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;
 
-use crate::logging::journal::Stderr;
+use crate::logging::journal::{self, Stderr};
 use crate::logging::log_limit::AUDIT_TARGET;
 
 pub(super) const LOG_FILE: &str = "ZAB_LOG_FILE";
@@ -74,6 +72,15 @@ pub fn start(environment: &BTreeMap<String, String>, is_audited: bool) -> Result
     Ok(())
 }
 
+/// Repeats a logged error on standard error, unless the log already goes there.
+pub fn repeat_error(message: &str) {
+    let Some(log) = LOG.get() else { return };
+    let id = |it: io::Result<fs::Metadata>| it.ok().map(|it| (it.dev(), it.ino()));
+    if id(log.path.metadata()) != id(journal::stderr_metadata()) {
+        journal::print_error(&format!("zab-server: {message}"));
+    }
+}
+
 #[derive(Debug)]
 struct LogFile {
     path: PathBuf,
@@ -103,24 +110,27 @@ impl LogFile {
         Ok(())
     }
 
-    /// The library panics if it cannot list the old files, or if its list is wrong. So it lists
-    /// them for each rotation, and is not called while one is there with and without compression.
+    /// Renames the file to `NAME.1`, and moves each older one up to the first free number.
+    /// logrotate may have left both a plain and a compressed file with one number.
     fn rotate(&self) -> io::Result<()> {
-        fs::read_dir(self.path.with_file_name("."))?;
-        let suffixes = AppendCount::new(self.count);
-        let mut files =
-            FileRotate::new(&self.path, suffixes, ContentLimit::None, Compression::None, None);
-        for old in files.log_paths() {
-            let is_compressed = old.extension().is_some_and(|it| it == "gz");
-            let copy =
-                if is_compressed { old.with_extension("") } else { old.with_added_extension("gz") };
-            if copy.exists() || !old.exists() {
-                return Err(io::Error::other(format!("move {} away", old.display())));
+        let old = |number: usize| {
+            let plain = self.path.with_added_extension(number.to_string());
+            [plain.with_added_extension("gz"), plain]
+        };
+        let metadata = self.path.metadata()?;
+        // logrotate deletes `NAME.1` when it has compressed it, so that name must not be reused
+        // before. An interrupted logrotate leaves both files, so the wait has a limit.
+        if old(1).iter().all(|it| it.exists()) && metadata.len() / 2 < self.bytes_max {
+            return Ok(());
+        }
+        let used = (1..).take_while(|number| old(*number).iter().any(|it| it.exists())).count();
+        for number in (1..=used).rev() {
+            for (from, to) in old(number).iter().zip(old(number + 1)).filter(|it| it.0.exists()) {
+                if number < self.count { fs::rename(from, to) } else { fs::remove_file(from) }?;
             }
         }
-        let permissions = self.path.metadata()?.permissions();
-        files.rotate()?;
-        self.open()?.set_permissions(permissions)
+        fs::rename(&self.path, self.path.with_added_extension("1"))?;
+        self.open()?.set_permissions(metadata.permissions())
     }
 }
 

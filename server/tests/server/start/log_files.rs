@@ -57,3 +57,37 @@ fn unusable_log_variable_stops_the_start() {
         installation.expect("check", false, "/none/log");
     }
 }
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, like zkServer.sh")]
+fn rotation_goes_on_after_logrotate_has_compressed_with_a_delay() {
+    let installation = Installation::serving(
+        "ZAB_AUDIT_ENABLE=true ZAB_LOG_FILE_BYTES=500 ZAB_LOG_FILE_COUNT=99 USER=u HOSTNAME=h",
+    );
+    // logrotate moves the compressed files up, and leaves the server's own where they are.
+    let old = ["1", "1.gz", "2", "2.gz", "3", "4.gz"];
+    old.iter().for_each(|it| installation.write(&format!("logs/zab_audit.log.{it}"), it));
+    installation.expect("start", true, "STARTED");
+    installation.wait_until_serving();
+    create(0..30);
+    installation.expect("stop", true, "STOPPED");
+    let files = fs::read_dir(installation.0.path().join("logs")).unwrap().flatten();
+    let files = files.filter(|it| it.file_name().to_string_lossy().starts_with("zab_audit"));
+    let texts = Vec::from_iter(files.map(|it| fs::read_to_string(it.path()).unwrap()));
+    assert!(old.iter().all(|old| texts.iter().any(|it| it == old)), "{texts:?}");
+    assert!(texts.iter().all(|it| it.len() < 1200 && !it.contains("failed")), "{texts:?}");
+    assert_eq!(texts.concat().matches("operation=create").count(), 30);
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, like zkServer.sh")]
+fn failed_start_is_printed_although_the_log_has_a_file() {
+    let installation = Installation::serving("");
+    let log = installation.0.path().join("own.log");
+    installation.write("conf/java.env", &format!("ZAB_LOG_FILE={}", log.display()));
+    installation.write("data/version-2/snapshot.1", "damaged");
+    installation.expect("start-foreground", false, "failed to read any snapshot");
+    installation.expect("start", false, "failed to read any snapshot");
+    let logged = fs::read_to_string(log).unwrap();
+    assert_eq!(logged.matches("failed to read any snapshot").count(), 2, "{logged}");
+}
