@@ -1,7 +1,7 @@
 //! Predicts for `--check` whether a start would accept the data. It runs the start's own recovery,
 //! on a disk that keeps every change in memory.
 
-use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::Result;
@@ -18,28 +18,27 @@ pub(super) fn check(config: &Config, id: ServerId) -> Result<()> {
     OsDisk::predict_writable(&process.data_dir)?;
     OsDisk::predict_writable(&process.data_log_dir)?;
     let directories = Directories::configured(&process.data_dir, Some(&process.data_log_dir));
-    let modified = |path: &Path| path.metadata().and_then(|it| it.modified()).ok();
-    let files = offline::history_files(&directories)?.into_iter();
-    let before = BTreeMap::from_iter(files.map(|it| (it.path.clone(), modified(&it.path))));
-    let disk = offline::overlay(&directories)?;
-    if process.features.trust_empty_snapshot {
-        store::trust_empty_snapshot(disk.clone())?;
-    }
+    let overlay = || -> store::Result<_> {
+        let disk = offline::overlay(&directories)?;
+        if process.features.trust_empty_snapshot {
+            store::trust_empty_snapshot(disk.clone())?;
+        }
+        Ok(disk)
+    };
     let options = Options { history_bytes: 0, hash_seed: random_u64(), ..Options::default() };
-    let (store, recovered) = match Store::open(disk.clone(), options) {
+    let open = || Store::open(overlay()?, options);
+    // Files that a running server appends to, creates or purges can look damaged. Only real damage
+    // is in the same place when the files are read again.
+    let (store, recovered) = match open().or_else(|first| open().map_err(|next| [first, next])) {
         Ok(opened) => opened,
-        // A file that a running server appends to or purges can look damaged.
-        Err(
-            Error::Corrupt { path, .. } | Error::Io { path, .. } | Error::NeedsRepair { path, .. },
-        ) if before.get(&path).is_some_and(|time| *time != modified(&path)) => {
-            let path = path.display();
-            tracing::warn!("the data is checked only up to {path}, which a server is writing");
+        Err([first, next]) if place(&next).is_none() || place(&first) != place(&next) => {
+            tracing::info!("the newest data is not checked, because a server is writing it");
             return Ok(());
         }
         // A member may start without its damaged files.
         Err(_) => {
             let file = config.ensemble.members.as_ref().map(membership::Members::configuration);
-            shell::open_store(disk, options, id, file.as_ref(), config.codec())?
+            shell::open_store(overlay()?, options, id, file.as_ref(), config.codec())?
         }
     };
     match &recovered.report.quarantined {
@@ -52,4 +51,16 @@ pub(super) fn check(config: &Config, id: ServerId) -> Result<()> {
     warn_of_full_tree(&recovered.tree, process.memory.tree_bytes as u64);
     StartupMembers::predict(config, id, &recovered)?;
     Ok(())
+}
+
+/// Returns the file and the offset of an error, unless the file was removed after it was listed.
+fn place(error: &Error) -> Option<(&Path, u64)> {
+    match error {
+        Error::Io { source, .. } if source.kind() == ErrorKind::NotFound => None,
+        Error::Corrupt { path, offset, .. } => Some((path, *offset)),
+        Error::Io { path, .. } | Error::NeedsRepair { path, .. } | Error::Refused { path, .. } => {
+            Some((path, 0))
+        }
+        Error::Poisoned { .. } => unreachable!("only an open store is poisoned"),
+    }
 }
