@@ -1,4 +1,4 @@
-//! Adopts the data of an Apache ZooKeeper 3.4 that has not written a snapshot yet.
+//! Adopts a complete log that has no snapshot, as Apache ZooKeeper 3.4 leaves it.
 
 use std::sync::Arc;
 
@@ -25,25 +25,28 @@ use crate::snapshots::snapshot_file::{self, SnapshotOrigin, write_temporary};
 /// If the disk fails, or an epoch file is damaged.
 pub fn trust_empty_snapshot(disk: Arc<dyn Disk>) -> Result<bool> {
     let files = Files::new(disk);
-    let was_opened = files.exists(Dir::Data, MARKER_REQUIRED)?;
-    // With only one of zab-server's two markers, one of the directories is lost or wrong.
-    if was_opened != files.exists(Dir::Log, MARKER)? || !snapshot_file::list(&files)?.is_empty() {
+    let has_marker = files.exists(Dir::Log, MARKER)?;
+    // Without its marker, the log directory is lost or wrong.
+    let lacks_log = files.exists(Dir::Data, MARKER_REQUIRED)? && !has_marker;
+    if lacks_log || !snapshot_file::list(&files)?.is_empty() {
         return Ok(false);
     }
     let is_complete = match logs(&files)?.first() {
-        Some(first) if first.counter() != 1 => false,
-        // zab-server always has a snapshot, so only the very start of a history proves it empty.
-        Some(first) if was_opened => {
-            first.epoch() <= Epoch(1) && find_mismatch(&files, Zxid::ZERO, *first)?.is_none()
-        }
-        Some(_) => true,
+        Some(first) => may_start_history(&files, *first)?,
         // A member that no client has used has only epochs.
-        None => !was_opened && epoch_file::read(&files, Epoch(0))?.accepted > Epoch(0),
+        None => !has_marker && epoch_file::read(&files, Epoch(0))?.accepted > Epoch(0),
     };
     if is_complete {
         write(&files, 0)?;
     }
     Ok(is_complete)
+}
+
+/// Whether the oldest log file, which starts with `first`, may follow the empty tree.
+pub(crate) fn may_start_history(files: &Files, first: Zxid) -> Result<bool> {
+    // zab-server always has a snapshot, so only the very start of a history proves it empty.
+    let is_start = first.epoch() <= Epoch(1) && find_mismatch(files, Zxid::ZERO, first)?.is_none();
+    Ok(first.counter() == 1 && (is_start || !files.exists(Dir::Log, MARKER)?))
 }
 
 /// Publishes a snapshot of the empty tree.

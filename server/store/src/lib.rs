@@ -71,11 +71,11 @@ pub mod formats;
 
 mod set_aside;
 
+mod empty_snapshot;
 mod maintenance;
 mod recovery;
 
 mod backup;
-mod empty_snapshot;
 mod received_snapshot;
 
 mod store;

@@ -18,11 +18,12 @@ use tree::{ApplyMode, Change, DataTree};
 use zab::Zxid;
 
 use crate::disk::Dir;
+use crate::empty_snapshot::may_start_history;
 use crate::error::{Error, Result};
 use crate::files::Files;
 use crate::log::reader::{Reader, Record, Tail, logs};
 use crate::log::txn_log::may_follow;
-use crate::log::{epoch_boundary, segment};
+use crate::log::{epoch_boundary, log_marker, segment};
 use crate::snapshots::snapshot_file;
 use crate::snapshots::snapshot_reader::{ReadError, SnapshotReader};
 
@@ -126,7 +127,7 @@ pub(crate) fn recover(
 ) -> Result<Option<RecoveredHistory>> {
     let (logs, began) = (logs(files)?, Instant::now());
     let Some((tree, base, snapshots_skipped)) = newest_snapshot(files, hash_seed)? else {
-        return logs.first().map_or(Ok(None), |first| Err(log_without_snapshot(files, *first)));
+        return logs.first().map_or(Ok(None), |first| Err(log_without_snapshot(files, *first)?));
     };
     let newest_seen = snapshots_skipped.first().cloned();
     let skipped = snapshots_skipped.iter().map(|(zxid, ..)| *zxid).collect();
@@ -185,16 +186,23 @@ pub(crate) fn recover(
     Ok(Some(history))
 }
 
-fn log_without_snapshot(files: &Files, first: Zxid) -> Error {
-    Error::NeedsRepair {
+fn log_without_snapshot(files: &Files, first: Zxid) -> Result<Error> {
+    let is_own_log = files.exists(Dir::Log, log_marker::MARKER)?
+        || !files.exists(Dir::Data, log_marker::MARKER_REQUIRED)?;
+    let advice = if is_own_log && may_start_history(files, first)? {
+        "If this log has the whole history, as after light use of Apache ZooKeeper 3.4, set \
+         snapshot.trust.empty=true"
+    } else {
+        "The log alone is not enough, because it may lack the start of the history"
+    };
+    Ok(Error::NeedsRepair {
         path: files.path(Dir::Log, &segment::name(first)),
         what: format!(
             "found a log, but no snapshot in {} to replay it on. Either dataDir is wrong or the \
-             snapshots were lost. Check dataDir. If Apache ZooKeeper 3.4 wrote this log and has \
-             never taken a snapshot, set snapshot.trust.empty=true",
+             snapshots were lost. Check dataDir. {advice}",
             files.path(Dir::Data, "").display()
         ),
-    }
+    })
 }
 
 /// Returns the zxid of the last record in the given log files.

@@ -69,8 +69,32 @@ fn log_without_a_snapshot_is_opened_only_if_trusted_and_complete() {
         lost.path().join("version-2/zab-log-exists"),
     )
     .unwrap();
-    expect(&lost, TRUST, 3, "no snapshot");
-    expect(&with_files(&["log.15"]), TRUST, 3, "no snapshot");
+    for home in [lost, with_files(&["log.15"])] {
+        assert!(!expect(&home, TRUST, 3, "no snapshot").contains("snapshot.trust.empty=true"));
+    }
+}
+
+#[test]
+fn own_log_without_its_data_directory_is_opened_only_if_trusted_and_complete() {
+    let home = with_files(&[]);
+    let logs = home.path().join("logs/version-2");
+    fs::create_dir_all(&logs).unwrap();
+    for name in ["log.1", "log.15"] {
+        fs::copy(Path::new(RECORDED).join(name), logs.join(name)).unwrap();
+    }
+    let lose_data = || {
+        fs::remove_dir_all(home.path().join("version-2")).unwrap();
+        fs::create_dir(home.path().join("version-2")).unwrap();
+    };
+    let (separate, trusted) = ("dataLogDir=logs\n", &format!("dataLogDir=logs\n{TRUST}"));
+    let znodes = |log: String| log.split(' ').find(|it| it.contains("znodes=")).map(str::to_owned);
+    let before = znodes(expect(&home, trusted, 0, ""));
+    lose_data();
+    expect(&home, separate, 3, "set snapshot.trust.empty=true");
+    assert_eq!(znodes(expect(&home, trusted, 0, "")), before);
+    lose_data();
+    fs::remove_file(logs.join("log.1")).unwrap();
+    expect(&home, trusted, 3, "may lack the start of the history");
 }
 
 #[test]
