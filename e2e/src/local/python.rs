@@ -45,6 +45,14 @@ pub fn with_chdb() -> Result<String> {
     install("chdb-core", CHDB, &[]).context("failed to install chdb from PyPI")
 }
 
+/// Like [`with_chdb`], for a long-term release of ClickHouse that crashes on an unknown error code.
+///
+/// # Errors
+/// Fails if Python is missing, or if the installation fails.
+pub fn with_older_chdb() -> Result<String> {
+    install("chdb-core", "26.3.0", &[]).context("failed to install chdb from PyPI")
+}
+
 fn install(name: &str, version: &str, others: &[&str]) -> Result<String> {
     let (directory, _lock) = lock_cache_entry(&format!("{name}-{version}"))?;
     let python = directory.join("bin/python");

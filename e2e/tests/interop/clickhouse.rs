@@ -1,6 +1,8 @@
 //! Runs ClickHouse's own client, which chdb embeds, against servers with Keeper's extensions.
 
 use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::SocketAddr;
+use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
@@ -8,7 +10,8 @@ use client::{Acl, CreateMode, Watch};
 use e2e::kubernetes::lab::series;
 use e2e::local::clients::Clients;
 use e2e::local::ensemble::Ensemble;
-use e2e::local::python::with_chdb;
+use e2e::local::proxy::LocalProxy;
+use e2e::local::python::{with_chdb, with_older_chdb};
 use e2e::local::server::Kind::{Java, Zab};
 use e2e::local::server::{TIMEOUT, write_file};
 use e2e::repository;
@@ -27,7 +30,16 @@ struct ClickHouse {
 impl ClickHouse {
     /// Starts it with further `settings` in the `zookeeper` section.
     fn start(ensemble: &Ensemble, settings: &str) -> Result<Self> {
-        let (address, directory) = (ensemble.running(1)?.client_address(), ensemble.directory());
+        let address = ensemble.running(1)?.client_address();
+        Self::start_at(&with_chdb()?, address, ensemble.directory(), settings)
+    }
+
+    fn start_at(
+        python: &str,
+        address: SocketAddr,
+        directory: &Path,
+        settings: &str,
+    ) -> Result<Self> {
         let (host, port) = (address.ip(), address.port());
         let config = format!(
             "<clickhouse>\
@@ -37,7 +49,7 @@ impl ClickHouse {
              </clickhouse>"
         );
         let mut process = Command::new("timeout")
-            .args(["--kill-after=5", "600", &with_chdb()?])
+            .args(["--kill-after=5", "600", python])
             .arg(repository().join("e2e/clickhouse/session.py"))
             .arg(directory.join("clickhouse"))
             .arg(write_file(directory, "clickhouse.xml", config)?)
@@ -137,6 +149,28 @@ fn read_of_100_000_keys_succeeds_and_a_write_of_that_size_fails() -> Result<()> 
     clickhouse.query(&insert(30_000)).unwrap_err();
     assert_eq!(clickhouse.query(sum)?, "100000");
     assert_eq!(metric(&ensemble, sessions)?, sessions_before);
+    Ok(())
+}
+
+#[test]
+fn full_tree_fails_a_query_of_a_release_that_lacks_the_code_for_quotas() -> Result<()> {
+    for (lines, is_proxied) in [("", false), (ENABLED, false), ("", true), (ENABLED, true)] {
+        let lines = format!("{lines}zab.treeBytes=1048576\n");
+        let mut ensemble = Ensemble::with_lines("clickhouse-full", &[Zab; 2], &lines)?;
+        ensemble.serve(&[1, 2])?;
+        wait_for_flags(&ensemble, lines.starts_with(ENABLED))?;
+        let proxy = LocalProxy::start(&ensemble.addresses(&[1, 2]))?;
+        let address = if is_proxied { proxy.address.clone() } else { ensemble.address(1) };
+        let (python, directory) = (with_older_chdb()?, ensemble.directory());
+        let mut clickhouse = ClickHouse::start_at(&python, address.parse()?, directory, "")?;
+        clickhouse
+            .query("CREATE TABLE map (k UInt8, v String) ENGINE = KeeperMap('/m') PRIMARY KEY k")?;
+        let insert = |key| format!("INSERT INTO map SELECT {key}, repeat('v', 400000)");
+        let refusal = (0..9).find_map(|key| clickhouse.query(&insert(key)).err());
+        let refusal = refusal.context("the tree is not full")?.to_string();
+        ensure!(refusal.contains("Bad arguments"), "{refusal}");
+        assert_eq!(clickhouse.query("SELECT length(v) FROM map WHERE k = 0")?, "400000");
+    }
     Ok(())
 }
 

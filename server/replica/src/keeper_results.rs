@@ -1,10 +1,10 @@
-//! Matches the operations of a request with the results of its multi transaction.
+//! Adapts results to ClickHouse, and matches the operations of a request with those of its multi.
 //!
 //! The leader turns a write of Keeper's extensions into ordinary members: a check if it changes
 //! nothing, and any number of deletes followed by a check for a recursive removal.
 
-use jute::OpCode;
 use jute::keeper::{KeeperWrite, Member};
+use jute::{ErrorCode, OpCode};
 use tree::TxnResult;
 
 use crate::request::Request;
@@ -42,4 +42,20 @@ pub(crate) fn for_client(request: &Request, result: &TxnResult) -> Option<TxnRes
         _ => result.clone(),
     });
     if request.op == OpCode::Multi { Some(TxnResult::Multi(each.collect())) } else { each.next() }
+}
+
+/// Returns a failed `result` with only codes that ClickHouse knows. It crashes on any other code.
+/// After `BadArguments`, it fails the query and keeps its session.
+pub(crate) fn with_known_codes(result: &TxnResult) -> Option<TxnResult> {
+    match result {
+        // These are the codes that ZooKeeper has added since release 3.4.
+        TxnResult::Error { code: ..=-120 | -14..=-12 } => {
+            Some(TxnResult::Error { code: ErrorCode::BadArguments.code() })
+        }
+        TxnResult::Multi(results) if matches!(results.first(), Some(TxnResult::Error { .. })) => {
+            let each = results.iter().map(|it| with_known_codes(it).unwrap_or_else(|| it.clone()));
+            Some(TxnResult::Multi(each.collect()))
+        }
+        _ => None,
+    }
 }

@@ -14,8 +14,10 @@ use super::state::ShardState;
 use crate::buffers::output_buffer::Body;
 use crate::cost::{BYTES_PER_COST_UNIT, IDENTITY_BYTES_PER_COST_UNIT, READ_COST};
 use crate::io::Outcome;
-use crate::keeper_results::for_client;
-use crate::reads::{ReadContext, ReadResponses, ReadSizes, decode_record, is_large_read};
+use crate::keeper_results::{for_client, with_known_codes};
+use crate::reads::{
+    KeeperUse, ReadContext, ReadResponses, ReadSizes, decode_record, is_large_read,
+};
 use crate::request::Request;
 
 /// The zxid in the response to an unknown opcode, as in Apache ZooKeeper.
@@ -353,22 +355,30 @@ impl ShardState {
             return self.close(connection);
         }
         let before = connection.output.allocated_bytes();
-        self.respond(connection, xid, zxid.0, |response| match outcome {
-            Outcome::Txn(TxnResult::Error { code }) => {
-                Err(ErrorCode::from_code(*code).unwrap_or(ErrorCode::SystemError))
+        let adapted = match outcome {
+            Outcome::Txn(result) if connection.keeper != KeeperUse::None => {
+                with_known_codes(result).map(Outcome::Txn)
             }
-            Outcome::Txn(result) => {
-                let for_keeper = tree.is_keeper_enabled().then(|| for_client(request, result));
-                for_keeper.flatten().as_ref().unwrap_or(result).encode_body(response.out);
-                Ok(())
+            _ => None,
+        };
+        self.respond(connection, xid, zxid.0, |response| {
+            match adapted.as_ref().unwrap_or(outcome) {
+                Outcome::Txn(TxnResult::Error { code }) => {
+                    Err(ErrorCode::from_code(*code).unwrap_or(ErrorCode::SystemError))
+                }
+                Outcome::Txn(result) => {
+                    let for_keeper = tree.is_keeper_enabled().then(|| for_client(request, result));
+                    for_keeper.flatten().as_ref().unwrap_or(result).encode_body(response.out);
+                    Ok(())
+                }
+                // `sync` echoes the requested path without validating it.
+                Outcome::Synced => {
+                    let requested: PathRequest<'_> = decode_record(&mut Reader::new(body))?;
+                    requested.encode(response.out);
+                    Ok(())
+                }
+                Outcome::Error(code) => Err(*code),
             }
-            // `sync` echoes the requested path without validating it.
-            Outcome::Synced => {
-                let requested: PathRequest<'_> = decode_record(&mut Reader::new(body))?;
-                requested.encode(response.out);
-                Ok(())
-            }
-            Outcome::Error(code) => Err(*code),
         });
         self.memory_growth.add(connection.output.allocated_bytes() - before);
         self.sample_write(connection, request, outcome, self.activity.responses.last);
