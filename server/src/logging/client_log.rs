@@ -46,7 +46,7 @@ pub(crate) fn operation(subject: Subject) -> String {
         Subject::Reconnect => "Reconnect",
         Subject::Event => "WatchEvent",
         Subject::Watch(WatchKind::Data) => "DataWatch",
-        Subject::Watch(WatchKind::Child) => "ChildWatch",
+        Subject::Watch(WatchKind::Child | WatchKind::ChildData) => "ChildWatch",
         Subject::Watch(WatchKind::Persistent) => "PersistentWatch",
         Subject::Watch(WatchKind::PersistentRecursive) => "RecursiveWatch",
         Subject::Ephemeral => "Ephemeral",

@@ -8,8 +8,8 @@ use jute::data::{Acl, Stat};
 use jute::keeper::{
     KeeperRead, KeeperReads, KeeperWrite, Member, Members, RemoveRecursiveRequest, XID_64_VERSION,
 };
-use jute::multi::{END, MultiHeader, MultiResponse, MultiResult};
-use jute::request::{CreateRequest, GivenAcl, SetDataRequest};
+use jute::multi::{END, MultiHeader, MultiOp, MultiResponse, MultiResult};
+use jute::request::{CheckVersionRequest, CreateRequest, GivenAcl, SetDataRequest};
 use jute::response::{GetDataResponse, ListResponse, PathResponse};
 use jute::{Decode as _, ErrorCode, OpCode, Reader};
 use testkit::frames;
@@ -169,4 +169,48 @@ fn client_with_64_bit_xids_gets_each_back() {
     let xids = [1 << 40, 1 << 41, -2, -1, 3, i64::MAX];
     assert_eq!(replies, xids.map(|xid| (xid, xid == 1 << 41)));
     assert!(output.is_empty());
+}
+
+#[test]
+fn full_tree_gives_only_clickhouse_a_code_that_its_older_releases_know() {
+    for lines in ["", ENABLED] {
+        let server = Server::start(&format!("{lines}zab.treeBytes=1048576"));
+        let (mut session, value) = (Session::anonymous(&server), "v".repeat(500_000));
+        let mut fill = |number: u32| {
+            session.create(&format!("/{number}"), &[Acl::OPEN])?;
+            session.set_data(&format!("/{number}"), &value)
+        };
+        assert_eq!((0..9).find_map(|it| fill(it).err()), Some(ErrorCode::QuotaExceeded));
+        let set = SetDataRequest { path: "/".into(), data: Some(value.as_bytes()), version: -1 };
+        let check = CheckVersionRequest { path: "/".into(), version: -1 };
+        let multi = [MultiOp::Check(check), MultiOp::SetData(set)].map(Member::Standard);
+        for code in [ErrorCode::QuotaExceeded, ErrorCode::BadArguments] {
+            assert_eq!(session.set_data("/", &value), Err(code));
+            let body = session.call(OpCode::Multi, &Members(&multi)).unwrap();
+            let results = MultiResponse::decode_all(&body).unwrap().results;
+            assert_eq!(results, [0, code.code()].map(MultiResult::Error));
+            assert_eq!(session.delete("/missing"), Err(ErrorCode::NoNode));
+            assert_eq!(data(&mut session, "/keeper/feature_flags").is_ok(), lines == ENABLED);
+        }
+    }
+}
+
+#[test]
+fn only_the_watch_of_a_list_with_data_fires_for_the_data_of_a_child() {
+    let server = Server::start(ENABLED);
+    let mut session = Session::anonymous(&server);
+    create_all(&mut session, &["/a", "/a/b", "/a/b/c"].map(String::from));
+    let list = |op| KeeperRead { watch: true, with_data: true, ..KeeperRead::new(op, "/a".into()) };
+    let (with_data, names) =
+        (list(OpCode::FilteredListWithStatsAndData), list(OpCode::FilteredList));
+    session.call(names.op, &names).unwrap();
+    session.set_data("/a/b", "1").unwrap();
+    session.call(with_data.op, &with_data).unwrap();
+    ["/a", "/a/b/c"].iter().for_each(|path| session.set_data(path, "2").unwrap());
+    assert_eq!(session.take_events(), [""; 0]);
+    (0..2).for_each(|_| session.set_data("/a/b", "3").unwrap());
+    assert_eq!(session.take_events(), ["/a"]);
+    session.call(with_data.op, &with_data).unwrap();
+    session.create("/a/d", &[Acl::OPEN]).unwrap();
+    assert_eq!(session.take_events(), ["/a"]);
 }

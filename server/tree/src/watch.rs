@@ -41,7 +41,7 @@ use jute::data::permission;
 use jute::event::EventType;
 
 pub use self::kinds::WatchKind;
-use self::kinds::{ALL_KINDS, ANCESTOR_KINDS, CHILD_KINDS, KINDS, Kinds, own_event};
+use self::kinds::{ALL_KINDS, ANCESTOR_KINDS, KINDS, Kinds, own_event, parent_kinds};
 use self::pair_set::PairSet;
 use self::path_arena::PathId;
 use self::path_table::{PathTable, path_bytes};
@@ -97,15 +97,15 @@ struct Target(u64);
 
 impl Target {
     fn new(path: PathId, kind: WatchKind) -> Self {
-        Self(u64::from(path.0) << 2 | kind as u64)
+        Self(u64::from(path.0) << 3 | kind as u64)
     }
 
     const fn path(self) -> PathId {
-        PathId((self.0 >> 2) as u32)
+        PathId((self.0 >> 3) as u32)
     }
 
     const fn kind(self) -> WatchKind {
-        KINDS[(self.0 & 3) as usize]
+        KINDS[(self.0 & 7) as usize]
     }
 }
 
@@ -146,8 +146,8 @@ pub struct WatchTable {
     watchers: WatcherTotals,
     /// The number of watches of all kinds.
     count: usize,
-    /// The number of recursive watches. While it is 0, an event skips the lookup of ancestors.
-    recursive: usize,
+    /// The number of watches of each kind. An event skips the lookups for kinds that have none.
+    by_kind: [usize; KINDS.len()],
     filter: Option<WatchFilter>,
 }
 
@@ -190,7 +190,7 @@ impl WatchTable {
         self.watchers.update(watcher.0, |bytes| bytes + WATCH_BYTES + path_bytes(path.len()));
         self.count += 1;
         self.count_in_filter(target, 1);
-        self.recursive += usize::from(kind == WatchKind::PersistentRecursive);
+        self.by_kind[kind as usize] += 1;
     }
 
     /// Returns the target of a watch, or `None` if the watch is not set.
@@ -247,18 +247,20 @@ impl WatchTable {
         let (mut triggered, mut parent) = (Vec::new(), None);
         let hash = self.paths.hashing.for_each_ancestor(path, |ancestor, hash| {
             parent = Some((ancestor, hash));
-            if self.recursive > 0 {
+            if self.by_kind[WatchKind::PersistentRecursive as usize] > 0 {
                 self.collect(ancestor, hash, ANCESTOR_KINDS, &mut triggered);
             }
         });
         self.collect(path, hash, kinds, &mut triggered);
         let event = WatchEvent { event, path, zxid, cost: 0, acl: &change.acl };
         self.notify_watchers(event, &mut triggered, notify);
-        if change.kind != ChangeKind::DataChanged
+        let is_data = change.kind == ChangeKind::DataChanged;
+        if (!is_data || self.by_kind[WatchKind::ChildData as usize] > 0)
             && let Some((path, hash)) = parent
         {
-            self.collect(path, hash, CHILD_KINDS, &mut triggered);
-            let (event, acl) = (EventType::NodeChildrenChanged, &change.parent_acl);
+            self.collect(path, hash, parent_kinds(change.kind), &mut triggered);
+            let acl = if is_data { &change.acl } else { &change.parent_acl };
+            let event = EventType::NodeChildrenChanged;
             let event = WatchEvent { event, path, zxid, cost: 0, acl };
             self.notify_watchers(event, &mut triggered, notify);
         }
@@ -320,7 +322,7 @@ impl WatchTable {
         self.start_zxids.remove((target.0, watcher.0));
         self.count -= 1;
         self.count_in_filter(target, -1);
-        self.recursive -= usize::from(target.kind() == WatchKind::PersistentRecursive);
+        self.by_kind[target.kind() as usize] -= 1;
         let length = self.paths.length(target.path());
         if self.watches_on(target.path(), ALL_KINDS).next().is_none() {
             self.paths.remove(target.path());
@@ -379,7 +381,7 @@ impl WatchTable {
 
     /// Returns the targets of a watcher's watches on the paths with an id of at least `first`.
     fn targets_from(&self, watcher: WatcherId, first: u64) -> impl Iterator<Item = Target> {
-        let pairs = self.by_watcher.pairs_from((watcher.0, first.saturating_mul(4)));
+        let pairs = self.by_watcher.pairs_from((watcher.0, first.saturating_mul(8)));
         pairs.map_while(move |(owner, target)| (owner == watcher.0).then_some(Target(target)))
     }
 }

@@ -74,6 +74,7 @@ impl KeeperReader {
                 Some(
                     (OpCode::Exists, Ok(_) | Err(ErrorCode::NoNode)) | (OpCode::GetData, Ok(_)),
                 ) => Some(WatchKind::Data),
+                Some((OpCode::FilteredListWithStatsAndData, Ok(_))) => Some(WatchKind::ChildData),
                 Some((_, Ok(_))) => Some(WatchKind::Child),
                 Some((_, Err(_))) | None => None,
             };

@@ -136,12 +136,17 @@ impl ShardState {
         let table = std::mem::take(&mut self.watches);
         let (mut watches, mut bytes) = (Vec::new(), 0);
         for (_, kind, path) in table.watches_from(watcher(connection.id), 0) {
+            let Some(kind) = to_wire(kind) else {
+                // The client then reads the children again, and sets the watch on the next server.
+                self.send_missed(connection, EventType::NodeChildrenChanged, path);
+                continue;
+            };
             if bytes > 0 && bytes + path.len() > bytes_max {
                 self.send_move(connection, &Message::Watches(std::mem::take(&mut watches)));
                 bytes = 0;
             }
             bytes += WATCH_HEADER_BYTES + path.len();
-            watches.push(Watch { kind: to_wire(kind), path });
+            watches.push(Watch { kind, path });
         }
         if !watches.is_empty() {
             self.send_move(connection, &Message::Watches(watches));
@@ -203,12 +208,14 @@ impl ShardState {
     }
 }
 
-const fn to_wire(kind: WatchKind) -> WatchType {
+/// Returns `None` for a kind that cannot move, because not every release knows it.
+const fn to_wire(kind: WatchKind) -> Option<WatchType> {
     match kind {
-        WatchKind::Data => WatchType::Data,
-        WatchKind::Child => WatchType::Child,
-        WatchKind::Persistent => WatchType::Persistent,
-        WatchKind::PersistentRecursive => WatchType::PersistentRecursive,
+        WatchKind::Data => Some(WatchType::Data),
+        WatchKind::Child => Some(WatchType::Child),
+        WatchKind::Persistent => Some(WatchType::Persistent),
+        WatchKind::PersistentRecursive => Some(WatchType::PersistentRecursive),
+        WatchKind::ChildData => None,
     }
 }
 

@@ -55,7 +55,7 @@ impl Shard {
                     return (page, Some(WatchCursor { connection: *id, position }));
                 }
                 bytes += PAGE_ENTRY_BYTES + path.len();
-                if kind != WatchKind::Child {
+                if !matches!(kind, WatchKind::Child | WatchKind::ChildData) {
                     page.push((session, path.into()));
                     listed = Some(position);
                 }
@@ -290,16 +290,17 @@ impl ShardState {
         match list.rearm(tree, since, path, connection.read_ids()) {
             Rearmed::Armed(kind) => self.watch(kind, path, connection, zxid),
             Rearmed::Dropped => {}
-            Rearmed::Missed(event) => {
-                write_event(&mut connection.output, SYNTHETIC_EVENT_ZXID, event, |body| {
-                    path.encode(body.out)
-                });
-                self.count_event(connection, path, EVENT_HEADER_BYTES + path.len());
-                self.memory_growth.add(EVENT_HEADER_BYTES + path.len());
-                self.count_sent(connection, 1);
-            }
+            Rearmed::Missed(event) => self.send_missed(connection, event, path),
         }
         Ok(())
+    }
+
+    /// Sends an event that belongs to no transaction.
+    pub(super) fn send_missed(&mut self, to: &mut Connection, event: EventType, path: &str) {
+        write_event(&mut to.output, SYNTHETIC_EVENT_ZXID, event, |body| path.encode(body.out));
+        self.count_event(to, path, EVENT_HEADER_BYTES + path.len());
+        self.memory_growth.add(EVENT_HEADER_BYTES + path.len());
+        self.count_sent(to, 1);
     }
 
     fn add_watch(
@@ -328,12 +329,13 @@ impl ShardState {
         action: WatchAction,
     ) -> Result<(), ErrorCode> {
         let kinds: &[WatchKind] = match WatcherType::from_code(request.watcher_type) {
-            Some(WatcherType::Children) => &[WatchKind::Child],
+            Some(WatcherType::Children) => &[WatchKind::Child, WatchKind::ChildData],
             Some(WatcherType::Data) => &[WatchKind::Data],
             Some(WatcherType::Persistent) => &[WatchKind::Persistent],
             Some(WatcherType::PersistentRecursive) => &[WatchKind::PersistentRecursive],
             Some(WatcherType::Any) => &[
                 WatchKind::Child,
+                WatchKind::ChildData,
                 WatchKind::Data,
                 WatchKind::Persistent,
                 WatchKind::PersistentRecursive,

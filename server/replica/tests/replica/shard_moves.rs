@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 
 use bytes::BytesMut;
+use jute::keeper::KeeperRead;
 use jute::moves::{self, GoAway, Message, Watch, WatchType};
 use jute::request::{AuthPacket, RequestHeader, xid};
 use jute::txn::{Txn, TxnHeader};
@@ -210,6 +211,20 @@ fn go_away_waits_for_the_events_of_all_changes_in_the_tree() {
     assert_eq!(it.run(9), ["event 2", "Persistent /", "GoAway 2"]);
     it.change(1);
     assert!(it.run(9).is_empty() && it.shard.is_closing(ID));
+}
+
+#[test]
+fn watch_on_the_data_of_children_fires_in_place_of_moving() {
+    let mut it = Fixture::proxied(GLOBAL);
+    it.tree.set_keeper(Some(tree::keeper::KeeperInfo::default()));
+    let op = OpCode::FilteredListWithStatsAndData;
+    it.request(1, op.code(), &KeeperRead { watch: true, ..KeeperRead::new(op, "/".into()) });
+    while it.shard.has_active_read() {
+        it.shard.run_read_chunk(&it.tree);
+    }
+    assert_eq!(it.run(9).len(), 1);
+    it.core(ShardOutput::Draining);
+    assert_eq!(it.run(9), ["event -1", "GoAway 1"]);
 }
 
 #[test]

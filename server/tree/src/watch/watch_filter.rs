@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicIsize, AtomicU16};
 
-use super::kinds::{ANCESTOR_KINDS, CHILD_KINDS, KINDS, Kinds, WatchKind, own_event};
+use super::kinds::{ANCESTOR_KINDS, KINDS, Kinds, WatchKind, own_event, parent_kinds};
 use super::path_hashing::PathHashing;
-use crate::change::{Change, ChangeKind};
+use crate::change::Change;
 
 /// The counters for data watches, which are the most numerous, and for each other kind. Both are
-/// powers of two. A filter takes 176 KiB.
+/// powers of two. A filter takes 192 KiB.
 const DATA_SLOTS: usize = 1 << 16;
 const OTHER_SLOTS: usize = 1 << 13;
 
@@ -66,10 +66,10 @@ impl WatchFilter {
         let (mut is_below_watch, mut parent) = (false, None);
         let hash = PathHashing::new(self.0.hash_seed).for_each_ancestor(&change.path, |_, hash| {
             is_below_watch |= has(ANCESTOR_KINDS, hash);
-            parent = (change.kind != ChangeKind::DataChanged).then_some(hash);
+            parent = Some(hash);
         });
         is_below_watch
             || has(own_event(change.kind).1, hash)
-            || parent.is_some_and(|hash| has(CHILD_KINDS, hash))
+            || parent.is_some_and(|hash| has(parent_kinds(change.kind), hash))
     }
 }

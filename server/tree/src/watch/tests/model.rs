@@ -36,25 +36,28 @@ impl Model {
             ChangeKind::DataChanged => EventType::NodeDataChanged,
             ChangeKind::Deleted => EventType::NodeDeleted,
         };
-        let mut events = self.trigger(event, &change.path, change.zxid, closed);
-        if change.kind != ChangeKind::DataChanged
-            && let Some(parent) = path::parent(&change.path)
-        {
-            events.extend(self.trigger(
-                EventType::NodeChildrenChanged,
-                parent,
-                change.zxid,
-                closed,
-            ));
+        let mut events = self.trigger(event, &change.path, change, closed);
+        if let Some(parent) = path::parent(&change.path) {
+            events.extend(self.trigger(EventType::NodeChildrenChanged, parent, change, closed));
         }
         events
     }
 
-    fn trigger(&mut self, event: EventType, at: &str, zxid: i64, closed: WatcherId) -> Vec<Event> {
+    fn trigger(
+        &mut self,
+        event: EventType,
+        at: &str,
+        by: &Change,
+        closed: WatcherId,
+    ) -> Vec<Event> {
         let is_child_event = event == EventType::NodeChildrenChanged;
         let mut costs = BTreeMap::new();
         self.0.retain(|(watcher, path, kind), set_at| {
             let matches = match kind {
+                WatchKind::ChildData => {
+                    path == at && (is_child_event || event == EventType::NodeDeleted)
+                }
+                _ if is_child_event && by.kind == ChangeKind::DataChanged => false,
                 WatchKind::Data => path == at && !is_child_event,
                 WatchKind::Child => {
                     path == at && (is_child_event || event == EventType::NodeDeleted)
@@ -64,11 +67,12 @@ impl Model {
                     !is_child_event && (path == at || path::ancestors(at).any(|it| it == path))
                 }
             };
-            if !matches || zxid <= *set_at {
+            if !matches || by.zxid <= *set_at {
                 return true;
             }
             *costs.entry(*watcher).or_insert(0) += 1;
-            *watcher != closed && !matches!(kind, WatchKind::Data | WatchKind::Child)
+            *watcher != closed
+                && matches!(kind, WatchKind::Persistent | WatchKind::PersistentRecursive)
         });
         costs.into_iter().map(|(watcher, cost)| (watcher, event, at.to_owned(), cost)).collect()
     }
