@@ -81,6 +81,43 @@ fn standby_uses_the_tls_and_sasl_credentials_of_its_source() {
     move_in(&mut source, &words, |_, _, _| Ok(())).unwrap();
 }
 
+#[test]
+fn command_promotes_the_most_advanced_server_and_needs_force_to_leave_one_out() -> Result<()> {
+    let (mut source, clients) = (Ensemble::new("standby-command", &[Zab; 3])?, Clients::new()?);
+    source.serve(&ALL)?;
+    let mut standby = Standby::new(&source);
+    standby.direct("follow=1")?;
+    standby.servers = IDS.iter().map(|id| standby.start(*id)).collect::<Result<_>>()?;
+    standby.wait_for_phase("following")?;
+    standby.ensure_refused("promote", &standby.servers, "has no line `# operator: detach=N`")?;
+    standby.run_step(&["detach", "--force"], &standby.servers)?;
+    standby.wait_for("the probes", |it| {
+        it["phase"] == "detached"
+            && it["source"][2]["state"] == "answers"
+            && it["source"][1]["state"] == "answers"
+    })?;
+    standby.ensure_refused("promote", &standby.servers, "cancel with follow=2")?;
+    standby.direct("follow=2")?;
+    standby.wait_for_phase("following")?;
+
+    standby.servers[0].kill()?;
+    let client = clients.connect(&standby.servers[1].client_address().to_string())?.0;
+    clients.wait(client.create("/last", b"", &[Acl::OPEN], CreateMode::Persistent))?;
+    ALL.iter().try_for_each(|id| source.kill(*id))?;
+    standby.ensure_refused("detach", &standby.servers, "cannot ask")?;
+    standby.servers[0] = standby.start(IDS[0])?;
+    standby.run_step(&["detach"], &standby.servers)?;
+    standby.wait_for_phase("detached")?;
+    standby.ensure_refused("promote", &standby.servers[..2], "may be on server 103")?;
+    standby.run_step(&["promote", "--force"], &standby.servers[..2])?;
+    for server in &mut standby.servers {
+        server.wait_until_serving()?;
+        let reader = clients.connect(&server.client_address().to_string())?.0;
+        clients.wait(reader.get_data("/last", Watch::No))?;
+    }
+    Ok(())
+}
+
 /// Runs the whole procedure. `words` names the credentials for the source. `meanwhile` runs while
 /// the standby follows.
 fn move_in(
@@ -95,6 +132,7 @@ fn move_in(
     standby.servers = IDS.iter().map(|id| standby.start(*id)).collect::<Result<_>>()?;
     standby.wait_for_phase("following")?;
     standby.ensure_only_own_client_ports(&clients)?;
+    standby.ensure_refused("detach", &standby.servers, "may still have a quorum")?;
 
     // The session starts on the source, and moves to the standby with its derived password.
     let addresses = format!("{},{}", source.address(1), standby.addresses());
@@ -194,16 +232,15 @@ impl Standby {
         self.ports.map(|[_, _, client]| format!("127.0.0.1:{client}")).join(",")
     }
 
-    fn write_members(&self, mut text: String, voter: Option<u8>, directive: &str) -> Result<()> {
+    fn direct(&self, directive: &str) -> Result<()> {
+        let mut text = self.source.clone();
         for (id, [quorum, election, client]) in IDS.into_iter().zip(self.ports) {
-            let role = if voter == Some(id) { "participant" } else { "observer" };
-            writeln!(text, "server.{id}=127.0.0.1:{quorum}:{election}:{role};127.0.0.1:{client}")?;
+            writeln!(
+                text,
+                "server.{id}=127.0.0.1:{quorum}:{election}:observer;127.0.0.1:{client}"
+            )?;
         }
         write_file(&self.directory, "members", format!("{text}# operator: {directive}\n")).map(drop)
-    }
-
-    fn direct(&self, directive: &str) -> Result<()> {
-        self.write_members(self.source.clone(), None, directive)
     }
 
     /// Waits until the `standby` field of each server's status satisfies `predicate`.
@@ -222,20 +259,28 @@ impl Standby {
         self.wait_for(phase, |standby| standby["phase"] == phase)
     }
 
+    /// Runs `zab standby` for these servers, and installs the file that it prints. The binary is
+    /// `ZAB_CLI` if that is set, or else `target/release/zab`.
+    fn run_step(&self, words: &[&str], servers: &[Server]) -> Result<()> {
+        let default = || e2e::repository().join("target/release/zab");
+        let binary = std::env::var_os("ZAB_CLI").map_or_else(default, PathBuf::from);
+        let mut command = testkit::process::command(binary);
+        command.arg("standby").args(words).arg(self.directory.join("members"));
+        let output =
+            command.args(servers.iter().map(|it| it.http_address().to_string())).output()?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        write_file(&self.directory, "members", output.stdout).map(drop)
+    }
+
+    fn ensure_refused(&self, step: &str, servers: &[Server], reason: &str) -> Result<()> {
+        let refusal = self.run_step(&[step, "--wait=1ms"], servers).err().context("not refused")?;
+        ensure!(refusal.to_string().contains(reason), "{refusal}");
+        Ok(())
+    }
+
     fn promote(&self) -> Result<()> {
-        self.wait_for("the source to refuse connections", |standby| {
-            (0..ALL.len()).all(|index| standby["source"][index]["state"] == "refuses")
-        })?;
-        self.direct("detach=1")?;
-        let reports = self.wait_for_phase("detached")?;
-        let history = |report: &Value| {
-            let zxid = report["history"]["zxid"].as_str()?.strip_prefix("0x")?;
-            Some((report["history"]["epoch"].as_u64()?, u64::from_str_radix(zxid, 16).ok()?))
-        };
-        let voter = IDS.into_iter().zip(&reports).max_by_key(|(_, report)| history(report));
-        let epoch = reports.iter().filter_map(|report| report["accepted_epoch"].as_u64()).max();
-        let version = ((epoch.context("no accepted epoch")? + 10_000) << 32) - 1;
-        self.write_members(format!("version={version:x}\n"), voter.map(|it| it.0), "promote=1")
+        self.run_step(&["detach"], &self.servers)?;
+        self.run_step(&["promote"], &self.servers)
     }
 
     fn make_all_voters(&self, clients: &Clients) -> Result<()> {

@@ -4,6 +4,7 @@ use clap::{CommandFactory, Subcommand};
 
 use crate::{
     backup, clients, completion, connection, data, files, kubernetes, proxy, restore, shell,
+    standby,
 };
 
 /// Reads and changes znodes, takes and restores backups, inspects a server's files, and operates
@@ -37,6 +38,8 @@ pub(crate) enum Command {
     Backup(backup::Command),
     /// Restore a backup into a data directory, or a subtree into a running ensemble
     Restore(Box<restore::Options>),
+    /// Print the member files that promote a standby without Kubernetes
+    Standby(standby::Command),
     #[command(flatten)]
     Files(files::Command),
     #[command(flatten)]

@@ -28,6 +28,7 @@ mod backup;
 mod clients;
 mod proxy;
 mod restore;
+mod standby;
 
 mod arguments;
 mod run;

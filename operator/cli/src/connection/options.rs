@@ -200,7 +200,7 @@ fn discover() -> Result<Endpoint> {
     }
 }
 
-fn duration(text: &str) -> Result<Duration> {
+pub(crate) fn duration(text: &str) -> Result<Duration> {
     let parsed = text.parse::<jiff::SignedDuration>().ok();
     // The protocol has 31 bits for a timeout in milliseconds.
     let is_usable = |it: &Duration| (1..=i32::MAX as u128).contains(&it.as_millis());
