@@ -54,14 +54,14 @@ fn table_drops_paths_and_watchers_without_watches() {
             table.add(kind, "/b", watcher, 0);
         }
     }
-    assert_eq!(table.watch_count(), 400);
+    assert_eq!(table.watch_count(), 500);
     assert!(table.remove(WatchKind::Data, "/b", WatcherId(3)));
     assert!(!table.remove(WatchKind::Data, "/b", WatcherId(3)));
     assert_eq!(fired(&mut table, &change(1, ChangeKind::Deleted, "/a")).len(), 50);
-    assert_eq!(table.watch_count(), 299);
+    assert_eq!(table.watch_count(), 349);
     (0..50).map(WatcherId).for_each(|watcher| table.remove_watcher(watcher));
     let counts = (table.path_count(), table.watcher_count(), table.watch_count());
-    assert_eq!((counts, table.recursive), ((0, 0, 0), 0));
+    assert_eq!((counts, table.by_kind), ((0, 0, 0), [0; KINDS.len()]));
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn watcher_is_notified_once_and_loses_triggered_watches_when_closed() {
     assert_eq!(notified, [(1, 4), (2, 4)]);
     assert_eq!(table.paths_of(WATCHER), ["/elsewhere"].into());
     assert_eq!(fired(&mut table, &change(2, ChangeKind::Created, "/a/b")), ["2 NodeCreated /a/b"]);
-    assert_eq!((table.watch_count(), table.recursive), (5, 5));
+    assert_eq!((table.watch_count(), table.by_kind), (5, [0, 0, 0, 0, 5]));
 }
 
 #[test]
