@@ -73,3 +73,29 @@ pub(super) fn check(
     );
     Err(Error::new(Location::File(config.members_file().to_owned()), problem))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::directives::StartupDirectives;
+    use super::*;
+
+    #[test]
+    fn lists_are_unrelated_only_without_a_common_address_and_without_an_operator() {
+        let file = "dataDir=/d\ninitLimit=5\nsyncLimit=2\nserver.1=0.0.0.0:1:2;3\n\
+                    server.2=Host:1:2;3\nserver.3=[fd00::1]:1:2;3";
+        let mut config = Config::parse(file.as_bytes()).unwrap();
+        let stored = |line| Members::read(format!("server.1=0.0.0.0:1:2\n{line}").as_bytes());
+        for (line, expected) in [
+            ("server.2=other:1:2;3", true),
+            ("server.2=host:4:5;3", true),
+            ("server.7=host:1:5", false),
+            ("server.2=host:4:2", false),
+            ("server.3=[fd00:0:0:0:0:0:0:1]:1:2", false),
+            ("", false),
+        ] {
+            assert_eq!(are_unrelated(&config, &stored(line).unwrap()), expected, "{line}");
+        }
+        config.directives = Some(StartupDirectives::default());
+        assert!(!are_unrelated(&config, &stored("server.2=other:1:2;3").unwrap()));
+    }
+}
