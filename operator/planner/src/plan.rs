@@ -148,11 +148,10 @@ fn draft(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Clock
         let (_, memory) = memory.observe(desired, &[], None, clock.uptime);
         return plan_without_ensemble(desired, inventory, builder, memory, clock);
     };
-    let ensemble = &state.ensemble;
     let desired = &applied_to(desired, &state, inventory, &mut builder);
     let (Observed { mut servers, observers, sites, view, past }, mut memory) =
         observe(desired, &state, inventory, memory, clock);
-    let all = [&servers[..], &observers].concat();
+    let (ensemble, all) = (&state.ensemble, [&servers[..], &observers].concat());
     let membership = membership::of_site(desired, ensemble, view.voters(&servers), &sites.voters);
     report_problems(desired, &membership, &mut builder);
 

@@ -417,7 +417,9 @@ impl Pass<'_> {
                 // The status of a recreated `ZabCluster` has none yet, and must not turn TLS off.
                 let is_known = endpoint.ca_bundle.is_some()
                     || self.cluster.spec.client_tls() == ClientTlsMode::Disabled;
-                if is_known && problem.reason != UserReason::Paused {
+                // After a restore, the Secret has the addresses before the status does.
+                let has_addresses = self.cluster.status.iter().any(|it| !it.connections.is_empty());
+                if is_known && has_addresses && problem.reason != UserReason::Paused {
                     credentials.refresh(self.window, &api, &endpoint).await?;
                 }
                 let stays_ready =

@@ -7,12 +7,13 @@ use serde_json::{Value, json};
 
 use super::{Object, stateful_set};
 use crate::crd::spec::Storage;
-use crate::model::deadlines::{RETRIES, START};
 use crate::model::desired::Desired;
 use crate::model::ensemble::Member;
 use crate::model::revision::Revision;
-use crate::names;
+use crate::names::{self, POD_NAME_LABEL};
 use crate::observed::inventory::Kind;
+
+const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 
 /// The fields of a server's pod that let another pod pull its image, pass admission and reach the
 /// same nodes.
@@ -43,35 +44,53 @@ pub fn job(
     Object::new(desired, Kind::Job, &build(desired, name, member, &template, &claims))
 }
 
-/// Builds the Job `name`, which needs a node that could run a pod of `template`, other than the
-/// `excluded` ones. It mounts a new volume for each of the `claims`.
+/// What the Job that looks for a node needs, beyond what the server's pod does.
+#[derive(Default)]
+pub struct Needs<'a> {
+    /// The claim templates of the volumes to mount.
+    pub claims: Vec<Value>,
+    /// The pods whose nodes do not count.
+    pub avoided_pods: Vec<&'a str>,
+    /// The only nodes that count, if any are listed.
+    pub nodes: Vec<&'a str>,
+}
+
+/// Builds the Job `name`, which needs a node that could run a pod of `template`.
 pub fn node_job(
     desired: &Desired,
     name: &str,
     member: &Member,
     template: &Value,
-    (claims, excluded): (&[Value], &[&str]),
+    needs: &Needs<'_>,
 ) -> Object {
-    let mut job = build(desired, name, member, template, claims);
-    // A Job that the operator no longer reads must not keep its node or its volumes.
-    job["spec"]["activeDeadlineSeconds"] = json!(START.as_secs());
-    job["spec"]["ttlSecondsAfterFinished"] = json!(RETRIES.as_secs());
+    let mut job = build(desired, name, member, template, &needs.claims);
     let (own, server) = (&mut job["spec"]["template"]["spec"], &template["spec"]);
-    if server["containers"][0]["resources"]["requests"].is_object() {
-        own["containers"][0]["resources"] = server["containers"][0]["resources"].clone();
+    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
+    // Each container of the server's pod gets a stand-in with the same resources.
+    let sidecars = list(&server["initContainers"]).into_iter();
+    let sidecars = sidecars.filter(|it| it["restartPolicy"] == "Always");
+    let containers = list(&server["containers"]).into_iter().chain(sidecars).map(|container| {
+        let mut stand_in = own["containers"][0].clone();
+        stand_in["name"] = container["name"].clone();
+        stand_in["resources"] = container["resources"].clone();
+        stand_in
+    });
+    own["containers"] = containers.collect();
+    for field in ["affinity", "topologySpreadConstraints"] {
+        own[field] = server[field].clone();
     }
-    own["affinity"] = server["affinity"].clone();
-    if !excluded.is_empty() {
-        let node_affinity = &mut own["affinity"]["nodeAffinity"];
-        let required = &mut node_affinity["requiredDuringSchedulingIgnoredDuringExecution"];
-        let mut terms =
-            required["nodeSelectorTerms"].as_array().cloned().unwrap_or(vec![json!({})]);
-        let other = |node| json!({ "key": "metadata.name", "operator": "NotIn", "values": [node] });
-        for term in &mut terms {
-            let fields = term["matchFields"].as_array().cloned().unwrap_or_default();
-            term["matchFields"] = fields.into_iter().chain(excluded.iter().map(other)).collect();
-        }
-        required["nodeSelectorTerms"] = terms.into();
+    // Karpenter adds no node for a pod whose node affinity has names of nodes.
+    if !needs.avoided_pods.is_empty() {
+        let pods = json!({ "key": POD_NAME_LABEL, "operator": "In", "values": needs.avoided_pods });
+        let selector = json!({ "matchExpressions": [pods] });
+        let term = json!({ "topologyKey": "kubernetes.io/hostname", "labelSelector": selector });
+        let terms = &mut own["affinity"]["podAntiAffinity"][REQUIRED];
+        *terms = list(terms).into_iter().chain([term]).collect();
+    }
+    if !needs.nodes.is_empty() {
+        let field = |node| json!({ "key": "metadata.name", "operator": "In", "values": [node] });
+        let terms = needs.nodes.iter().map(|node| json!({ "matchFields": [field(node)] }));
+        own["affinity"]["nodeAffinity"][REQUIRED]["nodeSelectorTerms"] = terms.collect();
     }
     Object::new(desired, Kind::Job, &job)
 }

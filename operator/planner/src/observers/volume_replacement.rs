@@ -88,7 +88,10 @@ pub(super) fn plan_lost(
 ) -> bool {
     let (desired, storage, ages) = (&voters.desired, &state.pool.storage, &voters.ages);
     let servers = &state.servers;
-    let (inventory, pool, is_job_refused) = (observed, Some(&state.pool), false);
+    let (inventory, pool) = (observed, Some(&state.pool));
+    // A pool has no memory of its steps, but its status reports a refused one.
+    let mut conditions = state.recorded.conditions.iter();
+    let is_job_refused = conditions.any(|it| it.reason == Reason::StepFailed.as_str());
     let group =
         Group { desired, storage, inventory, servers, ages, unproven: None, pool, is_job_refused };
     let gate = |server: &Server| {

@@ -104,13 +104,22 @@ fn probe_passes_only_when_it_has_run_on_a_provisioned_volume() {
 
 #[test]
 fn only_a_quota_or_a_policy_counts_as_a_refusal_of_a_probe() {
-    for (cause, expected) in [
-        ("Error creating: pods \"p\" is forbidden: exceeded quota: q", true),
-        ("admission webhook \"w\" denied the request", true),
-        ("0/3 nodes are available: 1 Insufficient memory", false),
-        ("storageclass.storage.k8s.io \"fast\" not found", false),
+    for (kind, message, expected) in [
+        ("Job", "Error creating: pods \"p\" is forbidden: exceeded quota: q", true),
+        ("Job", "admission webhook \"w\" denied the request", true),
+        ("Pod", "create PVC v: persistentvolumeclaims \"v\" is forbidden: exceeded quota: q", true),
+        ("Pod", "0/3 nodes are available: 1 Insufficient memory", false),
+        ("PersistentVolumeClaim", "failed to provision volume: permission denied", false),
+        ("PersistentVolumeClaim", "pods \"helper\" is forbidden: violates PodSecurity", false),
     ] {
-        let state = ProbeState::Pending(Some(cause.to_owned()));
-        assert_eq!(VolumeProbe { job: json!({}), state, node: None }.is_refused(), expected);
+        let event = json!({
+            "metadata": {}, "involvedObject": { "kind": kind, "uid": "u" }, "type": "Warning",
+            "reason": "Failed", "message": message,
+        });
+        let claim = from_value(json!({ "metadata": { "uid": "u" } })).unwrap();
+        let (pod, event) = ((kind != "Job").then(Pod::default), from_value(event).unwrap());
+        let probe = VolumeProbe::new(json!({}), pod.as_ref(), &[claim], &[event]);
+        assert_eq!(probe.state, ProbeState::Pending(Some(message.to_owned())));
+        assert_eq!(probe.is_refused, expected, "{message}");
     }
 }

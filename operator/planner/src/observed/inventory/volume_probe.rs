@@ -18,6 +18,8 @@ pub struct VolumeProbe {
     pub state: ProbeState,
     /// The node of the Job's pod.
     pub node: Option<String>,
+    /// Whether a quota or a policy keeps the Job from getting its pod or its PVCs.
+    pub is_refused: bool,
 }
 
 /// What a [`VolumeProbe`] has shown.
@@ -50,27 +52,30 @@ impl VolumeProbe {
             status.name == names::CONTAINER && ended.is_some_and(|it| it.exit_code == 0)
         });
         let unbound: Vec<_> = claims.iter().filter(|it| volume(it).is_none()).collect();
+        let cause = cause(pod, &unbound, events);
+        let message = cause.and_then(|event| event.message.as_deref());
         let state = match claims.iter().filter(|it| !is_provisioned(it)).find_map(volume) {
             Some(name) => ProbeState::TookVolume(name),
             None if has_run || job["status"]["succeeded"] == 1 => ProbeState::Passed,
-            None => ProbeState::Pending(cause(pod, &unbound, events)),
+            None => ProbeState::Pending(message.map(|it| it.trim_end_matches(['.', ' ']).into())),
         };
-        Self { job, state, node: pod.and_then(|pod| pod.spec.as_ref()?.node_name.clone()) }
-    }
-
-    /// Whether a quota or a policy keeps the Job from getting its pod or its PVCs.
-    pub fn is_refused(&self) -> bool {
-        let ProbeState::Pending(Some(cause)) = &self.state else { return false };
-        self.node.is_none() && ["is forbidden", "denied"].iter().any(|it| cause.contains(it))
+        let node = pod.and_then(|pod| pod.spec.as_ref()?.node_name.clone());
+        // A provisioner's errors may have the same words, but those are events of a PVC.
+        let is_refused = node.is_none()
+            && cause.is_some_and(|it| {
+                matches!(it.involved_object.kind.as_deref(), Some("Job" | "Pod"))
+            })
+            && message.is_some_and(|it| it.contains("is forbidden") || it.contains("denied"));
+        Self { job, state, node, is_refused }
     }
 }
 
-/// Returns the message of the most specific event that still applies.
-fn cause(
+/// Returns the most specific event that still applies.
+fn cause<'a>(
     pod: Option<&Pod>,
     unbound: &[&PersistentVolumeClaim],
-    events: &[Event],
-) -> Option<String> {
+    events: &'a [Event],
+) -> Option<&'a Event> {
     let is_scheduled = pod.is_some_and(|it| it.spec.iter().any(|spec| spec.node_name.is_some()));
     let rank = |event: &Event| {
         let (object, reason) = (&event.involved_object, event.reason.as_deref()?);
@@ -85,6 +90,5 @@ fn cause(
         }
     };
     let ranked = events.iter().filter_map(|event| Some((rank(event)?, event)));
-    let (_, event) = ranked.max_by_key(|(rank, it)| (*rank, it.last_timestamp.clone()))?;
-    event.message.as_ref().map(|message| message.trim_end_matches(['.', ' ']).to_owned())
+    ranked.max_by_key(|(rank, it)| (*rank, it.last_timestamp.clone())).map(|(_, event)| event)
 }

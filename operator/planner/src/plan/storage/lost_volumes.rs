@@ -73,7 +73,7 @@ impl<'a> Group<'a> {
             if steps.is_err() || !self.is_intact(server) {
                 builder.steps.extend(probes.clean_up(server));
             } else if let Err(Unproven { step, cause: missing }) = self.prove(server, &probes) {
-                builder.steps.extend(step);
+                builder.steps.extend(step.map(|step| *step));
                 let message = format!(
                     "{name} cannot start: {cause}. It keeps that volume until it can move; \
                      {missing}."

@@ -14,28 +14,36 @@ use crate::model::pool::DesiredPool;
 use crate::model::quorum::zone_max;
 use crate::model::reasons::Reason;
 use crate::names;
-use crate::objects::{self, Object, volume_probe};
+use crate::objects::volume_probe::{Needs, node_job};
+use crate::objects::{self, Object};
 use crate::observed::inventory::volume_probe::{ProbeState, VolumeProbe};
-use crate::observed::inventory::{Inventory, Kind, ObjectKey};
+use crate::observed::inventory::{Inventory, Kind, ObjectKey, Pod, Readiness};
 use crate::observed::nodes::Node;
 use crate::observed::server::Server;
 use crate::observed::volume_supply::VolumeSupply;
 use crate::plan::step::Step;
+
+/// The most nodes that a Job names, which limits its size.
+const NODES_MAX: usize = 50;
+const NO_NODE: &str = "no other node can take it";
 
 /// Returns the names of the Jobs that the plan needs to see.
 pub fn names_to_read(desired: &Desired, inventory: &Inventory) -> Vec<String> {
     let groups = [&inventory.group, &inventory.pools.observers];
     let pods = groups.into_iter().flat_map(|group| group.pods.iter().flatten());
     let was_drained = inventory.has_condition_reason(Reason::NodeDrained);
-    let pods = pods.filter(|(_, pod)| was_drained || pod.node.is_none());
-    let pods = pods.filter(|_| desired.replaces_drained && inventory.has_formed());
+    let may_have_one = |pod: &Pod| {
+        let is_ready = matches!(pod.ready, Readiness::Since(_));
+        was_drained || desired.replaces_drained && inventory.has_formed() && !is_ready
+    };
+    let pods = pods.filter(|(_, pod)| may_have_one(pod));
     pods.map(|(name, _)| names::node_probe(&desired.name, name)).collect()
 }
 
 /// Why a server keeps its volumes.
 pub struct Unproven {
     /// The step that creates or replaces the Job.
-    pub step: Option<Step>,
+    pub step: Option<Box<Step>>,
     /// What is missing, as a clause.
     pub cause: String,
 }
@@ -79,82 +87,87 @@ impl NodeProbes<'_> {
                 step: None,
                 cause: format!("failed to read the storage classes and volumes: {error}"),
             })?;
-        let excluded = self.crowded_nodes(server);
+        let crowded = self.crowded_voters(server);
         let pod = PodSpec::deserialize(&template["spec"]).unwrap_or_default();
         let nodes = Vec::from_iter(self.inventory.nodes.all.iter().filter(|(name, node)| {
-            node.admits(name, &pod)
-                && node.is_available_to(&pod)
-                && !excluded.contains(&name.as_str())
+            let is_crowded = crowded.iter().any(|it| it.node() == Some(name));
+            node.admits(name, &pod) && node.is_available_to(&pod) && !is_crowded
         }));
-        let (mut provisioned, lacking) = match &supply {
-            Some(supply) => self.assign_volumes(server, supply, templates, &nodes),
-            None if server.claims(self.inventory).all(|(_, it)| it.is_provisioned()) => {
-                (templates.to_vec(), None)
+        let mut needs = Needs::default();
+        needs.avoided_pods.extend(crowded.iter().map(|it| it.member.pod.as_str()));
+        let mut lacking = None;
+        match &supply {
+            // A quota that refuses the Job's PVCs must not keep an autoscaler from seeing its pod.
+            _ if nodes.is_empty() => {}
+            Some(supply) => {
+                lacking = self.add_volumes(server, (supply, templates), &nodes, &mut needs)
             }
-            None => (Vec::new(), None),
-        };
-        // A quota that refuses the Job's PVCs must not keep the autoscaler from seeing its pod.
-        provisioned.retain(|_| !nodes.is_empty());
+            None if server.claims(self.inventory).all(|(_, it)| it.is_provisioned()) => {
+                needs.claims = templates.to_vec();
+            }
+            None => {}
+        }
         let name = names::node_probe(&self.desired.name, &server.member.pod);
-        let needs = (&provisioned[..], &excluded[..]);
-        let mut job = volume_probe::node_job(self.desired, &name, &server.member, template, needs);
+        let mut job = node_job(self.desired, &name, &server.member, template, &needs);
         if let Some(pool) = self.pool {
             job = job.owned_by_pool(pool);
         }
+        // The scheduler may know better which nodes match the pod, but it has seen no volumes.
+        let is_hand_made =
+            |it: &Value| supply.iter().any(|supply| !supply.provisions(supply.class_of(it)));
+        if nodes.is_empty() && templates.iter().any(is_hand_made) {
+            lacking = Some(NO_NODE.to_owned());
+        }
         match (self.check_job(server, job, !nodes.is_empty()), lacking) {
-            (Ok(()), None) => Ok(()),
-            (Err(unproven), _) if nodes.is_empty() => {
-                Err(Unproven { cause: "no other node can take it".to_owned(), ..unproven })
-            }
-            (Err(unproven), None) => Err(unproven),
+            (checked, None) => checked,
             (checked, Some(cause)) => {
                 Err(Unproven { step: checked.err().and_then(|it| it.step), cause })
             }
         }
     }
 
-    /// Returns the nodes whose loss would break the quorum if `server` joined their voters. It may
-    /// join as many voters as it leaves.
-    fn crowded_nodes(&self, server: &Server) -> Vec<&str> {
-        let voters = || self.servers.iter().filter(|it| it.has_vote && self.pool.is_none());
+    /// Returns the voters on the nodes whose loss would break the quorum if `server` joined them.
+    /// It may join as many voters as it leaves.
+    fn crowded_voters(&self, server: &Server) -> Vec<&Server> {
+        // With sites, the other sites have the majority.
+        let counts = self.pool.is_none() && !self.desired.sites.are_set();
+        let voters = || self.servers.iter().filter(move |it| it.has_vote && counts);
         let own = server.lost_node.as_ref().map(|node| node.name());
         let on = |node: Option<&str>| voters().filter(|it| it.node() == node).count();
         let most = zone_max(voters().count()).max(on(own) + 1);
-        // With sites, the other sites have the majority.
-        let nodes = voters().filter_map(Server::node).filter(|_| !self.desired.sites.are_set());
-        let mut nodes = Vec::from_iter(nodes.filter(|node| on(Some(node)) >= most));
-        nodes.sort_unstable();
-        nodes.dedup();
-        nodes
+        voters().filter(|it| it.node().is_some() && on(it.node()) >= most).collect()
     }
 
-    /// Returns the claim `templates` that need a provisioner, and a clause if none of `nodes` has
-    /// volumes for the others.
-    fn assign_volumes(
+    /// Adds to `needs` the claim `templates` that need a provisioner, and those of `nodes` that
+    /// have volumes for the others. Returns a clause if there is no such node.
+    fn add_volumes<'a>(
         &self,
         server: &Server,
-        supply: &VolumeSupply,
-        templates: &[Value],
-        nodes: &[(&String, &Node)],
-    ) -> (Vec<Value>, Option<String>) {
-        let has_volumes = |templates: &[&Value]| {
+        (supply, templates): (&VolumeSupply, &[Value]),
+        nodes: &[(&'a String, &Node)],
+        needs: &mut Needs<'a>,
+    ) -> Option<String> {
+        let with_volumes = |templates: &[&Value]| {
             let claims = Vec::from_iter(templates.iter().map(|it| self.claim(server, it)));
             let claims = Vec::from_iter(&claims);
-            nodes.iter().any(|(name, node)| supply.has_volumes(&claims, name, node))
+            let nodes = nodes.iter().filter(|(name, node)| supply.has_volumes(&claims, name, node));
+            Vec::from_iter(nodes.map(|&(name, _)| name.as_str()).take(NODES_MAX))
         };
-        let (provisioned, hand_made): (Vec<&Value>, Vec<&Value>) = (templates.iter())
-            .partition(|it| supply.provisions(supply.class_of(it)) && !has_volumes(&[it]));
-        let lacking = hand_made.first().filter(|_| !has_volumes(&hand_made)).map(|claim| {
-            let problem = match supply.class_of(claim) {
-                "" => "there is no default storage class".to_owned(),
-                class if supply.classes.contains_key(class) => {
-                    format!("storage class {class} has no provisioner")
-                }
-                class => format!("storage class {class} does not exist"),
-            };
-            format!("{problem}, and no other node has an available PersistentVolume for each PVC")
-        });
-        (provisioned.into_iter().cloned().collect(), lacking)
+        let (provisioned, hand_made): (Vec<&Value>, Vec<&Value>) =
+            (templates.iter()).partition(|it| {
+                supply.provisions(supply.class_of(it)) && with_volumes(&[it]).is_empty()
+            });
+        needs.claims = provisioned.into_iter().cloned().collect();
+        let problem = match supply.class_of(hand_made.first()?) {
+            "" => "there is no default storage class".to_owned(),
+            class if supply.classes.contains_key(class) => {
+                format!("storage class {class} has no provisioner")
+            }
+            class => format!("storage class {class} does not exist"),
+        };
+        needs.nodes = with_volumes(&hand_made);
+        let volumes = "no other node has an available PersistentVolume for each PVC";
+        needs.nodes.is_empty().then(|| format!("{problem}, and {volumes}"))
     }
 
     /// Returns the PVC that `server` gets from a claim `template`.
@@ -169,10 +182,11 @@ impl NodeProbes<'_> {
     /// Checks that the Job `wanted` has run. If it cannot show that, `has_node` decides.
     fn check_job(&self, server: &Server, wanted: Object, has_node: bool) -> Result<(), Unproven> {
         let name = wanted.key.name.clone();
-        // The node may have been cordoned since the Job ran.
+        // The node may have been cordoned or removed since the Job ran.
         let is_outdated = |probe: &VolumeProbe| {
             let node = probe.node.as_ref().and_then(|it| self.inventory.nodes.all.get(it));
-            !is_same(probe, &wanted) || node.is_some_and(Node::is_cordoned)
+            let has_passed = probe.state == ProbeState::Passed;
+            !is_same(probe, &wanted) || node.map_or(has_passed, Node::is_cordoned)
         };
         let (step, detail) = match self.inventory.spares.probes.get(&name) {
             Some(Ok(None)) if self.is_job_refused && has_node => return Ok(()),
@@ -180,7 +194,7 @@ impl NodeProbes<'_> {
             Some(Ok(Some(probe))) if is_outdated(probe) => (self.clean_up(server), None),
             Some(Ok(Some(probe))) => match &probe.state {
                 ProbeState::Passed => return Ok(()),
-                ProbeState::Pending(cause) if !(probe.is_refused() && has_node) => {
+                ProbeState::Pending(cause) if !(probe.is_refused && has_node) => {
                     (None, cause.clone())
                 }
                 ProbeState::Pending(_) | ProbeState::TookVolume(_) => return Ok(()),
@@ -188,7 +202,12 @@ impl NodeProbes<'_> {
             Some(Err(error)) => (None, Some(format!("failed to read it: {error}"))),
             None => (None, None),
         };
-        let detail = detail.map(|detail| format!(": {detail}")).unwrap_or_default();
-        Err(Unproven { step, cause: format!("Job {name} has yet to run on another node{detail}") })
+        let cause = match (has_node, detail) {
+            (true, None) => format!("Job {name} has yet to run on another node"),
+            (true, Some(detail)) => format!("Job {name} has yet to run on another node: {detail}"),
+            (false, None) => NO_NODE.to_owned(),
+            (false, Some(detail)) => format!("{NO_NODE}, and Job {name} waits: {detail}"),
+        };
+        Err(Unproven { step: step.map(Box::new), cause })
     }
 }

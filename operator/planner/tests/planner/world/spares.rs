@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::nodes::{Disks, Quota};
 use super::{World, key};
 
+const QUOTA: &str = "exceeded quota";
 const NO_NODE: &str = "0 nodes are available";
 
 impl World {
@@ -61,17 +62,24 @@ impl World {
         let volumes = pod["volumes"].as_array().unwrap();
         assert!(volumes.is_empty() || self.nodes.disks != Disks::HandMade, "it claims a volume");
         let mut claims = volumes.iter().map(|it| &it["ephemeral"]["volumeClaimTemplate"]["spec"]);
-        let affinity = pod["affinity"]["nodeAffinity"].to_string();
+        let names = |field: &str, name: &str| {
+            pod["affinity"][field].to_string().contains(&format!("{name:?}"))
+        };
+        let is_listed =
+            |node: &str| pod["affinity"]["nodeAffinity"].is_null() || names("nodeAffinity", node);
+        let avoided = self.pods.keys().filter(|name| names("podAntiAffinity", name));
+        let avoided = Vec::from_iter(avoided.filter_map(|name| self.last_node(name)));
         let mut nodes = self.nodes.ready(&zone).map(|(name, _)| name.clone());
         let node = match self.nodes.quota {
-            Quota::Pods => Err("pods is forbidden: exceeded quota"),
-            Quota::Claims if !volumes.is_empty() => Err("PVCs is forbidden: exceeded quota"),
+            Quota::Pods => Err(QUOTA),
+            Quota::Claims if !volumes.is_empty() => Err(QUOTA),
             _ if !claims.all(|it| self.can_provision(it, Some(&zone))) => Err("no volume"),
-            _ => nodes.find(|name| !affinity.contains(&format!("{name:?}"))).ok_or(NO_NODE),
+            _ => nodes.find(|name| is_listed(name) && !avoided.contains(name)).ok_or(NO_NODE),
         };
         let pending = |cause: &&str| ProbeState::Pending(Some((*cause).to_owned()));
         let state = node.as_ref().map_or_else(pending, |_| ProbeState::Passed);
-        VolumeProbe { job: job.clone(), state, node: node.ok() }
+        let is_refused = node == Err(QUOTA);
+        VolumeProbe { job: job.clone(), state, node: node.ok(), is_refused }
     }
 
     /// Lets the autoscaler see the pods of the Jobs.

@@ -41,7 +41,7 @@ impl World {
                 true => ProbeState::Passed,
                 false => ProbeState::Pending(Some("no volume was provisioned".to_owned())),
             };
-            VolumeProbe { job: (**job).clone(), state, node: None }
+            VolumeProbe { job: (**job).clone(), state, node: None, is_refused: false }
         });
         [(name, Ok(probe))].into()
     }
