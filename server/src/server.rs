@@ -334,6 +334,8 @@ fn replica_state(recovered: store::Recovered, check: Option<&VolumeTask>) -> rep
         last: recovered.last,
         recent: recovered.recent,
         trusted: recovered.trusted && !check.is_some_and(VolumeTask::blocks_vote),
+        votes_with_all_voters: recovered.report.has_forgotten_ensemble(),
+        ..zab::Recovered::default()
     };
     let (report, started_ms) = (recovered.report, recovered.started_ms);
     let (replayed_txns, replayed_bytes) = (report.transactions_replayed, report.bytes_replayed);

@@ -20,8 +20,8 @@ fn last_copy_stays_out_of_an_emptied_majority() -> Result<()> {
         (Zab, (1, 5), (1, 2), "differs from this server's"),
         (Zab, (1, 5), (1, 20), "differs from this server's"),
         (Zab, (1, 5), (3, 20), "none of this server's znodes"),
-        (Java, (1, 5), (1, 2), "none of this server's znodes"),
-        (Java, (1, 5), (1, 20), "none of this server's znodes"),
+        (Java, (1, 5), (1, 2), "differs from this server's"),
+        (Java, (1, 5), (1, 20), "differs from this server's"),
     ] {
         let mut ensemble = Ensemble::new("emptied-majority", &[Zab; 3])?;
         make_history(&mut ensemble, &[1, 2, 3], Zab, "/old", old)?;
@@ -138,11 +138,11 @@ fn data_is_set_aside_before_the_snapshot_of_an_apache_leader_replaces_it() -> Re
     Ok(())
 }
 
-/// Starts server 3, which has `/old`, and then takes the steps that its error names.
+/// Starts server 3, which has `/old`, and then empties the others.
 fn stays_out_and_recovers(ensemble: &mut Ensemble, reason: &str) -> Result<()> {
     let from = ensemble.log(3).len();
     ensemble.start(3)?;
-    ensemble.wait_for_line(3, from, &["ERROR", reason, "move their version-2"])?;
+    ensemble.wait_for_line(3, from, &["ERROR", reason, "--forget-ensemble"])?;
     sleep(Duration::from_secs(2));
     assert_eq!(ensemble.mode(3), None);
     let dials = ensemble.log(3)[from..].matches("connected to the leader").count();

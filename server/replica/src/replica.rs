@@ -204,7 +204,8 @@ impl Replica {
         now: Now,
         outputs: &mut Vec<Output>,
     ) -> Self {
-        let Recovered { history, tree, replayed_txns, replayed_bytes, started_ms } = recovered;
+        let Recovered { mut history, tree, replayed_txns, replayed_bytes, started_ms } = recovered;
+        history.is_disposable = tree.read().is_initial();
         if config.features.keeper.is_some() {
             config.zab.capabilities = config.zab.capabilities.union(zab::Capabilities::KEEPER);
         }

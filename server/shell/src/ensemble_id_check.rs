@@ -17,7 +17,7 @@
 //! The server reports that id and checks its peers against it. It stores the id by the rules above.
 
 use replica::PeerMessage;
-use store::EnsembleId;
+use store::{EnsembleId, FORGET_COMMAND};
 use zab::{Capabilities, Message, Zxid};
 
 /// A server's ensemble id, if known, with the rules for checking and adopting one.
@@ -69,9 +69,16 @@ impl EnsembleIdCheck {
             None if self.stored.is_none() => "has no ensemble id".to_owned(),
             _ => return None,
         };
+        // The operator has told an empty server its id, so that server has nothing to give up.
+        let remedy = self.stored.map_or_else(String::new, |_| {
+            format!(
+                ". If the addresses are right, stop all servers of the ensemble whose data you \
+                 give up, run {FORGET_COMMAND} on each, and then start them"
+            )
+        });
         Some(format!(
             "the peer {theirs}, but this server belongs to {ours}; check for an address or a \
-             volume of another ensemble"
+             volume of another ensemble{remedy}"
         ))
     }
 

@@ -1,7 +1,8 @@
 //! Writes the replica's reports to the log.
 
 use replica::{HoldFailure, KeeperStatus, PasswordMode, Report};
-use zab::{FailoverEvent, MemberStatus, ServerId, Zxid};
+use store::FORGET_COMMAND;
+use zab::{FailoverEvent, MemberStatus, Obstacle, ServerId, Zxid};
 
 use crate::logging::audit_log;
 
@@ -19,7 +20,9 @@ pub(crate) fn log_report(report: Report) {
         ),
         Report::Failover(event) => log_failover(event),
         Report::DiscardsCommitted { after, committed } => log_discarded(after, committed),
-        Report::LeaderRefused { leader, reason } => log_refused_leader(leader, &reason),
+        Report::LeaderRefused { leader, reason, obstacle, is_voter } => {
+            log_refused_leader(leader, &reason, obstacle, is_voter);
+        }
         Report::ReconfigRefused { session, reason } => {
             let reason = truncate_for_log(&reason);
             tracing::warn!(%session, why = reason, "refused a reconfig request");
@@ -82,15 +85,32 @@ fn log_discarded(after: Zxid, committed: Zxid) {
     );
 }
 
-fn log_refused_leader(leader: ServerId, reason: &str) {
+fn log_refused_leader(leader: ServerId, reason: &str, obstacle: Obstacle, is_voter: bool) {
+    let resync = match obstacle {
+        Obstacle::Data => "`zab repair zoo.cfg --resync`",
+        Obstacle::OtherHistory => FORGET_COMMAND,
+        Obstacle::Promise => {
+            return tracing::error!(
+                %leader,
+                "cannot follow the leader, because {reason}. This server joins when the ensemble \
+                 reaches that epoch. If its files are from another ensemble, or the others were \
+                 emptied or restored, stop it and run {FORGET_COMMAND}. See docs/server/repair.md"
+            );
+        }
+    };
     tracing::error!(
         %leader,
         "refused to follow the leader, because {reason}. This server keeps its data, which may be \
          the last copy. Check that the leader's address does not belong to another ensemble. To \
-         continue from this server's data, stop all servers. On the others, move their version-2 \
-         directories away. Start this server and just enough others for a majority, and the rest \
-         when it leads. To give up this server's data, stop it and run `zab repair zoo.cfg \
-         --resync`. See docs/server/repair.md"
+         continue from this server's data, stop all servers. {} To give up this server's data \
+         while the other voters have a leader, stop it and run {resync}. See docs/server/repair.md",
+        match is_voter {
+            true => format!("On every other server, run {FORGET_COMMAND}. Then start all."),
+            false => format!(
+                "Replace the version-2 directories of one voter with copies of this observer's. \
+                 On every other server, run {FORGET_COMMAND}. Then start all."
+            ),
+        }
     );
 }
 

@@ -59,7 +59,12 @@ pub(crate) async fn recover(
             "skipped an unreadable snapshot and recovered its data from the transaction log"
         );
     }
-    if let Some(note) = &recovered.report.quarantined {
+    if recovered.report.has_forgotten_ensemble() {
+        tracing::warn!(
+            "this server has given up its data and its ensemble. It joins a leader, or elects the \
+             voter with the newest data once all voters are running"
+        );
+    } else if let Some(note) = &recovered.report.quarantined {
         tracing::error!(
             "this server has no vote until it has resynced from a leader: the files {note}. \
              Nothing was deleted. {ADVICE}"

@@ -14,6 +14,7 @@ use std::time::Instant;
 use parking_lot::{Condvar, Mutex};
 use replica::{Input, LogTask};
 use shell::{LogWorker, Step, StepOutcome};
+use store::FORGET_COMMAND;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::runtime::liveness::TaskTimer;
@@ -208,19 +209,28 @@ fn log_report(report: &Input) {
 }
 
 fn log_set_aside(part: zab::SetAside, files: Option<&str>) {
-    match (part, files) {
-        (zab::SetAside::After(after), Some(files)) => tracing::info!(
-            %after, %files,
-            "set aside the end of the log, which the leader lacks; this is usual after a crash"
+    let Some(files) = files else {
+        return tracing::warn!(
+            "the volume has no space to set aside the data that the leader's history replaces"
+        );
+    };
+    let copy = files.rsplit('/').next().unwrap_or_default().trim_end_matches(".*");
+    let way_back = format!(
+        "To continue from this server's data, and lose the ensemble's later writes, stop all \
+         servers. On this one, run `zab repair zoo.cfg --put-back {copy}`. On every other server, \
+         run {FORGET_COMMAND}. Then start all. Act soon, because the next such copy or a full \
+         volume deletes these files. See docs/server/repair.md"
+    );
+    match part {
+        zab::SetAside::After(_) | zab::SetAside::All(_) => tracing::error!(
+            %files,
+            "set aside writes that the leader lacks. They have left the tree. Unless this server \
+             stopped before they were committed, the ensemble has lost data. {way_back}"
         ),
-        (zab::SetAside::All(_), Some(files)) => tracing::warn!(
+        zab::SetAside::Unproven(_) => tracing::warn!(
             %files,
             "set aside this server's data, because the leader's snapshot is not known to contain \
-             it. If the ensemble lacks writes, copy these files now: the next such copy or a full \
-             volume deletes them"
-        ),
-        (_, None) => tracing::warn!(
-            "the volume has no space to set aside the data that the leader's history replaces"
+             it. If the ensemble has all its data, ignore this. {way_back}"
         ),
     }
 }

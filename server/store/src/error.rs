@@ -9,6 +9,14 @@ pub type Result<T> = std::result::Result<T, Error>;
 /// The last sentence of every message about damaged files.
 pub const ADVICE: &str = "Run `zab verify` on the data directory, and see docs/server/repair.md";
 
+/// The command with which a server gives up its data and its ties to an ensemble.
+pub const FORGET_COMMAND: &str = "`zab repair zoo.cfg --resync --forget-ensemble`";
+
+/// The end of a message about files that a restore by file name leaves behind.
+pub(crate) const OLDER_COPY: &str = "This looks like an older copy of the log and the snapshots. If \
+    no other server has the later transactions and you accept their loss, stop the server and run \
+    `zab repair zoo.cfg --truncate`";
+
 /// The problem of a directory that another process uses.
 pub(crate) const LOCKED: &str =
     "the directory is locked by another process. Stop that process first";

@@ -92,7 +92,7 @@ pub use directories::{contents, placement, provenance, volume};
 pub use disk::{Dir, Disk, File};
 pub use downgrade::downgrade;
 pub use empty_snapshot::trust_empty_snapshot;
-pub use error::{ADVICE, Defect, Error, Result};
+pub use error::{ADVICE, Defect, Error, FORGET_COMMAND, Result};
 pub use maintenance::retention::SNAPSHOTS_MIN;
 pub use maintenance::spool_file::SpoolFile;
 pub use maintenance::{Maintenance, Removed, SnapshotOutcome, SnapshotProgress, SnapshotWriter};

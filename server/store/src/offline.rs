@@ -30,7 +30,7 @@ pub use directories::{Directories, FileKind, HistoryFile};
 pub use draft::{history_files, overlay};
 pub use log_scan::{LogItem, LogScan};
 pub use loss::Loss;
-pub use plan::{Plan, PlanError, plan_repair, plan_resync};
+pub use plan::{Plan, PlanError, plan_forget, plan_put_back, plan_repair, plan_resync};
 pub use repair::Repair;
 pub use snapshot_scan::scan_snapshot;
 pub use step::{NewFile, Records, Step};

@@ -18,7 +18,7 @@ use tree::{ApplyMode, Change, DataTree};
 use zab::Zxid;
 
 use crate::disk::Dir;
-use crate::error::{Error, Result};
+use crate::error::{Error, FORGET_COMMAND, OLDER_COPY, Result};
 use crate::files::Files;
 use crate::log::reader::{Reader, Record, Tail, logs};
 use crate::log::txn_log::may_follow;
@@ -55,6 +55,16 @@ pub struct Report {
     /// Which files are quarantined and why. Set on every startup until the server has resynced from
     /// a leader.
     pub quarantined: Option<String>,
+}
+
+impl Report {
+    /// Whether an administrator has quarantined the history and released the server from its
+    /// ensemble. The server may then vote for the best history of all voters.
+    #[must_use]
+    pub fn has_forgotten_ensemble(&self) -> bool {
+        let ending = format!("quarantined by {FORGET_COMMAND}");
+        self.quarantined.as_ref().is_some_and(|note| note.ends_with(&ending))
+    }
 }
 
 /// The durations of recovery and of its two phases, for metrics. No decision depends on them.
@@ -351,7 +361,7 @@ impl Replay<'_> {
         };
         let what = format!(
             "transaction {zxid} follows {last}, but it was logged after {} according to {}. The \
-             previous log file is missing or has been replaced",
+             previous log file is missing or has been replaced. {OLDER_COPY}",
             boundary.after,
             boundary.name()
         );
@@ -374,7 +384,7 @@ impl Replay<'_> {
             if !may_follow(last, zxid) || self.skipped.iter().any(is_missed) {
                 return corrupt(format!(
                     "transaction {zxid} follows {last}, expected {} or the first transaction of a \
-                     later epoch. The transactions in between are lost",
+                     later epoch. The transactions in between are lost. {OLDER_COPY}",
                     last.next()
                 ));
             }

@@ -53,7 +53,7 @@ pub(crate) fn remove(files: &Files, selects: impl Fn(&str) -> bool) -> Result<()
 pub(crate) fn keep(files: &Files, part: SetAside, last: Zxid) -> Result<Option<PathBuf>> {
     let (kind, dir) = match part {
         SetAside::After(_) => (TRUNCATED, Dir::Log),
-        SetAside::All(_) => (REPLACED, Dir::Data),
+        SetAside::All(_) | SetAside::Unproven(_) => (REPLACED, Dir::Data),
     };
     let prefix = format!("{kind}{:x}.", last.0);
     // A copy with a later end stays. A crash may have interrupted the change for which it was made.
@@ -61,7 +61,7 @@ pub(crate) fn keep(files: &Files, part: SetAside, last: Zxid) -> Result<Option<P
     remove(files, is_outdated)?;
     let copied = match part {
         SetAside::After(after) => copy_log(files, &prefix, after, after),
-        SetAside::All(new_end) => copy_history(files, &prefix, new_end),
+        SetAside::All(end) | SetAside::Unproven(end) => copy_history(files, &prefix, end),
     };
     match copied.and_then(|()| files.sync_dir(Dir::Log)) {
         Err(error) if error.is_storage_full() => remove(files, is_outdated).map(|()| None),

@@ -290,7 +290,7 @@ impl Store {
         self.unless_poisoned(|store| {
             store.log.sync()?;
             let damaged = store.history_generation.advance();
-            if let SetAside::All(_) = part {
+            if !matches!(part, SetAside::After(_)) {
                 maintenance::purge_all_but_newest(&store.files, &damaged)?;
             }
             set_aside::keep(&store.files, part, store.log.last())

@@ -141,6 +141,18 @@ impl DataTree {
         self.get(path::CONFIG).filter(|node| node.persisted().version == CONFIG_VERSION)?.data()
     }
 
+    /// Whether no transaction has ever changed a znode. A tree whose znodes were all deleted again
+    /// differs in the Stat of their parents.
+    #[must_use]
+    pub fn is_initial(&self) -> bool {
+        let stat = |path| self.get(path).map(Znode::persisted);
+        // Each server writes the first configuration itself, under the zxid that starts an epoch.
+        let is_first = |config: StatPersisted| config.mzxid as u32 == 0 && config.aversion == -1;
+        self.node_count() == 4
+            && [path::ROOT, path::ZOOKEEPER, path::QUOTA].map(stat) == [Some(ZERO_STAT); 3]
+            && stat(path::CONFIG).is_some_and(is_first)
+    }
+
     /// Returns the znode at `path`. The empty path is an alias for the root.
     #[inline]
     #[must_use]

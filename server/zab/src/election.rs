@@ -576,5 +576,5 @@ fn is_eligible(server: &Server, vote: Vote) -> bool {
         return !server.awaits_successor() && !server.declines_leadership();
     }
     !server.declines_leadership()
-        || (vote.epoch, vote.zxid) >= (server.epochs.current, server.log.last())
+        || (vote.epoch, vote.zxid) >= (server.epochs.current, server.reported_summary().last)
 }

@@ -13,6 +13,7 @@ mod pre_vote;
 mod proposals;
 mod reconfiguration;
 mod refusal;
+mod repetition;
 mod reported_version;
 
 use std::collections::VecDeque;
@@ -96,6 +97,8 @@ enum Comparison {
     Equal,
     /// Both servers have that zxid only in a snapshot, as they do after a restore.
     BothInSnapshots,
+    /// The transactions differ, but this server's history is disposable.
+    Different,
     /// Only one log has the transaction.
     Impossible,
 }
@@ -128,6 +131,10 @@ pub(crate) struct Following {
     /// The last zxid to keep, after a TRUNC or DIFF that the learner cannot perform or verify. It
     /// then needs a snapshot that reaches at least this zxid.
     needs_snapshot: Option<Zxid>,
+    /// The transaction that the leader may send again instead of that snapshot.
+    repeats: Option<Zxid>,
+    /// Whether the snapshot on this link has the same znodes as this server.
+    pub(crate) has_equal_snapshot: bool,
     /// Whether the leader on this link has this server's ensemble id.
     affiliation: Affiliation,
     /// The zxid of [`Message::Common`] on this link, and what it showed.
@@ -162,6 +169,8 @@ impl Following {
             successor: None,
             leader_disconnected: false,
             needs_snapshot: None,
+            repeats: None,
+            has_equal_snapshot: false,
             affiliation: Affiliation::Unknown,
             common: None,
             has_refused: false,
@@ -336,7 +345,7 @@ impl Following {
         }
         match self.step(server, now, message, outputs) {
             Ok(()) => self.leave_if_reconfigured(server, outputs),
-            Err(violation) => Some(self.on_violation(violation, outputs)),
+            Err(violation) => Some(self.on_violation(server, violation, outputs)),
         }
     }
 
@@ -347,6 +356,9 @@ impl Following {
         message: Message,
         outputs: &mut Vec<Output>,
     ) -> PacketResult {
+        if let (Some(kept), Stage::Receiving { .. }) = (self.repeats, &self.stage) {
+            return self.on_repetition(server, kept, &message, outputs);
+        }
         match message {
             Message::LeaderInfo { epoch, capabilities } => {
                 self.capabilities = server.failover.capabilities().negotiate(capabilities);
@@ -449,10 +461,13 @@ impl Following {
                     current.is_none_or(|current| is_checked && current < self.epoch),
                     "a promise counts only for a new epoch and from a trusted or compared database"
                 );
-                // A promise that counts must report the true last zxid. Only one that does not
-                // count may report `NO_HISTORY` to request a snapshot.
-                let requests_snapshot = self.needs_snapshot.is_some() && current.is_none();
-                let last = if requests_snapshot { NO_HISTORY } else { server.log.last() };
+                // Only a promise that does not count may report less than the vote did.
+                self.repeats = self.repeats.filter(|_| current.is_none());
+                let last = match (self.repeats, self.needs_snapshot, current) {
+                    (Some(kept), ..) => Zxid(kept.0 - 1),
+                    (None, Some(_), None) => NO_HISTORY,
+                    _ => server.reported_summary().last,
+                };
                 let message = Message::AckEpoch { current, last };
                 self.stage = Stage::AwaitingPlan;
                 send(self.link, message, outputs);

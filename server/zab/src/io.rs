@@ -60,6 +60,10 @@ pub struct Recovered {
     /// server whose disk is unexpectedly empty, or may be an old copy, has vote weight 0 until it
     /// has been synchronized or gets `Input::SetVoteRight`.
     pub trusted: bool,
+    /// Whether an untrusted database starts with [`VoteRight::WithAllVoters`].
+    pub votes_with_all_voters: bool,
+    /// Whether the history has only sessions. The layer above finds that in its state machine.
+    pub is_disposable: bool,
 }
 
 /// The reason for an `Output::ReadLog`.
@@ -298,12 +302,14 @@ pub enum Output {
         /// The last transaction that was committed on this server.
         committed: Zxid,
     },
-    /// This server keeps its history, and does not follow a leader that lacks it. For logging only.
+    /// This server does not follow a leader, to keep its history or its promise. For logging only.
     LeaderRefused {
         /// The leader.
         leader: ServerId,
         /// The evidence, for the log.
         reason: String,
+        /// What an administrator must give up so that this server follows.
+        obstacle: Obstacle,
     },
     /// The failure detection made a decision. For logging only.
     Failover(FailoverEvent),
@@ -312,13 +318,26 @@ pub enum Output {
     HandedOff,
 }
 
+/// What keeps a server from following a leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// Its data, which the leader lacks.
+    Data,
+    /// Its data, and also its promise or its ensemble id, because the leader has another history.
+    OtherHistory,
+    /// Only its promise to a later epoch.
+    Promise,
+}
+
 /// The part of its history that a learner removes without proof that it is redundant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SetAside {
-    /// The transactions after this zxid.
+    /// The transactions after this zxid, with writes that the leader lacks.
     After(Zxid),
-    /// The whole history, which a snapshot as of this zxid replaces.
+    /// The whole history, with writes that the snapshot as of this zxid lacks.
     All(Zxid),
+    /// The whole history, which the snapshot as of this zxid may or may not contain.
+    Unproven(Zxid),
 }
 
 /// A write produces six outputs on the leader of three servers, and each is moved between lists.

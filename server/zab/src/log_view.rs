@@ -153,7 +153,7 @@ impl LogView {
     }
 
     /// Returns the entries of the window after `after`, oldest first.
-    pub(crate) fn entries_after(&self, after: Zxid) -> impl Iterator<Item = &LogEntry> {
+    pub(crate) fn entries_after(&self, after: Zxid) -> impl DoubleEndedIterator<Item = &LogEntry> {
         self.entries.range(self.position_after(after)..)
     }
 

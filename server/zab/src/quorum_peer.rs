@@ -538,8 +538,8 @@ impl QuorumPeer {
         outputs: &mut Vec<Output>,
     ) -> Option<Transition> {
         let Role::Following(following) = &mut self.role else { return None };
-        (following.link() == link)
-            .then(|| following.on_violation(LeaderViolation::UnrelatedSnapshot, outputs))
+        let violation = LeaderViolation::UnrelatedSnapshot;
+        (following.link() == link).then(|| following.on_violation(&self.server, violation, outputs))
     }
 
     fn on_hand_off(&mut self, now: Millis, outputs: &mut Vec<Output>) -> Option<Transition> {

@@ -2,6 +2,7 @@
 
 mod affiliation;
 mod invariants;
+mod last_change;
 mod vote_right;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -102,6 +103,8 @@ pub(crate) struct Server {
     pub(crate) rejoin: RejoinBackoff,
     /// Whether the data had an ensemble id at startup.
     pub(crate) has_ensemble_id: bool,
+    /// The transactions after the first zxid and up to the second change no znode.
+    unchanged: Option<(Zxid, Zxid)>,
     /// The members whose latest notification since the start of the last election had this server's
     /// ensemble id, each with the capabilities that it showed.
     pub(crate) same_ensemble: BTreeMap<ServerId, Capabilities>,
@@ -123,6 +126,8 @@ impl Server {
         let epochs = recovered.epochs;
         assert!(epochs.current <= epochs.accepted, "the current epoch exceeds the accepted epoch");
         let trusted = recovered.trusted;
+        let is_enabled = recovered.votes_with_all_voters;
+        let unchanged = recovered.is_disposable.then_some((Zxid::ZERO, recovered.last));
         let (last, configurations) = (recovered.last, config.configurations.clone());
         let log = LogView::new(recovered, config.history_bytes_max);
         let vote = Vote { epoch: Epoch(0), zxid: Zxid(-1), leader: config.id };
@@ -135,7 +140,7 @@ impl Server {
             epochs,
             saved: Durable::reported(epochs),
             trusted,
-            comparison: HistoryComparison::default(),
+            comparison: HistoryComparison { is_enabled, ..HistoryComparison::default() },
             round: 0,
             vote,
             elections: 0,
@@ -153,6 +158,7 @@ impl Server {
             backoff: ElectionBackoff::default(),
             rejoin: RejoinBackoff::default(),
             has_ensemble_id: false,
+            unchanged,
             same_ensemble: BTreeMap::new(),
             avoided_leader: None,
             is_outdated: false,
@@ -211,6 +217,7 @@ impl Server {
     /// Removes all log entries after `after`.
     pub(crate) fn truncate(&mut self, after: Zxid, outputs: &mut Vec<Output>) {
         assert!(!self.is_serving(), "a server does not truncate its log while it serves clients");
+        self.unchanged = None;
         self.log.truncate(after, outputs);
         self.configure(|it| it.on_truncate(after), outputs);
     }
@@ -222,6 +229,7 @@ impl Server {
         assert!(zxid.epoch() <= self.epochs.accepted, "a snapshot ends in an accepted epoch");
         let in_snapshot = self.config.codec.decode_text(configuration);
         self.configure(|it| it.on_snapshot(in_snapshot), outputs);
+        self.unchanged = None;
         self.log.install(zxid, outputs);
     }
 
@@ -331,7 +339,11 @@ impl Server {
     /// it, if the server may not vote, is handing off, or declines leadership.
     pub(crate) fn own_vote(&self) -> Vote {
         if self.may_vote() && !self.awaits_successor() && !self.declines_leadership() {
-            Vote { epoch: self.epochs.current, zxid: self.log.last(), leader: self.id() }
+            Vote {
+                epoch: self.epochs.current,
+                zxid: self.reported_summary().last,
+                leader: self.id(),
+            }
         } else {
             Vote { epoch: Epoch(0), zxid: Zxid(-1), leader: self.id() }
         }

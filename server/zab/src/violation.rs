@@ -19,7 +19,7 @@ pub(crate) enum LeaderViolation {
     ReconfigDisabled,
     /// The learner has promised to a later epoch than the one in LEADERINFO.
     StaleEpoch { epoch: Epoch, accepted: Epoch },
-    /// A leader without this server's ensemble id is in an earlier epoch than this history.
+    /// The leader is in an earlier epoch than this history, and will not step down for it.
     EarlierEpoch { epoch: Epoch, current: Epoch },
     /// The quorum port belongs to another server than the election connection.
     OtherServer,
@@ -123,19 +123,6 @@ impl fmt::Display for LeaderViolation {
                 write!(f, "COMMIT {zxid} does not match the next proposal after {committed}")
             }
         }
-    }
-}
-
-impl LeaderViolation {
-    /// Whether the leader lacks the learner's history, which no further attempt changes.
-    pub(crate) fn is_refusal(self) -> bool {
-        matches!(
-            self,
-            Self::LosesCommitted { .. }
-                | Self::EarlierEpoch { .. }
-                | Self::OtherTransaction { .. }
-                | Self::UnrelatedSnapshot
-        )
     }
 }
 

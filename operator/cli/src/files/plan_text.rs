@@ -17,6 +17,11 @@ pub(super) fn lines(plan: &Plan, directories: &Directories) -> Result<Vec<String
     match &plan.loss {
         Some(loss) => lines.extend(loss_lines(loss, directories)?),
         None if plan.steps.is_empty() => lines.push("Nothing needs to be repaired.".to_owned()),
+        None if plan.result.report.has_forgotten_ensemble() => lines.push(
+            "The server gets all data from the leader. Without one, it waits for all voters, and \
+             elects the one with the newest data."
+                .to_owned(),
+        ),
         None if plan.result.report.quarantined.is_some() => lines.push(
             "The server gets all data from a leader. The other voters must be a quorum without it."
                 .to_owned(),
@@ -83,6 +88,9 @@ fn describe(step: &Step, directories: &Directories) -> String {
                 NewFile::EmptyMarker => format!("reset {path}, which names the newest log file"),
                 NewFile::QuarantineNote(_) => {
                     format!("write {path}, which keeps the server from voting")
+                }
+                NewFile::ForgetNote(_) => {
+                    format!("write {path}, which lets the server vote only with all other voters")
                 }
             }
         }

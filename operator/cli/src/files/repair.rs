@@ -29,6 +29,15 @@ pub(crate) struct Options {
     /// have a leader
     #[arg(long, conflicts_with_all = ["truncate", "accepted_epoch"])]
     resync: bool,
+    /// With --resync, also drop the ensemble id, the members and acceptedEpoch. Use this only to
+    /// join servers with another history
+    #[arg(long, requires = "resync")]
+    forget_ensemble: bool,
+    /// Continue from the files that the server has set aside, such as truncated-300000009. This
+    /// loses all later transactions
+    #[arg(long, value_name = "NAME")]
+    #[arg(conflicts_with_all = ["resync", "truncate", "accepted_epoch", "delete_backups"])]
+    put_back: Option<String>,
     /// Allow a repair that loses transactions. Use this only if the other voters cannot elect a
     /// leader
     #[arg(long)]
@@ -88,9 +97,11 @@ impl Options {
     fn plan(&self, directories: &Directories, console: &Console) -> Result<Plan> {
         let bar = console.progress("planning the repair", Progress::Waiting);
         bar.enable_steady_tick(format::SPINNER_INTERVAL);
-        let plan = match self.resync {
-            true => offline::plan_resync(directories),
-            false => offline::plan_repair(directories, self.accepted_epoch.map(Epoch)),
+        let plan = match &self.put_back {
+            Some(copy) => offline::plan_put_back(directories, copy.trim_end_matches(['.', '*'])),
+            None if self.forget_ensemble => offline::plan_forget(directories),
+            None if self.resync => offline::plan_resync(directories),
+            None => offline::plan_repair(directories, self.accepted_epoch.map(Epoch)),
         };
         plan.map_err(|error| explain(error, offline::is_member(directories).unwrap_or(false)))
     }
@@ -204,6 +215,6 @@ fn explain(error: PlanError, is_member: bool) -> anyhow::Error {
             "{error}. {resync}. Otherwise stop all servers, and pass --accepted-epoch with the \
              highest plausible number in any server's acceptedEpoch or currentEpoch"
         )),
-        PlanError::Standalone => Code::Usage.error(error.to_string()),
+        PlanError::Standalone | PlanError::NoCopy(_) => Code::Usage.error(error.to_string()),
     }
 }

@@ -67,12 +67,16 @@ pub enum Report {
         /// The last transaction that this server had committed.
         committed: Zxid,
     },
-    /// The server keeps its data, and does not follow a leader that lacks it.
+    /// The server keeps its data or its promise, and does not follow a leader.
     LeaderRefused {
         /// The leader.
         leader: ServerId,
         /// The evidence, for the log.
         reason: String,
+        /// What an administrator must give up so that the server follows.
+        obstacle: zab::Obstacle,
+        /// Whether the server could lead with its data.
+        is_voter: bool,
     },
     /// The leader is closing a session that was idle for longer than its timeout.
     SessionExpired {

@@ -9,6 +9,8 @@ use tree::{DataTree, Znode, path};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TreeSummary {
     last_zxid: i64,
+    /// The digest and the number of znodes. The digest ignores those below `/zookeeper`.
+    contents: (i64, usize),
     /// The zxid and the time of creation of each top-level znode, except `/zookeeper`.
     znodes: BTreeSet<(i64, i64)>,
     /// The number of top-level znodes created plus the number deleted.
@@ -24,10 +26,16 @@ impl TreeSummary {
         let znodes = paths.filter(|it| it != path::ZOOKEEPER).filter_map(|it| tree.get(&it));
         Self {
             last_zxid: tree.last_zxid(),
+            contents: (tree.digest(), tree.node_count()),
             znodes: znodes.map(|it| (it.persisted().czxid, it.persisted().ctime_ms)).collect(),
             root_version: root.map_or(0, |it| it.stat().cversion),
             sessions: tree.sessions().map(|(id, _)| id).collect(),
         }
+    }
+
+    /// Whether this tree has the same znodes as `own`, which has applied the log up to `last`.
+    pub(crate) fn has_znodes_of(&self, own: &Self, last: zab::Zxid) -> bool {
+        self.contents == own.contents && own.last_zxid == last.0 && self.last_zxid >= last.0
     }
 
     /// Whether the last transaction created all top-level znodes. It may be uncommitted.
@@ -62,6 +70,7 @@ mod tests {
             last_zxid,
             znodes: znodes.iter().copied().collect(),
             root_version,
+            contents: (0, 0),
             sessions: [session].into(),
         };
         let own = tree(9, &[(2, 100), (9, 200)], 1, 1);

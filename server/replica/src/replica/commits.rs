@@ -104,8 +104,9 @@ impl Replica {
             }
             // A standby shows the reason in its status, and has other remedies.
             zab::Output::LeaderRefused { .. } if self.source.is_some() => return,
-            zab::Output::LeaderRefused { leader, reason } => {
-                Output::Report(Report::LeaderRefused { leader, reason })
+            zab::Output::LeaderRefused { leader, reason, obstacle } => {
+                let is_voter = self.zab.configurations().is_voter(self.config.zab.id);
+                Output::Report(Report::LeaderRefused { leader, reason, obstacle, is_voter })
             }
             zab::Output::Failover(event) => Output::Report(Report::Failover(event)),
             zab::Output::HandedOff => Output::Report(Report::HandedOff),

@@ -3,6 +3,8 @@
 
 use bytes::Bytes;
 use jute::quorum::{SessionTouch, decode_touches};
+use jute::txn::TxnHeader;
+use jute::{Decode as _, OpCode, Reader};
 use tree::DataTree;
 use zab::{Capabilities, LinkId, Message, Notification, ServerId};
 
@@ -100,7 +102,11 @@ impl Replica {
             return None;
         }
         let own = self.tree_summary();
-        let is_related = TreeSummary::of(tree).may_continue(&own);
+        let received = TreeSummary::of(tree);
+        if received.has_znodes_of(&own, self.zab.last_logged()) {
+            self.zab.on_equal_snapshot();
+        }
+        let is_related = received.may_continue(&own);
         let Some(source) = &mut self.source else {
             // An ensemble may lose its first write in a crash. A leader with the history check
             // would then have shown the transaction before that write.
@@ -213,8 +219,15 @@ impl Replica {
                     .to_owned();
             return self.step_zab(now, zab::Input::Refuse { link, reason }, outputs);
         }
-        if matches!(message, Message::NewLeader { .. }) {
-            self.on_new_leader(now, link, outputs);
+        match message {
+            Message::LeaderInfo { .. } if self.zab.leader_on(link).is_some() => {
+                let tree = self.tree.read();
+                let is_initial = tree.is_consistent() && tree.is_initial();
+                let initial = is_initial.then(|| zab::Zxid(tree.last_zxid()));
+                self.zab.find_last_change(initial, may_change_znodes);
+            }
+            Message::NewLeader { .. } => self.on_new_leader(now, link, outputs),
+            _ => {}
         }
         self.step_zab(now, zab::Input::Message { link, message }, outputs);
     }
@@ -281,4 +294,10 @@ impl Replica {
             }
         }
     }
+}
+
+/// Whether a transaction does more than open, move or close a session, or report an error.
+fn may_change_znodes(payload: &[u8]) -> bool {
+    let op = TxnHeader::decode(&mut Reader::new(payload)).map(|header| header.op);
+    !matches!(op, Ok(OpCode::CreateSession | OpCode::CloseSession | OpCode::Error))
 }

@@ -53,7 +53,7 @@ impl Server {
         let (store, found) = Store::open(Arc::new(self.disk.clone()), options)?;
         let store::Recovered { epochs, last, recent, trusted, started_ms, tree, .. } = found;
         let recovered = replica::Recovered {
-            history: zab::Recovered { epochs, last, recent, trusted },
+            history: zab::Recovered { epochs, last, recent, trusted, ..Default::default() },
             tree: SharedTree::new(tree),
             replayed_txns: 0,
             replayed_bytes: 0,

@@ -80,7 +80,7 @@ impl World {
         let right = self.begin_volume_check(host, &recovered);
         let Recovered { epochs, last, recent, trusted, .. } = recovered;
         let trusted = trusted && right == VoteRight::Full;
-        let history = zab::Recovered { epochs, last, recent, trusted };
+        let history = zab::Recovered { epochs, last, recent, trusted, ..Default::default() };
         let tree = SharedTree::new(recovered.tree);
         let wall_ms = self.hosts[host].clock.wall_ms(self.now);
         let now = Now { monotonic: Millis(0), wall_ms };

@@ -15,7 +15,7 @@
 use zab::Zxid;
 
 use crate::disk::Dir;
-use crate::error::{Error, Result};
+use crate::error::{Error, OLDER_COPY, Result};
 use crate::files::Files;
 use crate::log::reader::{Reader, logs};
 use crate::log::{epoch_boundary, segment};
@@ -61,8 +61,8 @@ pub(crate) fn check(files: &Files, base: Zxid, last: Zxid, is_replaced: bool) ->
         offset: 0,
         what: format!(
             "the file is missing or has no records, but {MARKER} names it as the newest log file. \
-             The history would end with {last}, and all later transactions would be lost. If no \
-             other server has them and you accept the loss, use `zab repair --truncate`"
+             The history would end with {last}, and all later transactions would be lost. \
+             {OLDER_COPY}"
         ),
     })
 }
@@ -74,8 +74,8 @@ fn wrong_directory_error(files: &Files, last: Zxid) -> Error {
             "this is not the log directory that this server wrote to, because it has no {MARKER} \
              file. The history would end with {last}, and all later transactions would be lost. \
              Set dataLogDir to the correct directory. If you moved the log, also move {MARKER} \
-             and {}. If the log is lost and the other servers have all data, use \
-             `zab repair --resync` so that this server resyncs from the leader",
+             and {}. If the log is lost and the other servers have all data, run \
+             `zab repair zoo.cfg --resync` so that this server resyncs from the leader",
             epoch_boundary::NAME_PATTERN
         ),
     }
@@ -87,9 +87,9 @@ fn stale_log_error(files: &Files, newest: Zxid, base: Zxid) -> Error {
         what: format!(
             "the log ends before the snapshot of {base}, so it is an older copy or belongs to \
              another server, and the transactions after the snapshot are missing. Restore the \
-             correct log, or use `zab repair --resync` so that this server resyncs from \
-             the leader. If no other server has the transactions and you accept the loss, use \
-             `zab repair --truncate`"
+             correct log, or run `zab repair zoo.cfg --resync` so that this server resyncs from \
+             the leader. If no other server has the transactions and you accept the loss, run \
+             `zab repair zoo.cfg --truncate`"
         ),
     }
 }

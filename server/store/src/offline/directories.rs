@@ -15,6 +15,7 @@ use crate::error::{Error, Result};
 use crate::log::segment;
 use crate::log::stray_logs::names;
 use crate::recovery::quarantine;
+use crate::set_aside::is_set_aside;
 use crate::snapshots::compression::Compression;
 use crate::snapshots::snapshot_file;
 
@@ -128,7 +129,7 @@ impl Directories {
         (if dir == Dir::Log && self.data == self.log { Dir::Data } else { dir }, name.to_owned())
     }
 
-    /// Lists the store's files, including quarantined ones.
+    /// Lists the store's files, including those in quarantine or set aside.
     pub(super) fn list(&self) -> Result<Listing> {
         let mut listing = Listing::new();
         for dir in self.distinct() {
@@ -179,7 +180,9 @@ fn find_files(path: &Path) -> PathBuf {
 
 /// The lock file is left out, because it holds nothing and a repair may create it.
 fn is_server_file(name: &str) -> bool {
-    (placement::is_store_file(name) && name != LOCK_NAME) || is_quarantined_file(name)
+    (placement::is_store_file(name) && name != LOCK_NAME)
+        || is_quarantined_file(name)
+        || is_set_aside(name)
 }
 
 /// Whether a quarantine gave a file this name.

@@ -11,7 +11,7 @@ use super::log_scan::{LogItem, LogScan};
 use super::loss::Loss;
 use super::step::{NewFile, Records, Step};
 use super::verify::{Loaded, check_file, check_replaceable, is_member, load};
-use crate::directories::placement::{QUARANTINE_PENDING, QUARANTINED};
+use crate::directories::placement::{OWNER, QUARANTINE_PENDING, QUARANTINED, RESTORED};
 use crate::disk::Dir;
 use crate::error::Error;
 use crate::files::Files;
@@ -21,8 +21,9 @@ use crate::log::reader::{Reader, logs};
 use crate::log::segment::{self, HEADER_BYTES};
 use crate::recovery::quarantine::{PREFIXES, is_history_file};
 use crate::recovery::{self, RecoveredHistory};
+use crate::set_aside::is_set_aside;
 use crate::small_files::epoch_file::{self, ACCEPTED, CURRENT};
-use crate::small_files::start_stamp;
+use crate::small_files::{ensemble_file, members_file, passwords_file, start_stamp};
 use crate::snapshots::snapshot_file;
 
 /// A repair that has not started.
@@ -65,6 +66,9 @@ pub enum PlanError {
     /// A resync was requested for a standalone server.
     #[error("the files are those of a standalone server, which has no leader to resync from")]
     Standalone,
+    /// No files were set aside under this name.
+    #[error("no files were set aside as {0}.*")]
+    NoCopy(String),
 }
 
 type Result<T> = std::result::Result<T, PlanError>;
@@ -112,19 +116,63 @@ pub fn plan_resync(directories: &Directories) -> Result<Plan> {
         // The quarantined files stay, because only a partial resync has been written since.
         Some(_) if load(draft.disk()).is_err() => draft.remove_all(is_history_file),
         Some(_) => {}
-        None => quarantine(draft),
+        None => quarantine(draft, NewFile::QuarantineNote),
     }
     planner.finish(lacks_log)
 }
 
-fn quarantine(draft: &mut Draft) {
+/// Plans a resync that also drops the server's promise, and all else that ties it to an ensemble.
+///
+/// # Errors
+/// See [`PlanError`].
+pub fn plan_forget(directories: &Directories) -> Result<Plan> {
+    let mut planner = Planner::new(directories)?;
+    let lacks_log = planner.lacks_log();
+    let draft = &mut planner.draft;
+    // An earlier quarantine is made again, unless its files were deleted.
+    if let Err(error @ Error::Io { .. }) = draft.undo_quarantine() {
+        return Err(error.into());
+    }
+    let ties =
+        [ACCEPTED, ensemble_file::NAME, members_file::NAME, passwords_file::NAME, OWNER, RESTORED];
+    draft.remove_all(|name| ties.contains(&name));
+    quarantine(draft, NewFile::ForgetNote);
+    planner.finish(lacks_log)
+}
+
+/// Plans to continue from the files that were set aside as `copy`, such as `truncated-300000009`.
+///
+/// # Errors
+/// See [`PlanError`].
+pub fn plan_put_back(directories: &Directories, copy: &str) -> Result<Plan> {
+    let mut planner = Planner::new(directories)?;
+    let (lacks_log, prefix) = (planner.lacks_log(), format!("{copy}."));
+    let undoes_quarantine = planner.draft.undo_quarantine()?;
+    let replaced = planner.draft.clone();
+    let files = replaced.find(|name| name.starts_with(&prefix) && is_set_aside(name));
+    let found = files.iter().filter_map(|(_, name)| FileKind::of_name(&name[prefix.len()..]));
+    // A copy without a snapshot is the end of a log, and continues the files before it.
+    let start = found.map(|(kind, zxid)| if kind == FileKind::Log { zxid } else { Zxid::ZERO });
+    let start = start.min().ok_or_else(|| PlanError::NoCopy(copy.to_owned()))?;
+    planner.remove_logs(|first| first >= start);
+    planner.draft.remove_all(|name| snapshot_file::zxid_of(name).is_some_and(|it| it >= start));
+    files.iter().for_each(|file| planner.draft.rename(file, &file.1[prefix.len()..]));
+    planner.draft.write(NewFile::EmptyMarker);
+    let last = recovery::recover(&planner.draft.files(), 0, 0)?.map_or(Zxid::ZERO, |it| it.last);
+    planner.has_loss = true;
+    planner.repair_current_epoch(last)?;
+    let loss = Some(Loss::find(&replaced, last)?);
+    Ok(Plan { loss, undoes_quarantine, ..planner.finish(lacks_log)? })
+}
+
+fn quarantine(draft: &mut Draft, note: fn(&'static str) -> NewFile) {
     let is_free = |prefix: &&str| draft.find(|name| name.starts_with(prefix)).is_empty();
     let prefix = PREFIXES.into_iter().find(is_free).unwrap_or(PREFIXES[0]);
     draft.remove_all(|name| name.starts_with(prefix) || name == QUARANTINED);
     for key in draft.find(is_history_file) {
         draft.rename(&key, &format!("{prefix}{}", key.1));
     }
-    draft.write(NewFile::QuarantineNote(prefix));
+    draft.write(note(prefix));
 }
 
 /// Consecutive intact records in a log file.

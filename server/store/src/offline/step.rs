@@ -4,6 +4,7 @@ use zab::Epoch;
 
 use crate::directories::placement::QUARANTINED;
 use crate::disk::Dir;
+use crate::error::FORGET_COMMAND;
 use crate::log::log_marker;
 use crate::recovery::quarantine::PREFIXES;
 use crate::small_files::epoch_file;
@@ -62,6 +63,8 @@ pub enum NewFile {
     EmptyMarker,
     /// The note that keeps the server from voting, for the files with this prefix.
     QuarantineNote(&'static str),
+    /// The same note for a server that has forgotten its ensemble, and votes only with all voters.
+    ForgetNote(&'static str),
 }
 
 impl NewFile {
@@ -72,7 +75,7 @@ impl NewFile {
             Self::AcceptedEpoch(_) => (Dir::Data, epoch_file::ACCEPTED),
             Self::CurrentEpoch(_) => (Dir::Data, epoch_file::CURRENT),
             Self::EmptyMarker => (Dir::Log, log_marker::MARKER),
-            Self::QuarantineNote(_) => (Dir::Data, QUARANTINED),
+            Self::QuarantineNote(_) | Self::ForgetNote(_) => (Dir::Data, QUARANTINED),
         }
     }
 
@@ -84,6 +87,7 @@ impl NewFile {
             Self::QuarantineNote(prefix) => {
                 format!("{prefix}* were quarantined by `zab repair --resync`\n")
             }
+            Self::ForgetNote(prefix) => format!("{prefix}* were quarantined by {FORGET_COMMAND}\n"),
         }
     }
 }
@@ -102,6 +106,7 @@ impl Step {
             Self::Write(NewFile::CurrentEpoch(epoch)) => format!("current {epoch}"),
             Self::Write(NewFile::EmptyMarker) => "marker".to_owned(),
             Self::Write(NewFile::QuarantineNote(prefix)) => format!("quarantine {prefix}"),
+            Self::Write(NewFile::ForgetNote(prefix)) => format!("forget {prefix}"),
         }
     }
 
@@ -130,6 +135,9 @@ impl Step {
             ["marker"] => Self::Write(NewFile::EmptyMarker),
             ["quarantine", prefix] => {
                 Self::Write(NewFile::QuarantineNote(PREFIXES.iter().find(|it| **it == prefix)?))
+            }
+            ["forget", prefix] => {
+                Self::Write(NewFile::ForgetNote(PREFIXES.iter().find(|it| **it == prefix)?))
             }
             _ => return None,
         })

@@ -56,8 +56,8 @@ pub fn quarantine_history(
     let Some(prefix) = PREFIXES.into_iter().find(is_free) else {
         let what = format!(
             "{what}. The history was not quarantined, because {} earlier histories are already in \
-             quarantine. Replace the disk, or use `zab repair --resync` so that the server can \
-             resync from the leader",
+             quarantine. Replace the disk, or run `zab repair zoo.cfg --resync` so that the server \
+             can resync from the leader",
             PREFIXES.len()
         );
         return Err(Error::Corrupt { path: path.clone(), offset: *offset, what });

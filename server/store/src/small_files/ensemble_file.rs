@@ -47,7 +47,7 @@ pub(crate) fn read(files: &Files) -> Result<Option<EnsembleId>> {
             offset: 0,
             what: format!(
                 "the file contains {text:?}, expected an ensemble id and its checksum. \
-                 `zab repair` removes the file, and the server gets the id from its leader"
+                 `zab repair zoo.cfg` removes the file, and the server gets the id from its leader"
             ),
         }),
     }

@@ -31,7 +31,7 @@ pub(crate) fn read(files: &Files) -> Result<Option<SavedMembers>> {
             path: files.path(Dir::Data, NAME),
             offset: 0,
             what:
-                "expected the ensemble configurations and their checksum. `zab repair` removes the \
+                "expected the ensemble configurations and their checksum. `zab repair zoo.cfg` removes the \
                  file, and the server takes the membership from its configuration and its log"
                     .to_owned(),
         }),

@@ -19,7 +19,7 @@ pub(crate) fn read(files: &Files) -> Result<Option<SecretString>> {
         None => Err(Error::Corrupt {
             path: files.path(Dir::Data, NAME),
             offset: 0,
-            what: "expected the session key and its checksum. `zab repair` removes the file. A \
+            what: "expected the session key and its checksum. `zab repair zoo.cfg` removes the file. A \
                    member then gets the key from the other members, and a standalone server's \
                    sessions expire"
                 .to_owned(),

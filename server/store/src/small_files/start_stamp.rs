@@ -40,7 +40,7 @@ fn add_remedy(error: Error) -> Error {
         Error::Corrupt { path, what, .. } => {
             let what = format!(
                 "{what}. Check that this machine's clock is correct, and then remove the file \
-                 with `zab repair`"
+                 with `zab repair zoo.cfg`"
             );
             Error::Refused { path, what }
         }

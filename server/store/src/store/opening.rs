@@ -21,7 +21,7 @@ const INITIALIZE: &str = "initialize";
 
 /// Refuses the files of an interrupted repair or restore, which may look like a complete history.
 pub(super) fn check_not_interrupted(files: &Files) -> Result<()> {
-    let repair = "a repair was interrupted. Run `zab repair` again to finish it";
+    let repair = "a repair was interrupted. Run `zab repair zoo.cfg` again to finish it";
     let restore = "a restore did not finish. Run `zab restore` again, or remove this directory to \
                    start without its data";
     for (name, what) in [(REPAIRING, repair), (RESTORING, restore)] {

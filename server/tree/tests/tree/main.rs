@@ -6,6 +6,7 @@ mod support;
 
 mod cost;
 mod golden;
+mod initial;
 mod model;
 mod scripts;
 mod sequence;

@@ -2,10 +2,9 @@
 
 use super::{Following, PacketResult, PromiseCounts, Stage, UpToDate};
 use crate::io::Output;
-use crate::message::Affiliation;
 use crate::server::Server;
 use crate::violation::LeaderViolation;
-use crate::zxid::{Epoch, Epochs};
+use crate::zxid::{Epoch, Epochs, Zxid};
 
 impl Following {
     pub(super) fn on_leader_info(
@@ -17,11 +16,11 @@ impl Following {
         if !matches!(self.stage, Stage::AwaitingEpoch) {
             return Err(LeaderViolation::OutOfOrder { packet: "LEADERINFO" });
         }
-        (self.epoch, self.common) = (epoch, None);
+        (self.epoch, self.common, self.has_equal_snapshot) = (epoch, None, false);
         let affiliation = server.affiliation_of_leader(self.leader, self.capabilities);
         self.affiliation = affiliation.ok_or(LeaderViolation::OtherServer)?;
         let Epochs { accepted, current } = server.epochs;
-        if epoch < current && self.affiliation == Affiliation::Unknown {
+        if epoch < current && !self.may_get_new_epoch(server) && server.last_change() > Zxid::ZERO {
             return Err(LeaderViolation::EarlierEpoch { epoch, current });
         }
         if epoch < accepted {

@@ -7,8 +7,10 @@
 //! A leader is *proven* if it has this server's ensemble id, or one of its transactions.
 //! - The learner refuses a leader that has another transaction under the same zxid, or lacks one
 //!   that the learner knows to be committed.
-//! - It asks an unproven leader for a snapshot, which the caller compares with its own data.
+//! - It asks an unproven leader to repeat a transaction, or else for a snapshot, which the caller
+//!   compares with its own data.
 //! - It sets aside what it removes, unless that is known to be redundant.
+//! - It neither refuses a leader nor sets anything aside for the sake of sessions.
 
 use std::collections::VecDeque;
 
@@ -24,8 +26,23 @@ use crate::zxid::Zxid;
 
 impl Following {
     fn is_leader_proven(&self) -> bool {
-        self.affiliation == Affiliation::SameEnsemble
-            || matches!(self.common, Some((_, Comparison::Equal)))
+        match self.common {
+            Some((_, Comparison::Equal)) => true,
+            Some((_, Comparison::Different)) => false,
+            _ => self.affiliation == Affiliation::SameEnsemble,
+        }
+    }
+
+    /// Whether the leader may lack a write of this server, if its log has the zxid `common`.
+    fn may_lack_writes(&self, server: &Server, common: Zxid) -> bool {
+        let proven = if self.is_leader_proven() { common } else { Zxid::ZERO };
+        server.last_change() > proven && !self.has_equal_snapshot
+    }
+
+    /// Whether the leader's plan does not apply to this server's log, which has only sessions.
+    fn must_dispose(&self, server: &Server) -> bool {
+        matches!(self.common, Some((_, Comparison::Different)))
+            || server.reported_summary().last < server.log.last()
     }
 
     pub(crate) fn awaits_unproven_history(&self) -> bool {
@@ -41,8 +58,14 @@ impl Following {
         if !matches!(self.stage, Stage::AwaitingPlan) {
             return Err(LeaderViolation::OutOfOrder { packet: "the common transaction" });
         }
+        self.compare(server, zxid, header)
+    }
+
+    /// Compares the leader's transaction `zxid` with this server's.
+    pub(super) fn compare(&mut self, server: &Server, zxid: Zxid, header: &Bytes) -> PacketResult {
         let comparison = match (server.log.header(zxid), header.is_empty()) {
             (Some(own), false) if own == header => Comparison::Equal,
+            (Some(_), false) if server.last_change() == Zxid::ZERO => Comparison::Different,
             (Some(_), false) => return Err(LeaderViolation::OtherTransaction { zxid }),
             (None, true) => Comparison::BothInSnapshots,
             (Some(_), true) | (None, false) => Comparison::Impossible,
@@ -53,8 +76,14 @@ impl Following {
 
     pub(super) fn on_diff(&mut self, server: &Server, outputs: &mut Vec<Output>) -> PacketResult {
         self.on_plan()?;
+        if self.repeats.is_some() {
+            return Ok(());
+        }
+        if self.must_dispose(server) {
+            return self.request_snapshot("DIFF", Zxid::ZERO, outputs);
+        }
         let last = server.log.last();
-        // Apache ZooKeeper can prove its history only with a snapshot. That would slow down a
+        // Apache ZooKeeper may have to prove its history with a snapshot. That would slow down a
         // migration, whose data has no id, and close the connections of a running server.
         let has_restarted = server.log.committed() == Zxid::ZERO && last > Zxid::ZERO;
         let needs_proof = self.capabilities.contains(Capabilities::HISTORY_CHECK)
@@ -66,12 +95,27 @@ impl Following {
             return Ok(());
         }
         // The log may end with the start of an epoch, which the leader's snapshot need not reach.
-        self.request_snapshot("DIFF", self.common.map_or(last, |(zxid, _)| zxid), outputs)
+        self.request_proof(server, "DIFF", self.common.map_or(last, |(zxid, _)| zxid), outputs)
+    }
+
+    /// Requests the transaction `kept` from a leader that sends no header, or else a snapshot.
+    fn request_proof(
+        &mut self,
+        server: &Server,
+        packet: &'static str,
+        kept: Zxid,
+        outputs: &mut Vec<Output>,
+    ) -> PacketResult {
+        let can_repeat = self.needs_snapshot.is_none()
+            && !self.capabilities.contains(Capabilities::HISTORY_CHECK)
+            && server.log.header(kept).is_some();
+        self.repeats = can_repeat.then_some(kept);
+        self.request_snapshot(packet, kept, outputs)
     }
 
     /// Reconnects to the same leader, which already has this server's promise, and requests a
     /// snapshot that reaches `kept`.
-    fn request_snapshot(
+    pub(super) fn request_snapshot(
         &mut self,
         packet: &'static str,
         kept: Zxid,
@@ -80,7 +124,8 @@ impl Following {
         if self.needs_snapshot.replace(kept).is_some() {
             return Err(LeaderViolation::NeedsSnapshot { packet });
         }
-        let reason = format!("cannot use {packet} at {kept}; reconnecting to request a snapshot");
+        let wanted = if self.repeats.is_some() { "that transaction" } else { "a snapshot" };
+        let reason = format!("cannot use {packet} at {kept}; reconnecting to request {wanted}");
         close(self.link, reason, outputs);
         self.stage = Stage::Pausing { until: self.last_received_at.plus(DIAL_PAUSE_MS) };
         Ok(())
@@ -105,11 +150,19 @@ impl Following {
         outputs: &mut Vec<Output>,
     ) -> PacketResult {
         self.on_plan()?;
+        if let Some(kept) = self.repeats.take() {
+            // The leader no longer has the transaction that it was asked to repeat.
+            self.needs_snapshot = None;
+            return self.request_snapshot("TRUNC", kept.min(to), outputs);
+        }
         let (last, committed) = (server.log.last(), server.log.committed());
         if to > last || to < Zxid::ZERO {
             return Err(LeaderViolation::TruncOutOfRange { to, committed, last });
         }
-        if to < committed && !server.may_discard_committed() {
+        if self.must_dispose(server) {
+            return self.request_snapshot("TRUNC", Zxid::ZERO, outputs);
+        }
+        if to < committed && self.may_lack_writes(server, to) && !server.may_discard_committed() {
             return Err(LeaderViolation::LosesCommitted { after: to, committed });
         }
         if to == last {
@@ -121,14 +174,24 @@ impl Following {
         // The store may have no snapshot old enough to roll back a committed transaction. It has
         // none either if a leader sent a snapshot and never committed it.
         let is_possible = to >= committed && server.log.newest_up_to(to) == Some(to);
-        if !is_possible || (needs_proof && !self.is_leader_proven()) {
+        if !is_possible {
             return self.request_snapshot("TRUNC", to, outputs);
         }
-        if has_restarted {
+        if needs_proof && !self.is_leader_proven() {
+            return self.request_proof(server, "TRUNC", to, outputs);
+        }
+        self.truncate(server, to, outputs);
+        Ok(())
+    }
+
+    /// Removes the transactions after `to`, if there are any.
+    pub(super) fn truncate(&self, server: &mut Server, to: Zxid, outputs: &mut Vec<Output>) {
+        if server.log.committed() == Zxid::ZERO && to < server.last_change() {
             outputs.push(Output::SetAside(SetAside::After(to)));
         }
-        server.truncate(to, outputs);
-        Ok(())
+        if to < server.log.last() {
+            server.truncate(to, outputs);
+        }
     }
 
     pub(super) fn on_snap(
@@ -139,6 +202,7 @@ impl Following {
         outputs: &mut Vec<Output>,
     ) -> PacketResult {
         self.on_plan()?;
+        self.repeats = None;
         let committed = server.log.committed();
         if to.epoch() > self.epoch || to < Zxid::ZERO {
             return Err(LeaderViolation::SnapOutOfRange { to, committed });
@@ -147,7 +211,8 @@ impl Following {
         let is_epoch_start = committed > Zxid::ZERO && committed.counter() == 0;
         let kept = self.needs_snapshot.or(self.common.map(|(zxid, _)| zxid));
         let common = kept.filter(|_| !is_epoch_start).map_or(to, |kept| kept.min(to));
-        if common < committed && !server.may_discard_committed() {
+        let may_lack_writes = self.may_lack_writes(server, common);
+        if common < committed && may_lack_writes && !server.may_discard_committed() {
             return Err(LeaderViolation::LosesCommitted { after: common, committed });
         }
         if let Some(required) = self.needs_snapshot
@@ -158,11 +223,19 @@ impl Following {
         }
         let last = server.log.last();
         let maybe_committed = if committed == Zxid::ZERO { last } else { committed };
-        if last > Zxid::ZERO && (common < maybe_committed || !self.is_leader_proven()) {
+        // Apache ZooKeeper also sends a snapshot to a running server that has lost its link.
+        let is_same_leader = committed > Zxid::ZERO
+            && server.epochs.current == self.epoch
+            && !self.capabilities.contains(Capabilities::HISTORY_CHECK);
+        if may_lack_writes && common < maybe_committed.min(server.last_change()) {
             outputs.push(Output::SetAside(SetAside::All(to)));
+        } else if may_lack_writes && !self.is_leader_proven() && !is_same_leader {
+            outputs.push(Output::SetAside(SetAside::Unproven(to)));
         }
         if common < committed {
-            outputs.push(Output::DiscardsCommitted { after: common, committed });
+            if server.may_discard_committed() {
+                outputs.push(Output::DiscardsCommitted { after: common, committed });
+            }
             server.log.forget_committed();
         }
         server.install(to, configuration, outputs);

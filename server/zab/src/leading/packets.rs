@@ -77,8 +77,8 @@ impl Leading {
         let voter = counts_toward_quorum(server, &progress);
         if self.stage != Stage::Gathering && accepted > self.epoch {
             let violation = LearnerViolation::LaterPromise { id, accepted };
-            if !capabilities.contains(Capabilities::SAME_ENSEMBLE) {
-                // The voter may have the last copy of another history, which a higher epoch would
+            if !voter || !capabilities.contains(Capabilities::SAME_ENSEMBLE) {
+                // The learner may have the last copy of another history, which a higher epoch would
                 // replace. LEADERINFO lets it report why it stays out.
                 if self.stage == Stage::Broadcast
                     && capabilities.contains(Capabilities::HISTORY_CHECK)
@@ -86,7 +86,7 @@ impl Leading {
                     let info = Message::LeaderInfo { epoch: self.epoch, capabilities };
                     send(progress.link, info, outputs);
                 }
-            } else if voter && server.should_step_down_for(now, id, accepted) {
+            } else if server.should_step_down_for(now, id, accepted) {
                 // The voter can never follow this epoch. Step down so that a new epoch includes it;
                 // otherwise the ensemble stays one voter short.
                 close(progress.link, violation.to_string(), outputs);

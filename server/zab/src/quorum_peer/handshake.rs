@@ -4,6 +4,7 @@ use super::{QuorumPeer, Role};
 use crate::capabilities::Capabilities;
 use crate::ensemble::ServerId;
 use crate::io::{LinkId, Phase};
+use crate::zxid::Zxid;
 
 impl QuorumPeer {
     /// Returns the id of the learner on `link`, if this leader is waiting for its ACKEPOCH.
@@ -36,6 +37,19 @@ impl QuorumPeer {
     /// it continues this data, even if that leader is Apache ZooKeeper.
     pub fn set_has_ensemble_id(&mut self, has_id: bool) {
         self.server.has_ensemble_id = has_id;
+    }
+
+    /// Finds the last transaction that changes a znode, which decides what a leader may replace.
+    /// `initial` is the zxid of the state machine, if none of its znodes was ever changed.
+    pub fn find_last_change(&mut self, initial: Option<Zxid>, is_change: fn(&[u8]) -> bool) {
+        self.server.find_last_change(initial, is_change);
+    }
+
+    /// Records that the next packet is a snapshot with the znodes of this server's whole log.
+    pub fn on_equal_snapshot(&mut self) {
+        if let Role::Following(following) = &mut self.role {
+            following.has_equal_snapshot = true;
+        }
     }
 
     /// Whether this learner waits for the history of a leader that may belong to another ensemble.

@@ -40,7 +40,7 @@ impl Server {
 
     /// Whether the comparison has found a better history than this server's.
     pub(crate) fn lacks_required_history(&self) -> bool {
-        self.required_history().is_some_and(|required| self.summary() < required)
+        self.required_history().is_some_and(|required| self.reported_summary() < required)
     }
 
     pub(crate) fn summary(&self) -> StateSummary {
@@ -53,7 +53,7 @@ impl Server {
         let compares = self.compares_histories();
         let report = HistoryReport {
             sender: self.id(),
-            summary: Some(self.summary()),
+            summary: Some(self.reported_summary()),
             wants_response: asks && compares,
         };
         (compares || self.trusted && self.comparison.was_asked).then_some(report)

@@ -36,6 +36,10 @@ pub(crate) struct Disk {
     pub(crate) trusted: bool,
     /// Whether the server starts untrusted although it has a history.
     pub(crate) is_copy: bool,
+    /// The epochs with which the server has forgotten its ensemble.
+    pub(crate) forgot_at: Option<Epochs>,
+    /// The end of a history that has only sessions.
+    pub(crate) only_sessions_until: Option<Zxid>,
     pub(crate) queue: VecDeque<Operation>,
     /// Whether the disk is stalled, so that only an explicit sync makes an operation durable.
     pub(crate) stalled: bool,
@@ -101,6 +105,8 @@ impl Disk {
             last: self.last(),
             recent: self.history[self.snapshot..].to_vec(),
             trusted: !self.is_copy && (self.trusted || self.epochs.current.0 > 0),
+            votes_with_all_voters: self.forgot_at == Some(self.epochs),
+            is_disposable: self.only_sessions_until == Some(self.last()),
         }
     }
 }

@@ -126,7 +126,8 @@ impl Runner {
                 cluster.show_pings = shown.contains(&"pings");
             }
             "log" | "epochs" | "snapshot" | "untrusted" | "copied" | "files"
-            | "without-heartbeats" | "without-id" | "history-check" | "fake" => {
+            | "without-heartbeats" | "without-id" | "history-check" | "only-sessions"
+            | "forget" | "fake" => {
                 self.prepare(arguments)?;
             }
             "start" => {
@@ -248,6 +249,10 @@ impl Runner {
                 server.disk.snapshot = server.disk.history.partition_point(|(z, _)| *z <= end);
             }
             "untrusted" => server.disk.trusted = false,
+            "only-sessions" => server.disk.only_sessions_until = Some(server.disk.last()),
+            "forget" => {
+                (server.disk.trusted, server.disk.forgot_at) = (false, Some(server.disk.epochs));
+            }
             "copied" => server.disk.is_copy = true,
             "without-heartbeats" => server.config.failure_timeout_ms = 0,
             "without-id" => server.has_id = false,

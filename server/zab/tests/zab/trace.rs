@@ -33,6 +33,10 @@ pub(crate) fn line(id: ServerId, output: &Output, other: Option<ServerId>) -> St
         }
         Output::SetAside(zab::SetAside::After(after)) => format!("s{id} set aside after={after}"),
         Output::SetAside(zab::SetAside::All(_)) => format!("s{id} set aside all"),
+        Output::SetAside(zab::SetAside::Unproven(_)) => format!("s{id} set aside unproven"),
+        Output::LeaderRefused { leader, obstacle: zab::Obstacle::Promise, .. } => {
+            format!("s{id} keeps its promise against s{leader}")
+        }
         Output::LeaderRefused { leader, .. } => format!("s{id} refuses s{leader}"),
         Output::Truncate { after } => format!("s{id} truncate after={after}"),
         Output::InstallSnapshot { zxid } => format!("s{id} install snapshot={zxid}"),

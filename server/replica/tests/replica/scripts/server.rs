@@ -110,6 +110,7 @@ impl Server {
                 last: recovered.last,
                 recent: recovered.recent,
                 trusted: recovered.trusted,
+                ..Default::default()
             },
             tree: tree.clone(),
             replayed_txns: recovered.report.transactions_replayed,

@@ -9,7 +9,7 @@ use store::offline::{self, Backups, Directories, Loss, Plan, PlanError, Repair, 
 use store::{Dir, Disk as _, Error, OsDisk, Recovered, Store};
 use tempfile::TempDir;
 use testkit::CrashDisk;
-use zab::{Epoch, Epochs, Zxid};
+use zab::{Epoch, Epochs, SetAside, Zxid};
 
 use super::fixture::{self, LOG, OPTIONS, SNAPSHOT, record_bytes, zxid};
 
@@ -209,6 +209,50 @@ fn quarantined() -> Home {
     assert!(!found.trusted && found.last == Zxid::ZERO);
     assert_eq!(found.epochs.accepted, Epoch(1));
     home
+}
+
+#[test]
+fn only_forgetting_the_ensemble_drops_the_promise_and_the_id() {
+    let home = Home::of(&fixture::closed());
+    home.open().unwrap().0.maintenance().save_ensemble_id(store::EnsembleId(7)).unwrap();
+    let found = home.repair(&offline::plan_resync(&home.directories).unwrap());
+    assert!(home.path("zab-ensemble").exists() && !found.report.has_forgotten_ensemble());
+    for _ in 0..2 {
+        let found = home.repair(&offline::plan_forget(&home.directories).unwrap());
+        assert!(!found.trusted && found.report.has_forgotten_ensemble());
+        assert!(found.epochs == Epochs::default() && !home.path("zab-ensemble").exists());
+    }
+    let undone = offline::plan_repair(&home.directories, Some(Epoch(1))).unwrap();
+    assert_eq!(home.repair(&undone).last, zxid(30));
+}
+
+#[test]
+fn files_that_were_set_aside_are_put_back() {
+    for (part, name) in [
+        (SetAside::After(zxid(15)), "truncated-10000001e"),
+        (SetAside::All(zxid(15)), "replaced-10000001e"),
+    ] {
+        let home = Home::of(&fixture::closed());
+        let (mut store, before) = home.open().unwrap();
+        store.set_aside(part).unwrap();
+        fixture::accept(&mut store, 2, 2);
+        let mut tree = testkit::txns::empty_tree();
+        match part {
+            SetAside::After(after) => store.truncate(after).unwrap(),
+            _ => store.install_snapshot(zxid(15), &tree.freeze()).unwrap(),
+        }
+        let later = Zxid::new(Epoch(2), 1);
+        store.append(later, &testkit::txns::create(&mut tree, later, 1)).unwrap();
+        store.sync().unwrap();
+        drop(store);
+        let unknown = offline::plan_put_back(&home.directories, "truncated-1");
+        assert!(matches!(unknown, Err(PlanError::NoCopy(_))));
+        let plan = offline::plan_put_back(&home.directories, name).unwrap();
+        assert_eq!(plan.loss.unwrap().last_known, Some(later));
+        let found = home.repair(&plan);
+        assert_eq!((found.last, found.tree.digest()), (zxid(30), before.tree.digest()));
+        assert_eq!(found.epochs, Epochs { accepted: Epoch(2), current: Epoch(1) });
+    }
 }
 
 #[test]
