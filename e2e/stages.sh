@@ -96,7 +96,7 @@ why_not() { # STAGE: prints why this host cannot run the stage, or nothing
     helm4 | integrations) needs=(lab micromamba jq) ;;
     macos) needs=(micromamba) ;;
     integrations_vet) needs=(go) ;;
-    curator | recipes | differential) needs=(javac mvn) ;;
+    curator | recipes | differential | disks) needs=(javac mvn) ;;
     apache) needs=(Linux namespaces javac mvn) ;;
     elections) needs=(javac mvn python3 g++ krb5-config go) ;;
     applications) needs=(Linux javac mvn clickhouse-server) ;;
@@ -369,8 +369,17 @@ stage_interop() { # zab-server with Apache ZooKeeper, kazoo, ClickHouse and prom
   # These tests preload a library, which the statically linked optimized server would ignore.
   run_test interop --test-threads=2 stalled_disk::
   use_optimized_server
-  run_test interop --test-threads=2 --skip abuse:: --skip curator:: --skip stalled_disk:: --skip leases::
+  run_test interop --test-threads=2 --skip abuse:: --skip curator:: --skip stalled_disk:: --skip leases:: \
+    --skip disks::
   run_test properties
+}
+stage_disks() { # copied, emptied and restored data directories, and the commands in the servers' messages
+  use_optimized_server
+  run_test interop --test-threads=2 disks::
+}
+stage_disks_long() { # all pairs of nine disks, in three start orders, with a dataLogDir and with an observer
+  use_optimized_server
+  run_test interop --ignored --test-threads=1 disks:: --nocapture
 }
 stage_s3() { # backups and restores with a real S3 server, without Kubernetes
   e2e/tool weed version
@@ -458,7 +467,7 @@ stage_fleet() { # one operator with many ensembles, on a separate API server; FL
 stage_interop_long() { # the long interoperability tests: all network faults, large reconfigurations
   use_optimized_server
   run_test interop --ignored --test-threads=1 --skip curator:: --skip differential:: --skip kazoo:: \
-    --skip s3:: --skip abuse:: --skip linearizability::
+    --skip s3:: --skip abuse:: --skip linearizability:: --skip disks::
 }
 stage_differential() { # a million random requests against Apache ZooKeeper and zab-server, and shorter runs on ensembles
   use_optimized_server

@@ -16,6 +16,7 @@ mod client_tls;
 mod curator;
 mod data_directories;
 mod differential;
+mod disks;
 mod failover;
 mod features;
 mod four_letter_words;

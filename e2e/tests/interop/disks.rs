@@ -1,0 +1,9 @@
+//! Administrators copy, empty and restore data directories. Where a server then refuses, these
+//! tests run the command in its message.
+
+mod fixture;
+
+mod mixed;
+mod remedies;
+mod table;
+mod way_back;
