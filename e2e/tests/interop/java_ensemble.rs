@@ -115,8 +115,7 @@ fn truncate_tail(fixture: &mut Fixture, rejoin: Rejoin) -> Result<()> {
     // sends TRUNC and the missing transactions, which Apache ZooKeeper followers accept.
     let words = match (fixture.ensemble.kind(3), fixture.ensemble.kind(2), rejoin) {
         (Java, _, _) => "Truncating log to get in sync with the leader",
-        // A restarted zab-server asks for a snapshot, because TRUNC does not show whose data it is.
-        (Zab, Java, _) => "replaced the local history with the leader's snapshot",
+        (Zab, Java, Rejoin::AfterWrites) => "replaced the local history with the leader's snapshot",
         (Zab, _, _) => "truncated the log",
     };
     fixture.ensemble.wait_for_line(3, from, &[words])?;
