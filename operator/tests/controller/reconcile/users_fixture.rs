@@ -44,7 +44,9 @@ impl Fixture {
         let guard = guard(&client).await;
         let ip = api_server.spare_address().ip();
         let leader = json!({ "leader": "x-0", "leaderId": 1, "epoch": 1 });
-        let status = json!({ "operator": "ns/lease", "bootstrapped": true, "membership": leader });
+        let status = json!({
+            "operator": "ns/lease", "bootstrapped": true, "membership": leader, "connections": [{}],
+        });
         let cluster = json!({
             "apiVersion": "zab.dev/v1", "kind": "ZabCluster", "spec": spec, "status": status,
         });
