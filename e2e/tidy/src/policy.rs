@@ -83,6 +83,7 @@ impl Policy {
             machine_paths: &["/home/", "/root/", "/work/", "/Users/"],
             unchecked_text: &[
                 "e2e/tidy/",
+                "tests/released/1d05d70/",
                 "tests/released/5455eba/",
                 "tests/released/c668243/",
                 "tests/released/8cfa09b/",

@@ -63,6 +63,11 @@ fn upgrade_from_8cfa09b_and_rollback_restart_no_server_and_lose_no_write() {
 }
 
 #[test]
+fn upgrade_from_1d05d70_and_rollback_restart_no_server_and_lose_no_write() {
+    upgrade_and_roll_back("1d05d70");
+}
+
+#[test]
 fn operator_is_upgraded_and_replaced_while_its_zone_is_lost() {
     let in_lost_zone = |action: &dyn Fn() -> Result<()>| {
         let (lost, zone) = active_operator()?;
@@ -98,7 +103,17 @@ fn active_operator() -> Result<(String, String)> {
 
 fn upgrade_and_roll_back(commit: &str) {
     under_load(commit, |kubectl| {
+        // Earlier releases handed out other addresses.
+        let has_same_addresses = ["8cfa09b", "1d05d70"].contains(&commit);
+        let secrets = || -> Result<Vec<Value>> {
+            let names = ENSEMBLES.iter().filter(|_| has_same_addresses);
+            names
+                .map(|it| Ok(kubectl.get(&["secret", &format!("{it}-connection")])?["data"].take()))
+                .collect()
+        };
+        let before = secrets()?;
         without_restarts(kubectl, release::upgrade)?;
+        ensure!(secrets()? == before, "the upgrade has changed a connection Secret");
         lost_pod_comes_back_unchanged(kubectl, commit)?;
         upgrade_servers(kubectl, CURRENT)?;
         change(kubectl, &[ZONED], &json!({ "replicas": 5 }))?;
@@ -108,7 +123,7 @@ fn upgrade_and_roll_back(commit: &str) {
         // `docs/upgrading.md` gives this order.
         upgrade_servers(kubectl, commit)?;
         without_restarts(kubectl, || helm(&["rollback", "zab-operator"]))?;
-        if ["c668243", "8cfa09b"].contains(&commit) {
+        if ["c668243", "8cfa09b", "1d05d70"].contains(&commit) {
             // The other order leaves the old operator with new servers to downgrade.
             without_restarts(kubectl, release::upgrade)?;
             upgrade_servers(kubectl, CURRENT)?;
