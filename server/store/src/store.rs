@@ -290,10 +290,17 @@ impl Store {
         self.unless_poisoned(|store| {
             store.log.sync()?;
             let damaged = store.history_generation.advance();
-            if !matches!(part, SetAside::After(_)) {
-                maintenance::purge_all_but_newest(&store.files, &damaged)?;
-            }
-            set_aside::keep(&store.files, part, store.log.last())
+            let oldest = match part {
+                SetAside::After(_) => None,
+                SetAside::All(_) => {
+                    maintenance::purge_all_but_newest(&store.files, &damaged).map(|()| None)?
+                }
+                // An ordinary restart can end here, so the retained snapshots stay.
+                SetAside::Unproven(_) => {
+                    maintenance::complete_snapshots(&store.files, &damaged)?.pop()
+                }
+            };
+            set_aside::keep(&store.files, part, (oldest.unwrap_or_default(), store.log.last()))
         })
     }
 
