@@ -86,11 +86,12 @@ impl Development {
     }
 
     #[track_caller]
-    fn assert_fails(mut self, code: i32, words: &str) {
+    fn assert_fails(mut self, code: i32, words: &str) -> String {
         let status = self.process.wait_for_exit(TIMEOUT).unwrap();
         let log = self.process.log();
         assert!(status.code() == Some(code) && log.contains(words), "{status}: {log}");
         assert!(!log.contains("Connect string") && self.temporary_files().is_empty(), "{log}");
+        log
     }
 }
 
@@ -218,8 +219,15 @@ fn kept_directory_serves_its_data_on_other_ports() {
 fn failed_start_says_why() {
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let address = taken.local_addr().unwrap();
-    Development::spawn(&["--dev", "--port", &address.port().to_string()], &[])
+    let log = Development::spawn(&["--dev", "--port", &address.port().to_string()], &[])
         .assert_fails(1, &format!("failed to listen on {address} (pass another --port"));
+    let advice = log.split_once("--port, or ").unwrap().1.split(' ').take(2);
+    Development::spawn(&Vec::from_iter(["--dev"].into_iter().chain(advice)), &[]).ready();
+
+    let (arguments, variables) = (["--dev", "--port", "0"], [("TMPDIR", "missing")]);
+    let log = Development::spawn(&arguments, &variables).assert_fails(1, "set TMPDIR");
+    let option = log.split_once("or pass ").unwrap().1.split(':').next().unwrap();
+    Development::spawn(&[&arguments[..], &[option, "kept"]].concat(), &variables).ready();
     Development::spawn(&["--dev", "--port", "0", "--servers", "3"], &[("ZAB_TICK_TIME", "soon")])
         .assert_fails(1, "environment variable ZAB_TICK_TIME");
 }

@@ -181,6 +181,13 @@ fn directory_that_cannot_be_created_fails_the_unit() {
     check.arg("--check");
     let (restarts, errors) = outcome(service.spawn(check, "check"));
     assert!(!restarts && errors.contains(&remedy), "{errors}");
+    if !geteuid().is_root() {
+        // The command is meant for root, which needs no permission.
+        fs::set_permissions(service.path("lib"), fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    let remedy = errors.split('`').nth(1).unwrap();
+    assert!(Command::new("sh").args(["-c", remedy]).status().unwrap().success());
+    service.serve(service.unprivileged());
 }
 
 #[test]

@@ -379,7 +379,10 @@ fn rebalance_needs_the_superuser_and_moves_clients_without_ending_their_sessions
     as_superuser(&servers[0], &["rebalance", "--yes"]).failure(8);
     servers[2].resume();
     assert!(servers[0].run(&["rebalance", "--yes"]).failure(5).contains("may close connections"));
-    let outcome = as_superuser(&servers[0], &["rebalance", "--yes", "--json"]);
+    let mut command = servers[0].command(&["rebalance", "--yes", "--json", "--user=super"]);
+    let error = crate::command::run(command.env("ZABCLI_PASSWORD", "secret"), b"").failure(5);
+    let option = crate::command::word_after(&error, "TLS; pass ");
+    let outcome = crate::command::run(command.arg(option), b"");
     let steps = outcome.json();
     outcome.success();
     let counts = |step: &Value| {

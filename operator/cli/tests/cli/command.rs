@@ -59,3 +59,17 @@ pub(crate) fn run(command: &mut Command, input: &[u8]) -> Outcome {
         bytes: output.stdout,
     }
 }
+
+/// Returns the word that follows `words` in `message`, such as the option that it recommends.
+#[track_caller]
+pub(crate) fn word_after<'a>(message: &'a str, words: &str) -> &'a str {
+    let rest = message.split_once(words).expect(message).1;
+    rest.split_whitespace().next().expect(message).trim_end_matches(['.', ',', ';', '`'])
+}
+
+/// Returns the arguments of the first `zab` command that `message` quotes.
+#[track_caller]
+pub(crate) fn quoted_command(message: &str) -> Vec<&str> {
+    let rest = message.split_once("`zab ").expect(message).1;
+    rest.split_once('`').expect(message).0.split(' ').collect()
+}

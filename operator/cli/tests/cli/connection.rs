@@ -7,7 +7,7 @@ use std::process::Command;
 
 use testkit::pki::{Authority, Identity};
 
-use crate::command::{Outcome, run, zab};
+use crate::command::{Outcome, run, word_after, zab};
 use crate::server::Server;
 use crate::terminal::Terminal;
 
@@ -70,6 +70,12 @@ fn tls_takes_pem_pkcs12_and_jks() {
     let error = connect("ca.crt", "p256.pem", &["--tls-server-name", "other"], &[]).failure(6);
     assert!(error.contains("does not name the host other") && !error.contains("Other("), "{error}");
     connect("self-signed.pem", "p256.pem", &[], &[]).failure(6);
+    // The client tries again until its timeout, because the server may only lack a leader.
+    let error = who_am_i(&server, &["--server", &address, "--connect-timeout=2s"], &[]).failure(6);
+    let anonymous = ["--server", &address, word_after(&error, "TLS, pass "), &store("ca.crt")];
+    let error = who_am_i(&server, &anonymous, &[]).failure(6);
+    let certificate = [word_after(&error, "Pass "), &store("p256.pem")];
+    who_am_i(&server, &[&anonymous[..], &certificate].concat(), &[]).success();
 }
 
 #[test]
@@ -104,8 +110,13 @@ fn password_comes_from_a_file_the_environment_or_a_prompt() {
         jaas.display()
     ));
     let file = server.write("password", "\u{feff}pass word\r\n");
-    let from_file = who_am_i(&server, &["--user", "alice", "--password-file", &file], &[]);
-    assert!(from_file.success().contains("sasl: alice"));
+    for user in ["alice", "alice:mistyped"] {
+        let error = who_am_i(&server, &["--user", user], &[]).failure(2);
+        let from_file = ["--user", "alice", word_after(&error, "Pass "), &file];
+        assert!(who_am_i(&server, &from_file, &[]).success().contains("sasl: alice"));
+        let variable = [(word_after(&error, "or set "), "pass word")];
+        assert!(who_am_i(&server, &from_file[..2], &variable).success().contains("sasl: alice"));
+    }
     let variables = [("ZABCLI_USER", "alice"), ("ZABCLI_PASSWORD", "mistyped")];
     assert!(who_am_i(&server, &["--digest"], &variables).success().contains("digest: alice"));
     assert!(!who_am_i(&server, &[], &variables).failure(5).contains("mistyped"));
@@ -156,6 +167,11 @@ fn binding_and_server_config_need_no_other_option() {
     let mut discovering = server.command(&["shell", "whoami"]);
     discovering.env_remove("ZABCLI_SERVER").env("SERVICE_BINDING_ROOT", path("bindings"));
     assert!(run(&mut discovering, b"").success().contains("user: alice"));
+    std::os::unix::fs::symlink(&binding, path("bindings/second")).expect("it is new");
+    let error = run(&mut discovering, b"").failure(2);
+    let mut chosen = server.command(&["ls", word_after(&error, "Choose one with ")]);
+    chosen.arg(&binding).env_remove("ZABCLI_SERVER").env("SERVICE_BINDING_ROOT", path("bindings"));
+    assert_eq!(run(&mut chosen, b"").success(), "own\n");
     assert!(server.run(&["ls", "--binding", &path("")]).failure(2).contains("connect-string"));
 }
 

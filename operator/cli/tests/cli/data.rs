@@ -5,7 +5,7 @@ use std::process::{Child, Stdio};
 
 use serde_json::json;
 
-use crate::command::run;
+use crate::command::{run, word_after};
 use crate::server::Server;
 use crate::terminal::Terminal;
 
@@ -45,12 +45,14 @@ fn znode_is_created_read_changed_and_deleted() {
     assert_eq!(server.run(&["set", "/a/b", "-2", "-v", "0"]).success(), "");
     assert_eq!(server.run(&["get", "/a/b"]).success(), "-2");
     assert!(server.run(&["stat", "/a/b"]).success().contains("dataVersion = 1\n"));
-    assert!(server.run(&["delete", "/a"]).failure(4).contains("Pass -r"));
+    let not_empty = server.run(&["delete", "/a"]).failure(4);
     assert_eq!(server.run(&["delete", "/a/b", "--json"]).json()[0]["deleted"], 1);
     let error = server.run(&["get", "/a/b", "--json"]).failure(3);
     let expected = "cannot read /a/b: the znode does not exist (NoNode)";
     assert_eq!(error.trim(), json!({"error": expected, "exitCode": 3}).to_string());
     assert!(server.run(&["get", "a"]).failure(2).contains("starts with /"));
+    server.run(&["delete", "/a", "--yes", word_after(&not_empty, "Pass ")]).success();
+    server.run(&["get", "/a"]).failure(3);
 }
 
 #[test]
@@ -117,6 +119,10 @@ fn get_in_a_server_pod_writes_control_characters_only_on_request() {
         let refused = in_pod(arguments);
         assert_eq!(refused.stdout, "");
         assert!(refused.failure(9).contains("--raw"));
+    }
+    let error = in_pod(&["get", "/control"]).failure(9);
+    for (words, data) in [("Pass ", "1b 5b"), ("--hex, ", "G1sySg=="), ("64 or ", "u001b[2J")] {
+        assert!(in_pod(&["get", "/control", word_after(&error, words)]).success().contains(data));
     }
     assert_eq!(in_pod(&["get", "/control", "--raw"]).success(), "\u{1b}[2J");
 }

@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use crate::command::{Outcome, run};
+use crate::command::{Outcome, quoted_command, run, word_after};
 use crate::server::Server;
 
 /// A file of version 1, which every release must read and, until the version changes, write.
@@ -32,7 +32,10 @@ fn export_and_import_round_trip_data_and_acls() {
     let mode = std::fs::metadata(&file).expect("the file exists").permissions().mode();
     assert_eq!(mode & 0o077, 0);
     server.run(&["export", "/app", "-o", &file]).failure(4);
-    server.run(&["import", &file, "--to", "/missing/copy"]).failure(3);
+    let orphan = ["import", &file, "--to", "/missing/parent/copy"];
+    let error = server.run(&orphan).failure(3);
+    server.run(&[quoted_command(&error), vec!["/missing/parent"]].concat()).success();
+    assert_eq!(server.run(&orphan).success(), created);
     let mut login = server.command(&["import", &file, "--to", "/copy", "--user", "a", "--digest"]);
     assert_eq!(run(login.env("ZABCLI_PASSWORD", "secret"), b"").success(), created);
     assert_eq!(server.run(&["export", "/copy"]).success(), FILE.replace("/app", "/copy"));
@@ -47,15 +50,15 @@ fn export_and_import_round_trip_data_and_acls() {
 fn import_overwrites_only_when_told_to() {
     let server = Server::start("");
     server.run(&["create", "/app", "mine"]).success();
-    assert!(
-        import(&server, &[], FILE).failure(4).contains("conflict /app (different data and acl)")
-    );
+    let error = import(&server, &[], FILE).failure(4);
+    assert!(error.contains("conflict /app (different data and acl)"), "{error}");
+    let (overwrite, skip) = (word_after(&error, "Pass "), word_after(&error, "--overwrite or "));
     let plan = import(&server, &["--dry-run", "--overwrite"], FILE).success();
     assert!(plan.starts_with("overwrite /app (different data and acl)\ncreate /app/binary\n"));
     assert_eq!(server.run(&["ls", "/app"]).success(), "");
-    assert_eq!(import(&server, &["--skip-existing", "--json"], FILE).json()[0]["skipped"], 1);
+    assert_eq!(import(&server, &[skip, "--json"], FILE).json()[0]["skipped"], 1);
     assert_eq!(server.run(&["get", "/app"]).success(), "mine");
-    assert!(import(&server, &["--overwrite"], FILE).stderr.contains("overwrite /app"));
+    assert!(import(&server, &[overwrite], FILE).stderr.contains("overwrite /app"));
     assert_eq!(server.run(&["export", "/app"]).success(), FILE);
 }
 
@@ -95,7 +98,9 @@ fn export_reports_what_it_leaves_out() {
     for expected in ["lacks its digest hashes", "cannot read /a/private", "ephemeral: 1 znode"] {
         assert!(notes.contains(expected), "{notes}");
     }
-    let imported = import(&server, &["--to", "/b", "--acl", "world:anyone:r"], &file);
+    let error = import(&server, &["--to", "/b"], &file).failure(2);
+    let imported =
+        import(&server, &["--to", "/b", word_after(&error, "or pass "), "world:anyone:r"], &file);
     assert!(imported.stderr.contains("the export is incomplete"), "{imported:?}");
     assert_eq!(server.run(&["acl", "get", "/b"]).success(), "world:anyone:r\n");
 }

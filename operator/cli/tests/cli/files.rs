@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use store::offline::{self, Directories};
 use tempfile::TempDir;
 
-use crate::command::{Outcome, run, zab};
+use crate::command::{Outcome, quoted_command, run, word_after, zab};
 use crate::server::Server;
 use crate::terminal::Terminal;
 
@@ -110,11 +110,13 @@ fn files_of_every_release_are_verified_dumped_and_repaired() {
             "readable": 1,
         });
         assert_eq!(plan[0]["loss"], loss);
-        assert!(files.run(&format!("repair {path} --yes")).failure(9).contains("--truncate"));
-        assert!(files.run(&format!("repair {path} --truncate")).failure(9).contains("--yes"));
+        let refusal = files.run(&format!("repair {path} --yes")).failure(9);
+        assert!(refusal.contains("ass --truncate"), "{refusal}");
+        let question = files.run(&format!("repair {path} --truncate")).failure(9);
+        let yes = word_after(&question, "terminal. Pass ");
         assert!(contents(files.0.path()) == before, "a file changed without a confirmation");
 
-        files.run(&format!("repair {path} --truncate --yes")).success();
+        files.run(&format!("repair {path} --truncate {yes}")).success();
         files.run(&format!("verify {path}")).success();
         assert_eq!(files.log(path), log[..log.len() - 2]);
     }
@@ -173,6 +175,53 @@ fn wrong_paths_are_explained() {
     }
     assert!(contents(files.0.path()) == before);
     files.run("verify data/version-2 --log-dir log").success();
+}
+
+#[test]
+fn advice_about_a_wrong_path_leads_to_the_right_command() {
+    let files = Recording::of("testdata/releases/5455eba/log-directory/1");
+    // The advice follows the words, and takes the place of `ADVICE`.
+    for (wrong, words, right) in [
+        (
+            "log dump data/version-2/snapshot.0",
+            "Use `zab ",
+            "ADVICE dump data/version-2/snapshot.0",
+        ),
+        ("snapshot dump log/version-2/log.1", "Use `zab ", "ADVICE dump log/version-2/log.1"),
+        ("repair data --yes", "or pass ", "repair data --yes ADVICE log"),
+        ("repair data --yes", "Name the server's ", "repair ADVICE --yes"),
+        ("repair log --yes", "and pass ", "repair data --yes ADVICE log"),
+        ("verify data", "or pass ", "verify data ADVICE log"),
+    ] {
+        let message = files.run(wrong).stderr;
+        let outcome = files.run(&right.replace("ADVICE", word_after(&message, words)));
+        assert_eq!((outcome.code, &*outcome.stderr), (Some(0), ""), "{wrong}");
+    }
+}
+
+#[test]
+fn voter_that_would_lose_transactions_is_advised_to_resync() {
+    let files = Recording::of("testdata/releases/5455eba/ensemble/1");
+    let log = files.log("data");
+    damage(files.0.path(), &log[log.len() - 2]);
+    let error = files.run("repair data --yes").failure(9);
+    files.run(&format!("repair data --yes {}", word_after(&error, "a leader, pass "))).success();
+    assert!(files.run("verify data").failure(8).contains("resynced"));
+}
+
+#[test]
+fn plan_names_the_dump_of_the_lost_transactions_that_it_leaves_out() {
+    let mut server = Server::start("");
+    server.shell(&format!("create /damaged\n{}", "set / lost\n".repeat(25))).success();
+    server.stop();
+    let local = |line: &str| {
+        run(zab(&Vec::from_iter(line.split(' '))).current_dir(server.directory()), b"")
+    };
+    damage(server.directory(), &local("log dump zoo.cfg --json --path /damaged").json()[0]);
+    let plan = local("repair zoo.cfg --dry-run").success();
+    let dump = quoted_command(plan.split_once("Before the repair").expect(&plan).1).join(" ");
+    let listed = local(&dump.replace("PATH", "zoo.cfg")).stdout;
+    assert_eq!(listed.matches(" setData ").count(), 25, "{listed}");
 }
 
 #[test]

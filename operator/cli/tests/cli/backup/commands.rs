@@ -6,6 +6,7 @@ use std::net::TcpListener;
 use serde_json::{Value, json};
 
 use super::setup::{Store, count, standalone, text};
+use crate::command::quoted_command;
 
 #[test]
 fn backups_are_created_listed_and_pruned() {
@@ -41,7 +42,11 @@ fn backups_are_created_listed_and_pruned() {
 fn failed_backup_has_an_exit_code_and_leaves_nothing() {
     let (mut server, store) = (standalone(""), Store::new());
     let chroot = format!("{}/app", server.address);
-    assert!(store.create(&server, &["--server", &chroot]).failure(2).contains("chroot"));
+    let error = store.create(&server, &["--server", &chroot]).failure(2);
+    assert!(error.contains("chroot"), "{error}");
+    server.run(&["create", "/app", "exported"]).success();
+    let export = [quoted_command(&error), vec!["--server", &chroot]].concat();
+    assert!(server.run(&export).success().contains("exported"));
     store.create(&server, &["--ensemble-id", "../other"]).failure(2);
 
     std::fs::write(&store.url, "").unwrap();

@@ -4,6 +4,7 @@ use std::net::TcpListener;
 use std::process::Command;
 
 use super::setup::{Store, count, standalone, text, voter, wait_for};
+use crate::command::word_after;
 
 const FAST: &str = "--interval=50ms";
 
@@ -26,6 +27,8 @@ fn recreated_server_gets_its_own_archive_with_or_without_an_ensemble_id() {
         assert_eq!(store.restored(&["--to=latest", "--ensemble-id", &new]), ["/both", "/new"]);
         let error = store.run(&["backup", "prune", "--keep-last=1", "--yes"]).failure(2);
         assert!(error.contains(&old) && error.contains(&new), "{error}");
+        let option = word_after(&error, "Choose one with ");
+        store.run(&["backup", "prune", "--keep-last=1", "--yes", option, &old]).success();
     }
 }
 

@@ -10,6 +10,7 @@ use jute::{Encode, OpCode};
 use zab::{Epoch, Zxid};
 
 use super::generated::{BACKUPS, Generated, name, zxid};
+use crate::command::word_after;
 
 fn truncate(path: &Path) {
     let contents = fs::read(path).expect("the object exists");
@@ -136,6 +137,8 @@ fn wrong_clock_is_reported_and_gives_the_right_state_or_the_candidates() {
         }
         let error = to(&archive, ambiguous).failure(3);
         assert!(error.contains(&candidates.map(zxid).join(" or ")), "{error}");
+        let chosen = word_after(&error, "Choose the zxid ");
+        archive.restore(&["--to", chosen, "--ignore-digest", "--dry-run"]).success();
         let report = archive.run(&["backup", "verify", "store"]).success();
         assert!(report.contains("WARNING     the time goes backwards"), "{report}");
     }
@@ -152,7 +155,7 @@ fn digest_that_differs_stops_the_restore_unless_ignored() {
     let error = archive.restore(&["--to", "latest"]).failure(10);
     assert!(error.contains("digest differs") && error.contains(name(&archive.segments[2])));
     archive.restore(&["--to", &zxid(30), "--dry-run"]).success();
-    let ignored = archive.restore(&["--to", "latest", "--ignore-digest"]);
+    let ignored = archive.restore(&["--to", "latest", word_after(&error, "or pass ")]);
     assert!(ignored.stderr.contains("digest differs"), "{ignored:?}");
     archive.expect_state(40);
 }

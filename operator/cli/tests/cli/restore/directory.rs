@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::archiving::Archiving;
 use super::generated::{BACKUPS, Generated, zxid};
+use crate::command::word_after;
 use crate::server::Server;
 
 #[test]
@@ -53,9 +54,24 @@ fn failed_restore_reports_why_and_leaves_a_directory_that_no_server_starts_from(
 }
 
 #[test]
+fn zxid_of_two_timelines_is_restored_with_the_option_that_the_error_names() {
+    let mut archive = Generated::new();
+    archive.add_timeline("19700101T000000Z-000000ff", 35);
+    let error = archive.restore(&["--to", &zxid(35)]).failure(3);
+    let option = word_after(&error, "Choose one with ");
+    archive.restore(&["--to", &zxid(35), option, BACKUPS[0]]).success();
+    archive.expect_state(35);
+}
+
+#[test]
 fn relative_time_is_printed_as_an_absolute_one() {
-    let outcome = Generated::new().restore(&["--to", "10m ago", "--dry-run"]);
+    let archive = Generated::new();
+    let outcome = archive.restore(&["--to", "10m ago", "--dry-run"]);
     assert!(outcome.stderr.contains("To repeat this restore, pass --to 2"), "{outcome:?}");
+    // The archive ends in 1970, so the result is an error that names the time.
+    let (note, result) = outcome.stderr.split_once('\n').unwrap();
+    let advice = Vec::from_iter(note.split_once("pass ").unwrap().1.split(' '));
+    assert_eq!(archive.restore(&[advice, vec!["--dry-run"]].concat()).stderr, result);
 }
 
 #[test]
@@ -68,8 +84,8 @@ fn restore_can_be_repeated_until_a_server_has_used_the_directory() {
     let mut first = restore("latest", &[]).json().remove(0);
     first["alreadyRestored"] = true.into();
     assert_eq!(restore("latest", &[]).json(), [first]);
-    assert!(restore(&zxid(20), &[]).failure(4).contains("--replace-unused"));
-    restore(&zxid(20), &["--replace-unused"]).success();
+    let error = restore(&zxid(20), &[]).failure(4);
+    restore(&zxid(20), &[word_after(&error, "Pass ")]).success();
     // These are the files that a kill before the last step leaves.
     for name in ["zab-restoring", "new-snapshot.0.tmp"] {
         fs::write(archive.path("data/version-2").join(name), "").unwrap();

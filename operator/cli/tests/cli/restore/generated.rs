@@ -61,7 +61,7 @@ impl Generated {
             this.states.insert(counter, znodes(&tree));
             builder.iter_mut().for_each(|builder: &mut Builder| builder.push(&payload));
             if let Some(index) = [10, 25].iter().position(|it| *it == counter) {
-                this.add_backup(BACKUPS[index], &tree, position.clone());
+                this.add_backup([BACKUPS[index], BACKUPS[0]], &tree, position.clone());
             }
             if counter % 10 == 0
                 && let Some(full) = builder.replace(Builder::new(position))
@@ -87,10 +87,17 @@ impl Generated {
         self.segments.push(self.put(&segment.object.key, &contents));
         let mut other = txns::empty_tree();
         let payload = txns::create(&mut other, discarded, 1);
-        self.add_backup(id, &other, Position::of_transaction(&payload));
+        self.add_backup([id, BACKUPS[0]], &other, Position::of_transaction(&payload));
     }
 
-    fn add_backup(&mut self, id: &str, tree: &DataTree, position: Position) {
+    /// Adds a timeline whose only backup has another transaction at `1:counter`.
+    pub(super) fn add_timeline(&mut self, id: &str, counter: u32) {
+        let mut other = txns::empty_tree();
+        let payload = txns::create(&mut other, Zxid::new(Epoch(1), counter), 1);
+        self.add_backup([id, id], &other, Position::of_transaction(&payload));
+    }
+
+    fn add_backup(&mut self, [id, timeline]: [&str; 2], tree: &DataTree, position: Position) {
         let mut compressor = Compressor::new(Compression::Gzip, Vec::new());
         for chunk in SnapshotChunks::new(tree.freeze(), position.zxid) {
             compressor.write_all(&chunk).expect("memory is writable");
@@ -101,7 +108,7 @@ impl Generated {
         let backup = Backup {
             id: id.to_owned(),
             ensemble: ENSEMBLE.to_owned(),
-            timeline: BACKUPS[0].to_owned(),
+            timeline: timeline.to_owned(),
             time_ms: position.zxid.counter().into(),
             position,
             snapshot: Object {

@@ -7,7 +7,8 @@ use tree::Owner;
 
 use super::archiving::Archiving;
 use super::generated::{Generated, zxid};
-use crate::command::{run, zab};
+use crate::command::{quoted_command, run, word_after, zab};
+use crate::server::Server;
 
 #[test]
 fn deleted_subtree_comes_back_with_its_acls_kinds_and_sequence_counter() {
@@ -23,12 +24,8 @@ fn deleted_subtree_comes_back_with_its_acls_kinds_and_sequence_counter() {
     let by_deletion = ["--path", "/app", "--before-delete"];
     assert!(source.restore(&by_deletion).failure(3).contains("no deletion of /app"));
     source.write("deleteall /app");
-    assert!(
-        source
-            .restore(&["--path", "/app", "--to", "latest"])
-            .failure(3)
-            .contains("--before-delete")
-    );
+    let error = source.restore(&["--path", "/app", "--to", "latest"]).failure(3);
+    let by_deletion = ["--path", "/app", word_after(&error, "earlier, pass ")];
 
     let plan = source.restore(&[&by_deletion[..], &["--dry-run"]].concat());
     assert!(plan.stderr.contains("deleted /app (6 znodes)"), "{plan:?}");
@@ -37,8 +34,10 @@ fn deleted_subtree_comes_back_with_its_acls_kinds_and_sequence_counter() {
 
     let limited = source.restore(&[&by_deletion[..], &["--max-sequence-steps", "1"]].concat());
     assert!(limited.stdout.contains("6 created"), "{limited:?}");
-    assert!(limited.failure(7).contains("needs --max-sequence-steps 2"));
-    let again = source.restore(&by_deletion).success();
+    let error = limited.failure(7);
+    let steps = ["--max-sequence-steps", word_after(&error, "needs --max-sequence-steps ")];
+    assert_eq!(steps[1], "2");
+    let again = source.restore(&[&by_deletion[..], &steps].concat()).success();
     assert!(again.ends_with("6 unchanged, 1 sequence counter raised\n"), "{again}");
     assert_eq!(server.run(&["export", "/app"]).success(), before);
     let next = server.run(&["create", "--sequential", "/app/queue/n-"]).success();
@@ -61,9 +60,33 @@ fn old_deletion_is_not_undone_in_place_of_one_that_is_not_archived_yet() {
     let by_deletion = ["--path", "/app", "--before-delete"];
     let plan = source.restore(&[&by_deletion[..], &["--dry-run"]].concat()).success();
     assert!(plan.starts_with("create /app/old\n"), "{plan}");
+    let other = Server::start("");
+    let elsewhere = ["restore", &source.store, "--path", "/app"];
+    let error = other.run(&[&elsewhere[..], &["--before-delete"]].concat()).failure(3);
+    let point = ["--to", word_after(&error, "another ensemble, pass --to ")];
+    other.run(&[&elsewhere[..], &point].concat()).success();
+    assert_eq!(other.run(&["ls", "/app"]).success(), "old\n");
     source.server.shell("create /app/new\ndeleteall /app").success();
     restore_while_the_archiver_resumes(&mut source, "/app");
     assert_eq!(source.server.run(&["ls", "/app"]).success(), "new\n");
+}
+
+#[test]
+fn log_that_a_message_names_has_the_zxid_before_a_partial_deletion() {
+    let source = Archiving::start("");
+    source.write("create /app\ncreate /app/a kept\ndelete /app/a");
+    let follow = |words, copy| {
+        let message = source.restore(&["--path", "/app", "--before-delete", "--dry-run"]).stderr;
+        let advice = message.split_once(words).expect(&message).1;
+        let dump = [quoted_command(advice), vec!["/app/a", &source.store, "--json"]].concat();
+        let log = source.server.run(&dump).json();
+        let point = [word_after(advice, "and pass "), log[0]["zxid"].as_str().unwrap()];
+        source.restore(&[&point[..], &["--path", "/app", "--into", copy]].concat()).success();
+        assert_eq!(source.server.run(&["get", &format!("{copy}/a")]).success(), "kept");
+    };
+    follow("If only descendants were deleted", "/first");
+    source.write("delete /app");
+    follow("If that was an earlier attempt", "/second");
 }
 
 fn restore_while_the_archiver_resumes(source: &mut Archiving, path: &str) {
@@ -85,8 +108,9 @@ fn restore_waits_for_a_deletion_that_is_not_archived_yet() {
     source.stop_archiver();
     source.server.shell("delete /app").success();
     // This backup is later than the deletion, but does not show it.
-    let mut create = source.server.command(&["backup", "create", &source.store, "--digest"]);
-    run(create.args(["--user", "super"]).env("ZABCLI_PASSWORD", "test"), b"").success();
+    let mut create = source.server.command(&["backup", "create", &source.store, "--user=super"]);
+    let error = run(create.env("ZABCLI_PASSWORD", "test"), b"").failure(2);
+    run(create.arg(word_after(&error, "or pass ")), b"").success();
     let listing = run(&mut zab(&["backup", "list", &source.store]), b"").success();
     assert!(!listing.contains("Gap:"), "{listing}");
     restore_while_the_archiver_resumes(&mut source, "/app");
@@ -124,10 +148,11 @@ fn existing_znodes_are_reported_and_kept_unless_overwritten() {
 
     let kept = restore(&["--path", "/app"]);
     assert!(kept.stderr.contains("skip /app/a (different data)"), "{kept:?}");
+    let overwrite = word_after(&kept.stderr, "Pass ").to_owned();
     let counts = "1 created, 0 overwritten, 1 skipped, 1 unchanged, 1 ephemeral znode left out\n";
     assert!(kept.success().ends_with(counts));
     assert_eq!(server.run(&["get", "/app/a"]).success(), "new");
-    assert_eq!(restore(&["--path", "/", "--overwrite", "--json"]).json()[0]["overwritten"], 1);
+    assert_eq!(restore(&["--path", "/", &overwrite, "--json"]).json()[0]["overwritten"], 1);
     assert_eq!(server.run(&["get", "/app/a"]).success(), "old");
     assert_eq!(server.run(&["ls", "/app"]).success(), "a\nb\nlater\n");
 
