@@ -96,6 +96,7 @@ fn copy_in_staging_is_refused_and_then_forms_its_own_ensemble() -> Result<()> {
         for id in copies {
             copy_data(production.directory_of(*id), staging.directory_of(*id))?;
             refuse_and_choose(&mut staging, *id, "file")?;
+            ensure!(!staging.directory_of(*id).join("data/version-2/zab-ensemble").exists());
         }
         // The choice outlasts a restart with the original `zoo.cfg`.
         for _ in 0..2 {

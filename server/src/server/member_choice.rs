@@ -46,6 +46,8 @@ pub fn apply(choice: Choice, file: &Path, variables: &BTreeMap<String, String>) 
     let chosen = match choice {
         Choice::Stored => unrelated_members::accept(data_dir, listed).map(|()| stored)?,
         Choice::File => {
+            // With the original's id, the copy would write to the original's backup archive.
+            store.forget_identity()?;
             // The log still has the stored list, so only a higher version replaces it.
             let members = listed.clone().with_version(stored.version().next());
             let current = members.configuration().text;

@@ -224,8 +224,9 @@ fn log_set_aside(part: zab::SetAside, files: Option<&str>) {
     match part {
         zab::SetAside::After(_) | zab::SetAside::All(_) => tracing::error!(
             %files,
-            "set aside writes that the leader lacks. They have left the tree. Unless this server \
-             stopped before they were committed, the ensemble has lost data. {way_back}"
+            "set aside writes that the leader lacks. They have left the tree. If no other server \
+             was restored, emptied or added, this one crashed before they were committed, and \
+             nothing is lost. Otherwise read them with `zab log dump`. {way_back}"
         ),
         zab::SetAside::Unproven(_) => tracing::warn!(
             %files,

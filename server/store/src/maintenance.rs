@@ -383,10 +383,17 @@ pub(crate) fn purge_all_but_newest(files: &Files, damaged: &Damaged) -> Result<(
     Ok(())
 }
 
-/// Returns the zxids of the snapshots that are not known to be damaged, oldest first.
-pub(crate) fn complete_snapshots(files: &Files, damaged: &Damaged) -> Result<Vec<Zxid>> {
+fn remove_old(
+    files: &Files,
+    damaged: &Damaged,
+    keep: usize,
+    retain_after: Option<Zxid>,
+) -> Result<Removed> {
+    let snapshots = snapshot_file::list(files)?;
+    let mut all = Vec::new();
     let mut complete = Vec::new();
-    for snapshot in &snapshot_file::list(files)? {
+    for snapshot in &snapshots {
+        all.push(snapshot.zxid);
         if damaged.iter().any(|(path, _)| *path == files.path(Dir::Data, &snapshot.name)) {
             continue;
         }
@@ -398,20 +405,6 @@ pub(crate) fn complete_snapshots(files: &Files, damaged: &Damaged) -> Result<Vec
     }
     // Files of one zxid with different compressions count as one snapshot.
     complete.dedup();
-    Ok(complete)
-}
-
-fn remove_old(
-    files: &Files,
-    damaged: &Damaged,
-    keep: usize,
-    retain_after: Option<Zxid>,
-) -> Result<Removed> {
-    let snapshots = snapshot_file::list(files)?;
-    let all = Vec::from_iter(snapshots.iter().map(|snapshot| snapshot.zxid));
-    let mut complete = complete_snapshots(files, damaged)?;
-    // Another thread may have published a snapshot since the first list.
-    complete.retain(|zxid| all.contains(zxid));
     let purge = retention::choose(&all, &complete, &logs(files)?, keep, retain_after);
     for snapshot in snapshots {
         if purge.snapshots.contains(&snapshot.zxid) {

@@ -48,13 +48,9 @@ pub(crate) fn remove(files: &Files, selects: impl Fn(&str) -> bool) -> Result<()
     [Dir::Data, Dir::Log].into_iter().try_for_each(|dir| remove_in(files, dir, &selects))
 }
 
-/// Copies `part` of the history that ends with `last`, without the snapshots before `oldest`.
-/// Returns the pattern of the copy's names, or `None` if the volume is full.
-pub(crate) fn keep(
-    files: &Files,
-    part: SetAside,
-    (oldest, last): (Zxid, Zxid),
-) -> Result<Option<PathBuf>> {
+/// Copies `part` of the history that ends with `last`. Returns the pattern of the copy's names, or
+/// `None` if the volume is full.
+pub(crate) fn keep(files: &Files, part: SetAside, last: Zxid) -> Result<Option<PathBuf>> {
     let (kind, dir) = match part {
         SetAside::After(_) => (TRUNCATED, Dir::Log),
         SetAside::All(_) | SetAside::Unproven(_) => (REPLACED, Dir::Data),
@@ -65,7 +61,7 @@ pub(crate) fn keep(
     remove(files, is_outdated)?;
     let copied = match part {
         SetAside::After(after) => copy_log(files, &prefix, after, after),
-        SetAside::All(end) | SetAside::Unproven(end) => copy_history(files, &prefix, oldest, end),
+        SetAside::All(end) | SetAside::Unproven(end) => copy_history(files, &prefix, end),
     };
     match copied.and_then(|()| files.sync_dir(Dir::Log)) {
         Err(error) if error.is_storage_full() => remove(files, is_outdated).map(|()| None),
@@ -73,10 +69,9 @@ pub(crate) fn keep(
     }
 }
 
-/// Copies the snapshots from `oldest` on, and the log after the first of them.
-fn copy_history(files: &Files, prefix: &str, oldest: Zxid, new_end: Zxid) -> Result<()> {
-    let mut snapshots = snapshot_file::list(files)?;
-    snapshots.retain(|snapshot| snapshot.zxid >= oldest);
+/// Copies the snapshots, and the log after the oldest of them.
+fn copy_history(files: &Files, prefix: &str, new_end: Zxid) -> Result<()> {
+    let snapshots = snapshot_file::list(files)?;
     for name in snapshots.iter().map(|it| &it.name) {
         let to = format!("{prefix}{name}");
         if !files.try_hard_link(Dir::Data, name, &to) {

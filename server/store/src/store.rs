@@ -26,7 +26,7 @@ use crate::options::Options;
 use crate::recovery::{self, LoadTimes, Report, log_repair, quarantine};
 use crate::set_aside;
 use crate::small_files::members_file::{self, SavedMembers};
-use crate::small_files::{epoch_file, passwords_file, start_stamp};
+use crate::small_files::{ensemble_file, epoch_file, passwords_file, start_stamp};
 use crate::snapshots::compression::Compression;
 use crate::snapshots::snapshot_file;
 use crate::snapshots::snapshot_file::{SnapshotOrigin, write_temporary};
@@ -249,6 +249,18 @@ impl Store {
         self.unless_poisoned(|store| members_file::write(&store.files, members))
     }
 
+    /// Durably removes the ensemble id and the key of the session passwords.
+    ///
+    /// # Errors
+    /// If the disk fails. The error is fatal.
+    pub fn forget_identity(&mut self) -> Result<()> {
+        let names = [ensemble_file::NAME, passwords_file::NAME];
+        self.unless_poisoned(|store| {
+            set_aside::remove_in(&store.files, Dir::Data, |name| names.contains(&name))?;
+            store.files.sync_dir(Dir::Data)
+        })
+    }
+
     /// Durably saves one line with the key of the session passwords.
     ///
     /// # Errors
@@ -290,17 +302,10 @@ impl Store {
         self.unless_poisoned(|store| {
             store.log.sync()?;
             let damaged = store.history_generation.advance();
-            let oldest = match part {
-                SetAside::After(_) => None,
-                SetAside::All(_) => {
-                    maintenance::purge_all_but_newest(&store.files, &damaged).map(|()| None)?
-                }
-                // An ordinary restart can end here, so the retained snapshots stay.
-                SetAside::Unproven(_) => {
-                    maintenance::complete_snapshots(&store.files, &damaged)?.pop()
-                }
-            };
-            set_aside::keep(&store.files, part, (oldest.unwrap_or_default(), store.log.last()))
+            if !matches!(part, SetAside::After(_)) {
+                maintenance::purge_all_but_newest(&store.files, &damaged)?;
+            }
+            set_aside::keep(&store.files, part, store.log.last())
         })
     }
 

@@ -51,24 +51,15 @@ fn restarts_and_lost_links_under_an_apache_leader_delete_nothing() -> Result<()>
     ensure_serves(&mut ensemble, &tree)?;
 
     // Apache ZooKeeper keeps 500 transactions in memory, and here never reads its log.
+    cut_off(&ensemble)?;
     let clients = Clients::new()?;
     let (client, _events) = clients.connect(&ensemble.address(2))?;
-    let write = || clients.wait(try_join_all((0..600).map(|_| client.set_data("/old-0", b"", -1))));
-    cut_off(&ensemble)?;
-    write()?;
+    clients.wait(try_join_all((0..600).map(|_| client.set_data("/old-0", b"", -1))))?;
     ensemble.links().heal();
     ensure_serves(&mut ensemble, &tree)?;
     let log = &ensemble.log(1)[from..];
-    ensure!(log.contains("leader's snapshot") && !log.contains("set aside"), "{log}");
-
-    // After a restart, nothing proves that such a snapshot has the server's writes.
-    ensemble.terminate(1)?;
-    write()?;
-    ensemble.start(1)?;
-    ensure_serves(&mut ensemble, &tree)?;
-    let is_copy = |name: &str| name.starts_with("replaced-") && name.contains("snapshot.");
-    ensure!(files(ensemble.directory_of(1), is_copy).len() == 1);
-    ensure!(snapshots(&ensemble).is_superset(&retained));
+    // Servers that were restored from the previous epoch could have sent the same snapshot.
+    ensure!(log.contains("not known to contain") && !log.contains("set aside writes"), "{log}");
     Ok(())
 }
 

@@ -223,13 +223,9 @@ impl Following {
         }
         let last = server.log.last();
         let maybe_committed = if committed == Zxid::ZERO { last } else { committed };
-        // Apache ZooKeeper also sends a snapshot to a running server that has lost its link.
-        let is_same_leader = committed > Zxid::ZERO
-            && server.epochs.current == self.epoch
-            && !self.capabilities.contains(Capabilities::HISTORY_CHECK);
         if may_lack_writes && common < maybe_committed.min(server.last_change()) {
             outputs.push(Output::SetAside(SetAside::All(to)));
-        } else if may_lack_writes && !self.is_leader_proven() && !is_same_leader {
+        } else if may_lack_writes && !self.is_leader_proven() {
             outputs.push(Output::SetAside(SetAside::Unproven(to)));
         }
         if common < committed {
