@@ -416,8 +416,12 @@ async fn trust_store_follows_the_cas_and_survives_a_cluster_without_status() {
     });
     fixture.reconcile().await;
     assert_eq!(fixture.api_server.get(&path), secret);
+    // Without TLS, the Secret still keeps its addresses until the status has them.
     fixture.edit(CLUSTER, |cluster| cluster["spec"] = json!({}));
     set_tls(Value::Null).await;
+    assert_eq!(fixture.api_server.get(&path), secret);
+    fixture.edit(CLUSTER, |cluster| cluster["status"]["connections"] = json!([{}]));
+    fixture.reconcile().await;
     assert!(store().is_null());
 }
 
