@@ -213,7 +213,12 @@ pub fn pool_volume_probe(pool: &str) -> String {
 /// Returns the name of the Job that looks for a node for the server in `pod`. With the pod's own
 /// name it could be too long.
 pub fn node_probe(cluster: &str, pod: &str) -> String {
-    format!("{cluster}-probe-{}", hash8(&pod))
+    node_probe_prefix(cluster) + &hash8(&pod)
+}
+
+/// Returns the start of every [`node_probe`] of an ensemble.
+pub fn node_probe_prefix(cluster: &str) -> String {
+    format!("{cluster}-probe-")
 }
 
 /// Returns the name of the ensemble's connection Secret.

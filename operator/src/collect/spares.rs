@@ -1,10 +1,12 @@
 //! Reads what could take the place of volumes that are about to be replaced.
 
+use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::PersistentVolume;
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::ListParams;
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt};
 use planner::model::desired::Desired;
+use planner::names::ENSEMBLE_LABEL;
 use planner::observed::inventory::{Inventory, Spares, Volume};
 use planner::observed::volume_supply::VolumeSupply;
 use planner::plan::storage::node_probe;
@@ -31,8 +33,19 @@ pub async fn read(client: &Client, desired: &Desired, inventory: &Inventory) -> 
             read => Some(read.map_err(Into::into)),
         },
     };
-    let names = node_probe::names_to_read(desired, inventory);
+    let names = match node_probe::may_exist(desired, inventory) {
+        true => node_probe::names_to_read(desired, inventory, &jobs(client, desired).await),
+        false => Vec::new(),
+    };
     Spares { supply, probes: volume_probe::read(client, &desired.namespace, names).await }
+}
+
+/// Returns the names of the ensemble's Jobs. A failed read only delays their deletion.
+async fn jobs(client: &Client, desired: &Desired) -> Vec<String> {
+    let api: Api<Job> = Api::namespaced(client.clone(), &desired.namespace);
+    let own = ListParams::default().labels(&format!("{ENSEMBLE_LABEL}={}", desired.name));
+    let jobs = with_timeout(api.list_metadata(&own)).await;
+    jobs.iter().flatten().map(ResourceExt::name_any).collect()
 }
 
 async fn supply(client: &Client, drained: &[&Volume]) -> Result<VolumeSupply, RequestError> {

@@ -9,6 +9,7 @@ use planner::observed::volume_supply::VolumeSupply;
 use planner::plan::auto_zones::{observe, with_names};
 use serde_json::{Value, json};
 
+use crate::actions::Action;
 use crate::properties::Scenario;
 use crate::world::{World, key};
 
@@ -200,6 +201,25 @@ fn voters_return_to_three_zones_after_spec_zones_is_removed() {
         });
         assert_eq!(Vec::from_iter(BTreeSet::from_iter(zones)), values);
     }
+}
+
+#[test]
+fn probe_is_deleted_although_the_status_has_no_drain() {
+    let mut scenario = Scenario::new(3);
+    scenario.world.edit(|spec| spec.replace_lost_volumes_after_seconds = Some(10));
+    scenario.world.edit(|spec| spec.replace_drained_volumes = Some(true));
+    scenario.run_for(60);
+    scenario.apply(&Action::DrainNode(0));
+    let has_job = |it: &Scenario| it.world.objects.keys().any(|key| key.kind == Kind::Job);
+    for _ in 0..20 {
+        scenario.run_for(if has_job(&scenario) { 0 } else { 5 });
+    }
+    assert!(has_job(&scenario));
+    scenario.apply(&Action::WipeStatus("/conditions"));
+    scenario.apply(&Action::ReturnNodes);
+    scenario.apply(&Action::Advance(60));
+    scenario.run_for(10);
+    assert!(!has_job(&scenario));
 }
 
 mod properties {

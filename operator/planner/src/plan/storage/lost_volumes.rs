@@ -55,6 +55,7 @@ impl<'a> Group<'a> {
     pub fn plan(&self, gate: impl Fn(&Server) -> Result<(), Blocker>, builder: &mut PlanBuilder) {
         let Self { desired, pool, inventory, servers, is_job_refused, .. } = *self;
         let probes = NodeProbes { desired, pool, inventory, servers, is_job_refused };
+        builder.steps.extend(probes.clean_up_others());
         let mut is_taken = false;
         for server in servers {
             let Some((cause, left)) = self.due(server, builder) else {

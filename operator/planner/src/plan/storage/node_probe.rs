@@ -4,6 +4,8 @@
 //! add a node. The Job mounts the volumes that a provisioner would create. It claims no hand-made
 //! volume, because a released one is not used again.
 
+use std::collections::BTreeSet;
+
 use k8s_openapi::api::core::v1::PodSpec;
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -17,7 +19,7 @@ use crate::names;
 use crate::objects::volume_probe::{Needs, node_job};
 use crate::objects::{self, Object};
 use crate::observed::inventory::volume_probe::{ProbeState, VolumeProbe};
-use crate::observed::inventory::{Inventory, Kind, ObjectKey, Pod, Readiness};
+use crate::observed::inventory::{Inventory, Kind, ObjectKey, Readiness};
 use crate::observed::nodes::Node;
 use crate::observed::server::Server;
 use crate::observed::volume_supply::VolumeSupply;
@@ -27,17 +29,23 @@ use crate::plan::step::Step;
 const NODES_MAX: usize = 50;
 const NO_NODE: &str = "no other node can take it";
 
-/// Returns the names of the Jobs that the plan needs to see.
-pub fn names_to_read(desired: &Desired, inventory: &Inventory) -> Vec<String> {
+/// Whether the ensemble may have such Jobs. The status alone cannot tell, because the operator may
+/// have crashed before it wrote the status.
+pub fn may_exist(desired: &Desired, inventory: &Inventory) -> bool {
+    desired.replaces_drained || inventory.has_condition_reason(Reason::NodeDrained)
+}
+
+/// Returns the names of the Jobs that the plan needs to see: those among the `existing` Jobs of the
+/// ensemble, and those that it may have to create.
+pub fn names_to_read(desired: &Desired, inventory: &Inventory, existing: &[String]) -> Vec<String> {
     let groups = [&inventory.group, &inventory.pools.observers];
     let pods = groups.into_iter().flat_map(|group| group.pods.iter().flatten());
-    let was_drained = inventory.has_condition_reason(Reason::NodeDrained);
-    let may_have_one = |pod: &Pod| {
-        let is_ready = matches!(pod.ready, Readiness::Since(_));
-        was_drained || desired.replaces_drained && inventory.has_formed() && !is_ready
-    };
-    let pods = pods.filter(|(_, pod)| may_have_one(pod));
-    pods.map(|(name, _)| names::node_probe(&desired.name, name)).collect()
+    let pods = pods
+        .filter(|(_, pod)| inventory.has_formed() && matches!(pod.ready, Readiness::NotSince(_)));
+    let prefix = names::node_probe_prefix(&desired.name);
+    let existing = existing.iter().filter(|name| name.starts_with(&prefix)).cloned();
+    let all = pods.map(|(name, _)| names::node_probe(&desired.name, name)).chain(existing);
+    Vec::from_iter(BTreeSet::from_iter(all))
 }
 
 /// Why a server keeps its volumes.
@@ -65,7 +73,18 @@ pub struct NodeProbes<'a> {
 impl NodeProbes<'_> {
     /// Returns the deletion of the Job of `server`, if it has one.
     pub fn clean_up(&self, server: &Server) -> Option<Step> {
-        let name = names::node_probe(&self.desired.name, &server.member.pod);
+        self.delete(names::node_probe(&self.desired.name, &server.member.pod))
+    }
+
+    /// Returns the deletions of the Jobs whose servers were removed.
+    pub fn clean_up_others(&self) -> impl Iterator<Item = Step> {
+        let name_of = |it: &Server| names::node_probe(&self.desired.name, &it.member.pod);
+        let all = self.inventory.spares.probes.keys().cloned();
+        let others = all.filter(move |name| self.servers.iter().all(|it| name_of(it) != *name));
+        others.filter_map(|name| self.delete(name))
+    }
+
+    fn delete(&self, name: String) -> Option<Step> {
         let probe = self.inventory.spares.probes.get(&name)?.as_ref().ok()?.as_ref()?;
         let owner = self.pool.map_or(&self.desired.uid, |pool| &pool.uid);
         let key = ObjectKey { kind: Kind::Job, name };

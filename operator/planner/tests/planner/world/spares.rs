@@ -25,7 +25,10 @@ impl World {
     }
 
     pub(super) fn observe_spares(&self, desired: &Desired, inventory: &Inventory) -> Spares {
-        let probes = node_probe::names_to_read(desired, inventory).into_iter().map(|name| {
+        let jobs = self.objects.keys().filter(|key| key.kind == Kind::Job);
+        let jobs = Vec::from_iter(jobs.map(|key| key.name.clone()));
+        let names = node_probe::names_to_read(desired, inventory, &jobs).into_iter();
+        let probes = names.filter(|_| node_probe::may_exist(desired, inventory)).map(|name| {
             let job = self.objects.get(&key(Kind::Job, &name));
             (name, Ok(job.map(|job| self.node_probe(job))))
         });
